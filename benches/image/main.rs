@@ -1,7 +1,6 @@
 //! Measures the memory of a million partitions, and how fast they are built and changed.
 //!
-//! `cargo bench --bench image` runs each shape in its own process and prints all results; the table of `scripts/bench`
-//! includes the memory and the rate.
+//! `cargo bench --bench image` runs each shape in its own process and prints all results.
 
 #![expect(clippy::disallowed_methods, clippy::print_stdout, reason = "a benchmark tells the time")]
 

@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context, Result, anyhow};
 
@@ -15,13 +15,11 @@ use crate::stats::Samples;
 /// About what one entry of the log has.
 const WRITE_BYTES: usize = 200;
 
-/// Appends and syncs so many times, each time after such a rest, in the directory where the subjects keep
-/// their data.
-pub(crate) fn measure(directory: &Path, count: usize, pause: Duration) -> Result<Samples> {
+/// Appends and syncs so many times, in the directory where the subjects keep their data.
+pub(crate) fn measure(directory: &Path, count: usize) -> Result<Samples> {
     let mut log = Log::create(directory, 0)?;
     let mut samples = Samples::default();
     for _ in 0..count {
-        thread::sleep(pause);
         let start = Instant::now();
         log.append(&[7; WRITE_BYTES])?;
         samples.push(start.elapsed());
@@ -30,13 +28,12 @@ pub(crate) fn measure(directory: &Path, count: usize, pause: Duration) -> Result
 }
 
 /// The least that a write takes whose log is synced beside the sockets: so many requests over TCP, one
-/// after the other and each after such a rest, to a thread that has another one append and sync, and answers
+/// after the other, to a thread that has another one append and sync, and answers
 /// then. With `followers` it also waits for one of so many, who get the entry over TCP, append and sync.
 /// Nothing is decided, and nothing encoded.
 pub(crate) fn measure_round_trip(
     directory: &Path,
     count: usize,
-    pause: Duration,
     followers: usize,
 ) -> Result<Samples> {
     let (mut client, mut server) = socket_pair()?;
@@ -88,7 +85,6 @@ pub(crate) fn measure_round_trip(
     let mut entry = [7; WRITE_BYTES];
     let mut samples = Samples::default();
     for _ in 0..count {
-        thread::sleep(pause);
         let start = Instant::now();
         client.write_all(&entry)?;
         client.read_exact(&mut entry)?;

@@ -1,37 +1,37 @@
 //! Benchmarks YAKt and Apache Kafka's controller under the same load: see `scripts/bench --help`.
 //!
-//! The benchmark uses only the wire protocol, starts and stops the controllers, and measures every latency at the
-//! client's socket. Load generator and subject share the machine's cores, as for every figure in `docs/benchmarks.md`.
-//! Controller processes and clients come from the test kit, `tests/common`.
+//! The benchmark starts and stops the controllers, uses only their listeners and commands, and measures every latency
+//! at the client's socket. Load generator and subject share the machine's cores, so the generator decodes as little as
+//! it can. Controller processes and clients come from the test kit, `tests/common`.
 //!
-//! | file | what |
+//! | file | contents |
 //! |---|---|
-//! | `plan` | what each stage measures, and the order of the subjects |
-//! | `stages` | one file per stage: start, idle, image, load, propagate, scale, history, heartbeats, locked, fencing |
-//! | | and hostile, failover, broker_crash, backup, switch, moves, policy, maintenance |
-//! | `figures` `report` | the figures with their targets; medians and ratios as Markdown |
-//! | `chart` `growth` | a chart of each figure; how figures scale |
-//! | `write_docs` | `--write`: updates README and the sections of `docs/benchmarks.md` |
+//! | `plan` | the options, and the size of each load |
+//! | `stages` | one file for each stage; which subjects run it, and how often |
+//! | `figures` `results` | the figures; their values, which are kept in `target/bench` |
+//! | `report` `write_docs` | the values as Markdown; `--write` |
 //! | `warm_up` | when a controller counts as warm |
 //! | `process` | statistics of processes and of the machine, from Linux |
 //! | `fake_brokers` | simulated brokers that register and send heartbeats |
 //! | `observer` `catch_up` | an observer of the log; a cold observer |
+//! | `canary` | writes at a fixed rate, whose latency is measured beside another load |
+//! | `http_reader` `kafka_reader` | clients that discard large responses |
 //! | `background_command` | commands that run during a load |
 //! | `tls_and_login` | TLS and authentication, for controllers and clients |
 //! | `idle_and_hostile_clients` | idle connections and hostile clients |
 //! | `closed_loop` `stats` | closed-loop load with fixed numbers of connections and requests; percentiles |
 //! | `floor` | baseline latency of the disk |
-//! | `shape` | images of a million partitions; shared with `benches/image` |
 
 #![expect(clippy::disallowed_methods, clippy::print_stdout, reason = "a benchmark tells the time")]
 
+mod canary;
 mod catch_up;
-mod chart;
 mod idle_and_hostile_clients;
 mod figures;
 mod fake_brokers;
 mod floor;
-mod growth;
+mod http_reader;
+mod kafka_reader;
 mod tls_and_login;
 mod observer;
 mod write_docs;
@@ -39,9 +39,7 @@ mod plan;
 mod closed_loop;
 mod process;
 mod report;
-#[allow(dead_code, reason = "shared with benches/image")]
-#[path = "../image/shape.rs"]
-mod shape;
+mod results;
 mod stages;
 mod stats;
 mod background_command;

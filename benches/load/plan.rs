@@ -1,54 +1,57 @@
-//! Defines what is measured, how often, and in which order the subjects run.
+//! The options of the benchmark, and the size of each load.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::{Parser, ValueEnum};
 use testkit::cluster::{Environment, Subject};
 
-use crate::process::Machine;
-use crate::report::{self, Results};
+use crate::process::{self, Machine};
+use crate::results::{APACHE, Results};
 use crate::stages::{self, Stage};
-use crate::write_docs;
+use crate::{report, write_docs};
 
-/// Measures YAKt, and Apache Kafka's controller beside it in the same run: first YAKt, then Apache
-/// with its append linger at 0 where that is felt, then Apache with its defaults; in the next run the
-/// other way about.
-/// Prints a table of medians (least to most) with ratios and targets.
+/// Measures YAKt and Apache Kafka's controller, stage by stage, and prints a table of medians.
 #[derive(Parser)]
 #[command(name = "scripts/bench")]
 pub(crate) struct Plan {
-    /// One run of short loads: shows that everything works; its figures mean little.
+    /// One run of short loads and small clusters: shows that everything works; its figures mean little.
     #[arg(long)]
     quick: bool,
-    /// Only these stages, as a list with commas.
+    /// Only these stages, as a list with commas. Their results replace the kept ones.
     #[arg(long, value_enum, value_delimiter = ',', value_name = "STAGE")]
     only: Vec<Stage>,
-    /// Who is measured.
+    /// The controllers that are measured.
     #[arg(long, value_enum, default_value_t = SubjectSelection::Both)]
     subject: SubjectSelection,
-    /// How many runs; of each figure the table has the median.
+    /// Measure each of YAKt's stages so many times, instead of the main figures three times and the others once.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=20))]
     runs: Option<u32>,
-    /// Also into docs/benchmarks.md and README.md. With --only, all stages of a section or none.
-    #[arg(long, conflicts_with = "subject")]
+    /// Write the kept results of all stages into benches/RESULTS.md, the manual and README.md.
+    #[arg(long)]
     write: bool,
+    /// Measure nothing, and use the kept results.
+    #[arg(long, conflicts_with_all = ["only", "runs"])]
+    report: bool,
+    /// The file of the kept results; by default one for each binary in target/bench.
+    #[arg(long, value_name = "FILE")]
+    results: Option<PathBuf>,
+    /// Also ten million partitions in the stage scale.
+    #[arg(long)]
+    ten_million: bool,
     /// So many minutes of load with LAN timeouts, in which no election may happen.
     #[arg(long, value_name = "MINUTES")]
     steady: Option<u64>,
     /// Apache Kafka's jars.
     #[arg(long, value_name = "DIR", default_value = "target/compat/libs")]
     kafka_libs: PathBuf,
-    /// The binary to measure; else the one built beside this program.
-    #[arg(long, value_name = "FILE", default_value = env!("CARGO_BIN_EXE_yakt"))]
-    yakt: PathBuf,
-    /// Cargo says this to every benchmark.
+    /// The binary to measure; by default $YAKT, or the one built beside this program.
+    #[arg(long, value_name = "FILE")]
+    yakt: Option<PathBuf>,
+    /// Cargo passes this to every benchmark.
     #[arg(long, hide = true)]
     bench: bool,
-    /// What the stage `image` asks of a process of its own.
-    #[arg(long, hide = true)]
-    image_shape: Option<usize>,
 }
 
 /// The value of `--subject`.
@@ -63,141 +66,159 @@ impl SubjectSelection {
     fn subjects(self) -> &'static [Subject] {
         match self {
             Self::Yakt => &[Subject::Yakt],
-            Self::Apache => &[Subject::Tuned, Subject::Apache],
-            Self::Both => &[Subject::Yakt, Subject::Tuned, Subject::Apache],
+            Self::Apache => &[APACHE],
+            Self::Both => &[Subject::Yakt, APACHE],
         }
     }
 }
 
-/// How long and how much each stage may.
+/// The durations and sizes of the loads.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Workload {
-    /// Before anything is measured under load; a JVM needs it.
+    /// Measurements of each main figure.
+    pub(crate) runs: u32,
+    /// Measurements of YAKt's other figures.
+    pub(crate) minor_runs: u32,
+    /// Load before a measurement of YAKt alone.
     pub(crate) warm_up: Duration,
-    /// The stages of single writes warm up until their latency stops falling, but no longer than this.
-    pub(crate) warm_up_max: Duration,
+    /// The longest warm-up of YAKt in the stages of writes. It has no compiler that needs more.
+    pub(crate) yakt_warm_up_max: Duration,
+    /// Apache's controller warms up until it has stopped getting faster, within these limits.
+    pub(crate) apache_warm_up_min: Duration,
+    pub(crate) apache_warm_up_max: Duration,
     /// Of each closed loop.
     pub(crate) duration: Duration,
     /// Of each closed loop.
     pub(crate) requests_max: u64,
     /// Until resident memory is read.
     pub(crate) idle_duration: Duration,
-    pub(crate) restarts: usize,
     pub(crate) propagations: usize,
-    /// Partitions that others than YAKt are asked to hold.
-    pub(crate) apache_partitions_max: usize,
-    /// Partitions of a cluster whose past is looked at.
-    pub(crate) history_partitions: usize,
-    /// Partitions that a broker leads when it stops sending heartbeats.
-    pub(crate) fenced_max: usize,
+    /// The largest size in the stage `scale`.
+    pub(crate) partitions_max: usize,
+    /// The two sizes of the cluster whose reads are measured.
+    pub(crate) read_partitions: [usize; 2],
     /// Heartbeats are counted for so long.
     pub(crate) heartbeat_duration: Duration,
     pub(crate) hostile_duration: Duration,
+    /// Failures of each kind.
     pub(crate) failovers: usize,
-    /// Load before the fail-overs of a LAN.
+    /// Load before the failovers with LAN timeouts.
     pub(crate) steady_duration: Duration,
     pub(crate) syncs: usize,
 }
 
 const FULL: Workload = Workload {
-    warm_up: Duration::from_secs(6),
-    warm_up_max: Duration::from_secs(150),
-    duration: Duration::from_secs(4),
+    runs: 3,
+    minor_runs: 1,
+    warm_up: Duration::from_secs(2),
+    yakt_warm_up_max: Duration::from_secs(8),
+    apache_warm_up_min: Duration::from_secs(90),
+    apache_warm_up_max: Duration::from_secs(150),
+    duration: Duration::from_secs(3),
     requests_max: 200_000,
-    idle_duration: Duration::from_secs(60),
-    restarts: 3,
+    idle_duration: Duration::from_secs(20),
     propagations: 200,
-    apache_partitions_max: 1_000_000,
-    history_partitions: 100_000,
-    fenced_max: 100_000,
+    partitions_max: 2_000_000,
+    read_partitions: [100_000, 1_000_000],
     heartbeat_duration: Duration::from_secs(6),
-    hostile_duration: Duration::from_secs(5),
-    failovers: 10,
-    steady_duration: Duration::from_secs(20),
+    hostile_duration: Duration::from_secs(3),
+    failovers: 5,
+    steady_duration: Duration::from_secs(12),
     syncs: 1_000,
 };
 
 const QUICK: Workload = Workload {
+    runs: 1,
+    minor_runs: 1,
     warm_up: Duration::from_secs(1),
-    warm_up_max: Duration::from_secs(1),
+    yakt_warm_up_max: Duration::from_secs(1),
+    apache_warm_up_min: Duration::ZERO,
+    apache_warm_up_max: Duration::from_secs(1),
     duration: Duration::from_millis(1_500),
     requests_max: 50_000,
     idle_duration: Duration::from_secs(3),
-    restarts: 2,
     propagations: 50,
-    apache_partitions_max: 100_000,
-    history_partitions: 10_000,
-    fenced_max: 100_000,
+    partitions_max: 100_000,
+    read_partitions: [10_000, 100_000],
     heartbeat_duration: Duration::from_secs(4),
     hostile_duration: Duration::from_secs(2),
-    failovers: 2,
+    failovers: 1,
     steady_duration: Duration::from_secs(4),
     syncs: 300,
 };
 
-/// Runs of a full measurement.
-const RUNS: u32 = 3;
-
 impl Plan {
-    /// Measures, and shows the table.
+    /// Measures, keeps the results, and prints or writes them.
     pub(crate) async fn execute(self) -> Result<()> {
-        if let Some(shape) = self.image_shape {
-            return stages::image::print_shape(shape);
-        }
-        let stages = if self.only.is_empty() { Stage::value_variants() } else { &self.only };
-        if self.write {
-            write_docs::check(stages)?;
-        }
+        let binary = self.yakt.clone().or_else(|| std::env::var_os("YAKT").map(PathBuf::from));
+        let binary = binary.unwrap_or_else(|| env!("CARGO_BIN_EXE_yakt").into());
+        let bytes = std::fs::read(&binary).with_context(|| binary.display().to_string())?;
+        let checksum = crc32c::crc32c(&bytes);
+        drop(bytes);
+        let env = Environment::new(&binary, &self.kafka_libs)?;
+        let suffix = if self.quick { "-quick" } else { "" };
+        let default_path = env.work_dir().join(format!("results-{checksum:08x}{suffix}.json"));
+        let mut results = Results::load(self.results.clone().unwrap_or(default_path))?;
+        eprintln!("Results of {} are kept in {}", binary.display(), results.path().display());
+
+        let mut stages = Stage::value_variants().to_vec();
+        stages.retain(|stage| !self.report && (self.only.is_empty() || self.only.contains(stage)));
         let subjects = self.subject.subjects();
-        let env = Environment::new(&self.yakt, &self.kafka_libs)?;
-        ensure!(
-            subjects == [Subject::Yakt] || env.has_apache(),
-            "Apache Kafka's jars are not in {}: scripts/setup brings them",
-            self.kafka_libs.display()
-        );
-        let mut workload = if self.quick { QUICK } else { FULL };
-        workload.steady_duration =
-            self.steady.map_or(workload.steady_duration, Duration::from_mins);
-        let runs = self.runs.unwrap_or(if self.quick { 1 } else { RUNS });
-        let mut is_complete = true;
-        for (section, stages) in write_docs::by_section(stages) {
-            let (text, results) = self.measure(&stages, runs, &env, &workload).await?;
-            println!("{text}\n{}", report::targets(&results));
-            if self.write {
-                write_docs::write(section, &text, &results)?;
-            }
-            is_complete &= results.failures().is_empty();
+        if self.write {
+            write_docs::check(&stages, subjects, &results)?;
         }
-        ensure!(is_complete, "not everything could be measured");
+        if !self.report {
+            ensure!(
+                subjects == [Subject::Yakt] || env.has_apache(),
+                "Apache Kafka's jars are not in {}: run scripts/setup",
+                self.kafka_libs.display()
+            );
+            results.set_machine(Machine::detect(&env, &self.kafka_libs, self.quick)?);
+            self.measure(&stages, &env, &mut results).await?;
+        }
+        if self.write {
+            write_docs::write(&results)?;
+        }
+        if !self.report && !self.write {
+            results = results.select(&stages, subjects);
+        }
+        println!("{}", report::all_results(&results));
+        let failed_stages = results.failed_stages().join(",");
+        ensure!(
+            failed_stages.is_empty(),
+            "not everything was measured: repeat the command with --only {failed_stages}"
+        );
         Ok(())
     }
 
-    /// Runs these stages so many times. Returns their figures, as Markdown and as values.
     async fn measure(
         &self,
         stages: &[Stage],
-        runs: u32,
         env: &Environment,
-        workload: &Workload,
-    ) -> Result<(String, Results)> {
-        let subjects = self.subject.subjects();
-        let (start, mut results, mut machine) =
-            (Instant::now(), Results::new(subjects), Machine::detect(&self.kafka_libs));
-        let mut text = String::new();
-        for run in 1..=runs {
-            let mut order = subjects.to_vec();
-            if run % 2 == 0 {
-                order.reverse();
-            }
-            for stage in stages {
-                eprintln!("run {run} of {runs}: {}", stage.description());
-                stages::measure(*stage, run, &order, env, workload, &mut results).await;
-                machine.update_load();
-                text = report::markdown(&results, &machine, run, start.elapsed());
-                // Should this program end early, here is what it knew.
-                std::fs::write(env.work_dir().join("table.md"), &text)?;
-            }
+        results: &mut Results,
+    ) -> Result<()> {
+        process::raise_open_file_limit();
+        let (start, workload) = (Instant::now(), self.workload());
+        for group in stages.chunk_by(|a, b| a.shares_cluster() && b.shares_cluster()) {
+            stages::measure(group, self.subject.subjects(), env, &workload, results).await;
+            results.save()?;
+            eprintln!("{} s so far", start.elapsed().as_secs());
         }
-        Ok((text, results))
+        Ok(())
+    }
+
+    fn workload(&self) -> Workload {
+        let mut workload = if self.quick { QUICK } else { FULL };
+        if let Some(runs) = self.runs {
+            workload.runs = runs;
+            workload.minor_runs = runs;
+        }
+        if let Some(minutes) = self.steady {
+            workload.steady_duration = Duration::from_mins(minutes);
+        }
+        if self.ten_million {
+            workload.partitions_max = 10_000_000;
+        }
+        workload
     }
 }

@@ -4,11 +4,18 @@ use std::fs::read_to_string;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
+use std::time::{Duration, Instant};
 
+use anyhow::Result;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use serde::{Deserialize, Serialize};
+use testkit::cluster::{self, Environment};
 
 /// Ticks of processor time in a second, as Linux counts for every program (`USER_HZ`).
 const TICKS_PER_SECOND: f64 = 100.0;
+/// A process is idle if it uses less CPU time than this in the interval.
+const IDLE_CPU_SECONDS_MAX: f64 = 0.035;
+const IDLE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Resident memory of a process, in MB of a million bytes; not a number where it is not known.
 pub(crate) fn resident_mb(pid: u32) -> f64 {
@@ -31,6 +38,18 @@ pub(crate) fn cpu_seconds(pid: u32) -> f64 {
     match ticks[..] {
         [user, system] => (user + system) / TICKS_PER_SECOND,
         _ => f64::NAN,
+    }
+}
+
+/// Waits until a process has finished its background work, or until the timeout.
+pub(crate) async fn wait_until_idle(pid: u32, timeout: Duration) {
+    let start = Instant::now();
+    while start.elapsed() < timeout {
+        let before = cpu_seconds(pid);
+        tokio::time::sleep(IDLE_INTERVAL).await;
+        if cpu_seconds(pid) - before < IDLE_CPU_SECONDS_MAX {
+            return;
+        }
     }
 }
 
@@ -66,43 +85,42 @@ pub(crate) fn disk_mb(directory: &Path) -> f64 {
     sizes.sum()
 }
 
-/// The machine, and how busy others kept it.
+/// The host and the programs of a run.
+#[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Machine {
-    pub(crate) name: String,
-    /// A sentence on what was measured there.
-    pub(crate) versions: String,
-    /// Least and most of the load averages seen.
-    pub(crate) load: (f64, f64),
+    /// The paragraph above the figures.
+    pub(crate) description: String,
 }
 
 impl Machine {
-    pub(crate) fn detect(kafka_libs: &Path) -> Self {
+    pub(crate) fn detect(env: &Environment, kafka_libs: &Path, is_quick: bool) -> Result<Self> {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let cpuinfo = read_to_string("/proc/cpuinfo").unwrap_or_default();
         let model = cpuinfo
             .lines()
             .find_map(|line| line.strip_prefix("model name"))
             .map_or("", |rest| rest.trim_start_matches([' ', '\t', ':']));
-        let load = load_average();
-        Self {
-            name: format!("{cores} cores {model}"),
-            versions: versions(kafka_libs),
-            load: (load, load),
+        let kernel = read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+        let mut description = format!(
+            "Measured on {} on {cores} cores {model}, Linux {}: {}.",
+            time::OffsetDateTime::now_utc().date(),
+            kernel.trim(),
+            versions(env, kafka_libs)?
+        );
+        if is_quick {
+            description
+                .push_str(" **With `--quick`: loads and clusters are smaller than stated.**");
         }
-    }
-
-    pub(crate) fn update_load(&mut self) {
-        let load = load_average();
-        self.load = (self.load.0.min(load), self.load.1.max(load));
+        Ok(Self { description })
     }
 }
 
-fn versions(kafka_libs: &Path) -> String {
-    let commit = first_line(Command::new("git").args(["rev-parse", "--short", "HEAD"]));
-    let commit = commit.map_or_else(String::new, |commit| format!(" ({commit})"));
-    let kernel = read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-    let yakt = env!("CARGO_PKG_VERSION");
-    let mut text = format!("YAKt {yakt}{commit}, Linux {}", kernel.trim());
+fn versions(env: &Environment, kafka_libs: &Path) -> Result<String> {
+    let version = cluster::output(env.yakt().arg("--version"))?;
+    let mut text = version.lines().next().unwrap_or_default().replacen("yakt", "YAKt", 1);
+    if let Some(commit) = first_line(Command::new("git").args(["rev-parse", "--short", "HEAD"])) {
+        text.push_str(&format!(" with the benchmark of commit {commit}"));
+    }
     let jars = std::fs::read_dir(kafka_libs).into_iter().flatten().flatten();
     let names = jars.filter_map(|jar| jar.file_name().into_string().ok());
     let kafka = names.filter_map(|name| {
@@ -115,7 +133,7 @@ fn versions(kafka_libs: &Path) -> String {
     if let Some(java) = first_line(Command::new("java").arg("--version")) {
         text.push_str(&format!(" on {java}"));
     }
-    text + "."
+    Ok(text)
 }
 
 fn first_line(command: &mut Command) -> Option<String> {
@@ -124,8 +142,9 @@ fn first_line(command: &mut Command) -> Option<String> {
     text.lines().next().map(ToOwned::to_owned)
 }
 
-fn load_average() -> f64 {
+/// The machine's load average of the last minute; 0 if it is not known.
+pub(crate) fn load_average() -> f64 {
     let text = read_to_string("/proc/loadavg").unwrap_or_default();
     let first = text.split_whitespace().next();
-    first.and_then(|field| field.parse().ok()).unwrap_or(f64::NAN)
+    first.and_then(|field| field.parse().ok()).unwrap_or_default()
 }

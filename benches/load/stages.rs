@@ -8,7 +8,7 @@ mod heartbeats;
 mod history;
 mod hostile;
 mod idle;
-pub(crate) mod image;
+mod large;
 mod load;
 mod tls_load;
 mod maintenance;
@@ -16,53 +16,60 @@ mod moves;
 mod policy;
 mod propagate;
 mod restart;
-mod scale;
+pub(crate) mod scale;
 mod migration;
 mod topics;
 
 use std::panic::AssertUnwindSafe;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
 use clap::ValueEnum;
 use futures::FutureExt;
 use testkit::cluster::{Environment, Subject};
 
-use crate::floor;
 use crate::plan::Workload;
-use crate::report::Results;
+use crate::results::Results;
 
 /// Brokers that are registered wherever topics are created.
 const BROKERS: i32 = 10;
-/// Longest that a stage may take with one subject, beside the load that the command line asks for.
-const STAGE_TIMEOUT: Duration = Duration::from_secs(300);
+/// The longest run of a stage with one subject, beside the load of `--steady`.
+const STAGE_TIMEOUT: Duration = Duration::from_secs(480);
 
 /// One part of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Stage {
-    /// From exec to the first answers
+    /// From exec to the first responses, and the first writes
     Start,
     /// Resident memory and CPU time of a fresh, empty controller
     Idle,
-    /// The image alone, from decoded records
-    Image,
     /// CreateTopics and AllocateProducerIds, one at a time and many
     Load,
     /// CreateTopics at the leader of three controllers
     Three,
-    /// From a creation to those who follow the log
+    /// From a creation to the observers of the log
     Propagate,
-    /// Up to two million partitions: created, held, caught up with, read again
+    /// Up to two million partitions: creation, memory, disk, catch-up and restart
     Scale,
-    /// States of the past, and streams of changes
+    /// Past states of a million partitions
+    Past,
+    /// All pages of /v1/deltas
+    Deltas,
+    /// Every route, API and command that reads, and writes beside it
+    Reads,
+    /// Writes and heartbeats beside Metadata requests for all topics
+    Metadata,
+    /// A thousand programs poll for changes
+    Polls,
+    /// Streams of changes
     History,
-    /// Up to a thousand brokers send heartbeats
+    /// A thousand brokers send heartbeats
     Heartbeats,
     /// Creations and heartbeats over TLS, after a login
     Locked,
-    /// A broker that leads up to a hundred thousand partitions stops sending heartbeats
+    /// A broker that leads a hundred thousand partitions stops sending heartbeats
     Fencing,
-    /// Connections that announce more than they send, and a crowd of idle and hostile ones
+    /// Connections that announce more than they send, and many idle and hostile ones
     Hostile,
     /// Three controllers, whose leader is killed, or stopped
     Failover,
@@ -70,9 +77,9 @@ pub(crate) enum Stage {
     BrokerCrash,
     /// Three controllers with the timeouts of a LAN: steady load, then elections by timeout
     Lan,
-    /// A million partitions backed up beside a load, and brought back
+    /// Backup of a million partitions beside a load, and their restore
     Backup,
-    /// YAKt takes the place of three of Apache's controllers
+    /// YAKt replaces three of Apache's controllers
     Switch,
     /// Writes and heartbeats while a broker is decommissioned
     Moves,
@@ -83,62 +90,95 @@ pub(crate) enum Stage {
 }
 
 impl Stage {
-    /// As the help has it.
+    /// The name in `--only`.
+    pub(crate) fn name(self) -> String {
+        self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+    }
+
+    /// The text of `--help`.
     pub(crate) fn description(self) -> String {
         let value = self.to_possible_value();
         let help = value.as_ref().and_then(|value| value.get_help());
         help.map(ToString::to_string).unwrap_or_default()
     }
 
-    /// Whether this subject runs this stage in this run. Kafka's append linger only affects stages that wait for single
-    /// writes; stages that take a JVM minutes run once.
-    fn applies_to(self, subject: Subject, run: u32) -> bool {
-        let is_first = run == 1;
+    /// Whether the stage runs on the cluster of `large`.
+    pub(crate) fn shares_cluster(self) -> bool {
+        matches!(self, Self::Past | Self::Deltas | Self::Reads | Self::Metadata | Self::Polls)
+    }
+
+    /// Whether this subject is measured in this stage.
+    pub(crate) fn applies_to(self, subject: Subject) -> bool {
+        subject == Subject::Yakt
+            || matches!(
+                self,
+                Self::Start
+                    | Self::Idle
+                    | Self::Load
+                    | Self::Three
+                    | Self::Scale
+                    | Self::Fencing
+                    | Self::Failover
+                    | Self::BrokerCrash
+            )
+    }
+
+    /// How often the stage starts its controllers.
+    fn runs(self, subject: Subject, workload: &Workload) -> u32 {
         match (self, subject) {
-            (Self::Idle, Subject::Yakt | Subject::Apache) => is_first,
-            (Self::Switch, Subject::Yakt) => is_first,
-            (Self::Load, Subject::Apache) => is_first,
-            (_, Subject::Yakt) | (Self::Load | Self::Propagate, _) => true,
-            (Self::Three, _) | (Self::BrokerCrash, Subject::Apache) => is_first,
-            (_, Subject::Tuned) | (Self::Image | Self::History | Self::Lan, _) => false,
-            (Self::Backup | Self::Switch | Self::Moves | Self::Policy | Self::CanStop, _) => false,
-            (Self::Scale | Self::Heartbeats | Self::Locked | Self::Fencing | Self::Failover, _) => {
-                is_first
-            }
-            (Self::Start | Self::Hostile, Subject::Apache) => true,
+            (Self::Start, _) | (Self::BrokerCrash, Subject::Yakt) => workload.runs,
+            // These repeat their measurements themselves.
+            (Self::Load | Self::Three | Self::Scale, _) => 1,
+            (_, Subject::Yakt) => workload.minor_runs,
+            _ => 1,
         }
     }
 }
 
-/// Measures one stage, subject after subject. Whatever happens in it, it comes to an end, and what
-/// could not be measured is noted.
+/// Measures one stage, or several that share a cluster, and replaces their results. Failures are recorded there.
 pub(crate) async fn measure(
-    stage: Stage,
-    run: u32,
+    stages: &[Stage],
     subjects: &[Subject],
     env: &Environment,
     workload: &Workload,
     results: &mut Results,
 ) {
+    let stage = stages[0];
     let mut subjects = subjects.to_vec();
-    subjects.retain(|subject| stage.applies_to(*subject, run));
+    subjects.retain(|subject| stage.applies_to(*subject));
+    if subjects.is_empty() {
+        return;
+    }
+    if stage.shares_cluster() {
+        return Box::pin(large::measure(stages, env, workload, results)).await;
+    }
+    results.enter_stage(stage);
+    for subject in &subjects {
+        results.clear_stage(stage, *subject);
+    }
     if stage == Stage::Idle {
-        // Nothing happens in it, so all wait at the same time.
         return idle::measure(&subjects, env, workload, results).await;
     }
-    for subject in subjects {
-        let work =
-            AssertUnwindSafe(measure_one(stage, subject, env, workload, results)).catch_unwind();
-        let result = tokio::time::timeout(STAGE_TIMEOUT + workload.steady_duration, work).await;
-        let result = match result.context("it does not come to an end") {
-            Ok(Ok(result)) => result,
-            Ok(Err(_)) => Err(anyhow!("it panicked")),
-            Err(timeout_error) => Err(timeout_error),
-        };
-        if let Err(error) = result {
-            results.record_failure(subject, format!("{}: {error:#}", stage.description()));
+    // The subjects alternate, so that a change of the machine's speed affects both.
+    for run in 0..workload.runs {
+        for &subject in subjects.iter().filter(|subject| run < stage.runs(**subject, workload)) {
+            let start = Instant::now();
+            let work = Box::pin(measure_one(stage, subject, env, workload, results));
+            if let Err(error) = run_guarded(work, workload).await {
+                results.record_failure(subject, format!("{error:#}"));
+            }
+            results.record_duration(subject, start.elapsed());
         }
     }
+}
+
+/// Turns a panic or a hang of the work into an error.
+async fn run_guarded(work: impl Future<Output = Result<()>>, workload: &Workload) -> Result<()> {
+    let work = AssertUnwindSafe(work).catch_unwind();
+    let result = tokio::time::timeout(STAGE_TIMEOUT + workload.steady_duration, work).await;
+    // A stage with TLS that was ended early has left its connector.
+    testkit::client::set_connector(None);
+    result.context("the stage timed out")?.map_err(|_| anyhow!("the stage panicked"))?
 }
 
 async fn measure_one(
@@ -148,20 +188,14 @@ async fn measure_one(
     workload: &Workload,
     results: &mut Results,
 ) -> Result<()> {
-    if !matches!(stage, Stage::Image | Stage::Failover | Stage::BrokerCrash | Stage::Lan) {
-        let floor = floor::measure(env.work_dir(), workload.syncs, Duration::ZERO)?;
-        results.record(subject, "floor.p50", floor.quantile_ms(0.5));
-        results.record(subject, "floor.p99", floor.quantile_ms(0.99));
-    }
     match stage {
         Stage::Start => restart::measure(subject, env, workload, results).await,
-        Stage::Image => image::measure(results),
         Stage::Load => load::measure(subject, env, workload, results).await,
         Stage::Three => load::measure_three_nodes(subject, env, workload, results).await,
         Stage::Propagate => propagate::measure(subject, env, workload, results).await,
         Stage::Scale => scale::measure(subject, env, workload, results).await,
         Stage::History => history::measure(subject, env, workload, results).await,
-        Stage::Fencing => fencing::measure(subject, env, workload, results).await,
+        Stage::Fencing => fencing::measure(subject, env, results).await,
         Stage::Heartbeats => heartbeats::measure(subject, env, workload, results).await,
         Stage::Locked => tls_load::measure(subject, env, workload, results).await,
         Stage::Hostile => hostile::measure(subject, env, workload, results).await,
@@ -173,6 +207,11 @@ async fn measure_one(
         Stage::Moves => moves::measure(env, workload, results).await,
         Stage::Policy => policy::measure(env, workload, results).await,
         Stage::CanStop => maintenance::measure(env, workload, results).await,
-        Stage::Idle => Ok(()),
+        Stage::Idle
+        | Stage::Past
+        | Stage::Deltas
+        | Stage::Reads
+        | Stage::Metadata
+        | Stage::Polls => unreachable!("`measure` runs these stages itself"),
     }
 }

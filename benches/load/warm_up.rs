@@ -1,4 +1,4 @@
-//! Decides when a controller is warm: when the latency of single writes has stopped falling.
+//! Decides when a controller is warm: when its latencies have stopped falling.
 
 /// A latency has fallen if it is below this share of the lowest one so far.
 const IMPROVEMENT_RATIO: f64 = 0.97;

@@ -1,4 +1,4 @@
-//! Writes figures into the documentation: a table for each section of `docs/benchmarks.md`, charts, and rows of README.
+//! Writes the results of one run into `benches/RESULTS.md`, the manual and README.
 
 use std::path::{Path, PathBuf};
 
@@ -6,166 +6,131 @@ use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 use testkit::cluster::Subject;
 
-use crate::chart;
-use crate::figures::{self, Better, TABLE};
-use crate::growth::{self, GROWTHS};
-use crate::report::{self, CHARTS, Results};
-use crate::stages::Stage;
+use crate::figures;
+use crate::report::{self, number};
+use crate::results::{APACHE, Results};
+use crate::stages::{Stage, scale};
 
+const RESULTS: &str = "benches/RESULTS.md";
 const BENCHMARKS: &str = "docs/benchmarks.md";
+const INSTALL: &str = "docs/install.md";
 const README: &str = "README.md";
-const TABLE_END_MARKER: &str = "<!-- end of table -->";
 
-/// The rows of README, each with the controller that YAKt is compared with: the faster one, where both are measured.
-const README_ROWS: &[(&str, Subject)] = &[
-    ("idle.rss", Subject::Apache),
-    ("crash.producer", Subject::Apache),
-    ("failover.kill.p90", Subject::Apache),
-    ("create.1.cold", Subject::Tuned),
-    ("create.1.p50", Subject::Tuned),
+/// The tables of figures: the page, the name in its marker, and the rows.
+#[rustfmt::skip]
+const TABLES: &[(&str, &str, &[&str])] = &[
+    (README, "figures", &["idle.rss", "failover.kill.p50", "crash.producer", "create.1.cold", "create.1.p50", "create.64"]),
+    (BENCHMARKS, "writes", &["create.1.cold", "create.1.p50", "create.1.p99", "create.64", "three.1.p50", "three.64"]),
+    (BENCHMARKS, "crashes", &[
+        "failover.kill.p50", "failover.early.max", "failover.term.p50", "failover.lan.p50", "crash.producer", "fence.100k",
+    ]),
+    (BENCHMARKS, "size", &[
+        "idle.rss", "scale.1m.took", "scale.1m.rss", "scale.1m.disk", "scale.1m.restart", "catch_up.snapshot.big",
+    ]),
+    (BENCHMARKS, "reads", &[
+        "deltas.large.all", "past.one", "past.several.rss", "metadata.8.create", "reads.write.max", "polls.deltas.p99",
+        "polls.deltas.write.p99", "backup.share",
+    ]),
 ];
 
-/// Stages that are measured together and share a table.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Section {
-    Writes,
-    Crashes,
-    Size,
-    History,
-    Secured,
-    Recovery,
-    Moves,
-    Policy,
-    CanStop,
+/// A generated part of a page: all that stands between two fixed texts.
+struct Passage {
+    page: &'static str,
+    before: String,
+    after: String,
+    text: String,
 }
 
-impl Section {
-    const ALL: [Self; 9] = [
-        Self::Writes,
-        Self::Crashes,
-        Self::Size,
-        Self::History,
-        Self::Secured,
-        Self::Recovery,
-        Self::Moves,
-        Self::Policy,
-        Self::CanStop,
+impl Passage {
+    fn block(page: &'static str, name: &str, text: &str) -> Self {
+        Self {
+            page,
+            before: format!("<!-- {name}: written by scripts/bench --write -->\n"),
+            after: format!("<!-- end of {name} -->"),
+            text: format!("\n{}\n\n", text.trim_end()),
+        }
+    }
+
+    fn value(page: &'static str, before: &str, value: f64, after: &str) -> Self {
+        Self { page, before: before.to_owned(), after: after.to_owned(), text: number(value, 0) }
+    }
+
+    /// The page with the new text of this passage.
+    fn updated_page(&self) -> Result<String> {
+        let Self { page, before, after, text } = self;
+        let old = std::fs::read_to_string(path(page)).context(*page)?;
+        let parts = old.split_once(before).and_then(|(head, rest)| {
+            let (old_text, tail) = rest.split_once(after)?;
+            // A value is one word.
+            (before.ends_with('\n') || !old_text.contains(' ')).then_some((head, tail))
+        });
+        let (head, tail) = parts.with_context(|| format!("{page} lacks {before:?} … {after:?}"))?;
+        Ok(format!("{head}{before}{text}{after}{tail}"))
+    }
+}
+
+/// Fails before anything is measured if [`write`] would fail, or would lack a stage after these have run.
+pub(crate) fn check(stages: &[Stage], subjects: &[Subject], results: &Results) -> Result<()> {
+    let is_missing = |stage: &&Stage| {
+        [Subject::Yakt, APACHE].into_iter().any(|subject| {
+            let will_run = stages.contains(stage) && subjects.contains(&subject);
+            stage.applies_to(subject) && !will_run && !results.has_stage(**stage, subject)
+        })
+    };
+    let missing = Stage::value_variants().iter().filter(is_missing);
+    let missing: Vec<String> = missing.map(|stage| stage.name()).collect();
+    ensure!(
+        missing.is_empty(),
+        "--write needs all stages for both controllers, and {} lacks {}. Measure them, or name another file with --results",
+        results.path().display(),
+        missing.join(",")
+    );
+    passages(results).iter().try_for_each(|passage| passage.updated_page().map(drop))
+}
+
+/// Replaces all generated parts of the pages.
+pub(crate) fn write(results: &Results) -> Result<()> {
+    for passage in passages(results) {
+        std::fs::write(path(passage.page), passage.updated_page()?)?;
+    }
+    Ok(())
+}
+
+fn passages(results: &Results) -> Vec<Passage> {
+    let million_mb = resident_mb(results, "1m");
+    let heartbeat_percent = results.median(Subject::Yakt, "beats.1k.cpu").ceil();
+    let mut passages = vec![
+        Passage::block(RESULTS, "results", &report::all_results(results)),
+        Passage::block(BENCHMARKS, "host", &results.machine.description),
+        Passage::block(INSTALL, "sizing", &sizing_table(results)),
+        Passage::value(README, "holds a million partitions in ", million_mb, " MB"),
+        Passage::value(INSTALL, "1,000 idle brokers take ", heartbeat_percent, " %"),
     ];
-
-    fn from_stage(stage: Stage) -> Self {
-        match stage {
-            Stage::Load | Stage::Three => Self::Writes,
-            Stage::Failover | Stage::BrokerCrash => Self::Crashes,
-            Stage::Start
-            | Stage::Idle
-            | Stage::Image
-            | Stage::Propagate
-            | Stage::Scale
-            | Stage::Heartbeats
-            | Stage::Fencing
-            | Stage::Hostile
-            | Stage::Lan => Self::Size,
-            Stage::History => Self::History,
-            Stage::Locked => Self::Secured,
-            Stage::Backup | Stage::Switch => Self::Recovery,
-            Stage::Moves => Self::Moves,
-            Stage::Policy => Self::Policy,
-            Stage::CanStop => Self::CanStop,
-        }
+    for (page, name, keys) in TABLES {
+        let figures: Vec<_> = keys.iter().map(|key| figures::find(key)).collect();
+        passages.push(Passage::block(page, name, &report::figure_table(results, &figures)));
     }
-
-    /// Those of these stages that belong to this section.
-    fn select(self, stages: &[Stage]) -> Vec<Stage> {
-        stages.iter().copied().filter(|stage| Self::from_stage(*stage) == self).collect()
-    }
-
-    /// The line of the page after which its table stands.
-    fn marker(self) -> String {
-        let stages = self.select(Stage::value_variants());
-        let names = stages.iter().filter_map(Stage::to_possible_value);
-        let names: Vec<_> = names.map(|value| value.get_name().to_owned()).collect();
-        format!("<!-- table: written by scripts/bench --write --only {} -->", names.join(","))
-    }
+    passages
 }
 
-/// These stages, grouped by their sections.
-pub(crate) fn by_section(stages: &[Stage]) -> impl Iterator<Item = (Section, Vec<Stage>)> {
-    let sections = Section::ALL.into_iter().map(|section| (section, section.select(stages)));
-    sections.filter(|(_, stages)| !stages.is_empty())
-}
-
-/// Fails before anything is measured if [`write`] would fail, or would lose rows.
-pub(crate) fn check(stages: &[Stage]) -> Result<()> {
-    for (section, _) in by_section(stages) {
-        let required = section.select(Stage::value_variants());
-        ensure!(
-            required.iter().all(|stage| stages.contains(stage)),
-            "--write needs all of {required:?}: they share a table"
-        );
-        with_table(section, "")?;
-    }
-    let readme = std::fs::read_to_string(path(README))?;
-    for (key, _) in README_ROWS {
-        ensure!(readme.contains(&chart_link(key)), "{README} has no row for {key}");
-    }
-    Ok(())
-}
-
-/// Replaces the table of this section, and the charts and rows of README that were measured.
-pub(crate) fn write(section: Section, text: &str, results: &Results) -> Result<()> {
-    std::fs::write(path(BENCHMARKS), with_table(section, text)?)?;
-    let readme = std::fs::read_to_string(path(README))?;
-    let lines =
-        readme.lines().map(|line| readme_row(line, results).unwrap_or_else(|| line.to_owned()));
-    std::fs::write(path(README), lines.map(|line| line + "\n").collect::<String>())?;
-    draw_charts(results)
-}
-
-/// The new text of this line, if it is the row of a figure that was measured.
-fn readme_row(line: &str, results: &Results) -> Option<String> {
-    let (key, other) = README_ROWS.iter().find(|(key, _)| line.contains(&chart_link(key)))?;
-    results.values_of(Subject::Yakt, key).first()?;
-    let cells =
-        report::cells(results, figures::find(key), &[Subject::Yakt, *other], &[*other], true);
-    Some(format!("| [{}]{} | {} |", cells[0], chart_link(key), cells[1..4].join(" | ")))
-}
-
-fn chart_link(key: &str) -> String {
-    format!("(docs/{CHARTS}/{key}.svg)")
-}
-
-/// A chart of each figure that compares.
-fn draw_charts(results: &Results) -> Result<()> {
-    let directory = path("docs").join(CHARTS);
-    std::fs::create_dir_all(&directory)?;
-    for figure in TABLE.iter().filter(|figure| figure.better != Better::Neither) {
-        let values = results.subjects().iter();
-        let values =
-            values.map(|subject| (subject.name(), results.values_of(*subject, figure.key)));
-        let values: Vec<_> = values.filter(|(_, values)| !values.is_empty()).collect();
-        if !values.is_empty() {
-            let file = directory.join(format!("{}.svg", figure.key));
-            std::fs::write(file, chart::draw(figure, &values))?;
-        }
-    }
-    for growth in GROWTHS {
-        if let Some(svg) = growth::draw(growth, results) {
-            std::fs::write(directory.join(format!("{}.svg", growth.key)), svg)?;
-        }
-    }
-    Ok(())
-}
-
-/// The page with this text as the table of this section.
-fn with_table(section: Section, text: &str) -> Result<String> {
-    let old = std::fs::read_to_string(path(BENCHMARKS)).context(BENCHMARKS)?;
-    let marker = section.marker();
-    let parts = old.split_once(&marker).and_then(|(before, rest)| {
-        let (_, after) = rest.split_once(TABLE_END_MARKER)?;
-        Some((before, after))
+fn sizing_table(results: &Results) -> String {
+    let value = |size, name| results.median(Subject::Yakt, &format!("scale.{size}.{name}"));
+    let sizes = scale::SIZES.into_iter().filter(|(_, size)| value(*size, "rss").is_finite());
+    let rows = sizes.map(|(partitions, size)| {
+        vec![
+            number(partitions as f64, 0),
+            format!("{} MB", number(resident_mb(results, size), 0)),
+            format!("{} MB", number(value(size, "disk").ceil(), 0)),
+            format!("{} s", number((value(size, "restart") * 10.0).ceil() / 10.0, 1)),
+        ]
     });
-    let (before, after) = parts.with_context(|| format!("{BENCHMARKS} lacks the line {marker}"))?;
-    Ok(format!("{before}{marker}\n\n{text}\n{TABLE_END_MARKER}{after}"))
+    report::table(&["partitions", "memory", "data on disk", "restart until the first write"], rows)
+}
+
+/// The larger of the memory before and after a restart, rounded up to 5 MB.
+fn resident_mb(results: &Results, size: &str) -> f64 {
+    let value = |name| results.median(Subject::Yakt, &format!("scale.{size}.{name}"));
+    (value("rss").max(value("rss.again")) / 5.0).ceil() * 5.0
 }
 
 fn path(file: &str) -> PathBuf {

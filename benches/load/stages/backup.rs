@@ -16,7 +16,7 @@ use crate::closed_loop::{LoadConfig, run_load};
 use crate::fake_brokers::start_with_brokers;
 use crate::plan::Workload;
 use crate::process;
-use crate::report::Results;
+use crate::results::Results;
 
 const PARTITIONS: usize = 1_000_000;
 /// The load that is felt, or not.

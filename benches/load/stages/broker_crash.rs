@@ -13,7 +13,7 @@ use testkit::cluster::{self, Cluster, Environment, Subject};
 use testkit::ports;
 
 use crate::background_command::BackgroundCommand;
-use crate::report::Results;
+use crate::results::Results;
 
 const TOPIC: &str = "orders";
 const LEADER: BrokerId = BrokerId(1);

@@ -1,9 +1,11 @@
-//! Measures failover with three controllers. The leader is killed or stopped gracefully, and writes are sent to the
-//! others until one succeeds. With LAN timeouts the quorum must first keep one leader under load.
+//! Measures failover with three controllers, whose leader is killed or stopped gracefully, and then started again.
+//! With LAN timeouts the quorum must first keep one leader under load.
 
+use std::cell::RefCell;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use futures::future::{join_all, select_all};
 use testkit::client::Client;
 use testkit::cluster::{Cluster, Environment, Subject, quorum_state};
 
@@ -11,7 +13,7 @@ use super::load::Bench;
 use super::topics::Allocate;
 use crate::fake_brokers::{Broker, start_with_brokers};
 use crate::plan::Workload;
-use crate::report::Results;
+use crate::results::Results;
 use crate::stats::Samples;
 
 const NODES: usize = 3;
@@ -22,8 +24,14 @@ const RETRY_DELAY: Duration = Duration::from_millis(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Until a write must have succeeded, and until a node that came back must have caught up.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(30);
-/// Pause between two failures, so that elections finish and timers are reset.
+/// The pause before a kill in a quorum at rest.
+const REST_DELAY: Duration = Duration::from_secs(5);
+/// The pauses between the catch-up of the restarted voter and an early kill.
+const EARLY_DELAYS_MS: [u64; 5] = [0, 100, 300, 1_000, 2_000];
+/// The pause before other failures.
 const SETTLE_DELAY: Duration = Duration::from_secs(1);
+/// Failures of each kind for Apache's controllers, whose restart takes seconds.
+const APACHE_FAILOVERS_MAX: usize = 3;
 
 /// What docs/operate.md recommends where the controllers are close to each other and their disks are quick.
 /// Without crash detection a killed leader is replaced after the timeout, like one whose host has lost power.
@@ -41,22 +49,25 @@ pub(super) async fn measure(
 ) -> Result<()> {
     let (mut cluster, fake_brokers) = start_with_brokers(env, subject, NODES, "", BROKERS).await?;
     let broker = fake_brokers.broker(0);
-    let (mut kill_latencies, mut stop_latencies) = (Samples::default(), Samples::default());
-    // Others take three times as long for each.
-    let rounds = match subject {
-        Subject::Yakt => workload.failovers,
-        _ => workload.failovers.div_ceil(4),
+    let (rounds, early_rounds) = match subject {
+        Subject::Yakt => (workload.failovers, 3 * workload.failovers),
+        _ => (workload.failovers.min(APACHE_FAILOVERS_MAX), 0),
     };
-    for _ in 0..rounds {
-        kill_latencies.push(measure_failover(&mut cluster, broker, true).await.context("kill -9")?);
-        stop_latencies
-            .push(measure_failover(&mut cluster, broker, false).await.context("SIGTERM")?);
+    let mut record = |name: &str, samples: &Samples| {
+        results.record(subject, &format!("failover.{name}.p50"), samples.quantile_ms(0.5));
+        results.record(subject, &format!("failover.{name}.max"), samples.quantile_ms(1.0));
+    };
+    record("kill", &measure_kills(&mut cluster, broker, &vec![REST_DELAY; rounds]).await?);
+    if early_rounds > 0 {
+        let delays = EARLY_DELAYS_MS.map(Duration::from_millis).into_iter().cycle();
+        let delays: Vec<Duration> = delays.take(early_rounds).collect();
+        record("early", &measure_kills(&mut cluster, broker, &delays).await?);
     }
-    results.record(subject, "failover.kill.p50", kill_latencies.quantile_ms(0.5));
-    results.record(subject, "failover.kill.p90", kill_latencies.quantile_ms(0.9));
-    results.record(subject, "failover.kill.p99", kill_latencies.quantile_ms(0.99));
-    results.record(subject, "failover.term.p50", stop_latencies.quantile_ms(0.5));
-    results.record(subject, "failover.term.p90", stop_latencies.quantile_ms(0.9));
+    let mut gaps = Samples::default();
+    for _ in 0..rounds {
+        gaps.push(measure_stop(&mut cluster, broker).await.context("SIGTERM")?);
+    }
+    record("term", &gaps);
     Ok(())
 }
 
@@ -81,51 +92,89 @@ pub(super) async fn measure_lan(
     let minutes = start.elapsed().as_secs_f64() / 60.0;
     results.record(subject, "failover.lan.load", minutes);
     results.record(subject, "failover.lan.elections", bench.elections().await?);
-    let mut kill_latencies = Samples::default();
-    for _ in 0..workload.failovers {
-        kill_latencies.push(measure_failover(&mut cluster, broker, true).await.context("kill -9")?);
-    }
-    results.record(subject, "failover.lan.p50", kill_latencies.quantile_ms(0.5));
-    results.record(subject, "failover.lan.p90", kill_latencies.quantile_ms(0.9));
-    results.record(subject, "failover.lan.p99", kill_latencies.quantile_ms(0.99));
+    let delays = vec![SETTLE_DELAY; 2 * workload.failovers];
+    let latencies = measure_kills(&mut cluster, broker, &delays).await?;
+    results.record(subject, "failover.lan.p50", latencies.quantile_ms(0.5));
+    results.record(subject, "failover.lan.max", latencies.quantile_ms(1.0));
     Ok(())
 }
 
-/// Takes the leader away; how long it took until a survivor had written. Brings it back afterwards.
-async fn measure_failover(
+/// Kills the leader once for each delay, so long after all voters have caught up, and starts it again. Returns the
+/// times from the kills to the next write.
+async fn measure_kills(
     cluster: &mut Cluster<'_>,
     broker: Broker,
-    kill: bool,
-) -> Result<Duration> {
+    delays: &[Duration],
+) -> Result<Samples> {
+    let mut latencies = Samples::default();
+    for delay in delays {
+        wait_for_catch_up(cluster).await?;
+        tokio::time::sleep(*delay).await;
+        let leader = cluster.leader().await?;
+        let mut survivors = connect_to_nodes(cluster).await;
+        survivors.remove(leader);
+        let start = Instant::now();
+        cluster.nodes[leader].kill();
+        let writes = survivors.iter_mut();
+        let writes = writes.map(|(address, client)| Box::pin(retry_write(address, client, broker)));
+        let first_write = tokio::time::timeout(FAILOVER_TIMEOUT, select_all(writes));
+        first_write.await.context("no write succeeded after kill -9")?;
+        latencies.push(start.elapsed());
+        cluster.start_node(leader)?;
+    }
+    Ok(latencies)
+}
+
+/// Stops the leader while a client writes to all nodes, and starts it again. Returns the longest time between two
+/// successful writes. The old leader serves for a while after the signal, and its writes count.
+async fn measure_stop(cluster: &mut Cluster<'_>, broker: Broker) -> Result<Duration> {
     wait_for_catch_up(cluster).await?;
     tokio::time::sleep(SETTLE_DELAY).await;
     let leader = cluster.leader().await?;
-    let survivors: Vec<String> = (0..NODES)
-        .filter(|node| *node != leader)
-        .map(|node| cluster.nodes[node].address.clone())
-        .collect();
-    let [first, second] = survivors.as_slice() else {
-        bail!("a quorum of three has two survivors");
-    };
-    // Connections are there before: clients of a controller keep theirs.
-    let mut clients = (Client::connect(first).await.ok(), Client::connect(second).await.ok());
-    let start = Instant::now();
-    if kill {
-        cluster.nodes[leader].kill();
-    } else {
-        cluster.nodes[leader].terminate()?;
-    }
-    let first_write = tokio::time::timeout(FAILOVER_TIMEOUT, async {
-        tokio::select! {
-            () = retry_write(first, &mut clients.0, broker) => {}
-            () = retry_write(second, &mut clients.1, broker) => {}
+    let mut nodes = connect_to_nodes(cluster).await;
+    let write_times = RefCell::new(Vec::new());
+    let writers = join_all(nodes.iter_mut().map(async |(address, client)| {
+        loop {
+            retry_write(address, client, broker).await;
+            write_times.borrow_mut().push(Instant::now());
+            tokio::time::sleep(RETRY_DELAY).await;
         }
-    });
-    first_write.await.context("no write succeeded")?;
-    let elapsed = start.elapsed();
-    cluster.nodes[leader].wait().await;
+    }));
+    // The first of two writes may have been in flight before.
+    let wait_for_writes = async || {
+        let count = write_times.borrow().len() + 2;
+        let writes = async {
+            while write_times.borrow().len() < count {
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
+        };
+        tokio::time::timeout(FAILOVER_TIMEOUT, writes).await.context("no write succeeded")
+    };
+    let stop = async {
+        wait_for_writes().await?;
+        let last_write_before = write_times.borrow().len() - 1;
+        cluster.nodes[leader].terminate()?;
+        cluster.nodes[leader].wait().await;
+        wait_for_writes().await?;
+        anyhow::Ok(last_write_before)
+    };
+    let last_write_before = tokio::select! {
+        index = stop => index?,
+        _ = writers => unreachable!("the writers do not end"),
+    };
     cluster.start_node(leader)?;
-    Ok(elapsed)
+    let write_times = write_times.into_inner();
+    let gaps = write_times[last_write_before..].windows(2).map(|pair| pair[1] - pair[0]);
+    gaps.max().context("no write succeeded")
+}
+
+/// The address of each node with a connection to it: the clients of a controller keep theirs.
+async fn connect_to_nodes(cluster: &Cluster<'_>) -> Vec<(String, Option<Client>)> {
+    let mut nodes = Vec::new();
+    for node in &cluster.nodes {
+        nodes.push((node.address.clone(), Client::connect(&node.address).await.ok()));
+    }
+    nodes
 }
 
 /// Asks one node again and again, until it has written.
@@ -159,7 +208,7 @@ async fn wait_for_catch_up(cluster: &mut Cluster<'_>) -> Result<()> {
                 return Ok(());
             }
         }
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        tokio::time::sleep(Duration::from_millis(20)).await;
     }
     bail!("a node does not catch up")
 }

@@ -7,20 +7,19 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use testkit::client::{Client, REQUEST_TIMEOUT, check_error_code};
+use testkit::client::REQUEST_TIMEOUT;
 use testkit::cluster::{Environment, Subject};
-use tokio::task::JoinHandle;
 use yakt::ids::BrokerId;
 use yakt::records::Record;
 use yakt::records::batch::{Batch, CutTail};
 
 use super::BROKERS;
-use super::topics::Assigned;
+use super::topics::{Allocate, Assigned};
+use crate::canary::Canary;
 use crate::closed_loop::{LoadConfig, run_load};
 use crate::fake_brokers::{Broker, start_with_brokers};
 use crate::observer::Observer;
-use crate::plan::Workload;
-use crate::report::Results;
+use crate::results::Results;
 
 /// `broker.session.timeout.ms` of both.
 const SESSION_TIMEOUT: Duration = Duration::from_millis(9_000);
@@ -32,52 +31,41 @@ const CANARY_PAUSE: Duration = Duration::from_millis(1);
 /// from those that are measured.
 const WINDOW: Duration = Duration::from_millis(1_000);
 const WINDOWS_MAX: u32 = 6;
-/// Brokers that hold the other replicas; the three behind them die.
-const SURVIVORS: i32 = BROKERS - 3;
-
-/// Partitions that the broker leads, its id, and the figures.
-const CASES: [(usize, i32, &str, &str); 3] = [
-    (1_000, SURVIVORS + 1, "fence.1k", "fence.1k.others"),
-    (10_000, SURVIVORS + 2, "fence.10k", "fence.10k.others"),
-    (100_000, SURVIVORS + 3, "fence.100k", "fence.100k.others"),
-];
+/// Brokers that hold the other replicas. The last broker stops.
+const SURVIVORS: i32 = BROKERS - 1;
+/// Partitions that the broker leads.
+const PARTITIONS: usize = 100_000;
 
 pub(super) async fn measure(
     subject: Subject,
     env: &Environment,
-    workload: &Workload,
     results: &mut Results,
 ) -> Result<()> {
     let (mut cluster, fake_brokers) = start_with_brokers(env, subject, 1, "", BROKERS).await?;
     let client = cluster.connect().await?;
     let address = cluster.nodes[0].address.clone();
-    let sequence = Arc::default();
-    let cases = CASES.iter().filter(|case| case.0 <= workload.fenced_max);
-    for (partitions, leader, fencing_key, latency_key) in cases {
-        let job = Assigned { leader: *leader, follower_count: SURVIVORS };
-        let config = LoadConfig {
-            connections: 1,
-            depth: 4,
-            duration: REQUEST_TIMEOUT,
-            requests_max: (partitions / Assigned::PARTITIONS) as u64,
-        };
-        run_load(&address, client.versions(), config, job, &sequence).await?;
-        let stopped_broker = fake_brokers.broker(*leader as usize - 1);
-        let other_broker = fake_brokers.broker(0);
-        let observer = Observer::follow(&address, &cluster.id, other_broker.id.0).await?;
-        let session_end =
-            fake_brokers.stop_heartbeats(stopped_broker, &address).await? + SESSION_TIMEOUT;
-        tokio::time::sleep_until((session_end - SETUP_MARGIN).into()).await;
-        let canary = Canary::start(&address, other_broker).await?;
-        let fenced_at = wait_for_fencing(observer, stopped_broker, *partitions, session_end).await;
-        let samples = canary.stop().await?;
-        let fenced_at = fenced_at?;
-        let during_fencing = samples.into_iter().filter(|(sent_at, _)| *sent_at <= fenced_at);
-        let longest = during_fencing.map(|(_, latency)| latency).max();
-        let longest = longest.context("nobody else asked")?;
-        results.record(subject, fencing_key, signed_delay_ms(session_end, fenced_at));
-        results.record(subject, latency_key, longest.as_secs_f64() * 1e3);
-    }
+    let stopped_broker = fake_brokers.broker(SURVIVORS as usize);
+    let other_broker = fake_brokers.broker(0);
+    let job = Assigned { leader: stopped_broker.id.0, follower_count: SURVIVORS };
+    let config = LoadConfig {
+        connections: 1,
+        depth: 4,
+        duration: REQUEST_TIMEOUT,
+        requests_max: (PARTITIONS / Assigned::PARTITIONS) as u64,
+    };
+    run_load(&address, client.versions(), config, job, &Arc::default()).await?;
+    let observer = Observer::follow(&address, &cluster.id, other_broker.id.0).await?;
+    let session_end =
+        fake_brokers.stop_heartbeats(stopped_broker, &address).await? + SESSION_TIMEOUT;
+    tokio::time::sleep_until((session_end - SETUP_MARGIN).into()).await;
+    let canary = Canary::start(&address, Allocate(other_broker), CANARY_PAUSE, 0).await;
+    let fenced_at = wait_for_fencing(observer, stopped_broker, PARTITIONS, session_end).await?;
+    let requests = canary.stop().await?;
+    let during_fencing = requests.iter().filter(|request| request.sent_at <= fenced_at);
+    let longest = during_fencing.map(|request| request.latency).max();
+    let longest = longest.context("no other request was sent")?;
+    results.record(subject, "fence.100k", signed_delay_ms(session_end, fenced_at));
+    results.record(subject, "fence.100k.others", longest.as_secs_f64() * 1e3);
     Ok(())
 }
 
@@ -149,38 +137,5 @@ impl FencingProgress {
             }
         }
         Ok(())
-    }
-}
-
-/// A separate client that repeatedly requests a block of producer ids.
-struct Canary {
-    task: JoinHandle<Result<LatencySamples>>,
-    stop_sender: tokio::sync::oneshot::Sender<()>,
-}
-
-/// When it asked, and how long it waited.
-type LatencySamples = Vec<(Instant, Duration)>;
-
-impl Canary {
-    async fn start(address: &str, broker: Broker) -> Result<Self> {
-        let mut client = Client::connect(address).await?;
-        let (stop_sender, mut stop_receiver) = tokio::sync::oneshot::channel();
-        let task = tokio::spawn(async move {
-            let mut samples = LatencySamples::new();
-            while stop_receiver.try_recv().is_err() {
-                let sent_at = Instant::now();
-                check_error_code(client.call(&broker.producer_ids_request()).await?.error_code)?;
-                samples.push((sent_at, sent_at.elapsed()));
-                tokio::time::sleep(CANARY_PAUSE).await;
-            }
-            Ok(samples)
-        });
-        Ok(Self { task, stop_sender })
-    }
-
-    async fn stop(self) -> Result<LatencySamples> {
-        // Where it has failed already, its error follows.
-        self.stop_sender.send(()).ok();
-        self.task.await?.context("the concurrent request failed")
     }
 }

@@ -11,15 +11,10 @@ use tokio::task::JoinSet;
 use crate::fake_brokers::{Broker, FakeBrokers, HEARTBEAT_INTERVAL};
 use crate::plan::Workload;
 use crate::process;
-use crate::report::Results;
+use crate::results::Results;
 use crate::stats::Samples;
 
-/// Brokers; the controller's share of a core; how long a heartbeat waits.
-const CASES: [(i32, &str, &str); 3] = [
-    (10, "beats.10.cpu", "beats.10.p99"),
-    (100, "beats.100.cpu", "beats.100.p99"),
-    (1_000, "beats.1k.cpu", "beats.1k.p99"),
-];
+const BROKERS: i32 = 1_000;
 
 type SharedLatencies = Arc<Mutex<Samples>>;
 
@@ -29,71 +24,52 @@ pub(super) async fn measure(
     workload: &Workload,
     results: &mut Results,
 ) -> Result<()> {
-    let mut cluster = Cluster::start(env, subject, 1, "").await?;
-    let mut brokers = Brokers::default();
-    for (count, cpu_key, p99) in CASES {
-        let cost = brokers.scale_and_measure(count, &mut cluster, workload).await?;
-        results.record(subject, cpu_key, cost.cpu_percent);
-        results.record(subject, p99, cost.latencies.quantile_ms(0.99));
-    }
+    let cost = measure_cost(subject, env, workload, "").await?;
+    results.record(subject, "beats.1k.cpu", cost.cpu_percent);
+    results.record(subject, "beats.1k.p99", cost.latencies.quantile_ms(0.99));
     Ok(())
-}
-
-/// Brokers of one cluster that send heartbeats.
-#[derive(Default)]
-pub(super) struct Brokers {
-    registered: i32,
-    tasks: JoinSet<Result<()>>,
-    latencies: SharedLatencies,
 }
 
 /// What heartbeats cost.
 pub(super) struct Cost {
     /// The controller's share of one core, in percent.
     pub(super) cpu_percent: f64,
-    /// How long each waited.
-    pub(super) latencies: Samples,
+    /// The latency of each heartbeat.
+    latencies: Samples,
 }
 
-impl Brokers {
-    /// Lets further ones come until there are so many, and looks on for a while.
-    pub(super) async fn scale_and_measure(
-        &mut self,
-        count: i32,
-        cluster: &mut Cluster<'_>,
-        workload: &Workload,
-    ) -> Result<Cost> {
-        process::raise_open_file_limit();
-        let (address, pid) = (cluster.nodes[0].address.clone(), cluster.nodes[0].pid());
-        let versions = Arc::clone(cluster.connect().await?.versions());
-        let new_brokers = FakeBrokers::register(cluster, self.registered + 1..=count).await?;
-        self.registered = count;
-        let new_count = new_brokers.brokers().len() as u32;
-        for (index, broker) in (0..).zip(new_brokers.brokers()) {
-            let client = Client::connect_with_versions(&address, &versions).await?;
-            let first_due = Instant::now() + HEARTBEAT_INTERVAL * index / new_count;
-            self.tasks.spawn(send_heartbeats(
-                client,
-                *broker,
-                first_due,
-                Arc::clone(&self.latencies),
-            ));
-        }
-        drop(new_brokers);
-        tokio::time::sleep(2 * HEARTBEAT_INTERVAL).await;
-        take_latencies(&self.latencies);
-        let before = process::cpu_seconds(pid);
-        tokio::time::sleep(workload.heartbeat_duration).await;
-        let cpu_seconds = process::cpu_seconds(pid) - before;
-        if let Some(result) = self.tasks.try_join_next() {
-            result??;
-            bail!("a broker has fallen silent");
-        }
-        Ok(Cost {
-            cpu_percent: cpu_seconds / workload.heartbeat_duration.as_secs_f64() * 100.0,
-            latencies: take_latencies(&self.latencies),
-        })
+/// Starts a controller with these further properties, and measures the heartbeats of its brokers.
+pub(super) async fn measure_cost(
+    subject: Subject,
+    env: &Environment,
+    workload: &Workload,
+    extra_properties: &str,
+) -> Result<Cost> {
+    let mut cluster = Cluster::start(env, subject, 1, extra_properties).await?;
+    let (address, pid) = (cluster.nodes[0].address.clone(), cluster.nodes[0].pid());
+    let versions = Arc::clone(cluster.connect().await?.versions());
+    let fake_brokers = FakeBrokers::register(&mut cluster, 1..=BROKERS).await?;
+    let latencies = SharedLatencies::default();
+    let mut tasks = JoinSet::new();
+    for (index, broker) in (0..).zip(fake_brokers.brokers()) {
+        let client = Client::connect_with_versions(&address, &versions).await?;
+        let first_due = Instant::now() + HEARTBEAT_INTERVAL * index / BROKERS as u32;
+        tasks.spawn(send_heartbeats(client, *broker, first_due, Arc::clone(&latencies)));
     }
+    drop(fake_brokers);
+    tokio::time::sleep(2 * HEARTBEAT_INTERVAL).await;
+    take_latencies(&latencies);
+    let before = process::cpu_seconds(pid);
+    tokio::time::sleep(workload.heartbeat_duration).await;
+    let cpu_seconds = process::cpu_seconds(pid) - before;
+    if let Some(result) = tasks.try_join_next() {
+        result??;
+        bail!("a broker has stopped its heartbeats");
+    }
+    Ok(Cost {
+        cpu_percent: cpu_seconds / workload.heartbeat_duration.as_secs_f64() * 100.0,
+        latencies: take_latencies(&latencies),
+    })
 }
 
 /// Sends heartbeats until one is not answered well.

@@ -1,4 +1,4 @@
-//! Measures reads of historical state in a cluster with 100,000 partitions, and change streams.
+//! Measures streams of changes in a cluster with 100,000 partitions.
 
 use std::time::{Duration, Instant};
 
@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use futures::future::{join_all, try_join_all};
 use testkit::client::Client;
 use testkit::cluster::{Environment, Subject};
-use testkit::http::{self, Watcher};
+use testkit::http::Watcher;
 
 use super::BROKERS;
 use super::scale::{LONG_SESSION_TIMEOUT, create_partitions};
@@ -14,10 +14,9 @@ use super::topics::{CREATE_ONE_TOPIC, name};
 use crate::closed_loop::Job;
 use crate::fake_brokers::start_with_brokers;
 use crate::plan::Workload;
-use crate::report::Results;
+use crate::results::Results;
 use crate::stats::Samples;
 
-/// As the figures are called.
 const PARTITIONS: usize = 100_000;
 const STREAMS: usize = 500;
 /// Pause before each creation: with it some eighty a second.
@@ -33,26 +32,10 @@ pub(super) async fn measure(
 ) -> Result<()> {
     let (mut cluster, _fake_brokers) =
         start_with_brokers(env, subject, 1, LONG_SESSION_TIMEOUT, BROKERS).await?;
-    create_partitions(&mut cluster, workload.history_partitions).await?;
+    create_partitions(&mut cluster, PARTITIONS).await?;
     let mut client = cluster.connect().await?;
-    let http_address = cluster.nodes[0].http_address()?;
-    if workload.history_partitions != PARTITIONS {
-        let partitions = workload.history_partitions;
-        results.add_remark(format!(
-            "The past was that of {partitions} partitions, not of {PARTITIONS}."
-        ));
-    }
-
-    let end = http::get(&http_address, "/v1/cluster").await?.offset();
+    let http_address = cluster.nodes[0].http_address().await?;
     let mut numbers = FIRST_NUMBER..;
-    create_topics(&mut client, &mut numbers, workload.propagations).await?;
-    for (key, offset) in
-        [("history.past", end), ("history.next", end + workload.propagations as i64)]
-    {
-        let start = Instant::now();
-        http::get(&http_address, &format!("/v1/cluster?at={offset}")).await?;
-        results.record(subject, key, ms(start.elapsed()));
-    }
 
     let mut watcher = Watcher::listen(&http_address).await?;
     let mut watch_latencies = Samples::default();
@@ -98,8 +81,4 @@ async fn create_topics(
         latencies.push(start.elapsed());
     }
     Ok(latencies)
-}
-
-fn ms(duration: Duration) -> f64 {
-    duration.as_secs_f64() * 1e3
 }

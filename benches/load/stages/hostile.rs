@@ -14,7 +14,7 @@ use crate::fake_brokers::{Broker, start_with_brokers};
 use crate::idle_and_hostile_clients::{self, HostileClients};
 use crate::plan::Workload;
 use crate::process;
-use crate::report::Results;
+use crate::results::Results;
 use crate::stats::Samples;
 
 const CONNECTIONS: usize = 64;
@@ -33,13 +33,9 @@ pub(super) async fn measure(
     results: &mut Results,
 ) -> Result<()> {
     measure_large_frames(subject, env, workload, results).await?;
-    if subject == Subject::Yakt {
-        measure_many_connections(subject, env, workload, results).await?;
-    }
-    Ok(())
+    measure_many_connections(subject, env, workload, results).await
 }
 
-/// Few enough for a JVM with its ordinary heap, so that both subjects can be compared.
 async fn measure_large_frames(
     subject: Subject,
     env: &Environment,
@@ -75,7 +71,6 @@ async fn measure_many_connections(
     workload: &Workload,
     results: &mut Results,
 ) -> Result<()> {
-    process::raise_open_file_limit();
     let (mut cluster, fake_brokers) = start_with_brokers(env, subject, 1, "", BROKERS).await?;
     let bench = Bench::new(&mut cluster, workload).await?;
     let (address, pid) = (&cluster.nodes[0].address, cluster.nodes[0].pid());
@@ -90,7 +85,8 @@ async fn measure_many_connections(
     results.record(subject, "crowd.idle.rss", process::resident_mb(pid) - baseline_mb);
     let mut hostile = HostileClients::spawn(address, &cluster.id, HOSTILE);
     // They send most requests on connecting. The effect on other clients is a separate figure.
-    let during_connect = bench.run_load(1, 1, workload.warm_up, allocate).await?.result.latencies;
+    let during_connect =
+        bench.run_load(1, 1, 2 * workload.hostile_duration, allocate).await?.result.latencies;
     results.record(subject, "crowd.arrives", during_connect.quantile_ms(1.0));
     let under_load =
         bench.run_load(1, 1, workload.hostile_duration, allocate).await?.result.latencies;

@@ -4,7 +4,7 @@ use testkit::cluster::{Cluster, Environment, Subject};
 
 use crate::plan::Workload;
 use crate::process;
-use crate::report::Results;
+use crate::results::Results;
 
 /// Starts all subjects, leaves them idle, and measures them.
 pub(super) async fn measure(
@@ -17,7 +17,7 @@ pub(super) async fn measure(
     for subject in subjects {
         match Cluster::start(env, *subject, 1, "").await {
             Ok(cluster) => clusters.push((*subject, cluster)),
-            Err(error) => results.record_failure(*subject, format!("idle: {error:#}")),
+            Err(error) => results.record_failure(*subject, format!("{error:#}")),
         }
     }
     // The first half is for settling down; of the second half the processor time is taken.
@@ -31,5 +31,6 @@ pub(super) async fn measure(
             (process::cpu_seconds(pid) - before) / (workload.idle_duration / 2).as_secs_f64();
         results.record(*subject, "idle.rss", process::resident_mb(pid));
         results.record(*subject, "idle.cpu", cpu_share * 100.0);
+        results.record_duration(*subject, workload.idle_duration);
     }
 }

@@ -1,22 +1,26 @@
-//! Measures small writes against one controller and against the leader of three, both cold and warm.
+//! Measures small writes against one warm controller and against the leader of three.
+//!
+//! All runs use the same processes, because a JVM needs minutes to get warm. The topics of each load are deleted
+//! after it, so that every load finds an empty cluster.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::Request;
-use testkit::client::Client;
+use testkit::client::{Client, check_error_code};
 use testkit::cluster::{Cluster, Environment, Subject, quorum_state};
 
 use super::BROKERS;
-use super::topics::{Allocate, CREATE_ONE_TOPIC};
+use super::topics::{Allocate, CREATE_ONE_TOPIC, delete_request, name};
 use crate::closed_loop::{Job, LoadConfig, LoadResult, run_load};
 use crate::fake_brokers::start_with_brokers;
 use crate::floor;
 use crate::plan::Workload;
 use crate::process;
-use crate::report::Results;
+use crate::results::Results;
 use crate::warm_up::WarmUp;
 
 /// The names of these topics begin above those that others have made.
@@ -25,6 +29,10 @@ const FIRST_NUMBER: u64 = 1 << 32;
 const CPU_TIME_REQUESTS: f64 = 10_000.0;
 /// A round of the warm-up has four loads of this length.
 const WARM_UP_LOAD: Duration = Duration::from_secs(1);
+/// Topics in one DeleteTopics request.
+const DELETE_BATCH: usize = 1_000;
+/// The longest wait before a measured load for the work that follows a deletion.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// One controller.
 pub(super) async fn measure(
@@ -36,35 +44,27 @@ pub(super) async fn measure(
     let (mut cluster, fake_brokers) = start_with_brokers(env, subject, 1, "", BROKERS).await?;
     let bench = Bench::new(&mut cluster, workload).await?;
     let allocate = Allocate(fake_brokers.broker(0));
-    let cold = bench.run_load(1, 1, workload.duration, CREATE_ONE_TOPIC).await?;
-    results.record(subject, "create.1.cold", cold.result.latencies.quantile_ms(0.5));
-    let cold = bench.run_load(1, 1, workload.duration / 2, allocate).await?;
-    results.record(subject, "allocate.1.cold", cold.result.latencies.quantile_ms(0.5));
-    results.record(subject, "load.warm_up", bench.warm_up(allocate).await?.as_secs_f64());
-
-    let baseline = floor::measure_round_trip(env.work_dir(), workload.syncs, Duration::ZERO, 0)?;
+    let warm_up = bench.warm_up(subject, allocate).await?;
+    results.record(subject, "load.warm_up", warm_up.as_secs_f64());
+    let disk = floor::measure(env.work_dir(), workload.syncs)?;
+    results.record(subject, "floor.p50", disk.quantile_ms(0.5));
+    results.record(subject, "floor.p99", disk.quantile_ms(0.99));
+    let baseline = floor::measure_round_trip(env.work_dir(), workload.syncs, 0)?;
     results.record(subject, "floor.way", baseline.quantile_ms(0.5));
-    let measurement = bench.run_load(1, 1, workload.duration, CREATE_ONE_TOPIC).await?;
-    results.record(subject, "create.1.p50", measurement.result.latencies.quantile_ms(0.5));
-    results.record(subject, "create.1.p99", measurement.result.latencies.quantile_ms(0.99));
-    let overhead_ms =
-        measurement.result.latencies.quantile_ms(0.5) - results.last(subject, "floor.p50");
-    results.record(subject, "create.1.above", overhead_ms);
-    results.record(
-        subject,
-        "create.1.times",
-        measurement.result.latencies.quantile_ms(0.5) / baseline.quantile_ms(0.5),
-    );
-    results.record(subject, "create.1.cpu", measurement.cpu_seconds);
-    results.record(subject, "create.1.disk", measurement.disk_bytes);
-    let measurement = bench.run_load(64, 1, workload.duration, CREATE_ONE_TOPIC).await?;
-    results.record(subject, "create.64", measurement.result.per_second);
-    results.record(subject, "create.64.p99", measurement.result.latencies.quantile_ms(0.99));
-    results.record(subject, "create.64.cpu", measurement.cpu_seconds);
-    results.record(subject, "create.64.disk", measurement.disk_bytes);
-    let measurement = bench.run_load(8, 8, workload.duration, CREATE_ONE_TOPIC).await?;
-    results.record(subject, "create.8x8", measurement.result.per_second);
-    results.record(subject, "create.8x8.cpu", measurement.cpu_seconds);
+    for _ in 0..workload.runs {
+        let measurement = bench.measure_creation(1, 1).await?;
+        results.record(subject, "create.1.p50", measurement.result.latencies.quantile_ms(0.5));
+        results.record(subject, "create.1.p99", measurement.result.latencies.quantile_ms(0.99));
+        results.record(subject, "create.1.cpu", measurement.cpu_seconds);
+        results.record(subject, "create.1.disk", measurement.disk_bytes);
+        let measurement = bench.measure_creation(64, 1).await?;
+        results.record(subject, "create.64", measurement.result.per_second);
+        results.record(subject, "create.64.p99", measurement.result.latencies.quantile_ms(0.99));
+        results.record(subject, "create.64.cpu", measurement.cpu_seconds);
+        results.record(subject, "create.64.disk", measurement.disk_bytes);
+    }
+    results.record(subject, "create.8x8", bench.measure_creation(8, 8).await?.result.per_second);
+    process::wait_until_idle(bench.pid, SETTLE_TIMEOUT).await;
     let measurement = bench.run_load(1, 1, workload.duration, allocate).await?;
     results.record(subject, "allocate.1.p50", measurement.result.latencies.quantile_ms(0.5));
     let measurement = bench.run_load(64, 1, workload.duration, allocate).await?;
@@ -83,21 +83,18 @@ pub(super) async fn measure_three_nodes(
 ) -> Result<()> {
     let (mut cluster, fake_brokers) = start_with_brokers(env, subject, 3, "", BROKERS).await?;
     let bench = Bench::new(&mut cluster, workload).await?;
-    let warm_up = bench.warm_up(Allocate(fake_brokers.broker(0))).await?;
+    let warm_up = bench.warm_up(subject, Allocate(fake_brokers.broker(0))).await?;
     results.record(subject, "three.warm_up", warm_up.as_secs_f64());
-    let baseline = floor::measure_round_trip(env.work_dir(), workload.syncs, Duration::ZERO, 2)?;
+    let baseline = floor::measure_round_trip(env.work_dir(), workload.syncs, 2)?;
     results.record(subject, "floor.way.three", baseline.quantile_ms(0.5));
-    let measurement = bench.run_load(1, 1, workload.duration, CREATE_ONE_TOPIC).await?;
-    results.record(subject, "three.1.p50", measurement.result.latencies.quantile_ms(0.5));
-    results.record(
-        subject,
-        "three.1.times",
-        measurement.result.latencies.quantile_ms(0.5) / baseline.quantile_ms(0.5),
-    );
-    results.record(subject, "three.1.p99", measurement.result.latencies.quantile_ms(0.99));
-    let measurement = bench.run_load(64, 1, workload.duration, CREATE_ONE_TOPIC).await?;
-    results.record(subject, "three.64", measurement.result.per_second);
-    results.record(subject, "three.64.p99", measurement.result.latencies.quantile_ms(0.99));
+    for _ in 0..workload.runs {
+        let result = bench.measure_creation(1, 1).await?.result;
+        results.record(subject, "three.1.p50", result.latencies.quantile_ms(0.5));
+        results.record(subject, "three.1.p99", result.latencies.quantile_ms(0.99));
+        let result = bench.measure_creation(64, 1).await?.result;
+        results.record(subject, "three.64", result.per_second);
+        results.record(subject, "three.64.p99", result.latencies.quantile_ms(0.99));
+    }
     results.record(subject, "three.elections", bench.elections().await?);
     Ok(())
 }
@@ -151,20 +148,53 @@ impl Bench {
         Ok(f64::from(state.leader_epoch - self.epoch))
     }
 
-    /// Alternates between many and single writes until the latency of single writes has stopped falling. Returns how
-    /// long that took.
-    async fn warm_up(&self, allocate: Allocate) -> Result<Duration> {
+    /// Alternates between the measured loads until none of them gets faster. Returns how long that took.
+    async fn warm_up(&self, subject: Subject, allocate: Allocate) -> Result<Duration> {
+        let (duration_min, duration_max) = match subject {
+            Subject::Yakt => (Duration::ZERO, self.workload.yakt_warm_up_max),
+            _ => (self.workload.apache_warm_up_min, self.workload.apache_warm_up_max),
+        };
         let (start, mut progress) = (Instant::now(), WarmUp::default());
-        while !progress.is_warm() && start.elapsed() < self.workload.warm_up_max {
-            // Few connections create topics, since each topic stays and makes snapshots larger.
-            self.run_load(4, 1, WARM_UP_LOAD, CREATE_ONE_TOPIC).await?;
-            self.run_load(64, 1, WARM_UP_LOAD, allocate).await?;
-            let created =
-                self.run_load(1, 1, WARM_UP_LOAD, CREATE_ONE_TOPIC).await?.result.latencies;
-            let allocated = self.run_load(1, 1, WARM_UP_LOAD, allocate).await?.result.latencies;
-            progress.record_round(&[created.quantile_ms(0.5), allocated.quantile_ms(0.5)]);
+        while start.elapsed() < if progress.is_warm() { duration_min } else { duration_max } {
+            let loads = [
+                self.create_and_delete(64, 1, WARM_UP_LOAD).await?,
+                self.run_load(64, 1, WARM_UP_LOAD, allocate).await?,
+                self.create_and_delete(1, 1, WARM_UP_LOAD).await?,
+                self.run_load(1, 1, WARM_UP_LOAD, allocate).await?,
+            ];
+            progress.record_round(&loads.map(|load| load.result.latencies.quantile_ms(0.5)));
         }
         Ok(start.elapsed())
+    }
+
+    /// One measured load of CreateTopics.
+    async fn measure_creation(&self, connections: usize, depth: usize) -> Result<Measurement> {
+        process::wait_until_idle(self.pid, SETTLE_TIMEOUT).await;
+        self.create_and_delete(connections, depth, self.workload.duration).await
+    }
+
+    /// Measures a load of CreateTopics, and then deletes its topics.
+    async fn create_and_delete(
+        &self,
+        connections: usize,
+        depth: usize,
+        duration: Duration,
+    ) -> Result<Measurement> {
+        let first_number = self.sequence.load(Ordering::Relaxed);
+        let measurement = self.run_load(connections, depth, duration, CREATE_ONE_TOPIC).await?;
+        let numbers: Vec<u64> = (first_number..self.sequence.load(Ordering::Relaxed)).collect();
+        let mut client =
+            Client::connect_with_versions(&self.address, self.client.versions()).await?;
+        for batch in numbers.chunks(DELETE_BATCH) {
+            let request = delete_request(batch.iter().map(|number| name(*number, 0)));
+            for topic in client.call(&request).await?.responses {
+                // A load that reaches its limit of requests skips some numbers.
+                if topic.error_code != ResponseError::UnknownTopicOrPartition.code() {
+                    check_error_code(topic.error_code)?;
+                }
+            }
+        }
+        Ok(measurement)
     }
 
     /// Keeps so many connections busy with so many requests each.

@@ -11,7 +11,7 @@ use super::scale;
 use super::topics::CREATE_ONE_TOPIC;
 use crate::fake_brokers::start_with_brokers;
 use crate::plan::Workload;
-use crate::report::Results;
+use crate::results::Results;
 use crate::stats::median;
 
 const BROKERS: i32 = 1_000;
@@ -29,7 +29,7 @@ pub(super) async fn measure(
     let (mut cluster, _fake_brokers) =
         start_with_brokers(env, subject, 1, scale::LONG_SESSION_TIMEOUT, BROKERS).await?;
     scale::create_partitions(&mut cluster, PARTITIONS).await?;
-    let http_address = cluster.nodes[0].http_address()?;
+    let http_address = cluster.nodes[0].http_address().await?;
     // Some partitions have all their replicas on the first third of the brokers.
     let broker_ids: Vec<_> = (1..=BROKERS / 3).map(|id| id.to_string()).collect();
     let broker_ids = broker_ids.join(",");

@@ -8,7 +8,7 @@ use testkit::cluster::{Environment, Subject};
 use super::{BROKERS, scale};
 use crate::background_command::BackgroundCommand;
 use crate::fake_brokers::start_with_brokers;
-use crate::report::Results;
+use crate::results::Results;
 
 const PARTITIONS: usize = 100_000;
 

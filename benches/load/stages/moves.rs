@@ -11,7 +11,7 @@ use super::scale;
 use super::topics::{CREATE_ONE_TOPIC, Heartbeat};
 use crate::fake_brokers::start_with_brokers;
 use crate::plan::Workload;
-use crate::report::Results;
+use crate::results::Results;
 
 const PARTITIONS: usize = 100_000;
 

@@ -14,7 +14,7 @@ use super::topics::{CREATE_ONE_TOPIC, Create};
 use crate::closed_loop::{LoadConfig, run_load};
 use crate::fake_brokers::start_with_brokers;
 use crate::plan::Workload;
-use crate::report::Results;
+use crate::results::Results;
 use crate::stats::median;
 
 const RULES: usize = 100;
@@ -24,7 +24,7 @@ const TOPICS: u64 = 100_000;
 const BATCH: Create = Create { topics: 1_000, partitions: 1 };
 const CONNECTIONS: usize = 64;
 /// Loads with and without the rules alternate so many times, because the cluster grows with each.
-const ROUNDS: usize = 6;
+const ROUNDS: usize = 4;
 
 pub(super) async fn measure(
     env: &Environment,
@@ -80,7 +80,7 @@ async fn measure_list(env: &Environment, workload: &Workload, results: &mut Resu
     // The topics above violate this rule. Those of the load have longer numbers.
     let violated_rule = "old.topics=bench-[0-9]{1,3}-.*\nold.partitions=2..\n";
     set_rules(env, &cluster, Some(rules(violated_rule))).await?;
-    let http_address = cluster.nodes[0].http_address()?;
+    let http_address = cluster.nodes[0].http_address().await?;
     let list = async || {
         let response = http::get(&http_address, "/v1/policy?limit=100").await?;
         ensure!(

@@ -12,10 +12,9 @@ use super::BROKERS;
 use super::topics::{CREATE_ONE_TOPIC, name};
 use crate::closed_loop::{Job, LoadConfig, run_load};
 use crate::fake_brokers::start_with_brokers;
-use crate::floor;
 use crate::observer::Observer;
 use crate::plan::Workload;
-use crate::report::Results;
+use crate::results::Results;
 use crate::stats::Samples;
 
 const OBSERVERS: usize = 50;
@@ -30,10 +29,6 @@ pub(super) async fn measure(
     workload: &Workload,
     results: &mut Results,
 ) -> Result<()> {
-    let sync_latencies = floor::measure(env.work_dir(), workload.propagations, PAUSE)?;
-    results.record(subject, "floor.rested", sync_latencies.quantile_ms(0.5));
-    let baseline = floor::measure_round_trip(env.work_dir(), workload.propagations, PAUSE, 0)?;
-    results.record(subject, "floor.way.rested", baseline.quantile_ms(0.5));
     let (mut cluster, _fake_brokers) = start_with_brokers(env, subject, 1, "", BROKERS).await?;
     let mut client = cluster.connect().await?;
     let address = &cluster.nodes[0].address;
@@ -53,14 +48,6 @@ pub(super) async fn measure(
     }
     results.record(subject, "observer.p50", latencies.from_request.quantile_ms(0.5));
     results.record(subject, "observer.p99", latencies.from_request.quantile_ms(0.99));
-    let overhead_ms = latencies.from_request.quantile_ms(0.5) - results.last(subject, "floor.p50");
-    results.record(subject, "observer.above", overhead_ms);
-    results.record(
-        subject,
-        "observer.times",
-        latencies.from_request.quantile_ms(0.5) / baseline.quantile_ms(0.5),
-    );
-    results.record(subject, "observer.answer", latencies.from_response.quantile_ms(0.5));
 
     let mut latencies = PropagationLatencies::default();
     for replica in 1..OBSERVERS {
@@ -71,16 +58,14 @@ pub(super) async fn measure(
         latencies.measure_creation(&mut client, &mut observers, number).await?;
     }
     results.record(subject, "observers.p50", latencies.from_request.quantile_ms(0.5));
-    results.record(subject, "observers.answer", latencies.from_response.quantile_ms(0.5));
-    results.record(subject, "observers.answer.p99", latencies.from_response.quantile_ms(0.99));
+    results.record(subject, "observers.p99", latencies.from_request.quantile_ms(0.99));
     Ok(())
 }
 
-/// From the request, and from its answer, to the committed record at the last observer.
+/// From the request to the committed record at the last observer.
 #[derive(Default)]
 struct PropagationLatencies {
     from_request: Samples,
-    from_response: Samples,
 }
 
 impl PropagationLatencies {
@@ -95,10 +80,7 @@ impl PropagationLatencies {
         let request = CREATE_ONE_TOPIC.request(number);
         let name = name(number, 0);
         let start = Instant::now();
-        let responded_at = async {
-            CREATE_ONE_TOPIC.check(&client.call(&request).await?)?;
-            anyhow::Ok(Instant::now())
-        };
+        let response = async { CREATE_ONE_TOPIC.check(&client.call(&request).await?) };
         let arrivals = try_join_all(
             observers.iter_mut().map(|observer| observer.wait_for_record(name.as_bytes())),
         );
@@ -106,11 +88,9 @@ impl PropagationLatencies {
             let result = tokio::time::timeout(REQUEST_TIMEOUT, arrivals).await;
             result.context("an observer waits in vain")?
         };
-        let (responded_at, arrivals) = tokio::try_join!(responded_at, arrivals)?;
+        let ((), arrivals) = tokio::try_join!(response, arrivals)?;
         let last = arrivals.into_iter().max().context("there is no observer")?;
         self.from_request.push(last.duration_since(start));
-        // Some see it before the answer arrives.
-        self.from_response.push(last.saturating_duration_since(responded_at));
         for observer in observers {
             observer.send_fetch().await?;
         }

@@ -31,9 +31,12 @@ pub(super) struct Create {
 /// One topic of one partition.
 pub(super) const CREATE_ONE_TOPIC: Create = Create { topics: 1, partitions: 1 };
 
+/// The text before the number in the name of a topic.
+pub(super) const NAME_PREFIX: &str = "bench-";
+
 /// The name of one topic in one request.
 pub(super) fn name(number: u64, topic: u64) -> String {
-    format!("bench-{number}-{topic}-topic")
+    format!("{NAME_PREFIX}{number}-{topic}-topic")
 }
 
 impl Job for Create {
@@ -82,16 +85,19 @@ impl Job for Delete {
     type Request = DeleteTopicsRequest;
 
     fn request(self, number: u64) -> DeleteTopicsRequest {
-        let topics = (0..self.topics).map(|topic| {
-            let name = TopicName(StrBytes::from_string(name(number, topic)));
-            DeleteTopicState::default().with_name(Some(name))
-        });
-        DeleteTopicsRequest::default().with_topics(topics.collect()).with_timeout_ms(TIMEOUT_MS)
+        delete_request((0..self.topics).map(|topic| name(number, topic)))
     }
 
     fn check(self, response: &DeleteTopicsResponse) -> Result<()> {
         response.responses.iter().try_for_each(|topic| check_error_code(topic.error_code))
     }
+}
+
+/// The request that deletes these topics.
+pub(super) fn delete_request(names: impl Iterator<Item = String>) -> DeleteTopicsRequest {
+    let names = names.map(|name| TopicName(StrBytes::from_string(name)));
+    let topics = names.map(|name| DeleteTopicState::default().with_name(Some(name)));
+    DeleteTopicsRequest::default().with_topics(topics.collect()).with_timeout_ms(TIMEOUT_MS)
 }
 
 /// Creates topics that one broker leads; brokers 1 to `follower_count` hold the other two replicas by turns.

@@ -322,12 +322,18 @@ impl<'a> Cluster<'a> {
 }
 
 impl Node {
-    /// Where YAKt's HTTP listens, as the startup banner says.
-    pub fn http_address(&self) -> Result<String> {
-        let log = std::fs::read_to_string(self.directory.join("log"))?;
-        let mut lines = log.lines().rev();
-        let address = lines.find_map(|line| line.trim().strip_prefix("HTTP "));
-        Ok(address.context("no HTTP listener is in the log")?.trim().to_owned())
+    /// The address of YAKt's HTTP listener. Waits for the startup banner, which can follow the first responses.
+    pub async fn http_address(&self) -> Result<String> {
+        let start = Instant::now();
+        while start.elapsed() < START_TIMEOUT {
+            let log = std::fs::read_to_string(self.directory.join("log"))?;
+            let mut lines = log.split_inclusive('\n').rev().filter(|line| line.ends_with('\n'));
+            if let Some(address) = lines.find_map(|line| line.trim().strip_prefix("HTTP ")) {
+                return Ok(address.trim().to_owned());
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        bail!("no HTTP listener is in the log")
     }
 
     /// The process id; 0 if the node is stopped.

@@ -1,0 +1,69 @@
+//! Measures writes and heartbeats while clients request the Metadata of all topics without a pause.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use futures::future::try_join_all;
+use kafka_protocol::messages::MetadataRequest;
+use testkit::client::Client;
+use testkit::cluster::Subject;
+
+use super::{CHANGE_INTERVAL, LargeCluster};
+use crate::canary::{self, Canary};
+use crate::kafka_reader::{KafkaReader, encode_frame};
+use crate::plan::Workload;
+use crate::results::Results;
+use crate::stages::topics::Heartbeat;
+use crate::stats::Samples;
+
+const CLIENTS: [usize; 3] = [0, 1, 8];
+/// A partition takes more than this in a response. A shorter response is an error, and was not served.
+const PARTITION_BYTES_MIN: usize = 24;
+
+pub(super) async fn measure(
+    node: &mut LargeCluster<'_>,
+    workload: &Workload,
+    results: &mut Results,
+) -> Result<()> {
+    let client = Client::connect(&node.address).await?;
+    let frame = encode_frame(&MetadataRequest::default().with_topics(None), client.versions())?;
+    let duration = workload.duration * 2 / 3;
+    for clients in (0..workload.runs).flat_map(|_| CLIENTS) {
+        let heartbeat = Heartbeat(node.fake_brokers.broker(0));
+        let heartbeats = Canary::start(&node.address, heartbeat, CHANGE_INTERVAL, 0).await;
+        let changes = node.start_changes().await;
+        let start = Instant::now();
+        let readers = (0..clients).map(|_| request_repeatedly(node, &frame, duration));
+        let (responses, ()) = tokio::join!(try_join_all(readers), tokio::time::sleep(duration));
+        let seconds = start.elapsed().as_secs_f64();
+        let mut record = |name: &str, value| {
+            results.record(Subject::Yakt, &format!("metadata.{clients}.{name}"), value);
+        };
+        record("create", canary::latencies(&changes.stop().await?).quantile_ms(1.0));
+        record("heartbeat", canary::latencies(&heartbeats.stop().await?).quantile_ms(1.0));
+        let responses: Samples = responses?.into_iter().flatten().collect();
+        if clients > 0 {
+            record("rate", responses.len() as f64 / seconds);
+            record("max", responses.quantile_ms(1.0));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the latency of each request. The last one is completed after the duration.
+async fn request_repeatedly(
+    node: &LargeCluster<'_>,
+    frame: &[u8],
+    duration: Duration,
+) -> Result<Vec<Duration>> {
+    let mut reader = KafkaReader::connect(&node.address).await?;
+    let start = Instant::now();
+    let mut latencies = Vec::new();
+    while start.elapsed() < duration {
+        let sent_at = Instant::now();
+        let bytes = reader.send(frame).await?;
+        ensure!(bytes > node.partitions * PARTITION_BYTES_MIN, "Metadata has only {bytes} bytes");
+        latencies.push(sent_at.elapsed());
+    }
+    Ok(latencies)
+}
