@@ -11,24 +11,20 @@ from pathlib import Path
 from typing import Any
 
 from run_examples import comparable
+from source_patterns import REPOSITORY, ROW, SECURITY_ROW, SETTINGS, actions, defaults, missing_metrics, missing_security_keys
 
 from harness import ports
 from harness.cluster import free_address
 from harness.node import Node
 
 DIFFERENCES_MAX = 40
-REPOSITORY = Path(__file__).parents[2]
 REFERENCE = REPOSITORY / "docs" / "reference"
-SETTINGS = REPOSITORY / "src" / "settings"
 NOTE = "<!-- Written by scripts/suites/manual --write-reference. -->"
 Json = Any
 
 
 # Configuration
 
-ROW = re.compile(r'SupportedKey::(text|number|flag)\(\s*"([^"]+)"(.*?),?\s*"((?:[^"\\]|\\.)*)"\),\n', re.DOTALL)
-FIELD = re.compile(r"pub (\w+): [^=]+ = (.+),\n")
-SECURITY_ROW = re.compile(r'^    key\("([^"]+)", "([^"]*)", "([^"]+)"\),$', re.MULTILINE)
 # Defaults that are not numbers. The source has them as values, not as text.
 TEXTS = {
     "process.roles": "controller",
@@ -64,23 +60,6 @@ GROUPS = [
     ("Connections", "socket.request.max.bytes"),
     ("YAKt's own keys", "yakt.http.listeners"),
 ]
-
-
-def defaults() -> dict[str, str]:
-    """The defaults of the fields of `Settings`, where they are numbers or flags."""
-    code = SETTINGS.with_suffix(".rs").read_text()
-    constants = {"SEGMENT_BYTES": "100 * 1024 * 1024", "i32::MAX": str(2**31 - 1)}
-    found = {}
-    for name, value in FIELD.findall(code):
-        for constant, number in constants.items():
-            value = value.replace(constant, number)
-        if re.fullmatch(r"[\d_ *<]+", value):
-            found[name] = str(eval(value))
-        elif value in ("true", "false"):
-            found[name] = value
-        elif number := re.fullmatch(r"BrokerId\((\d+)\)", value):
-            found[name] = number.group(1)
-    return found
 
 
 def configuration() -> str:
@@ -128,20 +107,6 @@ def configuration() -> str:
 
 def code_of(value: str) -> str:
     return f"`{value}`" if value else ""
-
-
-def missing_security_keys() -> list[str]:
-    """Keys that the source reads and the table lacks."""
-    listed = {name for name, _, _ in SECURITY_ROW.findall((SETTINGS / "security_keys.rs").read_text())}
-    files = [SETTINGS / "tls.rs", SETTINGS / "sasl.rs"]
-    code = "".join(file.read_text().split("#[cfg(test)]")[0] for file in files)
-    read = set(re.findall(r'"((?:ssl|sasl)\.[a-z.]+[a-z])"', code)) - {"ssl.keystore", "ssl.truststore"}
-    only_java = set(re.findall(r'"([^"]+)"', code.split("const JAVA_ONLY_KEYS")[1].split("];")[0]))
-    oauth = "".join(
-        (SETTINGS / "sasl" / it).read_text().split("#[cfg(test)]")[0] for it in ("oauth.rs", "oauth_client.rs")
-    )
-    read |= {f"sasl.oauthbearer.{it}" for it in re.findall(r'(?:text|key_or_option|number)\(\s*"([a-z.]+)"', oauth) if "." in it}
-    return sorted(read - only_java - listed)
 
 
 # Commands
@@ -209,12 +174,6 @@ CONDITIONAL_METRICS = [
 ]
 
 
-def missing_metrics(text: str) -> list[str]:
-    """YAKt's own metrics that the source exports and the page lacks."""
-    code = (REPOSITORY / "src" / "http" / "metrics_page.rs").read_text().split("#[cfg(test)]\nmod tests {")[0]
-    return sorted({it for it in re.findall(r'"(yakt_\w+)"', code) if f"| `{it}` |" not in text})
-
-
 def metrics(node: SampleNode) -> str:
     lines = node.request("GET", "/metrics")[1].splitlines()
     about = dict(it.split(" ", 3)[2:] for it in lines if it.startswith("# HELP"))
@@ -268,12 +227,6 @@ def section_of(path: str) -> int:
     if path.startswith("/v1/"):
         return 0
     return 1 if path in ("/healthz", "/readyz", "/metrics", "/openapi.json") else 2
-
-
-def actions() -> str:
-    code = (REPOSITORY / "src" / "describe.rs").read_text()
-    listed = code.split("pub const ACTIONS")[1].split("];")[0]
-    return ", ".join(f"`{name}`" for name in re.findall(r'"([^"]+)"', listed))
 
 
 def meaning(parameter: Json) -> str:
