@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from run_examples import comparable
-from source_patterns import REPOSITORY, ROW, SECURITY_ROW, SETTINGS, actions, defaults, missing_metrics, missing_security_keys
+from source_patterns import REPOSITORY, check_metric_names, read_actions, read_security_keys, read_supported_keys, require_all
 
 from harness import ports
 from harness.cluster import free_address
@@ -40,6 +40,16 @@ TEXTS = {
     "yakt.http.writes": "",
     "remote.log.storage.system.enable": "false",
 }
+# Numbers and flags without a default. Any other one must have a default in `Settings` or in TEXTS.
+UNSET_BY_DEFAULT = {
+    "offsets.topic.replication.factor",
+    "transaction.state.log.replication.factor",
+    "transaction.state.log.min.isr",
+    "share.coordinator.state.topic.replication.factor",
+    "share.coordinator.state.topic.min.isr",
+    "max.connections.per.ip",
+    "max.connection.creation.rate",
+}
 VARIABLES = [
     "| variable | sets |",
     "| --- | --- |",
@@ -62,10 +72,17 @@ GROUPS = [
 ]
 
 
-def configuration() -> str:
-    values = defaults()
-    code = (SETTINGS / "supported_keys.rs").read_text()
+def configuration(yakt: Path) -> str:
+    run_help = read_help(yakt, "run")
+    keys = read_supported_keys(run_help)
     heads = {first: title for title, first in GROUPS}
+    listed_keys = [*TEXTS, *UNSET_BY_DEFAULT, *heads]
+    require_all(listed_keys, (key.name for key in keys), "TEXTS, UNSET_BY_DEFAULT or GROUPS has unknown keys")
+    require_all(
+        (key.name for key in keys if key.kind != "text" and key.default is None),
+        [*TEXTS, *UNSET_BY_DEFAULT],
+        "source_patterns.py finds no default for keys that are neither in TEXTS nor in UNSET_BY_DEFAULT",
+    )
     text = [
         "# Configuration keys",
         NOTE,
@@ -77,13 +94,12 @@ def configuration() -> str:
         "Files are read as Java reads them: write a letter beyond ASCII like `\\u00fc`, and a backslash twice. UTF-16 and byte-order marks are read, too.",
     ]
     table: list[str] = []
-    for kind, name, body, about in ROW.findall(code):
+    for name, kind, field_default, about in keys:
         if name in heads:
             text += ["\n".join(table)] * bool(table)
             table = ["| key | type | default | meaning |", "| --- | --- | --- | --- |"]
             text.append(f"## {heads[name]}")
-        field = re.search(r"settings\.(\w+) = ", body)
-        default = TEXTS.get(name, values.get(field.group(1), "") if field else "")
+        default = TEXTS.get(name, field_default or "")
         about = about.replace("|", "\\|")
         table.append(f"| `{name}` | {kind} | {code_of(default)} | {about} |")
     text.append("\n".join(table))
@@ -94,8 +110,7 @@ def configuration() -> str:
             "[Secure a cluster](../secure-cluster.md) has complete files."
         ),
     ]
-    keys = SECURITY_ROW.findall((SETTINGS / "security_keys.rs").read_text())
-    rows = [f"| `{name}` | {code_of(default)} | {about} |" for name, default, about in keys]
+    rows = [f"| `{name}` | {code_of(default)} | {about} |" for name, default, about in read_security_keys(run_help)]
     text.append("\n".join(["| key | default | meaning |", "| --- | --- | --- |", *rows]))
     text += [
         "## Environment variables",
@@ -112,12 +127,13 @@ def code_of(value: str) -> str:
 # Commands
 
 
+def read_help(yakt: Path, *words: str) -> str:
+    return subprocess.run([yakt, *words, "--help"], capture_output=True, text=True, check=True, env={"COLUMNS": "120"}).stdout
+
+
 def commands(yakt: Path) -> str:
     def help_of(*words: str) -> str:
-        done = subprocess.run(
-            [yakt, *words, "--help"], capture_output=True, text=True, check=True, env={"COLUMNS": "120"}
-        )
-        return done.stdout.split("\nA FILE that describes a controller")[0].strip()
+        return read_help(yakt, *words).split("\nA FILE that describes a controller")[0].strip()
 
     names = re.findall(r"^  ([a-z-]+) ", help_of().split("\nOptions:")[0], re.MULTILINE)
     text = [
@@ -253,7 +269,8 @@ def http(node: SampleNode) -> str:
             '- An error is `{"error": "…"}`. 503: nothing was written. 504: the change may have been written; `outcome` says if it was.'
         ),
     ]
-    text.append(f"The values of `action` are {actions()}. The part before the dot selects all of its kind.")
+    actions = ", ".join(f"`{name}`" for name in read_actions())
+    text.append(f"The values of `action` are {actions}. The part before the dot selects all of its kind.")
     calls = Calls(node)
     sections = set()
     for path, operations in sorted(document["paths"].items(), key=lambda it: (section_of(it[0]), it[0])):
@@ -383,18 +400,18 @@ def main() -> None:
     parser.add_argument("--folder", type=Path, required=True)
     parser.add_argument("--write", action="store_true")
     arguments = parser.parse_args()
-    failures = [f"src/settings/security_keys.rs: {it} is missing" for it in missing_security_keys()]
     node = SampleNode(arguments.yakt, arguments.folder)
     try:
         pages = {
             "http": http(node),
             "metrics": metrics(node),
             "commands": commands(arguments.yakt),
-            "configuration": configuration(),
+            "configuration": configuration(arguments.yakt),
         }
     finally:
         node.stop(30)
-    failures += [f"CONDITIONAL_METRICS: {it} is missing" for it in missing_metrics(pages["metrics"])]
+    check_metric_names(pages["metrics"])
+    failures = []
     for name, text in pages.items():
         file = REFERENCE / f"{name}.md"
         old = file.read_text() if file.exists() else ""
