@@ -43,6 +43,8 @@ with StockCluster("first", controllers=1, brokers=3) as cluster:
     cluster.add_broker(2, **UNTOUCHED)
     cluster.add_broker(3, **UNTOUCHED)
     until("all brokers hold it", lambda: replicas(cluster) == {(3, 3)})
+    # The next request can go to another broker, which must know the new replicas, too.
+    cluster.settle()
     say(f"after two more brokers have come: {replicas(cluster)}")
     clients.create_topic_on(cluster.at_brokers, "kept", [2, 3])
     say(f"another group begins: {clients.produce(at, 'kept', range(100))} written, {len(clients.read_by_group(at, 'kept', 'late', 60))} read")
