@@ -72,6 +72,7 @@ const ASSETS: &[Asset] = assets! {
     "parts.js" SCRIPT,
     "plan.js" SCRIPT,
     "policy.js" SCRIPT,
+    "reading_position.js" SCRIPT,
     "request.js" SCRIPT,
     "settings.js" SCRIPT,
     "time_bar.js" SCRIPT,

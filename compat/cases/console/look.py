@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+import reading_position
 import usability
 from browser import chromium
 from cluster import CONTROLLERS, ConsoleCluster
@@ -366,6 +367,10 @@ LOOKS: list[Callable[[Look], None]] = [
     a_decommission_shows_its_moves,
     older_changes_leave_none_out,
     usability.long_lists_keep_page_order_and_position,
+    reading_position.position_survives_timers_that_fire_during_back,
+    reading_position.position_is_saved_without_a_pause_after_scrolling,
+    reading_position.position_waits_for_a_slow_list,
+    reading_position.scrolling_ends_the_wait_for_a_slow_list,
     seven_tabs_live_beside_each_other,
     a_controller_that_dies_is_a_problem,
     a_stopped_node_says_that_the_page_is_old,

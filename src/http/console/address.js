@@ -2,6 +2,7 @@
 // reload and the Back button show the same.
 
 import { observable } from "./observable.js";
+import { enterHistoryEntry, keepReadingPosition } from "./reading_position.js";
 
 /**
  * @typedef {object} Address
@@ -11,8 +12,6 @@ import { observable } from "./observable.js";
  * @property {number | null} at  the moment, milliseconds since 1970; null: now, and it follows along
  * @property {number | null} mark  the moment that others are compared with
  */
-
-const SCROLL_PAUSE_MS = 100;
 
 export const address = observable(read());
 
@@ -71,7 +70,7 @@ export function go(changes, isTyping = false) {
   const url = `${location.pathname}${moments.size > 0 ? `?${moments}` : ""}${hash}`;
   if (isTyping) history.replaceState(history.state, "", url);
   else history.pushState(null, "", url);
-  address.update(read());
+  showAddress();
 }
 
 /**
@@ -89,37 +88,17 @@ export function filter(changes, isTyping = false) {
   go({ query }, isTyping);
 }
 
-/** Follows links and the Back button, and keeps the reading position of each address. */
+/** Follows links and the Back button. */
 export function followAddress() {
-  history.scrollRestoration = "manual";
-  let wanted = history.state?.scroll ?? 0;
-  let timer = 0;
-  const settle = () => {
-    // A list that is still loading is not long enough yet.
-    if (wanted > 0 && document.documentElement.scrollHeight - innerHeight >= wanted) {
-      scrollTo(0, wanted);
-      wanted = 0;
-    }
-  };
-  const move = () => {
-    wanted = history.state?.scroll ?? 0;
-    const { screen, name } = address.now;
-    address.update(read());
-    if (wanted === 0 && (screen !== address.now.screen || name !== address.now.name)) scrollTo(0, 0);
-    settle();
-  };
-  addEventListener("popstate", move);
-  addEventListener("hashchange", move);
-  new ResizeObserver(settle).observe(document.body);
-  addEventListener("scroll", () => {
-    clearTimeout(timer);
-    timer = setTimeout(() => history.replaceState({ scroll: Math.round(scrollY) }, ""), SCROLL_PAUSE_MS);
-  });
-  for (const event of ["wheel", "touchmove", "keydown"]) {
-    addEventListener(event, () => {
-      wanted = 0;
-    });
-  }
+  keepReadingPosition();
+  addEventListener("popstate", showAddress);
+  addEventListener("hashchange", showAddress);
+}
+
+function showAddress() {
+  const next = read();
+  enterHistoryEntry(next.screen !== address.now.screen || next.name !== address.now.name);
+  address.update(next);
 }
 
 /**
