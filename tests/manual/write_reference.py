@@ -11,7 +11,14 @@ from pathlib import Path
 from typing import Any
 
 from run_examples import comparable
-from source_patterns import REPOSITORY, check_metric_names, read_actions, read_security_keys, read_supported_keys, require_all
+from source_patterns import (
+    REPOSITORY,
+    check_metric_names,
+    read_actions,
+    read_security_keys,
+    read_supported_keys,
+    require_all,
+)
 
 from harness import ports
 from harness.cluster import free_address
