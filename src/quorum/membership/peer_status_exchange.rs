@@ -181,19 +181,7 @@ pub(crate) async fn query_member(
 ) -> Result<(Option<PeerConnection>, SupportedFormats)> {
     let member = identities.member(id).context("it is no longer a member")?;
     let Some(mut connection) = existing else {
-        let connect_result =
-            connect::connect(identities, id, member.clone(), REQUEST_TIMEOUT).await;
-        let mut connection = connect_result.context(NoConnection)?;
-        connection.time_limit = REQUEST_TIMEOUT;
-        let result = hello::send_hello(identities, &mut connection, id, &member, "").await;
-        let (reply, _) = result.context(NoConnection)?;
-        if reply.status == PeerStatus::OtherIdentity && reply.identity.node == id {
-            // It has a new directory and possibly another log; both must be checked.
-            let current = Member { directory_id: reply.identity.directory, ..member };
-            request_formats(identities, log, &mut connection, id, &current).await?;
-            bail!("it has a new directory");
-        }
-        ensure!(reply.status == PeerStatus::Accepted, "its status is {:?}", reply.status);
+        let mut connection = open_connection(identities, log, id, &member).await?;
         return match request_formats(identities, log, &mut connection, id, &member).await? {
             None => Ok((None, request_formats_again(identities, log, id, &member).await?)),
             Some(peer_formats) => Ok((Some(connection), peer_formats)),
@@ -203,6 +191,28 @@ pub(crate) async fn query_member(
     Ok((Some(connection), peer_formats.context("it closed the connection")?))
 }
 
+/// Connects to a member and sends Hello. An error unless the member accepts it.
+async fn open_connection(
+    identities: &PeerIdentities,
+    log: &RaftLog,
+    id: u64,
+    member: &Member,
+) -> Result<PeerConnection> {
+    let connect_result = connect::connect(identities, id, member.clone(), REQUEST_TIMEOUT).await;
+    let mut connection = connect_result.context(NoConnection)?;
+    connection.time_limit = REQUEST_TIMEOUT;
+    let hello_result = hello::send_hello(identities, &mut connection, id, member, "").await;
+    let (reply, _) = hello_result.context(NoConnection)?;
+    if reply.status == PeerStatus::OtherIdentity && reply.identity.node == id {
+        // It has a new directory and possibly another log; both must be checked.
+        let current = Member { directory_id: reply.identity.directory, ..member.clone() };
+        request_formats(identities, log, &mut connection, id, &current).await?;
+        bail!("it has a new directory");
+    }
+    ensure!(reply.status == PeerStatus::Accepted, "its status is {:?}", reply.status);
+    Ok(connection)
+}
+
 /// Distinguishes a node of the first release from one that has stopped, after it closed a new connection.
 async fn request_formats_again(
     identities: &PeerIdentities,
@@ -210,10 +220,7 @@ async fn request_formats_again(
     id: u64,
     member: &Member,
 ) -> Result<SupportedFormats> {
-    let connect_result = connect::connect(identities, id, member.clone(), REQUEST_TIMEOUT).await;
-    let mut connection = connect_result.context(NoConnection)?;
-    connection.time_limit = REQUEST_TIMEOUT;
-    hello::send_hello(identities, &mut connection, id, member, "").await.context(NoConnection)?;
+    let mut connection = open_connection(identities, log, id, member).await?;
     let formats = request_formats(identities, log, &mut connection, id, member).await?;
     Ok(formats.unwrap_or(SupportedFormats::UNREPORTED))
 }
