@@ -7,6 +7,9 @@
 //! no election. The election itself is openraft's ordinary one. Nothing but the time of an election depends on the
 //! lease: barriers ask a majority, and do not read the clock.
 //!
+//! So one voter of three that misses the crash delays the election until its lease ends. Every node that can vote
+//! watches the leader, from the moment that it knows the leader's address.
+//!
 //! openraft does not renew an ended lease within a term. So a voter that was refused by a living leader grants
 //! pre-votes until the term ends, and a second voter that loses contact can then replace that leader.
 //!
@@ -23,10 +26,10 @@ use openraft::raft::TransferLeaderRequest;
 use tokio::time::{Instant, sleep};
 
 use crate::quorum::apply::state_machine::StateMachine;
-use crate::quorum::openraft_types::{TypeConfig, Vote};
+use crate::quorum::openraft_types::{Member, TypeConfig, Vote};
+use crate::quorum::peers::hello;
 use crate::quorum::peers::identity_check::PeerIdentities;
 use crate::quorum::peers::peer_connection::PeerConnection;
-use crate::quorum::peers::{connect, hello};
 
 /// The pause before a new connection. The listener of an ending process may outlive its connections by a moment.
 const RECONNECT_PAUSE_MIN: Duration = Duration::from_millis(1);
@@ -64,7 +67,8 @@ impl LeaderWatch {
                 }
                 // Only a new leader ends this, since the leader may accept connections again.
                 loop {
-                    self.wait_for_crash(vote.leader_id.voted_for).await;
+                    wait_for_crash(&self.identities, vote.leader_id.voted_for, self.heartbeat)
+                        .await;
                     self.replace_leader(vote).await?;
                 }
             };
@@ -77,40 +81,6 @@ impl LeaderWatch {
                 return pending().await;
             }
         }
-    }
-
-    /// Returns when the leader refuses a connection after it has accepted one.
-    async fn wait_for_crash(&self, leader: u64) {
-        let mut has_accepted = false;
-        let mut pause = RECONNECT_PAUSE_MIN;
-        loop {
-            match self.connect(leader).await {
-                Ok(mut connection) => {
-                    has_accepted = true;
-                    let opened_at = Instant::now();
-                    connection.wait_closed().await;
-                    if opened_at.elapsed() >= RECONNECT_PAUSE_MAX {
-                        pause = RECONNECT_PAUSE_MIN;
-                    }
-                }
-                Err(error) if has_accepted && is_connection_refused(&error) => return,
-                Err(_) => {}
-            }
-            sleep(pause).await;
-            pause = RECONNECT_PAUSE_MAX.min(pause * 2);
-        }
-    }
-
-    /// Hello makes the leader count the connection as a controller's, so that clients cannot displace it.
-    async fn connect(&self, leader: u64) -> Result<PeerConnection> {
-        let identities = &self.identities;
-        let member = identities.member(leader).filter(|_| identities.is_member());
-        let member = member.context("the leader or this node is not a member")?;
-        let mut connection =
-            connect::connect(identities, leader, member.clone(), hello::RESPONSE_TIMEOUT).await?;
-        let (_, response) =
-            hello::send_hello(identities, &mut connection, leader, &member, "").await?;
-        response.map(|_| connection).context("the leader does not accept this node")
     }
 
     /// Ends the lease of the leader with this vote, and asks for pre-votes until there is a new leader.
@@ -151,6 +121,84 @@ impl LeaderWatch {
     }
 }
 
+/// Returns when the leader refuses a connection at the address where it has accepted one. Its other addresses may be
+/// outdated, so their errors neither prove a crash nor hide one.
+async fn wait_for_crash(identities: &PeerIdentities, leader: u64, heartbeat: Duration) {
+    let mut accepted_address = None;
+    let mut pauses = ReconnectPauses::default();
+    loop {
+        let Some(member) = identities.member(leader).filter(|_| identities.is_listed()) else {
+            // A new node learns the leader before the membership.
+            sleep(pauses.after_failure().min(heartbeat)).await;
+            continue;
+        };
+        let mut addresses = identities.addresses(leader, &member);
+        // A leader may replace its entry in the membership. The previous address then comes last.
+        addresses.extend(accepted_address.clone().filter(|address| !addresses.contains(address)));
+        let mut idle_connection = None;
+        for address in addresses {
+            match open_idle_connection(identities, leader, &member, &address).await {
+                Ok(connection) => {
+                    accepted_address = Some(address);
+                    idle_connection = Some(connection);
+                    break;
+                }
+                Err(error) => {
+                    let has_accepted = accepted_address.as_ref() == Some(&address);
+                    if has_accepted && is_connection_refused(&error) {
+                        return;
+                    }
+                }
+            }
+        }
+        let pause = match idle_connection {
+            Some(mut connection) => {
+                let opened_at = Instant::now();
+                connection.wait_closed().await;
+                pauses.after_close(opened_at.elapsed())
+            }
+            None => pauses.after_failure(),
+        };
+        sleep(pause).await;
+    }
+}
+
+/// Hello identifies the leader, and makes it count the connection as a controller's, so that clients cannot displace it.
+async fn open_idle_connection(
+    identities: &PeerIdentities,
+    leader: u64,
+    member: &Member,
+    address: &Member,
+) -> Result<PeerConnection> {
+    let mut connection =
+        PeerConnection::open(identities.security(), address, hello::RESPONSE_TIMEOUT).await?;
+    let (_, response) = hello::send_hello(identities, &mut connection, leader, member, "").await?;
+    response.map(|_| connection).context("the leader does not accept this node")
+}
+
+/// The pauses between connections. Failures before a connection was accepted do not delay the attempts after its end.
+#[derive(Default)]
+struct ReconnectPauses {
+    last_pause: Duration,
+    last_pause_after_close: Duration,
+}
+
+impl ReconnectPauses {
+    /// The pause after an attempt that failed.
+    fn after_failure(&mut self) -> Duration {
+        self.last_pause = (self.last_pause * 2).clamp(RECONNECT_PAUSE_MIN, RECONNECT_PAUSE_MAX);
+        self.last_pause
+    }
+
+    /// The pause after the end of a connection that was open for this long.
+    fn after_close(&mut self, lifetime: Duration) -> Duration {
+        let is_short_lived = lifetime < RECONNECT_PAUSE_MAX;
+        self.last_pause = if is_short_lived { self.last_pause_after_close } else { Duration::ZERO };
+        self.last_pause_after_close = self.after_failure();
+        self.last_pause_after_close
+    }
+}
+
 /// Whether the watch that began with one vote continues with the current one. A candidate may lose, so only a new leader
 /// ends the watch of the last one.
 fn is_still_watched(watched: Vote, current: Vote) -> bool {
@@ -161,4 +209,152 @@ fn is_still_watched(watched: Vote, current: Vote) -> bool {
 fn is_connection_refused(error: &anyhow::Error) -> bool {
     let mut causes = error.chain().filter_map(|cause| cause.downcast_ref::<io::Error>());
     causes.any(|cause| cause.kind() == io::ErrorKind::ConnectionRefused)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::{BTreeMap, BTreeSet};
+
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::{TcpListener, TcpSocket, TcpStream};
+    use tokio::time::timeout;
+
+    use super::*;
+    use crate::ids::Uuid;
+    use crate::quorum::encoding::peer_messages;
+    use crate::quorum::encoding::peer_messages::{HelloResponse, PeerStatus, ReplicaKey};
+    use crate::quorum::openraft_types::Membership;
+    use crate::security::ConnectionSecurity;
+
+    const LOCAL: ReplicaKey = ReplicaKey { node: 1, directory: Uuid::from_u128(1) };
+    const LEADER: u64 = 2;
+    const HEARTBEAT: Duration = Duration::from_millis(60);
+    const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+
+    async fn listen() -> (TcpListener, Member) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = Member::from_address("127.0.0.1", listener.local_addr().unwrap().port());
+        (listener, address)
+    }
+
+    /// An address that refuses connections as long as the socket exists.
+    fn refusing_address() -> (TcpSocket, Member) {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let address = Member::from_address("127.0.0.1", socket.local_addr().unwrap().port());
+        (socket, address)
+    }
+
+    /// A follower that the membership lists with this directory id, and that knows these addresses of its leader.
+    fn follower(directory_id: Uuid, registered: &Member, configured: &Member) -> PeerIdentities {
+        let configured = BTreeMap::from([(LEADER, configured.clone())]);
+        let identities =
+            PeerIdentities::new("c".to_owned(), LOCAL, ConnectionSecurity::none(), configured);
+        set_members(&identities, directory_id, registered);
+        identities
+    }
+
+    fn set_members(identities: &PeerIdentities, directory_id: Uuid, registered: &Member) {
+        let local_member = Member { directory_id, endpoints: Vec::new() };
+        let members = BTreeMap::from([(LOCAL.node, local_member), (LEADER, registered.clone())]);
+        let voters = vec![BTreeSet::from([LOCAL.node, LEADER])];
+        identities.set_membership(&Membership::new(voters, members).unwrap());
+    }
+
+    /// Accepts a connection, and responds to its Hello as this node.
+    async fn accept_hello(listener: &TcpListener, node: u64) -> TcpStream {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        let mut frame = vec![0; stream.read_i32().await.unwrap() as usize];
+        stream.read_exact(&mut frame).await.unwrap();
+        let status = if node == LEADER { PeerStatus::Accepted } else { PeerStatus::OtherIdentity };
+        let hello = HelloResponse { empty: false, same_voters: false, is_only_voter: false };
+        let identity = ReplicaKey { node, directory: Uuid::from_u128(9) };
+        let body = peer_messages::encode_response(status, identity, |out| {
+            peer_messages::put_hello(out, hello);
+        });
+        let length = (body.len() as i32 + 4).to_be_bytes();
+        stream.write_all(&[&length[..], &frame[4..8], &body[..]].concat()).await.unwrap();
+        stream
+    }
+
+    /// The leader accepts one connection at this listener, and ends.
+    async fn assert_crash_is_detected(identities: &PeerIdentities, listener: TcpListener) {
+        let leader = async move { drop(accept_hello(&listener, LEADER).await) };
+        let detection =
+            async { tokio::join!(leader, wait_for_crash(identities, LEADER, HEARTBEAT)) };
+        timeout(WAIT_TIMEOUT, detection).await.expect("the crash is not detected");
+    }
+
+    #[tokio::test]
+    async fn voter_without_directory_id_detects_crash() {
+        let (listener, address) = listen().await;
+        assert_crash_is_detected(&follower(Uuid::nil(), &address, &address), listener).await;
+    }
+
+    #[tokio::test]
+    async fn other_node_at_outdated_address_does_not_hide_crash() {
+        let (other_listener, outdated) = listen().await;
+        tokio::spawn(async move {
+            loop {
+                accept_hello(&other_listener, 3).await;
+            }
+        });
+        let (listener, address) = listen().await;
+        assert_crash_is_detected(&follower(LOCAL.directory, &address, &outdated), listener).await;
+        let (listener, address) = listen().await;
+        assert_crash_is_detected(&follower(LOCAL.directory, &outdated, &address), listener).await;
+    }
+
+    #[tokio::test]
+    async fn crash_is_detected_after_leader_registers_another_address() {
+        let (listener, address) = listen().await;
+        let (_socket, new_address) = refusing_address();
+        let (_other_socket, configured) = refusing_address();
+        let identities = &follower(LOCAL.directory, &address, &configured);
+        let leader = async move {
+            let _stream = accept_hello(&listener, LEADER).await;
+            set_members(identities, LOCAL.directory, &new_address);
+        };
+        let detection =
+            async { tokio::join!(leader, wait_for_crash(identities, LEADER, HEARTBEAT)) };
+        timeout(WAIT_TIMEOUT, detection).await.expect("the crash is not detected");
+    }
+
+    #[tokio::test]
+    async fn refusal_at_outdated_address_is_no_crash() {
+        let (_socket, outdated) = refusing_address();
+        for is_registered in [true, false] {
+            let (listener, address) = listen().await;
+            let (registered, configured) =
+                if is_registered { (&address, &outdated) } else { (&outdated, &address) };
+            let identities = follower(LOCAL.directory, registered, configured);
+            // After the first connection a firewall ends each one before its Hello has a response.
+            let leader = async {
+                accept_hello(&listener, LEADER).await;
+                for _ in 0..4 {
+                    listener.accept().await.unwrap();
+                }
+            };
+            tokio::select! {
+                () = wait_for_crash(&identities, LEADER, HEARTBEAT) => panic!("the leader is running"),
+                attempts = timeout(WAIT_TIMEOUT, leader) => attempts.expect("the watch has ended"),
+            }
+        }
+    }
+
+    #[test]
+    fn earlier_failures_do_not_delay_attempts_after_close() {
+        let mut pauses = ReconnectPauses::default();
+        assert_eq!((0..20).map(|_| pauses.after_failure()).max(), Some(RECONNECT_PAUSE_MAX));
+        assert_eq!(pauses.after_close(Duration::ZERO), RECONNECT_PAUSE_MIN);
+        assert_eq!(pauses.after_failure(), 2 * RECONNECT_PAUSE_MIN);
+    }
+
+    #[test]
+    fn pause_grows_while_connections_end_at_once() {
+        let mut pauses = ReconnectPauses::default();
+        let longest_pause = (0..20).map(|_| pauses.after_close(Duration::ZERO)).max();
+        assert_eq!(longest_pause, Some(RECONNECT_PAUSE_MAX));
+        assert_eq!(pauses.after_close(RECONNECT_PAUSE_MAX), RECONNECT_PAUSE_MIN);
+    }
 }

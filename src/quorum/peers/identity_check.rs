@@ -301,14 +301,19 @@ impl PeerIdentities {
         self.matches_membership(self.0.local) && !self.is_removed()
     }
 
+    /// Whether the membership lists this node, with its directory id or without one. A voter that was absent when the
+    /// quorum was created has none until a leader adds it, and takes part in elections all the same.
+    pub(crate) fn is_listed(&self) -> bool {
+        self.directory_of(self.0.local.node).is_some() && self.may_campaign()
+    }
+
     /// Whether this node may begin an election now.
     ///
     /// openraft elects a sole voter at once. That includes a node that has only begun to receive the log of
     /// others, in which it was the only voter before it lost its directory. So a node becomes a candidate only
     /// after it knows the members.
     pub(crate) fn may_become_candidate(&self) -> bool {
-        let is_listed = self.directory_of(self.0.local.node).is_some();
-        self.may_campaign() && is_listed && !self.0.peer_hard_states.is_check_pending()
+        self.is_listed() && !self.0.peer_hard_states.is_check_pending()
     }
 
     /// Decides whether to accept a request that is no request for a vote.

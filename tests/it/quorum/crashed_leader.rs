@@ -68,6 +68,50 @@ fn up_to_date_voter_wins_after_crash() {
     assert_eq!((next, image.end_offset()), (followers[1], 6));
 }
 
+/// The membership has no directory id for a voter that was absent when the quorum was created, until a leader adds it.
+#[test]
+fn voter_that_started_late_grants_vote_after_crash() {
+    let mut cluster = Cluster::with_settings(3, |settings| {
+        with_long_election_timeout(settings);
+        settings.is_formatted_by_administrator = true;
+    });
+    (0..2).for_each(|index| cluster.start(index));
+    let (leader, epoch, image) = cluster.leader_after(0);
+    let mut decider = Decider::new(epoch, image);
+    cluster.commit(leader, &mut decider, &names("a", 1));
+    cluster.start(2);
+    cluster.assert_converged(1);
+    // It does not receive the entry with its directory id.
+    cluster.nodes[2].link.no_appends.store(true, Ordering::Relaxed);
+    cluster.commit(leader, &mut decider, &names("b", 1));
+    wait_for_idle_connections(&cluster, leader, 2);
+    cluster.kill(leader);
+    cluster.nodes[2].link.no_appends.store(false, Ordering::Relaxed);
+    let start = Instant::now();
+    let (next_leader, _, image) = cluster.leader_after(epoch);
+    assert!(start.elapsed() < FAILOVER_TIME_MAX, "{:?}", start.elapsed());
+    assert_eq!((next_leader, image.end_offset()), (1 - leader, 2));
+}
+
+#[test]
+fn restarted_leader_detects_crash_of_its_successor() {
+    let mut cluster = Cluster::with_settings(3, with_long_election_timeout).start_nodes();
+    let (mut leader, mut epoch, mut image) = cluster.leader_after(0);
+    for round in 1..=3 {
+        cluster.commit(leader, &mut Decider::new(epoch, image), &names(&format!("{round}-"), 1));
+        cluster.assert_converged(round);
+        wait_for_idle_connections(&cluster, leader, 2);
+        let crashed_leader = leader;
+        cluster.kill(crashed_leader);
+        let start = Instant::now();
+        (leader, epoch, image) = cluster.leader_after(epoch);
+        assert!(start.elapsed() < FAILOVER_TIME_MAX, "{:?}", start.elapsed());
+        cluster.start(crashed_leader);
+        cluster.assert_converged(round);
+        assert_eq!(cluster.wait_for_leader(), (leader, epoch), "the restart causes no election");
+    }
+}
+
 #[test]
 fn minority_detecting_crash_starts_no_election() {
     let enable_on_two_nodes = |settings: &mut Settings| {
