@@ -10,6 +10,7 @@
 //! | [`mailbox`] | the queues of requests |
 //! | [`leader_router`] [`forwarded_request_codec`] | routes writes to the leader; their encoding |
 //! | [`read_context`] | what rules need to answer a read |
+//! | [`large_reads`] | the threads for reads whose cost grows with the cluster |
 //! | [`cluster_health_monitor`] | the problems of the cluster, exchanged between the nodes |
 //! | [`move_service`] | the task of decommissions and rebalances |
 //! | [`maintenance_command`] | the responses to `yakt can-stop` and `yakt demote` |
@@ -28,6 +29,7 @@ pub mod kafka_request;
 pub mod mailbox;
 pub mod leader_router;
 pub mod read_context;
+pub mod large_reads;
 pub mod cluster_health_monitor;
 pub mod move_service;
 pub mod forwarded_request_codec;

@@ -37,6 +37,8 @@ use crate::rules::topic_names::check_topic_name;
 const RESPONSE_BYTES_MAX: usize = 128 * 1024 * 1024;
 /// Bytes of a key or synonym in the response, without its name and value.
 const PAIR_BYTES: usize = 14;
+/// A resource with all its keys takes about as long as this many partitions.
+const ITEMS_PER_RESOURCE: usize = 200;
 /// The first version with compact lengths.
 const COMPACT_SINCE: i16 = 4;
 
@@ -50,6 +52,11 @@ impl ReadRequest for DescribeConfigsRequest {
 
     fn answer_untyped(&self, view: &ReadContext<'_>) -> Box<dyn AnyResponse> {
         Box::new(EncodedResponse(encode_response(self, view)))
+    }
+
+    fn max_items_in_response(&self, _view: &ReadContext<'_>) -> usize {
+        let keys = self.resources.iter().flat_map(|resource| &resource.configuration_keys);
+        self.resources.len() * ITEMS_PER_RESOURCE + keys.map(Vec::len).sum::<usize>()
     }
 }
 

@@ -1,12 +1,11 @@
 //! Answers `yakt can-stop`, `yakt demote` and their HTTP routes on the active controller. Reports are made from the published
-//! image on a blocking thread. So a client that waits for a yes does not delay writes.
+//! image in a queue for large reads. So a client that waits for a yes does not delay writes.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use tokio::sync::Semaphore;
-
 use super::ChangeSource;
+use super::large_reads::LargeReadQueue;
 use super::move_service::LocalController;
 use super::quorum_controller::{RequestResult, RequestTimes};
 use super::read_context::view;
@@ -21,12 +20,11 @@ use crate::rules::maintenance::demotion_report::DemotionReport;
 use crate::rules::maintenance::stop_check::StopCheck;
 use crate::rules::{Caller, ReadContext};
 
-/// Most reports that are made at one time.
-const REPORTS_MAX: usize = 1;
 /// Longest wait for the other voters, beside two of Raft's heartbeats. The leader publishes their positions once a second.
 const VOTERS_WAIT_MAX: Duration = Duration::from_secs(2);
 
-static REPORT_PERMITS: Semaphore = Semaphore::const_new(REPORTS_MAX);
+static REPORT_QUEUE: LazyLock<LargeReadQueue> =
+    LazyLock::new(|| LargeReadQueue::new("stop-checks"));
 
 /// One request, with the controller that answers it.
 pub(super) struct MaintenanceCommand {
@@ -104,20 +102,19 @@ impl MaintenanceCommand {
         YaktResponse::of(reply.result).map(|response| (response, reply.offset))
     }
 
-    /// Reads the published state on a blocking thread.
+    /// Reads the published state on the thread of [`REPORT_QUEUE`].
     async fn report<T: Send + 'static>(
         &self,
         read: impl FnOnce(&MaintenanceRequest, &ReadContext<'_>) -> T + Send + 'static,
     ) -> Result<T, Refusal> {
-        let permit = REPORT_PERMITS.acquire().await.map_err(|_| refusal::internal())?;
-        let published = Arc::clone(&self.controller.published.borrow());
+        let published = self.controller.published.clone();
         let request = self.request.clone();
         let caller = Arc::clone(&self.caller);
         let settings = Arc::clone(&self.controller.settings);
-        let work = move || {
-            let _permit = permit;
+        let make_report = move || {
+            let published = Arc::clone(&published.borrow());
             read(&request, &view(&published, &settings, &caller, 0))
         };
-        tokio::task::spawn_blocking(work).await.map_err(|_| refusal::internal())
+        REPORT_QUEUE.run(make_report).await
     }
 }

@@ -1,7 +1,7 @@
 //! The periodic task of decommissions and rebalances, and the responses to requests about them.
 //!
 //! It runs beside the event loop of the active controller, because a plan for a million partitions takes a second. Twice
-//! a second it lets the scheduler of `rules/moves` make a round from the published image, on a blocking thread, and
+//! a second it lets the scheduler of `rules/moves` make a round from the published image, in a queue for large reads, and
 //! submits the round like a request. It asks brokers for sizes only while an operation or a dry run needs them, and once
 //! when a log directory has failed, for its path.
 
@@ -10,9 +10,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
+use super::large_reads::LargeReadQueue;
 use super::mailbox::Mailbox;
 use super::quorum_controller::{RequestResult, RequestTimes};
 use super::read_context::view;
@@ -73,6 +73,7 @@ pub struct MoveService {
     /// The report of the last round, with its term.
     report: Mutex<Option<(Epoch, Arc<MovesReport>)>>,
     failed_paths: Mutex<FailedPaths>,
+    planning_queue: LargeReadQueue,
 }
 
 /// The paths of failed log directories. The metadata has only their ids.
@@ -88,6 +89,7 @@ impl MoveService {
     /// Without a source, partitions are placed by count.
     pub fn new(clock: Arc<dyn Clock>, source: Option<Box<dyn SizeSource>>) -> Arc<Self> {
         Arc::new(Self {
+            planning_queue: LargeReadQueue::new("move-plans"),
             clock,
             source,
             scheduler: Default::default(),
@@ -304,7 +306,7 @@ impl MoveService {
         sizes: Arc<ReplicaSizes>,
     ) -> Result<(MoveScheduler, MoveRound, MovesReport), Refusal> {
         let (settings, time) = (Arc::clone(&controller.settings), self.clock.now());
-        let task = spawn_blocking(move || {
+        let task = self.planning_queue.run(move || {
             let caller = Caller::internal();
             let view = view(&published, &settings, &caller, 0);
             let (round, report) = scheduler.next_round(&MoveContext {
@@ -315,7 +317,7 @@ impl MoveService {
             });
             (scheduler, round, report)
         });
-        task.await.map_err(|_| refusal::internal())
+        task.await
     }
 
     /// Keeps the report, and logs a change of its state.

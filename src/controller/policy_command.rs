@@ -1,9 +1,10 @@
-//! Answers `yakt policy` on the active controller. The report reads all topics, so it is made from the published image on a
-//! blocking thread; only the records of a change pass the controller's queue.
+//! Answers `yakt policy` on the active controller. The report reads all topics, so it is made from the published image in a
+//! queue for large reads; only the records of a change pass the controller's queue.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use super::ChangeSource;
+use super::large_reads::LargeReadQueue;
 use super::move_service::LocalController;
 use super::quorum_controller::{RequestResult, RequestTimes};
 use super::read_context::view;
@@ -13,6 +14,9 @@ use crate::ids::Offset;
 use crate::refusal::{self, Refusal};
 use crate::rules::Caller;
 use crate::rules::policy::report::PolicyListing;
+
+static REPORT_QUEUE: LazyLock<LargeReadQueue> =
+    LazyLock::new(|| LargeReadQueue::new("policy-reports"));
 
 /// The report, once the change, if there is one, is committed.
 pub(super) async fn handle(
@@ -48,7 +52,7 @@ async fn execute(
         let settings = Arc::clone(&controller.settings);
         move || request.preview(&view(&published, &settings, &caller, 0), &listing)
     };
-    let report = tokio::task::spawn_blocking(preview).await.map_err(|_| refusal::internal())??;
+    let report = REPORT_QUEUE.run(preview).await??;
     let offset = if request.is_read() { 0 } else { submit(controller, request, &caller).await? };
     Ok((YaktResponse::Policy(Box::new(report)), offset))
 }

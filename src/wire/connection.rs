@@ -20,8 +20,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use bytes::buf::Chain;
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::task::yield_now;
 use tokio::time::sleep;
 
 use crate::metrics::CloseReason;
@@ -33,7 +35,7 @@ use super::authentication::{AuthStep, ConnectionAuthenticator};
 use super::connection_limits::ConnectionCommand;
 use super::context::WireContext;
 use super::dispatch::Dispatcher;
-use super::frame::FrameBuffer;
+use super::frame::{FrameBuffer, set_frame_length};
 use super::memory_budget::RequesterKind;
 use super::pending_request::PendingRequest;
 use super::session::ClientSession;
@@ -70,6 +72,8 @@ pub struct ConnectionTask {
     dispatcher: Arc<Dispatcher>,
     inbox: FrameBuffer,
     in_flight: VecDeque<PendingRequest>,
+    /// The bytes to send before `out`: earlier output that ends with a header, and the large body of that response.
+    large_response: Option<Chain<Bytes, Bytes>>,
     out: BytesMut,
     /// Whether TLS has buffered bytes that the socket has not taken yet.
     unflushed: bool,
@@ -97,6 +101,7 @@ impl ConnectionTask {
             dispatcher,
             inbox: FrameBuffer::default(),
             in_flight: VecDeque::new(),
+            large_response: None,
             out: BytesMut::new(),
             unflushed: false,
             charged_bytes: 0,
@@ -118,23 +123,28 @@ impl ConnectionTask {
             sent = written.saturating_add(sent);
             if let Some(reason) = self.close_reason
                 && self.in_flight.is_empty()
-                && self.out.is_empty()
+                && self.unsent_bytes() == 0
                 && !self.unflushed
             {
                 return Err(reason);
             }
-            if sent > BYTES_PER_POLL_MAX {
-                cx.waker().wake_by_ref();
+            if sent >= BYTES_PER_POLL_MAX {
+                // Unlike a task that wakes itself, this one continues only after the runtime has polled the sockets.
+                let _ = pin!(yield_now()).poll(cx);
                 return Ok(());
             }
             let read = self.read(cx)?;
             if !(responded || written > 0 || read) {
                 // A client that does not read its responses does not count as waiting.
-                let waiting = !self.in_flight.is_empty() && self.out.is_empty();
+                let waiting = !self.in_flight.is_empty() && self.unsent_bytes() == 0;
                 self.session.permit.set_waiting(waiting);
                 return Ok(());
             }
         }
+    }
+
+    fn unsent_bytes(&self) -> usize {
+        self.large_response.as_ref().map_or(0, Buf::remaining).saturating_add(self.out.len())
     }
 
     /// Follows the command of the connection registry.
@@ -224,13 +234,14 @@ impl ConnectionTask {
     /// Writes the responses that are ready, in order. Returns whether there was any.
     fn finish_requests(&mut self, cx: &mut Context<'_>) -> bool {
         let mut responded = false;
-        while self.out.len() < OUT_BYTES_MAX
+        while self.large_response.is_none()
+            && self.out.len() < OUT_BYTES_MAX
             && let Some(first) = self.in_flight.front_mut()
         {
             let dispatcher = &self.dispatcher;
             let read = |request, call| dispatcher.reads.begin(request, call);
             let fetch = |queued| dispatcher.begin_fetch(&self.session, queued);
-            let Poll::Ready(outcome) = first.poll(read, fetch, cx) else {
+            let Poll::Ready(mut outcome) = first.poll(read, fetch, cx) else {
                 self.in_flight.iter_mut().skip(1).for_each(|request| request.poll_ahead(cx));
                 break;
             };
@@ -247,8 +258,17 @@ impl ConnectionTask {
             let WireContext { metrics, clock, .. } = &self.dispatcher.context;
             let before = self.out.len();
             let requester = RequesterKind::from_api_key(request.api);
+            let large_body = request.take_large_body(&mut outcome, OUT_BYTES_MAX);
             let finished = request.finish(&outcome, metrics, clock.ticks(), &mut self.out);
-            match finished.and_then(|muted| self.charge(before, requester).map(|()| muted)) {
+            let queued = finished.and_then(|throttle_time| {
+                self.charge(before, large_body.as_ref().map_or(0, Bytes::len), requester)?;
+                if let Some(body) = large_body {
+                    set_frame_length(&mut self.out, before, body.len());
+                    self.large_response = Some(self.out.split().freeze().chain(body));
+                }
+                Ok(throttle_time)
+            });
+            match queued {
                 Ok(Duration::ZERO) => {}
                 Ok(throttle_time) => self.pause_reading(throttle_time, cx),
                 Err(reason) => {
@@ -266,11 +286,16 @@ impl ConnectionTask {
     /// Charges large unsent responses of a client to the memory budget. If there is not enough memory, the
     /// response after `before` is dropped and the connection closes. Brokers and controllers are not charged:
     /// their responses are limited, and a thousand brokers that start together must all get one.
-    fn charge(&mut self, before: usize, requester: RequesterKind) -> Result<(), CloseReason> {
+    fn charge(
+        &mut self,
+        before: usize,
+        large_body_bytes: usize,
+        requester: RequesterKind,
+    ) -> Result<(), CloseReason> {
         if requester == RequesterKind::Node {
             return Ok(());
         }
-        let excess = self.out.len().saturating_sub(OUT_BYTES_MAX);
+        let excess = self.out.len().saturating_add(large_body_bytes).saturating_sub(OUT_BYTES_MAX);
         let additional = excess.saturating_sub(self.charged_bytes);
         if additional > 0 && !self.session.memory.take(additional, requester) {
             self.out.truncate(before);
@@ -294,13 +319,23 @@ impl ConnectionTask {
         }
     }
 
-    /// Writes as much as the socket takes, and returns the number of bytes.
+    /// Writes as much as the socket takes, but of a large response about [`BYTES_PER_POLL_MAX`]. Returns the number
+    /// of bytes.
     fn write(&mut self, cx: &mut Context<'_>) -> Result<usize, CloseReason> {
         let mut written = 0;
-        while !self.out.is_empty() {
-            match pin!(&mut self.stream).poll_write(cx, &self.out) {
+        while self.unsent_bytes() > 0 {
+            let bytes = match self.large_response.as_ref().map(Buf::chunk) {
+                Some(_) if written >= BYTES_PER_POLL_MAX => return Ok(written),
+                Some(chunk) => chunk.get(..BYTES_PER_POLL_MAX).unwrap_or(chunk),
+                None => &self.out,
+            };
+            match pin!(&mut self.stream).poll_write(cx, bytes) {
                 Poll::Ready(Ok(sent)) if sent > 0 => {
-                    self.out.advance(sent);
+                    match &mut self.large_response {
+                        Some(response) => response.advance(sent),
+                        None => self.out.advance(sent),
+                    }
+                    self.large_response.take_if(|response| !response.has_remaining());
                     written = sent.saturating_add(written);
                 }
                 Poll::Ready(Err(error)) if is_closed_by_client(&error) => {
@@ -331,7 +366,7 @@ impl ConnectionTask {
         if self.close_reason.is_some()
             || self.muted.is_some()
             || self.in_flight.len() >= IN_FLIGHT_MAX
-            || self.out.len() >= OUT_BYTES_MAX
+            || self.unsent_bytes() >= OUT_BYTES_MAX
         {
             return Ok(false);
         }

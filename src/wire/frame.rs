@@ -86,11 +86,17 @@ pub fn put_frame<E>(
         out.truncate(start);
         return Err(error);
     }
-    let length = out.len().saturating_sub(start).saturating_sub(PREFIX_BYTES) as i32;
+    set_frame_length(out, start, 0);
+    Ok(())
+}
+
+/// Writes the length of the frame that begins at `start`, and ends `following_bytes` after the end of `out`.
+pub(super) fn set_frame_length(out: &mut BytesMut, start: usize, following_bytes: usize) {
+    let buffered_bytes = out.len().saturating_sub(start).saturating_sub(PREFIX_BYTES);
+    let length = buffered_bytes.saturating_add(following_bytes) as i32;
     if let Some(prefix) = out.get_mut(start..).and_then(|frame| frame.first_chunk_mut()) {
         *prefix = length.to_be_bytes();
     }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -1,8 +1,10 @@
 //! The result of a request, and the body of its response.
 
+use std::any::Any;
+
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::api::{AnyResponse, ApiResult};
+use crate::api::{AnyResponse, ApiResult, EncodedResponse};
 use crate::metrics::CloseReason;
 use crate::refusal::Refusal;
 
@@ -19,6 +21,21 @@ pub enum RequestOutcome {
 }
 
 impl RequestOutcome {
+    /// Encodes a successful response. One that cannot be encoded stays as it is.
+    pub(super) fn into_encoded(self, version: i16) -> Self {
+        let Self::Answer(response) = &self else { return self };
+        let untyped: &dyn Any = &**response;
+        if let Some(EncodedResponse(Ok(body))) = untyped.downcast_ref() {
+            return Self::Body(body.clone());
+        }
+        let mut body = BytesMut::new();
+        if response.append_to(&mut body, version).is_ok() {
+            Self::Body(body.freeze())
+        } else {
+            self
+        }
+    }
+
     /// Appends the body of the response.
     pub(super) fn put(&self, version: i16, out: &mut BytesMut) -> anyhow::Result<()> {
         match self {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::FutureExt;
 use tokio::sync::oneshot;
 
@@ -184,6 +184,22 @@ impl PendingRequest {
         match (&self.format.wrapper, outcome) {
             (ResponseWrapper::Plain, RequestOutcome::Refused(refusal, _)) => Some(refusal.clone()),
             (ResponseWrapper::Envelope(_), outcome) => envelope::error_reason(outcome),
+            _ => None,
+        }
+    }
+
+    /// Takes an encoded body of more than `bytes_max` out of `outcome`, if it ends the frame unchanged. The caller
+    /// sends it after the output of [`Self::finish`], without a copy.
+    pub(super) fn take_large_body(
+        &self,
+        outcome: &mut RequestOutcome,
+        bytes_max: usize,
+    ) -> Option<Bytes> {
+        match (&self.format, outcome) {
+            (
+                ResponseFormat { wrapper: ResponseWrapper::Plain, removed: None, .. },
+                RequestOutcome::Body(body),
+            ) if body.len() > bytes_max => Some(std::mem::take(body)),
             _ => None,
         }
     }

@@ -4,11 +4,11 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::BytesMut;
 use tokio::sync::Semaphore;
 
 use crate::api::AnyReadRequest;
 use crate::controller::kafka_request::KafkaRequest;
+use crate::controller::large_reads::{LargeReadQueue, RUNNING_READS_MAX, SMALL_READ_ITEMS_MAX};
 use crate::feed::PublishedState;
 use crate::ids::ApiKey;
 use crate::metrics::CloseReason;
@@ -25,20 +25,18 @@ const BOOTSTRAP_APIS: [ApiKey; 2] = [ApiKey::Metadata, ApiKey::DescribeCluster];
 /// How long they wait for a leader and the first feature levels.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Responses that may contain more topics and partitions than this are created on a blocking thread, because
+/// Responses that may contain more topics and partitions than this are created in a [`LargeReadQueue`], because
 /// a busy worker would delay brokers, other controllers and elections.
-pub const READ_AT_ONCE_PARTITIONS_MAX: usize = 10_000;
+pub const READ_AT_ONCE_PARTITIONS_MAX: usize = SMALL_READ_ITEMS_MAX;
 
-/// The same for a DescribeConfigs body of more bytes than this: up to 50 resources, each with all its keys.
-const INLINE_DESCRIBE_BYTES_MAX: usize = 250;
-
-/// Most such responses that are created at a time, because each can need about 100 MB until it is encoded.
-pub const READS_ASIDE_MAX: usize = 2;
+/// Most such responses that are created at a time.
+pub const READS_ASIDE_MAX: usize = RUNNING_READS_MAX;
 
 /// Answers the reads of all connections.
 pub struct ReadHandler {
     context: WireContext,
-    /// Permits for responses on blocking threads.
+    large_reads: LargeReadQueue,
+    /// The permits of that queue.
     pub aside: Arc<Semaphore>,
     /// The topics that are being created for clients.
     pending_creations: Arc<PendingTopicCreations>,
@@ -46,8 +44,13 @@ pub struct ReadHandler {
 
 impl ReadHandler {
     pub(super) fn new(context: WireContext) -> Self {
-        let permits = Arc::new(Semaphore::new(READS_ASIDE_MAX));
-        Self { context, aside: permits, pending_creations: Arc::default() }
+        let large_reads = LargeReadQueue::new("kafka-reads");
+        Self {
+            context,
+            aside: large_reads.permits(),
+            large_reads,
+            pending_creations: Arc::default(),
+        }
     }
 
     /// Answers a read, at once or after what it must wait for.
@@ -63,13 +66,8 @@ impl ReadHandler {
         if let Some(outcome) = authorization::authorize(&self.context, &call).rejection() {
             return RequestStage::Done(outcome);
         }
-        let is_large = match call.api {
-            ApiKey::DescribeConfigs => call.body.len() > INLINE_DESCRIBE_BYTES_MAX,
-            _ => {
-                request.max_items_in_response(&view(&self.context, &published, &call))
-                    > READ_AT_ONCE_PARTITIONS_MAX
-            }
-        };
+        let is_large = request.max_items_in_response(&view(&self.context, &published, &call))
+            > READ_AT_ONCE_PARTITIONS_MAX;
         let has_leader = published.quorum.leader.is_some();
         let must_wait = !is_initialized(&published) && BOOTSTRAP_APIS.contains(&call.api);
         let creation = has_leader.then(|| {
@@ -80,7 +78,7 @@ impl ReadHandler {
             return RequestStage::Done(read_now(&self.context, &*request, &call));
         }
         let context = self.context.clone();
-        let permits = Arc::clone(&self.aside);
+        let large_reads = self.large_reads.clone();
         let response = async move {
             if must_wait {
                 let mut published = context.published.clone();
@@ -91,7 +89,7 @@ impl ReadHandler {
                 creation.await;
             }
             if is_large {
-                read_on_blocking_thread(permits, context, request, call).await
+                read_in_queue(large_reads, context, request, call).await
             } else {
                 read_now(&context, &*request, &call)
             }
@@ -112,29 +110,19 @@ fn is_initialized(published: &PublishedState) -> bool {
     published.quorum.leader.is_some() && published.image.features().metadata_version().is_some()
 }
 
-/// Creates and encodes the response on a blocking thread, once a permit is free.
-async fn read_on_blocking_thread(
-    permits: Arc<Semaphore>,
+/// Creates and encodes the response on the thread of this queue.
+async fn read_in_queue(
+    queue: LargeReadQueue,
     context: WireContext,
     request: Box<dyn AnyReadRequest>,
     call: KafkaRequest,
 ) -> RequestOutcome {
-    let version = call.version;
-    let permit = permits.acquire_owned().await;
-    let work = move || {
-        // Held until the work ends, even if the client no longer waits.
-        let _permit = permit;
-        let outcome = read_now(&context, &*request, &call);
-        let mut body = BytesMut::new();
-        match &outcome {
-            RequestOutcome::Answer(response) if response.append_to(&mut body, version).is_ok() => {
-                RequestOutcome::Body(body.freeze())
-            }
-            _ => outcome,
-        }
-    };
-    let result = tokio::task::spawn_blocking(work).await;
-    result.unwrap_or(RequestOutcome::Close(CloseReason::Failed))
+    let read = move || read_now(&context, &*request, &call).into_encoded(call.version);
+    match queue.run(read).await {
+        Ok(RequestOutcome::Body(body)) => RequestOutcome::Body(queue.free_after_use(body)),
+        Ok(outcome) => outcome,
+        Err(_) => RequestOutcome::Close(CloseReason::Failed),
+    }
 }
 
 fn read_now(

@@ -64,8 +64,14 @@ struct SlotJson {
 }
 
 /// Counts the changes in the log. It has its own queue, so that requests for past states do not wait for it.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(crate) struct TimelineCounter(WorkQueue);
+
+impl Default for TimelineCounter {
+    fn default() -> Self {
+        Self(WorkQueue::new("http-timeline"))
+    }
+}
 
 struct TimelineRange {
     from: Millis,

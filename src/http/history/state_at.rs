@@ -96,11 +96,17 @@ impl FromRequestParts<HttpContext> for RequestedState {
 }
 
 /// Builds past states, and keeps the last ones. Clones share them.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(crate) struct PastStates {
     /// Each with the time of its last use.
     cache: Arc<Mutex<Vec<(Ticks, PastState)>>>,
     pub(crate) queue: WorkQueue,
+}
+
+impl Default for PastStates {
+    fn default() -> Self {
+        Self { cache: Arc::default(), queue: WorkQueue::new("past-states") }
+    }
 }
 
 impl PastStates {

@@ -1,37 +1,46 @@
-//! Runs long tasks one after another on blocking threads, so that they delay no other requests.
+//! The queues for large reads over HTTP: a [`LargeReadQueue`] with a limit of waiting requests, and HTTP's errors.
 
 use std::sync::Arc;
 
 use anyhow::Result;
 use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
 use tokio::sync::Semaphore;
 
+use crate::controller::large_reads::{LargeReadQueue, SMALL_READ_ITEMS_MAX};
 use crate::http::response::HttpError;
 use crate::refusal;
 
 /// Maximum number of waiting requests.
 const WAITING_MAX: usize = 64;
 
+/// An element in JSON takes about as long as looking at this many objects.
+pub(crate) const ITEMS_PER_ELEMENT: usize = 5;
+
 /// A queue for one kind of work. Clones share it.
 #[derive(Clone)]
 pub(crate) struct WorkQueue {
     waiting: Arc<Semaphore>,
-    running: Arc<Semaphore>,
+    reads: LargeReadQueue,
 }
 
 /// The queue for long lists of the current state, so that they do not wait for past states.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(crate) struct ListQueue(pub(crate) WorkQueue);
 
-impl Default for WorkQueue {
+impl Default for ListQueue {
     fn default() -> Self {
-        let semaphore = |count| Arc::new(Semaphore::new(count));
-        Self { waiting: semaphore(WAITING_MAX), running: semaphore(1) }
+        Self(WorkQueue::new("http-lists"))
     }
 }
 
 impl WorkQueue {
-    /// Runs this on a blocking thread when all earlier work is done.
+    pub(crate) fn new(thread_name: &str) -> Self {
+        let waiting = Arc::new(Semaphore::new(WAITING_MAX));
+        Self { waiting, reads: LargeReadQueue::new(thread_name) }
+    }
+
+    /// Runs this on the thread of the queue when all earlier work is done.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T> + Send + 'static,
@@ -40,16 +49,22 @@ impl WorkQueue {
             let text = "Too many long requests are running. Try again later.";
             return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, text));
         };
-        let permit = Arc::clone(&self.running).acquire_owned().await;
-        let result = tokio::task::spawn_blocking(move || {
-            // The work continues if the caller stops waiting, and the next one has to wait for its end.
-            let _permit = permit;
-            work()
-        });
-        result.await.map_err(anyhow::Error::from).flatten().map_err(|error| {
+        self.reads.run(work).await?.map_err(|error| {
             tracing::error!("a long request failed: {error:#}");
             refusal::internal().into()
         })
+    }
+
+    /// Creates and encodes a response: at once if it looks at few `items`, and in this queue otherwise.
+    pub(crate) async fn respond<R: IntoResponse>(
+        &self,
+        items: usize,
+        reply: impl FnOnce() -> R + Send + 'static,
+    ) -> Response {
+        if items <= SMALL_READ_ITEMS_MAX {
+            return reply().into_response();
+        }
+        self.run(move || Ok(reply().into_response())).await.into_response()
     }
 }
 
@@ -61,7 +76,7 @@ mod tests {
 
     #[tokio::test]
     async fn full_queue_rejects_further_work() {
-        let queue = WorkQueue::default();
+        let queue = WorkQueue::new("reads");
         let (release, released) = mpsc::channel::<()>();
         let submit = |work: Box<dyn FnOnce() -> Result<()> + Send>| {
             let queue = queue.clone();
