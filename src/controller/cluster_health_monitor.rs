@@ -16,6 +16,7 @@ use kafka_protocol::protocol::{Decodable, Encodable};
 use tokio::sync::watch;
 
 use super::kafka_request::KafkaRequest;
+use super::large_reads::{LargeReadQueue, SMALL_READ_ITEMS_MAX};
 use super::leader_router::LeaderRouter;
 use super::move_service::MoveService;
 use super::read_context::view;
@@ -45,17 +46,20 @@ const AGE_MS_MAX: i64 = 20_000;
 /// Most nodes whose conditions are kept: far more than a quorum has.
 const NODES_MAX: usize = 100;
 
-/// Judges the health of the cluster, on any node.
+/// Judges the health of the cluster, on any node. Clones share their state.
+#[derive(Clone)]
 pub struct HealthMonitor {
     published: watch::Receiver<Arc<PublishedState>>,
     fetch_server: FetchServer,
     settings: Arc<Settings>,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
-    state: Mutex<HealthState>,
-    policy: Mutex<PolicyCache>,
+    state: Arc<Mutex<HealthState>>,
+    policy: Arc<Mutex<PolicyCache>>,
     /// Set by [`Self::run`].
-    moves: OnceLock<Arc<MoveService>>,
+    moves: Arc<OnceLock<Arc<MoveService>>>,
+    /// For evaluations that look at all partitions. They wait for no other kind of read.
+    evaluations: LargeReadQueue,
 }
 
 #[derive(Default)]
@@ -91,9 +95,10 @@ impl HealthMonitor {
             settings,
             clock,
             metrics,
-            state: Mutex::default(),
-            policy: Mutex::default(),
-            moves: OnceLock::new(),
+            state: Arc::default(),
+            policy: Arc::default(),
+            moves: Arc::default(),
+            evaluations: LargeReadQueue::new("health"),
         }
     }
 
@@ -115,7 +120,7 @@ impl HealthMonitor {
     /// The health of the cluster as the leader judges it, or as far as this node knows it if no leader answers.
     pub async fn ask(&self, leader: &LeaderRouter) -> ClusterHealth {
         if !leader.is_leader_remote() {
-            return self.evaluate();
+            return self.run_evaluation(Self::evaluate).await;
         }
         let request = health_request(Some(&self.local_condition()));
         let call = KafkaRequest {
@@ -124,19 +129,54 @@ impl HealthMonitor {
             body: request,
             caller: Arc::new(Caller::internal()),
         };
-        let response = tokio::time::timeout(LEADER_TIMEOUT, leader.ask_remote_leader(&call)).await;
-        let Ok(Ok(body)) = response else {
-            let mut health = self.evaluate();
+        let response = async {
+            if self.items_to_read() > SMALL_READ_ITEMS_MAX {
+                leader.ask_remote_leader_unordered(&call).await
+            } else {
+                leader.ask_remote_leader(&call).await
+            }
+        };
+        let Ok(Ok(body)) = tokio::time::timeout(LEADER_TIMEOUT, response).await else {
+            let mut health = self.run_evaluation(Self::evaluate).await;
             health.add_unreachable_leader();
             return health;
         };
-        // A leader of an older release sends none.
-        decode_health(body)
-            .map_or_else(|| self.evaluate(), |health| self.with_policy_problems(health))
+        match decode_health(body) {
+            Some(health) => self.with_policy_problems(health),
+            // A leader of an older release sends none.
+            None => self.run_evaluation(Self::evaluate).await,
+        }
     }
 
-    /// The result of the last exchange, without a request and without work.
+    /// Calls a method that evaluates the health, on a separate thread if that takes long.
+    pub async fn run_evaluation<T: Send + 'static>(
+        &self,
+        evaluate: impl FnOnce(&Self) -> T + Send + 'static,
+    ) -> T {
+        let monitor = self.clone();
+        let result =
+            self.evaluations.run_if_large(self.items_to_read(), move || evaluate(&monitor));
+        result.await.expect("an evaluation does not panic")
+    }
+
+    fn items_to_read(&self) -> usize {
+        health::items_to_read(&self.published.borrow().image)
+    }
+
+    /// [`Self::latest`] for async tasks.
+    pub async fn latest_without_blocking(&self) -> ClusterHealth {
+        match self.exchanged_health() {
+            Some(health) => health,
+            None => self.run_evaluation(Self::latest).await,
+        }
+    }
+
+    /// The result of the last exchange. If that is outdated, this node evaluates the health.
     pub fn latest(&self) -> ClusterHealth {
+        self.exchanged_health().unwrap_or_else(|| self.evaluate())
+    }
+
+    fn exchanged_health(&self) -> Option<ClusterHealth> {
         let published = self.published();
         let ticks = self.clock.ticks();
         let state = lock(&self.state);
@@ -144,9 +184,7 @@ impl HealthMonitor {
             (latest.leader, latest.epoch) == (published.quorum.leader, published.quorum.epoch)
                 && ticks.ms_since(latest.received_at) <= AGE_MS_MAX
         });
-        let health = valid.map(|latest| latest.health.clone());
-        drop(state);
-        health.unwrap_or_else(|| self.evaluate())
+        valid.map(|latest| latest.health.clone())
     }
 
     /// The response to a request with [`HEALTH_TAG`]: the health as this node judges it. Topics that the caller may not

@@ -225,6 +225,20 @@ impl LeaderRouter {
         Ok(forwarded_request_codec::take_body(response)?.1)
     }
 
+    /// The same for a read that takes long, so that the responses to forwarded writes do not wait for it.
+    pub(super) async fn ask_remote_leader_unordered(
+        &self,
+        call: &KafkaRequest,
+    ) -> anyhow::Result<Bytes> {
+        let body = forwarded_request_codec::put_call(call, &self.settings.cluster_id);
+        match self.remote_leader.send_unordered(forwarded_request_codec::CALL_KEY, body).await {
+            Ok(response) => Ok(forwarded_request_codec::take_body(response)?.1),
+            // Nothing was sent, for example because too many such requests are in flight.
+            Err(error) if error.is::<Refusal>() => self.ask_remote_leader(call).await,
+            Err(error) => Err(error),
+        }
+    }
+
     /// Decides a [`YaktRequest`] that a follower forwarded. `None` if it is for another cluster.
     pub async fn answer_follower(&self, body: &[u8]) -> Option<Bytes> {
         self.decide_encoded(body, None).await

@@ -31,7 +31,7 @@ pub(super) async fn readyz(
     State(context): State<HttpContext>,
 ) -> Result<JsonReply<Health>, HttpError> {
     check(&context).await?;
-    let problems = context.health.latest().problems;
+    let problems = context.health.latest_without_blocking().await.problems;
     let problems = problems.into_iter().map(|problem| problem.name.into()).collect();
     Ok(JsonReply::at_end(&context.current_state().image, Health { status: "ready", problems }))
 }

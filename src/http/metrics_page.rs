@@ -52,6 +52,7 @@ pub(super) async fn page(
     Extension(rates): Extension<Arc<Rates>>,
     Extension(client): Extension<Arc<HttpCaller>>,
 ) -> impl IntoResponse {
+    let health = context.health.latest_without_blocking().await;
     let published = context.published_for_users();
     let mut page = MetricsPage::default();
     controller(&mut page, &context, &published);
@@ -69,7 +70,7 @@ pub(super) async fn page(
         mutations(&mut page, &context);
     }
     yakt_metrics(&mut page, &context);
-    cluster(&mut page, &context, &published);
+    cluster(&mut page, &context, &published, &health);
     let moves = context.leader.moves.current(&published).filter(|_| published.quorum.active);
     move_metrics::add_to(&mut page, moves.as_deref());
     policy_metrics::add_to(&mut page, &context.metrics, &published.image);
@@ -369,7 +370,7 @@ fn yakt_metrics(page: &mut MetricsPage, context: &HttpContext) {
             decisions.map(|(result, count)| (label("answer", result), count.get() as f64));
         let help = "Authorization decisions of this node, by result";
         page.metric("yakt_authorizations_total", "counter", help, decisions);
-        let entries = single(context.current_state().image.acls().count() as f64);
+        let entries = single(context.current_state().image.acl_count() as f64);
         page.metric("yakt_acls", "gauge", "Number of ACLs", entries);
     }
     let fenced = [
@@ -393,7 +394,12 @@ fn yakt_metrics(page: &mut MetricsPage, context: &HttpContext) {
 }
 
 /// The state of the cluster in a few values.
-fn cluster(page: &mut MetricsPage, context: &HttpContext, published: &PublishedState) {
+fn cluster(
+    page: &mut MetricsPage,
+    context: &HttpContext,
+    published: &PublishedState,
+    health: &health::ClusterHealth,
+) {
     let image = &published.image;
     let quorum = &published.quorum;
     let version = label("version", env!("CARGO_PKG_VERSION"));
@@ -404,7 +410,6 @@ fn cluster(page: &mut MetricsPage, context: &HttpContext, published: &PublishedS
         (label("state", state), count as f64)
     });
     page.metric("yakt_brokers", "gauge", "Registered brokers, by state", brokers);
-    let health = context.health.latest();
     let problems = health::known_problems().map(|(name, severity)| {
         let active_problem = health.problems.iter().find(|problem| problem.name == name);
         let severity = label("severity", severity.name());

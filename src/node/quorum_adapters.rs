@@ -48,7 +48,7 @@ impl QuorumApi {
         let voters =
             VoterRequests { published: &published, settings: &self.settings, propose: raft_client };
         let response: Box<dyn AnyResponse> = match call.api {
-            ApiKey::DescribeQuorum => Box::new(self.describe(&call, &published)?),
+            ApiKey::DescribeQuorum => Box::new(self.describe(&call, &published).await?),
             ApiKey::AddRaftVoter => Box::new(voters.add(&call.request()?).await),
             ApiKey::RemoveRaftVoter => Box::new(voters.remove(&call.request()?).await),
             ApiKey::UpdateRaftVoter => Box::new(voters.update(&call.request()?).await),
@@ -62,7 +62,7 @@ impl QuorumApi {
     }
 
     /// Raft knows the positions of the voters. Those of the observers come from their Fetch requests.
-    fn describe(
+    async fn describe(
         &self,
         call: &KafkaRequest,
         published: &PublishedState,
@@ -71,11 +71,14 @@ impl QuorumApi {
         let mut replicas = self.quorum.replicas();
         replicas.extend(self.fetch_server.observer_rows(published.quorum.epoch));
         let quorum = QuorumView { replicas: Arc::new(replicas), ..published.quorum.clone() };
-        let view = view(published, &self.settings, &call.caller, call.version);
-        let mut response = request.answer(&ReadContext { quorum: &quorum, ..view });
-        let report = request.unknown_tagged_fields.get(&HEALTH_TAG);
-        if let Some(health) = report.and_then(|report| self.health.answer(report, &call.caller)) {
-            response.unknown_tagged_fields.insert(HEALTH_TAG, health);
+        let mut response = request.answer(&ReadContext {
+            quorum: &quorum,
+            ..view(published, &self.settings, &call.caller, call.version)
+        });
+        if let Some(report) = request.unknown_tagged_fields.get(&HEALTH_TAG).cloned() {
+            let caller = Arc::clone(&call.caller);
+            let health = self.health.run_evaluation(move |health| health.answer(&report, &caller));
+            response.unknown_tagged_fields.extend(health.await.map(|health| (HEALTH_TAG, health)));
         }
         Some(response)
     }

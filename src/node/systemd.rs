@@ -100,14 +100,18 @@ impl ServiceManager {
         let mut ready = false;
         let mut last_watchdog = start;
         loop {
-            let status = match Arc::clone(&*published.borrow()) {
+            let state = Arc::clone(&*published.borrow());
+            let status = match state {
                 state if state.is_transferred() => {
                     format!(
                         "Node {} redirects brokers to the new controllers",
                         state.quorum.node_id
                     )
                 }
-                state => status(&state.quorum) + &problems(&context.health.latest()),
+                state => {
+                    status(&state.quorum)
+                        + &problems(&context.health.latest_without_blocking().await)
+                }
             };
             if status != last_status {
                 self.notify(&format!("STATUS={status}"));

@@ -19,7 +19,9 @@ use crate::rules::moves::report::{MoveState, MovesReport, count_text};
 use crate::rules::moves::summary::OperationKind;
 use crate::rules::policy::{TopicPolicy, outdated_voters};
 
-pub use evaluation::{ClusterCondition, DISK_LOW_BYTES, NodeCondition, evaluate, low_disk_bytes};
+pub use evaluation::{
+    ClusterCondition, DISK_LOW_BYTES, NodeCondition, evaluate, items_to_read, low_disk_bytes,
+};
 pub use partition_problems::FailedLogDirs;
 use partition_problems::failed_dirs_hint;
 use problem_kinds::KINDS;

@@ -37,7 +37,7 @@ fn runs_3_9(broker: &BrokerRegistration) -> bool {
 /// The topics whose `segment.bytes` keeps a broker of Kafka 4.1 or later from starting, by name. A cluster at a level
 /// of 4.1 has only such brokers, and is not searched.
 pub fn topics_blocking_upgrade(image: &Image) -> Vec<&str> {
-    if image.features().metadata_version() >= Some(gate::KAFKA_4_1) {
+    if !may_block_upgrade(image) {
         return Vec::new();
     }
     let key = find(TOPIC, SEGMENT_BYTES).expect("every release has this key");
@@ -46,6 +46,11 @@ pub fn topics_blocking_upgrade(image: &Image) -> Vec<&str> {
             && config.get(SEGMENT_BYTES).is_some_and(|text| parse(key, text).is_err())
     });
     blocking.map(|(resource, _)| resource.name.as_str()).collect()
+}
+
+/// Whether the cluster can still have [`topics_blocking_upgrade`].
+pub fn may_block_upgrade(image: &Image) -> bool {
+    image.features().metadata_version() < Some(gate::KAFKA_4_1)
 }
 
 /// A warning about these topics, as a sentence without its full stop.

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::partition_problems::PartitionProblems;
 use super::{ClusterHealth, HealthProblem};
 use crate::ids::{BrokerId, DivergedBroker, Millis, ReplicaState, Voter};
+use crate::image::Image;
 use crate::rules::maintenance::demotions::Demotions;
 use crate::rules::{ReadContext, kafka_3_9};
 
@@ -68,6 +69,13 @@ pub fn evaluate(cluster: &ClusterCondition<'_>) -> ClusterHealth {
     let mut health = ClusterHealth { node_id, is_complete, problems, moves: None, failed_dirs };
     health.add_paths(&BTreeMap::new());
     health
+}
+
+/// Most partitions and configurations that [`evaluate`] looks at.
+pub fn items_to_read(image: &Image) -> usize {
+    let counts = image.counts();
+    let partitions = if PartitionProblems::may_exist_in(image) { counts.partitions } else { 0 };
+    partitions + if kafka_3_9::may_block_upgrade(image) { counts.topics } else { 0 }
 }
 
 /// All problems of the cluster, in the order of their kinds: the most urgent ones first.

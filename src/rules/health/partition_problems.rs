@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::ids::{BrokerId, ConfigResource, Uuid, base64, directory};
-use crate::image::PartitionView;
+use crate::image::{Image, PartitionView};
 use crate::rules::ReadContext;
 use crate::rules::configs::{ConfigLayers, overrides};
 use crate::rules::leader_eligibility::offline_replicas;
@@ -35,11 +35,15 @@ pub(super) struct NamedPartitions {
 }
 
 impl PartitionProblems {
+    /// Whether the counters of the image show any.
+    pub(super) fn may_exist_in(image: &Image) -> bool {
+        image.counts().leaderless > 0 || image.counts().under_replicated > 0
+    }
+
     /// Looks at all partitions if any has a problem. That takes some 20 ms for a million of them.
     pub(super) fn from_context(view: &ReadContext<'_>) -> Self {
         let mut problems = Self::default();
-        let counts = view.image.counts();
-        if counts.leaderless == 0 && counts.under_replicated == 0 {
+        if !Self::may_exist_in(view.image) {
             return problems;
         }
         let layers = ConfigLayers::of(view);
