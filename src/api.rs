@@ -156,6 +156,14 @@ pub trait WriteRequest: Request<Response: Send + 'static> + Send + 'static {
     }
 }
 
+/// Counts for [`ReadRequest::max_items_in_response`], and stops far beyond the size of a small response.
+fn count_items(items: impl Iterator) -> usize {
+    items.take(COUNTED_ITEMS_MAX).count()
+}
+
+/// Most items that [`count_items`] counts.
+const COUNTED_ITEMS_MAX: usize = 20_000;
+
 /// Refuses a request that needs more records than one decision may have.
 fn check_records<T>(records: &[T]) -> Result<(), Refusal> {
     if records.len() > RECORDS_PER_DECISION_MAX { Err(refusal::too_many_records()) } else { Ok(()) }

@@ -26,6 +26,10 @@ impl ReadRequest for DescribeAclsRequest {
         }
         response.with_error_message(Some("".into())).with_resources(resources)
     }
+
+    fn max_items_in_response(&self, view: &ReadContext<'_>) -> usize {
+        super::count_items(filter(self).candidates(view.image))
+    }
 }
 
 fn filter(request: &DescribeAclsRequest) -> AclFilter<'_> {

@@ -31,6 +31,10 @@ impl ReadRequest for DescribeClientQuotasRequest {
             .with_error_message(Some("".into()))
             .with_entries(Some(entries.map(|(entity, quotas)| entry(entity, quotas)).collect()))
     }
+
+    fn max_items_in_response(&self, view: &ReadContext<'_>) -> usize {
+        super::count_items(view.image.quotas())
+    }
 }
 
 /// The condition for one part of an entity.

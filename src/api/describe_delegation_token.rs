@@ -25,6 +25,10 @@ impl ReadRequest for DescribeDelegationTokenRequest {
             Err(refusal) => response.with_error_code(refusal.code()),
         }
     }
+
+    fn max_items_in_response(&self, view: &ReadContext<'_>) -> usize {
+        super::count_items(view.image.delegation_tokens())
+    }
 }
 
 fn visible_tokens(

@@ -105,7 +105,7 @@ impl TopicPartitionsPage<'_> {
             self.set_next_cursor(topic.name(), 0);
             return false;
         }
-        let mut rest = topic.partitions().skip_while(|candidate| candidate.index() < start);
+        let mut rest = topic.partitions_from(start);
         let partitions: Vec<_> = rest
             .by_ref()
             .take(self.remaining)

@@ -14,30 +14,32 @@ use kafka_protocol::messages::{
 use crate::api::ReadRequest;
 use crate::rules::ReadContext;
 
+/// SCRAM-SHA-256 and SCRAM-SHA-512.
+const MECHANISMS: [i8; 2] = [1, 2];
+
 impl ReadRequest for DescribeUserScramCredentialsRequest {
     /// Null or an empty list means all users. A user that is listed twice or has no credentials gets an
     /// error.
     fn answer(&self, view: &ReadContext<'_>) -> DescribeUserScramCredentialsResponse {
-        let mut credentials: BTreeMap<&str, Vec<CredentialInfo>> = BTreeMap::new();
-        for credential in view.image.scram_credentials() {
-            credentials.entry(&credential.name).or_default().push(
-                CredentialInfo::default()
-                    .with_mechanism(credential.mechanism)
-                    .with_iterations(credential.iterations),
-            );
-        }
         let mut requested: BTreeMap<&str, usize> = BTreeMap::new();
         for user in self.users.iter().flatten() {
             *requested.entry(&user.name).or_default() += 1;
         }
         if requested.is_empty() {
-            requested = credentials.keys().map(|user| (*user, 1)).collect();
+            requested = view.image.scram_credentials().map(|entry| (&*entry.name, 1)).collect();
         }
         let results = requested.into_iter().map(|(user, count)| {
             let result = DescribeUserScramCredentialsResult::default()
                 .with_user(user.to_owned().into())
                 .with_error_message(Some("".into()));
-            match credentials.remove(user) {
+            let credentials =
+                MECHANISMS.iter().filter_map(|code| view.image.scram_credential(*code, user));
+            let infos = credentials.map(|credential| {
+                CredentialInfo::default()
+                    .with_mechanism(credential.mechanism)
+                    .with_iterations(credential.iterations)
+            });
+            match Some(infos.collect::<Vec<_>>()).filter(|infos| !infos.is_empty()) {
                 _ if count > 1 => with_error(
                     result,
                     ResponseError::DuplicateResource,
@@ -57,6 +59,13 @@ impl ReadRequest for DescribeUserScramCredentialsRequest {
         DescribeUserScramCredentialsResponse::default()
             .with_error_message(Some("".into()))
             .with_results(results.collect())
+    }
+
+    fn max_items_in_response(&self, view: &ReadContext<'_>) -> usize {
+        match self.users.as_deref().unwrap_or_default() {
+            [] => super::count_items(view.image.scram_credentials()),
+            users => users.len(),
+        }
     }
 }
 

@@ -35,7 +35,16 @@ impl ReadRequest for ListConfigResourcesRequest {
     }
 
     fn max_items_in_response(&self, view: &ReadContext<'_>) -> usize {
-        view.image.counts().topics
+        let kinds = [ConfigKind::Topic, ConfigKind::Group, ConfigKind::ClientMetrics].into_iter();
+        let is_listed = |kind: &ConfigKind| match view.version {
+            0 => *kind == ConfigKind::ClientMetrics,
+            _ => self.resource_types.is_empty() || self.resource_types.contains(&(*kind as i8)),
+        };
+        let count = |kind| match kind {
+            ConfigKind::Topic => view.image.counts().topics,
+            kind => super::count_items(view.image.configured_resources(kind)),
+        };
+        kinds.filter(is_listed).map(count).sum()
     }
 }
 
@@ -47,8 +56,10 @@ fn resources(view: &ReadContext<'_>, kind: i8) -> Vec<ListedResource> {
         let unfenced = image.brokers().filter(|broker| !broker.fenced);
         unfenced.map(|broker| broker.id.0.to_string()).collect()
     } else {
-        let configured = image.configs().filter(|(resource, _)| resource.kind as i8 == kind);
-        configured.map(|(resource, _)| resource.name.clone()).collect()
+        let configured = ConfigKind::from_code(kind)
+            .into_iter()
+            .flat_map(|kind| image.configured_resources(kind));
+        configured.map(|resource| resource.name.clone()).collect()
     };
     let entry = |name: String| {
         ListedResource::default().with_resource_name(name.into()).with_resource_type(kind)

@@ -32,6 +32,13 @@ impl ReadRequest for ListPartitionReassignmentsRequest {
         };
         ListPartitionReassignmentsResponse::default().with_error_message(None).with_topics(topics)
     }
+
+    fn max_items_in_response(&self, view: &ReadContext<'_>) -> usize {
+        match &self.topics {
+            None => super::count_items(view.image.reassigning()),
+            Some(topics) => topics.iter().map(|topic| 1 + topic.partition_indexes.len()).sum(),
+        }
+    }
 }
 
 fn all_reassignments(image: &Image) -> Vec<OngoingTopicReassignment> {

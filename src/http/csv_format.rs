@@ -5,8 +5,10 @@
 //! spreadsheets end a cell at a semicolon and ignore the quotes around it, so a formula can also begin in the
 //! middle of a text.
 
+use axum::Extension;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
+use axum::http::response::Parts;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
@@ -14,12 +16,15 @@ use futures::{Stream, StreamExt};
 use serde::Serialize;
 use serde_json::Value;
 
+use super::history::work_queue::ListQueue;
 use super::response::HttpError;
 use crate::refusal;
 use crate::time_and_random::utc;
 
 /// Maximum size of a response that is converted to CSV.
 const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
+/// Converting this many bytes of JSON takes about as long as looking at one partition.
+const BYTES_PER_ITEM: usize = 4;
 /// The header that says where the next part begins, like `next` in JSON; absent: there is no more.
 const NEXT: HeaderName = HeaderName::from_static("yakt-next");
 
@@ -131,6 +136,7 @@ impl CsvFormat {
     /// Converts the response to CSV, if the client asked for that.
     pub(super) async fn middleware(
         State(csv_table): State<&'static Self>,
+        Extension(ListQueue(queue)): Extension<ListQueue>,
         mut request: Request,
         next: Next,
     ) -> Response {
@@ -150,10 +156,16 @@ impl CsvFormat {
         if !is_csv || is_converted || response.status() != StatusCode::OK {
             return response;
         }
-        let (mut parts, body) = response.into_parts();
-        let bytes = to_bytes(body, RESPONSE_BYTES_MAX).await.map_err(anyhow::Error::from);
-        let json = bytes.and_then(|body| Ok(serde_json::from_slice::<Value>(&body)?));
-        let written = json.and_then(|json| Ok((csv_table.write(&json, true)?, json)));
+        let (parts, body) = response.into_parts();
+        let Ok(json) = to_bytes(body, RESPONSE_BYTES_MAX).await else {
+            return HttpError::from(refusal::internal()).into_response();
+        };
+        queue.respond(json.len() / BYTES_PER_ITEM, move || csv_table.convert(parts, &json)).await
+    }
+
+    fn convert(&self, mut parts: Parts, json: &[u8]) -> Response {
+        let json = serde_json::from_slice::<Value>(json).map_err(anyhow::Error::from);
+        let written = json.and_then(|json| Ok((self.write(&json, true)?, json)));
         let Ok((text, json)) = written else {
             return HttpError::from(refusal::internal()).into_response();
         };

@@ -16,3 +16,4 @@ pub(super) mod move_plan;
 pub(super) mod moves;
 pub(super) mod policy;
 mod partition_conditions;
+mod partition_search;

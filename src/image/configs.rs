@@ -82,6 +82,14 @@ impl ConfigurationsImage {
         self.resources.iter()
     }
 
+    pub(super) fn resources_of_kind(
+        &self,
+        kind: ConfigKind,
+    ) -> impl Iterator<Item = &ConfigResource> {
+        let resources = self.resources.range(ConfigResource { kind, name: String::new() }..);
+        resources.map(|(resource, _)| resource).take_while(move |resource| resource.kind == kind)
+    }
+
     /// ConfigRecord: sets or deletes a key. Returns the resource if that was its last key. Skips loggers and
     /// unknown resource types.
     pub(super) fn apply(&mut self, record: &ConfigRecord, stamp: Stamp) -> Option<ConfigResource> {

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use imbl::OrdMap;
 
 use crate::ids::{
-    BrokerId, ConfigResource, Epoch, Millis, Offset, PartitionIndex, Stamp, TopicId, Uuid,
+    BrokerId, ConfigKind, ConfigResource, Epoch, Millis, Offset, PartitionIndex, Stamp, TopicId,
+    Uuid,
 };
 use crate::records::{AccessControlEntryRecord, DelegationTokenRecord, UserScramCredentialRecord};
 
@@ -95,6 +96,10 @@ impl Image {
     pub fn topics_from(&self, name: &str) -> impl Iterator<Item = TopicView<'_>> + use<'_> {
         self.topics.slots_from_name(name).filter_map(|slot| TopicView::from_slot(self, slot))
     }
+    /// Number of topics named `name` or later. It takes one step for some 50 earlier topics.
+    pub fn topic_count_from(&self, name: &str) -> usize {
+        self.topics.count_from_name(name)
+    }
     /// The partition with this index of the topic with this id.
     pub fn partition(&self, topic: TopicId, index: PartitionIndex) -> Option<PartitionView<'_>> {
         PartitionView::from_slot(self, self.topics.slot(self.topics.find(topic)?, index)?)
@@ -158,6 +163,10 @@ impl Image {
     /// All configurations, in the order of resources.
     pub fn configs(&self) -> impl Iterator<Item = (&ConfigResource, &ConfigurationImage)> {
         self.configs.iter()
+    }
+    /// The resources of this kind that have a configuration, in the order of names.
+    pub fn configured_resources(&self, kind: ConfigKind) -> impl Iterator<Item = &ConfigResource> {
+        self.configs.resources_of_kind(kind)
     }
     /// The quotas of this entity.
     pub fn quota(&self, entity: &QuotaEntity) -> Option<&Stamped<Quotas>> {

@@ -106,3 +106,34 @@ pub(super) fn reloaded(image: &Image, with_extra_state: bool) -> Image {
     }
     loader.finish().expect("nothing is left over")
 }
+
+#[test]
+fn topics_are_counted_from_a_name() {
+    let mut builder = ImageBuilder::default();
+    assert_eq!(builder.image.topic_count_from("t"), 0);
+    for n in 0..500 {
+        builder.add(TopicRecord { name: format!("t{:03}", n * 7 % 500), topic_id: topic_id(n) });
+    }
+    for n in (0..500).step_by(3) {
+        builder.add(RemoveTopicRecord { topic_id: topic_id(n) });
+    }
+    let image = &builder.image;
+    for name in (0..=500).map(|n| format!("t{n:03}")).chain(["", "t25", "u"].map(str::to_owned)) {
+        assert_eq!(image.topic_count_from(&name), image.topics_from(&name).count(), "{name}");
+    }
+}
+
+#[test]
+fn partitions_of_a_topic_begin_at_an_index() {
+    for indexes in [&[0, 1, 2, 3][..], &[5, 6, 0, 1, 9], &[]] {
+        let mut builder = ImageBuilder::default();
+        builder.add(TopicRecord { name: "orders".to_owned(), topic_id: topic_id(1) });
+        indexes.iter().for_each(|index| _ = builder.add(partition(1, *index, &[1])));
+        let topic = builder.image.topic(topic_id(1)).unwrap();
+        for from in (-1..=10).chain([i32::MIN, i32::MAX]) {
+            let expected =
+                topic.partitions().map(PartitionView::index).filter(|index| *index >= from);
+            assert!(topic.partitions_from(from).map(PartitionView::index).eq(expected), "{from}");
+        }
+    }
+}

@@ -91,6 +91,15 @@ impl TopicNameIndex {
         first.into_iter().flatten().chain(rest.flat_map(|(_, chunk)| chunk.iter())).copied()
     }
 
+    /// Number of names that are less than this one. It looks at the pieces, not at their names.
+    pub(super) fn count_before(&self, name: &str) -> usize {
+        let pieces = self.order.range::<_, str>((Bound::Unbounded, Bound::Included(name)));
+        let not_less = self.order.get_prev(name).map_or(0, |(_, chunk)| {
+            chunk.len() - self.search(chunk, name).unwrap_or_else(|index| index)
+        });
+        pieces.map(|(_, chunk)| chunk.len()).sum::<usize>() - not_less
+    }
+
     /// Adds the name of the next position. Returns `false` and changes nothing if the name exists. The name
     /// must not be too long.
     pub(super) fn insert(&mut self, slot: u32, name: &str) -> bool {

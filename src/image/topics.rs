@@ -184,6 +184,11 @@ impl TopicsImage {
         self.names.slots_from(from)
     }
 
+    /// Number of topics named `from` or later.
+    pub(super) fn count_from_name(&self, from: &str) -> usize {
+        self.count - self.names.count_before(from)
+    }
+
     pub(super) fn counts(&self) -> TopicCounts {
         let [partitions, leaderless, not_preferred, under_replicated] =
             self.partitions.counts().map(|count| count as usize);
@@ -214,6 +219,21 @@ impl TopicsImage {
         let contiguous = contiguous.map_or(0..0, |row| row.first..row.first + row.count);
         let runs = self.split.get(&topic).into_iter().flat_map(|runs| runs.iter());
         contiguous.chain(runs.flat_map(|run| run.slot..run.slot + run.count))
+    }
+
+    /// The same from the partition with this index on.
+    pub(super) fn slots_from(
+        &self,
+        topic: u32,
+        from: PartitionIndex,
+    ) -> impl Iterator<Item = u32> + use<'_> {
+        let contiguous = self.rows.get(topic).filter(|row| !row.is_split());
+        let contiguous = contiguous.map(|row| Run { index: 0, slot: row.first, count: row.count });
+        let runs = self.split.get(&topic).into_iter().flat_map(|runs| runs.iter().copied());
+        contiguous.into_iter().chain(runs).flat_map(move |run| {
+            let skipped = from.saturating_sub(run.index).max(0) as u32;
+            run.slot + skipped.min(run.count)..run.slot + run.count
+        })
     }
 
     /// The highest partition index plus one, at most `i32::MAX`.

@@ -55,6 +55,14 @@ impl<'a> TopicView<'a> {
         let image = self.image;
         image.topics.slots(self.slot).filter_map(move |slot| PartitionView::from_slot(image, slot))
     }
+    /// The same from this index on, without reading the earlier ones.
+    pub fn partitions_from(
+        self,
+        index: PartitionIndex,
+    ) -> impl Iterator<Item = PartitionView<'a>> + use<'a> {
+        let slots = self.image.topics.slots_from(self.slot, index);
+        slots.filter_map(move |slot| PartitionView::from_slot(self.image, slot))
+    }
 }
 
 /// A position in an iteration over partitions, of the whole image or of one broker. It stays valid when the

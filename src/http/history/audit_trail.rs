@@ -16,6 +16,7 @@ use super::log_index::{LogIndex, PART_BYTES, ReadBudget};
 use super::offset_or_time::{OffsetOrTime, PositionParser};
 use super::previous_values::PreviousValues;
 use super::state_at::PastStates;
+use super::work_queue::WorkQueue;
 use crate::describe::ChangeDescription;
 use crate::http::HttpContext;
 use crate::http::csv_format::{AUDIT, CsvRequested};
@@ -76,11 +77,22 @@ struct AuditRange {
     folds: bool,
 }
 
+/// The queue for searches in the log, and for long pages.
+#[derive(Clone)]
+pub(crate) struct SearchQueue(WorkQueue);
+
+impl Default for SearchQueue {
+    fn default() -> Self {
+        Self(WorkQueue::new("http-audit"))
+    }
+}
+
 /// `GET /v1/audit`.
 pub(crate) async fn audit(
     State(context): State<HttpContext>,
     Extension(states): Extension<PastStates>,
     Extension(index): Extension<LogIndex>,
+    Extension(SearchQueue(queue)): Extension<SearchQueue>,
     csv: Option<Extension<CsvRequested>>,
     _: KnownHost,
     positions: PositionParser,
@@ -126,7 +138,7 @@ pub(crate) async fn audit(
     let previous =
         has_before.then(|| PreviousValues { context, states, recent_image: None, folds });
     let range = AuditRange { from, to, limit, is_ascending, folds };
-    let mut pages = AuditPages { log, index, filter, range, previous, warnings };
+    let mut pages = AuditPages { log, index, queue, filter, range, previous, warnings };
     let first = pages.next().await?;
     let stamp = end_of(&published.image);
     if !is_streamed {
@@ -181,6 +193,7 @@ async fn read_log<T: Send + 'static>(
 struct AuditPages {
     log: Arc<CommittedLog>,
     index: LogIndex,
+    queue: WorkQueue,
     filter: ChangeFilter,
     /// What is left to read.
     range: AuditRange,
@@ -198,7 +211,10 @@ impl AuditPages {
         let index = self.index.clone();
         let filter = self.filter.clone();
         let range = self.range;
-        let mut page = read_log(move || search_log(&log, &index, range, &filter)).await?;
+        let is_small = filter == ChangeFilter::default() && range.limit <= DEFAULT_LIMIT;
+        let search = move || search_log(&log, &index, range, &filter);
+        let mut page =
+            if is_small { read_log(search).await } else { self.queue.run(search).await }?;
         match page.next {
             Some(next) if range.is_ascending => self.range.from = next,
             next => self.range.to = next.unwrap_or(range.from),

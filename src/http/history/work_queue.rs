@@ -1,5 +1,6 @@
 //! The queues for large reads over HTTP: a [`LargeReadQueue`] with a limit of waiting requests, and HTTP's errors.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use anyhow::Result;
@@ -13,6 +14,10 @@ use crate::refusal;
 
 /// Maximum number of waiting requests.
 const WAITING_MAX: usize = 64;
+
+/// Most items that a read on the HTTP thread looks at. That thread decides no writes, and a page of 100 topics with 100
+/// partitions each must fit.
+const INLINE_ITEMS_MAX: usize = 2 * SMALL_READ_ITEMS_MAX;
 
 /// An element in JSON takes about as long as looking at this many objects.
 pub(crate) const ITEMS_PER_ELEMENT: usize = 5;
@@ -61,10 +66,48 @@ impl WorkQueue {
         items: usize,
         reply: impl FnOnce() -> R + Send + 'static,
     ) -> Response {
-        if items <= SMALL_READ_ITEMS_MAX {
+        if items <= INLINE_ITEMS_MAX {
             return reply().into_response();
         }
         self.run(move || Ok(reply().into_response())).await.into_response()
+    }
+
+    /// The same if only the read itself shows how many items it looks at. If it exceeds the budget of a small read, its
+    /// result is dropped, and it begins again in this queue.
+    pub(crate) async fn respond_with_budget<R: IntoResponse>(
+        &self,
+        reply: impl Fn(&ItemBudget) -> R + Send + 'static,
+    ) -> Response {
+        {
+            let budget = ItemBudget::new(INLINE_ITEMS_MAX);
+            let small_reply = reply(&budget);
+            if !budget.is_exceeded() {
+                return small_reply.into_response();
+            }
+        }
+        self.respond(usize::MAX, move || reply(&ItemBudget::new(usize::MAX))).await
+    }
+}
+
+/// Counts the topics, partitions and other objects that a read looks at.
+pub(crate) struct ItemBudget {
+    spent: Cell<usize>,
+    items_max: usize,
+}
+
+impl ItemBudget {
+    pub(crate) fn new(items_max: usize) -> Self {
+        Self { spent: Cell::new(0), items_max }
+    }
+
+    /// Counts these items before the read looks at them. `false`: the read should end, since its result is dropped.
+    pub(crate) fn spend(&self, items: usize) -> bool {
+        self.spent.set(self.spent.get().saturating_add(items));
+        !self.is_exceeded()
+    }
+
+    pub(crate) fn is_exceeded(&self) -> bool {
+        self.spent.get() > self.items_max
     }
 }
 
@@ -73,6 +116,27 @@ mod tests {
     use std::sync::mpsc;
 
     use super::*;
+
+    #[tokio::test]
+    async fn only_reads_beyond_the_budget_wait() {
+        use futures::FutureExt;
+
+        let queue = WorkQueue::new("reads");
+        let count = |items| {
+            Box::pin(queue.respond_with_budget(move |budget| {
+                (0..items).take_while(|_| budget.spend(1)).count().to_string()
+            }))
+        };
+        let text = async |response: Response| {
+            axum::body::to_bytes(response.into_body(), usize::MAX).await.expect("it is complete")
+        };
+        let permit = queue.reads.permits().acquire_owned().await;
+        let mut large = count(INLINE_ITEMS_MAX + 1);
+        assert!((&mut large).now_or_never().is_none());
+        assert_eq!(text(count(INLINE_ITEMS_MAX).await).await, INLINE_ITEMS_MAX.to_string());
+        drop(permit);
+        assert_eq!(text(large.await).await, (INLINE_ITEMS_MAX + 1).to_string());
+    }
 
     #[tokio::test]
     async fn full_queue_rejects_further_work() {

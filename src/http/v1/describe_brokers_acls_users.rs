@@ -1,21 +1,26 @@
 //! `/v1/brokers`, `/v1/acls` and `/v1/users`: registered brokers, ACLs, and users with passwords.
 
+use axum::Extension;
 use axum::extract::{Query, State};
+use axum::response::Response;
 use rustc_hash::FxHashMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::json_views;
 use super::json_views::{BrokerJson, CredentialJson};
+use super::partition_conditions::are_all_replicas_in_sync;
 use crate::http::HttpContext;
 use crate::http::extractors::CheckedExtractor;
 use crate::http::history::state_at::RequestedState;
+use crate::http::history::work_queue::{ITEMS_PER_ELEMENT, ItemBudget, ListQueue};
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::{HttpError, JsonReply};
 use crate::ids::BrokerId;
-use crate::image::{BrokerRegistration, Image};
+use crate::image::{BrokerRegistration, Image, PartitionCursor};
 use crate::records::AccessControlEntryRecord;
 use crate::rules::acls::{ALL_USERS, AclFilter, ReadableAcl, names};
+use crate::settings::Settings;
 
 /// Maximum number of elements in a response.
 pub(crate) const ELEMENTS_MAX: usize = 10_000;
@@ -40,6 +45,7 @@ impl ListQuery {
         elements: impl Iterator<Item = T>,
         default_limit: usize,
         text: impl Fn(&T) -> String,
+        budget: &ItemBudget,
     ) -> Result<(Vec<T>, Option<usize>), HttpError> {
         let from = match self.from.as_deref().map(str::parse::<usize>) {
             None => 0,
@@ -58,8 +64,11 @@ impl ListQuery {
         let is_match = |element: &T| {
             search_text.is_empty() || text(element).to_lowercase().contains(&search_text)
         };
-        let mut matching = elements.filter(is_match).skip(from);
-        let page: Vec<T> = matching.by_ref().take(limit).collect();
+        let items_per_candidate = if search_text.is_empty() { 1 } else { ITEMS_PER_ELEMENT };
+        let candidates = elements.take_while(|_| budget.spend(items_per_candidate));
+        let mut matching = candidates.filter(is_match).skip(from);
+        let page = matching.by_ref().take(limit).take_while(|_| budget.spend(ITEMS_PER_ELEMENT));
+        let page: Vec<T> = page.collect();
         let next = matching.next().map(|_| from.saturating_add(limit));
         Ok((page, next))
     }
@@ -86,18 +95,26 @@ pub(crate) struct BrokersJson {
 
 /// `GET /v1/brokers`. The search also finds racks, hosts, ids, and `fenced` brokers.
 pub(crate) async fn brokers(
+    Extension(ListQueue(queue)): Extension<ListQueue>,
     requested: RequestedState,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<ListQuery>>,
+) -> Response {
+    queue.respond_with_budget(move |budget| list_brokers(requested.image(), &query, budget)).await
+}
+
+fn list_brokers(
+    image: &Image,
+    query: &ListQuery,
+    budget: &ItemBudget,
 ) -> Result<JsonReply<BrokersJson>, HttpError> {
-    let image = requested.image();
     let search_text = |broker: &&BrokerRegistration| {
         let hosts: Vec<_> = broker.end_points.iter().map(|endpoint| &*endpoint.host).collect();
         let state = if broker.fenced { "fenced" } else { "alive" };
         let rack = broker.rack.as_deref().unwrap_or_default();
         format!("{} {state} {rack} {}", broker.id.0, hosts.join(" "))
     };
-    let (page, next) = query.page(image.brokers(), usize::MAX, search_text)?;
-    let out_of_sync = count_out_of_sync(image);
+    let (page, next) = query.page(image.brokers(), usize::MAX, search_text, budget)?;
+    let out_of_sync = count_out_of_sync(image, &page, budget);
     let brokers = page.into_iter();
     let brokers = brokers.map(|broker| {
         let incarnation = image.incarnation(broker.incarnation_id);
@@ -110,10 +127,27 @@ pub(crate) async fn brokers(
     Ok(JsonReply::at_end(image, BrokersJson { brokers: brokers.collect(), next }))
 }
 
-/// The number of replicas that are not in sync, by broker. Reads all partitions if any has such a replica.
-fn count_out_of_sync(image: &Image) -> FxHashMap<BrokerId, usize> {
+/// The number of replicas that are not in sync, by broker. If there is any, it reads the partitions of these brokers, or
+/// all partitions if those are fewer.
+fn count_out_of_sync(
+    image: &Image,
+    brokers: &[&BrokerRegistration],
+    budget: &ItemBudget,
+) -> FxHashMap<BrokerId, usize> {
     let mut counts = FxHashMap::default();
-    if image.counts().under_replicated == 0 && image.reassigning().next().is_none() {
+    let replicas: usize = brokers.iter().map(|broker| image.replica_count(broker.id)).sum();
+    let partitions = image.counts().partitions;
+    if are_all_replicas_in_sync(image) || !budget.spend(replicas.min(partitions)) {
+        return counts;
+    }
+    if replicas < partitions {
+        for id in brokers.iter().map(|broker| broker.id) {
+            let out_of_sync =
+                image.partitions_on_broker(id, PartitionCursor::default()).filter(|partition| {
+                    !partition.is_in_sync(id) && partition.replicas().contains(&id)
+                });
+            counts.insert(id, out_of_sync.count());
+        }
         return counts;
     }
     for partition in
@@ -199,12 +233,23 @@ query_parameters! {
 /// `GET /v1/acls`.
 pub(crate) async fn acls(
     State(context): State<HttpContext>,
+    Extension(ListQueue(queue)): Extension<ListQueue>,
     requested: RequestedState,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<AclsQuery>>,
+) -> Response {
+    let list =
+        move |budget: &ItemBudget| list_acls(requested.image(), &context.settings, &query, budget);
+    queue.respond_with_budget(list).await
+}
+
+fn list_acls(
+    image: &Image,
+    settings: &Settings,
+    query: &AclsQuery,
+    budget: &ItemBudget,
 ) -> Result<JsonReply<AclsJson>, HttpError> {
     let AclsQuery { topic, group, principal, list } = query;
-    let image = requested.image();
-    let resource = match (&topic, &group) {
+    let resource = match (topic, group) {
         (Some(_), Some(_)) => return Err(HttpError::bad_request("Give topic or group, not both.")),
         (Some(topic), None) => Some(AclFilter::applying_to_topic(topic)),
         (None, Some(group)) => Some(AclFilter::applying_to_group(group)),
@@ -215,9 +260,10 @@ pub(crate) async fn acls(
     };
     let text = |acl: &&AccessControlEntryRecord| ReadableAcl(acl).to_string();
     let (page, next) = if resource.is_none() && principal.is_none() {
-        list.page(image.acls().map(|acl| &acl.value), ELEMENTS_MAX, text)?
+        list.page(image.acls().map(|acl| &acl.value), ELEMENTS_MAX, text, budget)?
     } else {
         let mut matching: Vec<_> = match &resource {
+            _ if !budget.spend(image.acl_count()) => Vec::new(),
             Some(filter) => filter.find(image).filter(matches_principal).collect(),
             None => image
                 .acls_from(i8::MIN, "")
@@ -227,9 +273,8 @@ pub(crate) async fn acls(
         };
         // Stable: the order of resources stays.
         matching.sort_by_key(|acl| acl.permission_type);
-        list.page(matching.into_iter(), ELEMENTS_MAX, text)?
+        list.page(matching.into_iter(), ELEMENTS_MAX, text, budget)?
     };
-    let settings = &context.settings;
     let body = AclsJson {
         acls: page.into_iter().map(AclEntryJson::from).collect(),
         next,
@@ -250,12 +295,16 @@ pub(crate) struct UsersJson {
 
 /// `GET /v1/users`.
 pub(crate) async fn users(
+    Extension(ListQueue(queue)): Extension<ListQueue>,
     requested: RequestedState,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<ListQuery>>,
-) -> Result<JsonReply<UsersJson>, HttpError> {
-    let credentials = requested.image().scram_credentials().map(|credential| &credential.value);
-    let (page, next) =
-        query.page(credentials, ELEMENTS_MAX, |credential| credential.name.clone())?;
-    let users = page.into_iter().map(CredentialJson::from).collect();
-    Ok(JsonReply::at_end(requested.image(), UsersJson { users, next }))
+) -> Response {
+    let list = move |budget: &ItemBudget| {
+        let credentials = requested.image().scram_credentials().map(|credential| &credential.value);
+        let (page, next) =
+            query.page(credentials, ELEMENTS_MAX, |credential| credential.name.clone(), budget)?;
+        let users = page.into_iter().map(CredentialJson::from).collect();
+        Ok::<_, HttpError>(JsonReply::at_end(requested.image(), UsersJson { users, next }))
+    };
+    queue.respond_with_budget(list).await
 }

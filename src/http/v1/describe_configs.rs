@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use axum::Extension;
 use axum::extract::{Path, Query, State};
+use axum::response::Response;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -22,6 +23,7 @@ use crate::http::broker_configs::{
 };
 use crate::http::extractors::CheckedExtractor;
 use crate::http::history::state_at::RequestedState;
+use crate::http::history::work_queue::{ItemBudget, ListQueue};
 use crate::http::response::{HttpError, JsonReply};
 use crate::ids::{ApiKey, BrokerId, ConfigKind};
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
@@ -239,11 +241,16 @@ pub(crate) struct QuotasJson {
 
 /// `GET /v1/quotas`.
 pub(crate) async fn quotas(
+    Extension(ListQueue(queue)): Extension<ListQueue>,
     requested: RequestedState,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<ListQuery>>,
-) -> Result<JsonReply<QuotasJson>, HttpError> {
-    let (page, next) =
-        query.page(requested.image().quotas(), ELEMENTS_MAX, |(entity, _)| quota_key(entity))?;
-    let quotas = page.into_iter().map(|(entity, quotas)| QuotaJson::new(entity, quotas)).collect();
-    Ok(JsonReply::at_end(requested.image(), QuotasJson { quotas, next }))
+) -> Response {
+    let list = move |budget: &ItemBudget| {
+        let image = requested.image();
+        let (page, next) =
+            query.page(image.quotas(), ELEMENTS_MAX, |(entity, _)| quota_key(entity), budget)?;
+        let quotas = page.into_iter().map(|(entity, quotas)| QuotaJson::new(entity, quotas));
+        Ok::<_, HttpError>(JsonReply::at_end(image, QuotasJson { quotas: quotas.collect(), next }))
+    };
+    queue.respond_with_budget(list).await
 }

@@ -4,16 +4,18 @@ use std::sync::Arc;
 
 use axum::Extension;
 use axum::extract::{Path, Query, State};
+use axum::response::Response;
 use serde::Deserialize;
 
 use super::describe_brokers_acls_users;
-use super::json_views;
-use super::json_views::TopicDetailsJson;
+use super::json_views::{PartitionJson, TopicDetailsJson};
+use super::partition_conditions::are_all_replicas_in_sync;
 use crate::api::yakt_only::check_permission;
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::CheckedExtractor;
 use crate::http::history::state_at::RequestedState;
+use crate::http::history::work_queue::{ITEMS_PER_ELEMENT, ItemBudget, ListQueue};
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::{HttpError, JsonReply};
 use crate::ids::ApiKey;
@@ -41,38 +43,47 @@ query_parameters! {
 pub(crate) async fn topic(
     State(context): State<HttpContext>,
     Extension(client): Extension<Arc<HttpCaller>>,
+    Extension(ListQueue(queue)): Extension<ListQueue>,
     requested: RequestedState,
     CheckedExtractor(Path(name)): CheckedExtractor<Path<String>>,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<PartitionsQuery>>,
-) -> Result<JsonReply<TopicDetailsJson>, HttpError> {
-    let view = client.view(&requested.latest, &context.settings);
-    let image = requested.image();
-    let resource = AclResource::Topic(&name);
-    check_permission(&view, ApiKey::Metadata, AclOperation::Describe, resource)?;
-    let topic = image.topic_by_name(&name);
-    let topic = topic.ok_or_else(|| HttpError::not_found(format!("There is no topic {name}.")))?;
-    let authorizer = RequestAuthorizer::of(&view, ApiKey::DescribeConfigs);
-    let has_config = authorizer.may_also(AclOperation::DescribeConfigs, resource);
-    let mut details = TopicDetailsJson::new(image, topic, has_config);
-    match query.parse()? {
-        None => {
-            details.partitions = topic.partitions().map(json_views::PartitionJson::from).collect()
-        }
-        Some(selection) => {
-            let matching =
-                topic.partitions().filter(|partition| partition.index() >= selection.from);
-            let mut matching = matching
+) -> Response {
+    let describe = move |budget: &ItemBudget| {
+        let view = client.view(&requested.latest, &context.settings);
+        let image = requested.image();
+        let resource = AclResource::Topic(&name);
+        check_permission(&view, ApiKey::Metadata, AclOperation::Describe, resource)?;
+        let topic = image.topic_by_name(&name);
+        let topic =
+            topic.ok_or_else(|| HttpError::not_found(format!("There is no topic {name}.")))?;
+        let authorizer = RequestAuthorizer::of(&view, ApiKey::DescribeConfigs);
+        let has_config = authorizer.may_also(AclOperation::DescribeConfigs, resource);
+        let mut details = TopicDetailsJson::new(image, topic, has_config);
+        let is_listed = |_: &PartitionView<'_>| budget.spend(ITEMS_PER_ELEMENT);
+        let Some(selection) = query.parse()? else {
+            details.partitions =
+                topic.partitions().take_while(is_listed).map(PartitionJson::from).collect();
+            return Ok(JsonReply::at_end(image, details));
+        };
+        let is_healthy_cluster = image.counts().leaderless == 0 && are_all_replicas_in_sync(image);
+        let unwell_count = if is_healthy_cluster || !budget.spend(topic.partition_count()) {
+            0
+        } else {
+            topic.partitions().filter(|partition| !is_healthy_partition(*partition)).count()
+        };
+        if !selection.unhealthy || unwell_count > 0 {
+            let mut matching = topic
+                .partitions_from(selection.from)
                 .filter(|partition| !selection.unhealthy || !is_healthy_partition(*partition));
-            let page = matching.by_ref().take(selection.limit);
-            details.partitions = page.map(json_views::PartitionJson::from).collect();
+            let page = matching.by_ref().take(selection.limit).take_while(is_listed);
+            details.partitions = page.map(PartitionJson::from).collect();
             details.next = matching.next().map(PartitionView::index);
-            details.partition_count = Some(topic.partition_count());
-            details.unwell_count = Some(
-                topic.partitions().filter(|partition| !is_healthy_partition(*partition)).count(),
-            );
         }
-    }
-    Ok(JsonReply::at_end(image, details))
+        details.partition_count = Some(topic.partition_count());
+        details.unwell_count = Some(unwell_count);
+        Ok::<_, HttpError>(JsonReply::at_end(image, details))
+    };
+    queue.respond_with_budget(describe).await
 }
 
 /// The requested partitions.

@@ -5,24 +5,24 @@ use std::sync::Arc;
 
 use axum::Extension;
 use axum::extract::{Query, State};
+use axum::response::Response;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::describe_brokers_acls_users::limit;
 use super::json_views::ids;
-use super::partition_conditions::{
-    self, BrokerRacks, ConditionCounts, PartitionCondition, PartitionConditions,
-};
+use super::partition_conditions::{self, BrokerRacks, PartitionCondition, PartitionConditions};
+use super::partition_search::{BrokerRole, PartitionFilter, PartitionSearch};
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::broker_configs::{BrokerFileCache, InheritedConfigs};
 use crate::http::extractors::CheckedExtractor;
 use crate::http::history::state_at::RequestedState;
-use crate::http::history::work_queue::ListQueue;
+use crate::http::history::work_queue::{ItemBudget, ListQueue};
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::{HttpError, JsonReply};
 use crate::ids::{ApiKey, BrokerId};
-use crate::image::{Image, PartitionView, TopicView};
+use crate::image::PartitionView;
 use crate::rules::ReadContext;
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 use crate::rules::configs::MIN_INSYNC_REPLICAS;
@@ -53,7 +53,7 @@ query_parameters! {
 }
 
 /// Partitions, ordered by topic and index.
-#[derive(Default, Serialize, ToSchema)]
+#[derive(Serialize, ToSchema)]
 pub(crate) struct PartitionsJson {
     partitions: Vec<ListedPartitionJson>,
     /// How many match, with those of all pages.
@@ -92,8 +92,8 @@ struct ListedPartitionJson {
     states: Vec<&'static str>,
 }
 
-impl ListedPartitionJson {
-    fn new(partition: PartitionView<'_>, conditions: PartitionConditions) -> Self {
+impl From<(PartitionView<'_>, PartitionConditions)> for ListedPartitionJson {
+    fn from((partition, conditions): (PartitionView<'_>, PartitionConditions)) -> Self {
         Self {
             topic: partition.topic_name().to_owned(),
             partition: partition.index(),
@@ -115,48 +115,42 @@ pub(crate) async fn partitions(
     Extension(files): Extension<BrokerFileCache>,
     requested: RequestedState,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<PartitionListQuery>>,
-) -> Result<JsonReply<PartitionsJson>, HttpError> {
+) -> Result<Response, HttpError> {
     let filter = PartitionFilter::from_query(query)?;
     let settings = Arc::clone(&context.settings);
     let files = files.unfenced_files(&requested).await;
-    queue
-        .run(move || {
-            let view = http_caller.view(&requested.latest, &settings);
-            let image = requested.image();
-            let request_authorizer = RequestAuthorizer::of(&view, ApiKey::Metadata);
-            let inherited = InheritedConfigs::new(&ReadContext { image, ..view }, &files)
-                .value_by_name(MIN_INSYNC_REPLICAS);
-            let min_isr = |topic: &str| inherited.min_isr(image, topic);
-            let is_authorized = |topic: &str| {
-                request_authorizer.may_also(AclOperation::Describe, AclResource::Topic(topic))
-            };
-            let mut page = filter.find(image, is_authorized, min_isr);
-            page.counts =
-                filter.has_counts.then(|| filter.count(image, is_authorized, min_isr).by_name());
-            page.assumed_min_insync_replicas = inherited
-                .assumption
-                .and(inherited.value.as_deref())
-                .and_then(|value| value.parse().ok());
-            Ok(JsonReply::at_end(image, page))
-        })
-        .await
-}
-
-/// Which partitions are wanted.
-struct PartitionFilter {
-    condition: Option<PartitionCondition>,
-    broker: Option<(BrokerId, BrokerRole)>,
-    topic: Option<String>,
-    has_counts: bool,
-    from: usize,
-    limit: usize,
-}
-
-#[derive(Clone, Copy)]
-enum BrokerRole {
-    Replica,
-    Leader,
-    OutOfSync,
+    let list = move |budget: &ItemBudget| {
+        let view = http_caller.view(&requested.latest, &settings);
+        let image = requested.image();
+        let authorizer = RequestAuthorizer::of(&view, ApiKey::Metadata);
+        let inherited = InheritedConfigs::new(&ReadContext { image, ..view }, &files)
+            .value_by_name(MIN_INSYNC_REPLICAS);
+        let visible_min_isr = |topic: &str| {
+            let is_visible = authorizer.may_also(AclOperation::Describe, AclResource::Topic(topic));
+            is_visible.then(|| inherited.min_isr(image, topic))
+        };
+        let search = PartitionSearch {
+            filter: &filter,
+            image,
+            racks: BrokerRacks::from_image(image),
+            visible_min_isr: &visible_min_isr,
+            sees_all_topics: authorizer.allows_everything(),
+            budget,
+        };
+        let (partitions, total) = search.page();
+        let end = filter.from + partitions.len();
+        let assumed_min_isr = inherited.assumption.and(inherited.value.as_deref());
+        let partitions = partitions.into_iter().map(ListedPartitionJson::from).collect();
+        let page = PartitionsJson {
+            partitions,
+            total,
+            next: (end < total).then_some(end),
+            counts: filter.has_counts.then(|| search.count_conditions().by_name()),
+            assumed_min_insync_replicas: assumed_min_isr.and_then(|value| value.parse().ok()),
+        };
+        JsonReply::at_end(image, page)
+    };
+    Ok(queue.respond_with_budget(list).await)
 }
 
 impl PartitionFilter {
@@ -200,84 +194,5 @@ impl PartitionFilter {
             })? as usize,
             limit: limit(query.limit.as_deref(), PARTITIONS_MAX)?,
         })
-    }
-
-    fn find(
-        &self,
-        image: &Image,
-        is_authorized: impl Fn(&str) -> bool,
-        min_isr: impl Fn(&str) -> i32,
-    ) -> PartitionsJson {
-        let mut page = PartitionsJson::default();
-        if self.condition.is_some_and(|condition| condition.is_absent_from(image)) {
-            return page;
-        }
-        let racks = BrokerRacks::from_image(image);
-        for topic in self.topics(image).filter(|topic| is_authorized(topic.name())) {
-            // A topic outside of the page counts as a whole.
-            let end = page.total + topic.partition_count();
-            let is_outside = end <= self.from || page.next.is_some();
-            if is_outside && self.condition.is_none() && self.broker.is_none() {
-                page.total = end;
-                continue;
-            }
-            let min_isr = min_isr(topic.name());
-            for partition in topic.partitions().filter(|partition| self.is_on_broker(*partition)) {
-                if self
-                    .condition
-                    .is_some_and(|condition| !condition.holds(partition, min_isr, &racks))
-                {
-                    continue;
-                }
-                page.total += 1;
-                if page.total <= self.from {
-                    continue;
-                }
-                if page.partitions.len() < self.limit {
-                    let conditions = PartitionConditions::new(partition, min_isr, &racks);
-                    page.partitions.push(ListedPartitionJson::new(partition, conditions));
-                } else if page.next.is_none() {
-                    page.next = Some(page.total - 1);
-                }
-            }
-        }
-        page
-    }
-
-    /// Counts the conditions of the partitions that match the topic and the broker.
-    fn count(
-        &self,
-        image: &Image,
-        is_authorized: impl Fn(&str) -> bool,
-        min_isr: impl Fn(&str) -> i32,
-    ) -> ConditionCounts {
-        let racks = BrokerRacks::from_image(image);
-        let mut counts = ConditionCounts::default();
-        for topic in self.topics(image).filter(|topic| is_authorized(topic.name())) {
-            let min_isr = min_isr(topic.name());
-            for partition in topic.partitions().filter(|partition| self.is_on_broker(*partition)) {
-                counts.add(PartitionConditions::new(partition, min_isr, &racks));
-            }
-        }
-        counts
-    }
-
-    fn topics<'a>(&self, image: &'a Image) -> impl Iterator<Item = TopicView<'a>> {
-        let (single, all_topics) = match &self.topic {
-            Some(name) => (image.topic_by_name(name), None),
-            None => (None, Some(image.topics())),
-        };
-        single.into_iter().chain(all_topics.into_iter().flatten())
-    }
-
-    fn is_on_broker(&self, partition: PartitionView<'_>) -> bool {
-        let Some((broker, role)) = self.broker else { return true };
-        match role {
-            BrokerRole::Leader => partition.leader() == Some(broker),
-            BrokerRole::Replica => partition.replicas().contains(&broker),
-            BrokerRole::OutOfSync => {
-                partition.replicas().contains(&broker) && !partition.is_in_sync(broker)
-            }
-        }
     }
 }

@@ -2,10 +2,11 @@
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use axum::Extension;
 use axum::extract::{Query, State};
+use axum::response::Response;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -22,18 +23,21 @@ use crate::http::broker_configs::{
 };
 use crate::http::extractors::CheckedExtractor;
 use crate::http::history::state_at::RequestedState;
-use crate::http::history::work_queue::ListQueue;
+use crate::http::history::work_queue::{ITEMS_PER_ELEMENT, ItemBudget, ListQueue};
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::{HttpError, JsonReply};
 use crate::ids::{ApiKey, ConfigResource};
 use crate::image::{Image, TopicView};
+use crate::locks::lock;
 use crate::rules::ReadContext;
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 use crate::rules::configs::{MIN_INSYNC_REPLICAS, Overrides, overrides};
-use crate::rules::policy::{self, TopicPolicy};
+use crate::rules::policy::{PolicyCache, TopicPolicy};
 
 /// Maximum number of topics in a response.
 const TOPICS_MAX: usize = 10_000;
+/// A listed topic needs several lookups of its configuration.
+const ITEMS_PER_TOPIC: usize = 2 * ITEMS_PER_ELEMENT;
 const RETENTION_MS: &str = "retention.ms";
 const CLEANUP_POLICY: &str = "cleanup.policy";
 
@@ -118,19 +122,24 @@ pub(crate) async fn topics(
     Extension(http_caller): Extension<Arc<HttpCaller>>,
     Extension(ListQueue(queue)): Extension<ListQueue>,
     Extension(files): Extension<BrokerFileCache>,
+    Extension(policies): Extension<SharedPolicyCache>,
     requested: RequestedState,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<TopicsQuery>>,
-) -> Result<JsonReply<TopicsJson>, HttpError> {
+) -> Result<Response, HttpError> {
     let filter = TopicFilter::from_query(query)?;
     let settings = Arc::clone(&context.settings);
     let files = files.unfenced_files(&requested).await;
-    let list = move || {
+    let list = move |budget: &ItemBudget| {
         let view = http_caller.view(&requested.latest, &settings);
         let image = requested.image();
-        Ok(JsonReply::at_end(image, filter.find(&view, image, &files)))
+        let policy = TopicPolicy::cached(&ReadContext { image, ..view }, &lock(&policies));
+        JsonReply::at_end(image, filter.find(&view, image, &files, policy, budget))
     };
-    queue.run(list).await
+    Ok(queue.respond_with_budget(list).await)
 }
+
+/// The compiled rules, which say whether a topic is protected.
+pub(crate) type SharedPolicyCache = Arc<Mutex<PolicyCache>>;
 
 /// The orders of the list.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -223,7 +232,14 @@ impl TopicFilter {
     }
 
     /// `view` says who asks; `image` is the state that is shown.
-    fn find(&self, view: &ReadContext<'_>, image: &Image, files: &BrokerFiles) -> TopicsJson {
+    fn find(
+        &self,
+        view: &ReadContext<'_>,
+        image: &Image,
+        files: &BrokerFiles,
+        policy: Option<Arc<TopicPolicy>>,
+        budget: &ItemBudget,
+    ) -> TopicsJson {
         let topics = RequestAuthorizer::of(view, ApiKey::Metadata);
         let configs = RequestAuthorizer::of(view, ApiKey::DescribeConfigs);
         let inherited = InheritedConfigs::new(&ReadContext { image, ..*view }, files);
@@ -233,8 +249,7 @@ impl TopicFilter {
             retention: inherited.value_by_name(RETENTION_MS),
             cleanup_policy: inherited.value_by_name(CLEANUP_POLICY),
             racks: BrokerRacks::from_image(image),
-            policy: policy::is_in_use(image)
-                .then(|| TopicPolicy::of(&ReadContext { image, ..*view })),
+            policy,
         };
         let has_configs =
             |name: &str| configs.may_also(AclOperation::DescribeConfigs, AclResource::Topic(name));
@@ -250,16 +265,30 @@ impl TopicFilter {
                 })
                 && self.condition.is_none_or(|condition| lister.has_condition(*topic, condition))
         };
-        let mut matching =
+        let is_unfiltered = self.search_text.is_empty()
+            && self.condition.is_none()
+            && self.config.is_none()
+            && topics.allows_everything();
+        let (total, matching): (_, Box<dyn Iterator<Item = TopicView<'_>>>) =
             if self.condition.is_some_and(|condition| condition.is_absent_from(image)) {
-                Vec::new()
+                (0, Box::new(std::iter::empty()))
+            } else if is_unfiltered && self.order == TopicOrder::Name && !self.is_descending {
+                let candidates = image.topics_from(&self.from).take_while(|_| budget.spend(1));
+                (image.topic_count_from(&self.from), Box::new(candidates))
             } else {
-                image.topics_from(&self.from).filter(is_match).collect()
+                let reads_partitions = self.condition.is_some() || self.order == TopicOrder::State;
+                let candidates = image.topics_from(&self.from).take_while(|topic| {
+                    budget.spend(1 + if reads_partitions { topic.partition_count() } else { 0 })
+                });
+                let mut matching: Vec<_> = candidates.filter(is_match).collect();
+                if !budget.is_exceeded() {
+                    self.sort(&mut matching, &lister);
+                }
+                (matching.len(), Box::new(matching.into_iter()))
             };
-        self.sort(&mut matching, &lister);
-        let total = matching.len();
-        let mut rest = matching.into_iter().skip(self.skip);
+        let mut rest = matching.skip(self.skip);
         let page = rest.by_ref().take(self.limit);
+        let page = page.take_while(|topic| budget.spend(ITEMS_PER_TOPIC + topic.partition_count()));
         let topics = page.map(|topic| lister.topic(topic, has_configs(topic.name()))).collect();
         let next = rest.next().map(|topic| topic.name().to_owned());
         let may_describe_brokers =
@@ -333,7 +362,7 @@ struct TopicLister<'a> {
     retention: InheritedValue,
     cleanup_policy: InheritedValue,
     racks: BrokerRacks,
-    policy: Option<TopicPolicy>,
+    policy: Option<Arc<TopicPolicy>>,
 }
 
 impl<'a> TopicLister<'a> {

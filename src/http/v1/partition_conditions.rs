@@ -94,17 +94,28 @@ impl PartitionCondition {
         }
     }
 
-    /// Whether the counters of the image rule out that any partition is in this condition.
-    pub(crate) fn is_absent_from(self, image: &Image) -> bool {
+    /// The number of partitions in this condition, if the image has it without a look at all of them.
+    pub(crate) fn count_in(self, image: &Image) -> Option<usize> {
         let counts = image.counts();
         match self {
-            Self::Offline => counts.leaderless == 0,
-            Self::UnderReplicated => counts.under_replicated == 0,
-            Self::NotPreferred => counts.not_preferred == 0,
-            Self::Reassigning => image.reassigning().next().is_none(),
-            _ => false,
+            Self::Offline => Some(counts.leaderless),
+            Self::UnderReplicated => Some(counts.under_replicated),
+            Self::NotPreferred => Some(counts.not_preferred),
+            Self::Reassigning => Some(image.reassigning().count()),
+            Self::UnderMinIsr if are_all_replicas_in_sync(image) => Some(0),
+            _ => None,
         }
     }
+
+    /// Whether the counters of the image rule out that any partition is in this condition.
+    pub(crate) fn is_absent_from(self, image: &Image) -> bool {
+        self.count_in(image) == Some(0)
+    }
+}
+
+/// Whether no replica is out of sync, and no reassignment is in progress.
+pub(crate) fn are_all_replicas_in_sync(image: &Image) -> bool {
+    image.counts().under_replicated == 0 && image.reassigning().next().is_none()
 }
 
 /// The conditions of one partition.

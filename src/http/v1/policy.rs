@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::extract::{Path, Query, Request, State};
 use axum::http::Method;
+use axum::response::Response;
 use serde::Deserialize;
 
 use super::describe_brokers_acls_users::limit;
@@ -15,12 +16,13 @@ use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::{CheckedExtractor, read_body};
 use crate::http::history::state_at::RequestedState;
-use crate::http::history::work_queue::ListQueue;
+use crate::http::history::work_queue::{ITEMS_PER_ELEMENT, ListQueue};
 use crate::http::legacy::endpoints::check_writes;
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::{HttpError, JsonReply};
-use crate::rules::policy::file;
+use crate::image::{Image, TopicView};
 use crate::rules::policy::report::{LISTED_MAX, PolicyListing, PolicyReport};
+use crate::rules::policy::{self, file};
 
 /// The permissions of all changes.
 pub(crate) const PERMISSIONS: &str = "Alter and AlterConfigs on the cluster";
@@ -51,19 +53,28 @@ pub(crate) async fn policy(
     Extension(ListQueue(queue)): Extension<ListQueue>,
     requested: RequestedState,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<PolicyQuery>>,
-) -> PolicyReply {
+) -> Result<Response, HttpError> {
     let skip = query.skip.as_deref().map_or(Ok(0), str::parse::<u32>);
     let listing = PolicyListing {
         topic: query.topic,
         skip: skip.map_err(|_| HttpError::bad_request("skip must be a whole number."))? as usize,
         limit: limit(query.limit.as_deref(), LISTED_MAX)?,
     };
+    let items = items_to_read(requested.image(), &listing);
     let report = move || {
         let view = client.view(&requested.latest, &context.settings);
         let image = requested.image();
-        Ok(JsonReply::at_end(image, PolicyReport::of(&view, None, image, &listing)))
+        JsonReply::at_end(image, PolicyReport::of(&view, None, image, &listing))
     };
-    queue.run(report).await
+    Ok(queue.respond(items, report).await)
+}
+
+fn items_to_read(image: &Image, listing: &PolicyListing) -> usize {
+    match &listing.topic {
+        _ if !policy::is_in_use(image) => 0,
+        Some(name) => image.topic_by_name(name).map_or(0, TopicView::partition_count),
+        None => image.counts().topics * ITEMS_PER_ELEMENT + image.counts().partitions,
+    }
 }
 
 /// `PUT /v1/policy`.
