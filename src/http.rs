@@ -410,7 +410,7 @@ fn with_routes(
         .layer(Extension(document))
         .layer(Extension(broker_configs::BrokerFileCache::new(&context.settings)))
         .layer(Extension(history::watch_stream::SharedLogReader::default()))
-        .layer(Extension(history::state_at::PastStates::default()))
+        .layer(Extension(history::state_at::PastStates::new(&context)))
         .layer(Extension(history::work_queue::ListQueue::default()))
         .layer(Extension(v1::list_topics::SharedPolicyCache::default()))
         .layer(Extension(history::audit_trail::SearchQueue::default()))

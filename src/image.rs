@@ -13,6 +13,7 @@
 //! | `features_and_voters` `cluster` `configs` `stamped_map` `acls` | everything except topics and partitions |
 //! | `topics` `partition_table` `partition` `views` | topics and partitions: how records change them, and how other modules read them |
 //! | `packed_rows` `persistent_vector` `topic_name_index` `broker_and_dir_numbers` `topic_id_index` `partitions_by_broker` | the compact storage: a million partitions take 50 MB |
+//! | `memory_estimate` | about how much memory an image takes |
 //! | `extra_state` | replicated state that Kafka's records cannot hold |
 //! | `changes_since` `offset_times` | changes since an offset or a time |
 //! | `snapshot_records` `extra_state_file` `extra_state_primitives` | writing and reading snapshots |
@@ -43,6 +44,7 @@ mod topic_id_index;
 mod extra_state_primitives;
 mod extra_state_file;
 mod offset_times;
+mod memory_estimate;
 mod topics;
 
 #[cfg(test)]

@@ -207,6 +207,8 @@ with_defaults! {
         pub yakt_history_retention_ms: i64 = 7 * 24 * 3_600_000,
         /// `yakt.history.retention.bytes`; -1: unlimited.
         pub yakt_history_retention_bytes: i64 = 1 << 30,
+        /// `yakt.history.memory.bytes`.
+        pub yakt_history_memory_bytes: i64 = 256 << 20,
         /// `yakt.http.listeners`. Empty: no HTTP.
         pub yakt_http_listeners: Vec<HttpListener> = vec![HttpListener::plain("127.0.0.1", 5012)],
         /// `yakt.http.metrics.listeners`: HTTP listeners that serve metrics and health only.

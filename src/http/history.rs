@@ -11,6 +11,8 @@ mod previous_values;
 pub(super) mod group_by_origin;
 pub(super) mod offset_or_time;
 pub(super) mod state_at;
+mod state_builder;
+mod state_cache;
 pub(super) mod change_histogram;
 pub(super) mod watch_stream;
 pub(super) mod work_queue;

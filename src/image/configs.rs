@@ -82,6 +82,10 @@ impl ConfigurationsImage {
         self.resources.iter()
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.resources.len()
+    }
+
     pub(super) fn resources_of_kind(
         &self,
         kind: ConfigKind,

@@ -140,6 +140,11 @@ impl PartitionTable {
         self.rows.since(after).map(|(slot, _)| slot)
     }
 
+    /// Number of wide partitions.
+    pub(super) fn wide_count(&self) -> usize {
+        self.wide.len()
+    }
+
     /// The lists of a wide partition.
     pub(super) fn wide(&self, slot: u32) -> Option<&Partition> {
         self.wide.get(&slot).map(|wide| &**wide)

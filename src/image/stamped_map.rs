@@ -47,6 +47,9 @@ impl<K: Ord + Clone, V> StampedMap<K, V> {
     pub(super) fn iter(&self) -> impl Iterator<Item = (&K, &Stamped<V>)> {
         self.map.iter().map(|(key, value)| (key, &**value))
     }
+    pub(super) fn len(&self) -> usize {
+        self.map.len()
+    }
     pub(super) fn put(&mut self, key: K, value: V, stamp: Stamp) {
         self.last_change_offset = self.last_change_offset.max(stamp.offset);
         self.map.insert(key, Arc::new(Stamped { value, stamp }));

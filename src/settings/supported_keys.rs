@@ -378,6 +378,8 @@ pub static TABLE: &[SupportedKey] = &[
         "how long the history of metadata is kept; 0: only the log since the second newest snapshot, -1: no limit"),
     SupportedKey::number("yakt.history.retention.bytes", -1..=LONG_MAX, |settings, value| settings.yakt_history_retention_bytes = value,
         "how many bytes of the history of metadata are kept; -1: no limit"),
+    SupportedKey::number("yakt.history.memory.bytes", 0..=LONG_MAX, |settings, value| settings.yakt_history_memory_bytes = value,
+        "memory for all past states that HTTP requests use; a request that runs alone can take more"),
 ];
 
 #[cfg(test)]

@@ -81,7 +81,7 @@ fn invalid_value_error_names_key_and_constraint() {
          yakt.http.writes, yakt.http.console, yakt.cluster.name, yakt.crash.detection.enable, yakt.moves.max, \
          yakt.moves.max.per.broker, yakt.moves.disk.max.percent, yakt.moves.broker.timeout.ms, \
          yakt.moves.sizes, yakt.moves.client.config, yakt.moves.listener.name, yakt.log, \
-         yakt.log.format, yakt.history.retention.ms, yakt.history.retention.bytes",
+         yakt.log.format, yakt.history.retention.ms, yakt.history.retention.bytes, yakt.history.memory.bytes",
     );
     assert_rejected(
         "yakt.history.retention.ms=-2",

@@ -135,8 +135,13 @@ pub(crate) async fn audit(
         }
     };
     let (from, to) = read_log(resolve).await?;
-    let previous =
-        has_before.then(|| PreviousValues { context, states, recent_image: None, folds });
+    let previous = has_before.then(|| PreviousValues {
+        context,
+        states,
+        published_image: None,
+        built_offset: None,
+        folds,
+    });
     let range = AuditRange { from, to, limit, is_ascending, folds };
     let mut pages = AuditPages { log, index, queue, filter, range, previous, warnings };
     let first = pages.next().await?;

@@ -27,6 +27,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 pub(crate) struct CommittedLog {
     history: Arc<dyn LogHistory>,
     pub(crate) names: ResourceNames,
+    /// The published image.
+    pub(crate) image: Image,
     epochs: Vector<EpochStart>,
     first: Offset,
     end: Stamp,
@@ -44,7 +46,7 @@ impl CommittedLog {
         let first = history.first_offset().min(end.offset);
         let names = ResourceNames::new(state.image.clone());
         let epochs = state.log.epochs().clone();
-        Ok(Self { history, names, epochs, first, end })
+        Ok(Self { history, names, image: state.image.clone(), epochs, first, end })
     }
 
     /// The first offset that is kept.
@@ -123,6 +125,20 @@ impl CommittedLog {
     /// The newest stored state with an end offset after `after`, up to `last`.
     pub(crate) fn stored_state(&self, after: Offset, last: Offset) -> Result<Option<Image>> {
         self.history.state(after, last)
+    }
+
+    /// The size of the snapshot that [`Self::stored_state`] would load.
+    pub(crate) fn stored_state_bytes(&self, after: Offset, last: Offset) -> Option<u64> {
+        let snapshots = self.history.snapshots();
+        let newest = snapshots.iter().rfind(|snapshot| snapshot.id().end_offset <= last)?;
+        (newest.id().end_offset > after).then(|| newest.bytes())
+    }
+
+    /// The beginning of the batch that holds this offset; at the end of the log, the end.
+    pub(crate) fn batch_start(&self, offset: Offset) -> Result<Offset> {
+        let batches =
+            if offset < self.end.offset { self.history.logged(offset, 1)? } else { Vec::new() };
+        Ok(batches.first().map_or(offset, |logged| logged.batch.base_offset().min(offset)))
     }
 
     /// The log time of the batch that begins here; at the end of the log, that of the last batch.

@@ -3,12 +3,15 @@
 
 use axum::Extension;
 use axum::extract::{Query, State};
+use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::change_filter::ActionFilter;
+use super::committed_log::CommittedLog;
 use super::offset_or_time::{MomentJson, PositionParser};
-use super::state_at::PastStates;
+use super::state_at::{PastStates, state_at};
+use super::state_builder::StateBuilder;
 use crate::describe;
 use crate::describe::ChangeDescription;
 use crate::http::HttpContext;
@@ -57,7 +60,7 @@ pub(crate) async fn diff(
     _: KnownHost,
     positions: PositionParser,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<DiffQuery>>,
-) -> Result<JsonReply<DiffJson>, HttpError> {
+) -> Result<Response, HttpError> {
     let DiffQuery { from, to, skip, limit, what: filter } = query;
     filter.check()?;
     let limit = match limit.as_deref().map(str::parse) {
@@ -73,21 +76,26 @@ pub(crate) async fn diff(
         .map_err(|_| HttpError::bad_request("skip must be a number."))?;
     let (from, to) =
         (positions.parse("from", &required("from", from)?)?, positions.parse_optional("to", to)?);
-    let state = context.current_state();
-    let from = states.state_at(&state, from, &context.clock).await?.image;
-    let to = match to {
-        Some(to) => states.state_at(&state, to, &context.clock).await?.image,
-        None => state.image.clone(),
-    };
-    let stamp = end_of(&to);
-    let compare = move || {
+    let log = CommittedLog::from_state(&context.current_state())?;
+    log.wait_until_written().await;
+    let compare = move |builder: &StateBuilder| {
+        let first = match state_at(builder, &log, from)? {
+            Ok(first) => first,
+            Err(error) => return Ok(Err(error)),
+        };
+        let second = match to.map(|to| state_at(builder, &log, to)).transpose()?.transpose() {
+            Ok(second) => second,
+            Err(error) => return Ok(Err(error)),
+        };
+        let (from, to) = (&first.image, second.as_ref().map_or(&log.image, |past| &past.image));
         let mut changes =
-            describe::diff_states_of_one_log(&from, &to, &|action| filter.matches_action(action));
+            describe::diff_states_of_one_log(from, to, &|action| filter.matches_action(action));
         changes.retain(|change| filter.matches_with_text(change));
         changes.drain(..skip.min(changes.len()));
         let more = changes.len().saturating_sub(limit);
         changes.truncate(limit);
-        Ok(DiffJson { from: end_of(&from).into(), to: end_of(&to).into(), changes, more })
+        let body = DiffJson { from: end_of(from).into(), to: end_of(to).into(), changes, more };
+        Ok(Ok(JsonReply::at_end(to, body).into_response()))
     };
-    Ok(JsonReply { body: states.queue.run(compare).await?, stamp })
+    states.run(compare).await?
 }

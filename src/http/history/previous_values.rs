@@ -8,7 +8,8 @@ use super::audit_entry::EntryJson;
 use super::change_filter::ChangeFilter;
 use super::committed_log::CommittedLog;
 use super::group_by_origin::entries_of_batch;
-use super::state_at::{PastStates, replay};
+use super::state_at::{PastState, PastStates};
+use super::state_builder::{REPLAYED_RECORDS_MAX, StateBuilder, replay};
 use crate::api::describe_configs::effective_layers;
 use crate::describe::ChangeDescription;
 use crate::describe::resource_name_format::parse_config_key;
@@ -24,16 +25,16 @@ use crate::time_and_random::RandomSource;
 const LOOKUP_TIMEOUT_MS: i64 = 10_000;
 /// The same for folded entries, which the console waits for.
 const FOLDED_LOOKUP_TIMEOUT_MS: i64 = 2_000;
-/// For a state that is more records ahead, a snapshot may be nearer.
-const REPLAYED_RECORDS_MAX: Offset = 100_000;
 
-/// Finds old values for the entries of one request or stream.
+/// Finds old values for the entries of one request or stream. It holds no past state between two pages.
 #[derive(Clone)]
 pub(super) struct PreviousValues {
     pub(super) context: HttpContext,
     pub(super) states: PastStates,
-    /// An earlier state, from which the next one can be built.
-    pub(super) recent_image: Option<Image>,
+    /// An image that this node has published. States shortly after it are built from it, and share its memory.
+    pub(super) published_image: Option<Image>,
+    /// The end of the last state that was built otherwise. The next one takes its place in the cache.
+    pub(super) built_offset: Option<Offset>,
     /// Whether the entries are cut for the console.
     pub(super) folds: bool,
 }
@@ -53,13 +54,12 @@ impl PreviousValues {
         let mut lookup = self.clone();
         let log = Arc::clone(log);
         let filter = filter.clone();
-        let add = move || {
-            let missing = lookup.fill_old_values(&mut entries, &log, &filter)?;
-            Ok((entries, missing, lookup.recent_image))
+        let add = move |builder: &StateBuilder| {
+            let missing = lookup.fill_old_values(builder, &mut entries, &log, &filter)?;
+            Ok((std::mem::take(&mut entries), missing, lookup.built_offset))
         };
-        let (entries, missing, recent_image) = self.states.queue.run(add).await?;
-        self.recent_image = recent_image;
-        self.states.expire_later(&self.context.clock);
+        let (entries, missing, built_offset) = self.states.run(add).await?;
+        self.built_offset = built_offset;
         Ok((entries, missing))
     }
 
@@ -75,6 +75,7 @@ impl PreviousValues {
     /// Blocks.
     fn fill_old_values(
         &mut self,
+        builder: &StateBuilder,
         entries: &mut [EntryJson],
         log: &CommittedLog,
         filter: &ChangeFilter,
@@ -86,14 +87,16 @@ impl PreviousValues {
         let timeout_ms = if self.folds { FOLDED_LOOKUP_TIMEOUT_MS } else { LOOKUP_TIMEOUT_MS };
         let mut missing = selected.len();
         let started_at = clock.ticks();
+        let mut state = None;
         for batch_entries in selected.chunk_by_mut(|a, b| a.batch_offset == b.batch_offset) {
             let offset = batch_entries[0].batch_offset;
             if clock.ticks().ms_since(started_at) > timeout_ms {
                 break;
             }
-            let Some(before) = self.state_at(log, offset)? else { continue };
+            state = self.state_at(builder, log, offset, state)?;
+            let Some(PastState { image: before, .. }) = &state else { continue };
             let Some(logged) = log.read_bytes(offset, offset + 1, 1)?.pop() else { continue };
-            for described in entries_of_batch(&logged, &log.names, filter, Some(&before))? {
+            for described in entries_of_batch(&logged, &log.names, filter, Some(before))? {
                 let Some(entry) =
                     batch_entries.iter_mut().find(|entry| entry.offset == described.offset)
                 else {
@@ -114,19 +117,31 @@ impl PreviousValues {
         Ok(missing)
     }
 
-    fn state_at(&mut self, log: &CommittedLog, offset: Offset) -> Result<Option<Image>> {
+    /// The state before the batch at this offset. `earlier`: the one that this returned last.
+    fn state_at(
+        &mut self,
+        builder: &StateBuilder,
+        log: &CommittedLog,
+        offset: Offset,
+        earlier: Option<PastState>,
+    ) -> Result<Option<PastState>> {
         let replay_range = log.first().max(offset - REPLAYED_RECORDS_MAX)..=offset;
-        let clock = &*self.context.clock;
-        self.recent_image = match self
-            .recent_image
-            .take()
-            .filter(|image| replay_range.contains(&image.end_offset()))
-        {
-            Some(recent_image) => Some(replay(log, recent_image, offset, clock)?.0),
-            None if offset < log.oldest_state() => None,
-            None => self.states.build(log, offset, clock)?.map(|past| past.image),
+        let is_near = |image: &&Image| replay_range.contains(&image.end_offset());
+        let state = if let Some(published) = self.published_image.as_ref().filter(is_near) {
+            let base = earlier.map(|past| past.image);
+            let base = base.filter(|image| image.end_offset() >= published.end_offset());
+            let base = base.unwrap_or_else(|| published.clone());
+            let (image, _) = replay(log, base, offset, builder.clock(), |_| Ok(()))?;
+            Some(PastState::published(image, None))
+        } else if offset < log.oldest_state() {
+            None
+        } else {
+            drop(earlier);
+            let state = builder.build(log, offset, self.built_offset)?;
+            self.built_offset = Some(offset);
+            state
         };
-        Ok(self.recent_image.clone().filter(|image| image.end_offset() == offset))
+        Ok(state.filter(|past| past.image.end_offset() == offset))
     }
 
     fn add_defaults(&self, before: &Image, change: &mut ChangeDescription) {

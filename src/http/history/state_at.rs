@@ -1,39 +1,42 @@
 //! Past states, for the parameter `at`.
 //!
-//! A past state is built from the nearest available state before it, and the log between them. One is built
-//! at a time, on a blocking thread, and other requests wait. The last ones are kept for a while, so that a
-//! client that steps through time waits only for the changes between the steps. States share their unchanged
-//! parts.
+//! One request at a time builds its states, in a queue for large reads. The last ones are kept for a while, so that a
+//! client that steps through time waits only for the changes between the steps. A request whose state does not fit the
+//! memory waits until others have ended.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
+use axum::body::Body;
 use axum::extract::{FromRequestParts, Query};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
+use axum::response::Response;
+use futures::StreamExt;
 use serde::Deserialize;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout_at};
 
 use super::committed_log::CommittedLog;
 use super::offset_or_time::{OffsetOrTime, PositionParser};
+use super::state_builder::{NoMemoryForState, StateBuilder};
+pub(crate) use super::state_cache::PastState;
+use super::state_cache::PastStateCache;
 use super::work_queue::WorkQueue;
 use crate::feed::PublishedState;
 use crate::http::HttpContext;
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::HttpError;
 use crate::http::site_check::check_name;
-use crate::ids::{Millis, Offset, Stamp};
+use crate::ids::{Millis, Stamp};
 use crate::image::Image;
-use crate::locks::lock;
-use crate::records::control::ControlRecord;
-use crate::time_and_random::{Clock, Ticks};
+use crate::refusal;
 
-/// Maximum number of past states to keep.
-const CACHED_STATES_MAX: usize = 3;
-/// How long a past state is kept after its last use.
-const CACHE_TTL: Duration = Duration::from_secs(30);
-/// After this time a replay stops, and the next request continues it.
-const REPLAY_TIMEOUT_MS: i64 = 10_000;
+/// How long a request waits for memory that other requests use.
+const MEMORY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Interval at which unused states are looked for, while there are states.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
 /// A caller's clock may be this far ahead of the node's.
 const CLOCK_SKEW_MAX_MS: Millis = 60_000;
 
@@ -43,14 +46,6 @@ pub(crate) struct RequestedState {
     pub(crate) latest: Arc<PublishedState>,
     /// The state that `at` selects; `None`: the newest.
     past: Option<PastState>,
-}
-
-/// A state of the past.
-#[derive(Clone)]
-pub(crate) struct PastState {
-    pub(crate) image: Image,
-    /// The leader at that time, if the log still names it.
-    pub(crate) leader: Option<i32>,
 }
 
 impl RequestedState {
@@ -89,179 +84,142 @@ impl FromRequestParts<HttpContext> for RequestedState {
         check_name(&parts.headers, &parts.extensions)?;
         let Ok(positions) = PositionParser::from_request_parts(parts, context).await;
         let position = positions.parse("at", &at)?;
-        let states = parts.extensions.get::<PastStates>().cloned().unwrap_or_default();
-        let past = states.state_at(&latest, position, &context.clock).await?;
+        let states = parts.extensions.get::<PastStates>().ok_or_else(refusal::internal)?;
+        let log = CommittedLog::from_state(&latest)?;
+        log.wait_until_written().await;
+        let past = states.run(move |builder| state_at(builder, &log, position)).await??;
         Ok(Self { latest, past: Some(past) })
     }
 }
 
-/// Builds past states, and keeps the last ones. Clones share them.
-#[derive(Clone)]
-pub(crate) struct PastStates {
-    /// Each with the time of its last use.
-    cache: Arc<Mutex<Vec<(Ticks, PastState)>>>,
-    pub(crate) queue: WorkQueue,
+impl PastState {
+    /// Counts this state as used until the body of this response, which streams its image, is dropped.
+    pub(crate) fn keep_until_sent(&self, response: Response) -> Response {
+        let state = self.clone();
+        response.map(|body| {
+            Body::from_stream(body.into_data_stream().inspect(move |_| {
+                let _state = &state;
+            }))
+        })
+    }
 }
 
-impl Default for PastStates {
-    fn default() -> Self {
-        Self { cache: Arc::default(), queue: WorkQueue::new("past-states") }
-    }
+/// Runs the requests that need past states. Clones share the states.
+#[derive(Clone)]
+pub(crate) struct PastStates {
+    cache: Arc<PastStateCache>,
+    queue: WorkQueue,
+    /// Held by the task that removes unused states.
+    expiry_permit: Arc<Semaphore>,
 }
 
 impl PastStates {
-    /// The state as of this moment.
-    pub(crate) async fn state_at(
-        &self,
-        latest: &Arc<PublishedState>,
-        position: OffsetOrTime,
-        clock: &Arc<dyn Clock>,
-    ) -> Result<PastState, HttpError> {
-        let log = CommittedLog::from_state(latest)?;
-        log.wait_until_written().await;
-        let states = self.clone();
-        let task_clock = Arc::clone(clock);
-        let state = self.queue.run(move || states.find(&log, position, &*task_clock)).await??;
-        self.expire_later(clock);
-        Ok(state)
+    pub(crate) fn new(context: &HttpContext) -> Self {
+        let bytes_max = usize::try_from(context.settings.yakt_history_memory_bytes);
+        Self {
+            cache: PastStateCache::new(bytes_max.unwrap_or(usize::MAX), Arc::clone(&context.clock)),
+            queue: WorkQueue::new("past-states"),
+            expiry_permit: Arc::new(Semaphore::new(1)),
+        }
     }
 
-    /// Drops the kept states when they have not been used for a while.
-    pub(super) fn expire_later(&self, clock: &Arc<dyn Clock>) {
-        if lock(&self.cache).is_empty() {
-            return;
+    /// Runs `work` after that of earlier requests. If it gets no memory for a state, it begins again when another request
+    /// has ended. It holds no state meanwhile, so requests cannot wait for each other.
+    pub(super) async fn run<T: Send + 'static>(
+        &self,
+        mut work: impl FnMut(&StateBuilder) -> Result<T> + Send + 'static,
+    ) -> Result<T, HttpError> {
+        let mut deadline = None;
+        loop {
+            let states = self.clone();
+            let runtime = tokio::runtime::Handle::current();
+            let attempt = move || {
+                let builder = StateBuilder::new(Arc::clone(&states.cache));
+                let result = work(&builder);
+                // Not after the wait for the result: the client may have gone by then.
+                states.expire_later(&runtime);
+                match result {
+                    Err(error) if error.is::<NoMemoryForState>() => {
+                        Ok(Err((work, builder.bytes_used_by_others)))
+                    }
+                    result => result.map(Ok),
+                }
+            };
+            let blocking_bytes;
+            (work, blocking_bytes) = match self.queue.run(attempt).await? {
+                Ok(result) => return Ok(result),
+                Err(retry) => retry,
+            };
+            let deadline = *deadline.get_or_insert_with(|| Instant::now() + MEMORY_TIMEOUT);
+            let mut used_bytes = self.cache.used_bytes.subscribe();
+            let released = used_bytes.wait_for(|bytes| *bytes < blocking_bytes);
+            if Instant::now() >= deadline || timeout_at(deadline, released).await.is_err() {
+                let text = format!(
+                    "Other requests use the memory for past states. Try again later, or raise \
+                     yakt.history.memory.bytes ({}).",
+                    self.cache.bytes_max
+                );
+                return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, text));
+            }
         }
+    }
+
+    /// Starts the task that removes unused states, unless it runs. It ends with the last state.
+    fn expire_later(&self, runtime: &tokio::runtime::Handle) {
+        let Ok(permit) = Arc::clone(&self.expiry_permit).try_acquire_owned() else { return };
         let states = self.clone();
-        let clock = Arc::clone(clock);
-        tokio::spawn(async move {
-            tokio::time::sleep(CACHE_TTL).await;
-            let now = clock.ticks();
-            let is_fresh =
-                |last_used: Ticks| now.ms_since(last_used) < CACHE_TTL.as_millis() as i64;
-            lock(&states.cache).retain(|(last_used, _)| is_fresh(*last_used));
+        runtime.spawn(async move {
+            tokio::time::sleep(EXPIRY_INTERVAL).await;
+            drop(permit);
+            let runtime = tokio::runtime::Handle::current();
+            let queue = states.queue.clone();
+            let expire = move || {
+                states.cache.remove_expired();
+                if !states.cache.is_empty() {
+                    states.expire_later(&runtime);
+                }
+                Ok(())
+            };
+            // If the queue is full, the requests in it start the task again.
+            let _ = queue.run(expire).await;
         });
     }
-
-    /// Blocks.
-    fn find(
-        &self,
-        log: &CommittedLog,
-        position: OffsetOrTime,
-        clock: &dyn Clock,
-    ) -> Result<Result<PastState, HttpError>> {
-        let (oldest, end) = (log.oldest_state(), log.end());
-        let offset = match position {
-            OffsetOrTime::Offset(offset) if offset > end => {
-                let text = format!("Offset {offset} is beyond the end, {end}.");
-                return Ok(Err(HttpError::bad_request(text)));
-            }
-            OffsetOrTime::Time(time) if time > clock.now() + CLOCK_SKEW_MAX_MS => {
-                return Ok(Err(HttpError::bad_request("That time is in the future.")));
-            }
-            OffsetOrTime::Offset(offset) => offset,
-            OffsetOrTime::Time(time) => {
-                log.offset_of(OffsetOrTime::Time(time.saturating_add(1)))?
-            }
-        };
-        let is_older = |past: &PastState| match position {
-            OffsetOrTime::Offset(_) => false,
-            OffsetOrTime::Time(time) => past.image.last_time() > time,
-        };
-        let deleted_error = |time| HttpError::history_deleted(Stamp { offset: oldest, time });
-        if offset < oldest {
-            return Ok(Err(deleted_error(log.time_at(oldest)?)));
-        }
-        Ok(match self.build(log, offset, clock)? {
-            Some(past) if is_older(&past) => Err(deleted_error(log.time_at(oldest)?)),
-            Some(past) => Ok(past),
-            None => {
-                let text = "The state at that moment is still being computed. Repeat the request \
-                            to continue.";
-                Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, text))
-            }
-        })
-    }
-
-    /// The state at this offset; `None`: the replay took too long.
-    pub(super) fn build(
-        &self,
-        log: &CommittedLog,
-        offset: Offset,
-        clock: &dyn Clock,
-    ) -> Result<Option<PastState>> {
-        // The log does not continue from a state before its first offset.
-        let is_usable =
-            |past: &PastState| (log.first()..=offset).contains(&past.image.end_offset());
-        let nearest = {
-            let mut cache = lock(&self.cache);
-            let candidates = cache.iter_mut().filter(|(_, past)| is_usable(past));
-            candidates.max_by_key(|(_, past)| past.image.end_offset()).map(|(last_used, past)| {
-                *last_used = clock.ticks();
-                past.clone()
-            })
-        };
-        let nearest_offset = nearest.as_ref().map_or(-1, |past| past.image.end_offset());
-        if let Some(past) = nearest.clone().filter(|_| nearest_offset == offset) {
-            return Ok(Some(past.visible()));
-        }
-        let image = match log.stored_state(nearest_offset, offset)? {
-            Some(stored) => stored,
-            None => {
-                ensure!(nearest.is_some(), "no state before offset {offset} is available");
-                nearest.map(|past| past.image).unwrap_or_default()
-            }
-        };
-        let (image, is_complete) = replay(log, image, offset, clock)?;
-        let state = PastState { leader: leader(log, &image), image };
-        let mut cache = lock(&self.cache);
-        cache.retain(|(_, past)| past.image.end_offset() != state.image.end_offset());
-        cache.push((clock.ticks(), state.clone()));
-        if cache.len() > CACHED_STATES_MAX {
-            cache.sort_by_key(|(last_used, _)| *last_used);
-            cache.remove(0);
-        }
-        drop(cache);
-        Ok(is_complete.then(|| state.visible()))
-    }
 }
 
-impl PastState {
-    /// Leaves out an unfinished metadata transaction.
-    fn visible(self) -> Self {
-        Self { image: self.image.visible().clone(), ..self }
-    }
-}
-
-/// Applies the whole batches that end at `to` or before. Returns whether it applied all of them.
-pub(super) fn replay(
+/// The state as of this moment. Blocks.
+pub(super) fn state_at(
+    builder: &StateBuilder,
     log: &CommittedLog,
-    mut image: Image,
-    to: Offset,
-    clock: &dyn Clock,
-) -> Result<(Image, bool)> {
-    let started_at = clock.ticks();
-    while image.end_offset() < to {
-        if clock.ticks().ms_since(started_at) > REPLAY_TIMEOUT_MS {
-            return Ok((image, false));
+    position: OffsetOrTime,
+) -> Result<Result<PastState, HttpError>> {
+    let (oldest, end) = (log.oldest_state(), log.end());
+    let offset = match position {
+        OffsetOrTime::Offset(offset) if offset > end => {
+            let text = format!("Offset {offset} is beyond the end, {end}.");
+            return Ok(Err(HttpError::bad_request(text)));
         }
-        for logged in log.read_chunk(image.end_offset(), to)? {
-            if logged.batch.next_offset() > to {
-                return Ok((image, true));
-            }
-            logged.batch.verify()?;
-            image.apply_batch(&logged.batch, &logged.sessionless)?;
+        OffsetOrTime::Time(time) if time > builder.clock().now() + CLOCK_SKEW_MAX_MS => {
+            return Ok(Err(HttpError::bad_request("That time is in the future.")));
         }
+        OffsetOrTime::Offset(offset) => offset,
+        OffsetOrTime::Time(time) => log.offset_of(OffsetOrTime::Time(time.saturating_add(1)))?,
+    };
+    let is_older = |past: &PastState| match position {
+        OffsetOrTime::Offset(_) => false,
+        OffsetOrTime::Time(time) => past.image.last_time() > time,
+    };
+    let deleted_error = |time| HttpError::history_deleted(Stamp { offset: oldest, time });
+    if offset < oldest {
+        return Ok(Err(deleted_error(log.time_at(oldest)?)));
     }
-    Ok((image, true))
-}
-
-/// The leader at the time of this state: the first record of each epoch names it.
-fn leader(log: &CommittedLog, image: &Image) -> Option<i32> {
-    let epoch_start = log.epoch_start(image.last_epoch())?;
-    let first = log.read_chunk(epoch_start, epoch_start + 1).ok()?;
-    let records = first.first()?.batch.decode_control().ok()?;
-    records.iter().find_map(|record| match record {
-        ControlRecord::LeaderChange { leader, .. } => Some(leader.0),
-        _ => None,
+    let past = builder.build(log, log.batch_start(offset)?.max(oldest), None)?;
+    Ok(match past.map(PastState::visible) {
+        Some(past) if is_older(&past) => Err(deleted_error(log.time_at(oldest)?)),
+        Some(past) => Ok(past),
+        None => {
+            let text = "The state at that moment is still being computed. Repeat the request \
+                        to continue.";
+            Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, text))
+        }
     })
 }

@@ -102,7 +102,8 @@ pub(crate) async fn watch(
         previous: (has_before == Some(true)).then(|| PreviousValues {
             context,
             states,
-            recent_image: Some(state.image.clone()),
+            published_image: Some(state.image.clone()),
+            built_offset: None,
             folds,
         }),
         quorum,
@@ -210,7 +211,7 @@ impl Watcher {
                 }
             }
             if let Some(previous) = &mut self.previous {
-                previous.recent_image = Some(update.image.clone());
+                previous.published_image = Some(update.image.clone());
             }
             drop(update);
             // A leader writes regularly, but the client does not see what the filter removes.

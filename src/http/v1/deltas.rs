@@ -208,7 +208,7 @@ pub(crate) async fn since(
     if let Some(past) = requested.past() {
         // A past state does not change.
         let (image, page) = compute_page(past.image.clone())?;
-        return Ok(stream_page(image, page));
+        return Ok(past.keep_until_sent(stream_page(image, page)));
     }
     let wait = if short_connection.is_some() { 0 } else { wait };
     let changes = wait_for_changes(context.published.clone(), compute_page);

@@ -1,0 +1,237 @@
+//! All past states that are in memory, and which of them requests use.
+//!
+//! A state stays here while any request uses it, so this one list accounts for all of them. Each counts in full, although
+//! states can share unchanged parts. Only the thread that builds states adds and removes them, so that it can use the
+//! memory that it has freed.
+
+use std::ops::RangeInclusive;
+use std::sync::{Arc, Mutex};
+
+use tokio::sync::watch;
+
+use crate::ids::Offset;
+use crate::image::Image;
+use crate::locks::lock;
+use crate::time_and_random::{Clock, Ticks};
+
+/// Most states that are kept while no request uses them.
+const UNUSED_STATES_MAX: usize = 3;
+/// How long a state is kept after its last use.
+const UNUSED_MS_MAX: i64 = 30_000;
+
+/// A state of the past. Its memory counts as used until the last clone is dropped, so keep this, not only the image.
+#[derive(Clone)]
+pub(crate) struct PastState {
+    pub(crate) image: Image,
+    /// The leader at that time, if the log still names it.
+    pub(crate) leader: Option<i32>,
+    /// `None`: the image shares its memory with a published one.
+    _lease: Option<Arc<StateLease>>,
+}
+
+impl PastState {
+    /// A state that shares its memory with a published one.
+    pub(super) fn published(image: Image, leader: Option<i32>) -> Self {
+        Self { image, leader, _lease: None }
+    }
+
+    /// Leaves out an unfinished metadata transaction.
+    pub(super) fn visible(self) -> Self {
+        Self { image: self.image.visible().clone(), ..self }
+    }
+}
+
+/// The past states in memory.
+pub(super) struct PastStateCache {
+    states: Mutex<Vec<CachedState>>,
+    /// The bytes of the states that requests use.
+    pub(super) used_bytes: watch::Sender<usize>,
+    /// `yakt.history.memory.bytes`.
+    pub(super) bytes_max: usize,
+    pub(super) clock: Arc<dyn Clock>,
+}
+
+struct CachedState {
+    image: Image,
+    leader: Option<i32>,
+    leases: usize,
+    last_used: Ticks,
+}
+
+/// Keeps the state with this end offset in the cache.
+struct StateLease {
+    cache: Arc<PastStateCache>,
+    end_offset: Offset,
+}
+
+impl Drop for StateLease {
+    fn drop(&mut self) {
+        let mut states = lock(&self.cache.states);
+        for state in states.iter_mut().filter(|state| state.image.end_offset() == self.end_offset) {
+            state.leases -= 1;
+            state.last_used = self.cache.clock.ticks();
+        }
+        self.cache.publish_used_bytes(&states);
+    }
+}
+
+impl PastStateCache {
+    pub(super) fn new(bytes_max: usize, clock: Arc<dyn Clock>) -> Arc<Self> {
+        let used_bytes = watch::Sender::new(0);
+        Arc::new(Self { states: Mutex::default(), used_bytes, bytes_max, clock })
+    }
+
+    /// The newest state with an end offset in this range.
+    pub(super) fn newest_in(self: &Arc<Self>, range: RangeInclusive<Offset>) -> Option<PastState> {
+        let mut states = lock(&self.states);
+        let candidates =
+            states.iter_mut().filter(|state| range.contains(&state.image.end_offset()));
+        let state = candidates.max_by_key(|state| state.image.end_offset())?;
+        state.leases += 1;
+        let lease = StateLease { cache: Arc::clone(self), end_offset: state.image.end_offset() };
+        let image = state.image.clone();
+        let past = PastState { image, leader: state.leader, _lease: Some(Arc::new(lease)) };
+        self.publish_used_bytes(&states);
+        Some(past)
+    }
+
+    /// Adds a state, unless there is one with its end offset.
+    pub(super) fn insert(self: &Arc<Self>, image: Image, leader: Option<i32>) -> PastState {
+        let end_offset = image.end_offset();
+        self.newest_in(end_offset..=end_offset).unwrap_or_else(|| {
+            self.evict_while(|states| {
+                states.iter().filter(|state| state.leases == 0).count() >= UNUSED_STATES_MAX
+            });
+            let last_used = self.clock.ticks();
+            lock(&self.states).push(CachedState { image, leader, leases: 0, last_used });
+            self.newest_in(end_offset..=end_offset).expect("only this thread removes states")
+        })
+    }
+
+    /// Whether a new state of this size fits beside those that requests use.
+    pub(super) fn has_room_for(&self, bytes: usize) -> bool {
+        self.used_bytes.borrow().saturating_add(bytes) <= self.bytes_max
+    }
+
+    /// Removes unused states until a new one of this size fits, or none is left.
+    pub(super) fn make_room_for(&self, bytes: usize) {
+        self.evict_while(|states| {
+            total_bytes(states.iter()).saturating_add(bytes) > self.bytes_max
+        });
+    }
+
+    /// Removes the state with this end offset, unless a request uses it.
+    pub(super) fn remove_unused(&self, end_offset: Offset) {
+        self.remove_first(|states| {
+            let is_match = |state: &CachedState| state.image.end_offset() == end_offset;
+            states.iter().position(|state| state.leases == 0 && is_match(state))
+        });
+    }
+
+    /// Removes the states that have not been used for a while.
+    pub(super) fn remove_expired(&self) {
+        let now = self.clock.ticks();
+        self.evict_while(|states| {
+            let is_old = |state: &CachedState| now.ms_since(state.last_used) >= UNUSED_MS_MAX;
+            states.iter().any(|state| state.leases == 0 && is_old(state))
+        });
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        lock(&self.states).is_empty()
+    }
+
+    /// Removes unused states, the least recently used one first.
+    fn evict_while(&self, must_evict: impl Fn(&[CachedState]) -> bool) {
+        let select = |states: &[CachedState]| {
+            let unused = states.iter().enumerate().filter(|(_, state)| state.leases == 0);
+            let oldest = unused.min_by_key(|(_, state)| state.last_used);
+            oldest.filter(|_| must_evict(states)).map(|(index, _)| index)
+        };
+        while self.remove_first(select) {}
+    }
+
+    fn remove_first(&self, select: impl FnOnce(&[CachedState]) -> Option<usize>) -> bool {
+        let mut states = lock(&self.states);
+        let removed = select(&states).map(|index| states.remove(index));
+        // Freeing the state takes long, and the HTTP thread needs the lock.
+        drop(states);
+        removed.is_some()
+    }
+
+    fn publish_used_bytes(&self, states: &[CachedState]) {
+        self.used_bytes.send_replace(total_bytes(states.iter().filter(|state| state.leases > 0)));
+    }
+}
+
+fn total_bytes<'a>(states: impl Iterator<Item = &'a CachedState>) -> usize {
+    states.map(|state| state.image.estimated_bytes()).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicI64, Ordering};
+
+    use super::*;
+    use crate::ids::{Millis, Stamp, Uuid};
+    use crate::records::{Record, TopicRecord};
+
+    /// Each reading is a microsecond later.
+    #[derive(Default)]
+    struct SteppingClock(AtomicI64);
+
+    impl Clock for SteppingClock {
+        fn now(&self) -> Millis {
+            0
+        }
+        fn ticks(&self) -> Ticks {
+            Ticks(self.0.fetch_add(1, Ordering::Relaxed))
+        }
+    }
+
+    /// All such images have the same size.
+    fn image(end_offset: Offset) -> Image {
+        let mut image = Image::default();
+        let topic = TopicRecord { name: "orders".to_owned(), topic_id: Uuid::from_u128(42) };
+        image.apply(&Record::Topic(topic), Stamp { offset: end_offset - 1, time: 0 }).unwrap();
+        image
+    }
+
+    fn end_offsets(cache: &PastStateCache) -> Vec<Offset> {
+        lock(&cache.states).iter().map(|state| state.image.end_offset()).collect()
+    }
+
+    #[test]
+    fn unused_states_make_room_and_used_ones_count_once() {
+        let bytes = image(1).estimated_bytes();
+        let cache = PastStateCache::new(3 * bytes, Arc::new(SteppingClock::default()));
+        let first = cache.insert(image(1), None);
+        let shared = cache.newest_in(0..=1);
+        drop((cache.insert(image(2), None), cache.insert(image(3), None), cache.newest_in(2..=2)));
+        assert!(cache.has_room_for(2 * bytes) && !cache.has_room_for(2 * bytes + 1));
+        cache.make_room_for(bytes);
+        assert_eq!(end_offsets(&cache), [1, 2]);
+        drop(first);
+        cache.remove_unused(1);
+        cache.make_room_for(3 * bytes);
+        assert_eq!(end_offsets(&cache), [1]);
+        drop(shared);
+        cache.make_room_for(3 * bytes);
+        assert!(cache.is_empty());
+    }
+
+    #[test]
+    fn few_unused_states_are_kept_for_a_while() {
+        let clock = Arc::new(SteppingClock::default());
+        let cache = PastStateCache::new(usize::MAX, Arc::clone(&clock) as Arc<dyn Clock>);
+        let used = cache.insert(image(1), None);
+        (2..=6).for_each(|end_offset| drop(cache.insert(image(end_offset), None)));
+        cache.remove_expired();
+        assert_eq!(end_offsets(&cache), [1, 4, 5, 6]);
+        clock.0.fetch_add(UNUSED_MS_MAX * 1_000, Ordering::Relaxed);
+        cache.remove_expired();
+        drop(used);
+        cache.remove_expired();
+        assert_eq!(end_offsets(&cache), [1], "its time counts from the end of its use");
+    }
+}
