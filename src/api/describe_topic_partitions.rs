@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use bytes::{Buf, Bytes};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
@@ -15,13 +16,17 @@ use kafka_protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPart
 use crate::api::metadata::{self, topic_name};
 use crate::api::{ReadRequest, authorized_operations};
 use crate::ids::{ApiKey, NO_BROKER, PartitionIndex};
-use crate::image::{PartitionView, TopicView};
+use crate::image::{PartitionView, TopicCounts, TopicView};
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 use crate::rules::client_endpoints::ReachableBrokers;
 use crate::rules::{ReadContext, topic_names};
 
 /// `max.request.partition.size.limit`: most partitions in one response.
 const PARTITIONS_MAX: usize = 2000;
+
+/// A tagged field with which `yakt status` requests the numbers of all topics and partitions, so that it need not read all
+/// pages. Only a caller to whom no ACLs apply gets them. Kafka and older releases ignore the field.
+pub(crate) const COUNTS_TAG: i32 = 20_101;
 
 impl ReadRequest for DescribeTopicPartitionsRequest {
     fn answer(&self, view: &ReadContext<'_>) -> DescribeTopicPartitionsResponse {
@@ -74,6 +79,13 @@ impl ReadRequest for DescribeTopicPartitionsRequest {
                 }
             }
         }
+        if self.unknown_tagged_fields.contains_key(&COUNTS_TAG)
+            && page.authorizer.allows_everything()
+        {
+            page.response
+                .unknown_tagged_fields
+                .insert(COUNTS_TAG, encode_counts(view.image.counts()));
+        }
         page.response
     }
 
@@ -86,6 +98,25 @@ impl ReadRequest for DescribeTopicPartitionsRequest {
             count => count,
         }
     }
+}
+
+fn encode_counts(counts: TopicCounts) -> Bytes {
+    let TopicCounts { topics, partitions, leaderless, not_preferred, under_replicated } = counts;
+    let numbers = [topics, partitions, leaderless, not_preferred, under_replicated];
+    numbers.into_iter().flat_map(|number| (number as u64).to_be_bytes()).collect()
+}
+
+/// The numbers in the field [`COUNTS_TAG`] of this response, if it has them.
+pub(crate) fn decode_counts(response: &DescribeTopicPartitionsResponse) -> Option<TopicCounts> {
+    let mut field = response.unknown_tagged_fields.get(&COUNTS_TAG)?.clone();
+    let mut next_number = || usize::try_from(field.try_get_u64().ok()?).ok();
+    Some(TopicCounts {
+        topics: next_number()?,
+        partitions: next_number()?,
+        leaderless: next_number()?,
+        not_preferred: next_number()?,
+        under_replicated: next_number()?,
+    })
 }
 
 /// A response under construction.
@@ -242,6 +273,21 @@ mod tests {
             actual.push(format!("-> {} {}", next.topic_name.as_str(), next.partition_index));
         }
         assert_eq!(actual.join(" "), expected);
+    }
+
+    #[test]
+    fn first_page_has_the_counts_on_request() {
+        let mut fixture = fixture();
+        let mut request =
+            DescribeTopicPartitionsRequest::default().with_response_partition_limit(1);
+        assert!(fixture.respond(&request, 0).unknown_tagged_fields.is_empty());
+        request.unknown_tagged_fields.insert(COUNTS_TAG, Bytes::new());
+        let expected = TopicCounts { topics: 3, partitions: 5, ..TopicCounts::default() };
+        assert_eq!(decode_counts(&fixture.respond(&request, 0)), Some(expected));
+        fixture.settings.authorizer_is_set = true;
+        fixture.caller =
+            fixture.caller.with_kind(crate::rules::CallerKind::KafkaClient("CONTROLLER"));
+        assert_eq!(decode_counts(&fixture.respond(&request, 0)), None);
     }
 
     #[test]

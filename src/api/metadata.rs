@@ -340,11 +340,14 @@ fn partition(
     let all_available =
         replicas.len() == partition.replicas().len() && isr.len() == partition.isr().len();
     let leader = partition.leader().filter(|id| reachable.get(*id).is_some());
-    let leader_is_registered = partition.leader().is_some_and(|id| view.image.broker(id).is_some());
+    let leader_is_registered =
+        || partition.leader().is_some_and(|id| view.image.broker(id).is_some());
     let error = match leader {
         Some(_) if all_available => 0,
         Some(_) => ResponseError::ReplicaNotAvailable.code(),
-        None if leader_is_registered && view.version >= 6 => ResponseError::ListenerNotFound.code(),
+        None if leader_is_registered() && view.version >= 6 => {
+            ResponseError::ListenerNotFound.code()
+        }
         None => ResponseError::LeaderNotAvailable.code(),
     };
     MetadataResponsePartition::default()

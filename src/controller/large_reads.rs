@@ -12,8 +12,8 @@ use tokio::sync::Semaphore;
 
 use crate::refusal::{self, Refusal};
 
-/// A read that looks at more topics, partitions or other objects than this is large. This many take about a
-/// millisecond.
+/// A read that looks at more topics, partitions or other objects than this is large. This many take a few
+/// milliseconds at most.
 pub const SMALL_READ_ITEMS_MAX: usize = 10_000;
 
 /// Number of reads that one queue runs at a time.

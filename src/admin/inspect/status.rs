@@ -1,6 +1,7 @@
 //! The state of a cluster, as its controllers describe it.
 
 use anyhow::{Context, Result, anyhow, ensure};
+use bytes::Bytes;
 use hyper::Method;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_topic_partitions_request::Cursor;
@@ -9,6 +10,7 @@ use kafka_protocol::messages::{
 };
 use serde_json::Value;
 
+use crate::api::{COUNTS_TAG, decode_counts};
 use crate::client::http_client::HttpClient;
 use crate::client::kafka_client::{BootstrapControllers, KafkaClient};
 use crate::controller::cluster_health_monitor::{self, DESCRIBE_QUORUM_VERSION};
@@ -262,10 +264,18 @@ async fn count_partitions(client: &mut KafkaClient, status: &mut ClusterStatus) 
     for _ in 0..PAGES_MAX {
         let starts_mid_topic =
             cursor.as_ref().is_some_and(|cursor: &Cursor| cursor.partition_index > 0);
-        let request = DescribeTopicPartitionsRequest::default()
+        let mut request = DescribeTopicPartitionsRequest::default()
             .with_response_partition_limit(i32::MAX)
             .with_cursor(cursor);
+        request.unknown_tagged_fields.insert(COUNTS_TAG, Bytes::new());
         let response = client.send(0, &request).await?;
+        if let Some(counts) = decode_counts(&response) {
+            status.topics = counts.topics;
+            status.partitions = counts.partitions;
+            status.leaderless = counts.leaderless;
+            status.under_replicated = counts.under_replicated;
+            return Ok(());
+        }
         status.topics +=
             response.topics.len() - usize::from(starts_mid_topic && !response.topics.is_empty());
         for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
