@@ -140,7 +140,7 @@ async fn run_command(env: &Environment, arguments: &[String], work_dir: &Path) -
     let mut command = env.yakt();
     command.args(arguments).stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(&log)?);
     let status = Process::spawn(&mut command)?.wait_for_exit(COMMAND_TIMEOUT).await?;
-    // Simulated brokers do not fetch the log, which `yakt status` reports as a problem.
+    // `yakt status` exits with 2 if it reports a problem of the cluster.
     let has_problems = arguments[0] == "status" && status.code() == Some(2);
     ensure!(status.success() || has_problems, "{status}: {}", std::fs::read_to_string(log)?);
     Ok(())
