@@ -6,6 +6,8 @@
 //! `hashbrown::HashTable` keeps its control bytes apart from its entries, so a lookup in it reads two places in memory;
 //! only a run of `benches/image` can show whether that is as fast.
 
+use std::sync::LazyLock;
+
 use triomphe::Arc;
 
 use crate::ids::{Offset, TopicId};
@@ -14,6 +16,16 @@ use super::persistent_vector::{PersistentVector, VectorRow};
 
 const SHARDS: u32 = 4096;
 const EMPTY: u64 = 0;
+
+/// What every index begins with. They share it, so that the first topic of an image copies one shard.
+static EMPTY_SHARDS: LazyLock<PersistentVector<Shard>> = LazyLock::new(|| {
+    let empty_shard = Shard::default();
+    let mut shards = PersistentVector::default();
+    for _ in 0..SHARDS {
+        shards.push(empty_shard.clone());
+    }
+    shards
+});
 
 /// Finds the position of a topic by its id. Clone is O(1).
 #[derive(Clone, Default)]
@@ -58,8 +70,8 @@ impl TopicIdIndex {
 
     /// Adds an id, which must be new.
     pub(super) fn insert(&mut self, id: TopicId, slot: u32) {
-        while self.0.len() < SHARDS {
-            self.0.push(Shard::default());
+        if self.0.len() == 0 {
+            self.0 = EMPTY_SHARDS.clone();
         }
         let (shard, hash) = shard_and_hash(id);
         self.edit(shard).insert(u64::from(hash) << 32 | u64::from(slot + 1));
