@@ -3,6 +3,8 @@
 import argparse
 import hashlib
 import os
+import platform
+import re
 import shutil
 import subprocess
 import sys
@@ -33,6 +35,10 @@ def printed(*command):
     return run(*command, stdout=subprocess.PIPE).stdout
 
 
+def glibc_version() -> tuple[int, ...]:
+    return tuple(int(part) for part in re.findall(r"\d+", platform.libc_ver()[1])[:2])
+
+
 def build(rusts_name):
     """The program for release, and the C library that is in it."""
     targets = [(f"{rusts_name}-unknown-linux-musl", MUSL), (f"{rusts_name}-unknown-linux-gnu", GLIBC)]
@@ -45,12 +51,15 @@ def build(rusts_name):
     # Names of folders would make each machine's program another.
     home = os.environ.get("CARGO_HOME", str(Path.home() / ".cargo"))
     flags = f"-C target-feature=+crt-static --remap-path-prefix={ROOT}=. --remap-path-prefix={home}=cargo"
+    if library is GLIBC and rusts_name == "x86_64" and glibc_version() >= (2, 36):
+        # One megabyte less. An older glibc would link such a program, but could not start it.
+        flags += " -C link-arg=-Wl,-z,pack-relative-relocs"
     environment = dict(os.environ)
     environment[variable + "_RUSTFLAGS"] = flags
     if rusts_name != os.uname().machine:
         environment.setdefault(variable + "_LINKER", f"{rusts_name}-linux-gnu-gcc")
-    run("cargo", "build", "--release", "--locked", "--bin", "yakt", "--target", target, cwd=ROOT, env=environment)
-    return ROOT / "target" / target / "release" / "yakt", library
+    run("cargo", "build", "--profile", "dist", "--locked", "--bin", "yakt", "--target", target, cwd=ROOT, env=environment)
+    return ROOT / "target" / target / "dist" / "yakt", library
 
 
 def is_static(program):
