@@ -2,5 +2,5 @@
 # subjects: kafka mixed
 # stages: offline
 # seconds: 1800
-# long: kafka
+# long: yes
 exec "$PYTHON" "$COMPAT/cases/brokers-versions/story.py"

@@ -2,4 +2,5 @@
 # subjects: mixed
 # stages: offline
 # seconds: 600
+# long: yes
 exec "$PYTHON" "$COMPAT/cases/secure-rolling/story.py"

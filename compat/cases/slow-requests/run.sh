@@ -2,4 +2,5 @@
 # subjects: mixed
 # stages: offline
 # seconds: 300
+# long: yes
 exec "$PYTHON" "$COMPAT/cases/slow-requests/story.py"
