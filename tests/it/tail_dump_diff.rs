@@ -23,6 +23,31 @@ fn create(node: &Node, topic: &str) {
 }
 
 #[test]
+fn dump_ends_while_writes_continue() {
+    const TOPICS_MAX: usize = 20_000;
+    let directory = directory();
+    let root = directory.path();
+    let kafka = ports::address();
+    properties(
+        root,
+        &format!("listeners=CONTROLLER://{kafka}\ncontroller.quorum.bootstrap.servers={kafka}"),
+    );
+    let node = start_node(root, &["run", "node.properties"]);
+    node.wait_until_ready();
+    create(&node, "Likes");
+
+    std::thread::scope(|scope| {
+        let dump = scope.spawn(|| stdout_of(run(root, &["dump", &kafka])));
+        let has_ended = (0..TOPICS_MAX).any(|number| {
+            create(&node, &format!("topic-{number}"));
+            dump.is_finished()
+        });
+        assert!(has_ended, "the dump waited for the end of the writes");
+        assert!(dump.join().unwrap().contains("Likes"));
+    });
+}
+
+#[test]
 fn tail_dump_diff_read_nodes_directories_and_files() {
     let directory = directory();
     let root = directory.path();

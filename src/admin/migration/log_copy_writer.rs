@@ -82,6 +82,11 @@ impl LogCopyWriter {
         self.high_watermark
     }
 
+    /// Whether the copy reaches the high watermark. A new leader does not know it yet, and sends -1.
+    pub(super) fn has_committed_records(&self) -> bool {
+        (1..=self.end.end_offset).contains(&self.high_watermark)
+    }
+
     fn log(&self) -> PathBuf {
         self.directory.join(LOG_DIRECTORY)
     }

@@ -76,11 +76,13 @@ impl<'a> LogFollower<'a> {
         Ok(follower)
     }
 
-    /// Returns when the copy has everything that the leader has.
+    /// Returns when the copy has everything that the leader had committed at its last response. An empty response
+    /// alone would not do: a busy leader never sends one.
     pub async fn catch_up(&mut self) -> Result<()> {
         let mut leader = ControllerConnection::open(self.security, &self.leader()?).await?;
         while self.writer.fetch_next(&mut leader, self.quorum.epoch).await?
             != FetchProgress::CaughtUp
+            && !self.writer.has_committed_records()
         {}
         self.write_quorum_state()
     }

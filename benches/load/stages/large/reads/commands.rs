@@ -8,8 +8,7 @@ use super::{NamedRead, Read};
 use crate::stages::large::LargeCluster;
 use crate::stages::topics;
 
-/// The arguments of each command. At a Kafka address, `tail`, `diff` and `dump` copy the log until a Fetch returns
-/// nothing, which does not happen beside constant writes.
+/// The arguments of each command.
 const COMMANDS: &[&str] = &[
     "status {kafka}",
     "tail {http} --topic {name} --until now",
