@@ -86,6 +86,8 @@ class ConsoleCluster(Cluster):
         properties = {
             "yakt.cluster.name": self.name,
             "broker.session.timeout.ms": 3000,
+            # On a loaded machine, the default causes elections, during which a write over HTTP gets 503.
+            "controller.quorum.election.timeout.ms": 3000,
             "auto.leader.rebalance.enable": "false",
             "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
             "super.users": "User:ANONYMOUS;User:admin",
