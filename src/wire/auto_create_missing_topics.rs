@@ -3,8 +3,7 @@
 //! caller. For internal topics the caller is the node itself.
 //!
 //! Independent of the number of clients, a node requests each name only once at a time, and few names at
-//! once. Other clients meanwhile get the response that the topic does not exist yet, as from a broker, and
-//! retry.
+//! once. Each client gets the response that the topic does not exist yet, as from a broker, and retries.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};

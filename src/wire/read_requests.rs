@@ -75,8 +75,12 @@ impl ReadHandler {
         });
         let creation = creation.flatten();
         if !must_wait && !is_large && creation.is_none() {
-            return RequestStage::Done(read_now(&self.context, &*request, &call));
+            return RequestStage::Done(read_now(&self.context, None, &*request, &call));
         }
+        // A broker also responds that the topic does not exist yet. A client that learns of it before the brokers do
+        // asks one of them next, and librdkafka before 2.10 then fails its messages.
+        let state_before_creation =
+            (creation.is_some() && call.api == ApiKey::Metadata).then_some(published);
         let context = self.context.clone();
         let large_reads = self.large_reads.clone();
         let response = async move {
@@ -89,9 +93,9 @@ impl ReadHandler {
                 creation.await;
             }
             if is_large {
-                read_in_queue(large_reads, context, request, call).await
+                read_in_queue(large_reads, context, state_before_creation, request, call).await
             } else {
-                read_now(&context, &*request, &call)
+                read_now(&context, state_before_creation, &*request, &call)
             }
         };
         RequestStage::Async { response: Box::pin(response), on_shutdown: ShutdownPolicy::Cancel }
@@ -114,10 +118,11 @@ fn is_initialized(published: &PublishedState) -> bool {
 async fn read_in_queue(
     queue: LargeReadQueue,
     context: WireContext,
+    state: Option<Arc<PublishedState>>,
     request: Box<dyn AnyReadRequest>,
     call: KafkaRequest,
 ) -> RequestOutcome {
-    let read = move || read_now(&context, &*request, &call).into_encoded(call.version);
+    let read = move || read_now(&context, state, &*request, &call).into_encoded(call.version);
     match queue.run(read).await {
         Ok(RequestOutcome::Body(body)) => RequestOutcome::Body(queue.free_after_use(body)),
         Ok(outcome) => outcome,
@@ -125,12 +130,14 @@ async fn read_in_queue(
     }
 }
 
+/// Responds from `state`, or else from the newest state.
 fn read_now(
     context: &WireContext,
+    state: Option<Arc<PublishedState>>,
     request: &dyn AnyReadRequest,
     call: &KafkaRequest,
 ) -> RequestOutcome {
-    let published = Arc::clone(&context.published.borrow());
+    let published = state.unwrap_or_else(|| Arc::clone(&context.published.borrow()));
     let view = view(context, &published, call);
     let result = catch_unwind(AssertUnwindSafe(|| {
         if request.expects_answer() {

@@ -65,7 +65,7 @@ async fn concurrent_requests_auto_create_topic_once() {
         held.into_iter().for_each(|held| held.decide(&server.fakes));
     };
     let (error_code, ()) = tokio::join!(metadata_error(&mut first), second_client);
-    assert_eq!(error_code, 0);
+    assert_eq!(error_code, UNKNOWN_TOPIC_OR_PARTITION, "brokers may not know it yet");
     assert_eq!(metadata_error(&mut second).await, 0);
     assert!(server.fakes.held.lock().unwrap().is_empty());
 }
