@@ -15,7 +15,7 @@
 //! | `packed_rows` `persistent_vector` `topic_name_index` `broker_and_dir_numbers` `topic_id_index` `partitions_by_broker` | the compact storage: a million partitions take 50 MB |
 //! | `memory_estimate` | about how much memory an image takes |
 //! | `extra_state` | replicated state that Kafka's records cannot hold |
-//! | `changes_since` `offset_times` | changes since an offset or a time |
+//! | `changes_since` `changes_in_order` `stamp_index` `offset_times` | changes since an offset or a time |
 //! | `snapshot_records` `extra_state_file` `extra_state_primitives` | writing and reading snapshots |
 //!
 //! The image does not use requests, clocks, tasks or JSON.
@@ -33,6 +33,7 @@ pub mod views;
 
 pub mod acls;
 mod apply;
+mod changes_in_order;
 mod partitions_by_broker;
 mod broker_and_dir_numbers;
 mod topic_name_index;
@@ -45,10 +46,13 @@ mod extra_state_primitives;
 mod extra_state_file;
 mod offset_times;
 mod memory_estimate;
+mod stamp_index;
 mod topics;
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+pub(crate) mod visit_counter;
 
 use std::fmt;
 use std::sync::Arc;
@@ -70,6 +74,7 @@ pub use topics::TopicCounts;
 pub use views::{Brokers, Directories, PartitionCursor, PartitionView, TopicView};
 
 use acls::AclsImage;
+use changes_in_order::StampIndexes;
 use changes_since::Tombstones;
 use cluster::ClusterImage;
 use configs::ConfigurationsImage;
@@ -122,6 +127,8 @@ pub struct Image {
     extra_state: ExtraState,
     tombstones: Tombstones,
     times: OffsetTimes,
+    /// Shared by all clones. Only readers use it.
+    stamp_indexes: Arc<StampIndexes>,
 }
 
 /// An open metadata transaction.

@@ -46,7 +46,7 @@ pub const WILDCARD: &str = "*";
 /// All access control entries. Clone is O(1).
 #[derive(Clone, Default)]
 pub(super) struct AclsImage {
-    by_id: OrdMap<Uuid, Arc<Stamped<AccessControlEntryRecord>>>,
+    pub(super) by_id: OrdMap<Uuid, Arc<Stamped<AccessControlEntryRecord>>>,
     by_content: OrdSet<AclByResource>,
     by_principal: AclsByPrincipal,
     /// Offset of the newest change.

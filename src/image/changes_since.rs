@@ -137,6 +137,11 @@ impl ObjectKinds {
     pub fn has(self, other: Self) -> bool {
         self.0 & other.0 == other.0
     }
+
+    /// The kinds that are in `other` as well.
+    pub(super) fn intersection(self, other: Self) -> Self {
+        Self(self.0 & other.0)
+    }
 }
 
 impl std::ops::BitOr for ObjectKinds {
@@ -262,13 +267,17 @@ impl Image {
         let features = self.features.iter();
         let features = features
             .map(move |(name, level, stamp)| change(stamp, ChangedObject::Feature(name, level)));
-        let brokers = self.brokers().map(move |broker| {
+        let brokers = self.brokers().filter(move |broker| broker.stamp.offset > after);
+        let brokers = brokers.map(move |broker| {
             change(
                 broker.stamp,
                 ChangedObject::Broker(broker, self.incarnation(broker.incarnation_id)),
             )
         });
-        let closed = self.closed_brokers();
+        // This scan is much cheaper than the lookup of each ended incarnation.
+        let has_closed = kinds.has(ObjectKinds::BROKER)
+            && self.incarnations().any(|incarnation| incarnation.stamp().offset > after);
+        let closed = include_if(has_closed, self.closed_brokers());
         let closed = closed.map(move |(incarnation, broker)| {
             change(incarnation.stamp(), ChangedObject::Closed(incarnation, broker))
         });

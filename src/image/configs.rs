@@ -13,7 +13,7 @@ use crate::records::ConfigRecord;
 /// All configurations.
 #[derive(Clone, Default)]
 pub(super) struct ConfigurationsImage {
-    resources: OrdMap<ConfigResource, ConfigurationImage>,
+    pub(super) resources: OrdMap<ConfigResource, ConfigurationImage>,
     /// Offset of the newest change of any of them.
     pub(super) last_change_offset: Offset,
 }

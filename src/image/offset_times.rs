@@ -43,6 +43,21 @@ impl OffsetTimes {
         index.and_then(|i| self.0.get(i)).map_or(0, |(_, time)| *time)
     }
 
+    /// [`time_at`](Self::time_at) for offsets that do not decrease, with one search for each entry.
+    pub(super) fn ascending_lookup(&self) -> impl FnMut(Offset) -> Millis {
+        let (mut time, mut next_base_offset) = (0, Offset::MIN);
+        move |offset| {
+            if offset >= next_base_offset {
+                let position =
+                    self.0.binary_search_by_key(&offset, |(base_offset, _)| *base_offset);
+                let next_index = position.map_or_else(|next_index| next_index, |index| index + 1);
+                time = next_index.checked_sub(1).map_or(0, |index| self.0[index].1);
+                next_base_offset = self.0.get(next_index).map_or(Offset::MAX, |entry| entry.0);
+            }
+            time
+        }
+    }
+
     /// An offset that precedes everything with a log time of at least `time`; `None` if no such offset is
     /// known. `end` is the end of the log.
     pub(super) fn offset_before(&self, time: Millis, end: Offset) -> Option<Offset> {
@@ -71,6 +86,7 @@ mod tests {
         }
         let actual = [0, 4, 5, 8, 9, 100].map(|offset| times.time_at(offset));
         assert_eq!(actual, [1000, 1000, 1010, 1010, 2000, 2000]);
+        assert_eq!([0, 4, 5, 8, 9, 100].map(times.ascending_lookup()), actual);
         let before = [1000, 1001, 1010, 2000, 2001].map(|time| times.offset_before(time, 12));
         assert_eq!(before, [None, Some(0), Some(0), Some(5), Some(11)]);
         assert_eq!(OffsetTimes::default().offset_before(5, 0), None);

@@ -37,6 +37,8 @@ pub(super) struct PartitionRow {
 
 impl VectorRow for PartitionRow {
     fn stamp(&self) -> Offset {
+        #[cfg(test)]
+        super::visit_counter::count_visit();
         self.stamp
     }
     fn is_vacant(&self) -> bool {
@@ -226,6 +228,8 @@ impl TopicRow {
 
 impl VectorRow for TopicRow {
     fn stamp(&self) -> Offset {
+        #[cfg(test)]
+        super::visit_counter::count_visit();
         self.stamp
     }
     fn is_vacant(&self) -> bool {

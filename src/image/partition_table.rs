@@ -145,6 +145,11 @@ impl PartitionTable {
         self.wide.len()
     }
 
+    /// The offsets of their last changes and their positions, in that order.
+    pub(super) fn since_in_order(&self, after: Offset) -> impl Iterator<Item = (Offset, u32)> {
+        self.rows.since_in_order(after)
+    }
+
     /// The lists of a wide partition.
     pub(super) fn wide(&self, slot: u32) -> Option<&Partition> {
         self.wide.get(&slot).map(|wide| &**wide)

@@ -8,6 +8,14 @@
 //! Every node has the newest stamp below it, so a search for changes since an offset visits only changed
 //! nodes. Positions are never reused; a leaf without live rows is freed. 26 rows of 48 bytes fill an
 //! allocator's size class of 1,280 bytes almost exactly.
+//!
+//! To list rows in the order of their stamps, a reader sorts each node once and merges the nodes. A node keeps
+//! its order until it changes, in at most [`PER_NODE`] positions of two bytes. Changes never sort.
+
+use std::cmp::Reverse;
+use std::collections::binary_heap::{BinaryHeap, PeekMut};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU16, Ordering::Relaxed};
 
 use arrayvec::ArrayVec;
 use triomphe::Arc;
@@ -33,6 +41,24 @@ pub(super) trait VectorRow: Clone {
 struct Branch<C> {
     max_stamp: Offset,
     children: ArrayVec<Option<Arc<C>>, FANOUT>,
+    /// Only a [`VectorNode`] uses it.
+    stamp_order: StampOrder,
+}
+
+/// A node's live rows, ordered by stamp, then by position.
+#[derive(Default)]
+struct StampOrder {
+    /// Their positions within the node.
+    positions: OnceLock<Box<[u16]>>,
+    /// Where the last search ended. For most nodes the search for the next page ends there, too.
+    last_older_count: AtomicU16,
+}
+
+impl Clone for StampOrder {
+    /// A node is copied only to be changed.
+    fn clone(&self) -> Self {
+        Self::default()
+    }
 }
 
 #[derive(Clone)]
@@ -80,6 +106,7 @@ impl<T: VectorRow> PersistentVector<T> {
         root.max_stamp = root.max_stamp.max(stamp);
         let node = Arc::make_mut(root.children[index % PER_ROOT / PER_NODE].as_mut()?);
         node.max_stamp = node.max_stamp.max(stamp);
+        node.stamp_order.positions.take();
         let leaf = Arc::make_mut(node.children[index % PER_NODE / ROWS_PER_LEAF].as_mut()?);
         leaf.max_stamp = leaf.max_stamp.max(stamp);
         Some(&mut leaf.rows[index % ROWS_PER_LEAF])
@@ -106,6 +133,7 @@ impl<T: VectorRow> PersistentVector<T> {
         }
         let node = child_mut(root.children.last_mut());
         node.max_stamp = node.max_stamp.max(stamp);
+        node.stamp_order.positions.take();
         if node.children.len() == index % PER_NODE / ROWS_PER_LEAF {
             node.children.push(Some(Arc::new(Leaf { max_stamp: stamp, rows: ArrayVec::new() })));
         }
@@ -156,8 +184,34 @@ impl<T: VectorRow> PersistentVector<T> {
         self.walk(0, after)
     }
 
-    fn walk(&self, from: u32, after: Offset) -> impl Iterator<Item = (u32, &T)> {
-        let from = from as usize;
+    /// Stamps and positions of the same rows, ordered by stamp, then by position. The start looks at two
+    /// rows of each node with newer rows, or searches the node. Then each row costs O(log n).
+    pub(super) fn since_in_order(&self, after: Offset) -> impl Iterator<Item = (Offset, u32)> {
+        let newer_rows = |(base, node): (usize, _)| {
+            VectorNode::since_in_order(node, after)
+                .map(move |(stamp, position)| (stamp, (base + position) as u32))
+        };
+        let mut nodes: Vec<_> = self.nodes_since(0, after).map(newer_rows).collect();
+        let first_rows = nodes.iter_mut().enumerate();
+        let mut next_rows: BinaryHeap<_> =
+            first_rows.filter_map(|(index, rows)| Some(Reverse((rows.next()?, index)))).collect();
+        std::iter::from_fn(move || {
+            let mut oldest = next_rows.peek_mut()?;
+            let Reverse((row, index)) = *oldest;
+            match nodes[index].next() {
+                Some(next_row) => *oldest = Reverse((next_row, index)),
+                None => _ = PeekMut::pop(oldest),
+            }
+            Some(row)
+        })
+    }
+
+    /// The nodes from position `from` on that may have a stamp above `after`, with their first positions.
+    fn nodes_since(
+        &self,
+        from: usize,
+        after: Offset,
+    ) -> impl Iterator<Item = (usize, &VectorNode<T>)> {
         let is_newer = move |max_stamp: Offset| max_stamp > after || after == Offset::MIN;
         let roots = self.root.iter().enumerate().skip(from / PER_ROOT);
         roots
@@ -169,10 +223,16 @@ impl<T: VectorRow> PersistentVector<T> {
                 nodes.skip(from.saturating_sub(base) / PER_NODE).filter_map(move |(j, node)| {
                     Some((
                         base + j * PER_NODE,
-                        node.as_ref().filter(|branch| is_newer(branch.max_stamp))?,
+                        node.as_deref().filter(|branch| is_newer(branch.max_stamp))?,
                     ))
                 })
             })
+    }
+
+    fn walk(&self, from: u32, after: Offset) -> impl Iterator<Item = (u32, &T)> {
+        let from = from as usize;
+        let is_newer = move |max_stamp: Offset| max_stamp > after || after == Offset::MIN;
+        self.nodes_since(from, after)
             .flat_map(move |(base, node)| {
                 let leaves = node.children.iter().enumerate();
                 leaves.skip(from.saturating_sub(base) / ROWS_PER_LEAF).filter_map(
@@ -192,9 +252,45 @@ impl<T: VectorRow> PersistentVector<T> {
     }
 }
 
+impl<T: VectorRow> VectorNode<T> {
+    /// Stamps and positions of the rows with a stamp above `after`, in the order of [`StampOrder`].
+    fn since_in_order(&self, after: Offset) -> impl Iterator<Item = (Offset, usize)> {
+        let order = self.stamp_order.positions.get_or_init(|| self.sort_by_stamp());
+        let stamp_of = move |position: &u16| {
+            let position = usize::from(*position);
+            let leaf = self.children[position / ROWS_PER_LEAF].as_ref();
+            leaf.expect("the order has only live rows").rows[position % ROWS_PER_LEAF].stamp()
+        };
+        let is_older = |position: &u16| stamp_of(position) <= after;
+        let mut older_count =
+            order.len().min(self.stamp_order.last_older_count.load(Relaxed).into());
+        let (older, newer) = order.split_at(older_count);
+        if !older.last().is_none_or(is_older) || newer.first().is_some_and(is_older) {
+            older_count = order.partition_point(is_older);
+            self.stamp_order.last_older_count.store(older_count as u16, Relaxed);
+        }
+        order[older_count..].iter().map(move |position| (stamp_of(position), (*position).into()))
+    }
+
+    fn sort_by_stamp(&self) -> Box<[u16]> {
+        let mut stamps = Vec::with_capacity(PER_NODE);
+        for (base, leaf) in (0_u16..).step_by(ROWS_PER_LEAF).zip(&self.children) {
+            let rows = (base..).zip(leaf.iter().flat_map(|leaf| &leaf.rows));
+            let live_rows = rows.filter(|(_, row)| !row.is_vacant());
+            stamps.extend(live_rows.map(|(position, row)| (row.stamp(), position)));
+        }
+        stamps.sort();
+        stamps.iter().map(|(_, position)| *position).collect()
+    }
+}
+
 impl<C> Branch<C> {
     fn new() -> Self {
-        Self { max_stamp: Offset::MIN, children: ArrayVec::new() }
+        Self {
+            max_stamp: Offset::MIN,
+            children: ArrayVec::new(),
+            stamp_order: StampOrder::default(),
+        }
     }
     /// Whether every position was assigned and every child freed.
     fn is_exhausted(&self) -> bool {
@@ -277,6 +373,35 @@ mod tests {
         let newer: Vec<u32> = rows.since(59_998).map(|(slot, _)| slot).collect();
         assert_eq!(newer, [7, 30_000, 59_999]);
         assert_eq!(rows.since(70_000).count(), 0);
+    }
+
+    #[test]
+    fn stamp_order_follows_changes_and_clones_keep_theirs() {
+        let check = |rows: &PersistentVector<Cell>| {
+            for after in [-1, 0, 831, 20_000, 29_999, 40_003, 40_000, 50_000, 500] {
+                let mut expected: Vec<_> =
+                    rows.since(after).map(|(slot, row)| (row.0, slot)).collect();
+                expected.sort_unstable();
+                assert!(rows.since_in_order(after).eq(expected), "after {after}");
+            }
+        };
+        let mut rows = filled(30_000);
+        check(&rows);
+        let before = rows.clone();
+        // The first round copies the nodes, and the second one changes sorted nodes in place.
+        for step in [97, 101] {
+            for slot in (0..30_000).step_by(step) {
+                let stamp = 40_000 + i64::from(slot % 7);
+                rows.edit(slot, stamp).into_iter().for_each(|row| row.0 = stamp);
+            }
+            check(&rows);
+            (step as u32 * 10..step as u32 * 11).for_each(|slot| rows.vacate(slot, VACANT));
+            check(&rows);
+            // A snapshot adds rows in any order of stamps.
+            rows.push(Cell(step as i64, 1));
+            check(&rows);
+        }
+        check(&before);
     }
 
     #[test]

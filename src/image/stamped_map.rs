@@ -29,7 +29,7 @@ impl<T> Deref for Stamped<T> {
 /// A map from key to stamped value. Clone is O(1).
 #[derive(Clone)]
 pub(super) struct StampedMap<K, V> {
-    map: OrdMap<K, Arc<Stamped<V>>>,
+    pub(super) map: OrdMap<K, Arc<Stamped<V>>>,
     /// Offset of the newest change.
     pub(super) last_change_offset: Offset,
 }

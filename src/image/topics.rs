@@ -160,6 +160,11 @@ impl TopicsImage {
         self.rows.since(after).map(|(topic, _)| topic)
     }
 
+    /// The offsets of their creation and their positions, in that order.
+    pub(super) fn since_in_order(&self, after: Offset) -> impl Iterator<Item = (Offset, u32)> {
+        self.rows.since_in_order(after)
+    }
+
     /// Position of the topic with this id.
     pub(super) fn find(&self, id: TopicId) -> Option<u32> {
         let is_match = |topic| self.rows.get(topic).is_some_and(|row| row.id == id);

@@ -307,6 +307,15 @@ proptest! {
         let mut contents = image_contents(old_image);
         record_changes(image.changes(old_image.end_offset() - 1, ObjectKinds::ALL), &mut contents);
         prop_assert_eq!(contents, image_contents(&image));
+
+        // The older image shares its indexes with the newer one.
+        for image in [&image, old_image, &reloaded(&image, true), &reloaded(&image, false)] {
+            for after in [-1, old_image.end_offset() / 2] {
+                let merged: Vec<_> = image.changes_in_order(after, ObjectKinds::ALL, true).collect();
+                let sorted = image.changes(after, ObjectKinds::ALL);
+                prop_assert_eq!(format!("{merged:?}"), format!("{sorted:?}"));
+            }
+        }
     }
 }
 
