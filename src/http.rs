@@ -414,6 +414,7 @@ fn with_routes(
         .layer(Extension(history::work_queue::ListQueue::default()))
         .layer(Extension(v1::list_topics::SharedPolicyCache::default()))
         .layer(Extension(history::audit_trail::SearchQueue::default()))
+        .layer(Extension(v1::deltas::poll_scheduler::PollScheduler::default()))
         .layer(Extension(history::log_index::LogIndex::default()))
         .layer(Extension(history::change_histogram::TimelineCounter::default()))
         .layer(Extension(Arc::clone(&context.settings)))

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::YaktResponse;
 use super::change_policy::apply_policy;
 use crate::ids::{BrokerId, PartitionIndex, TopicId};
-use crate::image::PartitionView;
+use crate::image::{Image, PartitionView};
 use crate::refusal::{self, Refusal};
 use crate::rules::leader_eligibility::LeaderEligibility;
 use crate::rules::{Decision, DecisionContext, new_partitions, reassignment};
@@ -45,23 +45,30 @@ impl ChangeReplicas {
     /// The requested partition.
     fn partition<'a>(&self, ctx: &DecisionContext<'a>) -> Result<PartitionView<'a>, Refusal> {
         let Some(topic_id) = self.topic_id else {
-            let mut matches = ctx.image.topics().filter_map(|topic| topic.partition(self.index));
-            let first = matches
-                .next()
-                .ok_or_else(|| refusal::no_such_partition("any topic", self.index))?;
-            return match matches.next() {
-                None => Ok(first),
-                Some(second) => Err(refusal::invalid_request(format!(
-                    "Both {} and {} have a partition {}: say which by topicUUID.",
-                    first.topic_name(),
-                    second.topic_name(),
-                    self.index
-                ))),
-            };
+            return self.partition_by_index(ctx.image);
         };
         let topic = ctx.image.topic(topic_id).ok_or_else(refusal::unknown_topic_id)?;
         let partition = topic.partition(self.index);
         partition.ok_or_else(|| refusal::no_such_partition(topic.name(), self.index))
+    }
+
+    /// The only partition with the requested index. The search looks at all topics.
+    pub(crate) fn partition_by_index<'a>(
+        &self,
+        image: &'a Image,
+    ) -> Result<PartitionView<'a>, Refusal> {
+        let mut matches = image.topics().filter_map(|topic| topic.partition(self.index));
+        let first =
+            matches.next().ok_or_else(|| refusal::no_such_partition("any topic", self.index))?;
+        match matches.next() {
+            None => Ok(first),
+            Some(second) => Err(refusal::invalid_request(format!(
+                "Both {} and {} have a partition {}: say which by topicUUID.",
+                first.topic_name(),
+                second.topic_name(),
+                self.index
+            ))),
+        }
     }
 
     /// The replicas after the reassignment.

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use axum::extract::State;
+use axum::extract::{Extension, State};
 use axum::response::Response;
 
 use crate::http::HttpContext;
 use crate::http::extractors::{JsonObject, LenientFields, required};
-use crate::http::legacy::record_json;
+use crate::http::legacy::record_json::{self, RecordJson};
 use crate::http::response;
 use crate::http::response::{BodyStream, HttpError, end_of};
+use crate::http::v1::deltas::poll_scheduler::{PollScheduler, SHORT_SEARCH_MAX};
 use crate::http::v1::deltas::{DeltaCursor, Since, cursor_from_offset, cursor_from_time, json};
 use crate::ids::Millis;
 use crate::image::{ChangedObject, DeletedObject, Image, ObjectChange, ObjectKinds};
@@ -20,33 +21,41 @@ const LAG_MAX_MS: Millis = 10 * 60 * 1000;
 /// `POST broker_mgmt`.
 pub(in crate::http) async fn broker_mgmt(
     State(context): State<HttpContext>,
+    Extension(scheduler): Extension<PollScheduler>,
     JsonObject(body): JsonObject,
 ) -> Result<Response, HttpError> {
     let cursor = parse_cursor(&context, &body).await?;
     let small_kinds = ObjectKinds::BROKER | ObjectKinds::PRODUCER_IDS;
+    scheduler.wait_for_turn().await;
     changed_records_by_key(
+        &scheduler,
         context.current_state().image.clone(),
         context.clock.now(),
         cursor,
         small_kinds,
         |_| true,
     )
+    .await
 }
 
 /// `POST client_mgmt`.
 pub(in crate::http) async fn client_mgmt(
     State(context): State<HttpContext>,
+    Extension(scheduler): Extension<PollScheduler>,
     JsonObject(body): JsonObject,
 ) -> Result<Response, HttpError> {
     let cursor = parse_cursor(&context, &body).await?;
     let for_clients = |key: &str| !key.starts_with("RegistrationChangeBrokerRecord:");
+    scheduler.wait_for_turn().await;
     changed_records_by_key(
+        &scheduler,
         context.current_state().image.clone(),
         context.clock.now(),
         cursor,
         ObjectKinds::BROKER,
         for_clients,
     )
+    .await
 }
 
 async fn parse_cursor(
@@ -61,7 +70,8 @@ async fn parse_cursor(
 }
 
 /// The response, with records by key: topics, partitions, and the requested ones of the `small_kinds` kinds.
-pub(crate) fn changed_records_by_key(
+pub(crate) async fn changed_records_by_key(
+    scheduler: &PollScheduler,
     image: Image,
     now: Millis,
     cursor: DeltaCursor,
@@ -69,18 +79,34 @@ pub(crate) fn changed_records_by_key(
     is_selected: fn(&str) -> bool,
 ) -> Result<Response, HttpError> {
     let mut since = Since::new(&image, cursor)?;
-    if let (DeltaCursor::Time(time), false) = (cursor, since.full) {
-        let changes = since.changes(&image, small_kinds | large_kinds());
-        // If a leader's clock was wrong, the log has times in the future.
-        let newest =
-            changes.map(|candidate| candidate.stamp.time).max().map(|candidate| candidate.min(now));
-        if newest.is_some_and(|newest| newest.saturating_sub(time) > LAG_MAX_MS) {
-            since = Since::FULL;
-        }
+    if let (DeltaCursor::Time(time), false) = (cursor, since.full)
+        && is_too_far_behind(&image, since, small_kinds | large_kinds(), time, now)
+    {
+        since = Since::FULL;
     }
+    let is_short = since.deleted(&image, large_kinds()).nth(SHORT_SEARCH_MAX).is_none();
+    let search = move || (sorted_records(&image, since, small_kinds, is_selected), image);
+    let (sorted, image) = scheduler.run_search(is_short, search).await?;
     let stamp = end_of(&image);
-    let write = async move |body| write_map(&image, since, small_kinds, is_selected, body).await;
-    Ok(response::stream_json(since.full, stamp, write))
+    let write = async move |body| write_map(&image, since, sorted, body).await;
+    Ok(scheduler.send_in_turns(response::stream_json(since.full, stamp, write)))
+}
+
+/// Whether an object of these kinds changed more than [`LAG_MAX_MS`] after the caller's time.
+fn is_too_far_behind(
+    image: &Image,
+    since: Since,
+    kinds: ObjectKinds,
+    time: Millis,
+    now: Millis,
+) -> bool {
+    let latest_allowed = time.saturating_add(LAG_MAX_MS);
+    // If a leader's clock was wrong, the log has times in the future.
+    if now <= latest_allowed {
+        return false;
+    }
+    let after = since.after.max(image.offset_before(latest_allowed + 1));
+    Since { after, ..since }.changes(image, kinds).any(|change| change.stamp.time > latest_allowed)
 }
 
 /// The kinds with up to millions of objects.
@@ -88,23 +114,31 @@ fn large_kinds() -> ObjectKinds {
     ObjectKinds::TOPIC | ObjectKinds::PARTITION
 }
 
-/// Writes the response. Kinds with up to millions of objects are written as they are found. The rest is small
-/// enough to look for repeated keys.
-async fn write_map(
+/// The records that are few enough to look for repeated keys: those of the `small_kinds`, and deletions.
+fn sorted_records(
     image: &Image,
     since: Since,
     small_kinds: ObjectKinds,
     is_selected: fn(&str) -> bool,
+) -> BTreeMap<String, RecordJson> {
+    // Of an object that was deleted several times, the last deletion counts. One that exists again is left
+    // out.
+    let deleted = since.deleted(image, large_kinds()).filter(|change| !is_recreated(image, change));
+    let changes = image.changed_since(since.after, small_kinds).chain(deleted);
+    let records = changes.flat_map(|change| record_json::change_records(image, &change));
+    records.filter(|(key, _)| is_selected(key)).collect()
+}
+
+/// Writes the response: the sorted records, then the kinds with up to millions of objects as they are found.
+async fn write_map(
+    image: &Image,
+    since: Since,
+    sorted: BTreeMap<String, RecordJson>,
     body: BodyStream,
 ) {
     let records = |change: ObjectChange<'_>| record_json::change_records(image, &change);
     let rows = image.changed_since(since.after, large_kinds()).flat_map(records);
-    // Of an object that was deleted several times, the last deletion counts. One that exists again is left
-    // out.
-    let deleted = since.deleted(image, large_kinds()).filter(|change| !is_recreated(image, change));
-    let others = image.changed_since(since.after, small_kinds).chain(deleted).flat_map(records);
-    let others: BTreeMap<_, _> = others.filter(|(key, _)| is_selected(key)).collect();
-    let entries = others.into_iter().chain(rows).map(|(key, record)| {
+    let entries = sorted.into_iter().chain(rows).map(|(key, record)| {
         let mut entry = json(&key);
         entry.push(b':');
         entry.extend(json(&record));

@@ -25,6 +25,7 @@ use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::{JsonObject, LenientFields, required};
 use crate::http::query_parameters::{Parameter, ParameterKind};
 use crate::http::response::{HttpError, JsonReply};
+use crate::http::v1::deltas::poll_scheduler::PollScheduler;
 use crate::http::v1::json_views;
 use crate::ids::{ApiKey, SECURITY_PROTOCOLS as PROTOCOLS, Uuid, parse_base64};
 use crate::image::Image;
@@ -32,6 +33,10 @@ use crate::refusal;
 use crate::rules::authorize::{AclOperation, AclResource};
 use crate::rules::{Caller, CallerKind, client_endpoints};
 use crate::sockets;
+
+/// With more topics, the node that gets a request without `topicUUID` searches them for the partition, because
+/// the active controller would delay other writes.
+const CONTROLLER_SEARCH_TOPICS_MAX: usize = 5_000;
 
 pub(crate) const REGISTER_BROKER: &str = r#"{"type": "metadata", "name": "RegisterBrokerRecord", "fields":
     {"brokerId": 0, "brokerHost": "127.0.0.1", "brokerPort": "9092", "securityProtocol": "PLAINTEXT",
@@ -113,6 +118,7 @@ pub(crate) fn role(state: &PublishedState) -> &'static str {
 pub(crate) struct LegacyRequest {
     context: HttpContext,
     client: Arc<HttpCaller>,
+    scheduler: PollScheduler,
     body: LenientFields,
 }
 
@@ -120,9 +126,9 @@ impl FromRequest<HttpContext> for LegacyRequest {
     type Rejection = Response;
 
     async fn from_request(request: Request, context: &HttpContext) -> Result<Self, Response> {
-        let (Extension(client), JsonObject(body)) =
-            <(Extension<Arc<HttpCaller>>, JsonObject)>::from_request(request, context).await?;
-        Ok(Self { context: context.clone(), client, body })
+        let (Extension(client), Extension(scheduler), JsonObject(body)) =
+            <(Extension<_>, Extension<_>, JsonObject)>::from_request(request, context).await?;
+        Ok(Self { context: context.clone(), client, scheduler, body })
     }
 }
 
@@ -298,12 +304,23 @@ async fn move_replicas(
     adding: Vec<i32>,
     removing: Vec<i32>,
 ) -> Result<JsonReply<PartitionChanged>, HttpError> {
-    let request = ChangeReplicas {
+    let mut request = ChangeReplicas {
         topic_id: topic_id(fields)?,
         index: required("partitionId", fields.number("partitionId")?)?,
         adding,
         removing,
     };
+    let context = &http_request.context;
+    if request.topic_id.is_none()
+        && context.current_state().image.counts().topics > CONTROLLER_SEARCH_TOPICS_MAX
+    {
+        check_writes(&http_request.client)?;
+        context.catch_up().await?;
+        let (state, unresolved) = (context.current_state(), request.clone());
+        let search =
+            move || unresolved.partition_by_index(&state.image).map(|view| view.topic_id());
+        request.topic_id = Some(http_request.scheduler.run_search(false, search).await??);
+    }
     partition_changed(http_request, YaktRequest::MoveReplicas(request)).await
 }
 

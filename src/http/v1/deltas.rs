@@ -10,7 +10,9 @@
 //! that exists, and replaces what the caller had.
 
 mod delta_json;
+pub(in crate::http) mod poll_scheduler;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,11 +32,11 @@ use crate::http::query_parameters::query_parameters;
 use crate::http::response;
 use crate::http::response::{HttpError, end_of};
 use crate::ids::{Millis, Offset, Stamp};
-use crate::image::changes_since::in_order;
 use crate::image::{ChangedObject, Image, ObjectChange, ObjectKinds};
 use crate::input_grammar::{parse_duration_ms, parse_time};
 
 use delta_json::{DeltaJson, delta};
+use poll_scheduler::{PollScheduler, SHORT_SEARCH_MAX};
 
 /// A given time counts as this much earlier.
 const TIME_SLACK_MS: Millis = 1000;
@@ -166,6 +168,7 @@ pub(crate) struct Deltas {
 /// `GET /v1/deltas`.
 pub(crate) async fn since(
     State(context): State<HttpContext>,
+    Extension(scheduler): Extension<PollScheduler>,
     short_connection: Option<Extension<ShortConnection>>,
     requested: RequestedState,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<DeltasQuery>>,
@@ -201,41 +204,70 @@ pub(crate) async fn since(
         )));
     }
 
-    let compute_page = |image: Image| {
+    let compute_page = |image| search_page(&scheduler, image, cursor, kinds, limit);
+    if let Some(past) = requested.past() {
+        // A past state does not change.
+        scheduler.wait_for_turn().await;
+        let (image, page) = compute_page(past.image.clone()).await?;
+        return Ok(past.keep_until_sent(scheduler.send_in_turns(stream_page(image, page))));
+    }
+    let wait = Duration::from_secs(if short_connection.is_some() { 0 } else { wait });
+    let (image, page) =
+        wait_for_changes(&scheduler, &context.published, kinds, wait, compute_page).await?;
+    Ok(scheduler.send_in_turns(stream_page(image, page)))
+}
+
+/// The result of `compute_page` as soon as it has changes, or when the wait is over. `compute_page` gets a copy
+/// of the image, because it may take long, and no new state can be published while the current one is
+/// borrowed.
+async fn wait_for_changes<F: Future<Output = Result<(Image, DeltaPage), HttpError>>>(
+    scheduler: &PollScheduler,
+    published: &watch::Receiver<Arc<PublishedState>>,
+    kinds: ObjectKinds,
+    wait: Duration,
+    compute_page: impl Fn(Image) -> F,
+) -> Result<(Image, DeltaPage), HttpError> {
+    let mut timeout = pin!(tokio::time::sleep(wait));
+    // `None`: the next page is the response, even if it is empty.
+    let mut subscription = (!wait.is_zero()).then(|| scheduler.subscribe(published, kinds));
+    loop {
+        scheduler.wait_for_turn().await;
+        subscription.iter_mut().for_each(watch::Receiver::mark_unchanged);
+        let image = published.borrow().image.clone();
+        let (image, page) = compute_page(image).await?;
+        let is_empty = page.count == 0 && !page.since.full;
+        let Some(changes) = subscription.as_mut().filter(|_| is_empty) else {
+            return Ok((image, page));
+        };
+        // The copy is not kept while nothing changes.
+        drop(image);
+        let keeps_waiting = tokio::select! {
+            biased;
+            () = &mut timeout => false,
+            // When the node stops, the response has what is known by then.
+            result = changes.changed() => result.is_ok(),
+        };
+        if !keeps_waiting {
+            subscription = None;
+        }
+    }
+}
+
+/// [`DeltaPage::new`], on another thread if it may take long.
+async fn search_page(
+    scheduler: &PollScheduler,
+    image: Image,
+    cursor: DeltaCursor,
+    kinds: ObjectKinds,
+    limit: usize,
+) -> Result<(Image, DeltaPage), HttpError> {
+    let after = Since::new(&image, cursor)?.after;
+    let is_short = image.has_few_changes_since(after, kinds, SHORT_SEARCH_MAX);
+    let search = move || {
         let page = DeltaPage::new(&image, cursor, kinds, limit)?;
         Ok((image, page))
     };
-    if let Some(past) = requested.past() {
-        // A past state does not change.
-        let (image, page) = compute_page(past.image.clone())?;
-        return Ok(past.keep_until_sent(stream_page(image, page)));
-    }
-    let wait = if short_connection.is_some() { 0 } else { wait };
-    let changes = wait_for_changes(context.published.clone(), compute_page);
-    let result = tokio::time::timeout(Duration::from_secs(wait), changes).await;
-    let (image, page) =
-        result.unwrap_or_else(|_| compute_page(context.current_state().image.clone()))?;
-    Ok(stream_page(image, page))
-}
-
-/// The result of `compute_page` as soon as it has changes. `compute_page` gets a copy of the image, because it may take long,
-/// and no new state can be published while the current one is borrowed.
-async fn wait_for_changes(
-    mut published: watch::Receiver<Arc<PublishedState>>,
-    compute_page: impl Fn(Image) -> Result<(Image, DeltaPage), HttpError>,
-) -> Result<(Image, DeltaPage), HttpError> {
-    let mut is_last = false;
-    loop {
-        let image = published.borrow_and_update().image.clone();
-        let (image, page) = compute_page(image)?;
-        if is_last || page.count > 0 || page.since.full {
-            return Ok((image, page));
-        }
-        // The copy is not kept while nothing changes.
-        drop(image);
-        // When the node stops, the response has what is known by then.
-        is_last = published.changed().await.is_err();
-    }
+    scheduler.run_search(is_short, search).await?
 }
 
 fn number<N: std::str::FromStr>(name: &str, text: &str) -> Result<N, HttpError> {
@@ -291,37 +323,35 @@ impl DeltaPage {
     ) -> Result<Self, HttpError> {
         let since = Since::new(image, cursor)?;
         let mut page = Self { since, kinds, count: 0, end: end_of(image) };
-        let mut stamps: Vec<Stamp> = page.changes(image).map(|change| change.stamp).collect();
-        let total = stamps.len();
-        if total > limit {
-            let (_, last, _) = stamps.select_nth_unstable(limit - 1);
-            let complete_since =
-                if since.full { stable_complete_since(image) } else { since.after };
-            // The response also has all remaining changes up to the offset where differences begin.
-            let last_offset = last.offset.max(complete_since);
-            stamps.retain(|stamp| stamp.offset <= last_offset);
-            if let Some(last) = stamps.iter().max()
-                && stamps.len() < total
-            {
-                page.end = Stamp { offset: last_offset + 1, time: last.time };
+        let (mut last_offset, mut newest) = (Offset::MAX, None);
+        for ObjectChange { stamp, .. } in page.all_changes(image) {
+            if let Some(Stamp { time, .. }) = newest.filter(|_| stamp.offset > last_offset) {
+                page.end = Stamp { offset: last_offset + 1, time };
+                break;
+            }
+            newest = newest.max(Some(stamp));
+            page.count += 1;
+            if page.count == limit {
+                let complete_since =
+                    if since.full { stable_complete_since(image) } else { since.after };
+                // The response also has all remaining changes up to the offset where differences begin.
+                last_offset = stamp.offset.max(complete_since);
             }
         }
-        page.count = stamps.len();
         Ok(page)
     }
 
-    fn changes(self, image: &Image) -> impl Iterator<Item = ObjectChange<'_>> {
+    /// The changes of this page and of all later ones, in order.
+    fn all_changes(self, image: &Image) -> impl Iterator<Item = ObjectChange<'_>> {
+        let changes = image.changes_in_order(self.since.after, self.kinds, !self.since.full);
         // The tombstone of a broker reports its end. A replaced incarnation is no change here.
-        let changes = self.since.changes(image, self.kinds);
         changes.filter(|change| !matches!(change.what, ChangedObject::Closed(..)))
     }
 
-    /// The changes in the response, without spare capacity, because a slow reader holds them for long.
-    fn into_changes(self, image: &Image) -> Vec<ObjectChange<'_>> {
-        let mut changes =
-            in_order(self.changes(image).filter(|change| change.stamp.offset < self.end.offset));
-        changes.shrink_to_fit();
-        changes
+    /// The changes in the response. They are found while they are sent, because a slow reader would hold a
+    /// list of them for long.
+    fn into_changes(self, image: &Image) -> impl Iterator<Item = ObjectChange<'_>> {
+        self.all_changes(image).take(self.count)
     }
 }
 
@@ -343,8 +373,7 @@ fn stream_page(image: Image, page: DeltaPage) -> Response {
         let empty = Deltas { next: end.offset, time: end.time, full, changes: Vec::new() };
         let mut prefix = json(&empty);
         let suffix = prefix.split_off(prefix.len() - "]}".len());
-        let page_changes = page.into_changes(&image);
-        let changes = page_changes.iter().map(|change| json(&delta(&image, change)));
+        let changes = page.into_changes(&image).map(|change| json(&delta(&image, &change)));
         body.write(&prefix, changes, &suffix).await;
     })
 }

@@ -5,7 +5,7 @@ use yakt::ids::Uuid;
 
 use super::client::Client;
 use super::node::Node;
-use crate::requests::registration;
+use crate::requests::{create_topic, registration};
 
 fn broker(id: i32, port: &str) -> String {
     let fields = json!({
@@ -40,6 +40,33 @@ async fn original_client_still_works() {
     unregister(&client, &broker_1).await;
     deltas(&client, &broker_1).await;
     node.http.stop().await;
+}
+
+/// With this many topics the HTTP handler searches for the partition, not the active controller.
+#[tokio::test]
+async fn partition_without_topic_id_is_found_among_many_topics() {
+    let (node, client) = Node::with_client().await;
+    for id in [0, 1] {
+        post(&client, "/register_broker", broker(id, &format!("800{id}")), 200).await;
+    }
+    let mut request = create_topic("wide", 2, 1);
+    let small_topics = (0..5_000).map(|number| create_topic(&format!("t{number}"), 1, 1));
+    request.topics.extend(small_topics.flat_map(|request| request.topics));
+    node.write(request, 7).await;
+    let partition = async || {
+        let topic = client.get("/v1/topics/wide").await.json();
+        topic["partitions"][1]["replicas"].as_array().expect("replicas").clone()
+    };
+    let other_broker = 1 - partition().await[0].as_i64().expect("a broker id");
+    let add = |index| {
+        envelope("PartitionRecord", json!({"partitionId": index, "addingReplicas": other_broker}))
+    };
+
+    let ambiguous = post(&client, "/add_replica", add(0), 400).await;
+    assert!(ambiguous.to_string().contains("Both t0 and t1 have a partition 0"), "{ambiguous}");
+    post(&client, "/add_replica", add(2), 404).await;
+    post(&client, "/add_replica", add(1), 200).await;
+    assert_eq!(partition().await.len(), 2);
 }
 
 async fn node_info(client: &Client) {

@@ -1,3 +1,5 @@
+mod paging;
+
 use std::sync::mpsc;
 use std::thread;
 
@@ -5,6 +7,8 @@ use futures::StreamExt;
 
 use super::*;
 use crate::http::legacy::changed_records::changed_records_by_key;
+use crate::ids::ConfigResource;
+use crate::image::visit_counter::visits_of;
 use crate::records::{PartitionRecord, RemoveTopicRecord};
 use crate::rules::test_cluster::{TestCluster, topic_id};
 
@@ -48,8 +52,8 @@ fn deletion_between_pages_keeps_paging_incremental() {
 }
 
 /// The newest change seems to be an hour ahead of the caller's clock.
-#[test]
-fn future_log_time_does_not_force_full_state() {
+#[tokio::test]
+async fn future_log_time_does_not_force_full_state() {
     let mut fixture = TestCluster::new().brokers(1).topic("a", &[&[1]]);
     let time = fixture.image.last_time();
     fixture
@@ -59,17 +63,19 @@ fn future_log_time_does_not_force_full_state() {
             Stamp { offset: fixture.image.end_offset(), time: time + 3_600_000 },
         )
         .expect("it is there");
-    let full = |now| {
+    let scheduler = PollScheduler::default();
+    let full = async |now| {
         let response = changed_records_by_key(
+            &scheduler,
             fixture.image.clone(),
             now,
             DeltaCursor::Time(time + 60_000),
             ObjectKinds::BROKER,
             |_| true,
         );
-        response.expect("an answer").headers()["YAKt-Full"] == "true"
+        response.await.expect("an answer").headers()["YAKt-Full"] == "true"
     };
-    assert_eq!([time + 60_000, time + 3_600_000].map(full), [false, true]);
+    assert_eq!([full(time + 60_000).await, full(time + 3_600_000).await], [false, true]);
 }
 
 #[test]
@@ -79,7 +85,7 @@ fn topic_delta_is_unchanged_by_new_partitions() {
         let page =
             DeltaPage::new(image, DeltaCursor::Offset(0), ObjectKinds::TOPIC, 1).expect("a span");
         let changes = page.into_changes(image);
-        changes.iter().map(|change| json(&delta(image, change))).collect::<Vec<_>>()
+        changes.map(|change| json(&delta(image, &change))).collect::<Vec<_>>()
     };
     let before = deltas(&fixture.image);
     let first = fixture.image.partition(topic_id("a"), 0).expect("it is there").to_owned();
@@ -87,12 +93,45 @@ fn topic_delta_is_unchanged_by_new_partitions() {
     assert_eq!(deltas(&fixture.image), before);
 }
 
+/// A slow reader holds no list of its changes.
 #[test]
-fn page_changes_have_no_spare_capacity() {
-    let image = TestCluster::new().brokers(3).topic("a", &[&[1, 2], &[1]]).image;
-    let page = DeltaPage::new(&image, DeltaCursor::Offset(0), ObjectKinds::ALL, 1).expect("a span");
-    let changes = page.into_changes(&image);
-    assert_eq!((changes.len(), changes.capacity()), (1, 1));
+fn page_changes_are_found_while_they_are_read() {
+    let assignments: Vec<&[i32]> = vec![&[1]; 2_000];
+    let image = TestCluster::new().brokers(1).topic("a", &assignments).image;
+    let page = |limit| {
+        DeltaPage::new(&image, DeltaCursor::Offset(0), ObjectKinds::PARTITION, limit)
+            .expect("a span")
+    };
+    assert_eq!(page(1).into_changes(&image).count(), 1);
+    let whole_page = page(CHANGES_MAX);
+    assert_eq!(whole_page.count, 2_000);
+    assert!(visits_of(|| whole_page.into_changes(&image).take(10).for_each(drop)) < 50);
+}
+
+#[tokio::test]
+async fn keyed_records_are_full_only_after_a_change_beyond_the_lag() {
+    let mut fixture = TestCluster::new().brokers(1);
+    fixture.advance_ms(60_000);
+    let time = fixture.now;
+    let scheduler = PollScheduler::default();
+    let is_full = async |fixture: &TestCluster| {
+        let (image, cursor) = (fixture.image.clone(), DeltaCursor::Time(time));
+        let response = changed_records_by_key(
+            &scheduler,
+            image,
+            fixture.now,
+            cursor,
+            ObjectKinds::BROKER,
+            |_| true,
+        );
+        response.await.expect("a response").headers()["YAKt-Full"] == "true"
+    };
+    fixture.advance_ms(600_000);
+    let mut fixture = fixture.topic("a", &[&[1]]);
+    fixture.advance_ms(1);
+    let fixture = fixture.config(ConfigResource::topic("a"), "retention.ms", "1");
+    assert!(!is_full(&fixture).await, "the response has no configurations");
+    assert!(is_full(&fixture.partition("a", 0, &[1], -1, &[])).await);
 }
 
 #[tokio::test]
@@ -105,10 +144,12 @@ async fn counting_changes_does_not_block_commits() {
             done.send(())
         });
         is_done.recv_timeout(Duration::from_secs(10)).expect("the next state is published");
-        let page = DeltaPage::new(&image, DeltaCursor::Offset(0), ObjectKinds::ALL, 1)?;
-        Ok((image, page))
+        let page = DeltaPage::new(&image, DeltaCursor::Offset(0), ObjectKinds::ALL, 1);
+        std::future::ready(page.map(|page| (image, page)))
     };
-    assert!(wait_for_changes(published, compute_page).await.is_ok());
+    let (scheduler, wait) = (PollScheduler::default(), Duration::from_secs(WAIT_SECONDS_MAX));
+    let result = wait_for_changes(&scheduler, &published, ObjectKinds::ALL, wait, compute_page);
+    assert!(result.await.is_ok());
 }
 
 #[tokio::test]
@@ -118,8 +159,10 @@ async fn keyed_records_stream_in_chunks_without_duplicates() {
     let cursor = DeltaCursor::Offset(fixture.image.end_offset());
     fixture.write([RemoveTopicRecord { topic_id: topic_id("a") }]);
     let image = fixture.topic("a", &[&[1]]).image;
+    let scheduler = PollScheduler::default();
     let response =
-        changed_records_by_key(image, 0, cursor, ObjectKinds::BROKER, |_| true).expect("an answer");
+        changed_records_by_key(&scheduler, image, 0, cursor, ObjectKinds::BROKER, |_| true);
+    let response = response.await.expect("an answer");
     let chunks = response.into_body().into_data_stream();
     let chunks: Vec<_> = chunks.map(|chunk| chunk.expect("a piece")).collect().await;
     assert!(chunks.len() > 1);

@@ -1,0 +1,239 @@
+//! Keeps polls from delaying other requests, however many programs poll and however much they read.
+//!
+//! - Polls take turns, and the HTTP thread serves its other requests between any two turns. A turn is one
+//!   short search, or one piece of a long response.
+//! - Long searches run on a thread of low priority, one after the other.
+//! - A commit wakes one task for each combination of kinds that polls wait for, not each poll. That task wakes
+//!   its polls if an object of these kinds has changed.
+
+use std::sync::{Arc, Mutex, OnceLock};
+
+use axum::body::Body;
+use axum::response::Response;
+use futures::{StreamExt, stream};
+use tokio::sync::{mpsc, oneshot, watch};
+
+use crate::controller::large_reads::LargeReadQueue;
+use crate::feed::PublishedState;
+use crate::http::connections::CONNECTIONS_MAX;
+use crate::http::response::HttpError;
+use crate::ids::Offset;
+use crate::image::{Image, ObjectKinds};
+use crate::locks::lock;
+
+/// Most records or tombstones that a search on the HTTP thread looks at.
+pub(in crate::http) const SHORT_SEARCH_MAX: usize = 500;
+/// A response waits for another turn after this many bytes.
+const BYTES_PER_TURN: usize = 32 * 1024;
+
+/// The scheduler of a node's polls. Clones share it. Its queues have at most one entry for each connection.
+#[derive(Clone)]
+pub(crate) struct PollScheduler(Arc<SchedulerState>);
+
+struct SchedulerState {
+    /// The requests for a turn. The first one starts the task that grants them.
+    turn_requests: OnceLock<mpsc::Sender<oneshot::Sender<()>>>,
+    long_searches: LargeReadQueue,
+    /// One for each combination of kinds that has subscribers.
+    notifiers: Mutex<Vec<(ObjectKinds, watch::Sender<()>)>>,
+}
+
+impl Default for PollScheduler {
+    fn default() -> Self {
+        Self(Arc::new(SchedulerState {
+            turn_requests: OnceLock::new(),
+            long_searches: LargeReadQueue::new("http-polls"),
+            notifiers: Mutex::default(),
+        }))
+    }
+}
+
+impl PollScheduler {
+    /// Returns when all earlier polls have had their turn. The turn ends when the caller waits again.
+    pub(in crate::http) async fn wait_for_turn(&self) {
+        let turn_requests = self.0.turn_requests.get_or_init(|| {
+            let (sender, receiver) = mpsc::channel(CONNECTIONS_MAX);
+            tokio::spawn(grant_turns(receiver));
+            sender
+        });
+        let (grant, granted) = oneshot::channel();
+        // Both fail only if the runtime stops.
+        let _ = turn_requests.send(grant).await;
+        let _ = granted.await;
+    }
+
+    /// Runs a search: at once if it is short, otherwise in the queue of long searches.
+    pub(in crate::http) async fn run_search<T: Send + 'static>(
+        &self,
+        is_short: bool,
+        search: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, HttpError> {
+        if is_short {
+            return Ok(search());
+        }
+        Ok(self.0.long_searches.run(search).await?)
+    }
+
+    /// The same response, but each piece of its body after the first one is made in another turn.
+    pub(in crate::http) fn send_in_turns(&self, response: Response) -> Response {
+        response.map(|body| {
+            let start = (body.into_data_stream(), self.clone(), 0);
+            Body::from_stream(stream::unfold(
+                start,
+                |(mut chunks, scheduler, mut bytes)| async move {
+                    if bytes >= BYTES_PER_TURN {
+                        scheduler.wait_for_turn().await;
+                        bytes = 0;
+                    }
+                    let chunk = chunks.next().await?;
+                    bytes += chunk.as_ref().map_or(0, |chunk| chunk.len());
+                    Some((chunk, (chunks, scheduler, bytes)))
+                },
+            ))
+        })
+    }
+
+    /// A channel that changes after each later state that may have changes for a poll of these kinds. It
+    /// closes when the node stops.
+    pub(super) fn subscribe(
+        &self,
+        published: &watch::Receiver<Arc<PublishedState>>,
+        kinds: ObjectKinds,
+    ) -> watch::Receiver<()> {
+        let mut notifiers = lock(&self.0.notifiers);
+        if let Some((_, notifier)) = notifiers.iter().find(|(other, _)| *other == kinds) {
+            return notifier.subscribe();
+        }
+        let (notifier, subscription) = watch::channel(());
+        notifiers.push((kinds, notifier.clone()));
+        let mut published = published.clone();
+        let position = ImagePosition::of(&published.borrow_and_update().image);
+        tokio::spawn(self.clone().notify_subscribers(published, position, kinds, notifier));
+        subscription
+    }
+
+    /// Runs until the first commit that finds no subscriber.
+    async fn notify_subscribers(
+        self,
+        mut published: watch::Receiver<Arc<PublishedState>>,
+        mut position: ImagePosition,
+        kinds: ObjectKinds,
+        notifier: watch::Sender<()>,
+    ) {
+        loop {
+            let has_stopped = published.changed().await.is_err();
+            {
+                let mut notifiers = lock(&self.0.notifiers);
+                if has_stopped || notifier.is_closed() {
+                    return notifiers.retain(|(other, _)| *other != kinds);
+                }
+            }
+            let state = Arc::clone(&published.borrow_and_update());
+            let previous = std::mem::replace(&mut position, ImagePosition::of(&state.image));
+            // If tombstones were removed, a poll may need the full state.
+            if position.complete_since != previous.complete_since
+                || state.image.may_have_changed_since(previous.end_offset - 1, kinds)
+            {
+                notifier.send_replace(());
+            }
+        }
+    }
+}
+
+/// What a notifier remembers of the last image that it has checked.
+struct ImagePosition {
+    end_offset: Offset,
+    complete_since: Offset,
+}
+
+impl ImagePosition {
+    fn of(image: &Image) -> Self {
+        Self { end_offset: image.end_offset(), complete_since: image.complete_since() }
+    }
+}
+
+/// A poll holds nothing during its turn, so one whose client does not read cannot block the others.
+async fn grant_turns(mut turn_requests: mpsc::Receiver<oneshot::Sender<()>>) {
+    while let Some(grant) = turn_requests.recv().await {
+        // This fails if the client has gone.
+        let _ = grant.send(());
+        // The runtime runs the other tasks and checks the sockets before it continues here.
+        tokio::task::yield_now().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+    use super::*;
+    use crate::rules::test_cluster::TestCluster;
+
+    #[tokio::test]
+    async fn other_task_runs_between_the_turns_of_many_polls() {
+        let (scheduler, turns) = (PollScheduler::default(), Arc::new(AtomicUsize::new(0)));
+        for _ in 0..1_000 {
+            let (scheduler, turns) = (scheduler.clone(), Arc::clone(&turns));
+            tokio::spawn(async move {
+                scheduler.wait_for_turn().await;
+                turns.fetch_add(1, Relaxed);
+            });
+        }
+        let other_task = tokio::spawn(async move {
+            let (mut previous, mut longest_wait) = (turns.load(Relaxed), 0);
+            while previous < 1_000 {
+                tokio::task::yield_now().await;
+                let current = turns.load(Relaxed);
+                longest_wait = longest_wait.max(current - previous);
+                previous = current;
+            }
+            longest_wait
+        });
+        assert!((1..=3).contains(&other_task.await.expect("the task ends")));
+    }
+
+    #[tokio::test]
+    async fn long_searches_leave_the_thread_and_are_never_refused() {
+        let scheduler = PollScheduler::default();
+        let thread_id = || std::thread::current().id();
+        assert_eq!(scheduler.run_search(true, thread_id).await.ok(), Some(thread_id()));
+        let searches = (0..200).map(|_| scheduler.run_search(false, thread_id));
+        let results = futures::future::join_all(searches).await;
+        assert!(results.into_iter().all(|result| result.is_ok_and(|id| id != thread_id())));
+    }
+
+    #[tokio::test]
+    async fn commit_wakes_one_task_for_each_kind_and_only_polls_of_its_kind() {
+        let state_of = |fixture: &TestCluster| {
+            Arc::new(PublishedState { image: fixture.image.clone(), ..PublishedState::default() })
+        };
+        let fixture = TestCluster::new().brokers(1);
+        let (publisher, published) = watch::channel(state_of(&fixture));
+        let scheduler = PollScheduler::default();
+        let subscribe = |kinds| -> Vec<_> {
+            (0..100).map(|_| scheduler.subscribe(&published, kinds)).collect()
+        };
+        let mut of_brokers = subscribe(ObjectKinds::BROKER);
+        let mut of_topics = subscribe(ObjectKinds::TOPIC);
+        assert_eq!(publisher.receiver_count(), 1 + 2);
+
+        let fixture = fixture.topic("a", &[&[1]]);
+        publisher.send_replace(state_of(&fixture));
+        for subscription in &mut of_topics {
+            subscription.changed().await.expect("the node runs");
+        }
+        tokio::task::yield_now().await;
+        assert!(
+            of_brokers.iter().all(|subscription| subscription.has_changed().ok() == Some(false))
+        );
+
+        drop(of_topics);
+        publisher.send_replace(state_of(&fixture.fenced(&[1])));
+        of_brokers[0].changed().await.expect("the node runs");
+        tokio::task::yield_now().await;
+        assert_eq!(publisher.receiver_count(), 1 + 1, "a task without subscribers ends");
+
+        drop(publisher);
+        assert!(of_brokers[0].changed().await.is_err());
+    }
+}
