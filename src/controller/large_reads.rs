@@ -19,9 +19,10 @@ pub const SMALL_READ_ITEMS_MAX: usize = 10_000;
 /// Number of reads that one queue runs at a time.
 pub const RUNNING_READS_MAX: usize = 1;
 
-/// Added to the nice value of the process. On a core that writes keep busy, reads get a tenth of the time.
+/// Added to the nice value of the process. On a core that writes keep busy, reads get a quarter of the time. With a
+/// tenth, searches in the history reach their time limits on a busy host.
 #[cfg(target_os = "linux")]
-const NICENESS: i32 = 10;
+const NICENESS: i32 = 5;
 
 /// The queue of one kind of large reads. Clones share it.
 #[derive(Clone)]

@@ -2,6 +2,8 @@
 
 use super::Image;
 
+/// The empty shards of the index of topic ids.
+const FIXED_BYTES: usize = 200_000;
 /// A packed row, and its entries in the index of three brokers.
 const PARTITION_BYTES: usize = 56;
 /// The lists of a partition that does not fit a packed row.
@@ -20,7 +22,8 @@ impl Image {
             + self.quotas.len()
             + self.credentials.len()
             + self.tokens.len();
-        self.counts().partitions * PARTITION_BYTES
+        FIXED_BYTES
+            + self.counts().partitions * PARTITION_BYTES
             + self.topics.partitions.wide_count() * WIDE_PARTITION_BYTES
             + self.counts().topics * TOPIC_BYTES
             + other_objects * OTHER_OBJECT_BYTES

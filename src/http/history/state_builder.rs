@@ -61,6 +61,7 @@ impl StateBuilder {
             offset - end_offset <= REPLAYED_RECORDS_MAX
                 || log.stored_state_bytes(end_offset, offset).is_none()
         });
+        let known_leader = nearest.as_ref().map(|past| (past.image.last_epoch(), past.leader));
         let base = match nearest {
             Some(past) if past.image.end_offset() == offset => return Ok(Some(past)),
             Some(past) => self.continue_from(past, log, replaced)?,
@@ -68,7 +69,10 @@ impl StateBuilder {
         };
         let reserve = |image: &Image| self.reserve(image.estimated_bytes());
         let (image, is_complete) = replay(log, base, offset, self.clock(), reserve)?;
-        let leader = leader(log, &image);
+        let leader = match known_leader {
+            Some((epoch, leader)) if epoch == image.last_epoch() => leader,
+            _ => leader(log, &image),
+        };
         Ok(Some(self.cache.insert(image, leader)).filter(|_| is_complete))
     }
 
