@@ -11,6 +11,7 @@ mod metrics;
 mod moves;
 mod node;
 mod original;
+mod past_states;
 mod audit_and_watch;
 mod users_fixture;
 mod dry_run;

@@ -238,7 +238,9 @@ impl LogHistory for MemoryLog {
     }
     /// One after another, so that a reader needs several requests.
     fn logged(&self, offset: i64, _bytes_max: usize) -> anyhow::Result<Vec<LoggedBatch>> {
-        let next = self.batches_after(offset).into_iter().next();
+        let log = self.0.lock().expect("no test panics with it");
+        let next =
+            log.get(log.partition_point(|logged| logged.batch.next_offset() <= offset)).cloned();
         next.map(|logged| vec![logged]).ok_or_else(|| anyhow::anyhow!("{offset} is not there"))
     }
     fn back(&self, offset: i64, _bytes: u64) -> i64 {

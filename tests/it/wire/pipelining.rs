@@ -157,6 +157,24 @@ async fn large_read_is_offloaded_and_stays_ordered() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_responses_stay_whole_between_small_ones() {
+    let server = Server::with_state(Settings::default(), with_large_topic()).await;
+    let mut client = server.connect().await;
+    for correlation in (0..IN_FLIGHT_MAX as i32).step_by(4) {
+        client.send(ApiKey::ApiVersions as i16, 0, correlation, &[]).await;
+        client.send(ApiKey::Metadata as i16, 1, correlation + 1, &[0xff; 4]).await;
+    }
+    for correlation in (0..IN_FLIGHT_MAX as i32).step_by(4) {
+        assert_eq!(client.correlation().await, Some(correlation));
+        let mut frame = client.receive().await.unwrap();
+        assert_eq!(frame.get_i32(), correlation + 1);
+        let response = MetadataResponse::decode(&mut frame, 1).unwrap();
+        let partition_count = response.topics[0].partitions.len();
+        assert_eq!((partition_count, frame.len()), (READ_AT_ONCE_PARTITIONS_MAX + 1, 0));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn delayed_fetch_blocks_only_its_connection() {
     let server = Server::start_leader().await;
     let mut parked = server.connect().await;

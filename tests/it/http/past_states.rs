@@ -1,0 +1,168 @@
+//! Tests `yakt.history.memory.bytes`. A response whose body is not read yet stands for a slow client.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::{Body, to_bytes};
+use axum::http::{Request, StatusCode};
+use axum::response::Response;
+use serde_json::{Value, json};
+use tower::ServiceExt;
+use yakt::ids::{BrokerId, Offset, Stamp, Uuid};
+use yakt::image::Image;
+use yakt::records::{ConfigRecord, PartitionRecord, Record, TopicRecord};
+use yakt::security::TokenValidator;
+use yakt::settings::Settings;
+
+use super::client::Client;
+use super::node::Node;
+use crate::requests::{self, TOPIC};
+
+/// A node with ten topics, each created and then configured.
+struct History {
+    _node: Node,
+    router: Router,
+    /// The end offset after the creation of each topic.
+    offsets: Vec<Offset>,
+}
+
+impl History {
+    /// `bytes_max` gets the size of the newest state.
+    async fn with_limit(bytes_max: impl FnOnce(usize) -> usize) -> Self {
+        let node = Node::start().await;
+        let client = Client::connect(node.address()).await;
+        let mut offsets = Vec::new();
+        for name in (0..10).map(|number| format!("t{number}")) {
+            offsets.push(client.create_topic(&name).await.offset());
+            node.write(requests::set_config(TOPIC, &name, "retention.ms", "1000"), 1).await;
+        }
+        let mut context = node.context.clone();
+        let bytes_max = bytes_max(node.published.borrow().image.estimated_bytes());
+        let settings = Settings::clone(&context.settings);
+        context.settings =
+            Arc::new(Settings { yakt_history_memory_bytes: bytes_max as i64, ..settings });
+        let router = yakt::http::router(context, TokenValidator::default());
+        Self { _node: node, router, offsets }
+    }
+
+    fn get(&self, path: &str) -> impl Future<Output = Response> + use<> {
+        let request = Request::get(path).header("Host", "localhost").body(Body::empty());
+        let response = self.router.clone().oneshot(request.unwrap());
+        async { response.await.unwrap() }
+    }
+
+    /// A stream that uses the state with this many topics.
+    async fn open_stream(&self, topics: usize) -> Response {
+        let response = self.get(&format!("/v1/deltas?at={}", self.offsets[topics - 1])).await;
+        assert_eq!(response.status(), StatusCode::OK);
+        response
+    }
+
+    /// Requests the state with this many topics.
+    fn list_topics(&self, topics: usize) -> impl Future<Output = Response> + use<> {
+        self.get(&format!("/v1/topics?at={}", self.offsets[topics - 1]))
+    }
+}
+
+async fn json_of(response: Response) -> Value {
+    serde_json::from_slice(&to_bytes(response.into_body(), usize::MAX).await.unwrap()).unwrap()
+}
+
+#[tokio::test]
+async fn request_alone_gets_states_larger_than_the_limit() {
+    let history = History::with_limit(|_| 0).await;
+    for topics in [5, 8, 2, 2] {
+        assert_eq!(json_of(history.list_topics(topics).await).await["total"], topics);
+    }
+    let diff =
+        format!("/v1/diff?from={}&to={}&action=topic", history.offsets[3], history.offsets[6]);
+    let diff = json_of(history.get(&diff).await).await;
+    assert_eq!(diff["changes"].as_array().map(Vec::len), Some(3), "{diff}");
+    let audit = json_of(history.get("/v1/audit?action=config&before=true").await).await;
+    let entries = audit["entries"].as_array().unwrap().iter();
+    let old_value = json!("604800000");
+    let has_old_value =
+        |entry: &&Value| entry["changes"][0]["defaults"]["retention.ms"] == old_value;
+    assert_eq!(entries.filter(has_old_value).count(), 10, "{audit}");
+}
+
+#[tokio::test]
+async fn request_beyond_the_limit_waits_for_the_end_of_a_stream() {
+    let history = History::with_limit(|state_bytes| 2 * state_bytes).await;
+    let first_stream = history.open_stream(9).await;
+    let _second_stream = history.open_stream(8).await;
+    let mut waiting = Box::pin(history.list_topics(7));
+    // States in use, and the present, need no further memory, and do not wait behind that request.
+    let others = async {
+        for _ in 0..20 {
+            assert_eq!(json_of(history.list_topics(8).await).await["total"], 8);
+            assert_eq!(json_of(history.get("/v1/topics?at=now").await).await["total"], 10);
+        }
+    };
+    tokio::select! {
+        biased;
+        response = &mut waiting => panic!("it did not wait: {response:?}"),
+        () = others => {}
+    }
+    json_of(first_stream).await;
+    assert_eq!(json_of(waiting.await).await["total"], 7);
+}
+
+#[tokio::test]
+async fn requests_that_get_no_memory_are_refused() {
+    let history = History::with_limit(|_| 1).await;
+    let stream = history.open_stream(9).await;
+    let diff = history.get(&format!("/v1/diff?from={}", history.offsets[3]));
+    let audit = history.get("/v1/audit?action=config&before=true");
+    let responses = tokio::join!(history.list_topics(7), diff, audit);
+    for response in <[Response; 3]>::from(responses) {
+        assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);
+        assert_eq!(
+            json_of(response).await["error"],
+            "Other requests use the memory for past states. Try again later, or raise yakt.history.memory.bytes (1)."
+        );
+    }
+    drop(stream);
+    assert_eq!(json_of(history.list_topics(7).await).await["total"], 7);
+}
+
+#[test]
+fn estimate_is_near_the_allocated_bytes() {
+    for (topics, partitions, replicas, is_configured) in
+        [(50, 100, 3, false), (2_000, 1, 3, false), (2_000, 1, 3, true), (20, 100, 9, false)]
+    {
+        let mut image = Image::default();
+        let mut apply = |record: Record| {
+            let stamp = Stamp { offset: image.end_offset(), time: 0 };
+            image.apply(&record, stamp).unwrap();
+        };
+        let allocated = allocation_counter::measure(|| {
+            for topic in 1..=topics {
+                let topic_id = Uuid::from_u128(topic * 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced);
+                let name = format!("payments.orders.{topic}");
+                apply(Record::Topic(TopicRecord { name: name.clone(), topic_id }));
+                for partition_id in 0..partitions {
+                    let replicas: Vec<_> = (0..replicas).map(BrokerId).collect();
+                    apply(Record::Partition(PartitionRecord {
+                        topic_id,
+                        partition_id,
+                        leader: replicas[0],
+                        isr: replicas.clone(),
+                        replicas,
+                        ..PartitionRecord::default()
+                    }));
+                }
+                if is_configured {
+                    apply(Record::Config(ConfigRecord {
+                        resource_type: TOPIC,
+                        resource_name: name,
+                        name: "retention.ms".to_owned(),
+                        value: Some("3600000".to_owned()),
+                    }));
+                }
+            }
+        });
+        let ratio = image.estimated_bytes() as f64 / allocated.bytes_current as f64;
+        assert!((0.7..1.6).contains(&ratio), "{topics} × {partitions} × {replicas}: {ratio}");
+    }
+}
