@@ -36,7 +36,7 @@ fn main() {
         for _ in 0..ROUNDS {
             let mut leader = Leader::new(image.clone());
             leader.advance_to_session_expiry();
-            let FenceStats { records, steps, total, slowest } = leader.fence();
+            let FenceStats { records, steps, total, slowest } = leader.measure_fencing();
             println!(
                 "{topics} topics: {records} records in {steps} steps and {} us, slowest step {} us",
                 total.as_micros(),
@@ -54,7 +54,7 @@ struct Leader {
     /// All brokers except the one that stops its heartbeats.
     other_brokers: Vec<(BrokerId, i64)>,
     /// As the outside sees it: what it shares with `ahead` is copied before it is changed.
-    published: Image,
+    published_image: Image,
 }
 
 /// What the fencing took.
@@ -77,9 +77,9 @@ impl Leader {
             controller: QuorumController::new(settings, Vec::new(), RandomSource::seeded(1)),
             now: StepTime { millis: 0, ticks: Ticks(0) },
             other_brokers: other_brokers.to_vec(),
-            published: image.clone(),
+            published_image: image.clone(),
         };
-        leader.step(ControllerEvent::Quorum(QuorumEvent::Leading { epoch: 1, image }));
+        leader.handle_event(ControllerEvent::Quorum(QuorumEvent::Leading { epoch: 1, image }));
         leader
     }
 
@@ -92,29 +92,29 @@ impl Leader {
                 at: self.now.ticks,
             });
             let heartbeats = heartbeats.collect();
-            self.step(ControllerEvent::Heartbeats(heartbeats));
-            self.step(ControllerEvent::Tick);
+            self.handle_event(ControllerEvent::Heartbeats(heartbeats));
+            self.handle_event(ControllerEvent::Tick);
         }
         // Up to and including its last moment.
         self.advance_clock(self.session_ms - self.now.millis + 1);
     }
 
-    fn fence(&mut self) -> FenceStats {
+    fn measure_fencing(&mut self) -> FenceStats {
         let mut stats =
             FenceStats { records: 0, steps: 0, total: Duration::ZERO, slowest: Duration::ZERO };
         loop {
             let start = Instant::now();
-            let proposals = self.step(ControllerEvent::Tick);
+            let proposals = self.handle_event(ControllerEvent::Tick);
             for proposal in &proposals {
                 proposal.batch.verify().expect("as the proposer does");
                 stats.records += proposal.batch.record_count() as usize;
             }
-            let elapsed = start.elapsed();
+            let elapsed_time = start.elapsed();
             stats.steps += 1;
-            stats.total += elapsed;
-            stats.slowest = stats.slowest.max(elapsed);
+            stats.total += elapsed_time;
+            stats.slowest = stats.slowest.max(elapsed_time);
             if let Some(proposal) = proposals.into_iter().last() {
-                self.published = proposal.after;
+                self.published_image = proposal.after;
             }
             if !self.controller.busy() {
                 assert!(stats.records > PARTITIONS as usize, "the broker was not fenced");
@@ -128,7 +128,7 @@ impl Leader {
         self.now.ticks = self.now.ticks.plus_ms(ms);
     }
 
-    fn step(&mut self, event: ControllerEvent) -> Vec<Proposal> {
+    fn handle_event(&mut self, event: ControllerEvent) -> Vec<Proposal> {
         let proposals = self.controller.step(event, self.now).proposals;
         for proposal in &proposals {
             let outcome =

@@ -46,19 +46,20 @@ fn main() -> ExitCode {
     let mut numbers = std::env::args().filter_map(|arg| arg.parse::<usize>().ok());
     let partitions = numbers.next().unwrap_or(1_000_000);
     if let Some(case) = numbers.next() {
-        return measure(partitions, CASES[case]);
+        return measure_planner(partitions, CASES[case]);
     }
     println!("{BROKERS} brokers in {RACKS} racks, {partitions} partitions with 3 replicas");
     let executable = std::env::current_exe().expect("a process knows its file");
-    let run = |case: usize| {
+    let run_case = |case: usize| {
         Command::new(&executable).args([partitions, case].map(|number| number.to_string())).status()
     };
-    let failed =
-        (0..CASES.len()).filter(|case| !run(*case).is_ok_and(|status| status.success())).count();
-    ExitCode::from(failed as u8)
+    let failed_count = (0..CASES.len())
+        .filter(|case| !run_case(*case).is_ok_and(|status| status.success()))
+        .count();
+    ExitCode::from(failed_count as u8)
 }
 
-fn measure(
+fn measure_planner(
     partitions: usize,
     (name, empty_brokers, decommissioned, topics): (&str, usize, i32, usize),
 ) -> ExitCode {
@@ -76,8 +77,9 @@ fn measure(
         rebalance: (decommissioned == 0 && topics == 0).then(BTreeSet::new),
         ..MoveIntent::default()
     };
-    intent.records(&image).into_iter().for_each(|record| apply(&mut image, record));
-    let (sizes, settings, quorum) = (sizes(&image), Settings::default(), QuorumView::default());
+    intent.records(&image).into_iter().for_each(|record| apply_record(&mut image, record));
+    let (sizes, settings, quorum) =
+        (replica_sizes(&image), Settings::default(), QuorumView::default());
     let (caller, random) = (Caller::internal(), || RandomSource::seeded(1));
     let view = ReadContext {
         image: &image,
@@ -91,9 +93,10 @@ fn measure(
 
     // Resets the peak.
     std::fs::write("/proc/self/clear_refs", "5").ok();
-    let (before, start) = (status_megabytes("VmRSS:"), Instant::now());
+    let (resident_mb_before, start) = (status_megabytes("VmRSS:"), Instant::now());
     let plan = planner::plan(&ctx, &BTreeSet::new());
-    let (seconds, megabytes) = (start.elapsed().as_secs_f64(), status_megabytes("VmHWM:") - before);
+    let (seconds, megabytes) =
+        (start.elapsed().as_secs_f64(), status_megabytes("VmHWM:") - resident_mb_before);
     assert!(plan.obstacles.is_empty(), "{:?}", plan.obstacles);
     assert!(plan.factor_obstacles.is_empty(), "{:?}", plan.factor_obstacles);
 
@@ -135,7 +138,7 @@ fn build_image(partitions: usize, used_brokers: usize) -> Image {
     for id in 0..BROKERS {
         let (broker_id, incarnation_id) = (BrokerId(id as i32), Uuid::from_u128(1 + id as u128));
         let rack = Some(format!("rack-{}", id % RACKS));
-        apply(
+        apply_record(
             &mut image,
             RegisterBrokerRecord {
                 broker_id,
@@ -151,7 +154,10 @@ fn build_image(partitions: usize, used_brokers: usize) -> Image {
         let (topic, index) = (number / PARTITIONS_PER_TOPIC, number % PARTITIONS_PER_TOPIC);
         let topic_id = Uuid::from_u128(1 << 100 | topic as u128);
         if index == 0 {
-            apply(&mut image, TopicRecord { name: format!("topic-{topic}"), topic_id }.into());
+            apply_record(
+                &mut image,
+                TopicRecord { name: format!("topic-{topic}"), topic_id }.into(),
+            );
         }
         let broker = |position| {
             BrokerId(
@@ -160,7 +166,7 @@ fn build_image(partitions: usize, used_brokers: usize) -> Image {
         };
         let replicas: Vec<_> = (0..RACKS).map(broker).collect();
         let (partition_id, isr, leader) = (index as i32, replicas.clone(), replicas[0]);
-        apply(
+        apply_record(
             &mut image,
             PartitionRecord { partition_id, topic_id, replicas, isr, leader, ..Default::default() }
                 .into(),
@@ -169,12 +175,12 @@ fn build_image(partitions: usize, used_brokers: usize) -> Image {
     image
 }
 
-fn apply(image: &mut Image, record: Record) {
+fn apply_record(image: &mut Image, record: Record) {
     image.apply(&record, Stamp { offset: image.end_offset(), time: 0 }).expect("the record fits");
 }
 
 /// The partitions of a topic have one size, between 1 MB and 16 GB.
-fn sizes(image: &Image) -> ReplicaSizes {
+fn replica_sizes(image: &Image) -> ReplicaSizes {
     let mut sizes = ReplicaSizes::new(0);
     for broker in image.brokers() {
         let topics = image.partitions_on_broker(broker.id, Default::default()).map(|partition| {

@@ -166,7 +166,7 @@ fn count_items(items: impl Iterator) -> usize {
 const COUNTED_ITEMS_MAX: usize = 20_000;
 
 /// Refuses a request that needs more records than one decision may have.
-fn check_records<T>(records: &[T]) -> Result<(), Refusal> {
+fn check_record_count<T>(records: &[T]) -> Result<(), Refusal> {
     if records.len() > RECORDS_PER_DECISION_MAX { Err(refusal::too_many_records()) } else { Ok(()) }
 }
 
@@ -176,7 +176,7 @@ const REQUEST_ELEMENTS_MAX: usize = 10 * RECORDS_PER_DECISION_MAX;
 
 /// Refuses a request with too many elements before any is checked: even if it writes nothing, it blocks the
 /// controller for all others.
-fn check_count(count: usize) -> Result<(), Refusal> {
+fn check_element_count(count: usize) -> Result<(), Refusal> {
     if count > REQUEST_ELEMENTS_MAX { Err(refusal::too_many_records()) } else { Ok(()) }
 }
 
@@ -287,7 +287,7 @@ impl<R: ReadRequest> AnyReadRequest for TypedRequest<R> {
 impl<R: WriteRequest> AnyWriteRequest for TypedRequest<R> {
     /// Authorizes the request here, against the state on which it is decided, whatever its protocol.
     fn decide(&self, ctx: &DecisionContext<'_>) -> Result<Decision<Box<dyn AnyResponse>>, Refusal> {
-        supported_apis::check(R::KEY, ctx)?;
+        supported_apis::check_access(R::KEY, ctx)?;
         self.0.decide_untyped(ctx)
     }
     fn refuse(&self, refusal: &Refusal) -> Box<dyn AnyResponse> {

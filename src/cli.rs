@@ -48,7 +48,7 @@ use crate::ids::base64;
 use crate::rules::config_keys;
 use crate::settings::Settings;
 use crate::settings::suggestions::KafkaKeys;
-use crate::text_escaping::{escape_lines, shell_word};
+use crate::text_escaping::{escape_lines, quote_shell_argument};
 use crate::text_normalization;
 use crate::time_and_random::{Clock, RandomSource, SystemClock};
 use nonblocking_stderr::StderrLog;
@@ -68,7 +68,7 @@ struct CommandLine {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Start a node, from an Apache controller.properties file if one is named.
-    #[command(after_long_help = run::known_keys())]
+    #[command(after_long_help = run::config_keys_help())]
     Run(run::RunArgs),
     /// Show whether quorum, brokers and partitions are healthy. Exit status: 0 healthy, 2 problems, 1 no response.
     Status(status::StatusArgs),
@@ -276,7 +276,7 @@ pub fn main() -> ExitCode {
             {
                 print_to_stderr(&format!(
                     "\nTo start a node from a file: yakt run {}",
-                    shell_word(file)
+                    quote_shell_argument(file)
                 ));
             }
             return if error.use_stderr() { ExitCode::FAILURE } else { ExitCode::SUCCESS };
@@ -302,47 +302,47 @@ pub fn main() -> ExitCode {
 
 fn run_command(command: Option<Command>, log: &StderrLog) -> anyhow::Result<ExitCode> {
     match command {
-        None => run::run(&run::RunArgs::default(), log)?,
-        Some(Command::Run(args)) => run::run(&args, log)?,
-        Some(Command::Status(args)) => return status::status(&args),
-        Some(Command::Doctor { node }) => return doctor::doctor(&node),
-        Some(Command::CanStop(args)) => return maintenance::can_stop(&args),
-        Some(Command::Demote(args)) => return maintenance::demote(&args),
-        Some(Command::Decommission(args)) => return moves::decommission(&args),
-        Some(Command::Rebalance(args)) => return moves::rebalance(&args),
-        Some(Command::ReplicationFactor(args)) => return moves::replication_factor(&args),
-        Some(Command::Moves(args)) => return moves::moves(&args),
-        Some(Command::Policy(args)) => policy::policy(&args)?,
-        Some(Command::Tail(args)) => tail::tail(&args)?,
-        Some(Command::Dump(args)) => dump::dump(&args)?,
-        Some(Command::Diff(args)) => return diff::diff(&args, log),
-        Some(Command::Grafana(args)) => print_line(args.file().trim_end())?,
+        None => run::run_node(&run::RunArgs::default(), log)?,
+        Some(Command::Run(args)) => run::run_node(&args, log)?,
+        Some(Command::Status(args)) => return status::run_status(&args),
+        Some(Command::Doctor { node }) => return doctor::run_doctor(&node),
+        Some(Command::CanStop(args)) => return maintenance::run_can_stop(&args),
+        Some(Command::Demote(args)) => return maintenance::run_demote(&args),
+        Some(Command::Decommission(args)) => return moves::run_decommission(&args),
+        Some(Command::Rebalance(args)) => return moves::run_rebalance(&args),
+        Some(Command::ReplicationFactor(args)) => return moves::run_replication_factor(&args),
+        Some(Command::Moves(args)) => return moves::run_moves(&args),
+        Some(Command::Policy(args)) => policy::run_policy(&args)?,
+        Some(Command::Tail(args)) => tail::run_tail(&args)?,
+        Some(Command::Dump(args)) => dump::run_dump(&args)?,
+        Some(Command::Diff(args)) => return diff::run_diff(&args, log),
+        Some(Command::Grafana(args)) => print_line(args.requested_file().trim_end())?,
         Some(Command::Format(args)) => print_line(&format_directories(args)?.join("\n"))?,
         Some(Command::RandomUuid) => {
             print_line(&base64(RandomSource::from_entropy().uuid()).to_string())?
         }
-        Some(Command::Export(args)) => export::export(&args)?,
-        Some(Command::Backup(args)) => backup::backup(&args)?,
-        Some(Command::Restore(args)) => restore::restore(&args)?,
-        Some(Command::TakeOver(args)) => take_over::take_over(&args)?,
-        Some(Command::BrokerOnly(args)) => remove_controller_role::broker_only(&args)?,
+        Some(Command::Export(args)) => export::run_export(&args)?,
+        Some(Command::Backup(args)) => backup::run_backup(&args)?,
+        Some(Command::Restore(args)) => restore::run_restore(&args)?,
+        Some(Command::TakeOver(args)) => take_over::run_take_over(&args)?,
+        Some(Command::BrokerOnly(args)) => remove_controller_role::run_broker_only(&args)?,
         Some(Command::HandBack(args)) => hand_back::migrate_to_kafka(&args)?,
         Some(Command::MigrateInPlace(args)) => migrate_in_place::migrate_in_place(&args)?,
         Some(Command::LetGo(args)) => admit_diverged_broker::admit_broker(&args)?,
-        Some(Command::Strays(args)) => strays::strays(&args)?,
-        Some(Command::Recover(args)) => recover::recover(&args)?,
+        Some(Command::Strays(args)) => strays::run_strays(&args)?,
+        Some(Command::Recover(args)) => recover::run_recover(&args)?,
         Some(Command::Completions { shell }) => {
-            print_line(&completions_and_man_pages::completions(shell))?
+            print_line(&completions_and_man_pages::completion_script(shell))?
         }
-        Some(Command::Manual { folder }) => completions_and_man_pages::manual(&folder)?,
+        Some(Command::Manual { folder }) => completions_and_man_pages::write_man_pages(&folder)?,
         Some(Command::Licenses) => print_line(LICENSES.trim_end())?,
         Some(Command::AcceptLoss { file, config }) => {
-            let settings = load(file.or(config).as_deref(), &[])?;
+            let settings = load_settings(file.or(config).as_deref(), &[])?;
             print_line(&block_on(stopped_node::accept_loss(settings))??)?;
         }
-        Some(Command::Split(args)) => print_line(&split_combined_mode::split(&args)?)?,
+        Some(Command::Split(args)) => print_line(&split_combined_mode::run_split(&args)?)?,
         Some(Command::Info { node }) => {
-            let (text, is_ok) = format::info(&load_offline(node.path())?);
+            let (text, is_ok) = format::info(&load_offline_settings(node.path())?);
             print_line(text.trim_end_matches('\n'))?;
             return Ok(if is_ok { ExitCode::SUCCESS } else { ExitCode::FAILURE });
         }
@@ -351,27 +351,28 @@ fn run_command(command: Option<Command>, log: &StderrLog) -> anyhow::Result<Exit
 }
 
 fn format_directories(args: FormatArgs) -> anyhow::Result<Vec<String>> {
-    let settings = load_offline(args.node.path())?;
+    let settings = load_offline_settings(args.node.path())?;
     let options: FormatOptions = args.into();
     stopped_node::check_log_is_owned(&settings)?;
     if !options.is_unattended
-        && let Some(confirmed) = stopped_node::confirm_format(&settings, &options.cluster_id)?
+        && let Some(confirmation_line) =
+            stopped_node::confirm_format(&settings, &options.cluster_id)?
     {
-        return Ok(vec![confirmed]);
+        return Ok(vec![confirmation_line]);
     }
     format::format(&settings, &options, SystemClock::new().now(), &RandomSource::from_entropy())
 }
 
 /// Parses options of `yakt format`, as Apache's container image takes them from a variable.
-fn format_options(cluster_id: &str, options: &str) -> anyhow::Result<FormatOptions> {
-    let before = ["yakt", "format", "--config", "-", "--cluster-id", cluster_id];
-    match CommandLine::try_parse_from(before.into_iter().chain(options.split_whitespace())) {
+fn parse_format_options(cluster_id: &str, options: &str) -> anyhow::Result<FormatOptions> {
+    let leading_args = ["yakt", "format", "--config", "-", "--cluster-id", cluster_id];
+    match CommandLine::try_parse_from(leading_args.into_iter().chain(options.split_whitespace())) {
         Ok(CommandLine { command: Some(Command::Format(args)), .. }) => Ok(args.into()),
         Ok(_) => anyhow::bail!("it must have options of yakt format"),
         Err(error) => {
             let error = error.to_string();
-            let first = error.lines().next().unwrap_or_default();
-            anyhow::bail!("{}", first.trim_start_matches("error: "))
+            let first_line = error.lines().next().unwrap_or_default();
+            anyhow::bail!("{}", first_line.trim_start_matches("error: "))
         }
     }
 }
@@ -399,10 +400,10 @@ impl From<FormatArgs> for FormatOptions {
 }
 
 /// Settings from the file, the process's environment and the overrides.
-fn load(file: Option<&Path>, overrides: &[String]) -> anyhow::Result<Settings> {
+fn load_settings(file: Option<&Path>, overrides: &[String]) -> anyhow::Result<Settings> {
     Settings::load(
         file,
-        environment(),
+        environment_variables(),
         overrides,
         KafkaKeys(&kafka_config_keys()),
         &read_kubernetes_secrets::read_object,
@@ -410,16 +411,16 @@ fn load(file: Option<&Path>, overrides: &[String]) -> anyhow::Result<Settings> {
 }
 
 /// The same for what only works on directories, and needs no certificates and logins.
-fn load_offline(file: Option<&Path>) -> anyhow::Result<Settings> {
+fn load_offline_settings(file: Option<&Path>) -> anyhow::Result<Settings> {
     Settings::load_offline(
         file,
-        environment(),
+        environment_variables(),
         KafkaKeys(&kafka_config_keys()),
         &read_kubernetes_secrets::read_object,
     )
 }
 
-fn environment() -> impl Iterator<Item = (String, String)> {
+fn environment_variables() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os().filter_map(|(name, value)| {
         Some((name.into_string().ok()?, value.to_string_lossy().into()))
     })
@@ -485,23 +486,25 @@ mod tests {
             let command_line = format!("yakt {args}");
             CommandLine::try_parse_from(command_line.split(' ')).expect(args);
         }
-        for invalid in ["run a -c b", "info", "info a -c b", "format -t b", "export --log -o b"] {
-            let command_line = format!("yakt {invalid}");
-            CommandLine::try_parse_from(command_line.split(' ')).expect_err(invalid);
+        for invalid_args in
+            ["run a -c b", "info", "info a -c b", "format -t b", "export --log -o b"]
+        {
+            let command_line = format!("yakt {invalid_args}");
+            CommandLine::try_parse_from(command_line.split(' ')).expect_err(invalid_args);
         }
     }
 
     #[test]
     fn kafka_storage_short_options_are_accepted() {
         let args = "yakt format -t abc -c a.properties -s -r 4.0 -f group.version=1 -S x -g";
-        let parsed = CommandLine::try_parse_from(args.split(' ')).expect("valid");
-        let Some(Command::Format(args)) = parsed.command else { panic!("{parsed:?}") };
+        let command_line = CommandLine::try_parse_from(args.split(' ')).expect("valid");
+        let Some(Command::Format(args)) = command_line.command else { panic!("{command_line:?}") };
         assert_eq!(args.node.path(), Some(Path::new("a.properties")));
         assert!(args.standalone && args.ignore_formatted);
         assert_eq!((args.features.len(), args.scram.len()), (1, 1));
-        for invalid in ["-s -N", "-s -I 1@a:1:b", "-N -I 1@a:1:b", "-x"] {
-            let args = format!("yakt format -t abc -c a.properties {invalid}");
-            CommandLine::try_parse_from(args.split(' ')).expect_err(invalid);
+        for invalid_args in ["-s -N", "-s -I 1@a:1:b", "-N -I 1@a:1:b", "-x"] {
+            let args = format!("yakt format -t abc -c a.properties {invalid_args}");
+            CommandLine::try_parse_from(args.split(' ')).expect_err(invalid_args);
         }
     }
 }

@@ -112,17 +112,17 @@ type DeletedResources = (BTreeMap<TopicId, String>, BTreeMap<Uuid, AccessControl
 /// Names of the objects that records identify by id.
 pub struct ResourceNames {
     image: Image,
-    deleted: OnceLock<DeletedResources>,
+    deleted_resources: OnceLock<DeletedResources>,
 }
 
 impl ResourceNames {
     /// The names that this image knows, including those of deleted objects.
     pub fn new(image: Image) -> Self {
-        Self { image, deleted: OnceLock::new() }
+        Self { image, deleted_resources: OnceLock::new() }
     }
 
-    fn deleted(&self) -> &DeletedResources {
-        self.deleted.get_or_init(|| {
+    fn deleted_resources(&self) -> &DeletedResources {
+        self.deleted_resources.get_or_init(|| {
             let (mut topics, mut acls) = (BTreeMap::new(), BTreeMap::new());
             for change in self.image.deleted_since(-1, ObjectKinds::TOPIC | ObjectKinds::ACL) {
                 match change.what {
@@ -139,22 +139,24 @@ impl ResourceNames {
         })
     }
 
-    fn topic(&self, topic: TopicId) -> String {
-        let existing = self.image.topic(topic).map(|topic| topic.name().to_owned());
-        existing.or_else(|| self.deleted().0.get(&topic).cloned()).unwrap_or_else(|| id(topic))
+    fn topic_name(&self, topic: TopicId) -> String {
+        let existing_name = self.image.topic(topic).map(|topic| topic.name().to_owned());
+        existing_name
+            .or_else(|| self.deleted_resources().0.get(&topic).cloned())
+            .unwrap_or_else(|| id(topic))
     }
 
-    fn acl(&self, entry: Uuid) -> Option<AccessControlEntryRecord> {
-        let existing = self.image.acl(entry).map(|entry| entry.value.clone());
-        existing.or_else(|| self.deleted().1.get(&entry).cloned())
+    fn acl_entry(&self, entry: Uuid) -> Option<AccessControlEntryRecord> {
+        let existing_entry = self.image.acl(entry).map(|entry| entry.value.clone());
+        existing_entry.or_else(|| self.deleted_resources().1.get(&entry).cloned())
     }
 }
 
 /// Describes control records.
 pub fn describe_control_records(records: &[ControlRecord]) -> Vec<ChangeDescription> {
     let change = |action, key: String, text| {
-        let (topic, values, before, defaults) = Default::default();
-        ChangeDescription { action, key, topic, text, values, before, defaults }
+        let (topic, values, old_values, defaults) = Default::default();
+        ChangeDescription { action, key, topic, text, values, before: old_values, defaults }
     };
     let descriptions = records.iter().filter_map(|record| match record {
         ControlRecord::LeaderChange { leader, .. } => {
@@ -173,32 +175,33 @@ pub fn describe_control_records(records: &[ControlRecord]) -> Vec<ChangeDescript
 }
 
 /// Describes these records, in the order in which the changes begin. A broker whose epoch is older than
-/// `since` was registered before.
+/// `since_offset` was registered before.
 pub fn describe_records(
-    since: Offset,
+    since_offset: Offset,
     records: &[Record],
     names: &ResourceNames,
 ) -> Vec<ChangeDescription> {
-    describe_changes(since, records, names, None)
+    describe_changes(since_offset, records, names, None)
 }
 
 /// The same with the old values, if the state before the records is known. It must get all records of its batch, in order.
 pub fn describe_changes(
-    since: Offset,
+    since_offset: Offset,
     records: &[Record],
     names: &ResourceNames,
-    previous: Option<&mut PreviousState<'_>>,
+    previous_state: Option<&mut PreviousState<'_>>,
 ) -> Vec<ChangeDescription> {
-    let mut describer = ChangeDescriber { since, previous, ..ChangeDescriber::new(names) };
-    records.iter().for_each(|record| describer.add(record));
+    let mut describer =
+        ChangeDescriber { since_offset, previous_state, ..ChangeDescriber::new(names) };
+    records.iter().for_each(|record| describer.add_record(record));
     describer.into_descriptions()
 }
 
 struct ChangeDescriber<'a, 'b> {
-    previous: Option<&'a mut PreviousState<'b>>,
+    previous_state: Option<&'a mut PreviousState<'b>>,
     names: &'a ResourceNames,
     /// A broker whose epoch is older was registered before.
-    since: Offset,
+    since_offset: Offset,
     groups: Vec<ChangeGroup>,
     group_indexes: BTreeMap<(&'static str, String), usize>,
     /// The same by topic id, which saves the search for the name for each of a million partitions.
@@ -211,9 +214,9 @@ impl<'a> ChangeDescriber<'a, '_> {
     fn new(names: &'a ResourceNames) -> Self {
         let (groups, group_indexes, topic_group_indexes, new_topics) = Default::default();
         Self {
-            previous: None,
+            previous_state: None,
             names,
-            since: 0,
+            since_offset: 0,
             groups,
             group_indexes,
             topic_group_indexes,
@@ -225,7 +228,7 @@ impl<'a> ChangeDescriber<'a, '_> {
         self.groups.into_iter().map(ChangeGroup::into_description).collect()
     }
 
-    fn group(&mut self, action: &'static str, key: &str) -> &mut ChangeGroup {
+    fn get_or_add_group(&mut self, action: &'static str, key: &str) -> &mut ChangeGroup {
         let index = self.group_index(action, key);
         &mut self.groups[index]
     }
@@ -242,7 +245,7 @@ impl<'a> ChangeDescriber<'a, '_> {
     }
 
     /// Ends the groups of an object if one has this value already, so that a second change does not replace the first.
-    fn end_groups_with(&mut self, actions: [&'static str; 2], key: &str, name: &str) {
+    fn end_groups_with_value(&mut self, actions: [&'static str; 2], key: &str, name: &str) {
         let keys = actions.map(|action| (action, key.to_owned()));
         let mut group_indexes = keys.iter().filter_map(|key| self.group_indexes.get(key));
         if group_indexes.any(|index| self.groups[*index].values.contains_key(name)) {
@@ -251,7 +254,7 @@ impl<'a> ChangeDescriber<'a, '_> {
     }
 
     fn set_text(&mut self, action: &'static str, key: &str, text: String) {
-        self.group(action, key).text = text;
+        self.get_or_add_group(action, key).text = text;
     }
 
     /// The group for a change of a topic or of its partitions.
@@ -260,8 +263,8 @@ impl<'a> ChangeDescriber<'a, '_> {
             return &mut self.groups[*index];
         }
         let new_name = self.new_topics.get(&topic).cloned();
-        let old_name = || Some(self.previous.as_ref()?.image.topic(topic)?.name().to_owned());
-        let name = new_name.or_else(old_name).unwrap_or_else(|| self.names.topic(topic));
+        let old_name = || Some(self.previous_state.as_ref()?.image.topic(topic)?.name().to_owned());
+        let name = new_name.or_else(old_name).unwrap_or_else(|| self.names.topic_name(topic));
         let index = self.group_index(action, &name);
         self.topic_group_indexes.insert((action, topic), index);
         self.topic_group_by_name(action, &name)
@@ -269,7 +272,7 @@ impl<'a> ChangeDescriber<'a, '_> {
 
     /// The same by the topic's name.
     fn topic_group_by_name(&mut self, action: &'static str, topic: &str) -> &mut ChangeGroup {
-        let group = self.group(action, topic);
+        let group = self.get_or_add_group(action, topic);
         group.topic.get_or_insert_with(|| topic.to_owned());
         group
     }

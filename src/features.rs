@@ -44,12 +44,12 @@ pub const FEATURES: &[Feature] = &[
         default_since: &[],
         needs_metadata_version: METADATA_VERSION_MIN,
     },
-    off_by_default(KRAFT_VERSION, &[21], METADATA_VERSION_MIN),
-    off_by_default(TRANSACTION_VERSION, &[24, 24], METADATA_VERSION_MIN),
-    off_by_default(GROUP_VERSION, &[22], METADATA_VERSION_MIN),
-    off_by_default(ELR_VERSION, &[26], gate::ELR),
-    off_by_default(SHARE_VERSION, &[28, 31], METADATA_VERSION_MIN),
-    off_by_default(STREAMS_VERSION, &[29], METADATA_VERSION_MIN),
+    feature_off_by_default(KRAFT_VERSION, &[21], METADATA_VERSION_MIN),
+    feature_off_by_default(TRANSACTION_VERSION, &[24, 24], METADATA_VERSION_MIN),
+    feature_off_by_default(GROUP_VERSION, &[22], METADATA_VERSION_MIN),
+    feature_off_by_default(ELR_VERSION, &[26], gate::ELR),
+    feature_off_by_default(SHARE_VERSION, &[28, 31], METADATA_VERSION_MIN),
+    feature_off_by_default(STREAMS_VERSION, &[29], METADATA_VERSION_MIN),
 ];
 
 /// Levels of `metadata.version` from which something may be written or requested. Each names the method of
@@ -114,33 +114,33 @@ pub const METADATA_VERSION_DEFAULT: i16 = 30;
 
 /// All levels from [`METADATA_VERSION_MIN`] to [`METADATA_VERSION_MAX`], ascending and without gaps.
 pub const METADATA_VERSIONS: &[MetadataVersion] = &[
-    level(7, "3.3", 3, true),
-    level(8, "3.4", 0, true),
-    level(9, "3.5", 0, false),
-    level(10, "3.5", 1, false),
-    level(11, "3.5", 2, true),
-    level(12, "3.6", 0, false),
-    level(13, "3.6", 1, true),
-    level(14, "3.6", 2, true),
-    level(15, "3.7", 0, true),
-    level(16, "3.7", 1, false),
-    level(17, "3.7", 2, true),
-    level(18, "3.7", 3, false),
-    level(19, "3.7", 4, false),
-    level(20, "3.8", 0, false),
-    level(21, "3.9", 0, false),
-    level(22, "4.0", 0, false),
-    level(23, "4.0", 1, true),
-    level(24, "4.0", 2, false),
-    level(25, "4.0", 3, false),
-    level(26, "4.1", 0, false),
-    level(27, "4.1", 1, false),
-    level(28, "4.2", 0, false),
-    level(29, "4.2", 1, false),
-    level(30, "4.3", 0, true),
-    level(31, "4.4", 0, false),
-    level(32, "4.4", 1, true),
-    level(33, "4.4", 2, true),
+    metadata_version_row(7, "3.3", 3, true),
+    metadata_version_row(8, "3.4", 0, true),
+    metadata_version_row(9, "3.5", 0, false),
+    metadata_version_row(10, "3.5", 1, false),
+    metadata_version_row(11, "3.5", 2, true),
+    metadata_version_row(12, "3.6", 0, false),
+    metadata_version_row(13, "3.6", 1, true),
+    metadata_version_row(14, "3.6", 2, true),
+    metadata_version_row(15, "3.7", 0, true),
+    metadata_version_row(16, "3.7", 1, false),
+    metadata_version_row(17, "3.7", 2, true),
+    metadata_version_row(18, "3.7", 3, false),
+    metadata_version_row(19, "3.7", 4, false),
+    metadata_version_row(20, "3.8", 0, false),
+    metadata_version_row(21, "3.9", 0, false),
+    metadata_version_row(22, "4.0", 0, false),
+    metadata_version_row(23, "4.0", 1, true),
+    metadata_version_row(24, "4.0", 2, false),
+    metadata_version_row(25, "4.0", 3, false),
+    metadata_version_row(26, "4.1", 0, false),
+    metadata_version_row(27, "4.1", 1, false),
+    metadata_version_row(28, "4.2", 0, false),
+    metadata_version_row(29, "4.2", 1, false),
+    metadata_version_row(30, "4.3", 0, true),
+    metadata_version_row(31, "4.4", 0, false),
+    metadata_version_row(32, "4.4", 1, true),
+    metadata_version_row(33, "4.4", 2, true),
 ];
 
 /// The feature of this name, if this software knows it.
@@ -167,8 +167,9 @@ impl Feature {
         if self.name == METADATA_VERSION {
             return metadata_version;
         }
-        let reached = self.default_since.iter().filter(|since| **since <= metadata_version);
-        reached.count() as i16
+        let reached_versions =
+            self.default_since.iter().filter(|since_version| **since_version <= metadata_version);
+        reached_versions.count() as i16
     }
 
     /// The lowest metadata.version that this level needs; `None` for "off".
@@ -215,7 +216,7 @@ impl std::fmt::Display for MetadataVersion {
     }
 }
 
-const fn level(
+const fn metadata_version_row(
     level: i16,
     release: &'static str,
     iv: u8,
@@ -224,7 +225,7 @@ const fn level(
     MetadataVersion { level, release, iv, changes_records }
 }
 
-const fn off_by_default(
+const fn feature_off_by_default(
     name: &'static str,
     default_since: &'static [i16],
     needs_metadata_version: i16,
@@ -277,7 +278,7 @@ mod tests {
 
     #[test]
     fn downgrade_cannot_cross_record_format_change() {
-        for (from, to, allowed) in [
+        for (from, to, is_allowed) in [
             (29, 23, true),
             (30, 29, false),
             (22, 17, true),
@@ -288,7 +289,7 @@ mod tests {
             (32, 31, false),
             (33, 32, false),
         ] {
-            assert_eq!(downgrade_keeps_records(from, to), allowed, "{from} to {to}");
+            assert_eq!(downgrade_keeps_records(from, to), is_allowed, "{from} to {to}");
         }
     }
 

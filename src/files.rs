@@ -17,7 +17,7 @@ pub(crate) fn temp_path(path: &Path) -> PathBuf {
 }
 
 /// Renames a file.
-pub(crate) fn rename(from: &Path, to: &Path) -> Result<()> {
+pub(crate) fn rename_file(from: &Path, to: &Path) -> Result<()> {
     fs::rename(from, to)
         .with_context(|| format!("cannot rename {} to {}", from.display(), to.display()))
 }
@@ -39,11 +39,12 @@ pub fn write_durably(path: &Path, bytes: &[u8]) -> Result<()> {
 /// remove the directory with all its files, even if those were synced.
 pub fn create_directory(directory: &Path) -> Result<()> {
     let create = || -> io::Result<()> {
-        let missing = directory.ancestors().take_while(|ancestor| !ancestor.exists());
-        let missing: Vec<_> = missing.filter(|ancestor| !ancestor.as_os_str().is_empty()).collect();
+        let missing_dirs = directory.ancestors().take_while(|ancestor| !ancestor.exists());
+        let missing_dirs: Vec<_> =
+            missing_dirs.filter(|ancestor| !ancestor.as_os_str().is_empty()).collect();
         fs::create_dir_all(directory)?;
-        if !missing.is_empty() {
-            return missing.into_iter().try_for_each(sync_parent);
+        if !missing_dirs.is_empty() {
+            return missing_dirs.into_iter().try_for_each(sync_parent);
         }
         // The process that created it may have stopped before the sync. If this user may not open the parent,
         // or it cannot be synced, its owner is responsible.

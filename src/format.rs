@@ -101,8 +101,8 @@ pub fn format(
         );
         records.push(add_scram_option::parse(option, random)?.into());
     }
-    let empty = empty_directories(settings, options)?;
-    if empty.is_empty() {
+    let empty_dirs = empty_directories(settings, options)?;
+    if empty_dirs.is_empty() {
         return Ok(vec!["All of the log directories are already formatted.".to_owned()]);
     }
     let content = FormatContent {
@@ -123,9 +123,9 @@ pub fn format(
         } else {
             random.uuid()
         };
-        content.write(directory, id)
+        content.write_directory(directory, id)
     };
-    empty.iter().map(format_one).collect()
+    empty_dirs.iter().map(format_one).collect()
 }
 
 /// Fails if the directories of these settings cannot be formatted for a node of this cluster.
@@ -175,7 +175,7 @@ impl FormatContent<'_> {
     }
 
     /// Writes the files of one directory, and returns a line of text for the operator.
-    fn write(&self, directory: &Path, directory_id: Uuid) -> anyhow::Result<String> {
+    fn write_directory(&self, directory: &Path, directory_id: Uuid) -> anyhow::Result<String> {
         let is_metadata = directory == self.settings.metadata_log_dir;
         let voters = self.voters.as_deref().filter(|_| is_metadata);
         files::create_directory(directory)?;
@@ -212,13 +212,17 @@ fn initial_voters(
     controllers: &InitialControllers,
     directory_id: Uuid,
 ) -> anyhow::Result<Option<Vec<Voter>>> {
-    let configured = !settings.controller_quorum_voters.is_empty();
+    let has_configured_voters = !settings.controller_quorum_voters.is_empty();
     match controllers {
-        InitialControllers::Standalone | InitialControllers::Initial(_) if configured => bail!(
-            "controller.quorum.voters is set, so neither --standalone nor --initial-controllers may be; \
+        InitialControllers::Standalone | InitialControllers::Initial(_)
+            if has_configured_voters =>
+        {
+            bail!(
+                "controller.quorum.voters is set, so neither --standalone nor --initial-controllers may be; \
              for voters that can change set controller.quorum.bootstrap.servers instead"
-        ),
-        InitialControllers::Configured if !configured => bail!(
+            )
+        }
+        InitialControllers::Configured if !has_configured_voters => bail!(
             "controller.quorum.voters is not set, so one of --standalone, --initial-controllers and \
              --no-initial-controllers must be"
         ),
@@ -246,10 +250,10 @@ pub fn directories(settings: &Settings) -> BTreeSet<PathBuf> {
 
 /// The directories to format. Those that are formatted already must belong to the same node.
 fn empty_directories(settings: &Settings, options: &FormatOptions) -> anyhow::Result<Vec<PathBuf>> {
-    let mut empty = Vec::new();
+    let mut empty_dirs = Vec::new();
     for directory in directories(settings) {
         match MetaProperties::read(&directory)? {
-            None => empty.push(directory),
+            None => empty_dirs.push(directory),
             Some(meta) => {
                 check_owner(&directory, &meta, Some(&options.cluster_id), settings.node_id)?;
                 ensure!(
@@ -261,7 +265,7 @@ fn empty_directories(settings: &Settings, options: &FormatOptions) -> anyhow::Re
             }
         }
     }
-    Ok(empty)
+    Ok(empty_dirs)
 }
 
 /// Checks that a directory belongs to this node, and to this cluster if one is given.
@@ -327,13 +331,13 @@ pub fn open(
         lines = format(settings, &options, now, random)?;
         settings.cluster_is_new = cluster_id.is_none();
     }
-    for other in directories(settings) {
-        if let Some(meta) = MetaProperties::read(&other)? {
-            check_owner(&other, &meta, cluster_id, settings.node_id)?;
+    for other_dir in directories(settings) {
+        if let Some(meta) = MetaProperties::read(&other_dir)? {
+            check_owner(&other_dir, &meta, cluster_id, settings.node_id)?;
         }
     }
     let mut meta = MetaProperties::read(&directory)?.context("format has just written it")?;
-    let before = meta.clone();
+    let original_meta = meta.clone();
     if meta.directory_id.is_nil() {
         meta.directory_id = random.uuid();
     }
@@ -344,7 +348,7 @@ pub fn open(
         // Written before any other node can learn this name.
         meta.add_host_name(host_name());
     }
-    if meta != before {
+    if meta != original_meta {
         meta.write(&directory, now)?;
     }
     kafka_start_guard::refuse_kafka_log(&directory)?;
@@ -357,12 +361,12 @@ pub fn open(
     let bootstrap = bootstrap_checkpoint::read_beginning(&directory)?;
     settings.initial_voters.clone_from(&bootstrap.voters);
     let records = bootstrap.records.unwrap_or_else(default_records);
-    check_levels(&directory, &records)?;
+    check_feature_levels(&directory, &records)?;
     Ok(OpenedDirectory { lock, records, voters: bootstrap.voters, lines })
 }
 
 /// A newer `kafka-storage` may have set levels that this version does not support.
-fn check_levels(directory: &Path, records: &[Record]) -> anyhow::Result<()> {
+fn check_feature_levels(directory: &Path, records: &[Record]) -> anyhow::Result<()> {
     for record in records {
         let Record::FeatureLevel(FeatureLevelRecord { name, feature_level }) = record else {
             continue;
@@ -431,7 +435,7 @@ fn has_no_other_bootstrap_servers(settings: &Settings) -> bool {
 
 /// The output of `kafka-storage info`, and whether everything is correct.
 pub fn info(settings: &Settings) -> (String, bool) {
-    let mut existing = Vec::new();
+    let mut existing_dirs = Vec::new();
     let mut problems = Vec::new();
     let mut metas = Vec::new();
     for directory in directories(settings) {
@@ -440,31 +444,31 @@ pub fn info(settings: &Settings) -> (String, bool) {
             _ if !directory.exists() => problems.push(format!("{path} does not exist")),
             Ok(None) => {
                 problems.push(format!("{path} is not formatted."));
-                existing.push(path);
+                existing_dirs.push(path);
             }
             Ok(Some(meta)) => {
-                existing.push(path);
+                existing_dirs.push(path);
                 metas.push((directory, meta));
             }
             Err(error) => problems.push(format!("{error:#}")),
         }
     }
     for (directory, meta) in &metas {
-        let first = &metas[0].1.cluster_id;
-        if let Err(error) = check_owner(directory, meta, Some(first), settings.node_id) {
+        let first_cluster_id = &metas[0].1.cluster_id;
+        if let Err(error) = check_owner(directory, meta, Some(first_cluster_id), settings.node_id) {
             problems.push(error.to_string());
         }
     }
     let mut text = String::new();
-    text += &section(&existing, "Found log directory:", "Found log directories:");
+    text += &format_section(&existing_dirs, "Found log directory:", "Found log directories:");
     if let Some((_, meta)) = metas.first() {
         text += &format!("Found metadata: {meta}\n\n");
     }
-    text += &section(&problems, "Found problem:", "Found problems:");
+    text += &format_section(&problems, "Found problem:", "Found problems:");
     (text, problems.is_empty())
 }
 
-fn section(entries: &[String], singular: &str, plural: &str) -> String {
+fn format_section(entries: &[String], singular: &str, plural: &str) -> String {
     if entries.is_empty() {
         return String::new();
     }

@@ -76,280 +76,280 @@ const SECRETS: RouteAccess = Cluster(ApiKey::FetchSnapshot, Alter);
 fn routes() -> Vec<Route> {
     vec![
         Route::get("/get_node_info", Cluster(ApiKey::DescribeQuorum, Describe), get(legacy::endpoints::node_info))
-            .describe("This node: its address, role, leader and term.")
-            .returns::<legacy::endpoints::NodeInfo>(),
+            .with_description("This node: its address, role, leader and term.")
+            .with_response_type::<legacy::endpoints::NodeInfo>(),
         Route::post("/register_broker", Cluster(ApiKey::BrokerRegistration, ClusterAction), post(legacy::endpoints::register_broker))
-            .alias("/register")
-            .describe("Registers a broker that has no session.")
-            .accepts(legacy::endpoints::REGISTER_BROKER)
-            .requires(&["name", "fields.brokerId"])
-            .returns::<legacy::endpoints::Registered>(),
+            .with_alias("/register")
+            .with_description("Registers a broker that has no session.")
+            .with_body_example(legacy::endpoints::REGISTER_BROKER)
+            .with_required_names(&["name", "fields.brokerId"])
+            .with_response_type::<legacy::endpoints::Registered>(),
         Route::get("/get_active_brokers", Cluster(ApiKey::DescribeCluster, Describe), get(legacy::endpoints::active_brokers))
-            .alias("/get_all_active_brokers")
-            .describe("The brokers that are ALIVE.")
-            .returns::<legacy::endpoints::ActiveBrokers>(),
+            .with_alias("/get_all_active_brokers")
+            .with_description("The brokers that are ALIVE.")
+            .with_response_type::<legacy::endpoints::ActiveBrokers>(),
         Route::post("/get_broker_by_id", Cluster(ApiKey::DescribeCluster, Describe), post(legacy::endpoints::broker_by_id))
-            .describe("The record of a broker, a closed one too.")
-            .read_only()
-            .accepts(r#"{"internalUUID": "L8yzvSMmSgCYTYFrEhJw8w"}"#)
-            .requires(&["internalUUID"])
-            .returns::<legacy::record_json::RecordJson>(),
+            .with_description("The record of a broker, a closed one too.")
+            .mark_read_only()
+            .with_body_example(r#"{"internalUUID": "L8yzvSMmSgCYTYFrEhJw8w"}"#)
+            .with_required_names(&["internalUUID"])
+            .with_response_type::<legacy::record_json::RecordJson>(),
         Route::post("/create_topic", Each("Create on the cluster or on the topic"), post(legacy::endpoints::create_topic))
-            .describe("Creates a topic without partitions.")
-            .accepts(legacy::endpoints::CREATE_TOPIC)
-            .requires(&["name", "fields.name"])
-            .returns::<legacy::endpoints::TopicCreated>(),
+            .with_description("Creates a topic without partitions.")
+            .with_body_example(legacy::endpoints::CREATE_TOPIC)
+            .with_required_names(&["name", "fields.name"])
+            .with_response_type::<legacy::endpoints::TopicCreated>(),
         Route::post("/get_topic_by_name", Each("Describe on the topic"), post(legacy::endpoints::topic_by_name))
-            .describe("The record of a topic.")
-            .read_only()
-            .accepts(r#"{"topic_name": "Likes"}"#)
-            .requires(&["topic_name"])
-            .returns::<legacy::record_json::RecordJson>(),
+            .with_description("The record of a topic.")
+            .mark_read_only()
+            .with_body_example(r#"{"topic_name": "Likes"}"#)
+            .with_required_names(&["topic_name"])
+            .with_response_type::<legacy::record_json::RecordJson>(),
         Route::post("/create_partition", Each("Alter on the topic"), post(legacy::endpoints::create_partition))
-            .describe("Adds one partition to a topic.")
-            .accepts(legacy::endpoints::CREATE_PARTITION)
-            .requires(&["name", "fields.topicUUID", "fields.partitionId"])
-            .returns::<legacy::endpoints::PartitionChanged>(),
+            .with_description("Adds one partition to a topic.")
+            .with_body_example(legacy::endpoints::CREATE_PARTITION)
+            .with_required_names(&["name", "fields.topicUUID", "fields.partitionId"])
+            .with_response_type::<legacy::endpoints::PartitionChanged>(),
         Route::post("/add_replica", Cluster(ApiKey::AlterPartitionReassignments, Alter), post(legacy::endpoints::add_replica))
-            .describe("Begins a reassignment that adds replicas.")
-            .accepts(legacy::endpoints::ADD_REPLICA)
-            .requires(&["name", "fields.partitionId"])
-            .returns::<legacy::endpoints::PartitionChanged>(),
+            .with_description("Begins a reassignment that adds replicas.")
+            .with_body_example(legacy::endpoints::ADD_REPLICA)
+            .with_required_names(&["name", "fields.partitionId"])
+            .with_response_type::<legacy::endpoints::PartitionChanged>(),
         Route::post("/remove_replica", Cluster(ApiKey::AlterPartitionReassignments, Alter), post(legacy::endpoints::remove_replica))
-            .describe("Begins a reassignment that removes replicas.")
-            .accepts(legacy::endpoints::REMOVE_REPLICA)
-            .requires(&["name", "fields.partitionId"])
-            .returns::<legacy::endpoints::PartitionChanged>(),
+            .with_description("Begins a reassignment that removes replicas.")
+            .with_body_example(legacy::endpoints::REMOVE_REPLICA)
+            .with_required_names(&["name", "fields.partitionId"])
+            .with_response_type::<legacy::endpoints::PartitionChanged>(),
         Route::post("/record_producer", Cluster(ApiKey::AllocateProducerIds, ClusterAction), post(legacy::endpoints::record_producer))
-            .alias("/register_producer")
-            .describe("Allocates a block of 1,000 producer ids to a broker and gives its first.")
-            .accepts(legacy::endpoints::RECORD_PRODUCER)
-            .requires(&["name", "fields.brokerId"])
-            .returns::<legacy::endpoints::ProducerRecorded>(),
+            .with_alias("/register_producer")
+            .with_description("Allocates a block of 1,000 producer ids to a broker and gives its first.")
+            .with_body_example(legacy::endpoints::RECORD_PRODUCER)
+            .with_required_names(&["name", "fields.brokerId"])
+            .with_response_type::<legacy::endpoints::ProducerRecorded>(),
         Route::post("/register_broker_change", Each("ClusterAction on the cluster, and Alter to close a broker"), post(legacy::endpoints::register_broker_change))
-            .describe("Changes the address or the status of a broker registered over HTTP.")
-            .accepts(legacy::endpoints::CHANGE_BROKER)
-            .requires(&["name", "fields.brokerId"])
-            .returns::<legacy::record_json::RecordJson>(),
+            .with_description("Changes the address or the status of a broker registered over HTTP.")
+            .with_body_example(legacy::endpoints::CHANGE_BROKER)
+            .with_required_names(&["name", "fields.brokerId"])
+            .with_response_type::<legacy::record_json::RecordJson>(),
         Route::delete("/unregister_broker", Cluster(ApiKey::UnregisterBroker, Alter), delete(legacy::endpoints::unregister_broker))
-            .describe("Unregisters a broker; it is CLOSED and keeps its record. The id may also come as JSON in a body.")
-            .parameters(legacy::endpoints::BROKER_ID)
-            .requires(&["brokerId"])
-            .returns::<legacy::endpoints::MessageJson>(),
-        Route::post("/broker_mgmt", SECRETS, post(legacy::changed_records::broker_mgmt))
-            .describe("The records that changed since a time or an offset, by key, for brokers.")
-            .read_only()
-            .accepts(r#"{"timestamp": 1700000000.5}"#)
-            .returns_map_of::<legacy::record_json::RecordJson>(),
-        Route::post("/client_mgmt", SECRETS, post(legacy::changed_records::client_mgmt))
-            .describe("The same for clients: topics, partitions and brokers only.")
-            .read_only()
-            .accepts(r#"{"offset": 42}"#)
-            .returns_map_of::<legacy::record_json::RecordJson>(),
-        Route::get("/v1/deltas", SECRETS, get(v1::deltas::since))
-            .describe("What changed after an offset or since a time, in the order of offsets.")
-            .query::<v1::deltas::DeltasQuery>()
-            .query::<history::state_at::StateAtQuery>()
-            .returns::<v1::deltas::Deltas>(),
-        Route::get("/v1/audit", SECRETS, get(history::audit_trail::audit))
-            .describe("The audit trail: who changed what.")
-            .query::<history::audit_trail::AuditQuery>()
-            .returns::<history::audit_trail::AuditJson>()
-            .or_csv(csv_format::AUDIT),
-        Route::get("/v1/watch", SECRETS, get(history::watch_stream::watch))
-            .describe("New audit entries as server-sent events: hello, change, quorum, reset.")
-            .query::<history::watch_stream::WatchQuery>()
+            .with_description("Unregisters a broker; it is CLOSED and keeps its record. The id may also come as JSON in a body.")
+            .with_parameters(legacy::endpoints::BROKER_ID)
+            .with_required_names(&["brokerId"])
+            .with_response_type::<legacy::endpoints::MessageJson>(),
+        Route::post("/broker_mgmt", SECRETS, post(legacy::changed_records::post_broker_mgmt))
+            .with_description("The records that changed since a time or an offset, by key, for brokers.")
+            .mark_read_only()
+            .with_body_example(r#"{"timestamp": 1700000000.5}"#)
+            .returns_map::<legacy::record_json::RecordJson>(),
+        Route::post("/client_mgmt", SECRETS, post(legacy::changed_records::post_client_mgmt))
+            .with_description("The same for clients: topics, partitions and brokers only.")
+            .mark_read_only()
+            .with_body_example(r#"{"offset": 42}"#)
+            .returns_map::<legacy::record_json::RecordJson>(),
+        Route::get("/v1/deltas", SECRETS, get(v1::deltas::get_deltas))
+            .with_description("What changed after an offset or since a time, in the order of offsets.")
+            .with_query::<v1::deltas::DeltasQuery>()
+            .with_query::<history::state_at::StateAtQuery>()
+            .with_response_type::<v1::deltas::Deltas>(),
+        Route::get("/v1/audit", SECRETS, get(history::audit_trail::get_audit))
+            .with_description("The audit trail: who changed what.")
+            .with_query::<history::audit_trail::AuditQuery>()
+            .with_response_type::<history::audit_trail::AuditJson>()
+            .with_csv_format(csv_format::AUDIT),
+        Route::get("/v1/watch", SECRETS, get(history::watch_stream::get_watch_stream))
+            .with_description("New audit entries as server-sent events: hello, change, quorum, reset.")
+            .with_query::<history::watch_stream::WatchQuery>()
             .returns_bytes("text/event-stream"),
-        Route::get("/v1/diff", SECRETS, get(history::diff::diff))
-            .describe("The differences between the states at two moments.")
-            .query::<history::diff::DiffQuery>()
-            .requires(&["from"])
-            .returns::<history::diff::DiffJson>(),
-        Route::get("/v1/timeline", SECRETS, get(history::change_histogram::timeline))
-            .describe("The number of changes over time.")
-            .query::<history::change_histogram::TimelineQuery>()
-            .returns::<history::change_histogram::TimelineJson>(),
-        Route::get("/v1/time", Cluster(ApiKey::DescribeCluster, Describe), get(history::offset_or_time::time))
-            .describe("The time that a text means, in the forms that all routes and commands take.")
-            .query::<history::offset_or_time::TimeQuery>()
-            .returns::<history::offset_or_time::TimeJson>(),
-        Route::get("/v1/quorum", Cluster(ApiKey::DescribeQuorum, Describe), get(v1::cluster_quorum_snapshots::quorum))
-            .describe("The quorum as this node sees it; only the leader knows all log positions.")
-            .query::<history::state_at::StateAtQuery>()
-            .returns::<v1::cluster_quorum_snapshots::QuorumJson>(),
-        Route::get("/v1/cluster", Cluster(ApiKey::DescribeCluster, Describe), get(v1::cluster_quorum_snapshots::cluster))
-            .describe("A summary of the cluster.")
-            .query::<history::state_at::StateAtQuery>()
-            .returns::<v1::cluster_quorum_snapshots::ClusterJson>(),
-        Route::get("/v1/health", Cluster(ApiKey::DescribeCluster, Describe), get(v1::cluster_health::health))
-            .describe("The problems of the cluster, the most urgent ones first.")
-            .returns::<v1::cluster_health::ClusterHealthJson>(),
+        Route::get("/v1/diff", SECRETS, get(history::diff::get_diff))
+            .with_description("The differences between the states at two moments.")
+            .with_query::<history::diff::DiffQuery>()
+            .with_required_names(&["from"])
+            .with_response_type::<history::diff::DiffJson>(),
+        Route::get("/v1/timeline", SECRETS, get(history::change_histogram::get_timeline))
+            .with_description("The number of changes over time.")
+            .with_query::<history::change_histogram::TimelineQuery>()
+            .with_response_type::<history::change_histogram::TimelineJson>(),
+        Route::get("/v1/time", Cluster(ApiKey::DescribeCluster, Describe), get(history::offset_or_time::get_time))
+            .with_description("The time that a text means, in the forms that all routes and commands take.")
+            .with_query::<history::offset_or_time::TimeQuery>()
+            .with_response_type::<history::offset_or_time::TimeJson>(),
+        Route::get("/v1/quorum", Cluster(ApiKey::DescribeQuorum, Describe), get(v1::cluster_quorum_snapshots::get_quorum))
+            .with_description("The quorum as this node sees it; only the leader knows all log positions.")
+            .with_query::<history::state_at::StateAtQuery>()
+            .with_response_type::<v1::cluster_quorum_snapshots::QuorumJson>(),
+        Route::get("/v1/cluster", Cluster(ApiKey::DescribeCluster, Describe), get(v1::cluster_quorum_snapshots::get_cluster))
+            .with_description("A summary of the cluster.")
+            .with_query::<history::state_at::StateAtQuery>()
+            .with_response_type::<v1::cluster_quorum_snapshots::ClusterJson>(),
+        Route::get("/v1/health", Cluster(ApiKey::DescribeCluster, Describe), get(v1::cluster_health::get_health))
+            .with_description("The problems of the cluster, the most urgent ones first.")
+            .with_response_type::<v1::cluster_health::ClusterHealthJson>(),
         Route::get("/v1/brokers", Cluster(ApiKey::DescribeCluster, Describe), get(v1::describe_brokers_acls_users::brokers))
-            .describe("The registered brokers, by id.")
-            .query::<v1::describe_brokers_acls_users::ListQuery>()
-            .query::<history::state_at::StateAtQuery>()
-            .returns::<v1::describe_brokers_acls_users::BrokersJson>()
-            .or_csv(csv_format::BROKERS),
+            .with_description("The registered brokers, by id.")
+            .with_query::<v1::describe_brokers_acls_users::ListQuery>()
+            .with_query::<history::state_at::StateAtQuery>()
+            .with_response_type::<v1::describe_brokers_acls_users::BrokersJson>()
+            .with_csv_format(csv_format::BROKERS),
         Route::get("/v1/brokers/{id}/configs", Cluster(ApiKey::DescribeConfigs, DescribeConfigs), get(v1::describe_configs::broker_configs))
-            .describe("The configuration that applies to a broker; default: the dynamic defaults of all brokers.")
-            .query::<history::state_at::StateAtQuery>()
-            .returns::<v1::describe_configs::EffectiveConfigsJson>(),
-        Route::get("/v1/partitions", Each("Describe on each topic; partitions of other topics are left out"), get(v1::list_partitions::partitions))
-            .describe("The partitions of all topics, by condition, broker and topic.")
-            .query::<v1::list_partitions::PartitionListQuery>()
-            .query::<history::state_at::StateAtQuery>()
-            .returns::<v1::list_partitions::PartitionsJson>()
-            .or_csv(csv_format::ALL_PARTITIONS),
-        Route::get("/v1/topics", Each("Describe on each topic; other topics are left out"), get(v1::list_topics::topics))
-            .describe("The topics with their state and settings.")
-            .query::<v1::list_topics::TopicsQuery>()
-            .query::<history::state_at::StateAtQuery>()
-            .returns::<v1::list_topics::TopicsJson>()
-            .or_csv(csv_format::TOPICS),
-        Route::get("/v1/topics/{name}", Each("Describe on the topic, and DescribeConfigs to see its configuration"), get(v1::describe_topics::topic))
-            .describe("A topic with its configuration and its partitions.")
-            .query::<v1::describe_topics::PartitionsQuery>()
-            .query::<history::state_at::StateAtQuery>()
-            .returns::<v1::json_views::TopicDetailsJson>()
-            .or_csv(csv_format::PARTITIONS),
+            .with_description("The configuration that applies to a broker; default: the dynamic defaults of all brokers.")
+            .with_query::<history::state_at::StateAtQuery>()
+            .with_response_type::<v1::describe_configs::EffectiveConfigsJson>(),
+        Route::get("/v1/partitions", Each("Describe on each topic; partitions of other topics are left out"), get(v1::list_partitions::list_partitions))
+            .with_description("The partitions of all topics, by condition, broker and topic.")
+            .with_query::<v1::list_partitions::PartitionListQuery>()
+            .with_query::<history::state_at::StateAtQuery>()
+            .with_response_type::<v1::list_partitions::PartitionsJson>()
+            .with_csv_format(csv_format::ALL_PARTITIONS),
+        Route::get("/v1/topics", Each("Describe on each topic; other topics are left out"), get(v1::list_topics::list_topics))
+            .with_description("The topics with their state and settings.")
+            .with_query::<v1::list_topics::TopicsQuery>()
+            .with_query::<history::state_at::StateAtQuery>()
+            .with_response_type::<v1::list_topics::TopicsJson>()
+            .with_csv_format(csv_format::TOPICS),
+        Route::get("/v1/topics/{name}", Each("Describe on the topic, and DescribeConfigs to see its configuration"), get(v1::describe_topics::get_topic))
+            .with_description("A topic with its configuration and its partitions.")
+            .with_query::<v1::describe_topics::PartitionsQuery>()
+            .with_query::<history::state_at::StateAtQuery>()
+            .with_response_type::<v1::json_views::TopicDetailsJson>()
+            .with_csv_format(csv_format::PARTITIONS),
         Route::get("/v1/topics/{name}/configs", Each("DescribeConfigs on the topic"), get(v1::describe_configs::topic_configs))
-            .describe("The configuration that applies to a topic.")
-            .query::<history::state_at::StateAtQuery>()
-            .returns::<v1::describe_configs::EffectiveConfigsJson>(),
+            .with_description("The configuration that applies to a topic.")
+            .with_query::<history::state_at::StateAtQuery>()
+            .with_response_type::<v1::describe_configs::EffectiveConfigsJson>(),
         Route::get("/v1/acls", Cluster(ApiKey::DescribeAcls, Describe), get(v1::describe_brokers_acls_users::acls))
-            .describe("The ACLs.")
-            .query::<v1::describe_brokers_acls_users::AclsQuery>()
-            .query::<history::state_at::StateAtQuery>()
-            .returns::<v1::describe_brokers_acls_users::AclsJson>()
-            .or_csv(csv_format::ACLS),
-        Route::get("/v1/users", Cluster(ApiKey::DescribeUserScramCredentials, Describe), get(v1::describe_brokers_acls_users::users))
-            .describe("The users with SCRAM credentials.")
-            .query::<v1::describe_brokers_acls_users::ListQuery>()
-            .query::<history::state_at::StateAtQuery>()
-            .returns::<v1::describe_brokers_acls_users::UsersJson>()
-            .or_csv(csv_format::USERS),
-        Route::get("/v1/quotas", Cluster(ApiKey::DescribeClientQuotas, DescribeConfigs), get(v1::describe_configs::quotas))
-            .describe("The client quotas.")
-            .query::<v1::describe_brokers_acls_users::ListQuery>()
-            .query::<history::state_at::StateAtQuery>()
-            .returns::<v1::describe_configs::QuotasJson>()
-            .or_csv(csv_format::QUOTAS),
-        Route::get("/v1/brokers/{id}/can-stop", Cluster(ApiKey::DescribeCluster, Describe), get(v1::maintenance::can_stop))
-            .describe("Whether a broker can be stopped now, or several with commas between their ids, and the partitions that a stop would affect.")
-            .returns::<StopReport>(),
-        Route::get("/v1/controllers/{id}/can-stop", Cluster(ApiKey::DescribeCluster, Describe), get(v1::maintenance::can_stop))
-            .describe("The same for controllers: whether a majority of the voters would remain.")
-            .returns::<StopReport>(),
-        Route::get("/v1/brokers/{id}/demote", Cluster(ApiKey::DescribeCluster, Describe), get(v1::maintenance::demotion))
-            .describe("Whether a broker is demoted, and how many leaders still have to move.")
-            .returns::<DemotionReport>(),
-        Route::post("/v1/brokers/{id}/demote", Each(v1::moves::PERMISSIONS), post(v1::maintenance::demote))
-            .describe("Moves leadership off a broker and keeps it off; 409 if if_can_stop is true and the broker cannot be stopped.")
-            .parameters(v1::maintenance::IF_CAN_STOP)
-            .query::<v1::dry_run::DryRun>()
-            .returns::<DemotionReport>(),
-        Route::delete("/v1/brokers/{id}/demote", Each(v1::moves::PERMISSIONS), delete(v1::maintenance::demote))
-            .describe("Cancels the demotion: the broker is elected where it is the preferred leader, as soon as it is in sync.")
-            .query::<v1::dry_run::DryRun>()
-            .returns::<DemotionReport>(),
-        Route::get("/v1/moves", Cluster(ApiKey::ListPartitionReassignments, Describe), get(v1::moves::moves))
-            .describe("The state of the controller's moves: brokers, partitions, progress, why anything waits, and the last result.")
-            .returns::<MovesReport>(),
-        Route::get("/v1/moves/plan", Each(v1::moves::PERMISSIONS), get(v1::move_plan::plan))
-            .describe("The plan of a decommission or a rebalance, as its dry run gives it.")
-            .query::<v1::move_plan::PlanQuery>()
-            .returns::<MovesReport>(),
+            .with_description("The ACLs.")
+            .with_query::<v1::describe_brokers_acls_users::AclsQuery>()
+            .with_query::<history::state_at::StateAtQuery>()
+            .with_response_type::<v1::describe_brokers_acls_users::AclsJson>()
+            .with_csv_format(csv_format::ACLS),
+        Route::get("/v1/users", Cluster(ApiKey::DescribeUserScramCredentials, Describe), get(v1::describe_brokers_acls_users::list_users))
+            .with_description("The users with SCRAM credentials.")
+            .with_query::<v1::describe_brokers_acls_users::ListQuery>()
+            .with_query::<history::state_at::StateAtQuery>()
+            .with_response_type::<v1::describe_brokers_acls_users::UsersJson>()
+            .with_csv_format(csv_format::USERS),
+        Route::get("/v1/quotas", Cluster(ApiKey::DescribeClientQuotas, DescribeConfigs), get(v1::describe_configs::list_quotas))
+            .with_description("The client quotas.")
+            .with_query::<v1::describe_brokers_acls_users::ListQuery>()
+            .with_query::<history::state_at::StateAtQuery>()
+            .with_response_type::<v1::describe_configs::QuotasJson>()
+            .with_csv_format(csv_format::QUOTAS),
+        Route::get("/v1/brokers/{id}/can-stop", Cluster(ApiKey::DescribeCluster, Describe), get(v1::maintenance::get_stop_report))
+            .with_description("Whether a broker can be stopped now, or several with commas between their ids, and the partitions that a stop would affect.")
+            .with_response_type::<StopReport>(),
+        Route::get("/v1/controllers/{id}/can-stop", Cluster(ApiKey::DescribeCluster, Describe), get(v1::maintenance::get_stop_report))
+            .with_description("The same for controllers: whether a majority of the voters would remain.")
+            .with_response_type::<StopReport>(),
+        Route::get("/v1/brokers/{id}/demote", Cluster(ApiKey::DescribeCluster, Describe), get(v1::maintenance::get_demotion))
+            .with_description("Whether a broker is demoted, and how many leaders still have to move.")
+            .with_response_type::<DemotionReport>(),
+        Route::post("/v1/brokers/{id}/demote", Each(v1::moves::PERMISSIONS), post(v1::maintenance::change_demotion))
+            .with_description("Moves leadership off a broker and keeps it off; 409 if if_can_stop is true and the broker cannot be stopped.")
+            .with_parameters(v1::maintenance::IF_CAN_STOP)
+            .with_query::<v1::dry_run::DryRun>()
+            .with_response_type::<DemotionReport>(),
+        Route::delete("/v1/brokers/{id}/demote", Each(v1::moves::PERMISSIONS), delete(v1::maintenance::change_demotion))
+            .with_description("Cancels the demotion: the broker is elected where it is the preferred leader, as soon as it is in sync.")
+            .with_query::<v1::dry_run::DryRun>()
+            .with_response_type::<DemotionReport>(),
+        Route::get("/v1/moves", Cluster(ApiKey::ListPartitionReassignments, Describe), get(v1::moves::get_moves))
+            .with_description("The state of the controller's moves: brokers, partitions, progress, why anything waits, and the last result.")
+            .with_response_type::<MovesReport>(),
+        Route::get("/v1/moves/plan", Each(v1::moves::PERMISSIONS), get(v1::move_plan::get_move_plan))
+            .with_description("The plan of a decommission or a rebalance, as its dry run gives it.")
+            .with_query::<v1::move_plan::PlanQuery>()
+            .with_response_type::<MovesReport>(),
         Route::post("/v1/moves", Each(v1::moves::PERMISSIONS), post(v1::moves::change_moves))
-            .describe("Pauses or resumes the moves, or changes their throttle.")
-            .parameters(v1::moves::PAUSE)
-            .parameters(v1::moves::THROTTLE)
-            .query::<v1::dry_run::DryRun>()
-            .returns::<MovesReport>(),
-        Route::post("/v1/brokers/{id}/decommission", Each(v1::moves::PERMISSIONS), post(v1::moves::decommission))
-            .describe("Begins to empty a broker, or several with commas between their ids; 409 if some replicas cannot move.")
-            .parameters(v1::moves::DECOMMISSION)
-            .parameters(v1::moves::THROTTLE)
-            .query::<v1::dry_run::DryRun>()
-            .returns::<MovesReport>(),
-        Route::delete("/v1/brokers/{id}/decommission", Each(v1::moves::PERMISSIONS), delete(v1::moves::decommission))
-            .describe("Cancels the decommission: running moves are taken back.")
-            .query::<v1::dry_run::DryRun>()
-            .returns::<MovesReport>(),
-        Route::post("/v1/rebalance", Each(v1::moves::PERMISSIONS), post(v1::moves::rebalance))
-            .describe("Begins to spread replicas, bytes and leaders evenly over brokers and racks.")
-            .parameters(v1::moves::REBALANCE)
-            .parameters(v1::moves::THROTTLE)
-            .query::<v1::dry_run::DryRun>()
-            .returns::<MovesReport>(),
-        Route::delete("/v1/rebalance", Each(v1::moves::PERMISSIONS), delete(v1::moves::rebalance))
-            .describe("Cancels the rebalance: running moves are taken back.")
-            .query::<v1::dry_run::DryRun>()
-            .returns::<MovesReport>(),
-        Route::post("/v1/replication-factor", Each(v1::moves::PERMISSIONS), post(v1::moves::replication_factor))
-            .describe("Begins to add or remove replicas of topics; 409 if some partitions cannot get the factor.")
-            .parameters(v1::moves::FACTOR_TOPICS)
-            .parameters(v1::moves::REPLICATION_FACTOR)
-            .parameters(v1::moves::THROTTLE)
-            .query::<v1::dry_run::DryRun>()
-            .returns::<MovesReport>(),
-        Route::delete("/v1/replication-factor", Each(v1::moves::PERMISSIONS), delete(v1::moves::replication_factor))
-            .describe("Cancels the change of replication factors: running copies are taken back.")
-            .parameters(v1::moves::FACTOR_TOPICS)
-            .query::<v1::dry_run::DryRun>()
-            .returns::<MovesReport>(),
-        Route::get("/v1/policy", Cluster(ApiKey::DescribeCluster, Describe), get(v1::policy::policy))
-            .describe("The rules for topics, the topics that violate them, and the protected topics.")
-            .query::<v1::policy::PolicyQuery>()
-            .query::<history::state_at::StateAtQuery>()
-            .returns::<PolicyReport>(),
-        Route::put("/v1/policy", Each(v1::policy::PERMISSIONS), put(v1::policy::replace))
-            .describe("Replaces all rules by those of the properties file in the body.")
-            .accepts_text(v1::policy::EXAMPLE)
-            .query::<v1::dry_run::DryRun>()
-            .returns::<PolicyReport>(),
-        Route::delete("/v1/policy", Each(v1::policy::PERMISSIONS), delete(v1::policy::clear))
-            .describe("Deletes all rules. Topics that are protected by name stay protected.")
-            .query::<v1::dry_run::DryRun>()
-            .returns::<PolicyReport>(),
-        Route::put("/v1/topics/{name}/protection", Each(v1::policy::PERMISSIONS), put(v1::policy::protection))
-            .describe("Protects a topic by name: its deletion and a lower retention are refused.")
-            .query::<v1::dry_run::DryRun>()
-            .returns::<PolicyReport>(),
-        Route::delete("/v1/topics/{name}/protection", Each(v1::policy::PERMISSIONS), delete(v1::policy::protection))
-            .describe("Ends the protection by name.")
-            .query::<v1::dry_run::DryRun>()
-            .returns::<PolicyReport>(),
+            .with_description("Pauses or resumes the moves, or changes their throttle.")
+            .with_parameters(v1::moves::PAUSE)
+            .with_parameters(v1::moves::THROTTLE)
+            .with_query::<v1::dry_run::DryRun>()
+            .with_response_type::<MovesReport>(),
+        Route::post("/v1/brokers/{id}/decommission", Each(v1::moves::PERMISSIONS), post(v1::moves::change_decommission))
+            .with_description("Begins to empty a broker, or several with commas between their ids; 409 if some replicas cannot move.")
+            .with_parameters(v1::moves::DECOMMISSION)
+            .with_parameters(v1::moves::THROTTLE)
+            .with_query::<v1::dry_run::DryRun>()
+            .with_response_type::<MovesReport>(),
+        Route::delete("/v1/brokers/{id}/decommission", Each(v1::moves::PERMISSIONS), delete(v1::moves::change_decommission))
+            .with_description("Cancels the decommission: running moves are taken back.")
+            .with_query::<v1::dry_run::DryRun>()
+            .with_response_type::<MovesReport>(),
+        Route::post("/v1/rebalance", Each(v1::moves::PERMISSIONS), post(v1::moves::change_rebalance))
+            .with_description("Begins to spread replicas, bytes and leaders evenly over brokers and racks.")
+            .with_parameters(v1::moves::REBALANCE)
+            .with_parameters(v1::moves::THROTTLE)
+            .with_query::<v1::dry_run::DryRun>()
+            .with_response_type::<MovesReport>(),
+        Route::delete("/v1/rebalance", Each(v1::moves::PERMISSIONS), delete(v1::moves::change_rebalance))
+            .with_description("Cancels the rebalance: running moves are taken back.")
+            .with_query::<v1::dry_run::DryRun>()
+            .with_response_type::<MovesReport>(),
+        Route::post("/v1/replication-factor", Each(v1::moves::PERMISSIONS), post(v1::moves::change_replication_factor))
+            .with_description("Begins to add or remove replicas of topics; 409 if some partitions cannot get the factor.")
+            .with_parameters(v1::moves::FACTOR_TOPICS)
+            .with_parameters(v1::moves::REPLICATION_FACTOR)
+            .with_parameters(v1::moves::THROTTLE)
+            .with_query::<v1::dry_run::DryRun>()
+            .with_response_type::<MovesReport>(),
+        Route::delete("/v1/replication-factor", Each(v1::moves::PERMISSIONS), delete(v1::moves::change_replication_factor))
+            .with_description("Cancels the change of replication factors: running copies are taken back.")
+            .with_parameters(v1::moves::FACTOR_TOPICS)
+            .with_query::<v1::dry_run::DryRun>()
+            .with_response_type::<MovesReport>(),
+        Route::get("/v1/policy", Cluster(ApiKey::DescribeCluster, Describe), get(v1::policy::get_policy))
+            .with_description("The rules for topics, the topics that violate them, and the protected topics.")
+            .with_query::<v1::policy::PolicyQuery>()
+            .with_query::<history::state_at::StateAtQuery>()
+            .with_response_type::<PolicyReport>(),
+        Route::put("/v1/policy", Each(v1::policy::PERMISSIONS), put(v1::policy::replace_policy))
+            .with_description("Replaces all rules by those of the properties file in the body.")
+            .with_text_example(v1::policy::EXAMPLE)
+            .with_query::<v1::dry_run::DryRun>()
+            .with_response_type::<PolicyReport>(),
+        Route::delete("/v1/policy", Each(v1::policy::PERMISSIONS), delete(v1::policy::clear_policy))
+            .with_description("Deletes all rules. Topics that are protected by name stay protected.")
+            .with_query::<v1::dry_run::DryRun>()
+            .with_response_type::<PolicyReport>(),
+        Route::put("/v1/topics/{name}/protection", Each(v1::policy::PERMISSIONS), put(v1::policy::change_topic_protection))
+            .with_description("Protects a topic by name: its deletion and a lower retention are refused.")
+            .with_query::<v1::dry_run::DryRun>()
+            .with_response_type::<PolicyReport>(),
+        Route::delete("/v1/topics/{name}/protection", Each(v1::policy::PERMISSIONS), delete(v1::policy::change_topic_protection))
+            .with_description("Ends the protection by name.")
+            .with_query::<v1::dry_run::DryRun>()
+            .with_response_type::<PolicyReport>(),
         Route::post("/v1/snapshots", SECRETS, post(v1::cluster_quorum_snapshots::make_snapshot))
-            .describe("Makes a snapshot of the state as it is now.")
-            .query::<v1::dry_run::DryRun>()
-            .returns::<v1::cluster_quorum_snapshots::SnapshotJson>(),
-        Route::post("/v1/plan", Each("the permissions of the planned request"), post(v1::dry_run::plan))
-            .describe("A dry run of a Kafka request: its response and the changes that it would make.")
-            .read_only()
-            .accepts(v1::dry_run::EXAMPLE_BODY)
-            .requires(&["api", "request"])
-            .returns::<v1::dry_run::PlanJson>(),
-        Route::get("/v1/snapshots", SECRETS, get(v1::cluster_quorum_snapshots::snapshots))
-            .describe("The available snapshots, oldest first.")
-            .returns::<v1::cluster_quorum_snapshots::SnapshotsJson>(),
-        Route::get("/v1/snapshots/{id}", SECRETS, get(v1::cluster_quorum_snapshots::snapshot))
-            .describe(
+            .with_description("Makes a snapshot of the state as it is now.")
+            .with_query::<v1::dry_run::DryRun>()
+            .with_response_type::<v1::cluster_quorum_snapshots::SnapshotJson>(),
+        Route::post("/v1/plan", Each("the permissions of the planned request"), post(v1::dry_run::plan_request))
+            .with_description("A dry run of a Kafka request: its response and the changes that it would make.")
+            .mark_read_only()
+            .with_body_example(v1::dry_run::EXAMPLE_BODY)
+            .with_required_names(&["api", "request"])
+            .with_response_type::<v1::dry_run::PlanJson>(),
+        Route::get("/v1/snapshots", SECRETS, get(v1::cluster_quorum_snapshots::list_snapshots))
+            .with_description("The available snapshots, oldest first.")
+            .with_response_type::<v1::cluster_quorum_snapshots::SnapshotsJson>(),
+        Route::get("/v1/snapshots/{id}", SECRETS, get(v1::cluster_quorum_snapshots::download_snapshot))
+            .with_description(
                 "A snapshot as a Kafka checkpoint file. It contains credentials: 403 if \
                  yakt.http.writes is false, or if no authorizer is set and the user is not in \
                  super.users.",
             )
             .returns_bytes("application/octet-stream"),
         Route::get("/healthz", Nothing, get(health::healthz))
-            .describe("Liveness: whether the process responds.")
-            .returns::<health::Health>(),
+            .with_description("Liveness: whether the process responds.")
+            .with_response_type::<health::Health>(),
         Route::get("/readyz", Nothing, get(health::readyz))
-            .describe("Readiness: 200 if this node has a live quorum and is caught up; else 503.")
-            .returns::<health::Health>(),
-        Route::get("/metrics", OptionalLogin, get(metrics_page::page))
-            .describe("Metrics for Prometheus.")
+            .with_description("Readiness: 200 if this node has a live quorum and is caught up; else 503.")
+            .with_response_type::<health::Health>(),
+        Route::get("/metrics", OptionalLogin, get(metrics_page::get_metrics))
+            .with_description("Metrics for Prometheus.")
             .returns_bytes("text/plain"),
-        Route::get("/openapi.json", Nothing, get(openapi::page))
-            .describe("This document.")
+        Route::get("/openapi.json", Nothing, get(openapi::get_openapi_document))
+            .with_description("This document.")
             .returns_bytes("application/json"),
     ]
 }
@@ -359,25 +359,26 @@ const MONITORING: [&str; 3] = ["/metrics", "/healthz", "/readyz"];
 
 /// The router for all routes. `token_validator` checks signed tokens.
 pub fn router(context: HttpContext, token_validator: TokenValidator) -> Router {
-    let pages =
-        Router::new().route("/", get(console::page)).route("/console/{*name}", get(console::asset));
-    with_routes(pages, routes(), context, token_validator)
+    let pages = Router::new()
+        .route("/", get(console::get_console_page))
+        .route("/console/{*name}", get(console::get_console_asset));
+    build_router(pages, routes(), context, token_validator)
 }
 
 /// The router for metrics and health alone.
 fn monitoring_router(context: HttpContext, token_validator: TokenValidator) -> Router {
     let mut routes = routes();
     routes.retain(|route| route.paths.iter().any(|path| MONITORING.contains(path)));
-    with_routes(Router::new(), routes, context, token_validator)
+    build_router(Router::new(), routes, context, token_validator)
 }
 
-fn with_routes(
+fn build_router(
     mut router: Router<HttpContext>,
     routes: Vec<Route>,
     context: HttpContext,
     token_validator: TokenValidator,
 ) -> Router {
-    let document = Arc::new(openapi::document(&routes));
+    let document = Arc::new(openapi::openapi_document(&routes));
     let authenticator = Arc::new(HttpAuthenticator::new(token_validator));
     for route in routes {
         let check = route.query_check();
@@ -427,16 +428,16 @@ fn with_routes(
 async fn request_middleware(
     State(context): State<HttpContext>,
     request: Request,
-    next: Next,
+    next_handler: Next,
 ) -> Response {
     // If a response names no state, the state before the request counts, so that a client that continues from
     // there misses nothing.
-    let stamp = response::end_of(&context.current_state().image);
+    let stamp = response::end_stamp(&context.current_state().image);
     let query = request.uri().query().unwrap_or_default();
-    let checked =
-        site_check::check(&request).map(|()| unsupported_query_params::is_consistent(query));
-    let response = match catch_up_if_consistent(&context, checked).await {
-        Ok(()) => next.run(request).await,
+    let consistency_result = site_check::reject_cross_site_request(&request)
+        .map(|()| unsupported_query_params::is_consistent(query));
+    let response = match catch_up_if_consistent(&context, consistency_result).await {
+        Ok(()) => next_handler.run(request).await,
         Err(error) => error.into_response(),
     };
     let (mut parts, body) = response.into_parts();
@@ -530,19 +531,24 @@ pub async fn start(
     let mut tasks = Vec::new();
     let listeners: Vec<_> = context.settings.all_http_listeners().cloned().collect();
     let api_listener_count = context.settings.yakt_http_listeners.len();
-    let monitoring = (listeners.len() > api_listener_count)
+    let metrics_router = (listeners.len() > api_listener_count)
         .then(|| monitoring_router(context.clone(), security.token_validator.clone()));
     let router = router(context, security.token_validator.clone());
     let worker = Worker::start()?;
     for (index, (port, listener)) in ports.into_iter().zip(listeners).enumerate() {
-        let router = monitoring.as_ref().filter(|_| index >= api_listener_count).unwrap_or(&router);
+        let router =
+            metrics_router.as_ref().filter(|_| index >= api_listener_count).unwrap_or(&router);
         let security = if listener.is_tls { security.clone() } else { ListenerSecurity::default() };
         let acceptor = HttpAcceptor { listener, security, router: router.clone() };
         // The socket belongs to the runtime that serves it.
-        let listening = worker.spawn(async move { port.listen() });
-        let socket = listening.await.context("the HTTP thread ended")??;
+        let listen_task = worker.spawn(async move { port.listen() });
+        let socket = listen_task.await.context("the HTTP thread ended")??;
         addresses.push(socket.local_addr().context("a listener has no address")?);
-        tasks.push(worker.spawn(connections::serve(socket, acceptor, shutdown.clone())));
+        tasks.push(worker.spawn(connections::serve_connections(
+            socket,
+            acceptor,
+            shutdown.clone(),
+        )));
     }
     Ok(HttpServer { addresses, stop, tasks, _worker: worker })
 }

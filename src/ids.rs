@@ -124,8 +124,8 @@ pub struct Endpoint {
 impl Endpoint {
     /// Whether the host means all interfaces, which is not an address that clients can use.
     pub fn is_wildcard(&self) -> bool {
-        let unspecified = |address: IpAddr| address.is_unspecified();
-        self.host.is_empty() || self.host.parse().is_ok_and(unspecified)
+        let is_unspecified = |address: IpAddr| address.is_unspecified();
+        self.host.is_empty() || self.host.parse().is_ok_and(is_unspecified)
     }
 
     /// Whether it can only be reached from its own machine.

@@ -135,7 +135,7 @@ pub struct Image {
 struct Transaction {
     name: Option<String>,
     /// The image before the transaction, in case it is aborted.
-    before: Image,
+    image_before: Image,
 }
 
 impl fmt::Debug for Image {

@@ -16,16 +16,16 @@ pub use times::{TypedTime, parse_time, parse_zone};
 /// Splits off the number at the beginning: `1.5`, or `50,000,000` with commas between thousands.
 fn split_number(text: &str) -> Result<Option<(f64, &str)>, String> {
     let end = text.find(|c: char| !c.is_ascii_digit() && !".,".contains(c));
-    let (digits, rest) = text.split_at(end.unwrap_or(text.len()));
+    let (digits, suffix) = text.split_at(end.unwrap_or(text.len()));
     let Ok(number) = digits.replace(',', "").parse() else { return Ok(None) };
-    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-    let is_grouped = whole.split_once(',').is_none_or(|(first, others)| {
-        (1..=3).contains(&first.len())
-            && !first.starts_with('0')
-            && others.split(',').all(|group| group.len() == 3)
+    let (integer_part, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+    let is_grouped = integer_part.split_once(',').is_none_or(|(first_group, other_groups)| {
+        (1..=3).contains(&first_group.len())
+            && !first_group.starts_with('0')
+            && other_groups.split(',').all(|group| group.len() == 3)
     });
     if !is_grouped || fraction.contains(',') {
         return Err(format!("the comma in {digits} is ambiguous: write fractions with a point"));
     }
-    Ok(Some((number, rest.trim_start())))
+    Ok(Some((number, suffix.trim_start())))
 }

@@ -30,8 +30,8 @@ pub type PolicyViolationCounts = BTreeMap<(Arc<str>, &'static str), u64>;
 /// The refused registrations of a broker.
 #[derive(Debug)]
 struct RefusedRegistration {
-    first: Ticks,
-    last: Ticks,
+    first_refused_at: Ticks,
+    last_refused_at: Ticks,
     reason: String,
 }
 
@@ -118,8 +118,8 @@ impl Metrics {
     }
     /// The metrics of one API.
     pub fn api(&self, key: i16) -> &ApiMetrics {
-        let last = self.apis.0.len() - 1;
-        &self.apis.0[usize::try_from(key).unwrap_or(last).min(last)]
+        let last_index = self.apis.0.len() - 1;
+        &self.apis.0[usize::try_from(key).unwrap_or(last_index).min(last_index)]
     }
     /// Counts a closed Kafka connection.
     pub fn connection_closed(&self, reason: CloseReason) {
@@ -148,9 +148,13 @@ impl Metrics {
         self.lock_heartbeats().insert(broker, time);
     }
     /// Removes unregistered brokers, if more brokers are stored than registered.
-    pub fn remove_unregistered(&self, registered: usize, is_registered: impl Fn(BrokerId) -> bool) {
+    pub fn remove_unregistered(
+        &self,
+        registered_count: usize,
+        is_registered: impl Fn(BrokerId) -> bool,
+    ) {
         let mut heartbeats = self.lock_heartbeats();
-        if heartbeats.len() > registered {
+        if heartbeats.len() > registered_count {
             heartbeats.retain(|broker, _| is_registered(*broker));
         }
     }
@@ -160,12 +164,17 @@ impl Metrics {
     }
     /// Stores that the registration of a broker was refused.
     pub fn registration_refused(&self, broker: BrokerId, reason: &str, now: Ticks) {
-        let mut refused = lock(&self.refused_brokers);
-        refused.retain(|_, refusal| now.ms_since(refusal.last) <= REFUSED_MS_MAX);
-        if refused.len() < REFUSED_MAX || refused.contains_key(&broker) {
-            let first = refused.get(&broker).map_or(now, |refusal| refusal.first);
+        let mut refused_brokers = lock(&self.refused_brokers);
+        refused_brokers
+            .retain(|_, refusal| now.ms_since(refusal.last_refused_at) <= REFUSED_MS_MAX);
+        if refused_brokers.len() < REFUSED_MAX || refused_brokers.contains_key(&broker) {
+            let first_refused_at =
+                refused_brokers.get(&broker).map_or(now, |refusal| refusal.first_refused_at);
             let reason = reason.to_owned();
-            refused.insert(broker, RefusedRegistration { first, last: now, reason });
+            refused_brokers.insert(
+                broker,
+                RefusedRegistration { first_refused_at, last_refused_at: now, reason },
+            );
         }
     }
     /// Stores that a broker has registered.
@@ -174,10 +183,10 @@ impl Metrics {
     }
     /// The brokers that have been refused for a while, with the last reason.
     pub fn refused_brokers(&self, now: Ticks) -> Vec<(BrokerId, String)> {
-        let refused = lock(&self.refused_brokers);
-        let persistent = refused.iter().filter(|(_, refusal)| {
-            now.ms_since(refusal.first) >= REFUSED_MS_MIN
-                && now.ms_since(refusal.last) <= REFUSED_MS_MAX
+        let refused_brokers = lock(&self.refused_brokers);
+        let persistent = refused_brokers.iter().filter(|(_, refusal)| {
+            now.ms_since(refusal.first_refused_at) >= REFUSED_MS_MIN
+                && now.ms_since(refusal.last_refused_at) <= REFUSED_MS_MAX
         });
         persistent.map(|(broker, refusal)| (*broker, refusal.reason.clone())).collect()
     }
@@ -390,7 +399,7 @@ impl Timer {
         let buckets = self
             .buckets
             .get_or_init(|| std::iter::repeat_with(AtomicU64::default).take(BUCKETS).collect());
-        buckets[bucket(us)].fetch_add(1, Ordering::Relaxed);
+        buckets[bucket_index(us)].fetch_add(1, Ordering::Relaxed);
         self.count.inc();
         self.sum_us.add(us);
         self.max_us.fetch_max(us, Ordering::Relaxed);
@@ -433,7 +442,7 @@ impl Timer {
 }
 
 /// The bucket of a duration: its power of two and the next three bits.
-fn bucket(us: u64) -> usize {
+fn bucket_index(us: u64) -> usize {
     if us < 8 {
         return us as usize;
     }
@@ -457,7 +466,7 @@ mod tests {
     #[test]
     fn buckets_cover_all_durations_without_a_gap() {
         for us in (0..5000).chain([1 << 20, (1 << 31) + 7, u64::from(u32::MAX)]) {
-            let index = bucket(us);
+            let index = bucket_index(us);
             assert!(index < BUCKETS && us <= bucket_end_us(index), "{us} in {index}");
             assert!(index == 0 || us > bucket_end_us(index - 1), "{us} in {index}");
         }

@@ -71,7 +71,7 @@ pub struct ProcessHooks<'a> {
 /// Runs a node until SIGTERM or SIGINT. `on_started` is called when its listeners accept connections.
 pub async fn run(
     settings: Settings,
-    opened: OpenedDirectory,
+    opened_directory: OpenedDirectory,
     process_hooks: ProcessHooks<'_>,
     on_started: impl FnOnce(&StartedNode<'_>),
 ) -> anyhow::Result<()> {
@@ -81,16 +81,20 @@ pub async fn run(
     let hangup = hangup.context("cannot listen for SIGHUP")?;
     let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
-    let node = RunningNode::start(settings, opened).await?;
-    let quorum = node.published.borrow().quorum.clone();
+    let node = RunningNode::start(settings, opened_directory).await?;
+    let quorum = node.state_receiver.borrow().quorum.clone();
     on_started(&StartedNode {
         settings: &node.settings,
         kafka: node.wire.addresses(),
         http: node.http_server.addresses(),
-        voters: if quorum.voters.is_empty() { &node.opened.voters } else { &quorum.voters },
+        voters: if quorum.voters.is_empty() {
+            &node.opened_directory.voters
+        } else {
+            &quorum.voters
+        },
     });
     let notify_task =
-        Arc::clone(&manager).run_notifications(node.published.clone(), node.context.clone());
+        Arc::clone(&manager).run_notifications(node.state_receiver.clone(), node.context.clone());
     node.quorum.fault().spawn_vital("the sd_notify task", notify_task);
     let reload_task = async {
         let (Some(mut hangup), Some(reload)) = (hangup, reload) else {
@@ -112,7 +116,7 @@ pub async fn run(
     manager.notify_stopping();
     tokio::select! {
         message = node.quorum.fault().raised() => anyhow::bail!("{message}"),
-        () = wait_for_broker_shutdown::wait_for_broker_shutdown(node.published.clone(), &node.quorum) => {}
+        () = wait_for_broker_shutdown::wait_for_broker_shutdown(node.state_receiver.clone(), &node.quorum) => {}
         _ = terminate.recv() => tracing::info!("SIGTERM again: stopping at once"),
         _ = interrupt.recv() => tracing::info!("SIGINT again: stopping at once"),
     }
@@ -123,20 +127,20 @@ pub async fn run(
 struct RunningNode {
     settings: Arc<Settings>,
     quorum: Quorum,
-    published: watch::Receiver<Arc<PublishedState>>,
+    state_receiver: watch::Receiver<Arc<PublishedState>>,
     wire: KafkaListeners,
     http_server: HttpServer,
     context: http::HttpContext,
     /// Makes the certificates reload without a delay.
     reload_certificates: Arc<Notify>,
     /// Locks the data directory.
-    opened: OpenedDirectory,
+    opened_directory: OpenedDirectory,
 }
 
 impl RunningNode {
-    async fn start(settings: Settings, opened: OpenedDirectory) -> anyhow::Result<Self> {
+    async fn start(settings: Settings, opened_directory: OpenedDirectory) -> anyhow::Result<Self> {
         let settings = Arc::new(settings);
-        disk_space::check(&settings.metadata_log_dir)?;
+        disk_space::check_free_space(&settings.metadata_log_dir)?;
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
         // A port that is in use is reported before this node contacts any other.
         let kafka = wire::bind(&settings.listeners).await?;
@@ -144,16 +148,23 @@ impl RunningNode {
         let security = ConnectionSecurity::load(&settings)?;
         let metrics = Arc::new(Metrics::with_channel(Arc::clone(security.channel())));
         let jwks_tasks = jwks_refresh::refresh_tasks(&security)?;
-        let (quorum, events, published) = Quorum::start(
+        let (quorum, events, state_receiver) = Quorum::start(
             Arc::clone(&settings),
             security.clone(),
             Arc::clone(&clock),
-            opened.voters.clone(),
+            opened_directory.voters.clone(),
         )
         .await?;
         format::lost_log_recovery::note_log_created(&settings, clock.now())?;
-        let context =
-            start_controller(&quorum, events, &published, &opened, &settings, clock, metrics);
+        let context = start_controller(
+            &quorum,
+            events,
+            &state_receiver,
+            &opened_directory,
+            &settings,
+            clock,
+            metrics,
+        );
         let reload_certificates = Arc::new(Notify::new());
         start_background_tasks(&quorum, &context, &security, &reload_certificates);
         for task in jwks_tasks {
@@ -165,12 +176,12 @@ impl RunningNode {
         Ok(Self {
             settings,
             quorum,
-            published,
+            state_receiver,
             wire,
             http_server,
             context,
             reload_certificates,
-            opened,
+            opened_directory,
         })
     }
 
@@ -189,19 +200,19 @@ impl RunningNode {
 fn start_controller(
     quorum: &Quorum,
     events: QuorumEvents,
-    published: &watch::Receiver<Arc<PublishedState>>,
-    opened: &OpenedDirectory,
+    state_receiver: &watch::Receiver<Arc<PublishedState>>,
+    opened_directory: &OpenedDirectory,
     settings: &Arc<Settings>,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
 ) -> http::HttpContext {
     let fetch_server = FetchServer::new(
-        published.clone(),
+        state_receiver.clone(),
         Arc::clone(&clock),
         &settings.cluster_id,
         settings.controller_quorum_fetch_timeout_ms,
     );
-    let bootstrap_records = opened.records.clone();
+    let bootstrap_records = opened_directory.records.clone();
     let core = QuorumController::new(
         Arc::clone(settings),
         bootstrap_records,
@@ -213,14 +224,14 @@ fn start_controller(
         .with_metrics(Arc::clone(&metrics))
         .with_observers(Arc::clone(fetch_server.observers()));
     quorum.fault().spawn_vital("the controller", controller.run());
-    let epoch_raiser = exceed_seen_epochs(
+    let epoch_raiser = raise_epoch_above_seen(
         quorum.clone(),
         fetch_server.observers().diverged_brokers().later_epoch(),
     );
     quorum.fault().spawn_vital("the epoch check", epoch_raiser);
     let health = Arc::new(HealthMonitor::new(
         fetch_server.clone(),
-        published.clone(),
+        state_receiver.clone(),
         Arc::clone(settings),
         Arc::clone(&clock),
         Arc::clone(&metrics),
@@ -228,14 +239,15 @@ fn start_controller(
     let quorum_api = QuorumApi {
         quorum: quorum.clone(),
         fetch_server: fetch_server.clone(),
-        published: published.clone(),
+        state_receiver: state_receiver.clone(),
         settings: Arc::clone(settings),
         health: Arc::clone(&health),
     };
-    let moves = MoveService::new(Arc::clone(&clock), broker_sizes::LogDirsClient::source(settings));
+    let moves =
+        MoveService::new(Arc::clone(&clock), broker_sizes::LogDirsClient::size_source(settings));
     let leader = LeaderRouter {
         moves: Arc::clone(&moves),
-        published: published.clone(),
+        published: state_receiver.clone(),
         mailbox: Arc::new(handle.clone()),
         quorum: Arc::new(quorum_api),
         remote_leader: Arc::new(quorum.clone()),
@@ -244,7 +256,7 @@ fn start_controller(
     quorum.fault().spawn_vital("the health monitor", Arc::clone(&health).run(leader.clone()));
     quorum.fault().spawn_vital("the partition moves", moves.run(leader.local_controller()));
     http::HttpContext {
-        published: published.clone(),
+        published: state_receiver.clone(),
         feed: fetch_server,
         leader,
         mailbox: handle,
@@ -263,49 +275,61 @@ fn start_background_tasks(
     security: &ConnectionSecurity,
     reload_certificates: &Arc<Notify>,
 ) {
-    let http::HttpContext { published, leader, settings, clock, metrics, .. } = context;
+    let http::HttpContext { published: state_receiver, leader, settings, clock, metrics, .. } =
+        context;
     let own_end_points = quorum.own_end_points();
-    let registration = controller_registration::run(leader.clone(), own_end_points);
+    let registration =
+        controller_registration::run_registration_loop(leader.clone(), own_end_points);
     quorum.fault().spawn_vital("the registration", registration);
-    let redirect_task = redirect_after_migration::run(
+    let redirect_task = redirect_after_migration::redirect_brokers(
         quorum.clone(),
-        published.clone(),
+        state_receiver.clone(),
         security.clone(),
         Arc::clone(settings),
     );
     quorum.fault().spawn_vital("the redirect to new controllers", redirect_task);
     if !settings.earlier_controllers.is_empty() {
-        let old_controller_check = watch_old_controllers::watch(
+        let old_controller_check = watch_old_controllers::watch_old_controllers(
             Arc::clone(settings),
             security.clone(),
-            published.clone(),
+            state_receiver.clone(),
             Arc::clone(metrics),
         );
         quorum.fault().spawn_vital("the check for old controllers", old_controller_check);
     }
-    let certificate_check = certificate_reload::watch(
+    let certificate_check = certificate_reload::watch_certificates(
         security.clone(),
         Arc::clone(reload_certificates),
         Arc::clone(settings),
-        published.clone(),
+        state_receiver.clone(),
         Arc::clone(clock),
         Arc::clone(metrics),
     );
     quorum.fault().spawn_vital("the certificate check", certificate_check);
-    let disk_check = disk_space::watch(settings.metadata_log_dir.clone(), Arc::clone(metrics));
+    let disk_check =
+        disk_space::watch_disk_space(settings.metadata_log_dir.clone(), Arc::clone(metrics));
     quorum.fault().spawn_vital("the disk space check", disk_check);
 }
 
 /// The context of the Kafka listeners, which share the controller with the HTTP listeners.
 fn wire_context(quorum: &Quorum, context: &http::HttpContext) -> WireContext {
-    let http::HttpContext { published, feed, leader, settings, clock, metrics, .. } =
-        context.clone();
+    let http::HttpContext {
+        published: state_receiver, feed, leader, settings, clock, metrics, ..
+    } = context.clone();
     let peers = Arc::new(PeerApi { quorum: quorum.clone(), leader_router: leader.clone() });
-    WireContext { published, leader, feed: Arc::new(feed), peers, settings, clock, metrics }
+    WireContext {
+        published: state_receiver,
+        leader,
+        feed: Arc::new(feed),
+        peers,
+        settings,
+        clock,
+        metrics,
+    }
 }
 
 /// Raises the epoch above those that brokers have seen from other controllers.
-async fn exceed_seen_epochs(quorum: Quorum, mut epochs: watch::Receiver<Epoch>) {
+async fn raise_epoch_above_seen(quorum: Quorum, mut epochs: watch::Receiver<Epoch>) {
     while epochs.changed().await.is_ok() {
         let epoch = *epochs.borrow_and_update();
         quorum.exceed_seen_epoch(epoch).await;
@@ -330,7 +354,7 @@ mod tests {
     static RESPONSE_RELEASED: Notify = Notify::const_new();
 
     /// Starts a voter that the others reach through a relay.
-    async fn voter(id: i32, ports: [u16; 2], directory: &Path) -> RunningNode {
+    async fn start_voter(id: i32, ports: [u16; 2], directory: &Path) -> RunningNode {
         let voter_address = |(id, port)| (BrokerId(id), "127.0.0.1".to_owned(), port);
         let mut settings = Settings {
             node_id: BrokerId(id),
@@ -344,26 +368,26 @@ mod tests {
             ..Settings::default()
         };
         settings.listeners[0].port = 0;
-        let opened =
+        let opened_directory =
             format::open(&mut settings, Some("cluster"), None, 0, &RandomSource::seeded(id as u64));
-        RunningNode::start(settings, opened.unwrap()).await.unwrap()
+        RunningNode::start(settings, opened_directory.unwrap()).await.unwrap()
     }
 
     /// Relays the traffic between the others and a node.
-    async fn relay(port: TcpListener, node: SocketAddr) {
-        while let Ok((other, _)) = port.accept().await {
+    async fn relay_traffic(port: TcpListener, node: SocketAddr) {
+        while let Ok((peer_stream, _)) = port.accept().await {
             let Ok(node) = TcpStream::connect(node).await else { continue };
-            let (mut peer_reader, mut peer_writer) = other.into_split();
+            let (mut peer_reader, mut peer_writer) = peer_stream.into_split();
             let (mut node_reader, mut node_writer) = node.into_split();
             tokio::spawn(async move { copy(&mut peer_reader, &mut node_writer).await });
             tokio::spawn(async move {
                 let mut bytes = vec![0; 65_536];
-                while let Ok(read @ 1..) = node_reader.read(&mut bytes).await {
-                    if bytes[..read].windows(5).any(|window| window == b"Topic") {
+                while let Ok(bytes_read @ 1..) = node_reader.read(&mut bytes).await {
+                    if bytes[..bytes_read].windows(5).any(|window| window == b"Topic") {
                         RESPONSE_SENT.notify_one();
                         RESPONSE_RELEASED.notified().await;
                     }
-                    peer_writer.write_all(&bytes[..read]).await.ok(); // it may have gone
+                    peer_writer.write_all(&bytes[..bytes_read]).await.ok(); // it may have gone
                 }
             });
         }
@@ -391,10 +415,10 @@ mod tests {
         let ports = relays.each_ref().map(|relay| relay.local_addr().unwrap().port());
         let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
         // The first node creates the quorum and leads it.
-        let leader = voter(1, ports, directories[0].path()).await;
-        let follower = voter(2, ports, directories[1].path()).await;
+        let leader = start_voter(1, ports, directories[0].path()).await;
+        let follower = start_voter(2, ports, directories[1].path()).await;
         for (relay, node) in relays.into_iter().zip([&leader, &follower]) {
-            tokio::spawn(self::relay(relay, node.wire.addresses()[0]));
+            tokio::spawn(relay_traffic(relay, node.wire.addresses()[0]));
         }
         let follower_address = follower.http_server.addresses()[0];
         while !http_response(follower_address, "GET /readyz", "").await.starts_with("HTTP/1.1 200")

@@ -79,7 +79,7 @@ pub use membership::bootstrap_check::voters_with_log;
 pub use offline::committed_state::{OfflineStore, accept_loss, is_empty, known_directory};
 pub use offline::import_log::import_log;
 pub use offline::whole_log::OfflineLog;
-use openraft_types::{TypeConfig, epoch_of};
+use openraft_types::{TypeConfig, term_to_epoch};
 use peer_server::PeerServer;
 use peers::forward_to_leader::Forwarder;
 use peers::hard_states_file::PeerHardStatesFile;
@@ -117,7 +117,7 @@ struct QuorumInner {
     events: QuorumEventSender,
     fault: FaultHandler,
     settings: Arc<Settings>,
-    running: Mutex<Option<RunningState>>,
+    running_state: Mutex<Option<RunningState>>,
 }
 
 /// What [`Quorum::stop`] ends.
@@ -135,7 +135,7 @@ pub async fn ask_at(
     key: i16,
     body: &[u8],
 ) -> Result<Bytes> {
-    send_request(security, server, key, encoding::peer_messages::version_of(key), body).await
+    send_request(security, server, key, encoding::peer_messages::request_version(key), body).await
 }
 
 /// The same in this version.
@@ -175,25 +175,26 @@ impl Quorum {
     /// The advertised controller listeners of this node; empty as long as they have no port.
     pub fn own_end_points(&self) -> Vec<Endpoint> {
         let settings = &self.0.settings;
-        let published = self.0.publisher.current();
-        let voter_entry = published.quorum.voters.iter().find(|voter| voter.id == settings.node_id);
-        let local = peers::configured_addresses::local_member(
+        let published_state = self.0.publisher.current();
+        let voter_entry =
+            published_state.quorum.voters.iter().find(|voter| voter.id == settings.node_id);
+        let own_member = peers::configured_addresses::local_member(
             settings,
             voter_entry.map(openraft_types::Member::from).as_ref(),
         );
-        local.map_or_else(Vec::new, |local| {
-            peers::configured_addresses::all_endpoints(settings, local)
+        own_member.map_or_else(Vec::new, |own_member| {
+            peers::configured_addresses::all_endpoints(settings, own_member)
         })
     }
 
     /// Publishes the leader of the controllers that the cluster was migrated to.
     pub fn show_successor(&self, successor: SuccessorQuorum) {
-        self.0.publisher.edit(|published| published.successor = Some(successor));
+        self.0.publisher.edit(|published_state| published_state.successor = Some(successor));
     }
 
     /// All members of the quorum with their positions, as this leader knows them; empty on a follower.
     pub fn replicas(&self) -> Vec<ReplicaState> {
-        self.0.quorum_check.replicas()
+        self.0.quorum_check.replica_states()
     }
 
     /// Raises the quorum's epoch above this one, which brokers have seen: they follow no leader with an
@@ -204,7 +205,8 @@ impl Quorum {
         }
         let Some(term_and_role) = self.0.leadership.term_with_leader() else { return };
         if let Err(error) =
-            membership::skip_used_terms::exceed_seen_epoch(&self.0.raft, term_and_role, epoch).await
+            membership::skip_used_terms::raise_term_above_epoch(&self.0.raft, term_and_role, epoch)
+                .await
         {
             tracing::debug!(%error, "cannot raise the epoch");
         }
@@ -222,13 +224,15 @@ impl Quorum {
     pub fn take_snapshot(&self) -> BoxedFuture<Result<SnapshotId>> {
         let inner = Arc::clone(&self.0);
         Box::pin(async move {
-            let mut published = inner.publisher.subscribe();
-            let end = published.borrow().image.end_offset();
+            let mut state_receiver = inner.publisher.subscribe();
+            let end = state_receiver.borrow().image.end_offset();
             let request_loop = async {
                 loop {
                     inner.raft.trigger().snapshot().await.context("raft has stopped")?;
-                    let result = published.wait_for(|state| {
-                        state.latest_snapshot().is_some_and(|newest| newest.end_offset >= end)
+                    let result = state_receiver.wait_for(|state| {
+                        state
+                            .latest_snapshot()
+                            .is_some_and(|newest_snapshot| newest_snapshot.end_offset >= end)
                     });
                     // openraft drops the request while it takes another snapshot.
                     if let Ok(result) = tokio::time::timeout(RETRY_DELAY, result).await {
@@ -256,30 +260,30 @@ impl Quorum {
     /// Stops: transfers leadership, flushes the log and closes the store. Proposals without an outcome get
     /// [`Outcome::Unknown`](crate::controller::ProposalOutcome::Unknown).
     pub async fn stop(&self) -> Result<()> {
-        let running = lock(&self.0.running).take();
-        let Some(running) = running else {
+        let running_state = lock(&self.0.running_state).take();
+        let Some(running_state) = running_state else {
             return Ok(());
         };
         self.0.proposer.close();
         self.0.leadership_transfer.transfer_leadership().await;
-        let RunningState { store, hard_states_file, tasks } = running;
+        let RunningState { store, hard_states_file, tasks } = running_state;
         for task in tasks {
             // These tasks end before raft, since they would take its end for a fault.
             task.abort();
             task.await.ok();
         }
-        let close = async {
+        let shutdown = async {
             self.0.raft.shutdown().await.context("raft did not stop")?;
             hard_states_file.write().await;
-            let close = tokio::task::spawn_blocking(move || store.close());
-            close.await.context("the store could not be closed")
+            let close_task = tokio::task::spawn_blocking(move || store.close());
+            close_task.await.context("the store could not be closed")
         };
         let fault_timeout = async {
             self.0.fault.raised().await;
             tokio::time::sleep(FAULT_CLOSE_TIMEOUT).await;
         };
         tokio::select! {
-            result = close => result?,
+            result = shutdown => result?,
             () = fault_timeout => {}
         }
         match self.0.fault.sentence() {
@@ -319,8 +323,8 @@ impl RaftClient for Quorum {
         }
         tokio::spawn(async move {
             let is_confirmed = inner.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.is_ok()
-                && inner.leadership.leader_term().map(epoch_of) == Some(epoch);
-            let image = is_confirmed.then(|| inner.publisher.committed());
+                && inner.leadership.leader_term().map(term_to_epoch) == Some(epoch);
+            let image = is_confirmed.then(|| inner.publisher.committed_image());
             inner.events.send(QuorumEvent::Barrier { epoch, image }).ok();
         });
     }
@@ -328,7 +332,7 @@ impl RaftClient for Quorum {
     fn resign(&self, epoch: Epoch) {
         let inner = Arc::clone(&self.0);
         tokio::spawn(async move {
-            if inner.leadership.leader_term().map(epoch_of) == Some(epoch) {
+            if inner.leadership.leader_term().map(term_to_epoch) == Some(epoch) {
                 inner.leadership_transfer.resign().await;
             }
         });
@@ -340,16 +344,16 @@ impl RaftClient for Quorum {
 
     fn add_voter(&self, voter: Voter) -> BoxedFuture<Result<(), Refusal>> {
         let voter_manager = self.0.voter_manager.clone();
-        Box::pin(async move { voter_manager.add(voter).await })
+        Box::pin(async move { voter_manager.add_voter(voter).await })
     }
 
     fn remove_voter(&self, id: BrokerId, directory_id: Uuid) -> BoxedFuture<Result<(), Refusal>> {
         let voter_manager = self.0.voter_manager.clone();
-        Box::pin(async move { voter_manager.remove(id, directory_id).await })
+        Box::pin(async move { voter_manager.remove_voter(id, directory_id).await })
     }
 
     fn update_voter(&self, voter: Voter) -> BoxedFuture<Result<(), Refusal>> {
         let voter_manager = self.0.voter_manager.clone();
-        Box::pin(async move { voter_manager.update(voter).await })
+        Box::pin(async move { voter_manager.update_voter(voter).await })
     }
 }

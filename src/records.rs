@@ -52,7 +52,7 @@ impl Record {
         let mut input = RecordReader::new(value);
         let (key, version) = read_header(&mut input)?;
         let record = Self::read_body(key, &mut input, version)?;
-        input.end().map_err(|error| error.inside(record.name()))?;
+        input.expect_end().map_err(|error| error.with_field_context(record.name()))?;
         Ok(record)
     }
 
@@ -66,10 +66,10 @@ impl Record {
     /// lowest version that has all fields that are set. An error if brokers with that metadata.version could
     /// not read it.
     pub fn version_at(&self, metadata_version: i16) -> Result<i16, EncodeError> {
-        let (version, needed) = self.version_and_gate(metadata_version);
-        if metadata_version < needed {
+        let (version, required_level) = self.version_and_min_level(metadata_version);
+        if metadata_version < required_level {
             return Err(EncodeError::new(format!(
-                "{} v{version} needs metadata.version {needed}, but {metadata_version} is finalized",
+                "{} v{version} needs metadata.version {required_level}, but {metadata_version} is finalized",
                 self.name()
             )));
         }
@@ -78,13 +78,13 @@ impl Record {
 
     /// The version to write, and the lowest metadata.version that allows it. The match names every record, so
     /// a new one does not compile until its metadata.version is given.
-    fn version_and_gate(&self, metadata_version: i16) -> (i16, i16) {
+    fn version_and_min_level(&self, metadata_version: i16) -> (i16, i16) {
         match self {
-            Self::RegisterBroker(_) => (version_of_broker(metadata_version), gate::NONE),
+            Self::RegisterBroker(_) => (register_broker_version(metadata_version), gate::NONE),
             Self::Partition(_) | Self::PartitionChange(_) => {
-                (version_of_partition(metadata_version), gate::NONE)
+                (partition_record_version(metadata_version), gate::NONE)
             }
-            Self::BrokerRegistrationChange(change) => version_and_gate_of_change(change),
+            Self::BrokerRegistrationChange(change) => registration_change_version(change),
             Self::ZkMigrationState(_) => (0, gate::ZOOKEEPER_MIGRATION),
             Self::UserScramCredential(_) | Self::RemoveUserScramCredential(_) => (0, gate::SCRAM),
             Self::BeginTransaction(_) | Self::EndTransaction(_) | Self::AbortTransaction(_) => {
@@ -113,46 +113,47 @@ impl Record {
 
     /// Checks whether the record can be written in this version.
     pub(crate) fn check(&self, version: i16) -> Result<(), EncodeError> {
-        let checked = if (0..=self.version_max()).contains(&version) {
+        let check_result = if (0..=self.version_max()).contains(&version) {
             self.check_body(version)
         } else {
             Err(EncodeError::new("no such version"))
         };
-        checked.map_err(|error| error.inside(format_args!("{} v{version}", self.name())))
+        check_result
+            .map_err(|error| error.with_field_context(format_args!("{} v{version}", self.name())))
     }
 
     /// The size of the encoded value in this version.
     pub(crate) fn value_size(&self, version: i16) -> usize {
-        let header = field_codec::unsigned_size(FRAME_VERSION)
-            + field_codec::unsigned_size(self.key() as u32)
-            + field_codec::unsigned_size(version as u32);
+        let header = field_codec::unsigned_varint_size(FRAME_VERSION)
+            + field_codec::unsigned_varint_size(self.key() as u32)
+            + field_codec::unsigned_varint_size(version as u32);
         header + self.body_size(version)
     }
 
     /// Appends the encoded value; [`Record::check`] must have accepted this version.
     pub(crate) fn write_value(&self, version: i16, out: &mut BytesMut) {
-        field_codec::put_unsigned(out, FRAME_VERSION);
-        field_codec::put_unsigned(out, self.key() as u32);
-        field_codec::put_unsigned(out, version as u32);
+        field_codec::put_unsigned_varint(out, FRAME_VERSION);
+        field_codec::put_unsigned_varint(out, self.key() as u32);
+        field_codec::put_unsigned_varint(out, version as u32);
         self.write_body(version, out);
     }
 }
 
 /// The record's number and version, which precede its body.
 fn read_header(input: &mut RecordReader<'_>) -> Result<(u32, i16), DecodeError> {
-    let frame = input.unsigned()?;
+    let frame = input.read_unsigned_varint()?;
     if frame != FRAME_VERSION {
         return Err(DecodeError::new(format!("unknown frame version {frame}")));
     }
-    let key = input.unsigned()?;
-    let version = input.unsigned()?;
+    let key = input.read_unsigned_varint()?;
+    let version = input.read_unsigned_varint()?;
     let version = i16::try_from(version)
         .map_err(|_| DecodeError::new(format!("record version {version} is too large")))?;
     Ok((key, version))
 }
 
 /// `MetadataVersion.registerBrokerRecordVersion`, 4.3.1.
-fn version_of_broker(metadata_version: i16) -> i16 {
+fn register_broker_version(metadata_version: i16) -> i16 {
     match metadata_version {
         ..gate::ZOOKEEPER_MIGRATION => 1,
         gate::ZOOKEEPER_MIGRATION..gate::DIRECTORIES => 2,
@@ -162,7 +163,7 @@ fn version_of_broker(metadata_version: i16) -> i16 {
 }
 
 /// `MetadataVersion.partitionRecordVersion` and `partitionChangeRecordVersion`, 4.3.1.
-fn version_of_partition(metadata_version: i16) -> i16 {
+fn partition_record_version(metadata_version: i16) -> i16 {
     match metadata_version {
         ..gate::DIRECTORIES => 0,
         gate::DIRECTORIES..gate::ELR => 1,
@@ -172,7 +173,7 @@ fn version_of_partition(metadata_version: i16) -> i16 {
 
 /// An empty change means that a broker's last directory went offline: Kafka writes the empty directory list
 /// as version 2 (`ClusterControlManager.handleDirectoriesOffline`).
-fn version_and_gate_of_change(change: &BrokerRegistrationChangeRecord) -> (i16, i16) {
+fn registration_change_version(change: &BrokerRegistrationChangeRecord) -> (i16, i16) {
     if change.cordoned_log_dirs.is_some() {
         (3, gate::CORDONED_DIRECTORIES)
     } else if !change.log_dirs.is_empty() {

@@ -32,7 +32,7 @@ impl Refusal {
     /// An error with this code and message; the middle of a very long message is left out. If a second file
     /// needs the same error, add a constructor to this file.
     pub fn new(code: ResponseError, text: impl Into<Cow<'static, str>>) -> Self {
-        Self { code, text: shortened(text.into()) }
+        Self { code, text: shorten_message(text.into()) }
     }
     /// The number on the wire.
     pub fn code(&self) -> i16 {
@@ -68,7 +68,7 @@ impl Refusal {
     }
 }
 
-fn shortened(text: Cow<'static, str>) -> Cow<'static, str> {
+fn shorten_message(text: Cow<'static, str>) -> Cow<'static, str> {
     if text.len() <= TEXT_BYTES_MAX {
         return text;
     }
@@ -280,8 +280,8 @@ mod tests {
 
     #[test]
     fn long_message_is_shortened_in_the_middle() {
-        let longest_allowed = "é".repeat(250);
-        assert_eq!(invalid_request(longest_allowed.clone()).text, longest_allowed);
+        let longest_message = "é".repeat(250);
+        assert_eq!(invalid_request(longest_message.clone()).text, longest_message);
         for name in ["x".repeat(32_767), "é".repeat(16_000), format!("x{}", "é".repeat(16_000))] {
             let text = invalid_request(format!("The name {name} is too long.")).text;
             assert!(text.starts_with("The name ") && text.ends_with(" is too long."), "{text}");

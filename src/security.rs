@@ -143,8 +143,8 @@ impl ConnectionSecurity {
 
     /// Whether a connection to others takes several round trips.
     pub fn needs_handshake(&self) -> bool {
-        let first = self.at(&self.0.default_listener);
-        first.tls.is_some() || first.sasl.is_some()
+        let default_security = self.at(&self.0.default_listener);
+        default_security.tls.is_some() || default_security.sasl.is_some()
     }
 
     /// Whether a connection to others logs in with SCRAM.
@@ -180,7 +180,7 @@ impl ConnectionSecurity {
         connect_timeout: Duration,
     ) -> Result<ConnectionStream> {
         let endpoint = self.endpoint(endpoints)?;
-        self.dial(endpoint, None, connect_timeout).await
+        self.connect_to_endpoint(endpoint, None, connect_timeout).await
     }
 
     /// The same, at this address of the host name.
@@ -191,25 +191,31 @@ impl ConnectionSecurity {
         connect_timeout: Duration,
     ) -> Result<ConnectionStream> {
         let endpoint = self.endpoint(endpoints)?;
-        self.dial(endpoint, Some(address), connect_timeout).await
+        self.connect_to_endpoint(endpoint, Some(address), connect_timeout).await
     }
 
-    async fn dial(
+    async fn connect_to_endpoint(
         &self,
         endpoint: &Endpoint,
         address: Option<SocketAddr>,
         connect_timeout: Duration,
     ) -> Result<ConnectionStream> {
-        let stream =
-            dial::connect(&self.at(&endpoint.name), endpoint, address, connect_timeout).await?;
-        self.0.peer_keys.record(endpoint, &stream);
+        let stream = dial::connect_and_authenticate(
+            &self.at(&endpoint.name),
+            endpoint,
+            address,
+            connect_timeout,
+        )
+        .await?;
+        self.0.peer_keys.record_key(endpoint, &stream);
         Ok(stream)
     }
 
     /// The endpoint of a member that this node connects to.
     pub fn endpoint<'a>(&self, endpoints: &'a [Endpoint]) -> Result<&'a Endpoint> {
-        let preferred = endpoints.iter().find(|endpoint| endpoint.name == self.0.default_listener);
-        preferred.or_else(|| endpoints.first()).context("the peer has no address")
+        let preferred_endpoint =
+            endpoints.iter().find(|endpoint| endpoint.name == self.0.default_listener);
+        preferred_endpoint.or_else(|| endpoints.first()).context("the peer has no address")
     }
 
     /// Loads changed certificate files. This reads files.
@@ -224,17 +230,17 @@ impl ConnectionSecurity {
             let tls = security.tls.as_ref()?;
             let keys =
                 TlsKeys::read(&PerListenerKeys::new(properties, name), security.sasl.is_some());
-            let replaced = keys.and_then(|keys| tls.replace(&keys));
-            Some(replaced.unwrap_or_else(|reason| vec![StoreEvent::Kept(reason)]))
+            let replace_result = keys.and_then(|keys| tls.replace(&keys));
+            Some(replace_result.unwrap_or_else(|reason| vec![StoreEvent::Kept(reason)]))
         };
         let https_events = self.0.https.iter().flat_map(|tls| {
             let settings =
                 Settings::from_given(properties.clone()).map_err(|error| error.to_string());
-            let replaced = settings.and_then(|settings| match settings.yakt_http_tls {
+            let replace_result = settings.and_then(|settings| match settings.yakt_http_tls {
                 Some(keys) => tls.replace(&keys),
                 None => Ok(Vec::new()),
             });
-            replaced.unwrap_or_else(|reason| vec![StoreEvent::Kept(reason)])
+            replace_result.unwrap_or_else(|reason| vec![StoreEvent::Kept(reason)])
         });
         self.0.listeners.iter().filter_map(replace).flatten().chain(https_events).collect()
     }

@@ -53,7 +53,7 @@ impl BoundPort {
             };
             let mut last_error = io::Error::from(io::ErrorKind::AddrNotAvailable);
             for address in addresses {
-                match bind(address) {
+                match bind_socket(address) {
                     Ok(socket) => return Ok(socket),
                     Err(error) => last_error = error,
                 }
@@ -72,7 +72,7 @@ impl BoundPort {
     }
 }
 
-fn bind(address: SocketAddr) -> io::Result<TcpSocket> {
+fn bind_socket(address: SocketAddr) -> io::Result<TcpSocket> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     socket.set_reuseaddr(true)?;
     if address.is_ipv6() {
@@ -142,9 +142,12 @@ mod tests {
         TcpStream::connect(address).unwrap_err();
         let listener = port.listen().unwrap();
         TcpStream::connect(address).unwrap();
-        let second =
+        let second_bind_error =
             BoundPort::take("Y".to_owned(), "127.0.0.1", address.port()).await.err().unwrap();
-        assert_eq!(second.to_string(), "cannot listen on Y: another process listens there");
+        assert_eq!(
+            second_bind_error.to_string(),
+            "cannot listen on Y: another process listens there"
+        );
         drop(listener);
     }
 

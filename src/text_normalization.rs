@@ -28,10 +28,10 @@ pub fn read(bytes: &[u8]) -> Result<Text<'_>, InvalidText> {
         _ if bytes.contains(&0) => return Err(InvalidText),
         _ => return Ok(Text::Bytes(bytes.strip_prefix(UTF8_BOM).unwrap_or(bytes))),
     };
-    let (pairs, rest) = bytes.as_chunks::<2>();
+    let (pairs, remaining_bytes) = bytes.as_chunks::<2>();
     let units: Vec<u16> = pairs.iter().copied().map(to_unit).collect();
     let text = String::from_utf16(&units).map_err(|_| InvalidText)?;
-    if !rest.is_empty() || text.contains('\0') {
+    if !remaining_bytes.is_empty() || text.contains('\0') {
         return Err(InvalidText);
     }
     Ok(Text::Letters(text.trim_start_matches('\u{feff}').to_owned()))
@@ -64,9 +64,9 @@ pub fn camel_case(name: &str) -> String {
     let mut parts = name.split('_');
     let mut out = parts.next().unwrap_or_default().to_owned();
     for part in parts {
-        let (first, rest) = part.split_at(part.len().min(1));
-        out += &first.to_ascii_uppercase();
-        out += rest;
+        let (first_char, remaining_text) = part.split_at(part.len().min(1));
+        out += &first_char.to_ascii_uppercase();
+        out += remaining_text;
     }
     out
 }
@@ -89,7 +89,7 @@ mod tests {
 
     use super::*;
 
-    fn utf_16(text: &str, to_bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
+    fn encode_utf_16(text: &str, to_bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
         text.encode_utf16().flat_map(to_bytes).collect()
     }
 
@@ -100,9 +100,9 @@ mod tests {
             prop_assert_eq!(read(text.as_bytes()), Ok(Text::Bytes(text.as_bytes())));
             prop_assert_eq!(read(with_bom.as_bytes()), Ok(Text::Bytes(text.as_bytes())));
             for to_bytes in [u16::to_le_bytes, u16::to_be_bytes] {
-                for saved in [&text, &with_bom] {
-                    let saved = utf_16(saved, to_bytes);
-                    prop_assert_eq!(read(&saved), Ok(Text::Letters(text.clone())));
+                for saved_text in [&text, &with_bom] {
+                    let saved_bytes = encode_utf_16(saved_text, to_bytes);
+                    prop_assert_eq!(read(&saved_bytes), Ok(Text::Letters(text.clone())));
                 }
             }
         }

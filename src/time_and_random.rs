@@ -23,9 +23,9 @@ impl Ticks {
     pub fn plus_ms(self, ms: i64) -> Self {
         Self(self.0.saturating_add(ms.saturating_mul(1000)))
     }
-    /// Milliseconds from `earlier` to this time; negative if `earlier` is later.
-    pub fn ms_since(self, earlier: Self) -> i64 {
-        self.0.saturating_sub(earlier.0) / 1000
+    /// Milliseconds from `earlier_ticks` to this time; negative if `earlier_ticks` is later.
+    pub fn ms_since(self, earlier_ticks: Self) -> i64 {
+        self.0.saturating_sub(earlier_ticks.0) / 1000
     }
 }
 
@@ -62,7 +62,7 @@ impl Clock for SystemClock {
     fn now(&self) -> Millis {
         SystemTime::now()
             .duration_since(UNIX_EPOCH)
-            .map_or(0, |elapsed| elapsed.as_millis() as Millis)
+            .map_or(0, |since_epoch| since_epoch.as_millis() as Millis)
     }
     fn ticks(&self) -> Ticks {
         Ticks(self.origin.elapsed().as_micros() as i64)
@@ -118,9 +118,9 @@ impl RandomSource {
     pub fn from_entropy() -> Self {
         Self(RefCell::new(SmallRng::from_os_rng()))
     }
-    /// A number from 0 to `bound` - 1; 0 where `bound` is 0.
-    pub fn below(&self, bound: usize) -> usize {
-        if bound == 0 { 0 } else { self.0.borrow_mut().random_range(0..bound) }
+    /// A number from 0 to `upper_bound` - 1; 0 where `upper_bound` is 0.
+    pub fn below(&self, upper_bound: usize) -> usize {
+        if upper_bound == 0 { 0 } else { self.0.borrow_mut().random_range(0..upper_bound) }
     }
     /// A random id as Kafka makes them: version 4, never a reserved one, and never with a text that begins
     /// with `-`, which command lines would parse as an option (`Uuid.randomUuid`, 4.3.1).

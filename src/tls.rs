@@ -67,99 +67,100 @@ pub struct Tls(Arc<TlsInner>);
 #[derive(Debug)]
 struct TlsInner {
     usage: TlsUse,
-    current: Mutex<Arc<ActiveTlsConfig>>,
-    /// Held while files are read. [`Self::current`] does not need it.
+    active_config: Mutex<Arc<ActiveTlsConfig>>,
+    /// Held while files are read. [`Self::active_config`] does not need it.
     watch: Mutex<StoreWatch>,
 }
 
 impl Tls {
     /// Reads the stores. The error names the configuration key, the file and the remedy.
     pub fn load(keys: &TlsKeys, usage: TlsUse) -> anyhow::Result<Self> {
-        let (current, watch) = load(keys, usage).map_err(|reason| anyhow!(reason))?;
-        let current = Mutex::new(Arc::new(current));
+        let (active_config, watch) =
+            load_active_config(keys, usage).map_err(|reason| anyhow!(reason))?;
+        let active_config = Mutex::new(Arc::new(active_config));
         let watch = Mutex::new(watch);
-        Ok(Self(Arc::new(TlsInner { usage, current, watch })))
+        Ok(Self(Arc::new(TlsInner { usage, active_config, watch })))
     }
 
     /// The current configuration for accepted connections.
     pub fn server(&self) -> Arc<ServerConfig> {
-        Arc::clone(&self.current().server)
+        Arc::clone(&self.active_config().server)
     }
 
     /// The current configuration for connections to others.
     pub fn client(&self) -> Arc<ClientConfig> {
-        Arc::clone(&self.current().client)
+        Arc::clone(&self.active_config().client)
     }
 
     /// Loads changed files if their content is valid. This reads files, so it may take some time, but blocks
     /// no connection.
     pub fn refresh(&self) -> Vec<StoreEvent> {
         let mut watch = lock(&self.0.watch);
-        let current = self.current();
-        let keys = &current.keys;
+        let active_config = self.active_config();
+        let keys = &active_config.keys;
         let trust = watch.trust.reload_if_changed(
             keys.trust_store.as_ref(),
-            current.trust_store.as_ref(),
+            active_config.trust_store.as_ref(),
             TrustStore::load,
         );
         let key_store = watch.key_store.reload_if_changed(
             keys.key_store.as_ref(),
-            current.key_store.as_ref(),
+            active_config.key_store.as_ref(),
             |store| {
                 let key_store = KeyStore::load(store, keys)?;
-                key_store.check_successor_of(current.key_store.as_deref(), store, keys)?;
+                key_store.check_replacement(active_config.key_store.as_deref(), store, keys)?;
                 Ok(key_store)
             },
         );
         if trust.is_some() || key_store.is_some() {
-            let key_store = key_store.or_else(|| current.key_store.clone());
-            let trust = trust.or_else(|| current.trust_store.clone());
+            let key_store = key_store.or_else(|| active_config.key_store.clone());
+            let trust = trust.or_else(|| active_config.trust_store.clone());
             match ActiveTlsConfig::new(keys, key_store, trust) {
-                Ok(next) => *lock(&self.0.current) = Arc::new(next),
+                Ok(new_config) => *lock(&self.0.active_config) = Arc::new(new_config),
                 Err(reason) => return vec![StoreEvent::Kept(reason)],
             }
         }
-        watch.events()
+        watch.take_events()
     }
 
     /// Uses other keys, as Kafka's tools set them while a node runs. After an error nothing has changed.
     pub fn replace(&self, keys: &TlsKeys) -> Result<Vec<StoreEvent>, String> {
         let mut watch = lock(&self.0.watch);
-        let before = self.current();
-        let (next, new_watch) = load(keys, self.0.usage)?;
-        if let (Some(key_store), Some(store)) = (&next.key_store, &keys.key_store) {
-            key_store.check_successor_of(before.key_store.as_deref(), store, keys)?;
+        let config_before = self.active_config();
+        let (new_config, new_watch) = load_active_config(keys, self.0.usage)?;
+        if let (Some(key_store), Some(store)) = (&new_config.key_store, &keys.key_store) {
+            key_store.check_replacement(config_before.key_store.as_deref(), store, keys)?;
         }
-        let mut events = watch.events();
+        let mut events = watch.take_events();
         events.extend(reload_event(
             keys.trust_store.as_ref(),
-            before.trust_store.as_ref(),
-            next.trust_store.as_ref(),
+            config_before.trust_store.as_ref(),
+            new_config.trust_store.as_ref(),
         ));
         events.extend(reload_event(
             keys.key_store.as_ref(),
-            before.key_store.as_ref(),
-            next.key_store.as_ref(),
+            config_before.key_store.as_ref(),
+            new_config.key_store.as_ref(),
         ));
         *watch = new_watch;
-        *lock(&self.0.current) = Arc::new(next);
+        *lock(&self.0.active_config) = Arc::new(new_config);
         Ok(events)
     }
 
     /// When the first certificate of this node's chain expires; `None` without a chain.
     pub fn ends_at(&self) -> Option<Millis> {
-        self.current().key_store.as_ref().map(|key_store| key_store.expires_at)
+        self.active_config().key_store.as_ref().map(|key_store| key_store.expires_at)
     }
 
     /// When this node's certificate becomes valid.
     pub fn begins_at(&self) -> Option<Millis> {
-        self.current().key_store.as_ref().map(|key_store| key_store.valid_from)
+        self.active_config().key_store.as_ref().map(|key_store| key_store.valid_from)
     }
 
     /// The principal that this node's certificate has by its own mapping rules.
     pub fn own_principal(&self) -> Option<String> {
-        let current = self.current();
-        self.principal(Some(&current.key_store.as_ref()?.chain)).ok()
+        let active_config = self.active_config();
+        self.principal(Some(&active_config.key_store.as_ref()?.chain)).ok()
     }
 
     /// The principal of a peer with these certificates, as `User:name`. The error is a message for the log:
@@ -169,7 +170,7 @@ impl Tls {
             return Ok("User:ANONYMOUS".to_owned());
         };
         let subject = CertificateInfo::read(leaf).ok_or("its certificate cannot be read")?.subject;
-        let name = self.current().keys.rules.name_of(&subject);
+        let name = self.active_config().keys.rules.name_of(&subject);
         name.map(|name| format!("User:{name}")).ok_or_else(|| {
             format!(
                 "no rule of ssl.principal.mapping.rules matches {subject}; add DEFAULT at the end"
@@ -179,7 +180,7 @@ impl Tls {
 
     /// Whether this is the public key of this node's certificate.
     pub fn is_own_key(&self, public_key: &[u8]) -> bool {
-        self.current().key_store.as_ref().is_some_and(|key_store| {
+        self.active_config().key_store.as_ref().is_some_and(|key_store| {
             key_store.public_keys.iter().any(|key_store| key_store == public_key)
         })
     }
@@ -187,18 +188,20 @@ impl Tls {
     /// Why a peer with the same trust store refuses this node's certificate: as a server under this host
     /// name, and as a client.
     pub fn objections(&self, host: Option<&str>, connects: bool, now: UnixTime) -> Vec<String> {
-        let current = self.current();
-        let (Some(key_store), Some(trust)) = (&current.key_store, &current.trust_store) else {
+        let active_config = self.active_config();
+        let (Some(key_store), Some(trust)) = (&active_config.key_store, &active_config.trust_store)
+        else {
             return Vec::new();
         };
         let Some((leaf, intermediates)) = key_store.chain.split_first() else { return Vec::new() };
-        let provider = active_config::provider(&current.keys);
-        let verify = |purpose| trust.check(leaf, intermediates, purpose, now, &provider);
+        let provider = active_config::crypto_provider(&active_config.keys);
+        let verify =
+            |purpose| trust.check_certificate(leaf, intermediates, purpose, now, &provider);
         let mut errors = vec![verify(Purpose::Server)];
         if connects {
             errors.push(verify(Purpose::Client));
         }
-        if let Some(host) = host.filter(|_| current.keys.checks_host_name) {
+        if let Some(host) = host.filter(|_| active_config.keys.checks_host_name) {
             let name = ServerName::try_from(host)
                 .map_err(|error| path::certificate_error(error.to_string()));
             errors.push(name.and_then(|name| check_host_name(leaf, &name)));
@@ -213,12 +216,15 @@ impl Tls {
         reasons
     }
 
-    fn current(&self) -> Arc<ActiveTlsConfig> {
-        Arc::clone(&lock(&self.0.current))
+    fn active_config(&self) -> Arc<ActiveTlsConfig> {
+        Arc::clone(&lock(&self.0.active_config))
     }
 }
 
-fn load(keys: &TlsKeys, usage: TlsUse) -> Result<(ActiveTlsConfig, StoreWatch), String> {
+fn load_active_config(
+    keys: &TlsKeys,
+    usage: TlsUse,
+) -> Result<(ActiveTlsConfig, StoreWatch), String> {
     let checks_clients = usage.asks || usage.serves && keys.client_auth != ClientAuth::None;
     if usage.serves && keys.key_store.is_none() {
         return Err(

@@ -60,11 +60,11 @@ pub use listener::{BoundListener, KafkaListeners};
 
 /// Binds the ports of these listeners. The error names the one that failed.
 pub async fn bind(listeners: &[Endpoint]) -> anyhow::Result<Vec<BoundListener>> {
-    let mut bound = Vec::new();
+    let mut bound_listeners = Vec::new();
     for endpoint in listeners {
-        bound.push(BoundListener::to(endpoint).await?);
+        bound_listeners.push(BoundListener::to(endpoint).await?);
     }
-    Ok(bound)
+    Ok(bound_listeners)
 }
 
 /// Serves the listeners until [`KafkaListeners::stop`].

@@ -24,13 +24,13 @@ pub(crate) struct Shape {
     pub(crate) partitions: usize,
     /// Topics arrive in the order of their names, as YAKt's own snapshots have them; else in none,
     /// as in Apache's.
-    sorted: bool,
+    is_sorted: bool,
 }
 
 pub(crate) const SHAPES: &[Shape] = &[
-    Shape { name: "1,000 x 1,000", topics: 1_000, partitions: 1_000, sorted: true },
-    Shape { name: "1,000,000 x 1", topics: 1_000_000, partitions: 1, sorted: true },
-    Shape { name: "1,000,000 x 1, unsorted", topics: 1_000_000, partitions: 1, sorted: false },
+    Shape { name: "1,000 x 1,000", topics: 1_000, partitions: 1_000, is_sorted: true },
+    Shape { name: "1,000,000 x 1", topics: 1_000_000, partitions: 1, is_sorted: true },
+    Shape { name: "1,000,000 x 1, unsorted", topics: 1_000_000, partitions: 1, is_sorted: false },
 ];
 
 /// An image, and what it took.
@@ -39,39 +39,39 @@ pub(crate) struct BuiltImage {
     /// Memory that it keeps resident, in MB of a million bytes.
     pub(crate) resident_mb: f64,
     /// For applying all its records, decoded before.
-    pub(crate) elapsed: Duration,
+    pub(crate) elapsed_time: Duration,
     /// The part of it that this thread was on a processor.
     pub(crate) on_cpu: Duration,
 }
 
 impl Shape {
     /// How many partitions there are in all.
-    pub(crate) fn size(&self) -> usize {
+    pub(crate) fn partition_count(&self) -> usize {
         self.topics * self.partitions
     }
 
     /// Builds the image, a slice of records at a time.
-    pub(crate) fn build(&self) -> BuiltImage {
+    pub(crate) fn build_image(&self) -> BuiltImage {
         let before_mb = resident_mb();
         let mut image = Image::default();
-        let (mut elapsed, mut on_cpu, mut offset) = (Duration::ZERO, 0, 0);
+        let (mut elapsed_time, mut on_cpu, mut offset) = (Duration::ZERO, 0, 0);
         let mut slice = Vec::with_capacity(RECORDS_PER_SLICE + 1);
         let mut flush = |slice: &mut Vec<Record>| {
             let (start, start_cpu) = (Instant::now(), on_cpu_ns());
             for record in slice.iter() {
-                image.apply(record, stamp(offset)).expect("the record fits");
+                image.apply(record, stamp_at_offset(offset)).expect("the record fits");
                 offset += 1;
             }
-            elapsed += start.elapsed();
+            elapsed_time += start.elapsed();
             on_cpu += on_cpu_ns() - start_cpu;
             slice.clear();
         };
         for topic in 0..self.topics {
             // An odd multiplier visits every number below a power of ten once.
-            let number = if self.sorted { topic } else { topic * 7_368_787 % self.topics };
+            let number = if self.is_sorted { topic } else { topic * 7_368_787 % self.topics };
             slice.push(topic_record(number).into());
             for index in 0..self.partitions {
-                slice.push(partition(number, index).into());
+                slice.push(partition_record(number, index).into());
                 if slice.len() >= RECORDS_PER_SLICE {
                     flush(&mut slice);
                 }
@@ -81,22 +81,22 @@ impl Shape {
         BuiltImage {
             image,
             resident_mb: resident_mb() - before_mb,
-            elapsed,
+            elapsed_time,
             on_cpu: Duration::from_nanos(on_cpu),
         }
     }
 }
 
-pub(crate) fn stamp(offset: Offset) -> Stamp {
+pub(crate) fn stamp_at_offset(offset: Offset) -> Stamp {
     Stamp { offset, time: 1_700_000_000_000 + offset / 1000 }
 }
 
 pub(crate) fn topic_uuid(topic: usize) -> Uuid {
-    let mixed = (topic as u128 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835);
-    Uuid::from_u128(mixed)
+    let mixed_bits = (topic as u128 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835);
+    Uuid::from_u128(mixed_bits)
 }
 
-pub(crate) fn brokers(topic: usize, index: usize) -> [BrokerId; REPLICAS] {
+pub(crate) fn replica_brokers(topic: usize, index: usize) -> [BrokerId; REPLICAS] {
     let start = topic * 31 + index;
     std::array::from_fn(|replica| BrokerId(((start + replica * 7) % BROKERS) as i32))
 }
@@ -105,8 +105,8 @@ fn topic_record(topic: usize) -> TopicRecord {
     TopicRecord { name: format!("some-topic-of-ours-{topic:07}"), topic_id: topic_uuid(topic) }
 }
 
-fn partition(topic: usize, index: usize) -> PartitionRecord {
-    let replicas = brokers(topic, index).to_vec();
+fn partition_record(topic: usize, index: usize) -> PartitionRecord {
+    let replicas = replica_brokers(topic, index).to_vec();
     PartitionRecord {
         partition_id: index as i32,
         topic_id: topic_uuid(topic),

@@ -41,11 +41,11 @@ impl BackgroundCommand {
         while !self.has_exited()? {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        let elapsed = self.started_at.elapsed();
+        let elapsed_time = self.started_at.elapsed();
         if !self.process.child.wait()?.success() {
             bail!("it failed: {}", self.output()?);
         }
-        Ok(elapsed)
+        Ok(elapsed_time)
     }
 
     /// Whether its process has ended.
@@ -58,6 +58,6 @@ impl BackgroundCommand {
 
     /// What it has printed so far.
     pub(crate) fn output(&self) -> Result<String> {
-        self.process.log()
+        self.process.read_log()
     }
 }

@@ -69,9 +69,9 @@ async fn send_requests<J: Job>(
     let mut requests = Vec::new();
     while requests.is_empty() || stop_receiver.try_recv() == Err(TryRecvError::Empty) {
         ticks.tick().await;
-        client.enqueue(&job.request(first_number + requests.len() as u64))?;
+        client.enqueue_request(&job.request(first_number + requests.len() as u64))?;
         let sent_at = Instant::now();
-        client.send().await?;
+        client.send_enqueued_requests().await?;
         let response = tokio::time::timeout(REQUEST_TIMEOUT, client.receive_body::<J::Request>());
         let (body, version) = response.await.context("no response")??;
         requests.push(TimedRequest { sent_at, latency: sent_at.elapsed() });

@@ -27,13 +27,13 @@ pub(crate) struct CatchUpStats {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Transfer {
     pub(crate) bytes: usize,
-    pub(crate) elapsed: Duration,
+    pub(crate) duration: Duration,
 }
 
 impl Transfer {
     /// Megabytes of a million bytes in a second.
     pub(crate) fn mb_per_second(&self) -> f64 {
-        self.bytes as f64 / 1e6 / self.elapsed.as_secs_f64()
+        self.bytes as f64 / 1e6 / self.duration.as_secs_f64()
     }
 }
 
@@ -52,8 +52,8 @@ pub(crate) async fn catch_up(
         if partition.snapshot_id.epoch >= 0 {
             let id = std::mem::take(&mut partition.snapshot_id);
             start = Instant::now();
-            stats.snapshot.bytes = download(&mut observer, &id).await?;
-            stats.snapshot.elapsed = start.elapsed();
+            stats.snapshot.bytes = download_snapshot(&mut observer, &id).await?;
+            stats.snapshot.duration = start.elapsed();
             (observer.fetch_offset, observer.last_epoch) = (id.end_offset, id.epoch);
             start = Instant::now();
             continue;
@@ -61,18 +61,19 @@ pub(crate) async fn catch_up(
         let mut records = partition.records.unwrap_or_default();
         while let Some((batch, end)) = next_batch(&mut records) {
             stats.log.bytes += batch.len();
-            (observer.fetch_offset, observer.last_epoch) = (end, super::observer::epoch_of(&batch));
+            (observer.fetch_offset, observer.last_epoch) =
+                (end, super::observer::batch_epoch(&batch));
         }
         observer.high_watermark = partition.high_watermark;
         if observer.fetch_offset >= partition.high_watermark {
-            stats.log.elapsed = start.elapsed();
+            stats.log.duration = start.elapsed();
             return Ok(stats);
         }
     }
 }
 
 /// Reads a whole snapshot; gives its size.
-async fn download(observer: &mut Observer, id: &SnapshotId) -> Result<usize> {
+async fn download_snapshot(observer: &mut Observer, id: &SnapshotId) -> Result<usize> {
     let mut position = 0;
     loop {
         let snapshot_id = WantedId::default().with_end_offset(id.end_offset).with_epoch(id.epoch);
@@ -88,7 +89,7 @@ async fn download(observer: &mut Observer, id: &SnapshotId) -> Result<usize> {
             .with_replica_id(BrokerId(REPLICA))
             .with_max_bytes(observer.bytes_max)
             .with_topics(vec![topic]);
-        let response = observer.client.call(&request).await?;
+        let response = observer.client.call_api(&request).await?;
         check_error_code(response.error_code)?;
         let topic = response.topics.into_iter().next();
         let chunk = topic.and_then(|topic| topic.partitions.into_iter().next());

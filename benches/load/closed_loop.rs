@@ -23,7 +23,7 @@ pub(crate) struct LoadConfig {
 
 /// What came of it.
 pub(crate) struct LoadResult {
-    pub(crate) per_second: f64,
+    pub(crate) requests_per_second: f64,
     pub(crate) latencies: Samples,
 }
 
@@ -31,11 +31,11 @@ pub(crate) struct LoadResult {
 pub(crate) trait Job: Copy + Send + Sync + 'static {
     type Request: Request + Send + Sync;
     fn request(self, number: u64) -> Self::Request;
-    fn check(self, response: &<Self::Request as Request>::Response) -> Result<()>;
+    fn check_response(self, response: &<Self::Request as Request>::Response) -> Result<()>;
     /// The same before the answer is decoded, for those who know where to look: whatever the
     /// generator does is taken from the cores that it shares with the controller.
     fn check_body(self, mut body: Bytes, version: i16) -> Result<()> {
-        self.check(&<Self::Request as Request>::Response::decode(&mut body, version)?)
+        self.check_response(&<Self::Request as Request>::Response::decode(&mut body, version)?)
     }
 }
 
@@ -72,8 +72,8 @@ where
     };
     let result = tokio::time::timeout(config.duration + REQUEST_TIMEOUT, join_workers).await;
     result.context("answers stay out")??;
-    let per_second = latencies.len() as f64 / start.elapsed().as_secs_f64();
-    Ok(LoadResult { per_second, latencies })
+    let requests_per_second = latencies.len() as f64 / start.elapsed().as_secs_f64();
+    Ok(LoadResult { requests_per_second, latencies })
 }
 
 async fn run_worker<J: Job>(
@@ -93,10 +93,10 @@ async fn run_worker<J: Job>(
             if number >= sequence_end {
                 break;
             }
-            client.enqueue(&job.request(number))?;
+            client.enqueue_request(&job.request(number))?;
             in_flight.push_back(now);
         }
-        client.send().await?;
+        client.send_enqueued_requests().await?;
         if in_flight.is_empty() {
             return Ok(latencies);
         }

@@ -30,7 +30,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(5);
 pub(crate) struct FakeBrokers {
     brokers: Vec<Broker>,
     /// Those that send no heartbeat any more.
-    stopped: StoppedBrokers,
+    stopped_brokers: StoppedBrokers,
     heartbeat_task: JoinHandle<()>,
 }
 
@@ -64,10 +64,10 @@ pub(crate) async fn start_with_brokers<'a>(
     env: &'a Environment,
     subject: Subject,
     nodes: usize,
-    extra: &str,
+    extra_properties: &str,
     brokers: i32,
 ) -> Result<(Cluster<'a>, FakeBrokers)> {
-    let mut cluster = Cluster::start(env, subject, nodes, extra).await?;
+    let mut cluster = Cluster::start(env, subject, nodes, extra_properties).await?;
     let fake_brokers = FakeBrokers::register(&mut cluster, 1..=brokers).await?;
     Ok((cluster, fake_brokers))
 }
@@ -79,28 +79,28 @@ impl FakeBrokers {
         cluster: &mut Cluster<'_>,
         ids: RangeInclusive<i32>,
     ) -> Result<Self> {
-        let leader = cluster.leader().await?;
+        let leader = cluster.wait_for_leader().await?;
         let address = &cluster.nodes[leader].address;
         let groups = (0..REGISTRATION_CONNECTIONS)
-            .map(|first| ids.clone().skip(first).step_by(REGISTRATION_CONNECTIONS));
+            .map(|first_index| ids.clone().skip(first_index).step_by(REGISTRATION_CONNECTIONS));
         let registrations = groups.map(|group| register_group(address, &cluster.id, group));
         let mut brokers: Vec<Broker> = try_join_all(registrations).await?.concat();
         brokers.sort_unstable_by_key(|broker| broker.id);
         let addresses = cluster.nodes.iter().map(|node| node.address.clone()).collect();
-        let stopped = StoppedBrokers::default();
+        let stopped_brokers = StoppedBrokers::default();
         let heartbeat_task =
-            tokio::spawn(send_heartbeats(addresses, brokers.clone(), Arc::clone(&stopped)));
-        Ok(Self { brokers, stopped, heartbeat_task })
+            tokio::spawn(send_heartbeats(addresses, brokers.clone(), Arc::clone(&stopped_brokers)));
+        Ok(Self { brokers, stopped_brokers, heartbeat_task })
     }
 
     /// Sends a broker's last heartbeat now, and returns when it was sent.
     pub(crate) async fn stop_heartbeats(&self, broker: Broker, address: &str) -> Result<Instant> {
-        lock(&self.stopped).insert(broker.id);
+        lock_stopped_brokers(&self.stopped_brokers).insert(broker.id);
         let mut client = Client::connect(address).await?;
         // A heartbeat that was in flight when the broker stopped is ordered before this one.
         tokio::time::sleep(RETRY_DELAY).await;
         let sent_at = Instant::now();
-        check_error_code(client.call(&broker.heartbeat()).await?.error_code)?;
+        check_error_code(client.call_api(&broker.heartbeat()).await?.error_code)?;
         Ok(sent_at)
     }
 
@@ -130,26 +130,27 @@ async fn register_group(
     let mut client = Client::connect(address).await?;
     let mut brokers = Vec::new();
     for id in ids {
-        let request = registration(&client, id, cluster_id);
-        brokers.push(register(&mut client, &request).await?);
+        let request = registration_request(&client, id, cluster_id);
+        brokers.push(register_broker(&mut client, &request).await?);
     }
     for broker in &brokers {
-        unfence(&mut client, *broker).await?;
+        unfence_broker(&mut client, *broker).await?;
     }
     Ok(brokers)
 }
 
-fn registration(client: &Client, id: i32, cluster_id: &str) -> BrokerRegistrationRequest {
+fn registration_request(client: &Client, id: i32, cluster_id: &str) -> BrokerRegistrationRequest {
     let listener = Listener::default()
         .with_name(StrBytes::from_static_str("PLAINTEXT"))
         .with_host(StrBytes::from_static_str("127.0.0.1"))
         .with_port(30_000 + id as u16);
-    let features = client.versions().features().map(|(name, min, max)| {
-        Feature::default()
-            .with_name(name)
-            .with_min_supported_version(min)
-            .with_max_supported_version(max)
-    });
+    let features =
+        client.versions().supported_features().map(|(name, min_version, max_version)| {
+            Feature::default()
+                .with_name(name)
+                .with_min_supported_version(min_version)
+                .with_max_supported_version(max_version)
+        });
     BrokerRegistrationRequest::default()
         .with_broker_id(BrokerId(id))
         .with_cluster_id(StrBytes::from_string(cluster_id.to_owned()))
@@ -161,10 +162,13 @@ fn registration(client: &Client, id: i32, cluster_id: &str) -> BrokerRegistratio
 }
 
 /// A newly elected controller may briefly reject all requests.
-async fn register(client: &mut Client, request: &BrokerRegistrationRequest) -> Result<Broker> {
+async fn register_broker(
+    client: &mut Client,
+    request: &BrokerRegistrationRequest,
+) -> Result<Broker> {
     let mut error_code = 0;
     for _ in 0..ATTEMPTS_MAX {
-        let response = client.call(request).await?;
+        let response = client.call_api(request).await?;
         if response.error_code == 0 {
             return Ok(Broker { id: request.broker_id, epoch: response.broker_epoch });
         }
@@ -175,9 +179,9 @@ async fn register(client: &mut Client, request: &BrokerRegistrationRequest) -> R
     bail!("broker {} is not registered", request.broker_id.0)
 }
 
-async fn unfence(client: &mut Client, broker: Broker) -> Result<()> {
+async fn unfence_broker(client: &mut Client, broker: Broker) -> Result<()> {
     for _ in 0..ATTEMPTS_MAX {
-        let response = client.call(&broker.heartbeat()).await?;
+        let response = client.call_api(&broker.heartbeat()).await?;
         check_error_code(response.error_code)?;
         if !response.is_fenced {
             return Ok(());
@@ -188,19 +192,23 @@ async fn unfence(client: &mut Client, broker: Broker) -> Result<()> {
 }
 
 /// Keeps every session alive at whichever controller leads. Where none does, the sessions run.
-async fn send_heartbeats(addresses: Vec<String>, brokers: Vec<Broker>, stopped: StoppedBrokers) {
+async fn send_heartbeats(
+    addresses: Vec<String>,
+    brokers: Vec<Broker>,
+    stopped_brokers: StoppedBrokers,
+) {
     let mut client = None;
     loop {
         tokio::time::sleep(HEARTBEAT_INTERVAL / brokers.len() as u32).await;
         for broker in &brokers {
-            if lock(&stopped).contains(&broker.id) {
+            if lock_stopped_brokers(&stopped_brokers).contains(&broker.id) {
                 continue;
             }
             if client.is_none() {
                 client = connect_to_leader(&addresses).await;
             }
             let Some(connection) = &mut client else { break };
-            let response = connection.call(&broker.heartbeat()).await;
+            let response = connection.call_api(&broker.heartbeat()).await;
             if !response.is_ok_and(|response| response.error_code == 0) {
                 client = None;
                 break;
@@ -210,8 +218,8 @@ async fn send_heartbeats(addresses: Vec<String>, brokers: Vec<Broker>, stopped: 
     }
 }
 
-fn lock(stopped: &StoppedBrokers) -> MutexGuard<'_, BTreeSet<BrokerId>> {
-    stopped.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock_stopped_brokers(stopped_brokers: &StoppedBrokers) -> MutexGuard<'_, BTreeSet<BrokerId>> {
+    stopped_brokers.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 async fn connect_to_leader(addresses: &[String]) -> Option<Client> {

@@ -35,7 +35,7 @@ impl Figure {
 }
 
 /// The figure of this key.
-pub(crate) fn find(key: &str) -> &'static Figure {
+pub(crate) fn find_figure(key: &str) -> &'static Figure {
     let figure = TABLE.iter().find(|figure| figure.key == key);
     figure.unwrap_or_else(|| panic!("{key} is not in the table of figures"))
 }

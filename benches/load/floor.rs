@@ -16,7 +16,7 @@ use crate::stats::Samples;
 const WRITE_BYTES: usize = 200;
 
 /// Appends and syncs so many times, in the directory where the subjects keep their data.
-pub(crate) fn measure(directory: &Path, count: usize) -> Result<Samples> {
+pub(crate) fn measure_disk_sync(directory: &Path, count: usize) -> Result<Samples> {
     let mut log = Log::create(directory, 0)?;
     let mut samples = Samples::default();
     for _ in 0..count {

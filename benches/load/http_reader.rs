@@ -32,8 +32,8 @@ impl ResponseSummary {
     /// The number that follows the first occurrence of this text at the beginning of the body.
     pub(crate) fn number_after(&self, text: &str) -> Option<u64> {
         let prefix = String::from_utf8_lossy(&self.prefix);
-        let (_, rest) = prefix.split_once(text)?;
-        rest.split(|character: char| !character.is_ascii_digit()).next()?.parse().ok()
+        let (_, remaining_text) = prefix.split_once(text)?;
+        remaining_text.split(|character: char| !character.is_ascii_digit()).next()?.parse().ok()
     }
 
     /// An error unless the status is 200.

@@ -61,8 +61,8 @@ impl HostileClients {
 
     /// An error if one of them has given up.
     pub(crate) fn ensure_running(&mut self) -> Result<()> {
-        let finished = self.0.try_join_next();
-        ensure!(finished.is_none(), "a hostile client has stopped: {finished:?}");
+        let finished_task = self.0.try_join_next();
+        ensure!(finished_task.is_none(), "a hostile client has stopped: {finished_task:?}");
         Ok(())
     }
 }

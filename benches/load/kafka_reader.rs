@@ -12,7 +12,7 @@ const BUFFER_BYTES: usize = 256 * 1024;
 
 /// The frame of a request, in the newest version that both sides know.
 pub(crate) fn encode_frame<R: Request>(request: &R, versions: &Versions) -> Result<Vec<u8>> {
-    let (_, version_max) = versions.range(R::KEY).context("the API is not served")?;
+    let (_, version_max) = versions.version_range(R::KEY).context("the API is not served")?;
     let version = version_max.min(R::VERSIONS.max);
     let header =
         RequestHeader::default().with_request_api_key(R::KEY).with_request_api_version(version);

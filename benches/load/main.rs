@@ -51,7 +51,7 @@ use clap::Parser;
 use testkit::foreground;
 
 fn main() -> ExitCode {
-    match foreground::run(plan::Plan::parse().execute()) {
+    match foreground::run_single_threaded(plan::Plan::parse().execute()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("bench: {error:#}");

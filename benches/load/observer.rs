@@ -37,12 +37,12 @@ pub(crate) struct Observer {
     pub(crate) high_watermark: i64,
     pub(crate) bytes_max: i32,
     /// Batches that arrived before they were committed, with their end offsets.
-    uncommitted: Vec<(i64, Bytes)>,
+    uncommitted_batches: Vec<(i64, Bytes)>,
 }
 
 impl Observer {
     /// Follows the log from its end on. One Fetch is under way when this returns.
-    pub(crate) async fn follow(address: &str, cluster_id: &str, replica: i32) -> Result<Self> {
+    pub(crate) async fn follow_log(address: &str, cluster_id: &str, replica: i32) -> Result<Self> {
         let mut observer = Self::connect(address, cluster_id, replica, MAX_BYTES).await?;
         let state = quorum_state(address).await?;
         (observer.fetch_offset, observer.high_watermark) =
@@ -69,7 +69,7 @@ impl Observer {
             fetch_offset: 0,
             high_watermark: 0,
             bytes_max,
-            uncommitted: Vec::new(),
+            uncommitted_batches: Vec::new(),
         })
     }
 
@@ -77,7 +77,7 @@ impl Observer {
     /// crowd of observers does not ask while the last of them still waits.
     pub(crate) async fn wait_for_record(&mut self, bytes: &[u8]) -> Result<Instant> {
         for _ in 0..FETCHES_MAX {
-            let batches = self.receive_committed().await?;
+            let batches = self.receive_committed_batches().await?;
             let arrived_at = Instant::now();
             let contains_bytes =
                 |batch: &Bytes| batch.windows(bytes.len()).any(|window| window == bytes);
@@ -109,25 +109,26 @@ impl Observer {
             .with_max_wait_ms(MAX_WAIT_MS)
             .with_max_bytes(self.bytes_max)
             .with_topics(vec![topic]);
-        self.client.enqueue(&request)?;
-        self.client.send().await
+        self.client.enqueue_request(&request)?;
+        self.client.send_enqueued_requests().await
     }
 
     /// Takes the answer in, and gives back the batches that are known to be committed by now.
-    pub(crate) async fn receive_committed(&mut self) -> Result<Vec<Bytes>> {
+    pub(crate) async fn receive_committed_batches(&mut self) -> Result<Vec<Bytes>> {
         let partition = self.receive_response().await?;
         self.handle_response(partition);
         let high_watermark = self.high_watermark;
-        let (committed, uncommitted) = std::mem::take(&mut self.uncommitted)
-            .into_iter()
-            .partition(|(end, _)| *end <= high_watermark);
-        self.uncommitted = uncommitted;
-        Ok(committed.into_iter().map(|(_, batch)| batch).collect())
+        let (committed_batches, uncommitted_batches) =
+            std::mem::take(&mut self.uncommitted_batches)
+                .into_iter()
+                .partition(|(end, _)| *end <= high_watermark);
+        self.uncommitted_batches = uncommitted_batches;
+        Ok(committed_batches.into_iter().map(|(_, batch)| batch).collect())
     }
 
     /// The answer to the Fetch under way.
     pub(crate) async fn receive_response(&mut self) -> Result<PartitionData> {
-        let response = self.client.receive::<FetchRequest>().await?;
+        let response = self.client.receive_response::<FetchRequest>().await?;
         check_error_code(response.error_code)?;
         let topic = response.responses.into_iter().next();
         let partition = topic.and_then(|topic| topic.partitions.into_iter().next());
@@ -142,8 +143,8 @@ impl Observer {
         let mut bytes = partition.records.unwrap_or_default();
         while let Some((batch, end)) = next_batch(&mut bytes) {
             self.fetch_offset = end;
-            self.last_epoch = epoch_of(&batch);
-            self.uncommitted.push((end, batch));
+            self.last_epoch = batch_epoch(&batch);
+            self.uncommitted_batches.push((end, batch));
         }
     }
 }
@@ -161,7 +162,7 @@ pub(crate) fn next_batch(bytes: &mut Bytes) -> Option<(Bytes, i64)> {
 }
 
 /// The term in which a batch was written.
-pub(crate) fn epoch_of(batch: &Bytes) -> i32 {
+pub(crate) fn batch_epoch(batch: &Bytes) -> i32 {
     // Behind base offset and length.
     (&batch[12..]).get_i32()
 }

@@ -165,7 +165,7 @@ impl Plan {
         stages.retain(|stage| !self.report && (self.only.is_empty() || self.only.contains(stage)));
         let subjects = self.subject.subjects();
         if self.write {
-            write_docs::check(&stages, subjects, &results)?;
+            write_docs::check_docs_writable(&stages, subjects, &results)?;
         }
         if !self.report {
             ensure!(
@@ -174,10 +174,10 @@ impl Plan {
                 self.kafka_libs.display()
             );
             results.set_machine(Machine::detect(&env, &self.kafka_libs, self.quick)?);
-            self.measure(&stages, &env, &mut results).await?;
+            self.measure_stages(&stages, &env, &mut results).await?;
         }
         if self.write {
-            write_docs::write(&results)?;
+            write_docs::write_pages(&results)?;
         }
         if !self.report && !self.write {
             results = results.select(&stages, subjects);
@@ -191,7 +191,7 @@ impl Plan {
         Ok(())
     }
 
-    async fn measure(
+    async fn measure_stages(
         &self,
         stages: &[Stage],
         env: &Environment,
@@ -200,7 +200,8 @@ impl Plan {
         process::raise_open_file_limit();
         let (start, workload) = (Instant::now(), self.workload());
         for group in stages.chunk_by(|a, b| a.shares_cluster() && b.shares_cluster()) {
-            stages::measure(group, self.subject.subjects(), env, &workload, results).await;
+            stages::measure_stage_group(group, self.subject.subjects(), env, &workload, results)
+                .await;
             results.save()?;
             eprintln!("{} s so far", start.elapsed().as_secs());
         }

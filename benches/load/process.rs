@@ -23,7 +23,7 @@ pub(crate) fn resident_mb(pid: u32) -> f64 {
     let kib = status
         .lines()
         .find_map(|line| line.strip_prefix("VmRSS:"))
-        .and_then(|rest| rest.trim().trim_end_matches(" kB").parse::<f64>().ok());
+        .and_then(|value_text| value_text.trim().trim_end_matches(" kB").parse::<f64>().ok());
     kib.map_or(f64::NAN, |kib| kib * 1024.0 / 1e6)
 }
 
@@ -32,9 +32,13 @@ pub(crate) fn resident_mb(pid: u32) -> f64 {
 pub(crate) fn cpu_seconds(pid: u32) -> f64 {
     let stat = read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     // The name may hold spaces; behind its parenthesis utime and stime are the 12th and 13th field.
-    let rest = stat.rsplit_once(')').map_or("", |(_, rest)| rest);
-    let ticks: Vec<f64> =
-        rest.split_whitespace().skip(11).take(2).filter_map(|field| field.parse().ok()).collect();
+    let stat_fields = stat.rsplit_once(')').map_or("", |(_, stat_fields)| stat_fields);
+    let ticks: Vec<f64> = stat_fields
+        .split_whitespace()
+        .skip(11)
+        .take(2)
+        .filter_map(|field| field.parse().ok())
+        .collect();
     match ticks[..] {
         [user, system] => (user + system) / TICKS_PER_SECOND,
         _ => f64::NAN,
@@ -45,9 +49,9 @@ pub(crate) fn cpu_seconds(pid: u32) -> f64 {
 pub(crate) async fn wait_until_idle(pid: u32, timeout: Duration) {
     let start = Instant::now();
     while start.elapsed() < timeout {
-        let before = cpu_seconds(pid);
+        let cpu_before = cpu_seconds(pid);
         tokio::time::sleep(IDLE_INTERVAL).await;
-        if cpu_seconds(pid) - before < IDLE_CPU_SECONDS_MAX {
+        if cpu_seconds(pid) - cpu_before < IDLE_CPU_SECONDS_MAX {
             return;
         }
     }
@@ -59,16 +63,16 @@ pub(crate) fn written_bytes(pid: u32) -> f64 {
     let bytes = io
         .lines()
         .find_map(|line| line.strip_prefix("write_bytes: "))
-        .and_then(|rest| rest.parse().ok());
+        .and_then(|value_text| value_text.parse().ok());
     bytes.unwrap_or(f64::NAN)
 }
 
 /// Lets this process hold as many descriptors as it may: a thousand brokers are as many sockets.
 pub(crate) fn raise_open_file_limit() {
     let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit { current: limit.maximum, ..limit };
+    let raised_limit = Rlimit { current: limit.maximum, ..limit };
     // Where raising is refused, connecting says so.
-    setrlimit(Resource::Nofile, raised).ok();
+    setrlimit(Resource::Nofile, raised_limit).ok();
 }
 
 /// What the files under a directory take on the disk, in MB; files that vanish meanwhile count nothing.
@@ -99,7 +103,7 @@ impl Machine {
         let model = cpuinfo
             .lines()
             .find_map(|line| line.strip_prefix("model name"))
-            .map_or("", |rest| rest.trim_start_matches([' ', '\t', ':']));
+            .map_or("", |value_text| value_text.trim_start_matches([' ', '\t', ':']));
         let kernel = read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
         let mut description = format!(
             "Measured on {} on {cores} cores {model}, Linux {}: {}.",
@@ -116,7 +120,7 @@ impl Machine {
 }
 
 fn versions(env: &Environment, kafka_libs: &Path) -> Result<String> {
-    let version = cluster::output(env.yakt().arg("--version"))?;
+    let version = cluster::command_output(env.yakt_command().arg("--version"))?;
     let mut text = version.lines().next().unwrap_or_default().replacen("yakt", "YAKt", 1);
     if let Some(commit) = first_line(Command::new("git").args(["rev-parse", "--short", "HEAD"])) {
         text.push_str(&format!(" with the benchmark of commit {commit}"));
@@ -145,6 +149,6 @@ fn first_line(command: &mut Command) -> Option<String> {
 /// The machine's load average of the last minute; 0 if it is not known.
 pub(crate) fn load_average() -> f64 {
     let text = read_to_string("/proc/loadavg").unwrap_or_default();
-    let first = text.split_whitespace().next();
-    first.and_then(|field| field.parse().ok()).unwrap_or_default()
+    let first_field = text.split_whitespace().next();
+    first_field.and_then(|field| field.parse().ok()).unwrap_or_default()
 }

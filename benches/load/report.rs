@@ -43,7 +43,7 @@ pub(crate) fn all_results(results: &Results) -> String {
             format!("{:.1}", result.load_average),
         ]
     });
-    text + &table(&["stage", "controller", "duration, s", "load average"], rows)
+    text + &markdown_table(&["stage", "controller", "duration, s", "load average"], rows)
 }
 
 /// A table of these figures. It has Apache's column if one of them was measured there.
@@ -60,15 +60,17 @@ pub(crate) fn figure_table(results: &Results, figures: &[&Figure]) -> String {
         ];
         cells[..columns].to_vec()
     });
-    table(&header[..columns], rows)
+    markdown_table(&header[..columns], rows)
 }
 
 fn value_cell(results: &Results, subject: Subject, figure: &Figure) -> String {
-    let values = results.values_of(subject, figure.key);
-    let min = number(values.iter().copied().fold(f64::INFINITY, f64::min), figure.digits);
-    let max = number(values.iter().copied().fold(f64::NEG_INFINITY, f64::max), figure.digits);
-    let median = number(median(&values), figure.digits);
-    if values.len() > 1 { format!("{median} ({min} to {max})") } else { median }
+    let values = results.figure_values(subject, figure.key);
+    let min_text =
+        format_number(values.iter().copied().fold(f64::INFINITY, f64::min), figure.digits);
+    let max_text =
+        format_number(values.iter().copied().fold(f64::NEG_INFINITY, f64::max), figure.digits);
+    let median = format_number(median(&values), figure.digits);
+    if values.len() > 1 { format!("{median} ({min_text} to {max_text})") } else { median }
 }
 
 fn ratio_cell(results: &Results, figure: &Figure) -> String {
@@ -80,7 +82,7 @@ fn ratio_cell(results: &Results, figure: &Figure) -> String {
         Better::Neither => f64::NAN,
     };
     if ratio.is_finite() && ratio > 0.0 {
-        number(ratio, usize::from(ratio < 10.0))
+        format_number(ratio, usize::from(ratio < 10.0))
     } else {
         String::new()
     }
@@ -88,43 +90,47 @@ fn ratio_cell(results: &Results, figure: &Figure) -> String {
 
 fn write_reads(text: &mut String, results: &Results) {
     let reads: Vec<&ReadResult> = results.stages.iter().flat_map(|result| &result.reads).collect();
-    let sizes = || reads.iter().map(|read| read.partitions);
-    let (Some(small), Some(large)) = (sizes().min(), sizes().max()) else { return };
+    let sizes = || reads.iter().map(|read_result| read_result.partitions);
+    let (Some(smallest_size), Some(largest_size)) = (sizes().min(), sizes().max()) else { return };
     let _ = write!(
         text,
         "\n## Reads\n\nEach cell has the values at {} and at {} partitions. A read is repeated for 0.1 s; a slow one up to \
          three times. Meanwhile another client sends AllocateProducerIds every 2 ms.\n\n",
-        number(small as f64, 0),
-        number(large as f64, 0)
+        format_number(smallest_size as f64, 0),
+        format_number(largest_size as f64, 0)
     );
     let mut names: Vec<&str> = Vec::new();
-    for read in &reads {
-        if !names.contains(&read.name.as_str()) {
-            names.push(&read.name);
+    for read_result in &reads {
+        if !names.contains(&read_result.name.as_str()) {
+            names.push(&read_result.name);
         }
     }
     let rows = names.into_iter().map(|name| {
         let cell = |value: fn(&ReadResult) -> f64| {
-            let values = [small, large].map(|size| {
-                let read = reads.iter().find(|read| read.name == name && read.partitions == size);
-                number(read.map_or(f64::NAN, |read| value(read)), 1)
+            let values = [smallest_size, largest_size].map(|size| {
+                let read_result = reads
+                    .iter()
+                    .find(|read_result| read_result.name == name && read_result.partitions == size);
+                format_number(read_result.map_or(f64::NAN, |read_result| value(read_result)), 1)
             });
             values.join(" / ")
         };
         vec![
             format!("`{name}`"),
-            cell(|read| read.first_ms),
-            cell(|read| read.median_ms),
-            cell(|read| read.longest_write_ms),
-            cell(|read| read.response_bytes.map_or(f64::NAN, |bytes| bytes as f64 / 1e3)),
+            cell(|read_result| read_result.first_ms),
+            cell(|read_result| read_result.median_ms),
+            cell(|read_result| read_result.longest_write_ms),
+            cell(|read_result| {
+                read_result.response_bytes.map_or(f64::NAN, |bytes| bytes as f64 / 1e3)
+            }),
         ]
     });
     let header = ["read", "first, ms", "median, ms", "longest write, ms", "response, kB"];
-    text.push_str(&table(&header, rows));
+    text.push_str(&markdown_table(&header, rows));
 }
 
 /// A Markdown table.
-pub(crate) fn table(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
+pub(crate) fn markdown_table(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
     let mut text = format!("| {} |\n|{}\n", header.join(" | "), " --- |".repeat(header.len()));
     for cells in rows {
         let _ = writeln!(text, "| {} |", cells.join(" | "));
@@ -133,7 +139,7 @@ pub(crate) fn table(header: &[&str], rows: impl Iterator<Item = Vec<String>>) ->
 }
 
 /// A value with so many digits after the point, and commas between thousands.
-pub(crate) fn number(value: f64, digits: usize) -> String {
+pub(crate) fn format_number(value: f64, digits: usize) -> String {
     if !value.is_finite() {
         return MISSING.to_owned();
     }

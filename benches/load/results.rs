@@ -54,7 +54,7 @@ pub(crate) struct ReadResult {
 }
 
 impl StageResult {
-    fn is_of(&self, stage: &str, subject: Subject) -> bool {
+    fn matches_stage_and_subject(&self, stage: &str, subject: Subject) -> bool {
         self.stage == stage && self.subject == subject.name()
     }
 }
@@ -94,12 +94,12 @@ impl Results {
     }
 
     pub(crate) fn has_stage(&self, stage: Stage, subject: Subject) -> bool {
-        self.stages.iter().any(|result| result.is_of(&stage.name(), subject))
+        self.stages.iter().any(|result| result.matches_stage_and_subject(&stage.name(), subject))
     }
 
     /// Discards the earlier results of this stage and subject.
     pub(crate) fn clear_stage(&mut self, stage: Stage, subject: Subject) {
-        self.stages.retain(|result| !result.is_of(&stage.name(), subject));
+        self.stages.retain(|result| !result.matches_stage_and_subject(&stage.name(), subject));
     }
 
     /// Assigns all that is recorded from now on to this stage.
@@ -108,9 +108,10 @@ impl Results {
         self.current_stage = stage.name();
     }
 
-    fn current(&mut self, subject: Subject) -> &mut StageResult {
+    fn current_stage_result(&mut self, subject: Subject) -> &mut StageResult {
         let stage = &self.current_stage;
-        let index = self.stages.iter().position(|result| result.is_of(stage, subject));
+        let index =
+            self.stages.iter().position(|result| result.matches_stage_and_subject(stage, subject));
         let index = index.unwrap_or_else(|| {
             self.stages.push(StageResult {
                 stage: stage.clone(),
@@ -124,22 +125,22 @@ impl Results {
 
     /// Adds the value of one run.
     pub(crate) fn record(&mut self, subject: Subject, key: &str, value: f64) {
-        let figure = figures::find(key);
+        let figure = figures::find_figure(key);
         if !value.is_finite() {
             return self.record_failure(subject, format!("no value for {}", figure.description));
         }
         eprintln!("  {}: {}: {value:.*}", subject.name(), figure.description, figure.digits);
-        self.current(subject).values.push((key.to_owned(), value));
+        self.current_stage_result(subject).values.push((key.to_owned(), value));
     }
 
-    pub(crate) fn record_read(&mut self, read: ReadResult) {
-        let ReadResult { name, median_ms, longest_write_ms, .. } = &read;
+    pub(crate) fn record_read(&mut self, read_result: ReadResult) {
+        let ReadResult { name, median_ms, longest_write_ms, .. } = &read_result;
         eprintln!("  {name}: {median_ms:.1} ms, longest write {longest_write_ms:.1} ms");
-        self.current(Subject::Yakt).reads.push(read);
+        self.current_stage_result(Subject::Yakt).reads.push(read_result);
     }
 
     pub(crate) fn record_duration(&mut self, subject: Subject, duration: Duration) {
-        let result = self.current(subject);
+        let result = self.current_stage_result(subject);
         result.seconds += duration.as_secs_f64();
         result.load_average = process::load_average();
     }
@@ -147,12 +148,12 @@ impl Results {
     /// Notes that something could not be measured.
     pub(crate) fn record_failure(&mut self, subject: Subject, reason: String) {
         eprintln!("  {}: FAILED: {reason}", subject.name());
-        self.current(subject).failures.push(reason);
+        self.current_stage_result(subject).failures.push(reason);
     }
 
     /// Adds a sentence that is needed to read YAKt's figures, once.
     pub(crate) fn add_remark(&mut self, remark: String) {
-        let remarks = &mut self.current(Subject::Yakt).remarks;
+        let remarks = &mut self.current_stage_result(Subject::Yakt).remarks;
         if !remarks.contains(&remark) {
             remarks.push(remark);
         }
@@ -160,15 +161,15 @@ impl Results {
 
     /// The names of the stages with a failure.
     pub(crate) fn failed_stages(&self) -> Vec<&str> {
-        let failed = self.stages.iter().filter(|result| !result.failures.is_empty());
-        let mut names: Vec<&str> = failed.map(|result| result.stage.as_str()).collect();
+        let failed_results = self.stages.iter().filter(|result| !result.failures.is_empty());
+        let mut names: Vec<&str> = failed_results.map(|result| result.stage.as_str()).collect();
         names.sort_unstable();
         names.dedup();
         names
     }
 
     /// The values of all runs.
-    pub(crate) fn values_of(&self, subject: Subject, key: &str) -> Vec<f64> {
+    pub(crate) fn figure_values(&self, subject: Subject, key: &str) -> Vec<f64> {
         let results = self.stages.iter().filter(|result| result.subject == subject.name());
         let values = results.flat_map(|result| &result.values);
         values.filter(|(value_key, _)| value_key == key).map(|(_, value)| *value).collect()
@@ -176,6 +177,6 @@ impl Results {
 
     /// The median of all runs; not a number if the figure was not measured.
     pub(crate) fn median(&self, subject: Subject, key: &str) -> f64 {
-        median(&self.values_of(subject, key))
+        median(&self.figure_values(subject, key))
     }
 }

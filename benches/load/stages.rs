@@ -124,7 +124,7 @@ impl Stage {
     }
 
     /// How often the stage starts its controllers.
-    fn runs(self, subject: Subject, workload: &Workload) -> u32 {
+    fn run_count(self, subject: Subject, workload: &Workload) -> u32 {
         match (self, subject) {
             (Self::Start, _) | (Self::BrokerCrash, Subject::Yakt) => workload.runs,
             // These repeat their measurements themselves.
@@ -136,7 +136,7 @@ impl Stage {
 }
 
 /// Measures one stage, or several that share a cluster, and replaces their results. Failures are recorded there.
-pub(crate) async fn measure(
+pub(crate) async fn measure_stage_group(
     stages: &[Stage],
     subjects: &[Subject],
     env: &Environment,
@@ -150,21 +150,23 @@ pub(crate) async fn measure(
         return;
     }
     if stage.shares_cluster() {
-        return Box::pin(large::measure(stages, env, workload, results)).await;
+        return Box::pin(large::measure_large_cluster(stages, env, workload, results)).await;
     }
     results.enter_stage(stage);
     for subject in &subjects {
         results.clear_stage(stage, *subject);
     }
     if stage == Stage::Idle {
-        return idle::measure(&subjects, env, workload, results).await;
+        return idle::measure_idle_usage(&subjects, env, workload, results).await;
     }
     // The subjects alternate, so that a change of the machine's speed affects both.
-    for run in 0..workload.runs {
-        for &subject in subjects.iter().filter(|subject| run < stage.runs(**subject, workload)) {
+    for run_index in 0..workload.runs {
+        for &subject in
+            subjects.iter().filter(|subject| run_index < stage.run_count(**subject, workload))
+        {
             let start = Instant::now();
-            let work = Box::pin(measure_one(stage, subject, env, workload, results));
-            if let Err(error) = run_guarded(work, workload).await {
+            let work = Box::pin(measure_stage(stage, subject, env, workload, results));
+            if let Err(error) = run_catching_panic_and_timeout(work, workload).await {
                 results.record_failure(subject, format!("{error:#}"));
             }
             results.record_duration(subject, start.elapsed());
@@ -173,7 +175,10 @@ pub(crate) async fn measure(
 }
 
 /// Turns a panic or a hang of the work into an error.
-async fn run_guarded(work: impl Future<Output = Result<()>>, workload: &Workload) -> Result<()> {
+async fn run_catching_panic_and_timeout(
+    work: impl Future<Output = Result<()>>,
+    workload: &Workload,
+) -> Result<()> {
     let work = AssertUnwindSafe(work).catch_unwind();
     let result = tokio::time::timeout(STAGE_TIMEOUT + workload.steady_duration, work).await;
     // A stage with TLS that was ended early has left its connector.
@@ -181,7 +186,7 @@ async fn run_guarded(work: impl Future<Output = Result<()>>, workload: &Workload
     result.context("the stage timed out")?.map_err(|_| anyhow!("the stage panicked"))?
 }
 
-async fn measure_one(
+async fn measure_stage(
     stage: Stage,
     subject: Subject,
     env: &Environment,
@@ -189,24 +194,24 @@ async fn measure_one(
     results: &mut Results,
 ) -> Result<()> {
     match stage {
-        Stage::Start => restart::measure(subject, env, workload, results).await,
-        Stage::Load => load::measure(subject, env, workload, results).await,
+        Stage::Start => restart::measure_restart(subject, env, workload, results).await,
+        Stage::Load => load::measure_single_node(subject, env, workload, results).await,
         Stage::Three => load::measure_three_nodes(subject, env, workload, results).await,
-        Stage::Propagate => propagate::measure(subject, env, workload, results).await,
-        Stage::Scale => scale::measure(subject, env, workload, results).await,
-        Stage::History => history::measure(subject, env, workload, results).await,
-        Stage::Fencing => fencing::measure(subject, env, results).await,
-        Stage::Heartbeats => heartbeats::measure(subject, env, workload, results).await,
-        Stage::Locked => tls_load::measure(subject, env, workload, results).await,
-        Stage::Hostile => hostile::measure(subject, env, workload, results).await,
-        Stage::Failover => failover::measure(subject, env, workload, results).await,
-        Stage::BrokerCrash => broker_crash::measure(subject, env, results).await,
-        Stage::Lan => failover::measure_lan(env, workload, results).await,
-        Stage::Backup => backup::measure(env, workload, results).await,
-        Stage::Switch => migration::measure(env, results).await,
-        Stage::Moves => moves::measure(env, workload, results).await,
-        Stage::Policy => policy::measure(env, workload, results).await,
-        Stage::CanStop => maintenance::measure(env, workload, results).await,
+        Stage::Propagate => propagate::measure_propagation(subject, env, workload, results).await,
+        Stage::Scale => scale::measure_scaling(subject, env, workload, results).await,
+        Stage::History => history::measure_history(subject, env, workload, results).await,
+        Stage::Fencing => fencing::measure_fencing(subject, env, results).await,
+        Stage::Heartbeats => heartbeats::measure_heartbeats(subject, env, workload, results).await,
+        Stage::Locked => tls_load::measure_tls_load(subject, env, workload, results).await,
+        Stage::Hostile => hostile::measure_hostile_clients(subject, env, workload, results).await,
+        Stage::Failover => failover::measure_failover(subject, env, workload, results).await,
+        Stage::BrokerCrash => broker_crash::measure_broker_crash(subject, env, results).await,
+        Stage::Lan => failover::measure_lan_failover(env, workload, results).await,
+        Stage::Backup => backup::measure_backup(env, workload, results).await,
+        Stage::Switch => migration::measure_migration(env, results).await,
+        Stage::Moves => moves::measure_partition_moves(env, workload, results).await,
+        Stage::Policy => policy::measure_policy(env, workload, results).await,
+        Stage::CanStop => maintenance::measure_maintenance_checks(env, workload, results).await,
         Stage::Idle
         | Stage::Past
         | Stage::Deltas

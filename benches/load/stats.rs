@@ -11,8 +11,8 @@ impl Samples {
         self.0.push(duration);
     }
 
-    pub(crate) fn append(&mut self, mut other: Self) {
-        self.0.append(&mut other.0);
+    pub(crate) fn append(&mut self, mut other_samples: Self) {
+        self.0.append(&mut other_samples.0);
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -22,10 +22,10 @@ impl Samples {
     /// The smallest value that at least so much of the samples (0 to 1) do not exceed, in
     /// milliseconds; not a number if there is none.
     pub(crate) fn quantile_ms(&self, quantile: f64) -> f64 {
-        let mut sorted = self.0.clone();
-        sorted.sort_unstable();
-        let rank = (quantile * sorted.len() as f64).ceil() as usize;
-        let sample = sorted.get(rank.saturating_sub(1));
+        let mut sorted_samples = self.0.clone();
+        sorted_samples.sort_unstable();
+        let rank = (quantile * sorted_samples.len() as f64).ceil() as usize;
+        let sample = sorted_samples.get(rank.saturating_sub(1));
         sample.map_or(f64::NAN, |duration| duration.as_secs_f64() * 1e3)
     }
 }
@@ -38,11 +38,13 @@ impl FromIterator<Duration> for Samples {
 
 /// The middle value, or the mean of the middle two; not a number if there is none.
 pub(crate) fn median(values: &[f64]) -> f64 {
-    let mut sorted = values.to_vec();
-    sorted.sort_unstable_by(f64::total_cmp);
-    let middle = sorted.len() / 2;
-    match sorted.get(middle) {
-        Some(upper) if sorted.len().is_multiple_of(2) => (sorted[middle - 1] + upper) / 2.0,
+    let mut sorted_values = values.to_vec();
+    sorted_values.sort_unstable_by(f64::total_cmp);
+    let middle = sorted_values.len() / 2;
+    match sorted_values.get(middle) {
+        Some(upper) if sorted_values.len().is_multiple_of(2) => {
+            (sorted_values[middle - 1] + upper) / 2.0
+        }
         Some(value) => *value,
         None => f64::NAN,
     }

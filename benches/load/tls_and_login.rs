@@ -41,8 +41,9 @@ impl SecuredSetup {
             key_store.display(),
             trust_store.display()
         );
-        let parsed = parse_properties(properties.as_bytes())?;
-        let (listener, keys) = listener_security::of_broker(&parsed).map_err(anyhow::Error::msg)?;
+        let parsed_properties = parse_properties(properties.as_bytes())?;
+        let (listener, keys) =
+            listener_security::of_broker(&parsed_properties).map_err(anyhow::Error::msg)?;
         let security = ConnectionSecurity::to_dial(listener, &keys).context("a client's keys")?;
         let connector: Connector =
             Arc::new(move |address| Box::pin(connect(security.clone(), address)));

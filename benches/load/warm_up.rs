@@ -8,18 +8,18 @@ const STEADY_ROUNDS: usize = 4;
 /// The lowest latency of each kind of request, round by round.
 #[derive(Default)]
 pub(crate) struct WarmUp {
-    lowest: Vec<f64>,
+    lowest_latencies: Vec<f64>,
     steady_rounds: usize,
 }
 
 impl WarmUp {
     /// Notes the latencies of a round, always in the same order.
     pub(crate) fn record_round(&mut self, latencies: &[f64]) {
-        self.lowest.resize(latencies.len(), f64::INFINITY);
+        self.lowest_latencies.resize(latencies.len(), f64::INFINITY);
         self.steady_rounds += 1;
-        for (lowest, latency) in self.lowest.iter_mut().zip(latencies) {
-            if *latency < *lowest * IMPROVEMENT_RATIO {
-                (*lowest, self.steady_rounds) = (*latency, 0);
+        for (lowest_latency, latency) in self.lowest_latencies.iter_mut().zip(latencies) {
+            if *latency < *lowest_latency * IMPROVEMENT_RATIO {
+                (*lowest_latency, self.steady_rounds) = (*latency, 0);
             }
         }
     }

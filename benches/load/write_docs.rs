@@ -7,7 +7,7 @@ use clap::ValueEnum;
 use testkit::cluster::Subject;
 
 use crate::figures;
-use crate::report::{self, number};
+use crate::report::{self, format_number};
 use crate::results::{APACHE, Results};
 use crate::stages::{Stage, scale};
 
@@ -36,8 +36,8 @@ const TABLES: &[(&str, &str, &[&str])] = &[
 /// A generated part of a page: all that stands between two fixed texts.
 struct Passage {
     page: &'static str,
-    before: String,
-    after: String,
+    start_marker: String,
+    end_marker: String,
     text: String,
 }
 
@@ -45,53 +45,63 @@ impl Passage {
     fn block(page: &'static str, name: &str, text: &str) -> Self {
         Self {
             page,
-            before: format!("<!-- {name}: written by scripts/bench --write -->\n"),
-            after: format!("<!-- end of {name} -->"),
+            start_marker: format!("<!-- {name}: written by scripts/bench --write -->\n"),
+            end_marker: format!("<!-- end of {name} -->"),
             text: format!("\n{}\n\n", text.trim_end()),
         }
     }
 
-    fn value(page: &'static str, before: &str, value: f64, after: &str) -> Self {
-        Self { page, before: before.to_owned(), after: after.to_owned(), text: number(value, 0) }
+    fn value(page: &'static str, start_marker: &str, value: f64, end_marker: &str) -> Self {
+        Self {
+            page,
+            start_marker: start_marker.to_owned(),
+            end_marker: end_marker.to_owned(),
+            text: format_number(value, 0),
+        }
     }
 
     /// The page with the new text of this passage.
     fn updated_page(&self) -> Result<String> {
-        let Self { page, before, after, text } = self;
-        let old = std::fs::read_to_string(path(page)).context(*page)?;
-        let parts = old.split_once(before).and_then(|(head, rest)| {
-            let (old_text, tail) = rest.split_once(after)?;
+        let Self { page, start_marker, end_marker, text } = self;
+        let old_page = std::fs::read_to_string(page_path(page)).context(*page)?;
+        let parts = old_page.split_once(start_marker).and_then(|(head, remaining_text)| {
+            let (old_text, tail) = remaining_text.split_once(end_marker)?;
             // A value is one word.
-            (before.ends_with('\n') || !old_text.contains(' ')).then_some((head, tail))
+            (start_marker.ends_with('\n') || !old_text.contains(' ')).then_some((head, tail))
         });
-        let (head, tail) = parts.with_context(|| format!("{page} lacks {before:?} … {after:?}"))?;
-        Ok(format!("{head}{before}{text}{after}{tail}"))
+        let (head, tail) =
+            parts.with_context(|| format!("{page} lacks {start_marker:?} … {end_marker:?}"))?;
+        Ok(format!("{head}{start_marker}{text}{end_marker}{tail}"))
     }
 }
 
 /// Fails before anything is measured if [`write`] would fail, or would lack a stage after these have run.
-pub(crate) fn check(stages: &[Stage], subjects: &[Subject], results: &Results) -> Result<()> {
+pub(crate) fn check_docs_writable(
+    stages: &[Stage],
+    subjects: &[Subject],
+    results: &Results,
+) -> Result<()> {
     let is_missing = |stage: &&Stage| {
         [Subject::Yakt, APACHE].into_iter().any(|subject| {
             let will_run = stages.contains(stage) && subjects.contains(&subject);
             stage.applies_to(subject) && !will_run && !results.has_stage(**stage, subject)
         })
     };
-    let missing = Stage::value_variants().iter().filter(is_missing);
-    let missing: Vec<String> = missing.map(|stage| stage.name()).collect();
+    let missing_stages = Stage::value_variants().iter().filter(is_missing);
+    let missing_stages: Vec<String> = missing_stages.map(|stage| stage.name()).collect();
     ensure!(
-        missing.is_empty(),
+        missing_stages.is_empty(),
         "--write needs all stages for both controllers, and {} lacks {}. Measure them, or name another file with --results",
         results.path().display(),
-        missing.join(",")
+        missing_stages.join(",")
     );
     passages(results).iter().try_for_each(|passage| passage.updated_page().map(drop))
 }
 
 /// Replaces all generated parts of the pages.
-pub(crate) fn write(results: &Results) -> Result<()> {
+pub(crate) fn write_pages(results: &Results) -> Result<()> {
     for passage in passages(results) {
-        std::fs::write(path(passage.page), passage.updated_page()?)?;
+        std::fs::write(page_path(passage.page), passage.updated_page()?)?;
     }
     Ok(())
 }
@@ -107,7 +117,7 @@ fn passages(results: &Results) -> Vec<Passage> {
         Passage::value(INSTALL, "1,000 idle brokers take ", heartbeat_percent, " %"),
     ];
     for (page, name, keys) in TABLES {
-        let figures: Vec<_> = keys.iter().map(|key| figures::find(key)).collect();
+        let figures: Vec<_> = keys.iter().map(|key| figures::find_figure(key)).collect();
         passages.push(Passage::block(page, name, &report::figure_table(results, &figures)));
     }
     passages
@@ -118,13 +128,16 @@ fn sizing_table(results: &Results) -> String {
     let sizes = scale::SIZES.into_iter().filter(|(_, size)| value(*size, "rss").is_finite());
     let rows = sizes.map(|(partitions, size)| {
         vec![
-            number(partitions as f64, 0),
-            format!("{} MB", number(resident_mb(results, size), 0)),
-            format!("{} MB", number(value(size, "disk").ceil(), 0)),
-            format!("{} s", number((value(size, "restart") * 10.0).ceil() / 10.0, 1)),
+            format_number(partitions as f64, 0),
+            format!("{} MB", format_number(resident_mb(results, size), 0)),
+            format!("{} MB", format_number(value(size, "disk").ceil(), 0)),
+            format!("{} s", format_number((value(size, "restart") * 10.0).ceil() / 10.0, 1)),
         ]
     });
-    report::table(&["partitions", "memory", "data on disk", "restart until the first write"], rows)
+    report::markdown_table(
+        &["partitions", "memory", "data on disk", "restart until the first write"],
+        rows,
+    )
 }
 
 /// The larger of the memory before and after a restart, rounded up to 5 MB.
@@ -133,6 +146,6 @@ fn resident_mb(results: &Results, size: &str) -> f64 {
     (value("rss").max(value("rss.again")) / 5.0).ceil() * 5.0
 }
 
-fn path(file: &str) -> PathBuf {
+fn page_path(file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(file)
 }

@@ -5,5 +5,5 @@ mod nodes;
 mod policy;
 
 pub use moves::change_moves;
-pub use nodes::{change_demotions, check_stop};
+pub use nodes::{change_demotions, fetch_stop_report};
 pub use policy::change_policy;

@@ -23,7 +23,9 @@ pub(crate) async fn send_to_cluster(
     controllers: &BootstrapControllers,
     change: &YaktRequest,
 ) -> Result<YaktResponse> {
-    let cluster = controllers.send_to_any(async |mut client| client.cluster().await).await;
+    let cluster = controllers
+        .send_to_any_controller(async |mut client| client.describe_cluster().await)
+        .await;
     let (cluster_id, leader) = cluster.context("no controller answers")?;
     let servers = leader.into_iter().chain(controllers.servers.iter().cloned()).collect();
     let controllers = BootstrapControllers { servers, security: controllers.security.clone() };

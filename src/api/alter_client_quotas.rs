@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::{WriteRequest, check_count, check_records, message};
+use super::{WriteRequest, check_element_count, check_record_count, message};
 use crate::image::{QuotaEntity, Quotas};
 use crate::records::{ClientQuotaRecord, Record};
 use crate::refusal::{self, Refusal};
@@ -24,24 +24,27 @@ use crate::rules::{Decision, DecisionContext};
 
 impl WriteRequest for AlterClientQuotasRequest {
     fn decide(&self, ctx: &DecisionContext<'_>) -> Result<Decision<Self::Response>, Refusal> {
-        check_count(self.entries.len())?;
+        check_element_count(self.entries.len())?;
         let mut outcomes: BTreeMap<QuotaEntity, Result<Vec<Record>, Refusal>> = BTreeMap::new();
         for entry in &self.entries {
-            let entity = entity(entry);
+            let entity = quota_entity(entry);
             let outcome = if outcomes.contains_key(&entity) {
-                Err(invalid(format!("Ignoring duplicate entity {}", format_entity(&entity))))
+                Err(invalid_request_error(format!(
+                    "Ignoring duplicate entity {}",
+                    format_entity(&entity)
+                )))
             } else {
-                alter(ctx, &entity, &entry.ops)
+                alter_quotas(ctx, &entity, &entry.ops)
             };
             outcomes.insert(entity, outcome);
         }
         let mut records = Vec::new();
         let mut results = Vec::new();
         for (entity, outcome) in outcomes {
-            results.push(result(&entity, outcome.as_ref().err()));
+            results.push(entry_result(&entity, outcome.as_ref().err()));
             records.extend(outcome.into_iter().flatten());
         }
-        check_records(&records)?;
+        check_record_count(&records)?;
         if self.validate_only {
             records.clear();
         }
@@ -50,14 +53,14 @@ impl WriteRequest for AlterClientQuotasRequest {
     }
 
     fn refuse(&self, refusal: &Refusal) -> Self::Response {
-        let entries = self.entries.iter().map(entity).collect::<BTreeSet<_>>();
-        let results = entries.iter().map(|entity| result(entity, Some(refusal)));
+        let entries = self.entries.iter().map(quota_entity).collect::<BTreeSet<_>>();
+        let results = entries.iter().map(|entity| entry_result(entity, Some(refusal)));
         AlterClientQuotasResponse::default().with_entries(results.collect())
     }
 }
 
 /// The entity of an entry. If a type is given twice, the last one counts.
-fn entity(entry: &EntryData) -> QuotaEntity {
+fn quota_entity(entry: &EntryData) -> QuotaEntity {
     let name = |text: &StrBytes| text.to_string();
     let parts = entry.entity.iter();
     let parts: BTreeMap<String, Option<String>> =
@@ -74,7 +77,7 @@ fn format_entity(QuotaEntity(parts): &QuotaEntity) -> String {
     format!("ClientQuotaEntity(entries={{{}}})", parts.join(", "))
 }
 
-fn result(
+fn entry_result(
     QuotaEntity(parts): &QuotaEntity,
     refusal: Option<&Refusal>,
 ) -> alter_client_quotas_response::EntryData {
@@ -90,14 +93,14 @@ fn result(
 }
 
 /// The records that change an entity's quotas; unchanged quotas need none.
-fn alter(
+fn alter_quotas(
     ctx: &DecisionContext<'_>,
     entity: &QuotaEntity,
     ops: &[OpData],
 ) -> Result<Vec<Record>, Refusal> {
-    let mut seen = BTreeSet::new();
-    if let Some(duplicate) = ops.iter().find(|op| !seen.insert(&op.key)) {
-        return Err(invalid(format!(
+    let mut seen_keys = BTreeSet::new();
+    if let Some(duplicate) = ops.iter().find(|op| !seen_keys.insert(&op.key)) {
+        return Err(invalid_request_error(format!(
             "Duplicate quota key {} not updating quota for this entity {}",
             duplicate.key,
             format_entity(entity)
@@ -105,25 +108,25 @@ fn alter(
     }
     let keys = quota_keys(entity)?;
     let no_quotas = Quotas::new();
-    let current = ctx.image.quota(entity);
-    let current = current.map_or(&no_quotas, |quotas| &quotas.value);
+    let current_quotas = ctx.image.quota(entity);
+    let current_quotas = current_quotas.map_or(&no_quotas, |quotas| &quotas.value);
     let mut records = Vec::new();
     for op in ops {
-        let before = current.get(&*op.key);
+        let old_value = current_quotas.get(&*op.key);
         let is_changed = if op.remove {
-            before.is_some()
+            old_value.is_some()
         } else {
-            check(keys, op)?;
-            before != Some(&op.value)
+            check_quota_op(keys, op)?;
+            old_value != Some(&op.value)
         };
         if is_changed {
-            records.push(record(entity, op).into());
+            records.push(quota_record(entity, op).into());
         }
     }
     Ok(records)
 }
 
-fn record(entity: &QuotaEntity, op: &OpData) -> ClientQuotaRecord {
+fn quota_record(entity: &QuotaEntity, op: &OpData) -> ClientQuotaRecord {
     let value = if op.remove { 0.0 } else { op.value };
     ClientQuotaRecord {
         entity: entity.to_data(),
@@ -157,28 +160,30 @@ const CONNECTION_KEYS: Keys = &[("connection_creation_rate", QuotaValueType::Int
 /// The quota keys of this entity, or an error if such an entity is not allowed.
 fn quota_keys(QuotaEntity(parts): &QuotaEntity) -> Result<Keys, Refusal> {
     if parts.is_empty() {
-        return Err(invalid("Invalid empty client quota entity".to_owned()));
+        return Err(invalid_request_error("Invalid empty client quota entity".to_owned()));
     }
     for (kind, name) in parts {
         if !QuotaEntity::is_part(kind) {
-            return Err(invalid(format!("Unhandled client quota entity type: {kind}")));
+            return Err(invalid_request_error(format!(
+                "Unhandled client quota entity type: {kind}"
+            )));
         }
         if name.as_deref() == Some("") {
-            return Err(invalid(format!("Empty {kind} not supported")));
+            return Err(invalid_request_error(format!("Empty {kind} not supported")));
         }
     }
     let Some((_, ip)) = parts.iter().find(|(kind, _)| kind == QuotaEntity::IP) else {
         return Ok(REQUEST_KEYS);
     };
     if parts.len() > 1 {
-        return Err(invalid(
+        return Err(invalid_request_error(
             "Invalid quota entity combination, IP entity shouldnot be combined with User or ClientId"
                 .to_owned(),
         ));
     }
     match ip.as_deref() {
         Some(ip) if !is_address(ip) => {
-            Err(invalid(format!("{ip} is not a valid IP or resolvable host.")))
+            Err(invalid_request_error(format!("{ip} is not a valid IP or resolvable host.")))
         }
         _ => Ok(CONNECTION_KEYS),
     }
@@ -188,28 +193,30 @@ fn is_address(text: &str) -> bool {
     text == "localhost" || text.parse::<IpAddr>().is_ok()
 }
 
-fn check(keys: Keys, op: &OpData) -> Result<(), Refusal> {
+fn check_quota_op(keys: Keys, op: &OpData) -> Result<(), Refusal> {
     let key = &op.key;
     let value = op.value;
     let Some((_, kind)) = keys.iter().find(|(known_key, _)| *known_key == &**key) else {
-        return Err(invalid(format!("Invalid configuration key {key}")));
+        return Err(invalid_request_error(format!("Invalid configuration key {key}")));
     };
     if !value.is_finite() {
-        return Err(invalid(format!("Quota {key} must be a finite number")));
+        return Err(invalid_request_error(format!("Quota {key} must be a finite number")));
     }
     if value <= 0.0 {
-        return Err(invalid(format!("Quota {key} must be greater than 0")));
+        return Err(invalid_request_error(format!("Quota {key} must be greater than 0")));
     }
-    let (max, name) = match kind {
+    let (max_value, name) = match kind {
         QuotaValueType::Double => return Ok(()),
         QuotaValueType::Int => (f64::from(i32::MAX), "an INT"),
         QuotaValueType::Long => (i64::MAX as f64, "a LONG"),
     };
-    if value > max {
-        return Err(invalid(format!("Proposed value for {key} is too large for {name}.")));
+    if value > max_value {
+        return Err(invalid_request_error(format!(
+            "Proposed value for {key} is too large for {name}."
+        )));
     }
     if value.fract() > FRACTION_MAX {
-        return Err(invalid(format!("{key} cannot be a fractional value.")));
+        return Err(invalid_request_error(format!("{key} cannot be a fractional value.")));
     }
     Ok(())
 }
@@ -217,7 +224,7 @@ fn check(keys: Keys, op: &OpData) -> Result<(), Refusal> {
 /// The largest allowed distance of an integer quota from a whole number.
 const FRACTION_MAX: f64 = 1e-6;
 
-fn invalid(text: String) -> Refusal {
+fn invalid_request_error(text: String) -> Refusal {
     refusal::invalid_request(text)
 }
 
@@ -233,7 +240,7 @@ mod tests {
 
     /// An entry as text: `user=alice client-id=* producer_byte_rate=7 request_percentage=-`; `*` is the
     /// default entity of the type, `-` removes the quota.
-    fn entry(text: &'static str) -> EntryData {
+    fn parse_entry(text: &'static str) -> EntryData {
         let mut entry = EntryData::default();
         for field in text.split(' ').filter(|field| !field.is_empty()) {
             let (name, value) = field.split_once('=').expect("name=value");
@@ -251,8 +258,8 @@ mod tests {
         entry
     }
 
-    fn request(entries: &[&'static str]) -> AlterClientQuotasRequest {
-        let entries = entries.iter().map(|text| entry(text));
+    fn quotas_request(entries: &[&'static str]) -> AlterClientQuotasRequest {
+        let entries = entries.iter().map(|text| parse_entry(text));
         AlterClientQuotasRequest::default().with_entries(entries.collect())
     }
 
@@ -272,9 +279,15 @@ mod tests {
 
     /// Checks the error codes of the entities, in the order of the request, and the written records.
     #[track_caller]
-    fn check(fixture: &mut TestCluster, entries: &[&'static str], codes: &[i16], written: &[&str]) {
-        let decision = fixture.decide(&request(entries), 1).expect("it is answered one by one");
-        let dry_run = request(entries).with_validate_only(true);
+    fn assert_alter_quotas(
+        fixture: &mut TestCluster,
+        entries: &[&'static str],
+        codes: &[i16],
+        expected_records: &[&str],
+    ) {
+        let decision =
+            fixture.decide(&quotas_request(entries), 1).expect("it is answered one by one");
+        let dry_run = quotas_request(entries).with_validate_only(true);
         let dry_run = fixture.decide(&dry_run, 1).expect("it is answered one by one");
         assert_eq!(
             (dry_run.response.clone(), dry_run.records),
@@ -284,27 +297,27 @@ mod tests {
             decision.response.entries.iter().map(|entry| entry.error_code).collect();
         assert_eq!(actual, codes, "{:?}", decision.response);
         let lines: Vec<_> = decision.records.iter().map(record_text).collect();
-        assert_eq!(lines, written);
-        fixture.apply(decision);
+        assert_eq!(lines, expected_records);
+        fixture.apply_decision(decision);
     }
 
     #[test]
     fn quotas_are_set_changed_and_removed() {
         let mut fixture = TestCluster::new();
         let two_quotas = "user=u client-id=c producer_byte_rate=100 controller_mutation_rate=5.5";
-        let written = [
+        let expected_records = [
             "client-id=c user=u producer_byte_rate=100",
             "client-id=c user=u controller_mutation_rate=5.5",
         ];
-        check(&mut fixture, &[two_quotas], &[0], &written);
-        check(&mut fixture, &[two_quotas], &[0], &[]);
-        check(
+        assert_alter_quotas(&mut fixture, &[two_quotas], &[0], &expected_records);
+        assert_alter_quotas(&mut fixture, &[two_quotas], &[0], &[]);
+        assert_alter_quotas(
             &mut fixture,
             &["client-id=c user=u producer_byte_rate=101 request_percentage=- nosuch_key=-"],
             &[0],
             &["client-id=c user=u producer_byte_rate=101"],
         );
-        check(
+        assert_alter_quotas(
             &mut fixture,
             &["client-id=c user=u producer_byte_rate=-", "user=* consumer_byte_rate=1"],
             &[0, 0],
@@ -312,7 +325,7 @@ mod tests {
         );
         for ip in ["ip=*", "ip=127.0.0.9", "ip=::1", "ip=localhost"] {
             let entry = format!("{ip} connection_creation_rate=10").leak();
-            check(&mut fixture, &[entry], &[0], &[entry]);
+            assert_alter_quotas(&mut fixture, &[entry], &[0], &[entry]);
         }
     }
 
@@ -355,37 +368,38 @@ mod tests {
         ] {
             let mut fixture = TestCluster::new();
             let decision =
-                fixture.decide(&request(&[entry]), 1).expect("it is answered one by one");
+                fixture.decide(&quotas_request(&[entry]), 1).expect("it is answered one by one");
             let text = decision.response.entries[0].error_message.as_deref();
             assert_eq!(text, Some(expected_message), "{entry}");
-            let valid = "user=z request_percentage=1";
-            check(&mut fixture, &[entry, valid], &[42, 0], &[valid]);
+            let valid_entry = "user=z request_percentage=1";
+            assert_alter_quotas(&mut fixture, &[entry, valid_entry], &[42, 0], &[valid_entry]);
         }
     }
 
     #[test]
     fn duplicate_entity_is_rejected() {
         let entries = ["user=u request_percentage=1", "user=u request_percentage=2"];
-        check(&mut TestCluster::new(), &entries, &[42], &[]);
+        assert_alter_quotas(&mut TestCluster::new(), &entries, &[42], &[]);
     }
 
     #[test]
     fn oversized_request_is_rejected() {
-        let oversized = AlterClientQuotasRequest::default().with_entries(
+        let oversized_request = AlterClientQuotasRequest::default().with_entries(
             (0..=RECORDS_PER_DECISION_MAX)
                 .map(|user| {
-                    let entry = entry("user=u request_percentage=1");
+                    let entry = parse_entry("user=u request_percentage=1");
                     let name = StrBytes::from_string(user.to_string());
                     let part = entry.entity[0].clone().with_entity_name(Some(name));
                     entry.with_entity(vec![part])
                 })
                 .collect(),
         );
-        let refusal = TestCluster::new().decide(&oversized, 1).expect_err("it is one too many");
+        let refusal =
+            TestCluster::new().decide(&oversized_request, 1).expect_err("it is one too many");
         assert_eq!(refusal.code(), 44);
-        assert_eq!(oversized.refuse(&refusal).entries.len(), RECORDS_PER_DECISION_MAX + 1);
+        assert_eq!(oversized_request.refuse(&refusal).entries.len(), RECORDS_PER_DECISION_MAX + 1);
         let no_op_result =
-            TestCluster::new().decide(&request(&["user=u"; REQUEST_ELEMENTS_MAX + 1]), 1);
+            TestCluster::new().decide(&quotas_request(&["user=u"; REQUEST_ELEMENTS_MAX + 1]), 1);
         assert_eq!(no_op_result.expect_err("it is looked at all the same").code(), 44);
     }
 }

@@ -10,7 +10,9 @@ use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::WriteRequest;
-use super::alter_configs_shared::{AlteredResource, alter_all, refuse_all, spelled_alike};
+use super::alter_configs_shared::{
+    AlteredResource, alter_resources, refuse_resources, spelled_alike,
+};
 use crate::ids::{ApiKey, ConfigKind};
 use crate::refusal::{self, Refusal};
 use crate::rules::configs::Overrides;
@@ -19,11 +21,11 @@ use crate::rules::{Decision, DecisionContext};
 
 impl WriteRequest for AlterConfigsRequest {
     fn decide(&self, ctx: &DecisionContext<'_>) -> Result<Decision<Self::Response>, Refusal> {
-        Ok(alter_all(ctx, &self.resources, self.validate_only)?.map(build_response))
+        Ok(alter_resources(ctx, &self.resources, self.validate_only)?.map(build_response))
     }
 
     fn refuse(&self, refusal: &Refusal) -> Self::Response {
-        build_response(refuse_all(&self.resources, refusal))
+        build_response(refuse_resources(&self.resources, refusal))
     }
 }
 
@@ -38,17 +40,21 @@ impl AlteredResource for AlterConfigsResource {
 
     spelled_alike!();
 
-    fn changes<'a>(
+    fn requested_changes<'a>(
         &'a self,
         _kind: ConfigKind,
-        existing: &Overrides<'a>,
+        existing_configs: &Overrides<'a>,
     ) -> Result<ConfigChanges<'a>, Refusal> {
         let configs = self.configs.iter();
-        let named: BTreeMap<&str, Option<String>> = configs
+        let named_configs: BTreeMap<&str, Option<String>> = configs
             .map(|config| (&*config.name, config.value.as_ref().map(|value| value.to_string())))
             .collect();
-        let unnamed = existing.keys().copied().filter(|key| !named.contains_key(key)).collect();
-        Ok(ConfigChanges { named, unnamed })
+        let omitted_keys = existing_configs
+            .keys()
+            .copied()
+            .filter(|key| !named_configs.contains_key(key))
+            .collect();
+        Ok(ConfigChanges { named: named_configs, unnamed: omitted_keys })
     }
     fn check_logger(&self, _ctx: &DecisionContext<'_>) -> Result<(), Refusal> {
         Err(refusal::invalid_request("Unexpected resource type BROKER_LOGGER."))
@@ -66,14 +72,20 @@ mod tests {
 
     /// Alters one resource of a cluster in which topic `t` and broker 1 have configurations.
     #[track_caller]
-    fn check(kind: i8, name: &str, configs: &[(&str, Option<&str>)], code: i16, written: &[&str]) {
+    fn assert_alter_configs(
+        kind: i8,
+        name: &str,
+        configs: &[(&str, Option<&str>)],
+        code: i16,
+        expected_records: &[&str],
+    ) {
         let topic = ConfigResource::topic("t");
         let fixture = TestCluster::new()
-            .brokers(1)
-            .topic("t", &[&[1]])
-            .config(topic.clone(), "flush.ms", "5")
-            .config(topic, "min.insync.replicas", "2")
-            .config(ConfigResource::broker(BrokerId(1)), "background.threads", "5");
+            .with_brokers(1)
+            .with_topic("t", &[&[1]])
+            .with_config(topic.clone(), "flush.ms", "5")
+            .with_config(topic, "min.insync.replicas", "2")
+            .with_config(ConfigResource::broker(BrokerId(1)), "background.threads", "5");
         let text = |text: &str| StrBytes::from_string(text.to_owned());
         let config = |(key, value): &(&str, Option<&str>)| {
             AlterableConfig::default().with_name(text(key)).with_value(value.map(text))
@@ -83,7 +95,7 @@ mod tests {
             .with_resource_name(text(name))
             .with_configs(configs.iter().map(config).collect());
         let request = AlterConfigsRequest::default().with_resources(vec![resource]);
-        let decision = request.decide(&fixture.ctx(2)).unwrap();
+        let decision = request.decide(&fixture.decision_context(2)).unwrap();
         let response = &decision.response.responses[0];
         assert_eq!(response.error_code, code, "{response:?}");
         let line = |record: &Record| match record {
@@ -93,29 +105,41 @@ mod tests {
             Record::ClearElr(clear_elr) => format!("clear {}", clear_elr.topic_name),
             other => panic!("{other:?}"),
         };
-        assert_eq!(decision.records.iter().map(line).collect::<Vec<_>>(), written);
+        assert_eq!(decision.records.iter().map(line).collect::<Vec<_>>(), expected_records);
     }
 
     #[test]
     fn omitted_configs_are_deleted() {
         let isr = ("min.insync.replicas", Some("2"));
-        check(2, "t", &[isr, ("flush.ms", Some("5"))], 0, &[]);
-        check(2, "t", &[isr, ("flush.ms", Some("6"))], 0, &["flush.ms=6"]);
-        check(2, "t", &[isr, ("flush.ms", None)], 0, &["flush.ms=!"]);
-        check(2, "t", &[isr, ("retention.ms", Some("7"))], 0, &["retention.ms=7", "flush.ms=!"]);
-        check(2, "t", &[], 0, &["flush.ms=!", "min.insync.replicas=!", "clear t"]);
-        check(4, "1", &[("background.threads", Some("5"))], 0, &["background.threads=5"]);
+        assert_alter_configs(2, "t", &[isr, ("flush.ms", Some("5"))], 0, &[]);
+        assert_alter_configs(2, "t", &[isr, ("flush.ms", Some("6"))], 0, &["flush.ms=6"]);
+        assert_alter_configs(2, "t", &[isr, ("flush.ms", None)], 0, &["flush.ms=!"]);
+        assert_alter_configs(
+            2,
+            "t",
+            &[isr, ("retention.ms", Some("7"))],
+            0,
+            &["retention.ms=7", "flush.ms=!"],
+        );
+        assert_alter_configs(2, "t", &[], 0, &["flush.ms=!", "min.insync.replicas=!", "clear t"]);
+        assert_alter_configs(
+            4,
+            "1",
+            &[("background.threads", Some("5"))],
+            0,
+            &["background.threads=5"],
+        );
     }
 
     #[test]
     fn invalid_alterations_are_rejected() {
         // The cluster has its own min.insync.replicas, which must stay while ELRs are enabled.
-        check(4, "", &[("a", Some("1"))], 40, &[]);
-        check(2, "t", &[("no.such.key", Some("1"))], 40, &[]);
-        check(2, "nosuch", &[], 3, &[]);
-        check(4, "99", &[], 102, &[]);
-        check(8, "3000", &[], 42, &[]);
-        check(77, "t", &[], 35, &[]);
+        assert_alter_configs(4, "", &[("a", Some("1"))], 40, &[]);
+        assert_alter_configs(2, "t", &[("no.such.key", Some("1"))], 40, &[]);
+        assert_alter_configs(2, "nosuch", &[], 3, &[]);
+        assert_alter_configs(4, "99", &[], 102, &[]);
+        assert_alter_configs(8, "3000", &[], 42, &[]);
+        assert_alter_configs(77, "t", &[], 35, &[]);
     }
 
     #[test]
@@ -123,7 +147,7 @@ mod tests {
         let logger =
             AlterConfigsResource::default().with_resource_type(8).with_resource_name("3000".into());
         let request = AlterConfigsRequest::default().with_resources(vec![logger.clone(), logger]);
-        let response = request.decide(&TestCluster::new().ctx(2)).unwrap().response;
+        let response = request.decide(&TestCluster::new().decision_context(2)).unwrap().response;
         let [row] = &response.responses[..] else { panic!("{response:?}") };
         assert_eq!(row.error_message.as_deref(), Some("Duplicate resource."));
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::protocol::StrBytes;
 
-use super::{check_count, check_records, message};
+use super::{check_element_count, check_record_count, message};
 use crate::ids::{ApiKey, ConfigKind, ConfigResource};
 use crate::records::Record;
 use crate::refusal::{self, Refusal};
@@ -40,16 +40,16 @@ pub(super) trait AlteredResource {
     const LOGGERS_MAY_REPEAT: bool;
 
     /// The row of the response, with Kafka's error code (0 for success) and message.
-    fn row(&self, code: i16, message: Option<StrBytes>) -> Self::Row;
+    fn response_row(&self, code: i16, message: Option<StrBytes>) -> Self::Row;
     /// The number of its type.
-    fn kind(&self) -> i8;
+    fn resource_type(&self) -> i8;
     /// Its name.
     fn name(&self) -> &StrBytes;
     /// The requested changes, given the keys that are set now.
-    fn changes<'a>(
+    fn requested_changes<'a>(
         &'a self,
         kind: ConfigKind,
-        existing: &Overrides<'a>,
+        existing_configs: &Overrides<'a>,
     ) -> Result<ConfigChanges<'a>, Refusal>;
     /// The result for a node's loggers.
     fn check_logger(&self, ctx: &DecisionContext<'_>) -> Result<(), Refusal>;
@@ -58,14 +58,14 @@ pub(super) trait AlteredResource {
 /// The methods that are the same for both requests.
 macro_rules! spelled_alike {
     () => {
-        fn row(&self, code: i16, message: Option<StrBytes>) -> Self::Row {
+        fn response_row(&self, code: i16, message: Option<StrBytes>) -> Self::Row {
             Self::Row::default()
                 .with_error_code(code)
                 .with_error_message(message)
                 .with_resource_type(self.resource_type)
                 .with_resource_name(self.resource_name.clone())
         }
-        fn kind(&self) -> i8 {
+        fn resource_type(&self) -> i8 {
             self.resource_type
         }
         fn name(&self) -> &StrBytes {
@@ -86,17 +86,17 @@ enum Occurrence {
 
 /// Checks every resource, and writes the changes unless the request only validates. In the response,
 /// duplicates and unknown types come first and loggers last.
-pub(super) fn alter_all<R: AlteredResource>(
+pub(super) fn alter_resources<R: AlteredResource>(
     ctx: &DecisionContext<'_>,
     resources: &[R],
     validate_only: bool,
 ) -> Result<Decision<Vec<R::Row>>, Refusal> {
-    check_count(resources.len())?;
+    check_element_count(resources.len())?;
     let mut occurrences: BTreeMap<(i8, &str), Occurrence> = BTreeMap::new();
     for resource in resources {
-        let may_repeat = resource.kind() == BROKER_LOGGER && R::LOGGERS_MAY_REPEAT;
+        let may_repeat = resource.resource_type() == BROKER_LOGGER && R::LOGGERS_MAY_REPEAT;
         let on_repeat = if may_repeat { Occurrence::Once } else { Occurrence::Duplicate };
-        let entry = occurrences.entry((resource.kind(), resource.name()));
+        let entry = occurrences.entry((resource.resource_type(), resource.name()));
         entry.and_modify(|occurrence| *occurrence = on_repeat).or_insert(Occurrence::Once);
     }
     let layers = ConfigLayers::of(ctx);
@@ -105,15 +105,15 @@ pub(super) fn alter_all<R: AlteredResource>(
     let topics = occurrences.keys().filter(|(kind, _)| *kind == ConfigKind::Topic as i8);
     let topics: BTreeSet<&str> = topics.map(|(_, name)| *name).collect();
     let mut records = vec![];
-    let mut malformed = vec![];
-    let mut checked = vec![];
+    let mut malformed_rows = vec![];
+    let mut checked_rows = vec![];
     let mut loggers = vec![];
     for resource in resources {
-        let code = resource.kind();
+        let code = resource.resource_type();
         let kind = ConfigKind::from_code(code);
         if kind.is_none() && code != BROKER_LOGGER {
             let refusal = refusal::unsupported_version(format!("Unknown resource type {code}."));
-            malformed.push(row(resource, Err(refusal)));
+            malformed_rows.push(outcome_row(resource, Err(refusal)));
             continue;
         }
         match occurrences.get_mut(&(code, &**resource.name())) {
@@ -121,46 +121,50 @@ pub(super) fn alter_all<R: AlteredResource>(
                 Some(kind) => {
                     let may_alter = authorizer
                         .check(AclOperation::AlterConfigs, acl_resource(code, resource.name()));
-                    let altered = may_alter.and_then(|()| {
-                        alter_one(ctx, resource, kind, &layers, &mut guard, &topics)
+                    let alter_result = may_alter.and_then(|()| {
+                        alter_resource(ctx, resource, kind, &layers, &mut guard, &topics)
                     });
-                    checked.push(row(
+                    checked_rows.push(outcome_row(
                         resource,
-                        altered.map(|new_records| records.extend(new_records)),
+                        alter_result.map(|new_records| records.extend(new_records)),
                     ));
                 }
-                None => loggers.push(row(resource, resource.check_logger(ctx))),
+                None => loggers.push(outcome_row(resource, resource.check_logger(ctx))),
             },
             Some(occurrence @ Occurrence::Duplicate) => {
                 *occurrence = Occurrence::Refused;
                 let refusal = refusal::invalid_request("Duplicate resource.");
-                malformed.push(row(resource, Err(refusal)));
+                malformed_rows.push(outcome_row(resource, Err(refusal)));
             }
             Some(Occurrence::Refused) | None => {}
         }
-        check_records(&records)?;
+        check_record_count(&records)?;
     }
     records.extend(alter::clear_elr(ctx, &records));
-    check_records(&records)?;
+    check_record_count(&records)?;
     if validate_only {
         records.clear();
     }
-    let rows = [malformed, checked, loggers].into_iter().flatten().collect();
-    Ok(guard.save_unless(validate_only, Decision::write(records, rows)))
+    let rows = [malformed_rows, checked_rows, loggers].into_iter().flatten().collect();
+    Ok(guard.save_unless_validate_only(validate_only, Decision::write(records, rows)))
 }
 
 /// The rows of the response if the whole request is refused.
-pub(super) fn refuse_all<R: AlteredResource>(resources: &[R], refusal: &Refusal) -> Vec<R::Row> {
-    let error_row = |resource| row(resource, Err(refusal.clone()));
+pub(super) fn refuse_resources<R: AlteredResource>(
+    resources: &[R],
+    refusal: &Refusal,
+) -> Vec<R::Row> {
+    let error_row = |resource| outcome_row(resource, Err(refusal.clone()));
     resources.iter().map(error_row).collect()
 }
 
-fn row<R: AlteredResource>(resource: &R, outcome: Result<(), Refusal>) -> R::Row {
+fn outcome_row<R: AlteredResource>(resource: &R, outcome: Result<(), Refusal>) -> R::Row {
     let refusal = outcome.err();
-    resource.row(refusal.as_ref().map_or(0, Refusal::code), refusal.as_ref().and_then(message))
+    resource
+        .response_row(refusal.as_ref().map_or(0, Refusal::code), refusal.as_ref().and_then(message))
 }
 
-fn alter_one(
+fn alter_resource(
     ctx: &DecisionContext<'_>,
     resource: &impl AlteredResource,
     kind: ConfigKind,
@@ -169,9 +173,10 @@ fn alter_one(
     topics: &BTreeSet<&str>,
 ) -> Result<Vec<Record>, Refusal> {
     let config_resource = ConfigResource { kind, name: resource.name().to_string() };
-    let existing = overrides(ctx.image, &config_resource);
-    let changes = resource.changes(kind, &existing)?;
-    let records = alter::records(ctx, &config_resource, &existing, &changes, layers, false)?;
-    guard.check_configs(&config_resource, &existing, &records, topics)?;
+    let existing_configs = overrides(ctx.image, &config_resource);
+    let changes = resource.requested_changes(kind, &existing_configs)?;
+    let records =
+        alter::records(ctx, &config_resource, &existing_configs, &changes, layers, false)?;
+    guard.check_configs(&config_resource, &existing_configs, &records, topics)?;
     Ok(records)
 }

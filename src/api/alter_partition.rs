@@ -70,12 +70,19 @@ fn alter_topic(
 ) -> Vec<alter_partition_response::PartitionData> {
     let view = ctx.image.topic(topic.topic_id);
     let mut results = Vec::with_capacity(topic.partitions.len());
-    for requested in &topic.partitions {
+    for requested_partition in &topic.partitions {
         let outcome = match view {
-            Some(view) => alter(request.broker_id, requested, view, ctx, eligibility, records),
+            Some(view) => alter_partition(
+                request.broker_id,
+                requested_partition,
+                view,
+                ctx,
+                eligibility,
+                records,
+            ),
             None => Err(ResponseError::UnknownTopicId),
         };
-        results.push(partition_result(requested.partition_index, outcome));
+        results.push(partition_result(requested_partition.partition_index, outcome));
     }
     results
 }
@@ -97,9 +104,9 @@ fn partition_result(
 }
 
 /// Changes one partition. Returns its new state, or the reason why it stays unchanged.
-fn alter(
+fn alter_partition(
     sender: BrokerId,
-    requested: &PartitionData,
+    requested_partition: &PartitionData,
     topic: TopicView<'_>,
     ctx: &DecisionContext<'_>,
     eligibility: &LeaderEligibility<'_>,
@@ -108,48 +115,48 @@ fn alter(
     if records.len() >= RECORDS_PER_DECISION_MAX {
         return Err(ResponseError::PolicyViolation);
     }
-    let partition = topic.partition(requested.partition_index);
+    let partition = topic.partition(requested_partition.partition_index);
     let partition = partition.ok_or(ResponseError::UnknownTopicOrPartition)?.to_owned();
-    let isr = requested_isr(requested, ctx.version);
-    check(sender, requested, &isr, &partition)?;
-    if isr.iter().any(|member| !is_eligible(ctx, member)) {
+    let isr = requested_isr(requested_partition, ctx.version);
+    check_partition_change(sender, requested_partition, &isr, &partition)?;
+    if isr.iter().any(|member| !is_eligible_for_isr(ctx, member)) {
         return Err(ResponseError::IneligibleReplica);
     }
     let record = eligibility.change(topic, &partition, |change| {
         change.isr = Cow::Owned(isr.iter().map(|member| member.broker_id).collect());
-        change.recovering = requested.leader_recovery_state == 1;
+        change.recovering = requested_partition.leader_recovery_state == 1;
     });
     let Some(record) = record else {
         return Ok(partition);
     };
-    let after = partition.merge(&record).map_err(|_| ResponseError::UnknownServerError)?;
+    let new_partition = partition.merge(&record).map_err(|_| ResponseError::UnknownServerError)?;
     let leader_changed = record.leader != NO_LEADER_CHANGE && record.leader != sender.0;
     records.push(record.into());
     // The change is written, but it completed a reassignment after which the sender no longer leads. The
     // sender must read that from the log before it retries.
-    if leader_changed { Err(ResponseError::NewLeaderElected) } else { Ok(after) }
+    if leader_changed { Err(ResponseError::NewLeaderElected) } else { Ok(new_partition) }
 }
 
 /// Checks the sender's view of the partition. If its epochs are newer than those here, this node is behind:
 /// the error makes the sender look for a newer controller.
-fn check(
+fn check_partition_change(
     sender: BrokerId,
-    requested: &PartitionData,
+    requested_partition: &PartitionData,
     isr: &[BrokerState],
     partition: &Partition,
 ) -> Result<(), ResponseError> {
-    if requested.leader_epoch > partition.leader_epoch
-        || requested.partition_epoch > partition.partition_epoch
+    if requested_partition.leader_epoch > partition.leader_epoch
+        || requested_partition.partition_epoch > partition.partition_epoch
     {
         return Err(ResponseError::NotController);
     }
-    if requested.leader_epoch < partition.leader_epoch {
+    if requested_partition.leader_epoch < partition.leader_epoch {
         return Err(ResponseError::FencedLeaderEpoch);
     }
     if partition.leader != Some(sender) {
         return Err(ResponseError::InvalidRequest);
     }
-    if requested.partition_epoch < partition.partition_epoch {
+    if requested_partition.partition_epoch < partition.partition_epoch {
         return Err(ResponseError::InvalidUpdateVersion);
     }
     let distinct: BTreeSet<_> = isr.iter().map(|member| member.broker_id).collect();
@@ -158,25 +165,25 @@ fn check(
         return Err(ResponseError::InvalidRequest);
     }
     // After an unclean election, the leader is the only ISR member until its recovery ends.
-    match requested.leader_recovery_state {
+    match requested_partition.leader_recovery_state {
         0 => Ok(()),
         1 if partition.recovering && isr.len() == 1 => Ok(()),
         _ => Err(ResponseError::InvalidRequest),
     }
 }
 
-fn requested_isr(requested: &PartitionData, version: i16) -> Cow<'_, [BrokerState]> {
+fn requested_isr(requested_partition: &PartitionData, version: i16) -> Cow<'_, [BrokerState]> {
     if version >= ISR_EPOCHS_SINCE {
-        return Cow::Borrowed(&requested.new_isr_with_epochs);
+        return Cow::Borrowed(&requested_partition.new_isr_with_epochs);
     }
     let any_epoch =
         |id: &BrokerId| BrokerState::default().with_broker_id(*id).with_broker_epoch(ANY_EPOCH);
-    Cow::Owned(requested.new_isr.iter().map(any_epoch).collect())
+    Cow::Owned(requested_partition.new_isr.iter().map(any_epoch).collect())
 }
 
 /// Whether this broker may be in the ISR: its epoch is the one that the leader knows, and it is not shutting
 /// down.
-fn is_eligible(ctx: &DecisionContext<'_>, member: &BrokerState) -> bool {
+fn is_eligible_for_isr(ctx: &DecisionContext<'_>, member: &BrokerState) -> bool {
     let broker = ctx.view.image.broker(member.broker_id);
     is_active(ctx, member.broker_id)
         && broker.is_some_and(|broker| [ANY_EPOCH, broker.epoch].contains(&member.broker_epoch))

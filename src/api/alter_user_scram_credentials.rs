@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::api::{WriteRequest, check_count, check_records, message};
+use crate::api::{WriteRequest, check_element_count, check_record_count, message};
 use crate::features::gate;
 use crate::records::{Record, RemoveUserScramCredentialRecord};
 use crate::refusal::{self, Refusal};
@@ -27,22 +27,22 @@ impl WriteRequest for AlterUserScramCredentialsRequest {
         &self,
         ctx: &DecisionContext<'_>,
     ) -> Result<Decision<AlterUserScramCredentialsResponse>, Refusal> {
-        check_count(self.deletions.len() + self.upsertions.len())?;
+        check_element_count(self.deletions.len() + self.upsertions.len())?;
         let mut changes = CredentialChanges::default();
         for deletion in &self.deletions {
-            changes.add(&deletion.name, || remove(ctx, deletion));
+            changes.add_change(&deletion.name, || remove_credential(ctx, deletion));
         }
         for upsertion in &self.upsertions {
-            changes.add(&upsertion.name, || set(ctx, upsertion));
+            changes.add_change(&upsertion.name, || upsert_credential(ctx, upsertion));
         }
         changes.into_decision()
     }
 
     fn refuse(&self, refusal: &Refusal) -> AlterUserScramCredentialsResponse {
-        let deleted = self.deletions.iter().map(|deletion| &deletion.name);
+        let deleted_users = self.deletions.iter().map(|deletion| &deletion.name);
         let users: BTreeSet<_> =
-            deleted.chain(self.upsertions.iter().map(|upsertion| &upsertion.name)).collect();
-        let results = users.into_iter().map(|user| result(user, Some(refusal)));
+            deleted_users.chain(self.upsertions.iter().map(|upsertion| &upsertion.name)).collect();
+        let results = users.into_iter().map(|user| user_result(user, Some(refusal)));
         AlterUserScramCredentialsResponse::default().with_results(results.collect())
     }
 }
@@ -53,7 +53,7 @@ struct CredentialChanges<'a>(BTreeMap<&'a StrBytes, Result<Record, Refusal>>);
 
 impl<'a> CredentialChanges<'a> {
     /// A user that is listed again keeps its first error, or gets one.
-    fn add(&mut self, user: &'a StrBytes, change: impl FnOnce() -> Result<Record, Refusal>) {
+    fn add_change(&mut self, user: &'a StrBytes, change: impl FnOnce() -> Result<Record, Refusal>) {
         let outcome = match self.0.remove(user) {
             None => change(),
             Some(Ok(_)) => Err(Refusal::new(
@@ -66,32 +66,32 @@ impl<'a> CredentialChanges<'a> {
     }
 
     fn into_decision(self) -> Result<Decision<AlterUserScramCredentialsResponse>, Refusal> {
-        let mut removed = Vec::new();
-        let mut set = Vec::new();
-        let mut refused = Vec::new();
+        let mut removal_results = Vec::new();
+        let mut upsert_results = Vec::new();
+        let mut error_results = Vec::new();
         let mut records = Vec::new();
         for (user, outcome) in self.0 {
             let group = match &outcome {
-                Ok(Record::RemoveUserScramCredential(_)) => &mut removed,
-                Ok(_) => &mut set,
-                Err(_) => &mut refused,
+                Ok(Record::RemoveUserScramCredential(_)) => &mut removal_results,
+                Ok(_) => &mut upsert_results,
+                Err(_) => &mut error_results,
             };
-            group.push(result(user, outcome.as_ref().err()));
+            group.push(user_result(user, outcome.as_ref().err()));
             records.extend(outcome);
         }
-        check_records(&records)?;
+        check_record_count(&records)?;
         records.sort_by_key(|record| !matches!(record, Record::RemoveUserScramCredential(_)));
-        let results = [removed, set, refused].concat();
+        let results = [removal_results, upsert_results, error_results].concat();
         let response = AlterUserScramCredentialsResponse::default().with_results(results);
         Ok(Decision::write(records, response))
     }
 }
 
-fn remove(
+fn remove_credential(
     ctx: &DecisionContext<'_>,
     deletion: &ScramCredentialDeletion,
 ) -> Result<Record, Refusal> {
-    check(ctx, &deletion.name, deletion.mechanism)?;
+    check_user_and_mechanism(ctx, &deletion.name, deletion.mechanism)?;
     let mechanism = deletion.mechanism;
     let name = deletion.name.to_string();
     if ctx.image.scram_credential(mechanism, &name).is_none() {
@@ -103,8 +103,11 @@ fn remove(
     Ok(RemoveUserScramCredentialRecord { name, mechanism }.into())
 }
 
-fn set(ctx: &DecisionContext<'_>, upsertion: &ScramCredentialUpsertion) -> Result<Record, Refusal> {
-    let mechanism = check(ctx, &upsertion.name, upsertion.mechanism)?;
+fn upsert_credential(
+    ctx: &DecisionContext<'_>,
+    upsertion: &ScramCredentialUpsertion,
+) -> Result<Record, Refusal> {
+    let mechanism = check_user_and_mechanism(ctx, &upsertion.name, upsertion.mechanism)?;
     let iterations = upsertion.iterations;
     if iterations < *ITERATIONS.start() {
         return Err(unacceptable_credential("Too few iterations"));
@@ -122,7 +125,11 @@ fn set(ctx: &DecisionContext<'_>, upsertion: &ScramCredentialUpsertion) -> Resul
     Ok(credential.into())
 }
 
-fn check(ctx: &DecisionContext<'_>, user: &str, mechanism: i8) -> Result<ScramHash, Refusal> {
+fn check_user_and_mechanism(
+    ctx: &DecisionContext<'_>,
+    user: &str,
+    mechanism: i8,
+) -> Result<ScramHash, Refusal> {
     if ctx.image.features().metadata_version() < Some(gate::SCRAM) {
         return Err(refusal::unsupported_version(
             "The current metadata.version does not support SCRAM",
@@ -141,7 +148,7 @@ fn unacceptable_credential(reason: &'static str) -> Refusal {
     Refusal::new(ResponseError::UnacceptableCredential, reason)
 }
 
-fn result(user: &StrBytes, refusal: Option<&Refusal>) -> AlterUserScramCredentialsResult {
+fn user_result(user: &StrBytes, refusal: Option<&Refusal>) -> AlterUserScramCredentialsResult {
     AlterUserScramCredentialsResult::default()
         .with_user(user.clone())
         .with_error_code(refusal.map_or(0, Refusal::code))
@@ -155,25 +162,25 @@ mod tests {
     use crate::features::METADATA_VERSION_MIN;
     use crate::rules::test_cluster::TestCluster;
 
-    fn text(text: &str) -> StrBytes {
+    fn str_bytes(text: &str) -> StrBytes {
         StrBytes::from_string(text.to_owned())
     }
 
     /// `-user/mechanism` removes a credential. `user/mechanism/iterations` sets one with the password
     /// `secret`, or with an empty one if a slash follows.
-    fn request(changes: &[&str]) -> AlterUserScramCredentialsRequest {
+    fn credentials_request(changes: &[&str]) -> AlterUserScramCredentialsRequest {
         let mut request = AlterUserScramCredentialsRequest::default();
         for change in changes {
             let fields: Vec<&str> = change.split('/').collect();
             let mechanism = fields[1].parse().unwrap();
             if let Some(user) = fields[0].strip_prefix('-') {
                 let deletion = ScramCredentialDeletion::default()
-                    .with_name(text(user))
+                    .with_name(str_bytes(user))
                     .with_mechanism(mechanism);
                 request.deletions.push(deletion);
             } else {
                 let upsertion = ScramCredentialUpsertion::default()
-                    .with_name(text(fields[0]))
+                    .with_name(str_bytes(fields[0]))
                     .with_mechanism(mechanism)
                     .with_iterations(fields[2].parse().unwrap())
                     .with_salt("salt".into())
@@ -187,30 +194,45 @@ mod tests {
     /// Sends the request, and checks `user:code` of the response and `name/mechanism` of the stored
     /// credentials.
     #[track_caller]
-    fn check(
+    fn assert_alter_credentials(
         fixture: &mut TestCluster,
         changes: &[&str],
         expected_results: &str,
-        expected_stored: &str,
+        expected_credentials: &str,
     ) {
-        let response = fixture.send(&request(changes), 0);
+        let response = fixture.send_request(&credentials_request(changes), 0);
         let results = response.results.iter();
         let results = results.map(|result| format!("{}:{}", result.user, result.error_code));
         assert_eq!(results.collect::<Vec<_>>().join(" "), expected_results);
-        let stored = fixture.image.scram_credentials();
-        let stored =
-            stored.map(|credential| format!("{}/{}", credential.name, credential.mechanism));
-        assert_eq!(stored.collect::<Vec<_>>().join(" "), expected_stored);
+        let stored_credentials = fixture.image.scram_credentials();
+        let stored_credentials = stored_credentials
+            .map(|credential| format!("{}/{}", credential.name, credential.mechanism));
+        assert_eq!(stored_credentials.collect::<Vec<_>>().join(" "), expected_credentials);
     }
 
     #[test]
     fn credentials_are_set_and_removed() {
         let mut fixture = TestCluster::new();
-        check(&mut fixture, &["bob/2/8192", "alice/1/4096"], "alice:0 bob:0", "alice/1 bob/2");
-        check(&mut fixture, &["alice/2/16384"], "alice:0", "alice/1 alice/2 bob/2");
+        assert_alter_credentials(
+            &mut fixture,
+            &["bob/2/8192", "alice/1/4096"],
+            "alice:0 bob:0",
+            "alice/1 bob/2",
+        );
+        assert_alter_credentials(
+            &mut fixture,
+            &["alice/2/16384"],
+            "alice:0",
+            "alice/1 alice/2 bob/2",
+        );
         let changes = ["zoe/1/4096", "-bob/2", "-nobody/1"];
-        check(&mut fixture, &changes, "bob:0 zoe:0 nobody:91", "alice/1 zoe/1 alice/2");
-        check(&mut fixture, &[], "", "alice/1 zoe/1 alice/2");
+        assert_alter_credentials(
+            &mut fixture,
+            &changes,
+            "bob:0 zoe:0 nobody:91",
+            "alice/1 zoe/1 alice/2",
+        );
+        assert_alter_credentials(&mut fixture, &[], "", "alice/1 zoe/1 alice/2");
     }
 
     #[test]
@@ -227,42 +249,57 @@ mod tests {
             "fine/1/4096",
         ];
         let expected = "fine:0 :93 absent:91 empty:93 high:93 low:93 odd:33 odder:33";
-        check(&mut TestCluster::new(), &changes, expected, "fine/1");
+        assert_alter_credentials(&mut TestCluster::new(), &changes, expected, "fine/1");
     }
 
     #[test]
     fn duplicate_user_is_not_altered() {
         let mut fixture = TestCluster::new();
-        check(&mut fixture, &["a/1/4096"], "a:0", "a/1");
-        check(&mut fixture, &["-a/1", "-a/1"], "a:92", "a/1");
-        check(&mut fixture, &["-a/1", "a/2/4096"], "a:92", "a/1");
-        check(&mut fixture, &["b/1/4096", "b/2/4096", "b/1/4096"], "b:92", "a/1");
+        assert_alter_credentials(&mut fixture, &["a/1/4096"], "a:0", "a/1");
+        assert_alter_credentials(&mut fixture, &["-a/1", "-a/1"], "a:92", "a/1");
+        assert_alter_credentials(&mut fixture, &["-a/1", "a/2/4096"], "a:92", "a/1");
+        assert_alter_credentials(
+            &mut fixture,
+            &["b/1/4096", "b/2/4096", "b/1/4096"],
+            "b:92",
+            "a/1",
+        );
         // Only the first error of a user is returned.
-        check(&mut fixture, &["-a/2", "a/1/4096", "a/9/4096"], "a:91", "a/1");
+        assert_alter_credentials(&mut fixture, &["-a/2", "a/1/4096", "a/9/4096"], "a:91", "a/1");
     }
 
     #[test]
     fn old_metadata_version_rejects_scram() {
         let mut fixture = TestCluster::at_version(METADATA_VERSION_MIN);
-        check(&mut fixture, &["-a/9", "b/1/4096"], "a:35 b:35", "");
-        check(&mut TestCluster::at_version(gate::SCRAM), &["b/1/4096"], "b:0", "b/1");
+        assert_alter_credentials(&mut fixture, &["-a/9", "b/1/4096"], "a:35 b:35", "");
+        assert_alter_credentials(
+            &mut TestCluster::at_version(gate::SCRAM),
+            &["b/1/4096"],
+            "b:0",
+            "b/1",
+        );
     }
 
     #[test]
     fn oversized_request_is_rejected() {
         let users: Vec<String> = (0..=10_000).map(|index| format!("u{index}/1/4096")).collect();
         let users: Vec<&str> = users.iter().map(String::as_str).collect();
-        let response = TestCluster::new().send(&request(&users), 0);
+        let response = TestCluster::new().send_request(&credentials_request(&users), 0);
         assert_eq!(response.results.len(), 10_001);
         assert!(response.results.iter().all(|result| result.error_code == 44));
         // Also if nothing would be written.
-        check(&mut TestCluster::new(), &["-a/1"; REQUEST_ELEMENTS_MAX + 1], "a:44", "");
+        assert_alter_credentials(
+            &mut TestCluster::new(),
+            &["-a/1"; REQUEST_ELEMENTS_MAX + 1],
+            "a:44",
+            "",
+        );
     }
 
     #[test]
     fn salted_password_is_not_stored() {
         let mut fixture = TestCluster::new();
-        check(&mut fixture, &["a/1/4096"], "a:0", "a/1");
+        assert_alter_credentials(&mut fixture, &["a/1/4096"], "a:0", "a/1");
         let record = fixture.image.scram_credential(1, "a").unwrap();
         assert!(record.stored_key.0 != b"secret" && record.server_key.0 != b"secret");
         assert_eq!(

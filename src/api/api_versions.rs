@@ -27,7 +27,7 @@ impl ReadRequest for ApiVersionsRequest {
         if view.version >= SOFTWARE_SINCE && !software.iter().all(|text| is_software_name(text)) {
             return error_response(ResponseError::InvalidRequest);
         }
-        let supported = FEATURES
+        let supported_features = FEATURES
             .iter()
             .filter(|feature| feature.min > 0 || view.version >= ZERO_LEVELS_SINCE)
             .map(|feature| {
@@ -36,14 +36,14 @@ impl ReadRequest for ApiVersionsRequest {
                     .with_min_version(feature.min)
                     .with_max_version(feature.max)
             });
-        let serves_removed = RemovedVersion::are_served(view.image);
+        let serves_removed = RemovedVersion::serves_removed_versions(view.image);
         let apis = TABLE.iter().map(|row| match RemovedVersion::find(row.key, 0) {
             Some(_) if serves_removed => advertised_versions(row).with_min_version(0),
             _ => advertised_versions(row),
         });
         ApiVersionsResponse::default()
             .with_api_keys(apis.collect())
-            .with_supported_features(supported.collect())
+            .with_supported_features(supported_features.collect())
             .with_finalized_features(finalized_features(view.image))
             .with_finalized_features_epoch(view.image.features().epoch().unwrap_or(-1))
     }
@@ -73,8 +73,8 @@ fn finalized_features(image: &Image) -> Vec<FinalizedFeatureKey> {
     let levels = features.iter().map(|(name, level, _)| (name.to_owned(), level));
     let kraft = (KRAFT_VERSION.to_owned(), features.kraft_version());
     let is_initialized = features.metadata_version().is_some();
-    let enabled = levels.chain([kraft]).filter(|(_, level)| is_initialized && *level > 0);
-    enabled
+    let enabled_features = levels.chain([kraft]).filter(|(_, level)| is_initialized && *level > 0);
+    enabled_features
         .map(|(name, level)| {
             FinalizedFeatureKey::default()
                 .with_name(name.into())
@@ -88,25 +88,25 @@ fn finalized_features(image: &Image) -> Vec<FinalizedFeatureKey> {
 fn is_software_name(text: &str) -> bool {
     let alphanumeric = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_alphanumeric);
     let bytes = text.as_bytes();
-    let inner = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.');
-    alphanumeric(bytes.first()) && alphanumeric(bytes.last()) && bytes.iter().all(inner)
+    let is_inner_byte = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.');
+    alphanumeric(bytes.first()) && alphanumeric(bytes.last()) && bytes.iter().all(is_inner_byte)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::testing::{ReadFixture, respond};
+    use crate::api::testing::{ReadFixture, respond_with_empty_image};
     use crate::features::METADATA_VERSION;
     use crate::ids::Stamp;
     use crate::records::{FeatureLevelRecord, Record};
 
-    fn request(name: &'static str, version: &'static str) -> ApiVersionsRequest {
+    fn api_versions_request(name: &'static str, version: &'static str) -> ApiVersionsRequest {
         ApiVersionsRequest::default()
             .with_client_software_name(name.into())
             .with_client_software_version(version.into())
     }
 
-    fn supported(response: &ApiVersionsResponse) -> Vec<(&str, i16, i16)> {
+    fn supported_features(response: &ApiVersionsResponse) -> Vec<(&str, i16, i16)> {
         let row = |feature: &SupportedFeatureKey| (feature.min_version, feature.max_version);
         let features = response.supported_features.iter();
         features.map(|feature| (feature.name.as_str(), row(feature).0, row(feature).1)).collect()
@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn advertised_apis_match_table() {
         for version in 0..=4 {
-            let response = respond(&request("a", "1"), version);
+            let response = respond_with_empty_image(&api_versions_request("a", "1"), version);
             assert_eq!(response.error_code, 0);
             let keys: Vec<_> = response.api_keys.iter().map(|api| api.api_key).collect();
             assert!(keys.iter().is_sorted(), "{keys:?}");
@@ -126,11 +126,17 @@ mod tests {
 
     #[test]
     fn old_versions_omit_features_with_min_level_zero() {
-        assert_eq!(supported(&respond(&request("a", "1"), 3)), [(METADATA_VERSION, 7, 33)]);
-        let response = respond(&request("a", "1"), 4);
-        assert_eq!(supported(&response).len(), 7);
-        assert!(supported(&response).contains(&("transaction.version", 0, 2)));
-        assert!(supported(&respond(&request("a", "1"), 2)).is_empty());
+        assert_eq!(
+            supported_features(&respond_with_empty_image(&api_versions_request("a", "1"), 3)),
+            [(METADATA_VERSION, 7, 33)]
+        );
+        let response = respond_with_empty_image(&api_versions_request("a", "1"), 4);
+        assert_eq!(supported_features(&response).len(), 7);
+        assert!(supported_features(&response).contains(&("transaction.version", 0, 2)));
+        assert!(
+            supported_features(&respond_with_empty_image(&api_versions_request("a", "1"), 2))
+                .is_empty()
+        );
     }
 
     #[test]
@@ -141,8 +147,8 @@ mod tests {
                 features.map(|feature| (feature.name.to_string(), feature.max_version_level));
             (response.finalized_features_epoch, rows.collect::<Vec<_>>())
         };
-        let fresh = respond(&request("a", "1"), 4);
-        assert_eq!(levels(&fresh), (-1, vec![]));
+        let initial_response = respond_with_empty_image(&api_versions_request("a", "1"), 4);
+        assert_eq!(levels(&initial_response), (-1, vec![]));
         let mut fixture = ReadFixture::default();
         for (offset, (name, feature_level)) in
             [(METADATA_VERSION, 30), ("group.version", 1)].into_iter().enumerate()
@@ -151,20 +157,21 @@ mod tests {
             let stamp = Stamp { offset: offset as i64, time: 0 };
             fixture.image.apply(&Record::FeatureLevel(record), stamp).unwrap();
         }
-        let (_, rows) = levels(&fixture.respond(&request("a", "1"), 4));
+        let (_, rows) = levels(&fixture.respond(&api_versions_request("a", "1"), 4));
         assert_eq!(rows, [("group.version".to_owned(), 1), (METADATA_VERSION.to_owned(), 30)]);
     }
 
     #[test]
-    fn names_of_software_are_checked_from_version_3_on() {
+    fn software_name_is_validated_since_version_3() {
         let code = |name, software_version, version| {
-            respond(&request(name, software_version), version).error_code
+            respond_with_empty_image(&api_versions_request(name, software_version), version)
+                .error_code
         };
         assert_eq!(code("apache-kafka-java", "4.3.1", 3), 0);
         assert_eq!(code("k", "1", 4), 0);
         for (name, version) in [("", "1"), ("k", ""), ("-k", "1"), ("k.", "1"), ("k k", "1")] {
             assert_eq!(code(name, version, 4), ResponseError::InvalidRequest.code(), "{name}");
-            assert_eq!(respond(&ApiVersionsRequest::default(), 2).error_code, 0);
+            assert_eq!(respond_with_empty_image(&ApiVersionsRequest::default(), 2).error_code, 0);
         }
     }
 

@@ -35,7 +35,7 @@ impl WriteRequest for AssignReplicasToDirsRequest {
             broker,
             eligibility: LeaderEligibility::of(ctx),
             records: Vec::new(),
-            failed: BTreeSet::new(),
+            failed_partitions: BTreeSet::new(),
         };
         let mut directories = Vec::with_capacity(self.directories.len());
         for directory in &self.directories {
@@ -43,7 +43,7 @@ impl WriteRequest for AssignReplicasToDirsRequest {
             for topic in &directory.topics {
                 let partitions = topic.partitions.iter().map(|partition| {
                     let index = partition.partition_index;
-                    let outcome = assignment.assign(directory.id, topic.topic_id, index);
+                    let outcome = assignment.assign_replica(directory.id, topic.topic_id, index);
                     response::PartitionData::default()
                         .with_partition_index(index)
                         .with_error_code(outcome.err().map_or(0, |error| error.code()))
@@ -54,7 +54,7 @@ impl WriteRequest for AssignReplicasToDirsRequest {
             let directory_result = response::DirectoryData::default().with_id(directory.id);
             directories.push(directory_result.with_topics(topics));
         }
-        assignment.leave_isr_of_failed();
+        assignment.remove_failed_replicas_from_isr();
         let response = AssignReplicasToDirsResponse::default().with_directories(directories);
         Ok(Decision::write(assignment.records, response))
     }
@@ -74,19 +74,21 @@ struct Assignment<'a> {
     eligibility: LeaderEligibility<'a>,
     records: Vec<Record>,
     /// Partitions that are now assigned to a directory that is not online.
-    failed: BTreeSet<(TopicId, PartitionIndex)>,
+    failed_partitions: BTreeSet<(TopicId, PartitionIndex)>,
 }
 
 impl Assignment<'_> {
-    fn assign(
+    fn assign_replica(
         &mut self,
         directory: Uuid,
         topic_id: TopicId,
         index: PartitionIndex,
     ) -> Result<(), ResponseError> {
         let has_failed = !is_online(self.broker, directory);
-        let needed = 1 + usize::from(has_failed);
-        if self.records.len() + self.failed.len() + needed > RECORDS_PER_DECISION_MAX {
+        let needed_records = 1 + usize::from(has_failed);
+        if self.records.len() + self.failed_partitions.len() + needed_records
+            > RECORDS_PER_DECISION_MAX
+        {
             return Err(ResponseError::PolicyViolation);
         }
         let topic = self.ctx.view.image.topic(topic_id).ok_or(ResponseError::UnknownTopicId)?;
@@ -101,16 +103,16 @@ impl Assignment<'_> {
         });
         self.records.extend(record.map(Record::from));
         if has_failed {
-            self.failed.insert((topic_id, index));
+            self.failed_partitions.insert((topic_id, index));
         }
         Ok(())
     }
 
     /// Has the effect of a directory failure. As in Kafka, it uses the partitions as they were before the
     /// request, because the records before these change directories only.
-    fn leave_isr_of_failed(&mut self) {
+    fn remove_failed_replicas_from_isr(&mut self) {
         let eligibility = LeaderEligibility::of(self.ctx).without(self.broker.id);
-        for (topic_id, index) in &self.failed {
+        for (topic_id, index) in &self.failed_partitions {
             let Some(view) = self.ctx.view.image.partition(*topic_id, *index) else {
                 continue;
             };
@@ -130,7 +132,7 @@ mod tests {
     use crate::rules::test_cluster::{TestCluster, directory_id, topic_id};
     use kafka_protocol::messages::assign_replicas_to_dirs_request as ask;
 
-    fn request(
+    fn assignment_request(
         fixture: &TestCluster,
         directory: Uuid,
         topic: &str,
@@ -149,38 +151,44 @@ mod tests {
     }
 
     #[track_caller]
-    fn check(directory: Uuid, topic: &str, index: i32, code: i16, written: &[&str]) {
+    fn assert_assignment(
+        directory: Uuid,
+        topic: &str,
+        index: i32,
+        code: i16,
+        expected_records: &[&str],
+    ) {
         let mut fixture =
-            TestCluster::new().brokers(2).topic("a", &[&[1, 2], &[2]]).clear_records();
-        let request = request(&fixture, directory, topic, index);
-        let response = fixture.send(&request, 0);
+            TestCluster::new().with_brokers(2).with_topic("a", &[&[1, 2], &[2]]).clear_records();
+        let request = assignment_request(&fixture, directory, topic, index);
+        let response = fixture.send_request(&request, 0);
         assert_eq!(response.directories[0].id, directory);
         assert_eq!(response.directories[0].topics[0].partitions[0].error_code, code);
-        assert_eq!(fixture.take_records(), written);
+        assert_eq!(fixture.take_records(), expected_records);
     }
 
     #[test]
     fn replica_is_assigned_to_reported_directory() {
-        check(directory_id(1), "a", 0, 0, &[]);
-        check(directory_id(1), "b", 0, 100, &[]);
-        check(directory_id(1), "a", 9, 3, &[]);
-        check(directory_id(1), "a", 1, 6, &[]);
+        assert_assignment(directory_id(1), "a", 0, 0, &[]);
+        assert_assignment(directory_id(1), "b", 0, 100, &[]);
+        assert_assignment(directory_id(1), "a", 9, 3, &[]);
+        assert_assignment(directory_id(1), "a", 1, 6, &[]);
         // A directory that is not registered as online counts as failed.
-        let written = ["a-0 directories=[777, 102]", "a-0 isr=[2] leader=2"];
-        check(Uuid::from_u128(777), "a", 0, 0, &written);
+        let expected_records = ["a-0 directories=[777, 102]", "a-0 isr=[2] leader=2"];
+        assert_assignment(Uuid::from_u128(777), "a", 0, 0, &expected_records);
     }
 
     #[test]
     fn assignments_above_record_limit_are_rejected() {
-        let mut fixture = TestCluster::new().brokers(1).topic("a", &[&[1]]);
+        let mut fixture = TestCluster::new().with_brokers(1).with_topic("a", &[&[1]]);
         let partition = fixture.image.partition(topic_id("a"), 0).expect("the fixture has it");
         let mut record = partition.to_owned().to_record();
         record.directories = vec![directory::UNASSIGNED];
-        fixture.write([record]);
-        let mut request = request(&fixture, directory_id(1), "a", 0);
+        fixture.write_records([record]);
+        let mut request = assignment_request(&fixture, directory_id(1), "a", 0);
         let partitions = &mut request.directories[0].topics[0].partitions;
         *partitions = vec![partitions[0].clone(); RECORDS_PER_DECISION_MAX + 1];
-        let response = fixture.send(&request, 0);
+        let response = fixture.send_request(&request, 0);
         let codes = response.directories[0].topics[0]
             .partitions
             .iter()
@@ -190,11 +198,12 @@ mod tests {
 
     #[test]
     fn stale_epoch_or_old_metadata_version_is_rejected() {
-        let mut fixture = TestCluster::new().brokers(1);
-        let wrong_epoch = request(&fixture, directory_id(1), "a", 0).with_broker_epoch(9);
-        assert_eq!(fixture.send(&wrong_epoch, 0).error_code, 77);
-        let mut old = TestCluster::at_version(16).brokers(1);
-        let request = request(&old, directory_id(1), "a", 0);
-        assert_eq!(old.send(&request, 0).error_code, 35);
+        let mut fixture = TestCluster::new().with_brokers(1);
+        let wrong_epoch =
+            assignment_request(&fixture, directory_id(1), "a", 0).with_broker_epoch(9);
+        assert_eq!(fixture.send_request(&wrong_epoch, 0).error_code, 77);
+        let mut old_cluster = TestCluster::at_version(16).with_brokers(1);
+        let request = assignment_request(&old_cluster, directory_id(1), "a", 0);
+        assert_eq!(old_cluster.send_request(&request, 0).error_code, 35);
     }
 }

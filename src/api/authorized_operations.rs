@@ -7,7 +7,7 @@ use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 const NOT_REQUESTED: i32 = i32::MIN;
 
 /// Operations on the cluster; none if the caller may not describe the cluster.
-pub(super) fn on_cluster(authorizer: &RequestAuthorizer<'_>, is_requested: bool) -> i32 {
+pub(super) fn cluster_operations(authorizer: &RequestAuthorizer<'_>, is_requested: bool) -> i32 {
     if !is_requested {
         NOT_REQUESTED
     } else if authorizer.may(AclOperation::Describe, AclResource::Cluster) {
@@ -18,6 +18,10 @@ pub(super) fn on_cluster(authorizer: &RequestAuthorizer<'_>, is_requested: bool)
 }
 
 /// Operations on the topic with this name.
-pub(super) fn on_topic(authorizer: &RequestAuthorizer<'_>, name: &str, is_requested: bool) -> i32 {
+pub(super) fn topic_operations(
+    authorizer: &RequestAuthorizer<'_>,
+    name: &str,
+    is_requested: bool,
+) -> i32 {
     if is_requested { authorizer.operations(AclResource::Topic(name)) } else { NOT_REQUESTED }
 }

@@ -32,7 +32,7 @@ pub fn auto_creation_request(topics: Vec<CreatableTopic>) -> (CreateTopicsReques
 
 /// Refuses automatic creation until a broker has shown that it follows this log, and while a diverged broker
 /// is known.
-pub(super) fn check(
+pub(super) fn check_creation_allowed(
     request: &CreateTopicsRequest,
     ctx: &DecisionContext<'_>,
 ) -> Result<(), Refusal> {
@@ -57,24 +57,26 @@ mod tests {
     use crate::rules::test_cluster::TestCluster;
 
     #[test]
-    fn automatic_creation_waits_for_brokers_that_follow_this_log() {
+    fn auto_creation_waits_for_non_diverged_brokers() {
         let topic = || CreatableTopic::default().with_name(TopicName("new".into()));
         let topics = || vec![topic().with_num_partitions(1).with_replication_factor(1)];
         let is_created = |fixture: &TestCluster| {
             let (request, version) = auto_creation_request(topics());
-            let result = request.decide(&fixture.ctx(version));
+            let result = request.decide(&fixture.decision_context(version));
             result.is_ok_and(|decision| !decision.records.is_empty())
         };
-        let mut fixture = TestCluster::new().brokers(2).clear_records();
+        let mut fixture = TestCluster::new().with_brokers(2).clear_records();
         assert!(is_created(&fixture));
         // A new leader, perhaps with an older log, has no heartbeats or fetches yet.
         fixture.soft_state = LeaderSoftState::begin(&fixture.image, fixture.ticks);
         assert!(!is_created(&fixture));
         let explicit = CreateTopicsRequest::default().with_topics(topics());
-        assert!(!explicit.decide(&fixture.ctx(7)).expect("as ever").records.is_empty());
+        assert!(
+            !explicit.decide(&fixture.decision_context(7)).expect("as ever").records.is_empty()
+        );
         fixture.receive_heartbeat(1);
         assert!(is_created(&fixture));
-        let mut other_cluster = TestCluster::new().brokers(3).topic("new", &[&[1]]);
+        let mut other_cluster = TestCluster::new().with_brokers(3).with_topic("new", &[&[1]]);
         other_cluster.receive_heartbeat(2);
         std::mem::swap(&mut fixture.soft_state, &mut other_cluster.soft_state);
         assert!(!is_created(&fixture), "broker 2 knows a topic that is missing here");

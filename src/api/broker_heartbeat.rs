@@ -44,35 +44,35 @@ impl WriteRequest for BrokerHeartbeatRequest {
         if ctx.soft_state.is_busy(broker.id) {
             return Err(refusal::broker_is_busy(broker.id));
         }
-        let cordoned = cordoned_log_dirs(self, ctx.version)?;
-        let current = BrokerControlState::current(ctx, broker);
-        let mut next = next_state(self, ctx, broker, current);
+        let cordoned_dirs = cordoned_log_dirs(self, ctx.version)?;
+        let current_state = BrokerControlState::from_registration(ctx, broker);
+        let mut new_state = next_state(self, ctx, broker, current_state);
         let offline_dirs_plan =
             BrokerChangePlan::directories_offline(broker, &self.offline_log_dirs)
                 .filter(|_| metadata_version(ctx.image) >= gate::DIRECTORIES);
-        if offline_dirs_plan.is_some() && next == BrokerControlState::Unfenced {
+        if offline_dirs_plan.is_some() && new_state == BrokerControlState::Unfenced {
             // If the broker were unfenced now, it would be elected for replicas that it has just lost, as in
             // Kafka, because both changes use the state before the request. Its next heartbeat unfences it.
-            next = current;
+            new_state = current_state;
         }
         let response = BrokerHeartbeatResponse::default()
             .with_is_caught_up(self.current_metadata_offset >= broker.registered_at)
             .with_is_fenced(matches!(
-                next,
+                new_state,
                 BrokerControlState::Fenced | BrokerControlState::Stopped
             ))
-            .with_should_shut_down(next == BrokerControlState::Stopped);
+            .with_should_shut_down(new_state == BrokerControlState::Stopped);
         let mut decision = Decision::answer(response).with_live(SoftStateChange::Heartbeat {
             broker: broker.id,
             epoch: broker.epoch,
             at: ctx.ticks,
             metadata_offset: self.current_metadata_offset,
         });
-        if next == BrokerControlState::Stopped {
+        if new_state == BrokerControlState::Stopped {
             decision = decision.with_live(SoftStateChange::MayStop { broker: broker.id });
         }
-        if next != current {
-            let plan = match next {
+        if new_state != current_state {
+            let plan = match new_state {
                 BrokerControlState::Fenced | BrokerControlState::Stopped => {
                     BrokerChangePlan::fence(broker)
                 }
@@ -89,7 +89,7 @@ impl WriteRequest for BrokerHeartbeatRequest {
             decision = broker_changes::add_plan(decision, ctx, plan);
         }
         if decision.plan.is_none() && metadata_version(ctx.image) >= gate::CORDONED_DIRECTORIES {
-            decision.records.extend(cordon_record(broker, cordoned).map(Into::into));
+            decision.records.extend(cordon_record(broker, cordoned_dirs).map(Into::into));
         }
         Ok(decision)
     }
@@ -117,7 +117,7 @@ enum BrokerControlState {
 }
 
 impl BrokerControlState {
-    fn current(ctx: &DecisionContext<'_>, broker: &BrokerRegistration) -> Self {
+    fn from_registration(ctx: &DecisionContext<'_>, broker: &BrokerRegistration) -> Self {
         if ctx.soft_state.shutdown_offset(broker.id).is_some() {
             Self::ShuttingDown
         } else if broker.fenced {
@@ -132,10 +132,10 @@ fn next_state(
     request: &BrokerHeartbeatRequest,
     ctx: &DecisionContext<'_>,
     broker: &BrokerRegistration,
-    current: BrokerControlState,
+    current_state: BrokerControlState,
 ) -> BrokerControlState {
     let has_no_leaderships = || ctx.image.leader_count(broker.id) == 0;
-    match current {
+    match current_state {
         BrokerControlState::Fenced if request.want_shut_down => BrokerControlState::Stopped,
         BrokerControlState::Fenced if request.want_fence => BrokerControlState::Fenced,
         BrokerControlState::Fenced if request.current_metadata_offset >= broker.registered_at => {
@@ -152,7 +152,7 @@ fn next_state(
         BrokerControlState::Unfenced if request.want_shut_down => BrokerControlState::ShuttingDown,
         BrokerControlState::Unfenced => BrokerControlState::Unfenced,
         BrokerControlState::ShuttingDown
-            if has_no_leaderships() && all_read_shutdown_offset(ctx, broker.id) =>
+            if has_no_leaderships() && have_all_read_shutdown_offset(ctx, broker.id) =>
         {
             BrokerControlState::Stopped
         }
@@ -162,26 +162,28 @@ fn next_state(
 }
 
 /// Whether every active broker has read that this one leads no partition, so that none sends clients to it.
-fn all_read_shutdown_offset(ctx: &DecisionContext<'_>, broker: BrokerId) -> bool {
-    let unfenced = |other| ctx.view.image.broker(other).is_some_and(|other| !other.fenced);
+fn have_all_read_shutdown_offset(ctx: &DecisionContext<'_>, broker: BrokerId) -> bool {
+    let is_unfenced = |other_broker| {
+        ctx.view.image.broker(other_broker).is_some_and(|other_broker| !other_broker.fenced)
+    };
     let offset = ctx.soft_state.shutdown_offset(broker).unwrap_or(-1);
-    offset <= ctx.soft_state.lowest_active_offset(unfenced)
+    offset <= ctx.soft_state.lowest_active_offset(is_unfenced)
 }
 
 /// The record for changed cordoned directories, which get no new replicas. A broker that has not read its
 /// configuration yet does not send the field.
 fn cordon_record(
     broker: &BrokerRegistration,
-    cordoned: Option<Vec<Uuid>>,
+    cordoned_dirs: Option<Vec<Uuid>>,
 ) -> Option<BrokerRegistrationChangeRecord> {
-    let cordoned = cordoned?;
-    if let Some(before) = &broker.cordoned_log_dirs {
-        let before: BTreeSet<_> = before.iter().collect();
-        if before == cordoned.iter().collect() {
+    let cordoned_dirs = cordoned_dirs?;
+    if let Some(old_dirs) = &broker.cordoned_log_dirs {
+        let old_dirs: BTreeSet<_> = old_dirs.iter().collect();
+        if old_dirs == cordoned_dirs.iter().collect() {
             return None;
         }
     }
-    let cordoned_log_dirs = Some(cordoned);
+    let cordoned_log_dirs = Some(cordoned_dirs);
     Some(BrokerRegistrationChangeRecord { cordoned_log_dirs, ..broker_changes::change_of(broker) })
 }
 
@@ -196,14 +198,15 @@ fn cordoned_log_dirs(
     else {
         return Ok(None);
     };
-    let malformed = || refusal::invalid_request("The cordoned directories are not a list of ids.");
+    let malformed_error =
+        || refusal::invalid_request("The cordoned directories are not a list of ids.");
     let mut field: Bytes = field.clone();
     // The encoded length is one higher; zero means null.
-    let Some(length) = take_varint(&mut field).ok_or_else(malformed)?.checked_sub(1) else {
+    let Some(length) = take_varint(&mut field).ok_or_else(malformed_error)?.checked_sub(1) else {
         return Ok(None);
     };
     if field.len() as u64 != u64::from(length) * 16 {
-        return Err(malformed());
+        return Err(malformed_error());
     }
     let ids = std::iter::from_fn(|| field.has_remaining().then(|| field.get_u128()));
     Ok(Some(ids.map(Uuid::from_u128).collect()))

@@ -21,7 +21,7 @@ const NOT_LEADER: i16 = ResponseError::NotLeaderOrFollower.code();
 const NOT_COORDINATOR: i16 = ResponseError::NotCoordinator.code();
 
 /// Fills a response that repeats the structure of the request, with an error for each item.
-fn fill_each<T, U: Default>(items: &[T], rows: &mut Vec<U>, fill: impl Fn(&T, &mut U)) {
+fn fill_response_rows<T, U: Default>(items: &[T], rows: &mut Vec<U>, fill: impl Fn(&T, &mut U)) {
     rows.extend(items.iter().map(|item| {
         let mut row = U::default();
         fill(item, &mut row);

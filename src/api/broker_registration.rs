@@ -43,7 +43,7 @@ impl WriteRequest for BrokerRegistrationRequest {
                 &self.cluster_id,
             ));
         }
-        check_id(ctx, self.broker_id)?;
+        check_broker_id(ctx, self.broker_id)?;
         if let Some(diverged_broker) = ctx.soft_state.broker_logs.registration_blocker(
             ctx.image,
             self.broker_id,
@@ -51,10 +51,12 @@ impl WriteRequest for BrokerRegistrationRequest {
         ) {
             return Err(refusal::broker_has_diverged(diverged_broker));
         }
-        let existing = ctx.view.image.broker(self.broker_id);
+        let existing_broker = ctx.view.image.broker(self.broker_id);
         let same_incarnation =
-            existing.is_some_and(|broker| broker.incarnation_id == self.incarnation_id);
-        if existing.is_some_and(|broker| !same_incarnation && !may_replace(self, ctx, broker)) {
+            existing_broker.is_some_and(|broker| broker.incarnation_id == self.incarnation_id);
+        if existing_broker
+            .is_some_and(|broker| !same_incarnation && !can_replace_registration(self, ctx, broker))
+        {
             return Err(refusal::duplicate_broker_registration());
         }
         if self.is_migrating_zk_broker {
@@ -65,7 +67,7 @@ impl WriteRequest for BrokerRegistrationRequest {
         if metadata_version >= gate::DIRECTORIES {
             check_directories(self, ctx)?;
         }
-        let end_points = end_points(&self.listeners)?;
+        let end_points = broker_endpoints(&self.listeners)?;
         check_features(self, ctx)?;
 
         let record = RegisterBrokerRecord {
@@ -85,10 +87,10 @@ impl WriteRequest for BrokerRegistrationRequest {
             },
             cordoned_log_dirs: None,
         };
-        check_size(&record)?;
-        Ok(match existing.filter(|_| same_incarnation) {
-            Some(broker) => amend(record, broker),
-            None => register_new_incarnation(self, ctx, record, existing),
+        check_record_size(&record)?;
+        Ok(match existing_broker.filter(|_| same_incarnation) {
+            Some(broker) => amend_registration(record, broker),
+            None => register_new_incarnation(self, ctx, record, existing_broker),
         })
     }
 
@@ -103,7 +105,7 @@ impl WriteRequest for BrokerRegistrationRequest {
 
 /// Whether a new process may replace the registered one. In Kafka it waits until the session is over. Here it need not
 /// wait if the registered process is fenced, has closed its connections, and has released the lock of a log directory.
-fn may_replace(
+fn can_replace_registration(
     request: &BrokerRegistrationRequest,
     ctx: &DecisionContext<'_>,
     broker: &BrokerRegistration,
@@ -114,7 +116,7 @@ fn may_replace(
     }
     let shares_directory = is_clean_restart(request, ctx, broker)
         || broker.log_dirs.iter().any(|id| request.log_dirs.contains(id));
-    broker.fenced && ctx.soft_state.is_ending(broker.id) && shares_directory
+    broker.fenced && ctx.soft_state.is_crashed_or_stopping(broker.id) && shares_directory
 }
 
 /// Whether the registered process has flushed its logs, and left its epoch in the directories of the new one.
@@ -127,7 +129,7 @@ fn is_clean_restart(
 }
 
 /// Updates the registration of the same process.
-fn amend(
+fn amend_registration(
     record: RegisterBrokerRecord,
     broker: &BrokerRegistration,
 ) -> Decision<BrokerRegistrationResponse> {
@@ -146,7 +148,7 @@ fn success_response(epoch: i64) -> BrokerRegistrationResponse {
 }
 
 /// Whether a broker may have this id, for registrations over Kafka's protocol and HTTP.
-pub(crate) fn check_id(view: &ReadContext<'_>, id: BrokerId) -> Result<(), Refusal> {
+pub(crate) fn check_broker_id(view: &ReadContext<'_>, id: BrokerId) -> Result<(), Refusal> {
     if view.quorum.is_voter(id) || view.settings.node_id == id {
         return Err(voter_id_conflict(id));
     }
@@ -166,7 +168,7 @@ pub(crate) fn voter_id_conflict(id: BrokerId) -> Refusal {
 }
 
 /// The listeners as in the record. If two have the same name, the later one counts.
-fn end_points(listeners: &[Listener]) -> Result<Vec<BrokerEndpoint>, Refusal> {
+fn broker_endpoints(listeners: &[Listener]) -> Result<Vec<BrokerEndpoint>, Refusal> {
     check_listeners(
         listeners.iter().map(|listener| (&*listener.name, listener.security_protocol)),
     )?;
@@ -174,12 +176,15 @@ fn end_points(listeners: &[Listener]) -> Result<Vec<BrokerEndpoint>, Refusal> {
     for listener in listeners {
         let end_point = BrokerEndpoint {
             name: listener.name.to_string(),
-            host: broker_host(&listener.host)?,
+            host: parse_broker_host(&listener.host)?,
             port: listener.port,
             security_protocol: listener.security_protocol,
         };
-        match end_points.iter_mut().find(|other| other.name == end_point.name) {
-            Some(other) => *other = end_point,
+        match end_points
+            .iter_mut()
+            .find(|existing_endpoint| existing_endpoint.name == end_point.name)
+        {
+            Some(existing_endpoint) => *existing_endpoint = end_point,
             None => end_points.push(end_point),
         }
     }
@@ -187,7 +192,7 @@ fn end_points(listeners: &[Listener]) -> Result<Vec<BrokerEndpoint>, Refusal> {
 }
 
 /// Checks the host that clients connect to, for registrations over Kafka's protocol and HTTP.
-pub(super) fn broker_host(text: &str) -> Result<String, Refusal> {
+pub(super) fn parse_broker_host(text: &str) -> Result<String, Refusal> {
     host_alone(text).map_err(|error| refusal::invalid_registration(format!("{error}.")))
 }
 
@@ -239,11 +244,13 @@ fn check_directories(
     if distinct.len() != request.log_dirs.len() {
         return Err(refusal::invalid_registration("Duplicate directory ID in request"));
     }
-    for other in ctx.image.brokers().filter(|other| other.id != request.broker_id) {
-        if let Some(duplicate) = other.log_dirs.iter().find(|id| distinct.contains(id)) {
+    for other_broker in
+        ctx.image.brokers().filter(|other_broker| other_broker.id != request.broker_id)
+    {
+        if let Some(duplicate) = other_broker.log_dirs.iter().find(|id| distinct.contains(id)) {
             return Err(refusal::invalid_registration(format!(
                 "Broker {} is already registered with directory {}",
-                other.id.0,
+                other_broker.id.0,
                 base64(*duplicate)
             )));
         }
@@ -255,13 +262,13 @@ fn check_features(
     request: &BrokerRegistrationRequest,
     ctx: &DecisionContext<'_>,
 ) -> Result<(), Refusal> {
-    let finalized = |name: &str| match name {
+    let finalized_level = |name: &str| match name {
         features::KRAFT_VERSION => ctx.image.features().kraft_version(),
         name => ctx.image.features().level(name),
     };
     for feature in &request.features {
         let range = feature.min_supported_version..=feature.max_supported_version;
-        let level = finalized(&feature.name);
+        let level = finalized_level(&feature.name);
         if !range.contains(&level) {
             return Err(feature_out_of_range(&feature.name, level, &range));
         }
@@ -273,7 +280,7 @@ fn check_features(
         ));
     }
     for feature in features::FEATURES.iter().filter(|feature| !has_feature(feature.name)) {
-        let level = finalized(feature.name);
+        let level = finalized_level(feature.name);
         if level != 0 {
             return Err(feature_out_of_range(feature.name, level, &(0..=0)));
         }
@@ -291,11 +298,11 @@ fn feature_out_of_range(name: &str, level: i16, range: &RangeInclusive<i16>) -> 
     ))
 }
 
-fn check_size(record: &RegisterBrokerRecord) -> Result<(), Refusal> {
+fn check_record_size(record: &RegisterBrokerRecord) -> Result<(), Refusal> {
     let record = Record::from(record.clone());
     let mut value = BytesMut::new();
-    let encoded = record.encode_version(record.version_max(), &mut value);
-    if encoded.is_err() || value.len() > REGISTRATION_BYTES_MAX {
+    let encode_result = record.encode_version(record.version_max(), &mut value);
+    if encode_result.is_err() || value.len() > REGISTRATION_BYTES_MAX {
         return Err(refusal::invalid_request(format!(
             "A registration has at most {REGISTRATION_BYTES_MAX} bytes in the log."
         )));
@@ -309,9 +316,9 @@ fn register_new_incarnation(
     request: &BrokerRegistrationRequest,
     ctx: &DecisionContext<'_>,
     record: RegisterBrokerRecord,
-    existing: Option<&BrokerRegistration>,
+    existing_broker: Option<&BrokerRegistration>,
 ) -> Decision<BrokerRegistrationResponse> {
-    let is_clean = existing.is_some_and(|broker| is_clean_restart(request, ctx, broker));
+    let is_clean = existing_broker.is_some_and(|broker| is_clean_restart(request, ctx, broker));
     let decision = Decision::answer(success_response(record.broker_epoch));
     broker_changes::add_plan(decision, ctx, BrokerChangePlan::restart(ctx, record, is_clean))
 }
@@ -325,7 +332,7 @@ mod tests {
     use kafka_protocol::protocol::StrBytes;
 
     /// A valid registration of broker `id` with this incarnation.
-    fn request(id: i32, incarnation: u128) -> BrokerRegistrationRequest {
+    fn registration_request(id: i32, incarnation: u128) -> BrokerRegistrationRequest {
         let text = |text: &str| StrBytes::from_string(text.to_owned());
         let feature = |feature: &BrokerFeature| {
             Feature::default()
@@ -345,58 +352,63 @@ mod tests {
     }
 
     #[track_caller]
-    fn check(
+    fn assert_registration(
         fixture: &mut TestCluster,
         request: &BrokerRegistrationRequest,
         code: i16,
-        written: &[&str],
+        expected_records: &[&str],
     ) {
-        assert_eq!(fixture.send(request, 4).error_code, code);
-        assert_eq!(fixture.take_records(), written);
+        assert_eq!(fixture.send_request(request, 4).error_code, code);
+        assert_eq!(fixture.take_records(), expected_records);
     }
 
     /// The recorded responses of rpc 8.2, and YAKt's own rules.
     #[test]
     fn invalid_registration_gets_kafka_error_code() {
         #[track_caller]
-        fn check_rejected(code: i16, modify: impl FnOnce(&mut BrokerRegistrationRequest)) {
-            let mut request = request(3, 1);
+        fn assert_rejected(code: i16, modify: impl FnOnce(&mut BrokerRegistrationRequest)) {
+            let mut request = registration_request(3, 1);
             modify(&mut request);
-            check(&mut TestCluster::new().brokers(2).clear_records(), &request, code, &[]);
+            assert_registration(
+                &mut TestCluster::new().with_brokers(2).clear_records(),
+                &request,
+                code,
+                &[],
+            );
         }
         let ids = |ids: &[u128]| ids.iter().copied().map(Uuid::from_u128).collect();
-        check_rejected(104, |request| request.cluster_id = StrBytes::from_static_str("other"));
-        check_rejected(101, |request| request.broker_id = BrokerId(1));
-        check_rejected(102, |request| request.is_migrating_zk_broker = true);
-        check_rejected(119, |request| request.log_dirs.clear());
-        check_rejected(119, |request| request.log_dirs = ids(&[2]));
-        check_rejected(119, |request| request.log_dirs = ids(&[700, 701, 700]));
-        check_rejected(119, |request| request.log_dirs = ids(&[101]));
-        check_rejected(42, |request| request.listeners[0].security_protocol = 7);
-        check_rejected(42, |request| request.listeners[0].name = StrBytes::default());
-        check_rejected(119, |request| {
+        assert_rejected(104, |request| request.cluster_id = StrBytes::from_static_str("other"));
+        assert_rejected(101, |request| request.broker_id = BrokerId(1));
+        assert_rejected(102, |request| request.is_migrating_zk_broker = true);
+        assert_rejected(119, |request| request.log_dirs.clear());
+        assert_rejected(119, |request| request.log_dirs = ids(&[2]));
+        assert_rejected(119, |request| request.log_dirs = ids(&[700, 701, 700]));
+        assert_rejected(119, |request| request.log_dirs = ids(&[101]));
+        assert_rejected(42, |request| request.listeners[0].security_protocol = 7);
+        assert_rejected(42, |request| request.listeners[0].name = StrBytes::default());
+        assert_rejected(119, |request| {
             request.listeners[0].host = StrBytes::from_static_str("http://h:9092")
         });
-        check_rejected(42, |request| {
+        assert_rejected(42, |request| {
             request.listeners = vec![request.listeners[0].clone(); ENDPOINTS_MAX + 1]
         });
-        check_rejected(35, |request| request.features[0].max_supported_version = 29);
-        check_rejected(119, |request| {
+        assert_rejected(35, |request| request.features[0].max_supported_version = 29);
+        assert_rejected(119, |request| {
             request.features.retain(|request| &*request.name != features::METADATA_VERSION)
         });
-        check_rejected(35, |request| {
+        assert_rejected(35, |request| {
             request.features.retain(|request| &*request.name != features::ELR_VERSION)
         });
-        check_rejected(35, |request| {
+        assert_rejected(35, |request| {
             request.features.retain(|request| &*request.name != features::KRAFT_VERSION)
         });
-        check_rejected(119, |request| request.broker_id = NODE);
-        check_rejected(119, |request| request.broker_id = BrokerId(-1));
+        assert_rejected(119, |request| request.broker_id = NODE);
+        assert_rejected(119, |request| request.broker_id = BrokerId(-1));
     }
 
     #[test]
     fn registrations_are_refused_while_a_broker_has_diverged() {
-        let mut fixture = TestCluster::new().brokers(1).clear_records();
+        let mut fixture = TestCluster::new().with_brokers(1).clear_records();
         let broker = BrokerId(3);
         let directory_id = directory_id(3);
         let diverged_broker = DivergedBroker {
@@ -408,7 +420,8 @@ mod tests {
         };
         fixture.soft_state.broker_logs.diverged = vec![diverged_broker];
         for id in [2, 3] {
-            let refusal = fixture.decide(&request(id, 1), 4).expect_err("it would cost records");
+            let refusal =
+                fixture.decide(&registration_request(id, 1), 4).expect_err("it would cost records");
             assert_eq!(refusal, refusal::broker_has_diverged(&diverged_broker));
             assert!(
                 refusal.text.contains("yakt let-go") && !refusal.text.contains('…'),
@@ -416,20 +429,21 @@ mod tests {
             );
         }
         fixture.soft_state.apply(SoftStateChange::DivergedBrokerAdmitted { broker, directory_id });
-        let registered = format!("register 3 epoch={} fenced", fixture.image.end_offset());
-        check(&mut fixture, &request(3, 1), 0, &[&registered]);
+        let expected_record = format!("register 3 epoch={} fenced", fixture.image.end_offset());
+        assert_registration(&mut fixture, &registration_request(3, 1), 0, &[&expected_record]);
     }
 
     /// Each start of a broker leaves a registration in the extra state.
     #[test]
     fn oversized_registration_is_rejected() {
-        let feature = |n| Feature::default().with_name(format!("{n:030}").into());
+        let feature =
+            |feature_index| Feature::default().with_name(format!("{feature_index:030}").into());
         for (features, code) in [(1_000, 0), (2_000, 42)] {
-            let mut request = request(3, 1);
+            let mut request = registration_request(3, 1);
             request.features.extend((0..features).map(feature));
             request.log_dirs = (1_000..2_000).map(Uuid::from_u128).collect();
             assert_eq!(
-                TestCluster::new().clear_records().send(&request, 4).error_code,
+                TestCluster::new().clear_records().send_request(&request, 4).error_code,
                 code,
                 "{features}"
             );
@@ -438,49 +452,71 @@ mod tests {
 
     #[test]
     fn id_conflict_error_names_the_voter() {
-        let refusal =
-            TestCluster::new().decide(&request(NODE.0, 1), 4).expect_err("a voter has it");
+        let refusal = TestCluster::new()
+            .decide(&registration_request(NODE.0, 1), 4)
+            .expect_err("a voter has it");
         assert!(refusal.text.contains("3000"), "{refusal}");
     }
 
     #[test]
     fn first_registration_is_fenced_with_offset_as_epoch() {
-        let mut fixture = TestCluster::new().brokers(2).clear_records();
+        let mut fixture = TestCluster::new().with_brokers(2).clear_records();
         let offset = fixture.image.end_offset();
-        let response = fixture.send(&request(3, 1), 4);
+        let response = fixture.send_request(&registration_request(3, 1), 4);
         assert_eq!(response.broker_epoch, offset);
         assert_eq!(fixture.take_records(), [format!("register 3 epoch={offset} fenced")]);
         let broker = fixture.image.broker(BrokerId(3)).expect("it is registered");
         assert_eq!((broker.registered_at, broker.log_dirs.len()), (offset, 1));
         // It has no session before its first heartbeat, so another process may take its id.
-        assert_eq!(fixture.send(&request(3, 2), 4).error_code, 0);
+        assert_eq!(fixture.send_request(&registration_request(3, 2), 4).error_code, 0);
     }
 
     #[test]
     fn early_replacement_needs_fenced_broker_and_same_directory() {
         for (is_fenced, directory, code) in [(false, 1, 101), (true, 9, 101), (true, 1, 0)] {
-            let fenced: &[i32] = if is_fenced { &[1] } else { &[] };
-            let mut fixture = TestCluster::new().brokers(2).fenced(fenced).clear_records();
+            let fenced_brokers: &[i32] = if is_fenced { &[1] } else { &[] };
+            let mut fixture = TestCluster::new()
+                .with_brokers(2)
+                .with_fenced_brokers(fenced_brokers)
+                .clear_records();
             let broker = BrokerId(1);
             let epoch = fixture.image.broker(broker).expect("the fixture has it").epoch;
-            let at = fixture.ticks;
-            fixture.soft_state.touch(broker, epoch, at);
-            let request = request(1, 7).with_log_dirs(vec![directory_id(directory)]);
-            assert_eq!(fixture.send(&request, 4).error_code, 101, "its process may be alive");
-            fixture.soft_state.disconnect(&DisconnectedBroker { broker, epoch, at, refuses: true });
-            assert_eq!(fixture.send(&request, 4).error_code, code, "{is_fenced} {directory}");
+            let start_ticks = fixture.ticks;
+            fixture.soft_state.touch(broker, epoch, start_ticks);
+            let request = registration_request(1, 7).with_log_dirs(vec![directory_id(directory)]);
+            assert_eq!(
+                fixture.send_request(&request, 4).error_code,
+                101,
+                "its process may be alive"
+            );
+            fixture.soft_state.disconnect(&DisconnectedBroker {
+                broker,
+                epoch,
+                at: start_ticks,
+                refuses: true,
+            });
+            assert_eq!(
+                fixture.send_request(&request, 4).error_code,
+                code,
+                "{is_fenced} {directory}"
+            );
         }
     }
 
     #[test]
     fn same_incarnation_keeps_its_epoch() {
-        let mut fixture = TestCluster::new().brokers(2).clear_records();
+        let mut fixture = TestCluster::new().with_brokers(2).clear_records();
         let (incarnation, epoch) = {
             let broker = fixture.image.broker(BrokerId(2)).expect("the fixture has it");
             (broker.incarnation_id.as_u128(), broker.epoch)
         };
-        let amended = request(2, incarnation).with_rack(Some("r".into()));
-        check(&mut fixture, &amended, 0, &[&format!("register 2 epoch={epoch} unfenced")]);
+        let amended_request = registration_request(2, incarnation).with_rack(Some("r".into()));
+        assert_registration(
+            &mut fixture,
+            &amended_request,
+            0,
+            &[&format!("register 2 epoch={epoch} unfenced")],
+        );
         let broker = fixture.image.broker(BrokerId(2)).expect("it is registered");
         assert_eq!(broker.rack.as_deref(), Some("r"));
         let timeout_ms = fixture.settings.broker_session_timeout_ms;
@@ -492,28 +528,28 @@ mod tests {
     #[test]
     fn clean_shutdown_keeps_broker_in_elr() {
         #[track_caller]
-        fn check(version: i16, knows_epoch: bool, expected: &str) {
-            let fixture = TestCluster::new().brokers(2).topic("a", &[&[1, 2]]);
-            let mut fixture = fixture.partition("a", 0, &[1], 1, &[]).clear_records();
+        fn assert_restart(version: i16, knows_epoch: bool, expected: &str) {
+            let fixture = TestCluster::new().with_brokers(2).with_topic("a", &[&[1, 2]]);
+            let mut fixture = fixture.with_partition_state("a", 0, &[1], 1, &[]).clear_records();
             let epoch = fixture.image.broker(BrokerId(1)).expect("the fixture has it").epoch;
             fixture.advance_ms(9_001);
-            let mut request = request(1, 7);
+            let mut request = registration_request(1, 7);
             request.previous_broker_epoch = if knows_epoch { epoch } else { -1 };
-            let first = fixture.image.end_offset();
-            assert_eq!(fixture.send(&request, version).broker_epoch, first);
-            let register = format!("register 1 epoch={first} fenced");
+            let first_offset = fixture.image.end_offset();
+            assert_eq!(fixture.send_request(&request, version).broker_epoch, first_offset);
+            let register = format!("register 1 epoch={first_offset} fenced");
             assert_eq!(fixture.take_records(), [expected.to_owned(), register]);
         }
-        check(4, true, "a-0 isr=[] leader=-1 elr=[1] last=[1]");
-        check(4, false, "a-0 isr=[] leader=-1 last=[1]");
-        check(2, true, "a-0 isr=[] leader=-1 last=[1]");
+        assert_restart(4, true, "a-0 isr=[] leader=-1 elr=[1] last=[1]");
+        assert_restart(4, false, "a-0 isr=[] leader=-1 last=[1]");
+        assert_restart(2, true, "a-0 isr=[] leader=-1 last=[1]");
     }
 
     #[test]
     fn old_metadata_version_needs_no_directories() {
-        let mut fixture = TestCluster::at_version(16).brokers(1);
-        let mut request = request(2, 1);
+        let mut fixture = TestCluster::at_version(16).with_brokers(1);
+        let mut request = registration_request(2, 1);
         request.log_dirs.clear();
-        assert_eq!(fixture.send(&request, 1).error_code, 0);
+        assert_eq!(fixture.send_request(&request, 1).error_code, 0);
     }
 }

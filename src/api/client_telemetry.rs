@@ -44,17 +44,17 @@ impl ReadRequest for PushTelemetryRequest {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::testing::respond;
+    use crate::api::testing::respond_with_empty_image;
     use crate::ids::Uuid;
 
     #[test]
     fn client_gets_instance_id_and_no_subscriptions() {
-        let response = respond(&GetTelemetrySubscriptionsRequest::default(), 0);
+        let response = respond_with_empty_image(&GetTelemetrySubscriptionsRequest::default(), 0);
         assert!(response.error_code == 0 && !response.client_instance_id.is_nil());
         assert!(response.requested_metrics.is_empty() && response.push_interval_ms > 0);
         let id = Uuid::from_u128(7);
         let request = GetTelemetrySubscriptionsRequest::default().with_client_instance_id(id);
-        assert_eq!(respond(&request, 0).client_instance_id, id);
-        assert_eq!(respond(&PushTelemetryRequest::default(), 0).error_code, 117);
+        assert_eq!(respond_with_empty_image(&request, 0).client_instance_id, id);
+        assert_eq!(respond_with_empty_image(&PushTelemetryRequest::default(), 0).error_code, 117);
     }
 }

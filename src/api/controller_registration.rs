@@ -72,19 +72,19 @@ mod tests {
             .with_listeners(vec![listener.clone()])
             .with_features(vec![feature.with_max_supported_version(30)]);
         let mut fixture = TestCluster::new();
-        assert_eq!(fixture.send(&request, 0).error_code, 0);
+        assert_eq!(fixture.send_request(&request, 0).error_code, 0);
         let controller = fixture.image.controller(BrokerId(3001)).expect("it is registered");
         assert_eq!(controller.supports("metadata.version"), Some((0, 30)));
         assert_eq!(controller.end_points[0].port, 9093);
 
-        assert_eq!(TestCluster::at_version(14).send(&request, 0).error_code, 35);
+        assert_eq!(TestCluster::at_version(14).send_request(&request, 0).error_code, 35);
         for listeners in [
             vec![listener.clone().with_security_protocol(-1)],
             vec![listener.clone().with_name(StrBytes::default())],
             vec![listener; ENDPOINTS_MAX + 1],
         ] {
-            let invalid = request.clone().with_listeners(listeners);
-            assert_eq!(TestCluster::new().send(&invalid, 0).error_code, 42);
+            let invalid_request = request.clone().with_listeners(listeners);
+            assert_eq!(TestCluster::new().send_request(&invalid_request, 0).error_code, 42);
         }
     }
 }

@@ -8,7 +8,7 @@ use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 
-use crate::api::{WriteRequest, check_count, message};
+use crate::api::{WriteRequest, check_element_count, message};
 use crate::ids::Uuid;
 use crate::records::{AccessControlEntryRecord, Record};
 use crate::refusal::{self, Refusal};
@@ -18,35 +18,38 @@ use crate::rules::{Decision, DecisionContext, RECORDS_PER_DECISION_MAX, acls};
 impl WriteRequest for CreateAclsRequest {
     fn decide(&self, ctx: &DecisionContext<'_>) -> Result<Decision<CreateAclsResponse>, Refusal> {
         acls::check_authorizer(ctx.settings)?;
-        check_count(self.creations.len())?;
+        check_element_count(self.creations.len())?;
         let mut results = Vec::with_capacity(self.creations.len());
         let mut records: Vec<Record> = Vec::new();
-        let mut seen = BTreeSet::new();
+        let mut seen_keys = BTreeSet::new();
         for creation in &self.creations {
-            let entry = entry(creation);
-            let checked = acls::check(&entry, metadata_version(ctx.image));
-            if checked.is_ok() && !ctx.image.has_acl(&entry) && seen.insert(key(creation)) {
+            let entry = acl_record(creation);
+            let check_result = acls::check(&entry, metadata_version(ctx.image));
+            if check_result.is_ok()
+                && !ctx.image.has_acl(&entry)
+                && seen_keys.insert(sort_key(creation))
+            {
                 if records.len() == RECORDS_PER_DECISION_MAX {
                     return Err(refusal::too_many_records());
                 }
                 let id = unused_id(ctx);
                 records.push(AccessControlEntryRecord { id, ..entry }.into());
             }
-            results.push(result(checked));
+            results.push(creation_result(check_result));
         }
         let response = CreateAclsResponse::default().with_results(results);
         Ok(Decision::write(records, response))
     }
 
     fn refuse(&self, refusal: &Refusal) -> CreateAclsResponse {
-        let error_result = || result(Err(refusal.clone()));
+        let error_result = || creation_result(Err(refusal.clone()));
         let results = self.creations.iter().map(|_| error_result()).collect();
         CreateAclsResponse::default().with_results(results)
     }
 }
 
 /// The entry, without its id.
-fn entry(creation: &AclCreation) -> AccessControlEntryRecord {
+fn acl_record(creation: &AclCreation) -> AccessControlEntryRecord {
     AccessControlEntryRecord {
         id: Uuid::nil(),
         resource_type: creation.resource_type,
@@ -60,7 +63,7 @@ fn entry(creation: &AclCreation) -> AccessControlEntryRecord {
 }
 
 /// The sort key that finds duplicates in a request.
-fn key(creation: &AclCreation) -> impl Ord + use<'_> {
+fn sort_key(creation: &AclCreation) -> impl Ord + use<'_> {
     let resource =
         (creation.resource_type, &*creation.resource_name, creation.resource_pattern_type);
     let access =
@@ -78,7 +81,7 @@ fn unused_id(ctx: &DecisionContext<'_>) -> Uuid {
 }
 
 /// In Kafka, the message of a success is empty, not null.
-fn result(outcome: Result<(), Refusal>) -> AclCreationResult {
+fn creation_result(outcome: Result<(), Refusal>) -> AclCreationResult {
     let result = AclCreationResult::default();
     match outcome {
         Ok(()) => result.with_error_message(Some("".into())),
@@ -98,7 +101,7 @@ mod tests {
 
     /// `TYPE:PATTERN:NAME:PRINCIPAL:OPERATION`, for any host, with permission ALLOW; a slash replaces the
     /// colon in the principal.
-    fn creation(text: &str) -> AclCreation {
+    fn parse_creation(text: &str) -> AclCreation {
         let fields: Vec<&str> = text.split(':').collect();
         let [resource, pattern, name, principal, operation] = fields[..] else {
             panic!("five fields make an entry");
@@ -114,7 +117,7 @@ mod tests {
             .with_permission_type(3)
     }
 
-    fn fixture() -> TestCluster {
+    fn cluster_fixture() -> TestCluster {
         let mut fixture = TestCluster::new();
         fixture.settings.authorizer_is_set = true;
         fixture.clear_records()
@@ -122,63 +125,69 @@ mod tests {
 
     /// Creates the entries, and checks the error codes and the names in the written records.
     #[track_caller]
-    fn check(fixture: &mut TestCluster, entries: &[&str], codes: &[i16], written: &[&str]) {
-        let creations = entries.iter().map(|text| creation(text)).collect();
+    fn assert_create_acls(
+        fixture: &mut TestCluster,
+        entries: &[&str],
+        codes: &[i16],
+        expected_names: &[&str],
+    ) {
+        let creations = entries.iter().map(|text| parse_creation(text)).collect();
         let request = CreateAclsRequest::default().with_creations(creations);
-        let before = fixture.image.acl_count();
-        let response = fixture.send(&request, 3);
+        let count_before = fixture.image.acl_count();
+        let response = fixture.send_request(&request, 3);
         let actual: Vec<i16> = response.results.iter().map(|result| result.error_code).collect();
         assert_eq!(actual, codes);
         let names: Vec<String> = fixture.take_records();
-        assert_eq!(names.len(), written.len(), "{names:?}");
-        for name in written {
+        assert_eq!(names.len(), expected_names.len(), "{names:?}");
+        for name in expected_names {
             assert!(names.iter().any(|record| record.contains(name)), "{name} in {names:?}");
         }
-        assert_eq!(fixture.image.acl_count(), before + written.len());
+        assert_eq!(fixture.image.acl_count(), count_before + expected_names.len());
     }
 
     #[test]
-    fn entries_are_written_once() {
-        let mut fixture = fixture();
-        let read = "2:3:orders:User/a:3";
+    fn duplicate_acls_are_written_once() {
+        let mut fixture = cluster_fixture();
+        let read_acl = "2:3:orders:User/a:3";
         let write = "2:3:orders:User/a:4";
-        check(&mut fixture, &[read], &[0], &["orders"]);
-        check(&mut fixture, &[read], &[0], &[]);
-        check(&mut fixture, &[write, read, write], &[0, 0, 0], &["operation: 4"]);
-        check(&mut fixture, &[], &[], &[]);
+        assert_create_acls(&mut fixture, &[read_acl], &[0], &["orders"]);
+        assert_create_acls(&mut fixture, &[read_acl], &[0], &[]);
+        assert_create_acls(&mut fixture, &[write, read_acl, write], &[0, 0, 0], &["operation: 4"]);
+        assert_create_acls(&mut fixture, &[], &[], &[]);
     }
 
     #[test]
     fn invalid_acls_do_not_block_valid_ones() {
         let entries = ["4:3:nope:User/a:3", "2:3:a:nobody:3", "3:4:g:User/a:2", "99:3:a:User/a:3"];
-        check(&mut fixture(), &entries, &[42, 42, 0, 42], &["\"g\""]);
+        assert_create_acls(&mut cluster_fixture(), &entries, &[42, 42, 0, 42], &["\"g\""]);
     }
 
     #[test]
     fn oversized_request_is_rejected() {
         let names: Vec<String> =
             (0..=10_000).map(|index| format!("2:3:t{index}:User/a:3")).collect();
-        let creations: Vec<_> = names.iter().map(|text| creation(text)).collect();
-        let mut fixture = fixture();
+        let creations: Vec<_> = names.iter().map(|text| parse_creation(text)).collect();
+        let mut fixture = cluster_fixture();
         let request = CreateAclsRequest::default().with_creations(creations.clone());
-        let response = fixture.send(&request, 3);
+        let response = fixture.send_request(&request, 3);
         assert!(
             response.results.len() == 10_001
                 && response.results.iter().all(|result| result.error_code == 44)
         );
         let request = CreateAclsRequest::default().with_creations(creations[1..].to_vec());
-        let response = fixture.send(&request, 3);
+        let response = fixture.send_request(&request, 3);
         assert!(response.results.iter().all(|result| result.error_code == 0));
         assert_eq!(fixture.image.acl_count(), 10_000);
         // Also if nothing would be written.
         let duplicates = vec![creations[1].clone(); REQUEST_ELEMENTS_MAX + 1];
-        let response = fixture.send(&CreateAclsRequest::default().with_creations(duplicates), 3);
+        let response =
+            fixture.send_request(&CreateAclsRequest::default().with_creations(duplicates), 3);
         assert!(response.results.iter().all(|result| result.error_code == 44));
     }
 
     #[test]
     fn create_acls_fails_without_authorizer() {
         let mut fixture = TestCluster::new().clear_records();
-        check(&mut fixture, &["2:3:a:User/a:3", "2:3:a:nobody:3"], &[54, 54], &[]);
+        assert_create_acls(&mut fixture, &["2:3:a:User/a:3", "2:3:a:nobody:3"], &[54, 54], &[]);
     }
 }

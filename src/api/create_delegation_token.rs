@@ -22,7 +22,7 @@ impl WriteRequest for CreateDelegationTokenRequest {
         ctx: &DecisionContext<'_>,
     ) -> Result<Decision<CreateDelegationTokenResponse>, Refusal> {
         let requester = &*ctx.caller.principal;
-        let requested_owner = owner(self);
+        let requested_owner = owner_principal(self);
         let owner = requested_owner.as_deref().unwrap_or(requester);
         let response = response_with_principals(ctx.version, owner, requester);
         if let Err(refusal) = delegation_tokens::check_caller(ctx.caller) {
@@ -58,7 +58,7 @@ impl WriteRequest for CreateDelegationTokenRequest {
 }
 
 /// The owner of the token, if it is not the caller.
-fn owner(request: &CreateDelegationTokenRequest) -> Option<String> {
+fn owner_principal(request: &CreateDelegationTokenRequest) -> Option<String> {
     let name = request.owner_principal_name.as_deref().unwrap_or_default();
     let kind = request.owner_principal_type.as_deref().unwrap_or_default();
     (!name.is_empty()).then(|| format!("{kind}:{name}"))
@@ -66,7 +66,7 @@ fn owner(request: &CreateDelegationTokenRequest) -> Option<String> {
 
 /// Kafka fails with an internal error if the type of the owner is null.
 fn owner_has_type(request: &CreateDelegationTokenRequest) -> bool {
-    owner(request).is_none() || request.owner_principal_type.is_some()
+    owner_principal(request).is_none() || request.owner_principal_type.is_some()
 }
 
 /// A new token and its HMAC.
@@ -77,7 +77,7 @@ fn create_token(
     requester: String,
 ) -> Result<(DelegationTokenRecord, Vec<u8>), Refusal> {
     let secret_key = delegation_tokens::secret_key(ctx)?;
-    let users = request.renewers.iter().map(renewer);
+    let users = request.renewers.iter().map(renewer_principal);
     let renewers = users.collect::<Option<Vec<_>>>();
     let renewers = renewers.filter(|_| owner_has_type(request)).ok_or_else(|| {
         let text = "Supplied principalType is not supported.";
@@ -86,7 +86,7 @@ fn create_token(
     let settings = ctx.view.settings;
     let now = ctx.now;
     let max_lifetime_ms = settings.delegation_token_max_lifetime_ms;
-    let max =
+    let max_timestamp =
         now.saturating_add(delegation_tokens::lifetime(max_lifetime_ms, request.max_lifetime_ms));
     let expiry = now.saturating_add(settings.delegation_token_expiry_time_ms);
     let token_id = base64(ctx.random.uuid()).to_string();
@@ -96,15 +96,15 @@ fn create_token(
         requester,
         renewers,
         issue_timestamp: now,
-        max_timestamp: max,
-        expiration_timestamp: expiry.min(max),
+        max_timestamp,
+        expiration_timestamp: expiry.min(max_timestamp),
         token_id,
     };
     Ok((token, hmac))
 }
 
 /// `None` if the principal is not a user.
-fn renewer(principal: &CreatableRenewers) -> Option<String> {
+fn renewer_principal(principal: &CreatableRenewers) -> Option<String> {
     let user = principal.principal_name.as_str();
     (principal.principal_type.as_str() == USER).then(|| format!("{USER}:{user}"))
 }
@@ -154,7 +154,7 @@ mod tests {
 
     const HOUR: i64 = 3_600_000;
 
-    fn fixture(metadata_version: i16) -> TestCluster {
+    fn cluster_fixture(metadata_version: i16) -> TestCluster {
         let mut fixture = TestCluster::at_version(metadata_version).clear_records();
         fixture.settings.delegation_token_secret_key = Some(b"key".to_vec().into());
         fixture.caller.principal = "User:alice".into();
@@ -162,7 +162,7 @@ mod tests {
         fixture
     }
 
-    fn request(
+    fn token_request(
         max_lifetime_ms: i64,
         renewers: &[(&'static str, &'static str)],
     ) -> CreateDelegationTokenRequest {
@@ -180,8 +180,8 @@ mod tests {
 
     #[test]
     fn created_token_is_stored_and_hmac_returned() {
-        let mut fixture = fixture(30);
-        let response = fixture.send(&request(-1, &[("User", "bob")]), 3);
+        let mut fixture = cluster_fixture(30);
+        let response = fixture.send_request(&token_request(-1, &[("User", "bob")]), 3);
         let id = response.token_id.to_string();
         let token = fixture.image.delegation_token(&id).unwrap();
         assert_eq!((token.owner.as_str(), token.requester.as_str()), ("User:alice", "User:alice"));
@@ -204,8 +204,8 @@ mod tests {
     #[test]
     fn token_lifetime_is_capped() {
         let lifetimes = |requested_ms| {
-            let mut fixture = fixture(30);
-            let response = fixture.send(&request(requested_ms, &[]), 2);
+            let mut fixture = cluster_fixture(30);
+            let response = fixture.send_request(&token_request(requested_ms, &[]), 2);
             [response.expiry_timestamp_ms - fixture.now, response.max_timestamp_ms - fixture.now]
         };
         assert_eq!(lifetimes(HOUR), [HOUR, HOUR]);
@@ -215,11 +215,11 @@ mod tests {
 
     #[test]
     fn token_can_be_created_for_another_owner() {
-        let mut fixture = fixture(30);
-        let mut create = request(-1, &[]);
+        let mut fixture = cluster_fixture(30);
+        let mut create = token_request(-1, &[]);
         create.owner_principal_type = Some("User".into());
         create.owner_principal_name = Some("carol:x".into());
-        let response = fixture.send(&create, 3);
+        let response = fixture.send_request(&create, 3);
         assert_eq!(
             (response.principal_name.as_str(), response.token_requester_principal_name.as_str()),
             ("carol:x", "alice")
@@ -233,25 +233,25 @@ mod tests {
 
     #[test]
     fn owner_requires_principal_type() {
-        let mut create = request(-1, &[]);
+        let mut create = token_request(-1, &[]);
         create.owner_principal_name = Some("carol".into());
-        assert_eq!(fixture(30).send(&create, 3).error_code, 0);
+        assert_eq!(cluster_fixture(30).send_request(&create, 3).error_code, 0);
         create.owner_principal_type = None;
-        assert_eq!(fixture(30).send(&create, 3).error_code, 67);
+        assert_eq!(cluster_fixture(30).send_request(&create, 3).error_code, 67);
         create.owner_principal_name = None;
-        assert_eq!(fixture(30).send(&create, 3).error_code, 0);
+        assert_eq!(cluster_fixture(30).send_request(&create, 3).error_code, 0);
     }
 
     /// Checks the error code and the times of the response, and that nothing is written.
     #[track_caller]
-    fn check_rejected(
+    fn assert_rejected(
         mut fixture: TestCluster,
         request: &CreateDelegationTokenRequest,
         code: i16,
         time: i64,
     ) {
         for version in 1..=3 {
-            let response = fixture.send(request, version);
+            let response = fixture.send_request(request, version);
             assert_eq!((response.error_code, response.max_timestamp_ms), (code, time));
             assert_eq!((response.principal_name.as_str(), response.hmac.len()), ("alice", 0));
         }
@@ -259,17 +259,22 @@ mod tests {
     }
 
     #[test]
-    fn token_creation_is_refused_if_a_precondition_fails() {
-        let valid = request(-1, &[]);
-        let mut direct = fixture(30);
+    fn failed_precondition_rejects_token_creation() {
+        let valid_request = token_request(-1, &[]);
+        let mut direct = cluster_fixture(30);
         direct.caller.forwarded = false;
-        check_rejected(direct, &valid, 64, -1);
-        let mut disabled = fixture(30);
-        disabled.settings.delegation_token_secret_key = None;
-        check_rejected(disabled, &valid, 61, 0);
-        check_rejected(fixture(METADATA_VERSION_MIN), &valid, 35, 0);
-        check_rejected(fixture(30), &request(-1, &[("User", "b"), ("Group", "g")]), 67, 0);
-        let response = valid.refuse(&crate::refusal::not_controller(None));
+        assert_rejected(direct, &valid_request, 64, -1);
+        let mut disabled_cluster = cluster_fixture(30);
+        disabled_cluster.settings.delegation_token_secret_key = None;
+        assert_rejected(disabled_cluster, &valid_request, 61, 0);
+        assert_rejected(cluster_fixture(METADATA_VERSION_MIN), &valid_request, 35, 0);
+        assert_rejected(
+            cluster_fixture(30),
+            &token_request(-1, &[("User", "b"), ("Group", "g")]),
+            67,
+            0,
+        );
+        let response = valid_request.refuse(&crate::refusal::not_controller(None));
         assert_eq!((response.error_code, response.issue_timestamp_ms), (41, -1));
     }
 }

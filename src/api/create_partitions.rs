@@ -11,7 +11,9 @@ use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
 
-use super::{WriteRequest, check_count, check_records, count_names, has_unique_name, message};
+use super::{
+    WriteRequest, check_element_count, check_record_count, count_names, has_unique_name, message,
+};
 use crate::ids::{ApiKey, BrokerId, PARTITION_INDEX_MAX};
 use crate::image::TopicView;
 use crate::records::Record;
@@ -27,31 +29,32 @@ const STRICT_QUOTA_SINCE: i16 = 3;
 
 impl WriteRequest for CreatePartitionsRequest {
     fn decide(&self, ctx: &DecisionContext<'_>) -> Result<Decision<Self::Response>, Refusal> {
-        check_count(self.topics.len())?;
+        check_element_count(self.topics.len())?;
         let name_counts = count_names(self.topics.iter().map(|topic| &topic.name));
         let mut results = Vec::with_capacity(name_counts.len());
         for (name, _) in name_counts.iter().filter(|(_, count)| **count > 1) {
-            results.push(result(name, Some(&refusal::duplicate_topic_name())));
+            results.push(topic_result(name, Some(&refusal::duplicate_topic_name())));
         }
         let authorizer = RequestAuthorizer::of(ctx, ApiKey::CreatePartitions);
         let unique = self.topics.iter().filter(|topic| name_counts[&topic.name] == 1);
         let may_alter = |topic: &&CreatePartitionsTopic| {
             authorizer.may(AclOperation::Alter, AclResource::Topic(&topic.name))
         };
-        let (allowed, denied): (Vec<_>, Vec<_>) = unique.partition(may_alter);
-        check_records(&allowed)?;
-        for CreatePartitionsTopic { name, .. } in denied {
-            results.push(result(name, Some(&AclResource::Topic(name).refusal())));
+        let (allowed_topics, denied_topics): (Vec<_>, Vec<_>) = unique.partition(may_alter);
+        check_record_count(&allowed_topics)?;
+        for CreatePartitionsTopic { name, .. } in denied_topics {
+            results.push(topic_result(name, Some(&AclResource::Topic(name).refusal())));
         }
-        check_total_partitions(ctx, allowed.iter().copied())?;
+        check_total_partitions(ctx, allowed_topics.iter().copied())?;
         let mut quota = MutationQuota::of(ctx, STRICT_QUOTA_SINCE);
         let mut guard = PolicyGuard::of(ctx);
         let racks = OnceCell::new();
         let mut records = Vec::new();
-        for topic in allowed {
-            let created = create(ctx, topic, &racks, &mut quota, &mut guard);
-            results.push(result(&topic.name, created.as_ref().err()));
-            records.extend(created.into_iter().flatten());
+        for topic in allowed_topics {
+            let create_result =
+                create_partition_records(ctx, topic, &racks, &mut quota, &mut guard);
+            results.push(topic_result(&topic.name, create_result.as_ref().err()));
+            records.extend(create_result.into_iter().flatten());
         }
         if self.validate_only {
             records.clear();
@@ -59,11 +62,14 @@ impl WriteRequest for CreatePartitionsRequest {
         let response = CreatePartitionsResponse::default()
             .with_throttle_time_ms(quota.throttle_time_ms())
             .with_results(results);
-        Ok(guard.save_unless(self.validate_only, quota.save_in(Decision::write(records, response))))
+        Ok(guard.save_unless_validate_only(
+            self.validate_only,
+            quota.save_in(Decision::write(records, response)),
+        ))
     }
 
     fn refuse(&self, refusal: &Refusal) -> Self::Response {
-        let results = self.topics.iter().map(|topic| result(&topic.name, Some(refusal)));
+        let results = self.topics.iter().map(|topic| topic_result(&topic.name, Some(refusal)));
         CreatePartitionsResponse::default().with_results(results.collect())
     }
 
@@ -78,7 +84,7 @@ impl WriteRequest for CreatePartitionsRequest {
     }
 }
 
-fn result(name: &TopicName, refusal: Option<&Refusal>) -> CreatePartitionsTopicResult {
+fn topic_result(name: &TopicName, refusal: Option<&Refusal>) -> CreatePartitionsTopicResult {
     // Kafka returns no message if the error code is sufficient.
     let needs_message = |refusal: &&Refusal| refusal.code != ResponseError::UnknownTopicOrPartition;
     CreatePartitionsTopicResult::default()
@@ -93,8 +99,8 @@ fn check_total_partitions<'a>(
     topics: impl Iterator<Item = &'a CreatePartitionsTopic>,
 ) -> Result<(), Refusal> {
     let additional = |request: &CreatePartitionsTopic| {
-        let current = ctx.image.topic_by_name(&request.name)?.partition_count();
-        Some((i64::from(request.count) - current as i64).max(0))
+        let current_count = ctx.image.topic_by_name(&request.name)?.partition_count();
+        Some((i64::from(request.count) - current_count as i64).max(0))
     };
     if topics.filter_map(additional).sum::<i64>() > RECORDS_PER_DECISION_MAX as i64 {
         return Err(Refusal::new(
@@ -106,7 +112,7 @@ fn check_total_partitions<'a>(
 }
 
 /// The records of one topic's new partitions.
-fn create(
+fn create_partition_records(
     ctx: &DecisionContext<'_>,
     request: &CreatePartitionsTopic,
     racks: &OnceCell<Arc<Racks>>,
@@ -156,12 +162,12 @@ fn additional_count(
     topic: &TopicView<'_>,
     request: &CreatePartitionsTopic,
 ) -> Result<usize, Refusal> {
-    let current = topic.partition_count();
-    let requested = i64::from(request.count);
-    match requested - current as i64 {
-        0 => Err(invalid_partitions(format!("Topic already has {current} partition(s)."))),
+    let current_count = topic.partition_count();
+    let requested_count = i64::from(request.count);
+    match requested_count - current_count as i64 {
+        0 => Err(invalid_partitions(format!("Topic already has {current_count} partition(s)."))),
         added if added < 0 => Err(invalid_partitions(format!(
-            "The topic {} currently has {current} partition(s); {requested} would not be an increase.",
+            "The topic {} currently has {current_count} partition(s); {requested_count} would not be an increase.",
             topic.name()
         ))),
         // Partitions that were created over HTTP may have gaps in their indexes, up to the highest one.
@@ -209,16 +215,16 @@ mod tests {
     use kafka_protocol::protocol::StrBytes;
 
     use super::*;
-    use crate::rules::test_cluster::{TestCluster, ids, raw_ids, topic_id};
+    use crate::rules::test_cluster::{TestCluster, broker_ids, raw_ids, topic_id};
 
     /// `NAME COUNT`, then the assignments as `1,2`; `-` means an empty list of assignments.
-    fn topic(text: &str) -> CreatePartitionsTopic {
+    fn parse_topic(text: &str) -> CreatePartitionsTopic {
         let mut tokens = text.split(' ');
         let name = StrBytes::from_string(tokens.next().unwrap_or_default().to_owned());
         let count = tokens.next().unwrap_or_default().parse().unwrap();
         let assignment = |token: &str| {
             let brokers: Vec<i32> = token.split(',').map(|id| id.parse().unwrap()).collect();
-            CreatePartitionsAssignment::default().with_broker_ids(ids(&brokers))
+            CreatePartitionsAssignment::default().with_broker_ids(broker_ids(&brokers))
         };
         let tokens: Vec<&str> = tokens.collect();
         let is_manual = !tokens.is_empty();
@@ -230,19 +236,23 @@ mod tests {
             .with_assignments(is_manual.then_some(assignments))
     }
 
-    fn request(topics: &[&str]) -> CreatePartitionsRequest {
-        let topics = topics.iter().map(|text| topic(text)).collect();
+    fn partitions_request(topics: &[&str]) -> CreatePartitionsRequest {
+        let topics = topics.iter().map(|text| parse_topic(text)).collect();
         CreatePartitionsRequest::default().with_topics(topics)
     }
 
-    fn fixture() -> TestCluster {
-        TestCluster::new().brokers(3).topic("a", &[&[1, 2], &[2, 3]]).topic("b", &[&[1]])
+    fn cluster_fixture() -> TestCluster {
+        TestCluster::new()
+            .with_brokers(3)
+            .with_topic("a", &[&[1, 2], &[2, 3]])
+            .with_topic("b", &[&[1]])
     }
 
     /// Adds partitions, and checks the error codes and the written partitions, as `INDEX:REPLICAS`.
     #[track_caller]
-    fn check(topics: &[&str], codes: &[i16], written: &[&str]) {
-        let decision = request(topics).decide(&fixture().ctx(3)).unwrap();
+    fn assert_create_partitions(topics: &[&str], codes: &[i16], expected_partitions: &[&str]) {
+        let decision =
+            partitions_request(topics).decide(&cluster_fixture().decision_context(3)).unwrap();
         let actual: Vec<i16> =
             decision.response.results.iter().map(|result| result.error_code).collect();
         assert_eq!(actual, codes, "{topics:?}: {:?}", decision.response);
@@ -252,12 +262,16 @@ mod tests {
             }
             other => panic!("{other:?}"),
         };
-        assert_eq!(decision.records.iter().map(line).collect::<Vec<_>>(), written, "{topics:?}");
+        assert_eq!(
+            decision.records.iter().map(line).collect::<Vec<_>>(),
+            expected_partitions,
+            "{topics:?}"
+        );
     }
 
     #[test]
     fn manual_assignments_are_validated() {
-        check(&["a 4 3,1 1,2"], &[0], &["2:[3, 1]", "3:[1, 2]"]);
+        assert_create_partitions(&["a 4 3,1 1,2"], &[0], &["2:[3, 1]", "3:[1, 2]"]);
         for (text, code) in [
             ("nosuch 2", 3),
             ("a 2", 37),
@@ -269,14 +283,16 @@ mod tests {
             ("a 3 1,1", 39),
             ("a 3 1,9", 39),
         ] {
-            check(&[text], &[code], &[]);
+            assert_create_partitions(&[text], &[code], &[]);
         }
-        check(&["a 3 1,2", "b 2 3", "b 3 1"], &[42, 0], &["2:[1, 2]"]);
+        assert_create_partitions(&["a 3 1,2", "b 2 3", "b 3 1"], &[42, 0], &["2:[1, 2]"]);
     }
 
     #[test]
     fn new_partitions_keep_replication_factor() {
-        let decision = request(&["a 12", "b 3"]).decide(&fixture().ctx(3)).unwrap();
+        let decision = partitions_request(&["a 12", "b 3"])
+            .decide(&cluster_fixture().decision_context(3))
+            .unwrap();
         let factor = |record: &Record| match record {
             Record::Partition(partition) => partition.replicas.len(),
             other => panic!("{other:?}"),
@@ -287,25 +303,29 @@ mod tests {
 
     #[test]
     fn fenced_brokers_stay_out_of_isr() {
-        let fixture = fixture().fenced(&[1]);
-        let decision = request(&["a 3 1,2", "b 2 1"]).decide(&fixture.ctx(3)).unwrap();
+        let fixture = cluster_fixture().with_fenced_brokers(&[1]);
+        let decision =
+            partitions_request(&["a 3 1,2", "b 2 1"]).decide(&fixture.decision_context(3)).unwrap();
         let codes: Vec<i16> =
             decision.response.results.iter().map(|result| result.error_code).collect();
         assert_eq!(codes, [0, 39]);
         let Record::Partition(partition) = &decision.records[0] else { panic!("a partition") };
         assert_eq!(raw_ids(&partition.isr), [2]);
-        let decision = request(&["b 2"]).decide(&fixture.fenced(&[2, 3]).ctx(3)).unwrap();
+        let decision = partitions_request(&["b 2"])
+            .decide(&fixture.with_fenced_brokers(&[2, 3]).decision_context(3))
+            .unwrap();
         assert_eq!(decision.response.results[0].error_code, 38);
     }
 
     #[test]
     fn too_many_partitions_fail_whole_request() {
-        let response = fixture().send(&request(&["a 10002", "nosuch 9", "b 1"]), 3);
+        let response =
+            cluster_fixture().send_request(&partitions_request(&["a 10002", "nosuch 9", "b 1"]), 3);
         let codes = |response: &CreatePartitionsResponse| -> Vec<i16> {
             response.results.iter().map(|result| result.error_code).collect()
         };
         assert_eq!(codes(&response), [0, 3, 37]);
-        let response = fixture().send(&request(&["a 10002", "b 2"]), 3);
+        let response = cluster_fixture().send_request(&partitions_request(&["a 10002", "b 2"]), 3);
         assert_eq!(codes(&response), [44, 44]);
         let text = response.results[0].error_message.as_deref();
         let expected = "Excessively large number of additional partitions per request.";
@@ -313,23 +333,23 @@ mod tests {
     }
 
     #[test]
-    fn validating_only_writes_nothing() {
-        let request = request(&["a 3", "b 1"]).with_validate_only(true);
-        let decision = request.decide(&fixture().ctx(3)).unwrap();
+    fn validate_only_request_writes_nothing() {
+        let request = partitions_request(&["a 3", "b 1"]).with_validate_only(true);
+        let decision = request.decide(&cluster_fixture().decision_context(3)).unwrap();
         let codes: Vec<i16> =
             decision.response.results.iter().map(|result| result.error_code).collect();
         assert_eq!((codes, decision.records.len()), (vec![0, 37], 0));
     }
 
     #[test]
-    fn adding_partitions_above_the_mutation_quota_is_refused_or_throttled() {
-        let mut fixture = fixture().mutation_rate(1.0);
+    fn partitions_above_quota_are_refused_or_throttled() {
+        let mut fixture = cluster_fixture().with_mutation_rate(1.0);
         let codes = |response: &CreatePartitionsResponse| -> Vec<i16> {
             response.results.iter().map(|result| result.error_code).collect()
         };
-        let response = fixture.send(&request(&["a 14", "b 2"]), 3);
+        let response = fixture.send_request(&partitions_request(&["a 14", "b 2"]), 3);
         assert_eq!((codes(&response), response.throttle_time_ms), (vec![0, 89], 1_000));
-        let response = fixture.send(&request(&["b 2"]), 2);
+        let response = fixture.send_request(&partitions_request(&["b 2"]), 2);
         assert_eq!((codes(&response), response.throttle_time_ms), (vec![0], 2_000));
     }
 
@@ -349,13 +369,19 @@ mod tests {
     /// Partitions that were created over HTTP may have gaps in their indexes.
     #[test]
     fn partition_index_overflow_is_rejected() {
-        let mut fixture = fixture();
+        let mut fixture = cluster_fixture();
         let partition = fixture.image.partition(topic_id("b"), 0).expect("the fixture has it");
         let mut record = partition.to_owned().to_record();
         record.partition_id = PARTITION_INDEX_MAX - 1;
-        fixture.write([record]);
-        assert_eq!(fixture.send(&request(&["b 4"]), 3).results[0].error_code, 37);
-        assert_eq!(fixture.send(&request(&["b 3"]), 3).results[0].error_code, 0);
-        assert_eq!(fixture.send(&request(&["b 4"]), 3).results[0].error_code, 37);
+        fixture.write_records([record]);
+        assert_eq!(
+            fixture.send_request(&partitions_request(&["b 4"]), 3).results[0].error_code,
+            37
+        );
+        assert_eq!(fixture.send_request(&partitions_request(&["b 3"]), 3).results[0].error_code, 0);
+        assert_eq!(
+            fixture.send_request(&partitions_request(&["b 4"]), 3).results[0].error_code,
+            37
+        );
     }
 }

@@ -21,8 +21,8 @@ use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicN
 
 use self::response_encoding::SharedDefaultsResponse;
 use super::{
-    AnyResponse, WriteRequest, auto_topic_creation, check_count, check_records, count_names,
-    has_unique_name, message,
+    AnyResponse, WriteRequest, auto_topic_creation, check_element_count, check_record_count,
+    count_names, has_unique_name, message,
 };
 use crate::ids::{ApiKey, BrokerId, ConfigResource, METADATA_TOPIC, PartitionIndex, TopicId};
 use crate::image::Image;
@@ -49,14 +49,14 @@ const STRICT_QUOTA_SINCE: i16 = 6;
 
 impl WriteRequest for CreateTopicsRequest {
     fn decide(&self, ctx: &DecisionContext<'_>) -> Result<Decision<Self::Response>, Refusal> {
-        Ok(create(self, ctx)?.map(SharedDefaultsResponse::into_response))
+        Ok(create_topics(self, ctx)?.map(SharedDefaultsResponse::into_response))
     }
 
     fn decide_untyped(
         &self,
         ctx: &DecisionContext<'_>,
     ) -> Result<Decision<Box<dyn AnyResponse>>, Refusal> {
-        Ok(create(self, ctx)?.map(|created| Box::new(created) as Box<dyn AnyResponse>))
+        Ok(create_topics(self, ctx)?.map(|response| Box::new(response) as Box<dyn AnyResponse>))
     }
 
     fn refuse(&self, refusal: &Refusal) -> Self::Response {
@@ -76,11 +76,11 @@ impl WriteRequest for CreateTopicsRequest {
 }
 
 /// Creates the topics one by one, in the order of the request; duplicate names are last in the response.
-fn create(
+fn create_topics(
     request: &CreateTopicsRequest,
     ctx: &DecisionContext<'_>,
 ) -> Result<Decision<SharedDefaultsResponse>, Refusal> {
-    check_count(request.topics.len())?;
+    check_element_count(request.topics.len())?;
     let name_counts = count_names(request.topics.iter().map(|topic| &topic.name));
     let is_candidate = |topic: &&CreatableTopic| {
         name_counts[&topic.name] == 1 && topic.name.as_str() != METADATA_TOPIC
@@ -88,20 +88,20 @@ fn create(
     let candidates: Vec<_> = request.topics.iter().filter(is_candidate).collect();
     let authorizer = RequestAuthorizer::of(ctx, ApiKey::CreateTopics);
     let may_create_all = authorizer.may_also(AclOperation::Create, AclResource::Cluster);
-    let (candidates, denied): (Vec<_>, Vec<_>) = candidates.into_iter().partition(|topic| {
+    let (candidates, denied_topics): (Vec<_>, Vec<_>) = candidates.into_iter().partition(|topic| {
         may_create_all || authorizer.may(AclOperation::Create, AclResource::Topic(&topic.name))
     });
     check_total_partitions(&candidates, ctx)?;
-    auto_topic_creation::check(request, ctx)?;
+    auto_topic_creation::check_creation_allowed(request, ctx)?;
 
     let mut new_topics = NewTopics::new(ctx, authorizer);
     let mut results = Vec::with_capacity(request.topics.len());
     for topic in candidates {
-        let created = new_topics.create(topic);
-        results.push(created.unwrap_or_else(|refusal| error_result(&topic.name, &refusal)));
-        check_records(&new_topics.records)?;
+        let create_result = new_topics.create(topic);
+        results.push(create_result.unwrap_or_else(|refusal| error_result(&topic.name, &refusal)));
+        check_record_count(&new_topics.records)?;
     }
-    results.extend(denied.into_iter().map(|topic| {
+    results.extend(denied_topics.into_iter().map(|topic| {
         // `ControllerApis.createTopics` has a message of its own.
         let code = AclResource::Topic(&topic.name).refusal().code;
         error_result(&topic.name, &Refusal::new(code, "Authorization failed."))
@@ -114,14 +114,14 @@ fn create(
         }
     }
     let records = if request.validate_only { Vec::new() } else { new_topics.records };
-    let created = SharedDefaultsResponse {
+    let response = SharedDefaultsResponse {
         response: CreateTopicsResponse::default()
             .with_throttle_time_ms(new_topics.quota.throttle_time_ms())
             .with_topics(results),
         defaults: new_topics.defaults,
     };
-    let decision = new_topics.quota.save_in(Decision::write(records, created));
-    Ok(new_topics.guard.save_unless(request.validate_only, decision))
+    let decision = new_topics.quota.save_in(Decision::write(records, response));
+    Ok(new_topics.guard.save_unless_validate_only(request.validate_only, decision))
 }
 
 /// Refuses very large requests before any replicas are placed.
@@ -145,7 +145,7 @@ fn check_total_partitions(
 
 /// Checks the name of a new topic: it must be valid, unused, and distinct from all others in the names of
 /// metrics.
-pub(super) fn check_name(image: &Image, name: &str) -> Result<(), Refusal> {
+pub(super) fn check_new_topic_name(image: &Image, name: &str) -> Result<(), Refusal> {
     if name == METADATA_TOPIC {
         return Err(internal_topic_error());
     }
@@ -159,15 +159,15 @@ pub(super) fn check_name(image: &Image, name: &str) -> Result<(), Refusal> {
     }
     let first_topic_from = |start: &str| image.topics_from(start).next().map(|topic| topic.name());
     match topic_names::find_collision(name, first_topic_from) {
-        Some(other) => Err(collision_error(name, other)),
+        Some(colliding_name) => Err(collision_error(name, colliding_name)),
         None => Ok(()),
     }
 }
 
-fn collision_error(name: &str, other: &str) -> Refusal {
+fn collision_error(name: &str, colliding_name: &str) -> Refusal {
     Refusal::new(
         ResponseError::InvalidTopicException,
-        format!("Topic '{name}' collides with existing topic: {other}"),
+        format!("Topic '{name}' collides with existing topic: {colliding_name}"),
     )
 }
 
@@ -283,18 +283,18 @@ impl<'a> NewTopics<'a> {
         Ok(size)
     }
 
-    fn layers(&self) -> &ConfigLayers<'a> {
+    fn config_layers(&self) -> &ConfigLayers<'a> {
         self.layers.get_or_init(|| ConfigLayers::of(self.ctx))
     }
 
     fn check_name(&self, name: &str) -> Result<(), Refusal> {
-        check_name(self.ctx.image, name)?;
+        check_new_topic_name(self.ctx.image, name)?;
         if !topic_names::has_collision_chars(name) {
             return Ok(());
         }
         let metric_name = name.replace('.', "_");
         match self.metric_names.get(&metric_name) {
-            Some(other) => Err(collision_error(name, other)),
+            Some(colliding_name) => Err(collision_error(name, colliding_name)),
             None => Ok(()),
         }
     }
@@ -311,9 +311,10 @@ impl<'a> NewTopics<'a> {
         let entries = overrides.iter().map(|(key, value)| (*key, Some((*value).to_owned())));
         let changes = ConfigChanges { named: entries.collect(), unnamed: Vec::new() };
         let resource = ConfigResource::topic(name);
-        let before = Overrides::new();
-        let layers = self.layers();
-        let mut records = alter::records(self.ctx, &resource, &before, &changes, layers, true)?;
+        let old_configs = Overrides::new();
+        let layers = self.config_layers();
+        let mut records =
+            alter::records(self.ctx, &resource, &old_configs, &changes, layers, true)?;
         records.extend(alter::clear_elr(self.ctx, &records));
         Ok(records)
     }
@@ -385,12 +386,13 @@ impl<'a> NewTopics<'a> {
         overrides: &Overrides<'_>,
     ) -> Option<Vec<CreatableTopicConfigs>> {
         if !overrides.is_empty() {
-            return Some(created_topic_configs::of_topic(self.layers(), overrides));
+            return Some(created_topic_configs::of_topic(self.config_layers(), overrides));
         }
         if self.defaults.is_none() {
             let cache = &self.ctx.soft_state.topic_defaults;
             let layer_marks = LayerMarks::of(self.ctx);
-            self.defaults = Some(cache.get(layer_marks, || TopicDefaults::of(self.layers())));
+            self.defaults =
+                Some(cache.get(layer_marks, || TopicDefaults::of(self.config_layers())));
         }
         None
     }

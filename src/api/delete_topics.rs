@@ -11,7 +11,7 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
 
-use super::{WriteRequest, check_records, count_names, message};
+use super::{WriteRequest, check_record_count, count_names, message};
 use crate::ids::{ApiKey, TopicId, Uuid};
 use crate::records::RemoveTopicRecord;
 use crate::refusal::{self, Refusal};
@@ -30,7 +30,7 @@ const PARTITIONS_PER_REQUEST_MAX: usize = 200_000;
 
 impl WriteRequest for DeleteTopicsRequest {
     fn decide(&self, ctx: &DecisionContext<'_>) -> Result<Decision<Self::Response>, Refusal> {
-        delete(self, ctx, PARTITIONS_PER_REQUEST_MAX)
+        delete_topics(self, ctx, PARTITIONS_PER_REQUEST_MAX)
     }
 
     fn refuse(&self, refusal: &Refusal) -> Self::Response {
@@ -55,15 +55,15 @@ impl WriteRequest for DeleteTopicsRequest {
     }
 }
 
-fn delete(
+fn delete_topics(
     request: &DeleteTopicsRequest,
     ctx: &DecisionContext<'_>,
     partitions_max: usize,
 ) -> Result<Decision<DeleteTopicsResponse>, Refusal> {
-    check_enabled(ctx)?;
+    check_deletion_enabled(ctx)?;
     let mut results = Vec::with_capacity(request.topics.len().max(request.topic_names.len()));
-    let requested = requested_topics(request, &mut results);
-    let to_delete = topics_to_delete(ctx, requested, &mut results);
+    let names_and_ids = requested_topics(request, &mut results);
+    let to_delete = topics_to_delete(ctx, names_and_ids, &mut results);
     let mut quota = MutationQuota::of(ctx, STRICT_QUOTA_SINCE);
     let mut guard = PolicyGuard::of(ctx);
     let mut records = Vec::new();
@@ -84,7 +84,7 @@ fn delete(
             Err(refusal) => results.push(error_result(Some(&name), topic_id, &refusal)),
         }
     }
-    check_records(&records)?;
+    check_record_count(&records)?;
     shuffle(&mut results, ctx.random);
     let response = DeleteTopicsResponse::default()
         .with_throttle_time_ms(quota.throttle_time_ms())
@@ -92,7 +92,7 @@ fn delete(
     Ok(guard.save_in(quota.save_in(Decision::write(records, response))))
 }
 
-fn check_enabled(ctx: &DecisionContext<'_>) -> Result<(), Refusal> {
+fn check_deletion_enabled(ctx: &DecisionContext<'_>) -> Result<(), Refusal> {
     if ctx.settings.delete_topic_enable {
         Ok(())
     } else if ctx.version < 3 {
@@ -224,18 +224,18 @@ mod tests {
     use crate::records::Record;
     use crate::rules::test_cluster::{TestCluster, topic_id};
 
-    fn name(text: &str) -> TopicName {
+    fn topic_name(text: &str) -> TopicName {
         TopicName(text.to_owned().into())
     }
 
     /// Topics to delete: `NAME`; `#NAME` by the id of the topic with that name; `NAME#NAME` by both; an empty
     /// string by neither.
-    fn request(entries: &[&str]) -> DeleteTopicsRequest {
+    fn deletion_request(entries: &[&str]) -> DeleteTopicsRequest {
         let state = |text: &&str| {
             let (by_name, by_id) = text.split_once('#').unwrap_or((*text, ""));
             let id = if by_id.is_empty() { Uuid::nil() } else { topic_id(by_id) };
             DeleteTopicState::default()
-                .with_name((!by_name.is_empty()).then(|| name(by_name)))
+                .with_name((!by_name.is_empty()).then(|| topic_name(by_name)))
                 .with_topic_id(id)
         };
         DeleteTopicsRequest::default().with_topics(entries.iter().map(state).collect())
@@ -243,9 +243,10 @@ mod tests {
 
     /// Deletes topics, and checks the results (`NAME#CODE`, sorted) and the number of records.
     #[track_caller]
-    fn check(entries: &[&str], expected: &[&str], records: usize) {
-        let fixture = TestCluster::new().brokers(1).topic("a", &[&[1]]).topic("b", &[&[1]]);
-        let decision = request(entries).decide(&fixture.ctx(6)).unwrap();
+    fn assert_delete_topics(entries: &[&str], expected: &[&str], records: usize) {
+        let fixture =
+            TestCluster::new().with_brokers(1).with_topic("a", &[&[1]]).with_topic("b", &[&[1]]);
+        let decision = deletion_request(entries).decide(&fixture.decision_context(6)).unwrap();
         let responses = decision.response.responses;
         let line = |result: &DeletableTopicResult| {
             let name = result.name.as_ref().map_or("", |name| name.as_str());
@@ -259,29 +260,37 @@ mod tests {
 
     #[test]
     fn topics_are_deleted_by_name_or_id() {
-        check(&["a"], &["a#0"], 1);
-        check(&["#a"], &["a#0"], 1);
-        check(&["a", "#b"], &["a#0", "b#0"], 2);
-        check(&["nosuch", "#nosuch", "a"], &["#100", "a#0", "nosuch#3"], 1);
-        check(&[], &[], 0);
+        assert_delete_topics(&["a"], &["a#0"], 1);
+        assert_delete_topics(&["#a"], &["a#0"], 1);
+        assert_delete_topics(&["a", "#b"], &["a#0", "b#0"], 2);
+        assert_delete_topics(&["nosuch", "#nosuch", "a"], &["#100", "a#0", "nosuch#3"], 1);
+        assert_delete_topics(&[], &[], 0);
     }
 
     #[test]
     fn duplicate_or_ambiguous_entries_are_rejected() {
-        check(&[""], &["#42"], 0);
-        check(&["a#a"], &["a#42"], 0);
-        check(&["a", "a", "a", "b"], &["a#42", "b#0"], 1);
-        check(&["#a", "#a"], &["#42"], 0);
-        check(&["a", "#a"], &["a#42"], 0);
-        check(&["#a", "#a", "a"], &["#42", "a#42"], 0);
+        assert_delete_topics(&[""], &["#42"], 0);
+        assert_delete_topics(&["a#a"], &["a#42"], 0);
+        assert_delete_topics(&["a", "a", "a", "b"], &["a#42", "b#0"], 1);
+        assert_delete_topics(&["#a", "#a"], &["#42"], 0);
+        assert_delete_topics(&["a", "#a"], &["a#42"], 0);
+        assert_delete_topics(&["#a", "#a", "a"], &["#42", "a#42"], 0);
     }
 
     #[test]
     fn topics_above_partition_limit_are_rejected() {
         let replicas: [&[i32]; 3] = [&[1]; 3];
-        let fixture = TestCluster::new().brokers(1).topic("a", &replicas).topic("b", &replicas);
+        let fixture = TestCluster::new()
+            .with_brokers(1)
+            .with_topic("a", &replicas)
+            .with_topic("b", &replicas);
         for (partitions_max, codes) in [(1, [0, 44]), (3, [0, 44]), (4, [0, 0])] {
-            let decision = delete(&request(&["a", "b"]), &fixture.ctx(6), partitions_max).unwrap();
+            let decision = delete_topics(
+                &deletion_request(&["a", "b"]),
+                &fixture.decision_context(6),
+                partitions_max,
+            )
+            .unwrap();
             let responses = decision.response.responses.iter();
             let mut actual: Vec<i16> = responses.map(|result| result.error_code).collect();
             actual.sort();
@@ -292,19 +301,20 @@ mod tests {
 
     #[test]
     fn only_unique_topics_can_time_out() {
-        assert!(request(&["a", "b", "a"]).can_be_late());
-        assert!(request(&["a", "a", "#b"]).can_be_late());
-        assert!(!request(&["a", "a", "#b", "#b"]).can_be_late());
+        assert!(deletion_request(&["a", "b", "a"]).can_be_late());
+        assert!(deletion_request(&["a", "a", "#b"]).can_be_late());
+        assert!(!deletion_request(&["a", "a", "#b", "#b"]).can_be_late());
     }
 
     #[test]
     fn old_versions_delete_by_name() {
-        let mut fixture = TestCluster::new().brokers(1).topic("a", &[&[1]]);
-        let request = DeleteTopicsRequest::default().with_topic_names(vec![name("a"), name("b")]);
-        let decision = request.decide(&fixture.ctx(5)).unwrap();
-        let removed = RemoveTopicRecord { topic_id: topic_id("a") };
-        assert_eq!(decision.records, [Record::from(removed)]);
-        assert_eq!(fixture.apply(decision).responses.len(), 2);
+        let mut fixture = TestCluster::new().with_brokers(1).with_topic("a", &[&[1]]);
+        let request =
+            DeleteTopicsRequest::default().with_topic_names(vec![topic_name("a"), topic_name("b")]);
+        let decision = request.decide(&fixture.decision_context(5)).unwrap();
+        let remove_record = RemoveTopicRecord { topic_id: topic_id("a") };
+        assert_eq!(decision.records, [Record::from(remove_record)]);
+        assert_eq!(fixture.apply_decision(decision).responses.len(), 2);
         assert!(fixture.image.topic_by_name("a").is_none());
     }
 
@@ -313,29 +323,29 @@ mod tests {
         let mut fixture = TestCluster::new();
         fixture.settings.delete_topic_enable = false;
         for (version, code) in [(1, 42), (2, 42), (3, 73), (6, 73)] {
-            let request = request(&["a"]);
-            let refusal = request.decide(&fixture.ctx(version)).unwrap_err();
+            let request = deletion_request(&["a"]);
+            let refusal = request.decide(&fixture.decision_context(version)).unwrap_err();
             let result = request.refuse(&refusal).responses.remove(0);
             assert_eq!((result.error_code, result.error_message), (code, None));
         }
     }
 
     #[test]
-    fn deleting_topics_above_the_mutation_quota_is_refused_or_throttled() {
+    fn deletion_above_quota_is_refused_or_throttled() {
         let replicas: Vec<&[i32]> = vec![&[1]; 12];
         let mut fixture = TestCluster::new()
-            .brokers(1)
-            .topic("a", &replicas)
-            .topic("b", &[&[1]])
-            .mutation_rate(1.0);
-        assert_eq!(fixture.send(&request(&["a"]), 6).throttle_time_ms, 0);
-        let response = fixture.send(&request(&["b"]), 6);
+            .with_brokers(1)
+            .with_topic("a", &replicas)
+            .with_topic("b", &[&[1]])
+            .with_mutation_rate(1.0);
+        assert_eq!(fixture.send_request(&deletion_request(&["a"]), 6).throttle_time_ms, 0);
+        let response = fixture.send_request(&deletion_request(&["b"]), 6);
         let result = &response.responses[0];
         assert_eq!((result.error_code, response.throttle_time_ms), (89, 1_000));
         assert_eq!(result.error_message, None);
         let mut by_name = DeleteTopicsRequest::default();
-        by_name.topic_names = vec![name("b")];
-        let response = fixture.send(&by_name, 4);
+        by_name.topic_names = vec![topic_name("b")];
+        let response = fixture.send_request(&by_name, 4);
         let result = &response.responses[0];
         assert_eq!((result.error_code, response.throttle_time_ms), (0, 2_000));
     }

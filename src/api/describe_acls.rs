@@ -16,23 +16,23 @@ impl ReadRequest for DescribeAclsRequest {
             let text = "No Authorizer is configured on the broker";
             return response.with_error_code(refusal.code()).with_error_message(Some(text.into()));
         }
-        let filter = filter(self);
+        let filter = acl_filter(self);
         let mut resources: Vec<DescribeAclsResource> = Vec::new();
         for entry in filter.candidates(view.image).filter(|entry| filter.matches(entry)) {
             match resources.last_mut().filter(|resource| is_same_resource(resource, entry)) {
                 Some(resource) => resource.acls.push(acl_description(entry)),
-                None => resources.push(resource(entry)),
+                None => resources.push(described_resource(entry)),
             }
         }
         response.with_error_message(Some("".into())).with_resources(resources)
     }
 
     fn max_items_in_response(&self, view: &ReadContext<'_>) -> usize {
-        super::count_items(filter(self).candidates(view.image))
+        super::count_items(acl_filter(self).candidates(view.image))
     }
 }
 
-fn filter(request: &DescribeAclsRequest) -> AclFilter<'_> {
+fn acl_filter(request: &DescribeAclsRequest) -> AclFilter<'_> {
     AclFilter {
         resource_type: request.resource_type_filter,
         resource_name: request.resource_name_filter.as_deref(),
@@ -50,32 +50,32 @@ fn is_same_resource(resource: &DescribeAclsResource, entry: &AccessControlEntryR
         && resource.resource_name.as_str() == entry.resource_name
 }
 
-fn resource(entry: &AccessControlEntryRecord) -> DescribeAclsResource {
+fn described_resource(entry: &AccessControlEntryRecord) -> DescribeAclsResource {
     DescribeAclsResource::default()
         .with_resource_type(entry.resource_type)
-        .with_resource_name(text(&entry.resource_name))
+        .with_resource_name(str_bytes(&entry.resource_name))
         .with_pattern_type(entry.pattern_type)
         .with_acls(vec![acl_description(entry)])
 }
 
 fn acl_description(entry: &AccessControlEntryRecord) -> AclDescription {
     AclDescription::default()
-        .with_principal(text(&entry.principal))
-        .with_host(text(&entry.host))
+        .with_principal(str_bytes(&entry.principal))
+        .with_host(str_bytes(&entry.host))
         .with_operation(entry.operation)
         .with_permission_type(entry.permission_type)
 }
 
-fn text(text: &str) -> StrBytes {
+fn str_bytes(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::testing::{ReadFixture, acl};
+    use crate::api::testing::{ReadFixture, acl_record};
 
-    fn match_all() -> DescribeAclsRequest {
+    fn match_all_request() -> DescribeAclsRequest {
         DescribeAclsRequest::default()
             .with_resource_type_filter(1)
             .with_resource_name_filter(None)
@@ -88,12 +88,12 @@ mod tests {
 
     /// The response as `NAME/PATTERN PRINCIPALS` for each resource, in every version.
     #[track_caller]
-    fn check(request: DescribeAclsRequest, expected: &[&str]) {
+    fn assert_described_acls(request: DescribeAclsRequest, expected: &[&str]) {
         let mut fixture = ReadFixture::from_records(vec![
-            acl(4, 3, "b", "User:y").into(),
-            acl(3, 3, "a", "User:z").into(),
-            acl(2, 4, "a", "User:x").into(),
-            acl(1, 3, "a", "User:x").into(),
+            acl_record(4, 3, "b", "User:y").into(),
+            acl_record(3, 3, "a", "User:z").into(),
+            acl_record(2, 4, "a", "User:x").into(),
+            acl_record(1, 3, "a", "User:x").into(),
         ]);
         fixture.settings.authorizer_is_set = true;
         for version in 1..=3 {
@@ -116,20 +116,23 @@ mod tests {
 
     #[test]
     fn acls_are_grouped_by_resource() {
-        check(match_all(), &["a/3 User:x User:z", "a/4 User:x", "b/3 User:y"]);
-        let user_y = match_all().with_principal_filter(Some("User:y".into()));
-        check(user_y, &["b/3 User:y"]);
-        let match_filter = match_all()
+        assert_described_acls(
+            match_all_request(),
+            &["a/3 User:x User:z", "a/4 User:x", "b/3 User:y"],
+        );
+        let user_y = match_all_request().with_principal_filter(Some("User:y".into()));
+        assert_described_acls(user_y, &["b/3 User:y"]);
+        let match_filter = match_all_request()
             .with_resource_name_filter(Some("apples".into()))
             .with_pattern_type_filter(2);
-        check(match_filter, &["a/4 User:x"]);
-        check(match_all().with_operation(99), &[]);
+        assert_described_acls(match_filter, &["a/4 User:x"]);
+        assert_described_acls(match_all_request().with_operation(99), &[]);
     }
 
     #[test]
     fn describe_acls_fails_without_authorizer() {
-        let response = ReadFixture::from_records(vec![acl(1, 3, "a", "User:x").into()])
-            .respond(&match_all(), 3);
+        let response = ReadFixture::from_records(vec![acl_record(1, 3, "a", "User:x").into()])
+            .respond(&match_all_request(), 3);
         assert_eq!((response.error_code, response.resources.len()), (54, 0));
     }
 }

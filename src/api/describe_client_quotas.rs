@@ -16,7 +16,7 @@ use crate::rules::ReadContext;
 
 impl ReadRequest for DescribeClientQuotasRequest {
     fn answer(&self, view: &ReadContext<'_>) -> DescribeClientQuotasResponse {
-        let filter = match filter(&self.components) {
+        let filter = match entity_filters(&self.components) {
             Ok(filter) => filter,
             Err(refusal) => {
                 return DescribeClientQuotasResponse::default()
@@ -26,10 +26,10 @@ impl ReadRequest for DescribeClientQuotasRequest {
             }
         };
         let entries =
-            view.image.quotas().filter(|(entity, _)| matches(entity, &filter, self.strict));
-        DescribeClientQuotasResponse::default()
-            .with_error_message(Some("".into()))
-            .with_entries(Some(entries.map(|(entity, quotas)| entry(entity, quotas)).collect()))
+            view.image.quotas().filter(|(entity, _)| matches_filter(entity, &filter, self.strict));
+        DescribeClientQuotasResponse::default().with_error_message(Some("".into())).with_entries(
+            Some(entries.map(|(entity, quotas)| quota_entry(entity, quotas)).collect()),
+        )
     }
 
     fn max_items_in_response(&self, view: &ReadContext<'_>) -> usize {
@@ -46,16 +46,18 @@ enum EntityFilter<'a> {
 }
 
 /// The filter by entity type. Each type may be listed once, and `ip` only alone.
-fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, EntityFilter<'_>>, Refusal> {
-    let invalid = |text: String| Err(Refusal::new(ResponseError::InvalidRequest, text));
+fn entity_filters(
+    components: &[ComponentData],
+) -> Result<BTreeMap<&str, EntityFilter<'_>>, Refusal> {
+    let invalid_request = |text: String| Err(Refusal::new(ResponseError::InvalidRequest, text));
     let mut filter = BTreeMap::new();
     for component in components {
         let kind = component.entity_type.as_str();
         if kind.is_empty() {
-            return invalid("Invalid empty entity type.".to_owned());
+            return invalid_request("Invalid empty entity type.".to_owned());
         }
         if filter.contains_key(kind) {
-            return invalid(format!(
+            return invalid_request(format!(
                 "Entity type {kind} cannot appear more than once in the filter."
             ));
         }
@@ -68,7 +70,7 @@ fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, EntityFilter<'_
         let condition = match (component.match_type, component._match.as_deref()) {
             (0, Some(name)) => EntityFilter::Exactly(Some(name)),
             (0, None) => {
-                return invalid(
+                return invalid_request(
                     "Request specified MATCH_TYPE_EXACT, but set match string to null.".to_owned(),
                 );
             }
@@ -76,16 +78,16 @@ fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, EntityFilter<'_
             (2, None) => EntityFilter::Any,
             (kind @ (1 | 2), Some(_)) => {
                 let name = if kind == 1 { "MATCH_TYPE_DEFAULT" } else { "MATCH_TYPE_SPECIFIED" };
-                return invalid(format!(
+                return invalid_request(format!(
                     "Request specified {name}, but also specified a match string."
                 ));
             }
-            (other, _) => return invalid(format!("Unknown match type {other}")),
+            (match_type, _) => return invalid_request(format!("Unknown match type {match_type}")),
         };
         filter.insert(kind, condition);
     }
     if filter.contains_key(QuotaEntity::IP) && filter.len() > 1 {
-        return invalid(
+        return invalid_request(
             "Invalid entity filter component combination. IP filter component should not be used \
              with user or clientId filter component."
                 .to_owned(),
@@ -95,10 +97,14 @@ fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, EntityFilter<'_
 }
 
 /// Whether the entity matches all parts of the filter and, if `strict`, has no other parts.
-fn matches(entity: &QuotaEntity, filter: &BTreeMap<&str, EntityFilter<'_>>, strict: bool) -> bool {
+fn matches_filter(
+    entity: &QuotaEntity,
+    filter: &BTreeMap<&str, EntityFilter<'_>>,
+    strict: bool,
+) -> bool {
     let QuotaEntity(parts) = entity;
     let matches_part = |(kind, condition): (&&str, &EntityFilter<'_>)| {
-        let part = parts.iter().find(|(other, _)| other == kind);
+        let part = parts.iter().find(|(part_type, _)| part_type == kind);
         part.is_some_and(|(_, name)| match condition {
             EntityFilter::Exactly(expected) => name.as_deref() == *expected,
             EntityFilter::Any => true,
@@ -107,7 +113,7 @@ fn matches(entity: &QuotaEntity, filter: &BTreeMap<&str, EntityFilter<'_>>, stri
     (!strict || parts.len() == filter.len()) && filter.iter().all(matches_part)
 }
 
-fn entry(QuotaEntity(parts): &QuotaEntity, quotas: &Quotas) -> EntryData {
+fn quota_entry(QuotaEntity(parts): &QuotaEntity, quotas: &Quotas) -> EntryData {
     let entity = parts.iter().map(|(kind, name)| {
         EntityData::default()
             .with_entity_type(kind.clone().into())
@@ -125,7 +131,7 @@ mod tests {
     use crate::api::testing::ReadFixture;
     use crate::records::{self, ClientQuotaRecord};
 
-    fn quota(entity: &[(&str, Option<&str>)], key: &str, value: f64) -> records::Record {
+    fn quota_record(entity: &[(&str, Option<&str>)], key: &str, value: f64) -> records::Record {
         let part = |(kind, name): &(&str, Option<&str>)| records::EntityData {
             entity_type: (*kind).to_owned(),
             entity_name: name.map(str::to_owned),
@@ -136,13 +142,13 @@ mod tests {
 
     /// The matching entities, as `type=name` parts and the number of their quotas; or the error code.
     #[track_caller]
-    fn check(strict: bool, filter: &[(&str, i8, Option<&str>)], expected: &str) {
+    fn assert_described_quotas(strict: bool, filter: &[(&str, i8, Option<&str>)], expected: &str) {
         let fixture = ReadFixture::from_records(vec![
-            quota(&[("user", Some("u1"))], "producer_byte_rate", 5.5),
-            quota(&[("user", Some("u1"))], "consumer_byte_rate", 7.0),
-            quota(&[("user", None)], "request_percentage", 200.0),
-            quota(&[("user", Some("u1")), ("client-id", None)], "consumer_byte_rate", 1.0),
-            quota(&[("ip", Some("127.0.0.9"))], "connection_creation_rate", 10.0),
+            quota_record(&[("user", Some("u1"))], "producer_byte_rate", 5.5),
+            quota_record(&[("user", Some("u1"))], "consumer_byte_rate", 7.0),
+            quota_record(&[("user", None)], "request_percentage", 200.0),
+            quota_record(&[("user", Some("u1")), ("client-id", None)], "consumer_byte_rate", 1.0),
+            quota_record(&[("ip", Some("127.0.0.9"))], "connection_creation_rate", 10.0),
         ]);
         let component = |(kind, match_type, name): &(&str, i8, Option<&str>)| {
             ComponentData::default()
@@ -171,25 +177,41 @@ mod tests {
 
     #[test]
     fn entities_are_found_by_their_parts() {
-        check(false, &[], "client-id=*,user=u1:1 ip=127.0.0.9:1 user=*:1 user=u1:2");
-        check(true, &[], "");
-        check(true, &[("user", 0, Some("u1"))], "user=u1:2");
-        check(false, &[("user", 0, Some("u1"))], "client-id=*,user=u1:1 user=u1:2");
-        check(true, &[("user", 1, None)], "user=*:1");
-        check(false, &[("user", 2, None)], "client-id=*,user=u1:1 user=*:1 user=u1:2");
-        check(true, &[("client-id", 1, None), ("user", 2, None)], "client-id=*,user=u1:1");
-        check(false, &[("user", 0, Some("nobody"))], "");
+        assert_described_quotas(
+            false,
+            &[],
+            "client-id=*,user=u1:1 ip=127.0.0.9:1 user=*:1 user=u1:2",
+        );
+        assert_described_quotas(true, &[], "");
+        assert_described_quotas(true, &[("user", 0, Some("u1"))], "user=u1:2");
+        assert_described_quotas(
+            false,
+            &[("user", 0, Some("u1"))],
+            "client-id=*,user=u1:1 user=u1:2",
+        );
+        assert_described_quotas(true, &[("user", 1, None)], "user=*:1");
+        assert_described_quotas(
+            false,
+            &[("user", 2, None)],
+            "client-id=*,user=u1:1 user=*:1 user=u1:2",
+        );
+        assert_described_quotas(
+            true,
+            &[("client-id", 1, None), ("user", 2, None)],
+            "client-id=*,user=u1:1",
+        );
+        assert_described_quotas(false, &[("user", 0, Some("nobody"))], "");
     }
 
     #[test]
     fn invalid_filters_are_rejected() {
-        check(false, &[("", 0, Some("x"))], "42");
-        check(false, &[("group", 0, Some("x"))], "35");
-        check(false, &[("user", 0, Some("x")), ("user", 2, None)], "42");
-        check(false, &[("user", 0, None)], "42");
-        check(false, &[("user", 1, Some("x"))], "42");
-        check(false, &[("user", 2, Some("x"))], "42");
-        check(false, &[("user", 3, None)], "42");
-        check(false, &[("ip", 2, None), ("user", 2, None)], "42");
+        assert_described_quotas(false, &[("", 0, Some("x"))], "42");
+        assert_described_quotas(false, &[("group", 0, Some("x"))], "35");
+        assert_described_quotas(false, &[("user", 0, Some("x")), ("user", 2, None)], "42");
+        assert_described_quotas(false, &[("user", 0, None)], "42");
+        assert_described_quotas(false, &[("user", 1, Some("x"))], "42");
+        assert_described_quotas(false, &[("user", 2, Some("x"))], "42");
+        assert_described_quotas(false, &[("user", 3, None)], "42");
+        assert_described_quotas(false, &[("ip", 2, None), ("user", 2, None)], "42");
     }
 }

@@ -34,12 +34,12 @@ impl ReadRequest for DescribeClusterRequest {
                 .with_error_message(message(&refusal));
         }
         let (nodes, controller) = match self.endpoint_type {
-            BROKERS => brokers(view, self.include_fenced_brokers),
-            CONTROLLERS => controllers(view),
+            BROKERS => describe_brokers(view, self.include_fenced_brokers),
+            CONTROLLERS => describe_controllers(view),
             other => return unsupported_type_response(other, view.version),
         };
         let is_requested = self.include_cluster_authorized_operations;
-        let operations = authorized_operations::on_cluster(&authorizer, is_requested);
+        let operations = authorized_operations::cluster_operations(&authorizer, is_requested);
         let is_listed = nodes.iter().any(|node| node.id == controller);
         let include_http = self.unknown_tagged_fields.contains_key(&HTTP_LISTENERS_TAG)
             && authorizer.may_also(AclOperation::Describe, AclResource::Cluster);
@@ -53,17 +53,21 @@ impl ReadRequest for DescribeClusterRequest {
             .with_endpoint_type(self.endpoint_type)
             .with_cluster_id(view.settings.cluster_id.clone().into())
             .with_controller_id(if is_listed { controller } else { NO_BROKER })
-            .with_brokers(nodes.into_iter().map(|node| row(node, view.version)).collect())
+            .with_brokers(nodes.into_iter().map(|node| broker_row(node, view.version)).collect())
             .with_cluster_authorized_operations(operations)
     }
 }
 
 /// The brokers and the controller, as in a Metadata response.
-fn brokers(view: &ReadContext<'_>, include_fenced: bool) -> (Vec<AdvertisedNode>, BrokerId) {
-    let reachable = ReachableBrokers::of(view);
+fn describe_brokers(
+    view: &ReadContext<'_>,
+    include_fenced: bool,
+) -> (Vec<AdvertisedNode>, BrokerId) {
+    let reachable_brokers = ReachableBrokers::of(view);
     let mut nodes: Vec<_> =
-        reachable.nodes().filter(|node| include_fenced || !node.fenced).cloned().collect();
-    let Some(controller) = client_endpoints::controller_for_clients(view, &reachable) else {
+        reachable_brokers.nodes().filter(|node| include_fenced || !node.fenced).cloned().collect();
+    let Some(controller) = client_endpoints::controller_for_clients(view, &reachable_brokers)
+    else {
         return (nodes, NO_BROKER);
     };
     let id = controller.id;
@@ -74,7 +78,7 @@ fn brokers(view: &ReadContext<'_>, include_fenced: bool) -> (Vec<AdvertisedNode>
 }
 
 /// All voters and registered controllers, and the leader.
-fn controllers(view: &ReadContext<'_>) -> (Vec<AdvertisedNode>, BrokerId) {
+fn describe_controllers(view: &ReadContext<'_>) -> (Vec<AdvertisedNode>, BrokerId) {
     let mut nodes = BTreeMap::new();
     for controller in view.image.controllers() {
         let end_points = &controller.end_points;
@@ -97,7 +101,7 @@ fn controllers(view: &ReadContext<'_>) -> (Vec<AdvertisedNode>, BrokerId) {
     (nodes.into_iter().map(node).collect(), leader)
 }
 
-fn row(node: AdvertisedNode, version: i16) -> DescribeClusterBroker {
+fn broker_row(node: AdvertisedNode, version: i16) -> DescribeClusterBroker {
     DescribeClusterBroker::default()
         .with_broker_id(node.id)
         .with_host(node.host.into())
@@ -121,14 +125,20 @@ fn unsupported_type_response(endpoint_type: i8, version: i16) -> DescribeCluster
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::testing::{ReadFixture, broker, fence};
+    use crate::api::testing::{ReadFixture, broker_record, fence_record};
 
     /// The nodes as `id@host:port` with `!` if fenced, the controller, the error.
     #[track_caller]
-    fn check(fixture: &ReadFixture, version: i16, endpoint_type: i8, fenced: bool, expected: &str) {
+    fn assert_described_nodes(
+        fixture: &ReadFixture,
+        version: i16,
+        endpoint_type: i8,
+        include_fenced: bool,
+        expected: &str,
+    ) {
         let request = DescribeClusterRequest::default()
             .with_endpoint_type(endpoint_type)
-            .with_include_fenced_brokers(fenced);
+            .with_include_fenced_brokers(include_fenced);
         let response = fixture.respond(&request, version);
         let node = |node: &DescribeClusterBroker| {
             let mark = if node.is_fenced { "!" } else { "" };
@@ -144,28 +154,65 @@ mod tests {
 
     #[test]
     fn fenced_brokers_are_listed_only_on_request() {
-        let fixture = ReadFixture::from_records(vec![broker(1), broker(2), fence(1)]);
+        let fixture =
+            ReadFixture::from_records(vec![broker_record(1), broker_record(2), fence_record(1)]);
         for version in 0..=2 {
-            check(&fixture, version, BROKERS, false, "2@host2:9092 controller 2");
+            assert_described_nodes(&fixture, version, BROKERS, false, "2@host2:9092 controller 2");
         }
-        check(&fixture, 2, BROKERS, true, "1@host1:9092! 2@host2:9092 controller 2");
+        assert_described_nodes(
+            &fixture,
+            2,
+            BROKERS,
+            true,
+            "1@host1:9092! 2@host2:9092 controller 2",
+        );
     }
 
     #[test]
     fn controller_is_listed_without_unfenced_brokers() {
         let no_brokers = ReadFixture::from_records(vec![]);
-        check(&no_brokers, 1, BROKERS, false, "3000@127.0.0.1:9093 controller 3000");
-        let fenced = ReadFixture::from_records(vec![broker(1), fence(1)]);
-        check(&fenced, 2, BROKERS, false, "3000@127.0.0.1:9093 controller 3000");
-        check(&fenced, 2, BROKERS, true, "1@host1:9092! 3000@127.0.0.1:9093 controller 3000");
+        assert_described_nodes(
+            &no_brokers,
+            1,
+            BROKERS,
+            false,
+            "3000@127.0.0.1:9093 controller 3000",
+        );
+        let fenced_fixture = ReadFixture::from_records(vec![broker_record(1), fence_record(1)]);
+        assert_described_nodes(
+            &fenced_fixture,
+            2,
+            BROKERS,
+            false,
+            "3000@127.0.0.1:9093 controller 3000",
+        );
+        assert_described_nodes(
+            &fenced_fixture,
+            2,
+            BROKERS,
+            true,
+            "1@host1:9092! 3000@127.0.0.1:9093 controller 3000",
+        );
     }
 
     #[test]
     fn controllers_are_the_voters() {
-        let mut fixture = ReadFixture::from_records(vec![broker(1)]);
-        check(&fixture, 1, CONTROLLERS, false, "3000@127.0.0.1:9093 controller 3000");
+        let mut fixture = ReadFixture::from_records(vec![broker_record(1)]);
+        assert_described_nodes(
+            &fixture,
+            1,
+            CONTROLLERS,
+            false,
+            "3000@127.0.0.1:9093 controller 3000",
+        );
         fixture.quorum.leader = None;
-        check(&fixture, 1, CONTROLLERS, false, "3000@127.0.0.1:9093 controller -1");
-        check(&fixture, 1, 3, false, "controller -1 error 115");
+        assert_described_nodes(
+            &fixture,
+            1,
+            CONTROLLERS,
+            false,
+            "3000@127.0.0.1:9093 controller -1",
+        );
+        assert_described_nodes(&fixture, 1, 3, false, "controller -1 error 115");
     }
 }

@@ -46,7 +46,7 @@ impl ReadRequest for DescribeConfigsRequest {
     /// One result per resource, in the order of the request, with keys ordered by name. Requested keys that
     /// do not exist are omitted.
     fn answer(&self, view: &ReadContext<'_>) -> Self::Response {
-        let results = results(self, view, RESPONSE_BYTES_MAX);
+        let results = resource_results(self, view, RESPONSE_BYTES_MAX);
         DescribeConfigsResponse::default().with_results(results.collect())
     }
 
@@ -75,7 +75,7 @@ fn encode_response(
     } else {
         body.put_i32(i32::try_from(count)?);
     }
-    for result in results(request, view, RESPONSE_BYTES_MAX) {
+    for result in resource_results(request, view, RESPONSE_BYTES_MAX) {
         result.encode(&mut body, version)?;
     }
     if is_compact {
@@ -84,18 +84,20 @@ fn encode_response(
     Ok(body.freeze())
 }
 
-fn results(
+fn resource_results(
     request: &DescribeConfigsRequest,
     view: &ReadContext<'_>,
     bytes_max: usize,
 ) -> impl Iterator<Item = DescribeConfigsResult> {
-    let unknown = request.resources.iter().find(|resource| !is_known(resource.resource_type));
-    let request_error = unknown.map(|resource| unexpected_type(resource.resource_type));
+    let unknown_resource =
+        request.resources.iter().find(|resource| !is_known_type(resource.resource_type));
+    let request_error =
+        unknown_resource.map(|resource| unexpected_type_error(resource.resource_type));
     let layers = LazyCell::new(|| effective_layers(view));
     let authorizer = RequestAuthorizer::of(view, ApiKey::DescribeConfigs);
     let mut response_bytes = 0;
     request.resources.iter().map(move |resource| {
-        let described = match &request_error {
+        let describe_result = match &request_error {
             Some(refusal) => Err(refusal.clone()),
             None if response_bytes >= bytes_max => Err(response_too_large()),
             None => authorizer
@@ -103,23 +105,24 @@ fn results(
                     AclOperation::DescribeConfigs,
                     acl_resource(resource.resource_type, &resource.resource_name),
                 )
-                .and_then(|()| describe(view, &layers, resource)),
+                .and_then(|()| describe_resource(view, &layers, resource)),
         };
         // Keys that were not requested count as well, because they were looked up.
-        let entries = described.iter().flatten();
-        response_bytes += entries.map(|entry| entry.bytes(request.include_synonyms)).sum::<usize>();
+        let entries = describe_result.iter().flatten();
+        response_bytes +=
+            entries.map(|entry| entry.size_in_bytes(request.include_synonyms)).sum::<usize>();
         let result = DescribeConfigsResult::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone());
-        match described {
+        match describe_result {
             Ok(entries) => {
                 let keys = resource.configuration_keys.as_deref().unwrap_or_default();
                 let is_requested = |entry: &DescribedConfig| {
                     keys.is_empty() || keys.iter().any(|key| **key == *entry.name)
                 };
-                let requested = entries.into_iter().filter(is_requested);
+                let requested_entries = entries.into_iter().filter(is_requested);
                 let configs =
-                    requested.map(|entry| config_response(entry, request.include_synonyms));
+                    requested_entries.map(|entry| config_response(entry, request.include_synonyms));
                 result.with_configs(configs.collect())
             }
             // Without a message the field is empty, not null.
@@ -137,11 +140,11 @@ fn response_too_large() -> Refusal {
     )
 }
 
-fn is_known(resource_type: i8) -> bool {
+fn is_known_type(resource_type: i8) -> bool {
     resource_type == BROKER_LOGGER || ConfigKind::from_code(resource_type).is_some()
 }
 
-fn unexpected_type(resource_type: i8) -> Refusal {
+fn unexpected_type_error(resource_type: i8) -> Refusal {
     refusal::invalid_request(format!("Unexpected resource type {resource_type}."))
 }
 
@@ -158,7 +161,7 @@ struct DescribedConfig {
 
 impl DescribedConfig {
     /// Its size in the response.
-    fn bytes(&self, with_synonyms: bool) -> usize {
+    fn size_in_bytes(&self, with_synonyms: bool) -> usize {
         let pair = |name: &str, value: &str| PAIR_BYTES + name.len() + value.len();
         let synonyms = self.synonyms.iter().filter(|_| with_synonyms);
         let synonyms: usize = synonyms.map(|synonym| pair(&synonym.name, &synonym.value)).sum();
@@ -174,17 +177,17 @@ struct DescribedSynonym {
 }
 
 /// All keys of a resource.
-fn describe<'a>(
+fn describe_resource<'a>(
     view: &ReadContext<'a>,
     layers: &LazyCell<ConfigLayers<'a>, impl FnOnce() -> ConfigLayers<'a>>,
-    requested: &DescribeConfigsResource,
+    requested_resource: &DescribeConfigsResource,
 ) -> Result<Vec<DescribedConfig>, Refusal> {
-    let name = requested.resource_name.as_str();
-    let Some(kind) = ConfigKind::from_code(requested.resource_type) else {
+    let name = requested_resource.resource_name.as_str();
+    let Some(kind) = ConfigKind::from_code(requested_resource.resource_type) else {
         return describe_loggers(view, name);
     };
     let resource = ConfigResource { kind, name: name.to_owned() };
-    let configured = overrides(view.image, &resource);
+    let configured_values = overrides(view.image, &resource);
     match kind {
         ConfigKind::Topic => {
             check_topic_name(name)?;
@@ -192,41 +195,51 @@ fn describe<'a>(
                 // Kafka returns no message here (`ConfigHelper.describeConfigs`, 4.3.1).
                 return Err(Refusal::new(ResponseError::UnknownTopicOrPartition, ""));
             }
-            Ok(entries(layers.topic_keys(), &configured, ConfigSource::Topic, |key| {
-                topic_fallback(layers, key)
-            }))
+            Ok(config_entries(
+                layers.topic_keys(),
+                &configured_values,
+                ConfigSource::Topic,
+                |key| topic_fallback(layers, key),
+            ))
         }
         ConfigKind::Broker if name.is_empty() => {
-            Ok(cluster_default(&applied_by_brokers(configured, true)))
+            Ok(cluster_default(&configs_applied_by_brokers(configured_values, true)))
         }
-        ConfigKind::Broker => describe_broker(view, name, configured),
+        ConfigKind::Broker => describe_broker(view, name, configured_values),
         ConfigKind::ClientMetrics if name.is_empty() => {
             Err(refusal::invalid_request("Client metrics subscription name must not be empty"))
         }
         ConfigKind::ClientMetrics => {
             let default = |key: &ConfigKey| (key.default.map(str::to_owned), Vec::new());
-            Ok(entries(CLIENT_METRICS, &configured, ConfigSource::ClientMetrics, default))
+            Ok(config_entries(
+                CLIENT_METRICS,
+                &configured_values,
+                ConfigSource::ClientMetrics,
+                default,
+            ))
         }
         ConfigKind::Group if name.is_empty() => {
             Err(refusal::invalid_request("Group name must not be empty"))
         }
         ConfigKind::Group => {
-            Ok(entries(GROUP, &configured, ConfigSource::Group, |key| group_fallback(layers, key)))
+            Ok(config_entries(GROUP, &configured_values, ConfigSource::Group, |key| {
+                group_fallback(layers, key)
+            }))
         }
     }
 }
 
-/// All keys of a table with their values: the one in `configured`, or else the one from `fallback`, with its synonyms.
+/// All keys of a table with their values: the one in `configured_values`, or else the one from `fallback`, with its synonyms.
 /// Internal keys are included only if a value is set for them.
-fn entries(
+fn config_entries(
     table: &'static [ConfigKey],
-    configured: &Overrides<'_>,
+    configured_values: &Overrides<'_>,
     source: ConfigSource,
     fallback: impl Fn(&'static ConfigKey) -> (Option<String>, Vec<DescribedSynonym>),
 ) -> Vec<DescribedConfig> {
     let entry = |key: &'static ConfigKey| {
         let (mut value, mut synonyms) = fallback(key);
-        if let Some(text) = configured.get(key.name) {
+        if let Some(text) = configured_values.get(key.name) {
             let text = canonical(key, text);
             synonyms.insert(
                 0,
@@ -272,9 +285,9 @@ fn group_fallback(
 }
 
 /// The dynamic default for all brokers, without other sources.
-fn cluster_default(configured: &Overrides<'_>) -> Vec<DescribedConfig> {
-    let layers = ConfigLayers { cluster: configured.clone(), ..ConfigLayers::default() };
-    let names = configured.keys().map(|name| (*name).to_owned());
+fn cluster_default(configured_values: &Overrides<'_>) -> Vec<DescribedConfig> {
+    let layers = ConfigLayers { cluster: configured_values.clone(), ..ConfigLayers::default() };
+    let names = configured_values.keys().map(|name| (*name).to_owned());
     let mut entries: Vec<DescribedConfig> = names.map(|name| broker_entry(&layers, name)).collect();
     for entry in &mut entries {
         entry.synonyms.retain(|synonym| synonym.source == ConfigSource::DynamicDefaultBroker);
@@ -285,8 +298,8 @@ fn cluster_default(configured: &Overrides<'_>) -> Vec<DescribedConfig> {
 /// The part of a broker's dynamic configuration, or of the default for all brokers (`is_cluster_wide`), that brokers apply.
 /// They ignore keys that need a restart, invalid values, TLS keys without a listener prefix and, in the
 /// default for all brokers, keys that are set per broker (`DynamicBrokerConfig.fromPersistentProps`, 4.3.1).
-pub(crate) fn applied_by_brokers(
-    configured: Overrides<'_>,
+pub(crate) fn configs_applied_by_brokers(
+    configured_values: Overrides<'_>,
     is_cluster_wide: bool,
 ) -> Overrides<'_> {
     let is_effective = |name: &str, text: &str| {
@@ -303,15 +316,15 @@ pub(crate) fn applied_by_brokers(
             }
         }
     };
-    configured.into_iter().filter(|(name, text)| is_effective(name, text)).collect()
+    configured_values.into_iter().filter(|(name, text)| is_effective(name, text)).collect()
 }
 
 /// The configuration layers of this node, without dynamic configurations that brokers ignore.
 pub(crate) fn effective_layers<'a>(view: &ReadContext<'a>) -> ConfigLayers<'a> {
     let layers = ConfigLayers::of(view);
     ConfigLayers {
-        node: applied_by_brokers(layers.node, false),
-        cluster: applied_by_brokers(layers.cluster, true),
+        node: configs_applied_by_brokers(layers.node, false),
+        cluster: configs_applied_by_brokers(layers.cluster, true),
         ..layers
     }
 }
@@ -333,7 +346,7 @@ fn describe_broker(
     name: &str,
     node: Overrides<'_>,
 ) -> Result<Vec<DescribedConfig>, Refusal> {
-    let id = BrokerId(broker_id(name)?);
+    let id = BrokerId(parse_broker_id(name)?);
     let values = if id == view.settings.node_id {
         values_in_use(view)
     } else if let Some(broker) = view.image.broker(id) {
@@ -348,12 +361,13 @@ fn describe_broker(
     };
     let static_configs: Overrides<'_> =
         values.iter().map(|(key, text)| (&**key, &**text)).collect();
-    let node = applied_by_brokers(node, false);
-    let cluster = applied_by_brokers(overrides(view.image, &ConfigResource::cluster()), true);
+    let node = configs_applied_by_brokers(node, false);
+    let cluster =
+        configs_applied_by_brokers(overrides(view.image, &ConfigResource::cluster()), true);
     let layers = ConfigLayers { node, cluster, given: static_configs, ..ConfigLayers::default() };
-    let public = BROKER.iter().filter(|key| !key.internal).map(|key| key.name);
-    let configured = layers.layers().into_iter().flat_map(|(layer, _)| layer.keys().copied());
-    let names: BTreeSet<&str> = public.chain(configured).collect();
+    let public_keys = BROKER.iter().filter(|key| !key.internal).map(|key| key.name);
+    let configured_keys = layers.layers().into_iter().flat_map(|(layer, _)| layer.keys().copied());
+    let names: BTreeSet<&str> = public_keys.chain(configured_keys).collect();
     Ok(names.into_iter().map(|name| broker_entry(&layers, name.to_owned())).collect())
 }
 
@@ -380,10 +394,13 @@ fn values_in_use(view: &ReadContext<'_>) -> BTreeMap<String, String> {
 
 fn broker_entry(layers: &ConfigLayers<'_>, name: String) -> DescribedConfig {
     let key = broker_key(&name);
-    let configured = layers.layers().into_iter().find_map(|(layer, _)| layer.get(&*name).copied());
-    let value = match (key, configured) {
-        (Some(key), configured) => configured.or(key.default).map(|text| canonical(key, text)),
-        (None, configured) => configured.map(str::to_owned),
+    let configured_value =
+        layers.layers().into_iter().find_map(|(layer, _)| layer.get(&*name).copied());
+    let value = match (key, configured_value) {
+        (Some(key), configured_value) => {
+            configured_value.or(key.default).map(|text| canonical(key, text))
+        }
+        (None, configured_value) => configured_value.map(str::to_owned),
     };
     let row = config_keys::find(BROKER, &name);
     let read_only = row.is_none_or(|row| row.update == UpdateMode::ReadOnly);
@@ -414,8 +431,8 @@ const BROKER_TEXT: ConfigKey = ConfigKey {
 };
 
 /// The synonyms of a broker key that have a value, from the first one with exactly this name on.
-fn synonyms_with_values(layers: &ConfigLayers<'_>, first: &str) -> Vec<DescribedSynonym> {
-    let names = broker_synonyms(first);
+fn synonyms_with_values(layers: &ConfigLayers<'_>, first_key: &str) -> Vec<DescribedSynonym> {
+    let names = broker_synonyms(first_key);
     let mut synonyms = Vec::new();
     for (layer, source) in layers.layers() {
         for name in &names {
@@ -433,7 +450,7 @@ fn synonyms_with_values(layers: &ConfigLayers<'_>, first: &str) -> Vec<Described
             synonyms.push(DescribedSynonym { name, value, source: ConfigSource::Default });
         }
     }
-    synonyms.into_iter().skip_while(|synonym| synonym.name != first).collect()
+    synonyms.into_iter().skip_while(|synonym| synonym.name != first_key).collect()
 }
 
 /// Keys for the same setting in other units, and the general key behind one with a listener prefix
@@ -476,7 +493,7 @@ fn describe_loggers(view: &ReadContext<'_>, name: &str) -> Result<Vec<DescribedC
     if name.is_empty() {
         return Err(refusal::invalid_request("Broker id must not be empty"));
     }
-    let id = broker_id(name)?;
+    let id = parse_broker_id(name)?;
     let node_id = view.settings.node_id.0;
     if id != node_id {
         return Err(refusal::invalid_request(format!(
@@ -486,7 +503,7 @@ fn describe_loggers(view: &ReadContext<'_>, name: &str) -> Result<Vec<DescribedC
     Ok(Vec::new())
 }
 
-fn broker_id(name: &str) -> Result<i32, Refusal> {
+fn parse_broker_id(name: &str) -> Result<i32, Refusal> {
     name.parse().map_err(|_| {
         refusal::invalid_request(format!("Broker id must be an integer, but it is: {name}"))
     })

@@ -45,8 +45,8 @@ fn visible_tokens(
     });
     let authorizer = RequestAuthorizer::of(view, ApiKey::DescribeDelegationToken);
     let is_requested = |token: &DelegationTokenRecord| {
-        let belongs_to = |owner: &String| is_shown_to(token, owner);
-        owners.as_ref().is_none_or(|owners| owners.iter().any(belongs_to))
+        let matches_owner = |owner: &String| is_shown_to(token, owner);
+        owners.as_ref().is_none_or(|owners| owners.iter().any(matches_owner))
     };
     let is_visible = |token: &DelegationTokenRecord| {
         is_shown_to(token, &view.caller.principal)
@@ -95,7 +95,11 @@ mod tests {
     use crate::rules::test_cluster::TestCluster;
 
     /// The ids of the tokens that this user sees, of two, when it requests those of these owners.
-    fn token_ids(user: &str, owners: Option<&[&str]>, version: i16) -> Result<Vec<String>, i16> {
+    fn visible_token_ids(
+        user: &str,
+        owners: Option<&[&str]>,
+        version: i16,
+    ) -> Result<Vec<String>, i16> {
         let mut fixture = TestCluster::new();
         fixture.settings.delegation_token_secret_key = Some(b"key".to_vec().into());
         fixture.settings.authorizer_is_set = true;
@@ -106,7 +110,7 @@ mod tests {
             renewers: vec![renewer.to_owned()],
             ..DelegationTokenRecord::default()
         };
-        fixture.write([token("1", "User:a", "User:b"), token("2", "User:b", "User:c")]);
+        fixture.write_records([token("1", "User:a", "User:b"), token("2", "User:b", "User:c")]);
         let entry = |id, resource_type, resource_name: &str, principal: &str, operation| {
             AccessControlEntryRecord {
                 id: crate::ids::Uuid::from_u128(id),
@@ -119,7 +123,7 @@ mod tests {
                 permission_type: 3,
             }
         };
-        fixture.write([entry(1, 6, "1", "User:x", 8), entry(2, 7, "User:b", "User:y", 14)]);
+        fixture.write_records([entry(1, 6, "1", "User:x", 8), entry(2, 7, "User:b", "User:y", 14)]);
         fixture.caller.principal = user.into();
         fixture.caller.authenticated = user != "User:ANONYMOUS";
         let owner = |name: &&str| {
@@ -140,17 +144,18 @@ mod tests {
     #[test]
     fn caller_sees_only_authorized_tokens() {
         for version in 1..=3 {
-            let visible = |user, owners| token_ids(user, owners, version).map(|ids| ids.concat());
-            assert_eq!(visible("User:a", None), Ok("1".to_owned()));
-            assert_eq!(visible("User:b", None), Ok("12".to_owned()));
-            assert_eq!(visible("User:b", Some(&["c"])), Ok("2".to_owned()));
-            assert_eq!(visible("User:b", Some(&[])), Ok(String::new()));
-            assert_eq!(visible("User:asked-for-2", None), Ok("2".to_owned()));
-            assert_eq!(visible("User:b", Some(&["asked-for-1"])), Ok("1".to_owned()));
-            assert_eq!(visible("User:x", None), Ok("1".to_owned()));
-            assert_eq!(visible("User:y", None), Ok("2".to_owned()));
-            assert_eq!(visible("User:z", None), Ok(String::new()));
-            assert_eq!(visible("User:ANONYMOUS", None), Err(64));
+            let visible_ids =
+                |user, owners| visible_token_ids(user, owners, version).map(|ids| ids.concat());
+            assert_eq!(visible_ids("User:a", None), Ok("1".to_owned()));
+            assert_eq!(visible_ids("User:b", None), Ok("12".to_owned()));
+            assert_eq!(visible_ids("User:b", Some(&["c"])), Ok("2".to_owned()));
+            assert_eq!(visible_ids("User:b", Some(&[])), Ok(String::new()));
+            assert_eq!(visible_ids("User:asked-for-2", None), Ok("2".to_owned()));
+            assert_eq!(visible_ids("User:b", Some(&["asked-for-1"])), Ok("1".to_owned()));
+            assert_eq!(visible_ids("User:x", None), Ok("1".to_owned()));
+            assert_eq!(visible_ids("User:y", None), Ok("2".to_owned()));
+            assert_eq!(visible_ids("User:z", None), Ok(String::new()));
+            assert_eq!(visible_ids("User:ANONYMOUS", None), Err(64));
         }
     }
 }

@@ -23,7 +23,8 @@ impl ReadRequest for DescribeQuorumRequest {
         if !quorum.leads() {
             return error_response(self, ResponseError::NotLeaderOrFollower);
         }
-        let (voters, observers) = replicas(quorum, view.image.end_offset(), view.version);
+        let (voters, observers) =
+            voters_and_observers(quorum, view.image.end_offset(), view.version);
         let partition = PartitionData::default()
             .with_leader_id(quorum.leader.unwrap_or(NO_BROKER))
             .with_leader_epoch(quorum.epoch)
@@ -38,7 +39,7 @@ impl ReadRequest for DescribeQuorumRequest {
         if view.version < 2 {
             return response;
         }
-        response.with_nodes(quorum.voters.iter().map(node).collect())
+        response.with_nodes(quorum.voters.iter().map(voter_node).collect())
     }
 }
 
@@ -69,7 +70,7 @@ fn error_response(request: &DescribeQuorumRequest, error: ResponseError) -> Desc
 }
 
 /// All voters in the order of the voter set, including those without known positions, then all observers.
-fn replicas(
+fn voters_and_observers(
     quorum: &QuorumView,
     end_offset: ids::Offset,
     version: i16,
@@ -87,17 +88,17 @@ fn replicas(
             // The leader's log reaches at least to the end of its image.
             state.end_offset = state.end_offset.max(end_offset);
         }
-        row(&state, version)
+        replica_row(&state, version)
     });
     let observers = quorum
         .replicas
         .iter()
         .filter(|state| !quorum.has_vote(state))
-        .map(|state| row(state, version));
+        .map(|state| replica_row(state, version));
     (voters.collect(), observers.collect())
 }
 
-fn row(state: &ids::ReplicaState, version: i16) -> ReplicaState {
+fn replica_row(state: &ids::ReplicaState, version: i16) -> ReplicaState {
     let row =
         ReplicaState::default().with_replica_id(state.id).with_log_end_offset(state.end_offset);
     if version < 1 {
@@ -112,7 +113,7 @@ fn row(state: &ids::ReplicaState, version: i16) -> ReplicaState {
     row.with_replica_directory_id(state.directory_id)
 }
 
-fn node(voter: &Voter) -> Node {
+fn voter_node(voter: &Voter) -> Node {
     let listeners = voter.endpoints.iter().map(|endpoint| {
         Listener::default()
             .with_name(endpoint.name.clone().into())
@@ -129,10 +130,10 @@ mod tests {
     use kafka_protocol::messages::describe_quorum_request;
 
     use super::*;
-    use crate::api::testing::{ReadFixture, broker};
+    use crate::api::testing::{ReadFixture, broker_record};
     use crate::ids::{BrokerId, Uuid};
 
-    fn request(topic: &str, partitions: &[i32]) -> DescribeQuorumRequest {
+    fn quorum_request(topic: &str, partitions: &[i32]) -> DescribeQuorumRequest {
         let partition = |index: &i32| {
             describe_quorum_request::PartitionData::default().with_partition_index(*index)
         };
@@ -143,7 +144,7 @@ mod tests {
         ])
     }
 
-    fn state(id: i32, directory: u128, end_offset: i64) -> ids::ReplicaState {
+    fn replica_state(id: i32, directory: u128, end_offset: i64) -> ids::ReplicaState {
         ids::ReplicaState {
             id: BrokerId(id),
             directory_id: Uuid::from_u128(directory),
@@ -155,8 +156,8 @@ mod tests {
 
     #[test]
     fn leader_describes_voters_and_observers() {
-        let mut fixture = ReadFixture::from_records(vec![broker(1), broker(2)]);
-        let response = fixture.respond(&request(METADATA_TOPIC, &[0]), 2);
+        let mut fixture = ReadFixture::from_records(vec![broker_record(1), broker_record(2)]);
+        let response = fixture.respond(&quorum_request(METADATA_TOPIC, &[0]), 2);
         let partition = &response.topics[0].partitions[0];
         assert_eq!(
             (partition.leader_id.0, partition.leader_epoch, partition.high_watermark),
@@ -169,9 +170,12 @@ mod tests {
         assert_eq!(response.nodes[0].listeners[0].port, 9093);
 
         // A node with a voter's id but another directory id is an observer.
-        fixture.quorum.replicas =
-            Arc::new(vec![state(3000, 3000, 2), state(1, 9, 1), state(3000, 5, 0)]);
-        let response = fixture.respond(&request(METADATA_TOPIC, &[0]), 2);
+        fixture.quorum.replicas = Arc::new(vec![
+            replica_state(3000, 3000, 2),
+            replica_state(1, 9, 1),
+            replica_state(3000, 5, 0),
+        ]);
+        let response = fixture.respond(&quorum_request(METADATA_TOPIC, &[0]), 2);
         let partition = &response.topics[0].partitions[0];
         let end_offsets = |states: &[ReplicaState]| {
             states
@@ -184,15 +188,15 @@ mod tests {
         assert_eq!(partition.observers[0].last_caught_up_timestamp, 40);
 
         fixture.quorum.active = false;
-        let response = fixture.respond(&request(METADATA_TOPIC, &[0]), 1);
+        let response = fixture.respond(&quorum_request(METADATA_TOPIC, &[0]), 1);
         assert_eq!(response.topics[0].partitions[0].high_watermark, -1);
-        fixture.respond(&request(METADATA_TOPIC, &[0]), 0);
+        fixture.respond(&quorum_request(METADATA_TOPIC, &[0]), 0);
     }
 
     #[test]
     fn non_leader_or_unknown_partition_is_rejected() {
         #[track_caller]
-        fn check(fixture: &ReadFixture, request: DescribeQuorumRequest, expected: &[i16]) {
+        fn assert_error(fixture: &ReadFixture, request: DescribeQuorumRequest, expected: &[i16]) {
             let response = fixture.respond(&request, 1);
             let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             assert_eq!(
@@ -201,12 +205,12 @@ mod tests {
             );
         }
         let mut fixture = ReadFixture::from_records(vec![]);
-        check(&fixture, request("orders", &[0]), &[3]);
-        check(&fixture, request(METADATA_TOPIC, &[0, 1]), &[3, 3]);
-        check(&fixture, DescribeQuorumRequest::default(), &[]);
+        assert_error(&fixture, quorum_request("orders", &[0]), &[3]);
+        assert_error(&fixture, quorum_request(METADATA_TOPIC, &[0, 1]), &[3, 3]);
+        assert_error(&fixture, DescribeQuorumRequest::default(), &[]);
         fixture.set_leader(3001, "10.0.0.7");
-        check(&fixture, request(METADATA_TOPIC, &[0]), &[6]);
+        assert_error(&fixture, quorum_request(METADATA_TOPIC, &[0]), &[6]);
         fixture.quorum.leader = None;
-        check(&fixture, request(METADATA_TOPIC, &[0]), &[6]);
+        assert_error(&fixture, quorum_request(METADATA_TOPIC, &[0]), &[6]);
     }
 }

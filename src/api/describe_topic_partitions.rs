@@ -34,23 +34,24 @@ impl ReadRequest for DescribeTopicPartitionsRequest {
             Some(cursor) => (cursor.topic_name.as_str(), cursor.partition_index),
             None => ("", 0),
         };
-        let requested: BTreeSet<&str> =
+        let requested_names: BTreeSet<&str> =
             self.topics.iter().map(|topic| topic.name.as_str()).collect();
-        let is_cursor_valid =
-            requested.is_empty() || self.cursor.is_none() || requested.contains(start_topic);
+        let is_cursor_valid = requested_names.is_empty()
+            || self.cursor.is_none()
+            || requested_names.contains(start_topic);
         if start_index < 0 || !is_cursor_valid {
             return invalid_request_response(self);
         }
         let mut page = TopicPartitionsPage {
             view,
             authorizer: RequestAuthorizer::of(view, ApiKey::DescribeTopicPartitions),
-            reachable: ReachableBrokers::of(view),
-            remaining: usize::try_from(self.response_partition_limit)
+            reachable_brokers: ReachableBrokers::of(view),
+            remaining_capacity: usize::try_from(self.response_partition_limit)
                 .unwrap_or(0)
                 .clamp(1, PARTITIONS_MAX),
             response: DescribeTopicPartitionsResponse::default(),
         };
-        if requested.is_empty() {
+        if requested_names.is_empty() {
             for topic in view.image.topics_from(start_topic) {
                 if !page
                     .authorizer
@@ -59,20 +60,20 @@ impl ReadRequest for DescribeTopicPartitionsRequest {
                     continue;
                 }
                 let start = if topic.name() == start_topic { start_index } else { 0 };
-                if !page.add(topic, start) {
+                if !page.add_topic(topic, start) {
                     break;
                 }
             }
         } else {
-            for name in requested.range(start_topic..) {
+            for name in requested_names.range(start_topic..) {
                 let start = if *name == start_topic { start_index } else { 0 };
                 let has_capacity = match view.image.topic_by_name(name) {
                     _ if !page.authorizer.may(AclOperation::Describe, AclResource::Topic(name)) => {
-                        page.add_denied(name);
+                        page.add_denied_topic(name);
                         true
                     }
-                    Some(topic) => page.add(topic, start),
-                    None => page.add_missing(name),
+                    Some(topic) => page.add_topic(topic, start),
+                    None => page.add_missing_topic(name),
                 };
                 if !has_capacity {
                     break;
@@ -123,48 +124,48 @@ pub(crate) fn decode_counts(response: &DescribeTopicPartitionsResponse) -> Optio
 struct TopicPartitionsPage<'a> {
     view: &'a ReadContext<'a>,
     authorizer: RequestAuthorizer<'a>,
-    reachable: ReachableBrokers,
+    reachable_brokers: ReachableBrokers,
     /// Number of partitions that still fit.
-    remaining: usize,
+    remaining_capacity: usize,
     response: DescribeTopicPartitionsResponse,
 }
 
 impl TopicPartitionsPage<'_> {
     /// Adds a topic from this partition on, as far as it fits. Returns `false` if the page is full.
-    fn add(&mut self, topic: TopicView<'_>, start: PartitionIndex) -> bool {
-        if self.remaining == 0 {
+    fn add_topic(&mut self, topic: TopicView<'_>, start: PartitionIndex) -> bool {
+        if self.remaining_capacity == 0 {
             self.set_next_cursor(topic.name(), 0);
             return false;
         }
-        let mut rest = topic.partitions_from(start);
-        let partitions: Vec<_> = rest
+        let mut remaining_partitions = topic.partitions_from(start);
+        let partitions: Vec<_> = remaining_partitions
             .by_ref()
-            .take(self.remaining)
-            .map(|candidate| partition(candidate, self.view, &self.reachable))
+            .take(self.remaining_capacity)
+            .map(|candidate| partition_row(candidate, self.view, &self.reachable_brokers))
             .collect();
-        self.remaining -= partitions.len();
+        self.remaining_capacity -= partitions.len();
         self.response.topics.push(
             DescribeTopicPartitionsResponseTopic::default()
                 .with_name(Some(topic_name(topic.name())))
                 .with_topic_id(topic.id())
                 .with_is_internal(topic_names::is_internal(topic.name()))
                 .with_partitions(partitions)
-                .with_topic_authorized_operations(authorized_operations::on_topic(
+                .with_topic_authorized_operations(authorized_operations::topic_operations(
                     &self.authorizer,
                     topic.name(),
                     true,
                 )),
         );
-        if let Some(next) = rest.next() {
-            self.set_next_cursor(topic.name(), next.index());
+        if let Some(next_partition) = remaining_partitions.next() {
+            self.set_next_cursor(topic.name(), next_partition.index());
             return false;
         }
         true
     }
 
     /// Adds an unknown topic name. Returns `false` if the page is full.
-    fn add_missing(&mut self, name: &str) -> bool {
-        if self.remaining == 0 {
+    fn add_missing_topic(&mut self, name: &str) -> bool {
+        if self.remaining_capacity == 0 {
             self.set_next_cursor(name, 0);
             return false;
         }
@@ -175,7 +176,7 @@ impl TopicPartitionsPage<'_> {
                 .with_error_code(error.code())
                 .with_name(Some(topic_name(name)))
                 .with_is_internal(topic_names::is_internal(name))
-                .with_topic_authorized_operations(authorized_operations::on_topic(
+                .with_topic_authorized_operations(authorized_operations::topic_operations(
                     &self.authorizer,
                     name,
                     true,
@@ -185,7 +186,7 @@ impl TopicPartitionsPage<'_> {
     }
 
     /// Adds an authorization error for a name, without showing whether the topic exists.
-    fn add_denied(&mut self, name: &str) {
+    fn add_denied_topic(&mut self, name: &str) {
         self.response.topics.push(
             DescribeTopicPartitionsResponseTopic::default()
                 .with_error_code(ResponseError::TopicAuthorizationFailed.code())
@@ -200,12 +201,12 @@ impl TopicPartitionsPage<'_> {
     }
 }
 
-fn partition(
+fn partition_row(
     partition: PartitionView<'_>,
     view: &ReadContext<'_>,
-    reachable: &ReachableBrokers,
+    reachable_brokers: &ReachableBrokers,
 ) -> DescribeTopicPartitionsResponsePartition {
-    let leader = partition.leader().filter(|id| reachable.get(*id).is_some());
+    let leader = partition.leader().filter(|id| reachable_brokers.get(*id).is_some());
     DescribeTopicPartitionsResponsePartition::default()
         .with_partition_index(partition.index())
         .with_leader_id(leader.unwrap_or(NO_BROKER))
@@ -214,7 +215,7 @@ fn partition(
         .with_isr_nodes(partition.isr().to_vec())
         .with_eligible_leader_replicas(Some(partition.elr().to_vec()))
         .with_last_known_elr(Some(partition.last_known_elr().to_vec()))
-        .with_offline_replicas(metadata::offline_replicas(partition, view, reachable))
+        .with_offline_replicas(metadata::offline_replicas(partition, view, reachable_brokers))
 }
 
 /// INVALID_REQUEST for every requested topic, because the response has no field for a general error.
@@ -237,19 +238,24 @@ mod tests {
     };
 
     use super::*;
-    use crate::api::testing::{ReadFixture, broker, partition, topic};
+    use crate::api::testing::{ReadFixture, broker_record, partition_record, topic_record};
 
-    fn fixture() -> ReadFixture {
-        let mut records =
-            vec![broker(1), broker(2), topic("a", 10), topic("b", 11), topic("c", 12)];
-        records.extend((0..3).map(|index| partition(10, index, &[1, 2])));
-        records.extend((0..2).map(|index| partition(12, index, &[2])));
+    fn read_fixture() -> ReadFixture {
+        let mut records = vec![
+            broker_record(1),
+            broker_record(2),
+            topic_record("a", 10),
+            topic_record("b", 11),
+            topic_record("c", 12),
+        ];
+        records.extend((0..3).map(|index| partition_record(10, index, &[1, 2])));
+        records.extend((0..2).map(|index| partition_record(12, index, &[2])));
         ReadFixture::from_records(records)
     }
 
     /// Checks `topic!error:first..last` for each topic, then the cursor.
     #[track_caller]
-    fn check(names: &[&str], limit: i32, cursor: Option<(&str, i32)>, expected: &str) {
+    fn assert_page(names: &[&str], limit: i32, cursor: Option<(&str, i32)>, expected: &str) {
         let topic_request = |name: &&str| TopicRequest::default().with_name(topic_name(name));
         let start = |(name, index)| {
             Start::default().with_topic_name(topic_name(name)).with_partition_index(index)
@@ -258,7 +264,7 @@ mod tests {
             .with_topics(names.iter().map(topic_request).collect())
             .with_response_partition_limit(limit)
             .with_cursor(cursor.map(start));
-        let response = fixture().respond(&request, 0);
+        let response = read_fixture().respond(&request, 0);
         let mut actual = Vec::new();
         for topic in &response.topics {
             let name = topic.name.as_ref().expect("a name").as_str();
@@ -269,15 +275,19 @@ mod tests {
                 .collect();
             actual.push(format!("{name}!{}:{}", topic.error_code, indexes.join(",")));
         }
-        if let Some(next) = response.next_cursor {
-            actual.push(format!("-> {} {}", next.topic_name.as_str(), next.partition_index));
+        if let Some(next_cursor) = response.next_cursor {
+            actual.push(format!(
+                "-> {} {}",
+                next_cursor.topic_name.as_str(),
+                next_cursor.partition_index
+            ));
         }
         assert_eq!(actual.join(" "), expected);
     }
 
     #[test]
     fn first_page_has_the_counts_on_request() {
-        let mut fixture = fixture();
+        let mut fixture = read_fixture();
         let mut request =
             DescribeTopicPartitionsRequest::default().with_response_partition_limit(1);
         assert!(fixture.respond(&request, 0).unknown_tagged_fields.is_empty());
@@ -292,40 +302,40 @@ mod tests {
 
     #[test]
     fn topics_are_paginated() {
-        check(&[], 2000, None, "a!0:0,1,2 b!0: c!0:0,1");
-        check(&[], 2, None, "a!0:0,1 -> a 2");
-        check(&[], 2, Some(("a", 2)), "a!0:2 b!0: c!0:0 -> c 1");
-        check(&[], 2, Some(("c", 1)), "c!0:1");
-        check(&[], 3, None, "a!0:0,1,2 -> b 0");
-        check(&[], -5, Some(("b", 0)), "b!0: c!0:0 -> c 1");
-        check(&[], 9, Some(("bb", 0)), "c!0:0,1");
+        assert_page(&[], 2000, None, "a!0:0,1,2 b!0: c!0:0,1");
+        assert_page(&[], 2, None, "a!0:0,1 -> a 2");
+        assert_page(&[], 2, Some(("a", 2)), "a!0:2 b!0: c!0:0 -> c 1");
+        assert_page(&[], 2, Some(("c", 1)), "c!0:1");
+        assert_page(&[], 3, None, "a!0:0,1,2 -> b 0");
+        assert_page(&[], -5, Some(("b", 0)), "b!0: c!0:0 -> c 1");
+        assert_page(&[], 9, Some(("bb", 0)), "c!0:0,1");
     }
 
     #[test]
     fn named_topics_are_sorted_and_cursor_is_validated() {
-        check(
+        assert_page(
             &["c", "nosuch", "a", "bad name"],
             9,
             None,
             "a!0:0,1,2 bad name!17: c!0:0,1 nosuch!3:",
         );
-        check(&["c", "nosuch", "a"], 5, None, "a!0:0,1,2 c!0:0,1 -> nosuch 0");
-        check(&["c", "nosuch"], 9, Some(("nosuch", 0)), "nosuch!3:");
-        check(&["c"], 9, Some(("a", 0)), "c!42:");
-        check(&["c"], 9, Some(("c", -1)), "c!42:");
+        assert_page(&["c", "nosuch", "a"], 5, None, "a!0:0,1,2 c!0:0,1 -> nosuch 0");
+        assert_page(&["c", "nosuch"], 9, Some(("nosuch", 0)), "nosuch!3:");
+        assert_page(&["c"], 9, Some(("a", 0)), "c!42:");
+        assert_page(&["c"], 9, Some(("c", -1)), "c!42:");
     }
 
     /// A request that skips many topics without permission must not run on the connection's own task.
     #[test]
     fn item_estimate_includes_topics_to_authorize() {
-        let mut fixture = fixture();
+        let mut fixture = read_fixture();
         let all_topics = DescribeTopicPartitionsRequest::default();
         let topic = TopicRequest::default().with_name(topic_name("a"));
         let named_topics = DescribeTopicPartitionsRequest::default().with_topics(vec![topic; 7]);
         let max_items = |fixture: &ReadFixture| {
             [
-                all_topics.max_items_in_response(&fixture.view(0)),
-                named_topics.max_items_in_response(&fixture.view(0)),
+                all_topics.max_items_in_response(&fixture.read_context(0)),
+                named_topics.max_items_in_response(&fixture.read_context(0)),
             ]
         };
         assert_eq!(max_items(&fixture), [0, 7]);
@@ -338,9 +348,12 @@ mod tests {
     #[test]
     fn partition_has_same_fields_as_from_broker() {
         let request = DescribeTopicPartitionsRequest::default().with_response_partition_limit(1);
-        let response = fixture().respond(&request, 0);
-        let described = &response.topics[0];
-        assert_eq!((described.topic_authorized_operations, described.is_internal), (3576, false));
+        let response = read_fixture().respond(&request, 0);
+        let described_topic = &response.topics[0];
+        assert_eq!(
+            (described_topic.topic_authorized_operations, described_topic.is_internal),
+            (3576, false)
+        );
         let ids =
             |ids: &[i32]| ids.iter().copied().map(kafka_protocol::messages::BrokerId).collect();
         let expected = DescribeTopicPartitionsResponsePartition::default()
@@ -350,6 +363,6 @@ mod tests {
             .with_isr_nodes(ids(&[1, 2]))
             .with_eligible_leader_replicas(Some(vec![]))
             .with_last_known_elr(Some(vec![]));
-        assert_eq!(described.partitions, [expected]);
+        assert_eq!(described_topic.partitions, [expected]);
     }
 }

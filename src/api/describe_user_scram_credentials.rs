@@ -21,14 +21,14 @@ impl ReadRequest for DescribeUserScramCredentialsRequest {
     /// Null or an empty list means all users. A user that is listed twice or has no credentials gets an
     /// error.
     fn answer(&self, view: &ReadContext<'_>) -> DescribeUserScramCredentialsResponse {
-        let mut requested: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut user_counts: BTreeMap<&str, usize> = BTreeMap::new();
         for user in self.users.iter().flatten() {
-            *requested.entry(&user.name).or_default() += 1;
+            *user_counts.entry(&user.name).or_default() += 1;
         }
-        if requested.is_empty() {
-            requested = view.image.scram_credentials().map(|entry| (&*entry.name, 1)).collect();
+        if user_counts.is_empty() {
+            user_counts = view.image.scram_credentials().map(|entry| (&*entry.name, 1)).collect();
         }
-        let results = requested.into_iter().map(|(user, count)| {
+        let results = user_counts.into_iter().map(|(user, count)| {
             let result = DescribeUserScramCredentialsResult::default()
                 .with_user(user.to_owned().into())
                 .with_error_message(Some("".into()));
@@ -40,7 +40,7 @@ impl ReadRequest for DescribeUserScramCredentialsRequest {
                     .with_iterations(credential.iterations)
             });
             match Some(infos.collect::<Vec<_>>()).filter(|infos| !infos.is_empty()) {
-                _ if count > 1 => with_error(
+                _ if count > 1 => user_error_result(
                     result,
                     ResponseError::DuplicateResource,
                     format!(
@@ -49,7 +49,7 @@ impl ReadRequest for DescribeUserScramCredentialsRequest {
                     ),
                 ),
                 Some(infos) => result.with_credential_infos(infos),
-                None => with_error(
+                None => user_error_result(
                     result,
                     ResponseError::ResourceNotFound,
                     format!("Attempt to describe a user credential that does not exist: {user}"),
@@ -69,7 +69,7 @@ impl ReadRequest for DescribeUserScramCredentialsRequest {
     }
 }
 
-fn with_error(
+fn user_error_result(
     result: DescribeUserScramCredentialsResult,
     error: ResponseError,
     text: String,
@@ -87,7 +87,7 @@ mod tests {
 
     /// Checks `user!error:mechanism/iterations` of every user in the response.
     #[track_caller]
-    fn check(users: Option<&[&str]>, expected: &str) {
+    fn assert_described_users(users: Option<&[&str]>, expected: &str) {
         let credential = |name: &str, mechanism, iterations| {
             let record = UserScramCredentialRecord {
                 name: name.to_owned(),
@@ -117,11 +117,11 @@ mod tests {
 
     #[test]
     fn users_are_described_with_their_mechanisms() {
-        let all = "alice!0:1/4096,2/5000 frank!0:2/8192";
-        check(None, all);
-        check(Some(&[]), all);
-        check(Some(&["frank"]), "frank!0:2/8192");
-        check(
+        let all_users = "alice!0:1/4096,2/5000 frank!0:2/8192";
+        assert_described_users(None, all_users);
+        assert_described_users(Some(&[]), all_users);
+        assert_described_users(Some(&["frank"]), "frank!0:2/8192");
+        assert_described_users(
             Some(&["nobody", "alice", "frank", "frank"]),
             "alice!0:1/4096,2/5000 frank!92: nobody!91:",
         );

@@ -29,15 +29,15 @@ impl WriteRequest for ElectLeadersRequest {
         let mut elections = RequestedElections {
             ctx,
             eligibility: LeaderEligibility::of(ctx),
-            election: election(self.election_type)?,
+            election: parse_election_type(self.election_type)?,
             records: Vec::new(),
         };
         let results = match &self.topic_partitions {
-            Some(requested) => requested
+            Some(requested_topics) => requested_topics
                 .iter()
-                .map(|topic| elections.elect_requested(&topic.topic, &topic.partitions))
+                .map(|topic| elections.elect_requested_partitions(&topic.topic, &topic.partitions))
                 .collect::<Result<_, _>>()?,
-            None => elections.elect_all()?,
+            None => elections.elect_all_partitions()?,
         };
         let response = ElectLeadersResponse::default().with_replica_election_results(results);
         Ok(Decision::write(elections.records, response))
@@ -46,13 +46,13 @@ impl WriteRequest for ElectLeadersRequest {
     fn refuse(&self, refusal: &Refusal) -> ElectLeadersResponse {
         let topic_error =
             |topic: &kafka_protocol::messages::elect_leaders_request::TopicPartitions| {
-                let results = same_result(&topic.partitions, Err(refusal.clone()));
+                let results = uniform_results(&topic.partitions, Err(refusal.clone()));
                 topic_result(topic.topic.clone(), results)
             };
-        let requested = self.topic_partitions.iter().flatten();
+        let requested_topics = self.topic_partitions.iter().flatten();
         ElectLeadersResponse::default()
             .with_error_code(refusal.code())
-            .with_replica_election_results(requested.map(topic_error).collect())
+            .with_replica_election_results(requested_topics.map(topic_error).collect())
     }
 
     fn refuse_untyped(&self, refusal: &Refusal) -> Box<dyn AnyResponse> {
@@ -81,7 +81,7 @@ impl AnyResponse for RefusedElection {
     }
 }
 
-fn election(code: i8) -> Result<Election, Refusal> {
+fn parse_election_type(code: i8) -> Result<Election, Refusal> {
     match code {
         0 => Ok(Election::Preferred),
         1 => Ok(Election::Unclean),
@@ -98,33 +98,33 @@ struct RequestedElections<'a> {
 
 impl RequestedElections<'_> {
     /// The requested partitions, each with its result.
-    fn elect_requested(
+    fn elect_requested_partitions(
         &mut self,
         name: &TopicName,
         partitions: &[PartitionIndex],
     ) -> Result<ReplicaElectionResult, Refusal> {
         let Some(topic) = self.ctx.view.image.topic_by_name(name) else {
             let text = format!("No such topic as {}", name.as_str());
-            let unknown = Refusal::new(ResponseError::UnknownTopicOrPartition, text);
-            return Ok(topic_result(name.clone(), same_result(partitions, Err(unknown))));
+            let unknown_error = Refusal::new(ResponseError::UnknownTopicOrPartition, text);
+            return Ok(topic_result(name.clone(), uniform_results(partitions, Err(unknown_error))));
         };
         let mut results = Vec::with_capacity(partitions.len());
         for index in partitions {
             let partition =
                 topic.partition(*index).ok_or_else(|| refusal::no_such_partition(name, *index));
-            let outcome = partition.and_then(|partition| self.elect(partition));
-            results.push(result(*index, self.add_election(outcome)?));
+            let outcome = partition.and_then(|partition| self.elect_leader(partition));
+            results.push(partition_result(*index, self.add_election(outcome)?));
         }
         Ok(topic_result(name.clone(), results))
     }
 
     /// All topics, with the partitions that needed an election. Stops when all of these are found, which is
     /// often before the first partition.
-    fn elect_all(&mut self) -> Result<Vec<ReplicaElectionResult>, Refusal> {
+    fn elect_all_partitions(&mut self) -> Result<Vec<ReplicaElectionResult>, Refusal> {
         let image = self.ctx.view.image;
         let election = self.election;
         let counts = image.counts();
-        let mut remaining = match election {
+        let mut remaining_count = match election {
             Election::Preferred => counts.not_preferred,
             _ => counts.leaderless,
         };
@@ -133,18 +133,18 @@ impl RequestedElections<'_> {
             let mut results = Vec::new();
             let candidates =
                 topic.partitions().filter(|partition| needs_election(*partition, election));
-            for partition in candidates.take(remaining) {
-                let outcome = self.elect(partition);
-                results.push(result(partition.index(), self.add_election(outcome)?));
+            for partition in candidates.take(remaining_count) {
+                let outcome = self.elect_leader(partition);
+                results.push(partition_result(partition.index(), self.add_election(outcome)?));
             }
-            remaining -= results.len();
+            remaining_count -= results.len();
             let name = TopicName(topic.name().to_owned().into());
             topics.push(topic_result(name, results));
         }
         Ok(topics)
     }
 
-    fn elect(&self, view: PartitionView<'_>) -> Result<PartitionChangeRecord, Refusal> {
+    fn elect_leader(&self, view: PartitionView<'_>) -> Result<PartitionChangeRecord, Refusal> {
         if !needs_election(view, self.election) {
             let text = "Leader election not needed for topic partition.";
             return Err(Refusal::new(ResponseError::ElectionNotNeeded, text));
@@ -191,7 +191,7 @@ fn needs_election(partition: PartitionView<'_>, election: Election) -> bool {
     }
 }
 
-fn result(index: PartitionIndex, outcome: Result<(), Refusal>) -> PartitionResult {
+fn partition_result(index: PartitionIndex, outcome: Result<(), Refusal>) -> PartitionResult {
     let (code, text) = match outcome {
         Ok(()) => (0, None),
         Err(refusal) => (refusal.code(), message(&refusal)),
@@ -203,11 +203,11 @@ fn result(index: PartitionIndex, outcome: Result<(), Refusal>) -> PartitionResul
 }
 
 /// The same result for each partition; all share one message.
-fn same_result(
+fn uniform_results(
     partitions: &[PartitionIndex],
     outcome: Result<(), Refusal>,
 ) -> Vec<PartitionResult> {
-    let template = result(0, outcome);
+    let template = partition_result(0, outcome);
     partitions.iter().map(|index| template.clone().with_partition_id(*index)).collect()
 }
 
@@ -223,37 +223,37 @@ mod tests {
     use kafka_protocol::protocol::Decodable;
 
     /// a-0 has its preferred leader; a-1 could get it, a-2 cannot, and a-3 has no leader.
-    fn fixture() -> TestCluster {
+    fn cluster_fixture() -> TestCluster {
         TestCluster::new()
-            .feature(crate::features::ELR_VERSION, 0)
-            .brokers(3)
-            .topic("a", &[&[1, 2], &[1, 2], &[3, 1], &[3, 2]])
-            .partition("a", 1, &[2, 1], 2, &[])
-            .partition("a", 2, &[3, 1], 1, &[])
-            .partition("a", 3, &[3], -1, &[])
-            .fenced(&[3])
+            .with_feature(crate::features::ELR_VERSION, 0)
+            .with_brokers(3)
+            .with_topic("a", &[&[1, 2], &[1, 2], &[3, 1], &[3, 2]])
+            .with_partition_state("a", 1, &[2, 1], 2, &[])
+            .with_partition_state("a", 2, &[3, 1], 1, &[])
+            .with_partition_state("a", 3, &[3], -1, &[])
+            .with_fenced_brokers(&[3])
             .clear_records()
     }
 
-    fn partitions_of(topic: &'static str, partitions: &[i32]) -> Option<Vec<TopicPartitions>> {
+    fn topic_partitions(topic: &'static str, partitions: &[i32]) -> Option<Vec<TopicPartitions>> {
         let topic = TopicName(topic.into());
-        let requested = TopicPartitions::default().with_topic(topic);
-        Some(vec![requested.with_partitions(partitions.to_vec())])
+        let requested_topic = TopicPartitions::default().with_topic(topic);
+        Some(vec![requested_topic.with_partitions(partitions.to_vec())])
     }
 
     /// The results as `partition: code`, and the written records.
     #[track_caller]
-    fn check(
+    fn assert_elections(
         election_type: i8,
-        requested: Option<Vec<TopicPartitions>>,
+        requested_topics: Option<Vec<TopicPartitions>>,
         results: &[(i32, i16)],
-        written: &[&str],
+        expected_records: &[&str],
     ) {
-        let mut fixture = fixture();
+        let mut fixture = cluster_fixture();
         let request = ElectLeadersRequest::default()
             .with_election_type(election_type)
-            .with_topic_partitions(requested);
-        let response = fixture.send(&request, 2);
+            .with_topic_partitions(requested_topics);
+        let response = fixture.send_request(&request, 2);
         let partitions =
             response.replica_election_results.iter().flat_map(|topic| &topic.partition_result);
         let actual: Vec<_> =
@@ -267,35 +267,46 @@ mod tests {
             "a success has no message"
         );
         assert_eq!(actual, results);
-        assert_eq!(fixture.take_records(), written);
+        assert_eq!(fixture.take_records(), expected_records);
     }
 
     #[test]
-    fn preferred_elections() {
+    fn preferred_election_elects_preferred_replica() {
         let results = [(0, 84), (1, 0), (2, 80), (3, 80), (9, 3)];
-        check(0, partitions_of("a", &[0, 1, 2, 3, 9]), &results, &["a-1 leader=1"]);
-        check(0, None, &[(1, 0), (2, 80), (3, 80)], &["a-1 leader=1"]);
-        check(0, partitions_of("b", &[0]), &[(0, 3)], &[]);
-        check(0, partitions_of("a", &[1, 1]), &[(1, 0), (1, 0)], &["a-1 leader=1", "a-1 leader=1"]);
+        assert_elections(0, topic_partitions("a", &[0, 1, 2, 3, 9]), &results, &["a-1 leader=1"]);
+        assert_elections(0, None, &[(1, 0), (2, 80), (3, 80)], &["a-1 leader=1"]);
+        assert_elections(0, topic_partitions("b", &[0]), &[(0, 3)], &[]);
+        assert_elections(
+            0,
+            topic_partitions("a", &[1, 1]),
+            &[(1, 0), (1, 0)],
+            &["a-1 leader=1", "a-1 leader=1"],
+        );
     }
 
     #[test]
-    fn unclean_elections() {
-        let elected = ["a-3 isr=[2] leader=2 recovery=1"];
-        check(1, partitions_of("a", &[0, 3]), &[(0, 84), (3, 0)], &elected);
-        check(1, None, &[(3, 0)], &elected);
+    fn unclean_election_elects_replica_outside_isr() {
+        let election_records = ["a-3 isr=[2] leader=2 recovery=1"];
+        assert_elections(1, topic_partitions("a", &[0, 3]), &[(0, 84), (3, 0)], &election_records);
+        assert_elections(1, None, &[(3, 0)], &election_records);
     }
 
     #[test]
     fn electing_all_lists_topics_and_needed_elections() {
-        let mut fixture = TestCluster::new().brokers(2);
+        let mut fixture = TestCluster::new().with_brokers(2);
         for topic in ["a", "b", "c", "d"] {
-            fixture = fixture.topic(topic, &[&[1, 2], &[1, 2], &[1, 2]]);
+            fixture = fixture.with_topic(topic, &[&[1, 2], &[1, 2], &[1, 2]]);
         }
-        fixture = fixture.partition("b", 1, &[1, 2], 2, &[]).partition("c", 2, &[1, 2], 2, &[]);
+        fixture = fixture.with_partition_state("b", 1, &[1, 2], 2, &[]).with_partition_state(
+            "c",
+            2,
+            &[1, 2],
+            2,
+            &[],
+        );
         for expected in ["a[] b[1] c[2] d[]", "a[] b[] c[] d[]"] {
-            let response =
-                fixture.send(&ElectLeadersRequest::default().with_topic_partitions(None), 2);
+            let response = fixture
+                .send_request(&ElectLeadersRequest::default().with_topic_partitions(None), 2);
             let format_topic = |topic: &ReplicaElectionResult| {
                 let indexes = topic.partition_result.iter().map(|result| result.partition_id);
                 format!("{}{:?}", topic.topic.as_str(), indexes.collect::<Vec<_>>())
@@ -308,19 +319,19 @@ mod tests {
 
     #[test]
     fn empty_request_ignores_election_type() {
-        check(7, Some(Vec::new()), &[], &[]);
+        assert_elections(7, Some(Vec::new()), &[], &[]);
         let request = ElectLeadersRequest::default()
             .with_election_type(7)
             .with_topic_partitions(Some(Vec::new()));
-        assert_eq!(fixture().send(&request, 2).error_code, 0);
+        assert_eq!(cluster_fixture().send_request(&request, 2).error_code, 0);
     }
 
     #[test]
     fn unknown_election_type_fails_request_and_partitions() {
         let request = ElectLeadersRequest::default()
             .with_election_type(7)
-            .with_topic_partitions(partitions_of("a", &[0]));
-        let response = fixture().send(&request, 2);
+            .with_topic_partitions(topic_partitions("a", &[0]));
+        let response = cluster_fixture().send_request(&request, 2);
         assert_eq!(response.error_code, 42);
         let result = &response.replica_election_results[0].partition_result[0];
         assert_eq!(result.error_code, 42);
@@ -331,24 +342,28 @@ mod tests {
     #[test]
     fn unknown_topic_partitions_share_short_error_message() {
         let topic = TopicName("x".repeat(32_767).into());
-        let requested = TopicPartitions::default().with_topic(topic).with_partitions(vec![0, 1]);
-        let request = ElectLeadersRequest::default().with_topic_partitions(Some(vec![requested]));
-        let decision = request.decide(&fixture().ctx(2)).expect("an answer");
+        let requested_topic =
+            TopicPartitions::default().with_topic(topic).with_partitions(vec![0, 1]);
+        let request =
+            ElectLeadersRequest::default().with_topic_partitions(Some(vec![requested_topic]));
+        let decision = request.decide(&cluster_fixture().decision_context(2)).expect("an answer");
         let results = &decision.response.replica_election_results[0].partition_result;
         let texts = results.iter().filter_map(|result| result.error_message.as_ref());
         let texts: Vec<_> = texts.map(|text| (text.as_ptr(), text.len() < 1_000)).collect();
         assert_eq!(texts, [(texts[0].0, true); 2]);
         // Old versions cannot encode a long message.
         assert_eq!(
-            fixture().send(&request, 0).replica_election_results[0].partition_result.len(),
+            cluster_fixture().send_request(&request, 0).replica_election_results[0]
+                .partition_result
+                .len(),
             2
         );
     }
 
     #[test]
-    fn version_0_has_no_code_for_the_whole_request() {
+    fn version_0_has_no_top_level_error() {
         let request =
-            ElectLeadersRequest::default().with_topic_partitions(partitions_of("a", &[0]));
+            ElectLeadersRequest::default().with_topic_partitions(topic_partitions("a", &[0]));
         let error_response = crate::api::erase(request).refuse(&refusal::timed_out());
         for (version, code) in [(0, 0), (1, 7), (2, 7)] {
             let mut bytes = BytesMut::new();

@@ -21,24 +21,24 @@ use crate::rules::client_endpoints::{AdvertisedNode, ReachableBrokers};
 
 impl ReadRequest for FindCoordinatorRequest {
     fn answer(&self, view: &ReadContext<'_>) -> FindCoordinatorResponse {
-        let finder =
-            topic_of(self.key_type, view.version).map(|topic| CoordinatorFinder::new(topic, view));
+        let finder = coordinator_topic(self.key_type, view.version)
+            .map(|topic| CoordinatorFinder::new(topic, view));
         let authorizer = RequestAuthorizer::of(view, ApiKey::FindCoordinator);
         let find = |key: &StrBytes| {
             let finder = finder.as_ref().map_err(Clone::clone)?;
             let (operation, resource) = required_acl(finder.topic, key);
             authorizer.check(operation, resource)?;
-            finder.find(key)
+            finder.find_coordinator(key)
         };
         if view.version < 4 {
-            return single_key_response(coordinator(&self.key, find(&self.key)));
+            return single_key_response(coordinator_row(&self.key, find(&self.key)));
         }
-        let coordinators = self.coordinator_keys.iter().map(|key| coordinator(key, find(key)));
+        let coordinators = self.coordinator_keys.iter().map(|key| coordinator_row(key, find(key)));
         FindCoordinatorResponse::default().with_coordinators(coordinators.collect())
     }
 
     fn topics_to_create(&self, view: &ReadContext<'_>) -> Vec<CreatableTopic> {
-        let Ok(topic) = topic_of(self.key_type, view.version) else {
+        let Ok(topic) = coordinator_topic(self.key_type, view.version) else {
             return Vec::new();
         };
         let single_key = std::slice::from_ref(&self.key);
@@ -71,8 +71,8 @@ fn required_acl(topic: InternalTopic, key: &str) -> (AclOperation, AclResource<'
     }
 }
 
-fn has_unfenced_broker(reachable: &ReachableBrokers) -> bool {
-    reachable.nodes().any(|node| !node.fenced)
+fn has_unfenced_broker(reachable_brokers: &ReachableBrokers) -> bool {
+    reachable_brokers.nodes().any(|node| !node.fenced)
 }
 
 /// COORDINATOR_NOT_AVAILABLE: the only error after which clients retry.
@@ -89,26 +89,30 @@ struct CoordinatorFinder {
 
 impl CoordinatorFinder {
     fn new(topic: InternalTopic, view: &ReadContext<'_>) -> Self {
-        let reachable = ReachableBrokers::of(view);
-        let unfenced_node = |leader| reachable.get(leader).filter(|node| !node.fenced).cloned();
+        let reachable_brokers = ReachableBrokers::of(view);
+        let unfenced_node =
+            |leader| reachable_brokers.get(leader).filter(|node| !node.fenced).cloned();
         let topic_view = view.image.topic_by_name(topic.name());
         let leaders = topic_view
             .map(|view| view.partitions().map(|view| unfenced_node(view.leader()?)).collect());
-        Self { topic, leaders: leaders.ok_or_else(|| missing_topic_error(topic, &reachable, view)) }
+        Self {
+            topic,
+            leaders: leaders.ok_or_else(|| missing_topic_error(topic, &reachable_brokers, view)),
+        }
     }
 
     /// The coordinator of this key.
-    fn find(&self, key: &str) -> Result<AdvertisedNode, Refusal> {
+    fn find_coordinator(&self, key: &str) -> Result<AdvertisedNode, Refusal> {
         check_key(self.topic, key)?;
         let leaders = self.leaders.as_ref().map_err(Clone::clone)?;
-        let index = partition_of(key, leaders.len());
+        let index = partition_for_key(key, leaders.len());
         let leader = index.and_then(|index| leaders.get(index)?.clone());
         leader.ok_or_else(|| coordinator_not_available("The coordinator is not available."))
     }
 }
 
 /// The internal topic of a `CoordinatorType`.
-fn topic_of(key_type: i8, version: i16) -> Result<InternalTopic, Refusal> {
+fn coordinator_topic(key_type: i8, version: i16) -> Result<InternalTopic, Refusal> {
     match key_type {
         0 => Ok(InternalTopic::Groups),
         1 => Ok(InternalTopic::Transactions),
@@ -122,20 +126,20 @@ fn topic_of(key_type: i8, version: i16) -> Result<InternalTopic, Refusal> {
 
 fn missing_topic_error(
     topic: InternalTopic,
-    reachable: &ReachableBrokers,
+    reachable_brokers: &ReachableBrokers,
     view: &ReadContext<'_>,
 ) -> Refusal {
-    if !has_unfenced_broker(reachable) {
+    if !has_unfenced_broker(reachable_brokers) {
         return coordinator_not_available(
             "No live broker has a listener that this client can reach.",
         );
     }
     let name = topic.name();
-    let registered = view.image.brokers().len();
-    match topic.configured_factor(view.settings) {
-        Some(factor) if factor as usize > registered => coordinator_not_available(format!(
+    let registered_count = view.image.brokers().len();
+    match topic.configured_replication_factor(view.settings) {
+        Some(factor) if factor as usize > registered_count => coordinator_not_available(format!(
             "{name} is created once there are brokers for its {factor} replicas, and there are \
-             {registered} now."
+             {registered_count} now."
         )),
         _ => coordinator_not_available(format!("{name} does not exist yet.")),
     }
@@ -152,7 +156,7 @@ fn check_key(topic: InternalTopic, key: &str) -> Result<(), Refusal> {
 }
 
 /// The partition of a key: `Utils.abs(key.hashCode()) % partitions`. `None` if there are no partitions.
-fn partition_of(key: &str, partitions: usize) -> Option<usize> {
+fn partition_for_key(key: &str, partitions: usize) -> Option<usize> {
     let hash = java_hash(key);
     // Java's `abs` cannot represent the absolute value of the lowest integer, so Kafka uses 0 for it.
     let positive = if hash == i32::MIN { 0 } else { hash.unsigned_abs() };
@@ -184,7 +188,7 @@ fn single_key_response(coordinator: Coordinator) -> FindCoordinatorResponse {
         .with_error_message(coordinator.error_message)
 }
 
-fn coordinator(key: &StrBytes, result: Result<AdvertisedNode, Refusal>) -> Coordinator {
+fn coordinator_row(key: &StrBytes, result: Result<AdvertisedNode, Refusal>) -> Coordinator {
     let response = Coordinator::default().with_key(key.clone());
     match result {
         Ok(node) => response
@@ -249,17 +253,19 @@ mod tests {
         }
         // The hash of "polygenelubricants" is the lowest integer, whose absolute value does not fit.
         assert_eq!(java_hash("polygenelubricants"), i32::MIN);
-        assert_eq!(partition_of("polygenelubricants", 50), Some(0));
-        assert_eq!(partition_of("a", 50), Some(47));
-        assert_eq!(partition_of("a", 0), None);
+        assert_eq!(partition_for_key("polygenelubricants", 50), Some(0));
+        assert_eq!(partition_for_key("a", 50), Some(47));
+        assert_eq!(partition_for_key("a", 0), None);
     }
 
     #[test]
     fn partition_leader_is_coordinator() {
-        let fixture =
-            TestCluster::new().brokers(2).topic("__consumer_offsets", &[&[1], &[2], &[1]]);
+        let fixture = TestCluster::new()
+            .with_brokers(2)
+            .with_topic("__consumer_offsets", &[&[1], &[2], &[1]]);
         // 97 mod 3 is 1, 98 mod 3 is 2.
-        let mut fixture = fixture.partition("__consumer_offsets", 2, &[], -1, &[]).clear_records();
+        let mut fixture =
+            fixture.with_partition_state("__consumer_offsets", 2, &[], -1, &[]).clear_records();
         assert_eq!(
             find_coordinators(&mut fixture, 6, 0, &["a", "b"]),
             ["a 2@localhost:9002", "b !15"]
@@ -269,13 +275,13 @@ mod tests {
             assert_eq!(find_coordinators(&mut fixture, version, 0, &["b"]), ["!15"]);
         }
         assert!(fixture.take_records().is_empty());
-        let mut fixture = fixture.fenced(&[2]);
+        let mut fixture = fixture.with_fenced_brokers(&[2]);
         assert_eq!(find_coordinators(&mut fixture, 4, 0, &["a"]), ["a !15"]);
     }
 
     #[test]
     fn missing_internal_topic_is_created() {
-        let mut fixture = TestCluster::new().brokers(4).clear_records();
+        let mut fixture = TestCluster::new().with_brokers(4).clear_records();
         let coordinators = find_coordinators(&mut fixture, 4, 1, &["t1", "t2"]);
         assert!(
             coordinators.iter().all(|coordinator| coordinator.contains("@localhost:900")),
@@ -297,7 +303,7 @@ mod tests {
 
     #[test]
     fn topic_creation_follows_settings_and_needs_brokers() {
-        let mut fixture = TestCluster::new().brokers(1).clear_records();
+        let mut fixture = TestCluster::new().with_brokers(1).clear_records();
         fixture.settings.offsets_topic_num_partitions = 7;
         find_coordinators(&mut fixture, 0, 0, &["g"]);
         let topic = fixture.image.topic_by_name("__consumer_offsets").expect("it was created");
@@ -315,18 +321,19 @@ mod tests {
             "three on one do not fit"
         );
 
-        let mut fixture = TestCluster::new().brokers(1).fenced(&[1]).clear_records();
+        let mut fixture =
+            TestCluster::new().with_brokers(1).with_fenced_brokers(&[1]).clear_records();
         assert_eq!(find_coordinators(&mut fixture, 6, 0, &["g"]), ["g !15"]);
         assert!(fixture.take_records().is_empty());
     }
 
     #[test]
     fn invalid_keys_create_no_topic() {
-        let mut fixture = TestCluster::new().brokers(1).clear_records();
+        let mut fixture = TestCluster::new().with_brokers(1).clear_records();
         let valid_key =
             format!("g:{}:0", crate::ids::base64(crate::ids::Uuid::from_u128(1 << 100)));
-        let empty: [&str; 0] = [];
-        assert_eq!(find_coordinators(&mut fixture, 6, 0, &[]), empty);
+        let no_coordinators: [&str; 0] = [];
+        assert_eq!(find_coordinators(&mut fixture, 6, 0, &[]), no_coordinators);
         assert_eq!(find_coordinators(&mut fixture, 6, 0, &[""]), [" !15"]);
         assert_eq!(find_coordinators(&mut fixture, 3, 1, &[""]), ["!15"]);
         assert_eq!(find_coordinators(&mut fixture, 6, 2, &["bad"]), ["bad !42"]);
@@ -345,22 +352,28 @@ mod tests {
     /// Sessionless brokers get replicas only if no other broker is unfenced, and may have no address.
     #[test]
     fn internal_topic_needs_reachable_brokers() {
-        let sessionless = |fixture: &mut TestCluster, ids: &[i32]| {
-            let sessionless = ids.iter().map(|id| BrokerId(*id)).collect();
-            fixture.apply(Decision { sessionless, ..Decision::answer(()) });
+        let mark_sessionless = |fixture: &mut TestCluster, ids: &[i32]| {
+            let sessionless_brokers = ids.iter().map(|id| BrokerId(*id)).collect();
+            fixture.apply_decision(Decision {
+                sessionless: sessionless_brokers,
+                ..Decision::answer(())
+            });
         };
-        let mut fixture = TestCluster::new().brokers(3);
-        sessionless(&mut fixture, &[2, 3]);
+        let mut fixture = TestCluster::new().with_brokers(3);
+        mark_sessionless(&mut fixture, &[2, 3]);
         assert_eq!(find_coordinators(&mut fixture, 4, 0, &["g"]), ["g 1@localhost:9001"]);
         let topic = fixture.image.topic_by_name("__consumer_offsets").expect("it was created");
         assert_eq!(topic.partition(0).expect("it is there").replicas().len(), 1);
 
-        let mut fixture = TestCluster::new().brokers(2).clear_records();
+        let mut fixture = TestCluster::new().with_brokers(2).clear_records();
         for id in [1, 2] {
             let broker = fixture.image.broker(BrokerId(id)).expect("the fixture has it");
-            fixture.write([RegisterBrokerRecord { end_points: Vec::new(), ..broker.to_record() }]);
+            fixture.write_records([RegisterBrokerRecord {
+                end_points: Vec::new(),
+                ..broker.to_record()
+            }]);
         }
-        sessionless(&mut fixture, &[1, 2]);
+        mark_sessionless(&mut fixture, &[1, 2]);
         assert_eq!(find_coordinators(&mut fixture, 4, 0, &["g"]), ["g !15"]);
         assert!(fixture.image.topic_by_name("__consumer_offsets").is_none());
     }

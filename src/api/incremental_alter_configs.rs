@@ -12,7 +12,9 @@ use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterC
 use kafka_protocol::protocol::StrBytes;
 
 use super::WriteRequest;
-use super::alter_configs_shared::{AlteredResource, alter_all, refuse_all, spelled_alike};
+use super::alter_configs_shared::{
+    AlteredResource, alter_resources, refuse_resources, spelled_alike,
+};
 use crate::ids::{ApiKey, ConfigKind};
 use crate::refusal::{self, Refusal};
 use crate::rules::authorize::{self, AclOperation, RequestAuthorizer};
@@ -23,11 +25,11 @@ use crate::rules::{Decision, DecisionContext};
 
 impl WriteRequest for IncrementalAlterConfigsRequest {
     fn decide(&self, ctx: &DecisionContext<'_>) -> Result<Decision<Self::Response>, Refusal> {
-        Ok(alter_all(ctx, &self.resources, self.validate_only)?.map(build_response))
+        Ok(alter_resources(ctx, &self.resources, self.validate_only)?.map(build_response))
     }
 
     fn refuse(&self, refusal: &Refusal) -> Self::Response {
-        build_response(refuse_all(&self.resources, refusal))
+        build_response(refuse_resources(&self.resources, refusal))
     }
 }
 
@@ -42,18 +44,18 @@ impl AlteredResource for AlterConfigsResource {
 
     spelled_alike!();
 
-    fn changes<'a>(
+    fn requested_changes<'a>(
         &'a self,
         kind: ConfigKind,
-        existing: &Overrides<'a>,
+        existing_configs: &Overrides<'a>,
     ) -> Result<ConfigChanges<'a>, Refusal> {
         // If a key is given twice, only the last operation counts, as in Kafka's controller. Brokers refuse
         // such a request before they forward it.
-        let last: BTreeMap<&str, &AlterableConfig> =
+        let last_operations: BTreeMap<&str, &AlterableConfig> =
             self.configs.iter().map(|config| (&*config.name, config)).collect();
         let mut changes = ConfigChanges::default();
-        for (key, config) in last {
-            changes.named.insert(key, new_value(kind, config, existing.get(key).copied())?);
+        for (key, config) in last_operations {
+            changes.named.insert(key, new_value(kind, config, existing_configs.get(key).copied())?);
         }
         Ok(changes)
     }
@@ -98,7 +100,7 @@ const SUBTRACT: i8 = 3;
 fn new_value(
     kind: ConfigKind,
     config: &AlterableConfig,
-    current: Option<&str>,
+    current_value: Option<&str>,
 ) -> Result<Option<String>, Refusal> {
     let operand = config.value.as_deref();
     let operation = match config.config_operation {
@@ -122,18 +124,18 @@ fn new_value(
     let operand = operand.ok_or_else(|| {
         refusal::invalid_request(format!("Null value not supported for {operation}: {name}"))
     })?;
-    let base = current.or(key.default).unwrap_or_default();
+    let base = current_value.or(key.default).unwrap_or_default();
     let mut elements: Vec<&str> = base.split(',').filter(|element| !element.is_empty()).collect();
     if config.config_operation == APPEND {
-        let mut present: BTreeSet<&str> = elements.iter().copied().collect();
-        elements.extend(java_split(operand).filter(|element| present.insert(element)));
+        let mut present_elements: BTreeSet<&str> = elements.iter().copied().collect();
+        elements.extend(java_split(operand).filter(|element| present_elements.insert(element)));
     } else {
         // Each subtracted element removes one occurrence, the first that is left.
         let mut to_remove: BTreeMap<&str, usize> = BTreeMap::new();
         java_split(operand).for_each(|element| *to_remove.entry(element).or_default() += 1);
         elements.retain(|element| match to_remove.get_mut(element) {
-            Some(remaining) if *remaining > 0 => {
-                *remaining -= 1;
+            Some(remaining_count) if *remaining_count > 0 => {
+                *remaining_count -= 1;
                 false
             }
             _ => true,
@@ -144,9 +146,9 @@ fn new_value(
 
 /// Java's `split`: trailing empty elements are dropped, but an empty string is one empty element.
 fn java_split(text: &str) -> impl Iterator<Item = &str> {
-    let trimmed = text.trim_end_matches(',');
-    let count = if trimmed.is_empty() && !text.is_empty() { 0 } else { usize::MAX };
-    trimmed.split(',').take(count)
+    let trimmed_text = text.trim_end_matches(',');
+    let count = if trimmed_text.is_empty() && !text.is_empty() { 0 } else { usize::MAX };
+    trimmed_text.split(',').take(count)
 }
 
 #[cfg(test)]
@@ -160,7 +162,7 @@ mod tests {
 
     /// `TYPE NAME` (`-` for the empty name), then `key=value` to set, `key+=value` to append, `key-=value` to
     /// subtract, `key!` to delete, `key` to set null, `key?` for an unknown operation.
-    fn resource(text: &str) -> AlterConfigsResource {
+    fn parse_resource(text: &str) -> AlterConfigsResource {
         let mut tokens = text.split(' ');
         let kind = tokens.next().unwrap_or_default().parse().unwrap();
         let name = tokens.next().unwrap_or_default().trim_start_matches('-');
@@ -188,14 +190,14 @@ mod tests {
             .with_configs(tokens.map(config).collect())
     }
 
-    fn fixture() -> TestCluster {
+    fn cluster_fixture() -> TestCluster {
         let topic = ConfigResource::topic("t");
         TestCluster::new()
-            .brokers(1)
-            .topic("t", &[&[1]])
-            .config(topic.clone(), "cleanup.policy", "compact")
-            .config(topic, "retention.ms", "5")
-            .config(ConfigResource::broker(crate::ids::BrokerId(1)), "background.threads", "5")
+            .with_brokers(1)
+            .with_topic("t", &[&[1]])
+            .with_config(topic.clone(), "cleanup.policy", "compact")
+            .with_config(topic, "retention.ms", "5")
+            .with_config(ConfigResource::broker(crate::ids::BrokerId(1)), "background.threads", "5")
             .clear_records()
     }
 
@@ -212,124 +214,173 @@ mod tests {
 
     /// Alters configurations, and checks the error code and the records.
     #[track_caller]
-    fn check_in(fixture: &TestCluster, resources: &[&str], codes: &[i16], written: &[&str]) {
-        let resources: Vec<_> = resources.iter().map(|text| resource(text)).collect();
+    fn assert_alter_resources(
+        fixture: &TestCluster,
+        resources: &[&str],
+        codes: &[i16],
+        expected_records: &[&str],
+    ) {
+        let resources: Vec<_> = resources.iter().map(|text| parse_resource(text)).collect();
         let request = IncrementalAlterConfigsRequest::default().with_resources(resources);
-        let decision = request.decide(&fixture.ctx(1)).unwrap();
+        let decision = request.decide(&fixture.decision_context(1)).unwrap();
         let responses = &decision.response.responses;
         let actual: Vec<i16> = responses.iter().map(|result| result.error_code).collect();
         assert_eq!(actual, codes, "{responses:?}");
-        assert_eq!(decision.records.iter().map(record_text).collect::<Vec<_>>(), written);
-        let validated = request.with_validate_only(true).decide(&fixture.ctx(1)).unwrap();
-        assert!(validated.records.is_empty() && validated.response == decision.response);
+        assert_eq!(decision.records.iter().map(record_text).collect::<Vec<_>>(), expected_records);
+        let validate_only_decision =
+            request.with_validate_only(true).decide(&fixture.decision_context(1)).unwrap();
+        assert!(
+            validate_only_decision.records.is_empty()
+                && validate_only_decision.response == decision.response
+        );
     }
 
     #[track_caller]
-    fn check(resource: &str, code: i16, written: &[&str]) {
-        check_in(&fixture(), &[resource], &[code], written);
+    fn assert_alter_resource(resource: &str, code: i16, expected_records: &[&str]) {
+        assert_alter_resources(&cluster_fixture(), &[resource], &[code], expected_records);
     }
 
     #[test]
-    fn set_delete_append_and_subtract_work() {
-        check("2 t flush.ms=7 retention.ms!", 0, &["t flush.ms=7", "t retention.ms=!"]);
-        check("2 t cleanup.policy+=delete", 0, &["t cleanup.policy=compact,delete"]);
-        check("2 t cleanup.policy-=compact", 0, &["t cleanup.policy="]);
+    fn each_operation_type_changes_config_value() {
+        assert_alter_resource(
+            "2 t flush.ms=7 retention.ms!",
+            0,
+            &["t flush.ms=7", "t retention.ms=!"],
+        );
+        assert_alter_resource(
+            "2 t cleanup.policy+=delete",
+            0,
+            &["t cleanup.policy=compact,delete"],
+        );
+        assert_alter_resource("2 t cleanup.policy-=compact", 0, &["t cleanup.policy="]);
         let broker = ConfigResource::broker(crate::ids::BrokerId(1));
-        let with_duplicates =
-            fixture().config(broker, "log.cleanup.policy", "a,b,a,c,a").clear_records();
+        let with_duplicates = cluster_fixture()
+            .with_config(broker, "log.cleanup.policy", "a,b,a,c,a")
+            .clear_records();
         let subtract = "4 1 log.cleanup.policy-=a,a,x,c";
         let append = "4 1 log.cleanup.policy+=d,a,d";
-        check_in(&with_duplicates, &[subtract], &[0], &["1 log.cleanup.policy=b,a"]);
-        check_in(&with_duplicates, &[append], &[0], &["1 log.cleanup.policy=a,b,a,c,a,d"]);
-        check(
+        assert_alter_resources(&with_duplicates, &[subtract], &[0], &["1 log.cleanup.policy=b,a"]);
+        assert_alter_resources(
+            &with_duplicates,
+            &[append],
+            &[0],
+            &["1 log.cleanup.policy=a,b,a,c,a,d"],
+        );
+        assert_alter_resource(
             "2 t leader.replication.throttled.replicas+=0:1,1:1",
             0,
             &["t leader.replication.throttled.replicas=0:1,1:1"],
         );
-        check("2 t flush.ms=1 flush.ms=2", 0, &["t flush.ms=2"]);
-        check("2 t retention.ms", 0, &["t retention.ms=!"]);
-        check("4 1 log.cleanup.policy+=compact", 0, &["1 log.cleanup.policy=delete,compact"]);
-        check("2 t retention.ms+=5", 40, &[]);
-        check("2 t no.such.key+=5", 40, &[]);
-        check("2 t retention.ms?", 42, &[]);
+        assert_alter_resource("2 t flush.ms=1 flush.ms=2", 0, &["t flush.ms=2"]);
+        assert_alter_resource("2 t retention.ms", 0, &["t retention.ms=!"]);
+        assert_alter_resource(
+            "4 1 log.cleanup.policy+=compact",
+            0,
+            &["1 log.cleanup.policy=delete,compact"],
+        );
+        assert_alter_resource("2 t retention.ms+=5", 40, &[]);
+        assert_alter_resource("2 t no.such.key+=5", 40, &[]);
+        assert_alter_resource("2 t retention.ms?", 42, &[]);
         // Unchanged values are not written, except for brokers.
-        check("2 t retention.ms=5 flush.ms! cleanup.policy+=compact", 0, &[]);
-        check("4 1 background.threads=5", 0, &["1 background.threads=5"]);
-        check("4 1 num.io.threads!", 0, &["1 num.io.threads=!"]);
+        assert_alter_resource("2 t retention.ms=5 flush.ms! cleanup.policy+=compact", 0, &[]);
+        assert_alter_resource("4 1 background.threads=5", 0, &["1 background.threads=5"]);
+        assert_alter_resource("4 1 num.io.threads!", 0, &["1 num.io.threads=!"]);
     }
 
     #[test]
     fn only_the_last_operation_on_a_key_counts() {
-        check("2 t flush.ms+=1 flush.ms=2", 0, &["t flush.ms=2"]);
-        check("2 t flush.ms=2 flush.ms+=1", 40, &[]);
+        assert_alter_resource("2 t flush.ms+=1 flush.ms=2", 0, &["t flush.ms=2"]);
+        assert_alter_resource("2 t flush.ms=2 flush.ms+=1", 40, &[]);
     }
 
     #[test]
     fn resource_types_and_names_are_validated() {
-        check("2 nosuch retention.ms=5", 3, &[]);
-        check("2 a/b retention.ms=5", 17, &[]);
-        check("2 - retention.ms=5", 42, &[]);
-        check("2 t no.such.key=5", 40, &[]);
-        check("4 - what.ever=5", 0, &[" what.ever=5"]);
-        check("4 99 what.ever=5", 102, &[]);
-        check("4 3000 what.ever=5", 0, &["3000 what.ever=5"]);
-        check("4 one what.ever=5", 42, &[]);
-        check("16 sub interval.ms=100", 0, &["sub interval.ms=100"]);
-        check("16 sub interval.ms=99", 42, &[]);
-        check(
+        assert_alter_resource("2 nosuch retention.ms=5", 3, &[]);
+        assert_alter_resource("2 a/b retention.ms=5", 17, &[]);
+        assert_alter_resource("2 - retention.ms=5", 42, &[]);
+        assert_alter_resource("2 t no.such.key=5", 40, &[]);
+        assert_alter_resource("4 - what.ever=5", 0, &[" what.ever=5"]);
+        assert_alter_resource("4 99 what.ever=5", 102, &[]);
+        assert_alter_resource("4 3000 what.ever=5", 0, &["3000 what.ever=5"]);
+        assert_alter_resource("4 one what.ever=5", 42, &[]);
+        assert_alter_resource("16 sub interval.ms=100", 0, &["sub interval.ms=100"]);
+        assert_alter_resource("16 sub interval.ms=99", 42, &[]);
+        assert_alter_resource(
             "32 group consumer.session.timeout.ms=50000",
             0,
             &["group consumer.session.timeout.ms=50000"],
         );
-        check("32 group consumer.session.timeout.ms=1", 40, &[]);
-        check("77 t retention.ms=5", 35, &[]);
-        check("0 t retention.ms=5", 35, &[]);
-        check("8 3000 root=INFO", 40, &[]);
-        check("8 3000 root+=INFO", 42, &[]);
-        check("8 1 root=INFO", 42, &[]);
+        assert_alter_resource("32 group consumer.session.timeout.ms=1", 40, &[]);
+        assert_alter_resource("77 t retention.ms=5", 35, &[]);
+        assert_alter_resource("0 t retention.ms=5", 35, &[]);
+        assert_alter_resource("8 3000 root=INFO", 40, &[]);
+        assert_alter_resource("8 3000 root+=INFO", 42, &[]);
+        assert_alter_resource("8 1 root=INFO", 42, &[]);
     }
 
     #[test]
     fn too_many_resources_are_rejected_up_front() {
-        let groups = vec![resource("32 g"); REQUEST_ELEMENTS_MAX + 1];
+        let groups = vec![parse_resource("32 g"); REQUEST_ELEMENTS_MAX + 1];
         let request = IncrementalAlterConfigsRequest::default().with_resources(groups);
-        let refusal = request.decide(&fixture().ctx(1)).expect_err("it would write nothing");
+        let refusal = request
+            .decide(&cluster_fixture().decision_context(1))
+            .expect_err("it would write nothing");
         assert_eq!(refusal.code(), 44);
     }
 
     #[test]
     fn a_removed_config_key_does_not_block_other_changes() {
         let topic = ConfigResource::topic("t");
-        let fixture = fixture().config(topic, "message.format.version", "2.8").clear_records();
-        check_in(&fixture, &["2 t flush.ms=7"], &[0], &["t flush.ms=7"]);
-        check_in(&fixture, &["2 t message.format.version=3.0"], &[40], &[]);
+        let fixture =
+            cluster_fixture().with_config(topic, "message.format.version", "2.8").clear_records();
+        assert_alter_resources(&fixture, &["2 t flush.ms=7"], &[0], &["t flush.ms=7"]);
+        assert_alter_resources(&fixture, &["2 t message.format.version=3.0"], &[40], &[]);
     }
 
     #[test]
     fn invalid_resource_does_not_block_others() {
         let texts = ["2 t flush.ms=x", "8 1 a=b", "4 - a=1", "77 x", "16 s interval.ms=1", "16 s"];
-        check_in(&fixture(), &texts, &[35, 42, 40, 0, 42], &[" a=1"]);
+        assert_alter_resources(&cluster_fixture(), &texts, &[35, 42, 40, 0, 42], &[" a=1"]);
     }
 
     #[test]
     fn min_isr_changes_are_restricted_with_elr() {
-        check("2 t min.insync.replicas=2", 0, &["t min.insync.replicas=2", "clear t"]);
-        check("4 - min.insync.replicas=2", 0, &[" min.insync.replicas=2", "clear "]);
-        check("4 - min.insync.replicas!", 40, &[]);
-        check("4 1 min.insync.replicas=2", 40, &[]);
-        let without_elr = fixture().feature(ELR_VERSION, 0);
-        check_in(&without_elr, &["4 1 min.insync.replicas=2"], &[0], &["1 min.insync.replicas=2"]);
-        check_in(&without_elr, &["4 - min.insync.replicas!"], &[0], &[" min.insync.replicas=!"]);
+        assert_alter_resource(
+            "2 t min.insync.replicas=2",
+            0,
+            &["t min.insync.replicas=2", "clear t"],
+        );
+        assert_alter_resource(
+            "4 - min.insync.replicas=2",
+            0,
+            &[" min.insync.replicas=2", "clear "],
+        );
+        assert_alter_resource("4 - min.insync.replicas!", 40, &[]);
+        assert_alter_resource("4 1 min.insync.replicas=2", 40, &[]);
+        let without_elr = cluster_fixture().with_feature(ELR_VERSION, 0);
+        assert_alter_resources(
+            &without_elr,
+            &["4 1 min.insync.replicas=2"],
+            &[0],
+            &["1 min.insync.replicas=2"],
+        );
+        assert_alter_resources(
+            &without_elr,
+            &["4 - min.insync.replicas!"],
+            &[0],
+            &[" min.insync.replicas=!"],
+        );
     }
 
     #[test]
     fn cordoning_requires_forwarded_request() {
         let broker = ConfigResource::broker(crate::ids::BrokerId(1));
-        let mut fixture = fixture().config(broker, "cordoned.log.dirs", "/a,/b").clear_records();
+        let mut fixture =
+            cluster_fixture().with_config(broker, "cordoned.log.dirs", "/a,/b").clear_records();
         let check = |fixture: &TestCluster, text: &str, code: i16| {
             let request = IncrementalAlterConfigsRequest::default();
-            let request = request.with_resources(vec![resource(text)]);
-            let decision = request.decide(&fixture.ctx(1)).unwrap();
+            let request = request.with_resources(vec![parse_resource(text)]);
+            let decision = request.decide(&fixture.decision_context(1)).unwrap();
             assert_eq!(decision.response.responses[0].error_code, code, "{text}");
         };
         check(&fixture, "4 1 cordoned.log.dirs=/b", 0);
@@ -338,17 +389,25 @@ mod tests {
         check(&fixture, "4 1 cordoned.log.dirs=/b,/c", 40);
         fixture.caller.forwarded = true;
         check(&fixture, "4 1 cordoned.log.dirs=/b,/c", 0);
-        check(&TestCluster::at_version(29).brokers(1), "4 1 cordoned.log.dirs=", 40);
+        check(&TestCluster::at_version(29).with_brokers(1), "4 1 cordoned.log.dirs=", 40);
     }
 
     #[test]
     fn oversized_names_and_values_are_rejected() {
-        let too_long = "x".repeat(32_768);
-        check(&format!("4 - a={too_long}"), 40, &[]);
-        check(&format!("4 - {too_long}=a"), 40, &[]);
-        check(&format!("32 {too_long} share.isolation.level=read_committed"), 40, &[]);
-        check(&format!("4 - a={}", "é".repeat(20_000)), 40, &[]);
-        let longest_allowed = "x".repeat(32_767);
-        check(&format!("4 - a={longest_allowed}"), 0, &[&format!(" a={longest_allowed}")]);
+        let oversized_text = "x".repeat(32_768);
+        assert_alter_resource(&format!("4 - a={oversized_text}"), 40, &[]);
+        assert_alter_resource(&format!("4 - {oversized_text}=a"), 40, &[]);
+        assert_alter_resource(
+            &format!("32 {oversized_text} share.isolation.level=read_committed"),
+            40,
+            &[],
+        );
+        assert_alter_resource(&format!("4 - a={}", "é".repeat(20_000)), 40, &[]);
+        let max_length_text = "x".repeat(32_767);
+        assert_alter_resource(
+            &format!("4 - a={max_length_text}"),
+            0,
+            &[&format!(" a={max_length_text}")],
+        );
     }
 }

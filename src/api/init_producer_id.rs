@@ -8,7 +8,7 @@
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 
-use super::allocate_producer_ids::next_block;
+use super::allocate_producer_ids::next_block_record;
 use crate::api::WriteRequest;
 use crate::ids::ApiKey;
 use crate::image::extra_state::PRODUCER_BLOCK_SIZE;
@@ -22,7 +22,7 @@ impl WriteRequest for InitProducerIdRequest {
         &self,
         ctx: &DecisionContext<'_>,
     ) -> Result<Decision<InitProducerIdResponse>, Refusal> {
-        check(self, &RequestAuthorizer::of(ctx, ApiKey::InitProducerId))?;
+        check_permissions(self, &RequestAuthorizer::of(ctx, ApiKey::InitProducerId))?;
         match self.transactional_id.as_ref() {
             Some(id) if id.is_empty() => {
                 return Err(refusal::invalid_request("The transactional id is empty."));
@@ -40,7 +40,7 @@ impl WriteRequest for InitProducerIdRequest {
             Some(block) => (block, Vec::new()),
             None => {
                 let epoch = i64::from(ctx.quorum.epoch);
-                let record = next_block(ctx, ctx.settings.node_id, epoch)?;
+                let record = next_block_record(ctx, ctx.settings.node_id, epoch)?;
                 let end = record.next_producer_id;
                 let block = ProducerIdBlock { next: end - PRODUCER_BLOCK_SIZE, end };
                 (block, vec![record.into()])
@@ -49,8 +49,9 @@ impl WriteRequest for InitProducerIdRequest {
         let response = InitProducerIdResponse::default()
             .with_producer_id(ProducerId(block.next))
             .with_producer_epoch(0);
-        let rest = ProducerIdBlock { next: block.next + 1, ..block };
-        Ok(Decision::write(records, response).with_live(SoftStateChange::ProducerIds(rest)))
+        let remaining_block = ProducerIdBlock { next: block.next + 1, ..block };
+        Ok(Decision::write(records, response)
+            .with_live(SoftStateChange::ProducerIds(remaining_block)))
     }
 
     fn refuse(&self, refusal: &Refusal) -> InitProducerIdResponse {
@@ -62,7 +63,7 @@ impl WriteRequest for InitProducerIdRequest {
 }
 
 /// Checks the caller's permissions (`KafkaApis.handleInitProducerIdRequest`, 4.3.1).
-fn check(
+fn check_permissions(
     request: &InitProducerIdRequest,
     authorizer: &RequestAuthorizer<'_>,
 ) -> Result<(), Refusal> {
@@ -85,7 +86,7 @@ mod tests {
     use crate::rules::test_cluster::TestCluster;
     use kafka_protocol::messages::TransactionalId;
 
-    fn request() -> InitProducerIdRequest {
+    fn producer_id_request() -> InitProducerIdRequest {
         InitProducerIdRequest::default()
             .with_transactional_id(None)
             .with_producer_id(ProducerId(-1))
@@ -96,26 +97,26 @@ mod tests {
     fn producer_ids_are_issued_from_allocated_block() {
         let mut fixture = TestCluster::new().clear_records();
         for id in 0..1_001 {
-            let response = fixture.send(&request(), 5);
+            let response = fixture.send_request(&producer_id_request(), 5);
             assert_eq!((response.producer_id.0, response.producer_epoch), (id, 0));
         }
         let expected = ["producer ids of 3000 below 1000", "producer ids of 3000 below 2000"];
         assert_eq!(fixture.take_records(), expected);
         // A new leader, on this node or another, does not know the rest of the block.
         fixture.soft_state = crate::rules::LeaderSoftState::begin(&fixture.image, fixture.ticks);
-        assert_eq!(fixture.send(&request(), 5).producer_id.0, 2_000);
+        assert_eq!(fixture.send_request(&producer_id_request(), 5).producer_id.0, 2_000);
     }
 
     #[test]
     fn transactional_and_invalid_requests_are_rejected() {
         #[track_caller]
-        fn check(request: &InitProducerIdRequest, code: i16) {
-            let response = TestCluster::new().send(request, 5);
+        fn assert_rejected(request: &InitProducerIdRequest, code: i16) {
+            let response = TestCluster::new().send_request(request, 5);
             assert_eq!((response.error_code, response.producer_id.0), (code, -1));
         }
         let id = |id: &'static str| Some(TransactionalId(id.into()));
-        check(&request().with_transactional_id(id("t")), 16);
-        check(&request().with_transactional_id(id("")), 42);
-        check(&request().with_producer_epoch(3), 42);
+        assert_rejected(&producer_id_request().with_transactional_id(id("t")), 16);
+        assert_rejected(&producer_id_request().with_transactional_id(id("")), 42);
+        assert_rejected(&producer_id_request().with_producer_epoch(3), 42);
     }
 }

@@ -65,7 +65,7 @@ impl InternalTopic {
     }
 
     /// The configured replication factor, if any.
-    pub(super) fn configured_factor(self, settings: &Settings) -> Option<i16> {
+    pub(super) fn configured_replication_factor(self, settings: &Settings) -> Option<i16> {
         InternalTopicSettings::new(self, settings).replication_factor
     }
 }
@@ -113,15 +113,15 @@ pub(super) fn creatable_topic(topic: InternalTopic, view: &ReadContext<'_>) -> C
     let topic_settings = InternalTopicSettings::new(topic, view.settings);
     let unfenced_count = new_partitions::unfenced_racks(view.image).unfenced();
     let has_enough =
-        new_partitions::count_usable_with_session(view.image) >= REPLICATION_FACTOR as usize;
-    let available = if has_enough {
+        new_partitions::count_usable_session_brokers(view.image) >= REPLICATION_FACTOR as usize;
+    let available_brokers = if has_enough {
         REPLICATION_FACTOR
     } else {
         unfenced_count.min(REPLICATION_FACTOR as usize) as i16
     };
-    let replication_factor = topic_settings.replication_factor.unwrap_or(available);
-    let mut configs = configs(topic, &topic_settings, replication_factor);
-    if topic_settings.replication_factor.is_none() && available < REPLICATION_FACTOR {
+    let replication_factor = topic_settings.replication_factor.unwrap_or(available_brokers);
+    let mut configs = internal_topic_configs(topic, &topic_settings, replication_factor);
+    if topic_settings.replication_factor.is_none() && available_brokers < REPLICATION_FACTOR {
         configs.push((MARKER_CONFIG, String::new()));
     }
     let config = |(name, value): (&'static str, String)| {
@@ -135,7 +135,7 @@ pub(super) fn creatable_topic(topic: InternalTopic, view: &ReadContext<'_>) -> C
 }
 
 /// The configuration that the coordinators need (`groupMetadataTopicConfigs` and the like, 4.3.1).
-fn configs(
+fn internal_topic_configs(
     topic: InternalTopic,
     topic_settings: &InternalTopicSettings,
     replication_factor: i16,
@@ -186,8 +186,12 @@ pub fn complete(ctx: &DecisionContext<'_>) -> Option<Decision<()>> {
             return Some(remove_marker(topic, &topic_settings, ctx));
         }
         let racks = new_partitions::unfenced_racks(ctx.image);
-        let available = racks.unfenced().min(factor as usize);
-        if available > min_replicas { add_replicas(view, &racks, available, ctx) } else { None }
+        let available_brokers = racks.unfenced().min(factor as usize);
+        if available_brokers > min_replicas {
+            add_replicas(view, &racks, available_brokers, ctx)
+        } else {
+            None
+        }
     })
 }
 
@@ -221,18 +225,19 @@ fn add_replicas(
 
 /// The placed brokers, with some replaced so that all current replicas are included; their number stays the
 /// same.
-fn keep_current_replicas(placement: Vec<BrokerId>, current: &[BrokerId]) -> Vec<BrokerId> {
-    let missing = current.iter().filter(|broker| !placement.contains(broker)).count();
-    let replaced: BTreeSet<BrokerId> = placement
+fn keep_current_replicas(placement: Vec<BrokerId>, current_replicas: &[BrokerId]) -> Vec<BrokerId> {
+    let missing_count =
+        current_replicas.iter().filter(|broker| !placement.contains(broker)).count();
+    let replaced_brokers: BTreeSet<BrokerId> = placement
         .iter()
         .rev()
-        .filter(|broker| !current.contains(broker))
-        .take(missing)
+        .filter(|broker| !current_replicas.contains(broker))
+        .take(missing_count)
         .copied()
         .collect();
     let mut replicas: Vec<BrokerId> =
-        placement.iter().filter(|broker| !replaced.contains(*broker)).copied().collect();
-    replicas.extend(current.iter().filter(|broker| !placement.contains(broker)));
+        placement.iter().filter(|broker| !replaced_brokers.contains(*broker)).copied().collect();
+    replicas.extend(current_replicas.iter().filter(|broker| !placement.contains(broker)));
     replicas
 }
 
@@ -277,7 +282,7 @@ mod tests {
 
     /// A cluster of one broker in which a client has looked for a coordinator of this type.
     fn cluster_with_undersized_topic(key_type: i8) -> TestCluster {
-        let mut fixture = TestCluster::new().brokers(1).clear_records();
+        let mut fixture = TestCluster::new().with_brokers(1).clear_records();
         let request = FindCoordinatorRequest::default()
             .with_key_type(key_type)
             .with_coordinator_keys(vec!["a".into()]);
@@ -287,8 +292,8 @@ mod tests {
 
     fn run_completion_step(fixture: &mut TestCluster) -> Vec<String> {
         fixture.take_records();
-        if let Some(decision) = complete(&fixture.ctx(0)) {
-            fixture.apply(decision);
+        if let Some(decision) = complete(&fixture.decision_context(0)) {
+            fixture.apply_decision(decision);
         }
         fixture.take_records()
     }
@@ -296,14 +301,14 @@ mod tests {
     /// Completes all reassignments.
     fn complete_reassignments(fixture: &mut TestCluster, name: &str) {
         let topic = fixture.image.topic_by_name(name).expect("it is there");
-        let completed = topic.partitions().map(|partition| {
+        let completion_records = topic.partitions().map(|partition| {
             let mut record = partition.to_owned().to_record();
             record.isr = record.replicas.clone();
             (record.adding_replicas, record.removing_replicas) = (Vec::new(), Vec::new());
             record
         });
-        let completed: Vec<_> = completed.collect();
-        fixture.write(completed);
+        let completion_records: Vec<_> = completion_records.collect();
+        fixture.write_records(completion_records);
     }
 
     /// The number of partitions by number of replicas, the number of distinct preferred leaders, and the
@@ -330,11 +335,16 @@ mod tests {
         assert_eq!(run_completion_step(&mut fixture), [""; 0], "there is nobody else");
 
         fixture.add_broker(2, None);
-        let written = run_completion_step(&mut fixture);
-        assert_eq!(written.len(), 50);
-        assert!(written.iter().all(|record| record.contains("adding=[2]")), "{written:?}");
+        let written_records = run_completion_step(&mut fixture);
+        assert_eq!(written_records.len(), 50);
         assert!(
-            !written.iter().any(|record| record.contains("isr=") || record.contains("leader="))
+            written_records.iter().all(|record| record.contains("adding=[2]")),
+            "{written_records:?}"
+        );
+        assert!(
+            !written_records
+                .iter()
+                .any(|record| record.contains("isr=") || record.contains("leader="))
         );
         assert_eq!(run_completion_step(&mut fixture), [""; 0], "it is under way");
         complete_reassignments(&mut fixture, name);
@@ -353,9 +363,10 @@ mod tests {
 
     /// With one replica, a single broker would acknowledge transactions that Kafka rejects.
     #[test]
-    fn brokers_that_are_down_do_not_lower_the_replication_factor_or_min_isr() {
+    fn offline_brokers_do_not_lower_replication_settings() {
         let name = "__transaction_state";
-        let mut fixture = TestCluster::new().brokers(3).fenced(&[2, 3]).clear_records();
+        let mut fixture =
+            TestCluster::new().with_brokers(3).with_fenced_brokers(&[2, 3]).clear_records();
         let request = FindCoordinatorRequest::default().with_key_type(1);
         read_with_auto_creation(&mut fixture, &request.with_coordinator_keys(vec!["a".into()]), 4);
         assert_eq!(topic_layout(&fixture, name, MIN_ISR), (vec![3], 1, Some("2".to_owned())));
@@ -373,25 +384,31 @@ mod tests {
 
         // The topic as a broker or an operator creates it.
         let mut fixture = TestCluster::new()
-            .brokers(3)
-            .topic("__consumer_offsets", &[&[1], &[2]])
+            .with_brokers(3)
+            .with_topic("__consumer_offsets", &[&[1], &[2]])
             .clear_records();
         assert_eq!(run_completion_step(&mut fixture), [""; 0]);
-        let throttled = ConfigResource::topic("__consumer_offsets");
-        let mut fixture = fixture.config(throttled, MARKER_CONFIG, "0:1");
+        let throttled_topic = ConfigResource::topic("__consumer_offsets");
+        let mut fixture = fixture.with_config(throttled_topic, MARKER_CONFIG, "0:1");
         assert_eq!(run_completion_step(&mut fixture), [""; 0]);
     }
 
     #[test]
     fn current_replicas_are_kept() {
         #[track_caller]
-        fn check(placement: &[i32], current: &[i32], expected: &[i32]) {
-            use crate::rules::test_cluster::{ids, raw_ids};
-            assert_eq!(raw_ids(&keep_current_replicas(ids(placement), &ids(current))), expected);
+        fn assert_kept_replicas(placement: &[i32], current_replicas: &[i32], expected: &[i32]) {
+            use crate::rules::test_cluster::{broker_ids, raw_ids};
+            assert_eq!(
+                raw_ids(&keep_current_replicas(
+                    broker_ids(placement),
+                    &broker_ids(current_replicas)
+                )),
+                expected
+            );
         }
-        check(&[2, 1, 3], &[1], &[2, 1, 3]);
-        check(&[2, 3, 4], &[1], &[2, 3, 1]);
-        check(&[2, 3, 4], &[1, 5], &[2, 1, 5]);
-        check(&[2, 3, 4], &[1, 3], &[2, 3, 1]);
+        assert_kept_replicas(&[2, 1, 3], &[1], &[2, 1, 3]);
+        assert_kept_replicas(&[2, 3, 4], &[1], &[2, 3, 1]);
+        assert_kept_replicas(&[2, 3, 4], &[1, 5], &[2, 1, 5]);
+        assert_kept_replicas(&[2, 3, 4], &[1, 3], &[2, 3, 1]);
     }
 }

@@ -23,15 +23,18 @@ const TYPES: [i8; 5] = [
 impl ReadRequest for ListConfigResourcesRequest {
     /// Empty `resource_types` mean all types; v0 lists client metrics subscriptions only.
     fn answer(&self, view: &ReadContext<'_>) -> Self::Response {
-        let supported: &[i8] = if view.version == 0 { &TYPES[1..2] } else { &TYPES };
+        let supported_types: &[i8] = if view.version == 0 { &TYPES[1..2] } else { &TYPES };
         let response = ListConfigResourcesResponse::default();
-        if self.resource_types.iter().any(|kind| !supported.contains(kind)) {
+        if self.resource_types.iter().any(|kind| !supported_types.contains(kind)) {
             return response.with_error_code(ResponseError::UnsupportedVersion.code());
         }
         let is_requested =
             |kind: &&i8| self.resource_types.is_empty() || self.resource_types.contains(kind);
-        let listed = supported.iter().filter(is_requested).flat_map(|kind| resources(view, *kind));
-        response.with_config_resources(listed.collect())
+        let listed_resources = supported_types
+            .iter()
+            .filter(is_requested)
+            .flat_map(|kind| list_resources(view, *kind));
+        response.with_config_resources(listed_resources.collect())
     }
 
     fn max_items_in_response(&self, view: &ReadContext<'_>) -> usize {
@@ -48,18 +51,18 @@ impl ReadRequest for ListConfigResourcesRequest {
     }
 }
 
-fn resources(view: &ReadContext<'_>, kind: i8) -> Vec<ListedResource> {
+fn list_resources(view: &ReadContext<'_>, kind: i8) -> Vec<ListedResource> {
     let image = view.image;
     let names: Vec<String> = if kind == ConfigKind::Topic as i8 {
         image.topics().map(|topic| topic.name().to_owned()).collect()
     } else if kind == ConfigKind::Broker as i8 || kind == BROKER_LOGGER {
-        let unfenced = image.brokers().filter(|broker| !broker.fenced);
-        unfenced.map(|broker| broker.id.0.to_string()).collect()
+        let unfenced_brokers = image.brokers().filter(|broker| !broker.fenced);
+        unfenced_brokers.map(|broker| broker.id.0.to_string()).collect()
     } else {
-        let configured = ConfigKind::from_code(kind)
+        let configured_resources = ConfigKind::from_code(kind)
             .into_iter()
             .flat_map(|kind| image.configured_resources(kind));
-        configured.map(|resource| resource.name.clone()).collect()
+        configured_resources.map(|resource| resource.name.clone()).collect()
     };
     let entry = |name: String| {
         ListedResource::default().with_resource_name(name.into()).with_resource_type(kind)
@@ -77,14 +80,18 @@ mod tests {
     fn resources_are_listed_by_type() {
         let resource = |kind, name: &str| ConfigResource { kind, name: name.to_owned() };
         let fixture = TestCluster::new()
-            .brokers(2)
-            .fenced(&[2])
-            .topic("t", &[&[1]])
-            .config(resource(ConfigKind::Group, "g"), "share.isolation.level", "read_committed")
-            .config(resource(ConfigKind::ClientMetrics, "s"), "interval.ms", "100");
+            .with_brokers(2)
+            .with_fenced_brokers(&[2])
+            .with_topic("t", &[&[1]])
+            .with_config(
+                resource(ConfigKind::Group, "g"),
+                "share.isolation.level",
+                "read_committed",
+            )
+            .with_config(resource(ConfigKind::ClientMetrics, "s"), "interval.ms", "100");
         let check = |version: i16, types: &[i8], expected: &[&str]| {
             let request = ListConfigResourcesRequest::default().with_resource_types(types.to_vec());
-            let response = request.answer(&fixture.ctx(version));
+            let response = request.answer(&fixture.decision_context(version));
             let line = |resource: &ListedResource| {
                 format!("{} {}", resource.resource_type, resource.resource_name)
             };

@@ -20,11 +20,11 @@ impl ReadRequest for ListPartitionReassignmentsRequest {
         let image = view.image;
         let topics = match &self.topics {
             None => all_reassignments(image),
-            Some(requested) => requested
+            Some(requested_topics) => requested_topics
                 .iter()
-                .filter_map(|requested| {
-                    let topic = image.topic_by_name(&requested.name)?;
-                    let indexes = requested.partition_indexes.iter();
+                .filter_map(|requested_topic| {
+                    let topic = image.topic_by_name(&requested_topic.name)?;
+                    let indexes = requested_topic.partition_indexes.iter();
                     let partitions = indexes.filter_map(|index| topic.partition(*index));
                     ongoing_reassignments(topic.name(), partitions)
                 })
@@ -58,8 +58,9 @@ fn ongoing_reassignments<'a>(
     topic: &str,
     partitions: impl IntoIterator<Item = PartitionView<'a>>,
 ) -> Option<OngoingTopicReassignment> {
-    let reassigning = partitions.into_iter().filter(|partition| partition.is_reassigning());
-    let partitions: Vec<_> = reassigning
+    let reassigning_partitions =
+        partitions.into_iter().filter(|partition| partition.is_reassigning());
+    let partitions: Vec<_> = reassigning_partitions
         .map(|partition| {
             OngoingPartitionReassignment::default()
                 .with_partition_index(partition.index())
@@ -80,34 +81,40 @@ mod tests {
     use kafka_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
 
     use super::*;
-    use crate::api::testing::{ReadFixture, broker, directory, partition, topic};
+    use crate::api::testing::{
+        ReadFixture, broker_directory, broker_record, partition_record, topic_record,
+    };
     use crate::records::PartitionChangeRecord;
-    use crate::rules::test_cluster::ids;
+    use crate::rules::test_cluster::broker_ids;
 
     /// Checks the listed partitions as `topic-index replicas adding removing`.
     #[track_caller]
-    fn check(topics: Option<&[(&'static str, &[i32])]>, expected: &[&str]) {
-        let mut fixture = ReadFixture::from_records((1..=3).map(broker).collect());
-        fixture.write(vec![topic("b", 2), topic("a", 1)]);
-        fixture.write(vec![partition(2, 0, &[1]), partition(2, 1, &[1]), partition(1, 0, &[1, 2])]);
+    fn assert_listed_reassignments(topics: Option<&[(&'static str, &[i32])]>, expected: &[&str]) {
+        let mut fixture = ReadFixture::from_records((1..=3).map(broker_record).collect());
+        fixture.apply_records(vec![topic_record("b", 2), topic_record("a", 1)]);
+        fixture.apply_records(vec![
+            partition_record(2, 0, &[1]),
+            partition_record(2, 1, &[1]),
+            partition_record(1, 0, &[1, 2]),
+        ]);
         let reassignment =
             |topic: u128, partition_id, replicas: &[i32], adding: &[i32], removing: &[i32]| {
                 PartitionChangeRecord {
                     topic_id: crate::ids::Uuid::from_u128(topic),
                     partition_id,
-                    directories: Some(replicas.iter().map(|id| directory(*id)).collect()),
-                    replicas: Some(ids(replicas)),
-                    adding_replicas: Some(ids(adding)),
-                    removing_replicas: Some(ids(removing)),
+                    directories: Some(replicas.iter().map(|id| broker_directory(*id)).collect()),
+                    replicas: Some(broker_ids(replicas)),
+                    adding_replicas: Some(broker_ids(adding)),
+                    removing_replicas: Some(broker_ids(removing)),
                     ..PartitionChangeRecord::default()
                 }
                 .into()
             };
-        fixture.write(vec![
+        fixture.apply_records(vec![
             reassignment(2, 1, &[3, 2, 1], &[2, 3], &[1]),
             reassignment(1, 0, &[1, 2], &[], &[2]),
         ]);
-        let requested = topics.map(|topics| {
+        let requested_topics = topics.map(|topics| {
             let topic_filter = |(name, indexes): &(&'static str, &[i32])| {
                 ListPartitionReassignmentsTopics::default()
                     .with_name(TopicName((*name).into()))
@@ -115,9 +122,9 @@ mod tests {
             };
             topics.iter().map(topic_filter).collect()
         });
-        let request = ListPartitionReassignmentsRequest::default().with_topics(requested);
+        let request = ListPartitionReassignmentsRequest::default().with_topics(requested_topics);
         let response = fixture.respond(&request, 0);
-        let listed: Vec<String> = response
+        let listed_partitions: Vec<String> = response
             .topics
             .iter()
             .flat_map(|topic| {
@@ -135,17 +142,20 @@ mod tests {
                 })
             })
             .collect();
-        assert_eq!(listed, expected);
+        assert_eq!(listed_partitions, expected);
         assert_eq!((response.error_code, response.error_message), (0, None));
     }
 
     #[test]
     fn ongoing_reassignments_are_listed() {
-        let a = "a-0 [1, 2] [] [2]";
-        let b = "b-1 [3, 2, 1] [2, 3] [1]";
-        check(None, &[a, b]);
-        check(Some(&[("b", &[0, 1, 9]), ("a", &[0]), ("no", &[0])]), &[b, a]);
-        check(Some(&[("b", &[0])]), &[]);
-        check(Some(&[]), &[]);
+        let reassignment_a = "a-0 [1, 2] [] [2]";
+        let reassignment_b = "b-1 [3, 2, 1] [2, 3] [1]";
+        assert_listed_reassignments(None, &[reassignment_a, reassignment_b]);
+        assert_listed_reassignments(
+            Some(&[("b", &[0, 1, 9]), ("a", &[0]), ("no", &[0])]),
+            &[reassignment_b, reassignment_a],
+        );
+        assert_listed_reassignments(Some(&[("b", &[0])]), &[]);
+        assert_listed_reassignments(Some(&[]), &[]);
     }
 }

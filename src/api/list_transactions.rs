@@ -21,8 +21,10 @@ const STATES: [&str; 8] = [
 impl ReadRequest for ListTransactionsRequest {
     /// No transaction. Unknown states in the filter are listed in the response, as by a broker.
     fn answer(&self, _view: &ReadContext<'_>) -> ListTransactionsResponse {
-        let unknown = self.state_filters.iter().filter(|state| !STATES.contains(&state.as_str()));
-        ListTransactionsResponse::default().with_unknown_state_filters(unknown.cloned().collect())
+        let unknown_states =
+            self.state_filters.iter().filter(|state| !STATES.contains(&state.as_str()));
+        ListTransactionsResponse::default()
+            .with_unknown_state_filters(unknown_states.cloned().collect())
     }
 }
 
@@ -31,13 +33,13 @@ mod tests {
     use kafka_protocol::protocol::StrBytes;
 
     use super::*;
-    use crate::api::testing::respond;
+    use crate::api::testing::respond_with_empty_image;
 
     #[test]
     fn unknown_state_filters_are_named() {
         let request = ListTransactionsRequest::default()
             .with_state_filters(vec!["Ongoing".into(), "Sleeping".into()]);
-        let response = respond(&request, 2);
+        let response = respond_with_empty_image(&request, 2);
         assert_eq!(response.error_code, 0);
         assert_eq!(response.unknown_state_filters, ["Sleeping"].map(StrBytes::from));
         assert!(response.transaction_states.is_empty());

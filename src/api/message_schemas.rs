@@ -55,8 +55,8 @@ pub struct SchemaField {
     pub name: &'static str,
     /// Its type.
     pub kind: FieldType,
-    since: i16,
-    until: i16,
+    min_version: i16,
+    max_version: i16,
     nullable_since: i16,
     /// Its tag, if it is a tagged field.
     pub tag: Option<u32>,
@@ -97,7 +97,7 @@ pub enum ElementType {
 impl SchemaField {
     /// Whether this version has the field.
     pub fn is_in(&self, version: i16) -> bool {
-        self.since <= version && version <= self.until
+        self.min_version <= version && version <= self.max_version
     }
     /// Whether the field may be null in this version.
     pub fn may_be_null(&self, version: i16) -> bool {
@@ -149,14 +149,18 @@ pub enum SchemaViolation {
 /// Checks a request body. Returns the maximum memory of the decoded request and its response, in bytes beyond
 /// the frame itself. Responses with more elements than the request are not fully counted.
 pub fn check_body(key: ApiKey, version: i16, body: &[u8]) -> Result<usize, MalformedBody> {
-    walk_to_end(key, version, body).map(|(decoded_bytes, _)| decoded_bytes)
+    check_and_measure_body(key, version, body).map(|(decoded_bytes, _)| decoded_bytes)
 }
 
 /// The same, with the size of all fields in bytes.
-fn walk_to_end(key: ApiKey, version: i16, body: &[u8]) -> Result<(usize, usize), MalformedBody> {
+fn check_and_measure_body(
+    key: ApiKey,
+    version: i16,
+    body: &[u8],
+) -> Result<(usize, usize), MalformedBody> {
     let unknown_api =
         MalformedBody { field: "request", offset: 0, what: SchemaViolation::UnknownApi };
-    walk(find(key).ok_or(unknown_api)?, version, body)
+    scan_body(find(key).ok_or(unknown_api)?, version, body)
 }
 
 /// Checks the body of a broker's response in the same way.
@@ -165,19 +169,24 @@ pub fn check_response(
     version: i16,
     body: &[u8],
 ) -> Result<usize, MalformedBody> {
-    walk(schema, version, body).map(|(decoded_bytes, _)| decoded_bytes)
+    scan_body(schema, version, body).map(|(decoded_bytes, _)| decoded_bytes)
 }
 
-fn walk(
+fn scan_body(
     schema: &MessageSchema,
     version: i16,
     body: &[u8],
 ) -> Result<(usize, usize), MalformedBody> {
     let flexible = version >= schema.flexible_since;
-    let mut walker =
-        Walker { rest: body, field: "request", version, flexible, decoded_bytes: STRUCT_BYTES };
-    let result = walker.fields(schema.fields);
-    let offset = body.len().saturating_sub(walker.rest.len());
+    let mut walker = Walker {
+        remaining_bytes: body,
+        field: "request",
+        version,
+        flexible,
+        decoded_bytes: STRUCT_BYTES,
+    };
+    let result = walker.check_fields(schema.fields);
+    let offset = body.len().saturating_sub(walker.remaining_bytes.len());
     result.map(|()| (walker.decoded_bytes, offset)).map_err(|violation| MalformedBody {
         field: walker.field,
         offset,
@@ -193,7 +202,7 @@ pub fn find(key: ApiKey) -> Option<&'static MessageSchema> {
 }
 
 struct Walker<'a> {
-    rest: &'a [u8],
+    remaining_bytes: &'a [u8],
     field: &'static str,
     version: i16,
     flexible: bool,
@@ -201,118 +210,129 @@ struct Walker<'a> {
 }
 
 impl Walker<'_> {
-    fn fields(&mut self, fields: &'static [SchemaField]) -> Result<(), SchemaViolation> {
+    fn check_fields(&mut self, fields: &'static [SchemaField]) -> Result<(), SchemaViolation> {
         for field in fields {
             if field.tag.is_none() && field.is_in(self.version) {
-                self.field(field)?;
+                self.check_field(field)?;
             }
         }
-        if self.flexible { self.tagged_fields(fields) } else { Ok(()) }
+        if self.flexible { self.check_tagged_fields(fields) } else { Ok(()) }
     }
 
-    fn field(&mut self, field: &SchemaField) -> Result<(), SchemaViolation> {
+    fn check_field(&mut self, field: &SchemaField) -> Result<(), SchemaViolation> {
         self.field = field.name;
         let nullable = field.may_be_null(self.version);
         match field.kind {
-            FieldType::Bool => self.skip(1),
-            FieldType::Fixed(width) => self.skip(width),
-            FieldType::Float => self.skip(8),
+            FieldType::Bool => self.skip_bytes(1),
+            FieldType::Fixed(width) => self.skip_bytes(width),
+            FieldType::Float => self.skip_bytes(8),
             FieldType::String => {
-                let length = self.length(2)?;
-                self.string(length, nullable)
+                let length = self.read_length(2)?;
+                self.check_string(length, nullable)
             }
-            FieldType::Bytes => match self.length(4)? {
-                Some(length) => self.skip(length),
+            FieldType::Bytes => match self.read_length(4)? {
+                Some(length) => self.skip_bytes(length),
                 None => check_null(nullable),
             },
-            FieldType::Struct(fields) if nullable => match self.byte()? {
-                1 => self.fields(fields),
+            FieldType::Struct(fields) if nullable => match self.read_byte()? {
+                1 => self.check_fields(fields),
                 0xff => Ok(()),
                 _ => Err(SchemaViolation::NegativeLength),
             },
-            FieldType::Struct(fields) => self.fields(fields),
-            FieldType::Array(item) => match self.length(4)? {
+            FieldType::Struct(fields) => self.check_fields(fields),
+            FieldType::Array(item) => match self.read_length(4)? {
                 Some(count) => {
                     if !field.has_no_response_elements {
                         self.add_memory(count, RESPONSE_ELEMENT_BYTES);
                     }
-                    self.items(count, item)
+                    self.check_items(count, item)
                 }
                 None => check_null(nullable),
             },
         }
     }
 
-    fn items(&mut self, count: usize, item: ElementType) -> Result<(), SchemaViolation> {
+    fn check_items(&mut self, count: usize, item: ElementType) -> Result<(), SchemaViolation> {
         // Every element takes at least one byte, so a false count is detected before any element is read.
-        if count > self.rest.len() {
+        if count > self.remaining_bytes.len() {
             return Err(SchemaViolation::TooShort);
         }
         match item {
             ElementType::Fixed(width) => {
                 self.add_memory(count, width);
-                self.skip(count.saturating_mul(width))
+                self.skip_bytes(count.saturating_mul(width))
             }
             ElementType::String => {
                 self.add_memory(count, STRING_BYTES);
                 (0..count).try_for_each(|_| {
-                    let length = self.length(2)?;
-                    self.string(length, false)
+                    let length = self.read_length(2)?;
+                    self.check_string(length, false)
                 })
             }
             ElementType::Struct(fields) => {
                 self.add_memory(count, STRUCT_BYTES);
-                (0..count).try_for_each(|_| self.fields(fields))
+                (0..count).try_for_each(|_| self.check_fields(fields))
             }
         }
     }
 
-    fn tagged_fields(&mut self, fields: &'static [SchemaField]) -> Result<(), SchemaViolation> {
-        for _ in 0..self.varint()? {
-            let tag = self.varint()?;
-            let length = self.varint()? as usize;
+    fn check_tagged_fields(
+        &mut self,
+        fields: &'static [SchemaField],
+    ) -> Result<(), SchemaViolation> {
+        for _ in 0..self.read_varint()? {
+            let tag = self.read_varint()?;
+            let length = self.read_varint()? as usize;
             let known_field = fields.iter().find(|field| field.tag == Some(tag));
             match known_field {
-                Some(field) if field.is_in(self.version) => self.known_tag(field, length)?,
+                Some(field) if field.is_in(self.version) => self.check_known_tag(field, length)?,
                 Some(field) => {
                     self.field = field.name;
                     return Err(SchemaViolation::Tag);
                 }
                 None => {
                     self.add_memory(1, UNKNOWN_TAG_BYTES);
-                    self.skip(length)?;
+                    self.skip_bytes(length)?;
                 }
             }
         }
         Ok(())
     }
 
-    fn known_tag(&mut self, field: &SchemaField, length: usize) -> Result<(), SchemaViolation> {
-        let before = self.rest.len();
-        self.field(field)?;
-        if before.saturating_sub(self.rest.len()) == length {
+    fn check_known_tag(
+        &mut self,
+        field: &SchemaField,
+        length: usize,
+    ) -> Result<(), SchemaViolation> {
+        let length_before = self.remaining_bytes.len();
+        self.check_field(field)?;
+        if length_before.saturating_sub(self.remaining_bytes.len()) == length {
             Ok(())
         } else {
             Err(SchemaViolation::TagLength)
         }
     }
 
-    fn string(&mut self, length: Option<usize>, nullable: bool) -> Result<(), SchemaViolation> {
+    fn check_string(
+        &mut self,
+        length: Option<usize>,
+        nullable: bool,
+    ) -> Result<(), SchemaViolation> {
         match length {
             Some(length) if length > STRING_BYTES_MAX => Err(SchemaViolation::LongString),
-            Some(length) => self.skip(length),
+            Some(length) => self.skip_bytes(length),
             None => check_null(nullable),
         }
     }
 
     /// A length or count: compact, or an integer of `width` bytes. `None` means null.
-    fn length(&mut self, width: usize) -> Result<Option<usize>, SchemaViolation> {
+    fn read_length(&mut self, width: usize) -> Result<Option<usize>, SchemaViolation> {
         if self.flexible {
-            return Ok((self.varint()? as usize).checked_sub(1));
+            return Ok((self.read_varint()? as usize).checked_sub(1));
         }
         let length = match width {
-            2 => i32::from(i16::from_be_bytes(self.take()?)),
-            _ => i32::from_be_bytes(self.take()?),
+            2 => i32::from(i16::from_be_bytes(self.read_array()?)),
+            _ => i32::from_be_bytes(self.read_array()?),
         };
         match length {
             -1 => Ok(None),
@@ -320,28 +340,31 @@ impl Walker<'_> {
         }
     }
 
-    fn varint(&mut self) -> Result<u32, SchemaViolation> {
-        match varint::take(&mut self.rest, 5) {
+    fn read_varint(&mut self) -> Result<u32, SchemaViolation> {
+        match varint::take(&mut self.remaining_bytes, 5) {
             Ok(value) => u32::try_from(value).map_err(|_| SchemaViolation::BadVarint),
             Err(VarintError::CutShort) => Err(SchemaViolation::TooShort),
             Err(VarintError::TooLong) => Err(SchemaViolation::BadVarint),
         }
     }
 
-    fn byte(&mut self) -> Result<u8, SchemaViolation> {
-        let (byte, rest) = self.rest.split_first().ok_or(SchemaViolation::TooShort)?;
-        self.rest = rest;
+    fn read_byte(&mut self) -> Result<u8, SchemaViolation> {
+        let (byte, remaining_bytes) =
+            self.remaining_bytes.split_first().ok_or(SchemaViolation::TooShort)?;
+        self.remaining_bytes = remaining_bytes;
         Ok(*byte)
     }
 
-    fn take<const N: usize>(&mut self) -> Result<[u8; N], SchemaViolation> {
-        let (bytes, rest) = self.rest.split_first_chunk().ok_or(SchemaViolation::TooShort)?;
-        self.rest = rest;
+    fn read_array<const N: usize>(&mut self) -> Result<[u8; N], SchemaViolation> {
+        let (bytes, remaining_bytes) =
+            self.remaining_bytes.split_first_chunk().ok_or(SchemaViolation::TooShort)?;
+        self.remaining_bytes = remaining_bytes;
         Ok(*bytes)
     }
 
-    fn skip(&mut self, length: usize) -> Result<(), SchemaViolation> {
-        self.rest = self.rest.get(length..).ok_or(SchemaViolation::TooShort)?;
+    fn skip_bytes(&mut self, length: usize) -> Result<(), SchemaViolation> {
+        self.remaining_bytes =
+            self.remaining_bytes.get(length..).ok_or(SchemaViolation::TooShort)?;
         Ok(())
     }
 
@@ -350,6 +373,6 @@ impl Walker<'_> {
     }
 }
 
-fn check_null(allowed: bool) -> Result<(), SchemaViolation> {
-    if allowed { Ok(()) } else { Err(SchemaViolation::Null) }
+fn check_null(is_nullable: bool) -> Result<(), SchemaViolation> {
+    if is_nullable { Ok(()) } else { Err(SchemaViolation::Null) }
 }

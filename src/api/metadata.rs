@@ -52,9 +52,9 @@ impl ReadRequest for MetadataRequest {
         if let Some(error_response) = reject_topic_ids(self, view.version) {
             return error_response;
         }
-        let reachable = ReachableBrokers::of(view);
-        let topics = topics(self, view, &reachable, RESPONSE_PARTITIONS_MAX);
-        response_without_topics(self, view, &reachable).with_topics(topics.collect())
+        let reachable_brokers = ReachableBrokers::of(view);
+        let topics = topic_rows(self, view, &reachable_brokers, RESPONSE_PARTITIONS_MAX);
+        response_without_topics(self, view, &reachable_brokers).with_topics(topics.collect())
     }
 
     /// Encodes the response at once: the structs of a million topics would take many times as much memory.
@@ -66,28 +66,28 @@ impl ReadRequest for MetadataRequest {
     }
 
     fn max_items_in_response(&self, view: &ReadContext<'_>) -> usize {
-        let Some(requested) = requested_topics(self, view.version) else {
+        let Some(topic_requests) = requested_topics(self, view.version) else {
             return view.image.counts().partitions;
         };
-        let existing =
-            requested.iter().take(TOPIC_LOOKUPS_MAX).filter_map(|topic| match &topic.name {
+        let existing_topics =
+            topic_requests.iter().take(TOPIC_LOOKUPS_MAX).filter_map(|topic| match &topic.name {
                 Some(name) if topic.topic_id.is_nil() => view.image.topic_by_name(name),
                 _ => view.image.topic(topic.topic_id),
             });
-        requested.len() + existing.map(TopicView::partition_count).sum::<usize>()
+        topic_requests.len() + existing_topics.map(TopicView::partition_count).sum::<usize>()
     }
 
     fn topics_to_create(&self, view: &ReadContext<'_>) -> Vec<CreatableTopic> {
-        let requested = requested_topics(self, view.version).unwrap_or_default();
+        let topic_requests = requested_topics(self, view.version).unwrap_or_default();
         let may_create = self.allow_auto_topic_creation && view.settings.auto_create_topics_enable;
-        let by_name = requested.iter().all(|topic| topic.topic_id.is_nil());
+        let by_name = topic_requests.iter().all(|topic| topic.topic_id.is_nil());
         if !may_create || !by_name || !view.image.brokers().any(|broker| !broker.fenced) {
             return Vec::new();
         }
         let authorizer = RequestAuthorizer::of(view, ApiKey::Metadata);
         let names =
-            requested.iter().take(TOPIC_LOOKUPS_MAX).filter_map(|topic| topic.name.as_deref());
-        let missing: BTreeSet<&str> = names
+            topic_requests.iter().take(TOPIC_LOOKUPS_MAX).filter_map(|topic| topic.name.as_deref());
+        let missing_names: BTreeSet<&str> = names
             .map(|name| &**name)
             .filter(|name| view.image.topic_by_name(name).is_none())
             .filter(|name| *name != METADATA_TOPIC && topic_names::check_topic_name(name).is_ok())
@@ -100,7 +100,7 @@ impl ReadRequest for MetadataRequest {
             })
             .collect();
         let topics_max = CREATED_PARTITIONS_MAX / view.settings.num_partitions.max(1) as usize;
-        missing
+        missing_names
             .into_iter()
             .take(topics_max.max(1))
             .map(|name| creatable_topic(name, view))
@@ -122,12 +122,12 @@ fn creatable_topic(name: &str, view: &ReadContext<'_>) -> CreatableTopic {
 
 /// Versions 10 and 11 have a field for topic ids, but Kafka accepts only names before version 12.
 fn reject_topic_ids(request: &MetadataRequest, version: i16) -> Option<MetadataResponse> {
-    let requested = request.topics.as_deref().unwrap_or_default();
+    let topic_requests = request.topics.as_deref().unwrap_or_default();
     let is_by_name = |topic: &MetadataRequestTopic| topic.name.is_some() && topic.topic_id.is_nil();
-    if version >= 12 || requested.iter().all(is_by_name) {
+    if version >= 12 || topic_requests.iter().all(is_by_name) {
         return None;
     }
-    let topics = requested.iter().map(|topic| {
+    let topics = topic_requests.iter().map(|topic| {
         let name = topic.name.clone().unwrap_or_default();
         topic_error(ResponseError::InvalidRequest, Some(name)).with_topic_id(topic.topic_id)
     });
@@ -136,14 +136,14 @@ fn reject_topic_ids(request: &MetadataRequest, version: i16) -> Option<MetadataR
 
 /// The available brokers, and the controller unless it is one of them.
 fn available_nodes<'a>(
-    reachable: &'a ReachableBrokers,
+    reachable_brokers: &'a ReachableBrokers,
     controller: Option<&'a AdvertisedNode>,
 ) -> impl Iterator<Item = &'a AdvertisedNode> {
-    let unfenced = reachable.nodes().filter(|node| !node.fenced);
-    unfenced.chain(controller.filter(|node| !reachable.is_live(node.id)))
+    let unfenced_nodes = reachable_brokers.nodes().filter(|node| !node.fenced);
+    unfenced_nodes.chain(controller.filter(|node| !reachable_brokers.is_live(node.id)))
 }
 
-fn broker(node: &AdvertisedNode) -> MetadataResponseBroker {
+fn broker_row(node: &AdvertisedNode) -> MetadataResponseBroker {
     MetadataResponseBroker::default()
         .with_node_id(node.id)
         .with_host(node.host.clone().into())
@@ -153,30 +153,32 @@ fn broker(node: &AdvertisedNode) -> MetadataResponseBroker {
 
 /// The topics in the request; `None` if it requests all.
 fn requested_topics(request: &MetadataRequest, version: i16) -> Option<&[MetadataRequestTopic]> {
-    request.topics.as_deref().filter(|requested| version > 0 || !requested.is_empty())
+    request.topics.as_deref().filter(|topic_requests| version > 0 || !topic_requests.is_empty())
 }
 
 /// The response without topics.
 fn response_without_topics(
     request: &MetadataRequest,
     view: &ReadContext<'_>,
-    reachable: &ReachableBrokers,
+    reachable_brokers: &ReachableBrokers,
 ) -> MetadataResponse {
     // YAKt's own commands look for the active controller.
     let is_command = view.caller.client_id.as_deref() == Some(COMMAND_CLIENT_ID);
     let controller = if is_command {
         client_endpoints::controller_node(view)
     } else {
-        client_endpoints::controller_for_clients(view, reachable)
+        client_endpoints::controller_for_clients(view, reachable_brokers)
     };
     let response = MetadataResponse::default()
         .with_cluster_id(Some(view.settings.cluster_id.clone().into()))
         .with_controller_id(controller.as_ref().map_or(NO_BROKER, |node| node.id))
-        .with_brokers(available_nodes(reachable, controller.as_ref()).map(broker).collect());
+        .with_brokers(
+            available_nodes(reachable_brokers, controller.as_ref()).map(broker_row).collect(),
+        );
     // Only versions 8 to 10 have the field in the request, so it is false in all others.
     if request.include_cluster_authorized_operations {
         let authorizer = RequestAuthorizer::of(view, ApiKey::Metadata);
-        let operations = authorized_operations::on_cluster(&authorizer, true);
+        let operations = authorized_operations::cluster_operations(&authorizer, true);
         return response.with_cluster_authorized_operations(operations);
     }
     response
@@ -185,16 +187,16 @@ fn response_without_topics(
 /// Encodes each topic immediately, to save memory.
 fn encode_response(request: &MetadataRequest, view: &ReadContext<'_>) -> anyhow::Result<Bytes> {
     let version = view.version;
-    let reachable = ReachableBrokers::of(view);
+    let reachable_brokers = ReachableBrokers::of(view);
     let is_compact = version >= COMPACT_SINCE;
     let mut body = BytesMut::new();
-    response_without_topics(request, view, &reachable).encode(&mut body, version)?;
+    response_without_topics(request, view, &reachable_brokers).encode(&mut body, version)?;
     // After the topics: the cluster's authorized operations, the general error, and the empty tagged section.
     let operations = if (8..=10).contains(&version) { 4 } else { 0 };
     let trailer_len = operations + if version >= 13 { 2 } else { 0 } + usize::from(is_compact);
     let trailer = body.split_off(body.len().saturating_sub(trailer_len));
     body.truncate(body.len().saturating_sub(if is_compact { 1 } else { 4 })); // that there are none
-    let topics = topics(request, view, &reachable, RESPONSE_PARTITIONS_MAX);
+    let topics = topic_rows(request, view, &reachable_brokers, RESPONSE_PARTITIONS_MAX);
     if is_compact {
         put_length(&mut body, topics.len());
     } else {
@@ -209,10 +211,10 @@ fn encode_response(request: &MetadataRequest, view: &ReadContext<'_>) -> anyhow:
 
 /// The requested topics without duplicates. After `partitions_max` partitions, topics have an error instead of
 /// partitions.
-fn topics<'a>(
+fn topic_rows<'a>(
     request: &'a MetadataRequest,
     view: &'a ReadContext<'_>,
-    reachable: &'a ReachableBrokers,
+    reachable_brokers: &'a ReachableBrokers,
     partitions_max: usize,
 ) -> impl ExactSizeIterator<Item = MetadataResponseTopic> {
     let authorizer = RequestAuthorizer::of(view, ApiKey::Metadata);
@@ -223,10 +225,11 @@ fn topics<'a>(
             Err(error_row) => return *error_row,
         };
         let operations = request.include_topic_authorized_operations;
-        let operations = authorized_operations::on_topic(&authorizer, topic.name(), operations);
+        let operations =
+            authorized_operations::topic_operations(&authorizer, topic.name(), operations);
         let row = if partition_count < partitions_max {
             partition_count += topic.partition_count();
-            describe_topic(topic, view, reachable)
+            describe_topic(topic, view, reachable_brokers)
         } else {
             topic_error(ResponseError::PolicyViolation, Some(topic_name(topic.name())))
                 .with_topic_id(topic.id())
@@ -247,7 +250,7 @@ fn lookup_topics<'a>(
     view: &'a ReadContext<'_>,
     authorizer: &RequestAuthorizer<'_>,
 ) -> Vec<TopicOrError<'a>> {
-    let Some(requested) = requested_topics(request, view.version) else {
+    let Some(topic_requests) = requested_topics(request, view.version) else {
         let may_describe = |topic: &TopicView<'_>| {
             authorizer.may_also(AclOperation::Describe, AclResource::Topic(topic.name()))
         };
@@ -255,22 +258,25 @@ fn lookup_topics<'a>(
     };
     let may_describe =
         |name: &str| authorizer.may(AclOperation::Describe, AclResource::Topic(name));
-    let denied = ResponseError::TopicAuthorizationFailed;
+    let denied_error = ResponseError::TopicAuthorizationFailed;
     let ids: BTreeSet<Uuid> =
-        requested.iter().map(|entry| entry.topic_id).filter(|entry| !entry.is_nil()).collect();
+        topic_requests.iter().map(|entry| entry.topic_id).filter(|entry| !entry.is_nil()).collect();
     if !ids.is_empty() {
         let by_id = ids.into_iter().map(|id| {
             let error = match view.image.topic(id) {
                 Some(topic) if may_describe(topic.name()) => return Ok(topic),
-                Some(_) => denied,
+                Some(_) => denied_error,
                 None => ResponseError::UnknownTopicId,
             };
             Err(Box::new(topic_error(error, None).with_topic_id(id)))
         });
         return by_id.collect();
     }
-    let names: BTreeSet<&str> =
-        requested.iter().filter_map(|entry| entry.name.as_deref()).map(|entry| &**entry).collect();
+    let names: BTreeSet<&str> = topic_requests
+        .iter()
+        .filter_map(|entry| entry.name.as_deref())
+        .map(|entry| &**entry)
+        .collect();
     let may_create_all =
         LazyCell::new(|| authorizer.may_also(AclOperation::Create, AclResource::Cluster));
     let auto_creates = request.allow_auto_topic_creation && view.settings.auto_create_topics_enable;
@@ -278,15 +284,16 @@ fn lookup_topics<'a>(
         |name| *may_create_all || authorizer.may(AclOperation::Create, AclResource::Topic(name));
     let by_name = names.into_iter().map(|name| {
         Err(Box::new(match view.image.topic_by_name(name) {
-            _ if !may_describe(name) => topic_error(denied, Some(topic_name(name))),
+            _ if !may_describe(name) => topic_error(denied_error, Some(topic_name(name))),
             Some(topic) => return Ok(topic),
             None if auto_creates && !may_create(name) => {
                 let is_internal = topic_names::is_internal(name);
-                topic_error(denied, Some(topic_name(name))).with_is_internal(is_internal)
+                topic_error(denied_error, Some(topic_name(name))).with_is_internal(is_internal)
             }
             None => {
                 let operations = request.include_topic_authorized_operations;
-                let operations = authorized_operations::on_topic(authorizer, name, operations);
+                let operations =
+                    authorized_operations::topic_operations(authorizer, name, operations);
                 missing_topic_row(name).with_topic_authorized_operations(operations)
             }
         }))
@@ -312,7 +319,7 @@ pub(super) fn topic_name(name: &str) -> TopicName {
 fn describe_topic(
     topic: TopicView<'_>,
     view: &ReadContext<'_>,
-    reachable: &ReachableBrokers,
+    reachable_brokers: &ReachableBrokers,
 ) -> MetadataResponseTopic {
     MetadataResponseTopic::default()
         .with_name(Some(topic_name(topic.name())))
@@ -321,29 +328,29 @@ fn describe_topic(
         .with_partitions(
             topic
                 .partitions()
-                .map(|partition_view| partition(partition_view, view, reachable))
+                .map(|partition_view| partition_row(partition_view, view, reachable_brokers))
                 .collect(),
         )
 }
 
-fn partition(
+fn partition_row(
     partition: PartitionView<'_>,
     view: &ReadContext<'_>,
-    reachable: &ReachableBrokers,
+    reachable_brokers: &ReachableBrokers,
 ) -> MetadataResponsePartition {
     let mut replicas = partition.replicas().to_vec();
     let mut isr = partition.isr().to_vec();
     if view.version == 0 {
-        replicas.retain(|id| reachable.is_live(*id));
-        isr.retain(|id| reachable.is_live(*id));
+        replicas.retain(|id| reachable_brokers.is_live(*id));
+        isr.retain(|id| reachable_brokers.is_live(*id));
     }
-    let all_available =
+    let is_fully_available =
         replicas.len() == partition.replicas().len() && isr.len() == partition.isr().len();
-    let leader = partition.leader().filter(|id| reachable.get(*id).is_some());
+    let leader = partition.leader().filter(|id| reachable_brokers.get(*id).is_some());
     let leader_is_registered =
         || partition.leader().is_some_and(|id| view.image.broker(id).is_some());
     let error = match leader {
-        Some(_) if all_available => 0,
+        Some(_) if is_fully_available => 0,
         Some(_) => ResponseError::ReplicaNotAvailable.code(),
         None if leader_is_registered() && view.version >= 6 => {
             ResponseError::ListenerNotFound.code()
@@ -357,7 +364,7 @@ fn partition(
         .with_leader_epoch(partition.leader_epoch())
         .with_replica_nodes(replicas)
         .with_isr_nodes(isr)
-        .with_offline_replicas(offline_replicas(partition, view, reachable))
+        .with_offline_replicas(offline_replicas(partition, view, reachable_brokers))
 }
 
 /// The replicas whose broker is unregistered, fenced or without a matching listener, or whose log directory
@@ -365,19 +372,19 @@ fn partition(
 pub(super) fn offline_replicas(
     partition: PartitionView<'_>,
     view: &ReadContext<'_>,
-    reachable: &ReachableBrokers,
+    reachable_brokers: &ReachableBrokers,
 ) -> Vec<BrokerId> {
     let replicas = partition.replicas();
     let directories = partition.directories();
-    let mut offline = Vec::new();
+    let mut offline_ids = Vec::new();
     for (id, directory) in replicas.iter().zip(directories.iter()) {
         let is_dir_online =
             view.image.broker(*id).is_some_and(|broker| is_online(broker, *directory));
-        if !is_dir_online || !reachable.is_live(*id) {
-            offline.push(*id);
+        if !is_dir_online || !reachable_brokers.is_live(*id) {
+            offline_ids.push(*id);
         }
     }
-    offline
+    offline_ids
 }
 
 #[cfg(test)]

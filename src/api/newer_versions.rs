@@ -15,9 +15,9 @@ use bytes::{Bytes, BytesMut};
 use crate::ids::ApiKey;
 use crate::ids::header::take_varint;
 
-/// The version for kafka-protocol, if `newest` is the newest that it knows.
-pub(super) fn codec_version(version: i16, newest: i16) -> i16 {
-    version.min(newest)
+/// The version for kafka-protocol, if `newest_version` is the newest that it knows.
+pub(super) fn codec_version(version: i16, newest_version: i16) -> i16 {
+    version.min(newest_version)
 }
 
 /// The body converted to the version that kafka-protocol knows.
@@ -28,8 +28,8 @@ pub(super) fn downgrade_body(key: i16, version: i16, body: Bytes) -> anyhow::Res
         return Ok(without_byte(&body, position));
     }
     if key == ApiKey::ApiVersions as i16 && version == 5 {
-        let converted = without_cluster_and_node_id(&body);
-        return converted.ok_or_else(|| anyhow::anyhow!("cluster_id or node_id is missing"));
+        let converted_body = without_cluster_and_node_id(&body);
+        return converted_body.ok_or_else(|| anyhow::anyhow!("cluster_id or node_id is missing"));
     }
     Ok(body)
 }
@@ -37,13 +37,13 @@ pub(super) fn downgrade_body(key: i16, version: i16, body: Bytes) -> anyhow::Res
 /// ApiVersions without `cluster_id` and `node_id`. If only one of them is set, Kafka returns the same error
 /// as for a missing software name, so the name is removed, too (`ApiVersionsRequest.isValid`, 4.4.0).
 fn without_cluster_and_node_id(body: &[u8]) -> Option<Bytes> {
-    let mut rest = BodyReader(body);
-    rest.skip_string()?; // client_software_name
-    rest.skip_string()?; // client_software_version
-    let software = body.strip_suffix(rest.0)?;
-    let has_cluster_id = *rest.0.first()? != 0;
-    rest.skip_string()?;
-    let has_node_id = i32::from_be_bytes(*rest.0.first_chunk()?) != -1;
+    let mut reader = BodyReader(body);
+    reader.skip_string()?; // client_software_name
+    reader.skip_string()?; // client_software_version
+    let software = body.strip_suffix(reader.0)?;
+    let has_cluster_id = *reader.0.first()? != 0;
+    reader.skip_string()?;
+    let has_node_id = i32::from_be_bytes(*reader.0.first_chunk()?) != -1;
     let software = if has_cluster_id == has_node_id { software } else { &[1, 1] };
     Some([software, &[0]].concat().into())
 }
@@ -51,41 +51,41 @@ fn without_cluster_and_node_id(body: &[u8]) -> Option<Bytes> {
 /// The position of `ack_when_committed` in AddRaftVoter: after all fields of version 0, before the tagged
 /// section.
 fn ack_when_committed_position(body: &[u8]) -> Option<usize> {
-    let mut rest = BodyReader(body);
-    rest.skip_string()?; // cluster_id
-    rest.skip(4 + 4 + 16)?; // timeout_ms, voter_id, voter_directory_id
-    let listeners = rest.varint()?.saturating_sub(1);
+    let mut reader = BodyReader(body);
+    reader.skip_string()?; // cluster_id
+    reader.skip_bytes(4 + 4 + 16)?; // timeout_ms, voter_id, voter_directory_id
+    let listeners = reader.read_varint()?.saturating_sub(1);
     for _ in 0..listeners {
-        rest.skip_string()?; // name
-        rest.skip_string()?; // host
-        rest.skip(2)?; // port
-        rest.skip_tags()?;
+        reader.skip_string()?; // name
+        reader.skip_string()?; // host
+        reader.skip_bytes(2)?; // port
+        reader.skip_tags()?;
     }
-    let BodyReader(rest) = rest;
-    (!rest.is_empty()).then(|| body.len() - rest.len())
+    let BodyReader(remaining_bytes) = reader;
+    (!remaining_bytes.is_empty()).then(|| body.len() - remaining_bytes.len())
 }
 
 /// The remaining bytes of a body.
 struct BodyReader<'a>(&'a [u8]);
 
 impl BodyReader<'_> {
-    fn skip(&mut self, bytes: usize) -> Option<()> {
+    fn skip_bytes(&mut self, bytes: usize) -> Option<()> {
         self.0 = self.0.get(bytes..)?;
         Some(())
     }
-    fn varint(&mut self) -> Option<usize> {
+    fn read_varint(&mut self) -> Option<usize> {
         take_varint(&mut self.0).map(|value| value as usize)
     }
     /// The encoded length of a string is one higher; 0 means null.
     fn skip_string(&mut self) -> Option<()> {
-        let length = self.varint()?.saturating_sub(1);
-        self.skip(length)
+        let length = self.read_varint()?.saturating_sub(1);
+        self.skip_bytes(length)
     }
     fn skip_tags(&mut self) -> Option<()> {
-        for _ in 0..self.varint()? {
-            self.varint()?;
-            let size = self.varint()?;
-            self.skip(size)?;
+        for _ in 0..self.read_varint()? {
+            self.read_varint()?;
+            let size = self.read_varint()?;
+            self.skip_bytes(size)?;
         }
         Some(())
     }
@@ -111,25 +111,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn api_versions_5_needs_both_cluster_id_and_node_id_or_neither() {
-        let software_of = |target_ids: &[u8]| {
+    fn api_versions_5_needs_both_ids_or_neither() {
+        let decode_software = |target_ids: &[u8]| {
             let body = [b"\x02k\x024", target_ids, &[0]].concat();
-            let decoded = decode::<ApiVersionsRequest>(body.into(), 5).expect("it can be read");
+            let decoded_request =
+                decode::<ApiVersionsRequest>(body.into(), 5).expect("it can be read");
             format!(
                 "{}{}",
-                decoded.client_software_name.as_str(),
-                decoded.client_software_version.as_str()
+                decoded_request.client_software_name.as_str(),
+                decoded_request.client_software_version.as_str()
             )
         };
-        assert_eq!(software_of(b"\0\xff\xff\xff\xff"), "k4");
-        assert_eq!(software_of(b"\x03id\0\0\0\x07"), "k4");
-        assert_eq!(software_of(b"\x03id\xff\xff\xff\xff"), "");
-        assert_eq!(software_of(b"\0\0\0\0\x07"), "");
+        assert_eq!(decode_software(b"\0\xff\xff\xff\xff"), "k4");
+        assert_eq!(decode_software(b"\x03id\0\0\0\x07"), "k4");
+        assert_eq!(decode_software(b"\x03id\xff\xff\xff\xff"), "");
+        assert_eq!(decode_software(b"\0\0\0\0\x07"), "");
         assert!(decode::<ApiVersionsRequest>(Bytes::from_static(b"\x02k\x024\0\0"), 5).is_err());
     }
 
     #[test]
-    fn add_raft_voter_1_is_read_as_0() {
+    fn add_raft_voter_v1_decodes_as_v0() {
         let listener = Listener::default()
             .with_name("CONTROLLER".into())
             .with_host("host".into())
@@ -146,12 +147,12 @@ mod tests {
                 let tags = body.split_off(body.len() - 1);
                 for ack_when_committed in [0, 1] {
                     let body = [&body[..], &[ack_when_committed], &tags[..]].concat();
-                    let decoded: AddRaftVoterRequest =
+                    let decoded_request: AddRaftVoterRequest =
                         decode(body.into(), 1).expect("it can be read");
-                    assert_eq!(decoded, request);
+                    assert_eq!(decoded_request, request);
                 }
-                let truncated = Bytes::copy_from_slice(&body);
-                assert!(decode::<AddRaftVoterRequest>(truncated, 1).is_err());
+                let truncated_body = Bytes::copy_from_slice(&body);
+                assert!(decode::<AddRaftVoterRequest>(truncated_body, 1).is_err());
             }
         }
     }

@@ -52,17 +52,17 @@ const DELETED_ACLS: BodyPart =
 #[rustfmt::skip]
 const REMOVED: &[RemovedVersion] = &[
     // Without validate_only, and without error messages.
-    row(ApiKey::CreateTopics, 0, &[TOPICS, Fixed(4), Inserted(0)], &[THROTTLE_TIME, Array(&[Text, Fixed(2), Dropped(&Text)])]),
-    row(ApiKey::CreateTopics, 1, &[Rest], &[THROTTLE_TIME, Rest]),
-    row(ApiKey::DeleteTopics, 0, &[Rest], &[THROTTLE_TIME, Rest]),
-    row(ApiKey::CreateAcls, 0, &[ACLS], &[Rest]),
-    row(ApiKey::DeleteAcls, 0, &[ACLS], &[Fixed(4), Array(&[Fixed(2), Text, DELETED_ACLS])]),
-    row(ApiKey::CreateDelegationToken, 0, &[Rest], &[Rest]),
-    row(ApiKey::RenewDelegationToken, 0, &[Rest], &[Rest]),
-    row(ApiKey::ExpireDelegationToken, 0, &[Rest], &[Rest]),
+    removed_version(ApiKey::CreateTopics, 0, &[TOPICS, Fixed(4), Inserted(0)], &[THROTTLE_TIME, Array(&[Text, Fixed(2), Dropped(&Text)])]),
+    removed_version(ApiKey::CreateTopics, 1, &[Rest], &[THROTTLE_TIME, Rest]),
+    removed_version(ApiKey::DeleteTopics, 0, &[Rest], &[THROTTLE_TIME, Rest]),
+    removed_version(ApiKey::CreateAcls, 0, &[ACLS], &[Rest]),
+    removed_version(ApiKey::DeleteAcls, 0, &[ACLS], &[Fixed(4), Array(&[Fixed(2), Text, DELETED_ACLS])]),
+    removed_version(ApiKey::CreateDelegationToken, 0, &[Rest], &[Rest]),
+    removed_version(ApiKey::RenewDelegationToken, 0, &[Rest], &[Rest]),
+    removed_version(ApiKey::ExpireDelegationToken, 0, &[Rest], &[Rest]),
 ];
 
-const fn row(
+const fn removed_version(
     api: ApiKey,
     version: i16,
     request: &'static [BodyPart],
@@ -74,12 +74,14 @@ const fn row(
 impl RemovedVersion {
     /// This version of this API, if it is a removed one.
     pub fn find(api: ApiKey, version: i16) -> Option<&'static Self> {
-        REMOVED.iter().find(|removed| removed.api == api && removed.version == version)
+        REMOVED.iter().find(|removed_version| {
+            removed_version.api == api && removed_version.version == version
+        })
     }
 
     /// Whether this cluster serves the removed versions.
-    pub fn are_served(image: &Image) -> bool {
-        kafka_3_9::is_any_broker(image)
+    pub fn serves_removed_versions(image: &Image) -> bool {
+        kafka_3_9::has_any_3_9_broker(image)
     }
 
     /// The version that requests are converted to.
@@ -90,45 +92,45 @@ impl RemovedVersion {
     /// The request in that version, not checked against its schema yet. `None` if the body ends too early.
     pub fn convert_request(&self, mut body: &[u8]) -> Option<Bytes> {
         let mut out = BytesMut::with_capacity(body.len());
-        convert(self.request, &mut body, &mut out)?;
+        convert_parts(self.request, &mut body, &mut out)?;
         Some(out.freeze())
     }
 
     /// Appends a response of that version in the removed one.
     pub fn put_response(&self, mut body: &[u8], out: &mut BytesMut) -> anyhow::Result<()> {
-        convert(self.response, &mut body, out).context("the response ends too early")
+        convert_parts(self.response, &mut body, out).context("the response ends too early")
     }
 }
 
 /// Every element of an array takes input, so the length of the input bounds the work and the output. Negative lengths
 /// are copied; the check of the schema refuses them.
-fn convert(parts: &[BodyPart], input: &mut &[u8], out: &mut BytesMut) -> Option<()> {
+fn convert_parts(parts: &[BodyPart], input: &mut &[u8], out: &mut BytesMut) -> Option<()> {
     for part in parts {
         match part {
-            Fixed(length) => copy(*length, input, out).map(drop)?,
+            Fixed(length) => copy_bytes(*length, input, out).map(drop)?,
             Text => {
-                let length = copy(2, input, out)?.get_i16();
-                copy(usize::try_from(length).unwrap_or(0), input, out)?;
+                let length = copy_bytes(2, input, out)?.get_i16();
+                copy_bytes(usize::try_from(length).unwrap_or(0), input, out)?;
             }
             Array(element) => {
-                let count = copy(4, input, out)?.get_i32();
-                (0..count).try_for_each(|_| convert(element, input, out))?;
+                let count = copy_bytes(4, input, out)?.get_i32();
+                (0..count).try_for_each(|_| convert_parts(element, input, out))?;
             }
-            Rest => copy(input.len(), input, out).map(drop)?,
+            Rest => copy_bytes(input.len(), input, out).map(drop)?,
             Inserted(value) => out.extend_from_slice(&[*value]),
             Dropped(field) => {
-                let before = out.len();
-                convert(std::slice::from_ref(*field), input, out)?;
-                out.truncate(before);
+                let length_before = out.len();
+                convert_parts(std::slice::from_ref(*field), input, out)?;
+                out.truncate(length_before);
             }
         }
     }
     Some(())
 }
 
-fn copy<'a>(length: usize, input: &mut &'a [u8], out: &mut BytesMut) -> Option<&'a [u8]> {
-    let (bytes, rest) = input.split_at_checked(length)?;
-    *input = rest;
+fn copy_bytes<'a>(length: usize, input: &mut &'a [u8], out: &mut BytesMut) -> Option<&'a [u8]> {
+    let (bytes, remaining_bytes) = input.split_at_checked(length)?;
+    *input = remaining_bytes;
     out.extend_from_slice(bytes);
     Some(bytes)
 }
@@ -154,69 +156,83 @@ mod tests {
     const COUNT_OF_ONE: &[u8] = b"\0\0\0\x01";
 
     /// The response to a request of a removed version.
-    fn send<R: WriteRequest>(cluster: &mut TestCluster, version: i16, body: &[u8]) -> Vec<u8> {
+    fn send_request<R: WriteRequest>(
+        cluster: &mut TestCluster,
+        version: i16,
+        body: &[u8],
+    ) -> Vec<u8> {
         let api = ApiKey::try_from(R::KEY).unwrap();
-        let removed = RemovedVersion::find(api, version).unwrap();
-        let version = removed.converted_version();
-        let body = removed.convert_request(body).unwrap();
+        let removed_version = RemovedVersion::find(api, version).unwrap();
+        let version = removed_version.converted_version();
+        let body = removed_version.convert_request(body).unwrap();
         assert!(check_request(api, version, &body).is_ok());
-        let response = cluster.send(&decode::<R>(body, version).unwrap(), version);
-        let mut encoded = BytesMut::new();
+        let response = cluster.send_request(&decode::<R>(body, version).unwrap(), version);
+        let mut encoded_response = BytesMut::new();
         let mut out = BytesMut::new();
-        response.append_to(&mut encoded, version).unwrap();
-        removed.put_response(&encoded, &mut out).unwrap();
+        response.append_to(&mut encoded_response, version).unwrap();
+        removed_version.put_response(&encoded_response, &mut out).unwrap();
         out.to_vec()
     }
 
     #[test]
-    fn topics_are_created_and_deleted() {
+    fn removed_versions_create_and_delete_topics() {
         let mut cluster = cluster_with_levels(&[21]);
         // In version 1 this byte is validate_only. In version 0 it is beyond the last field.
         let body = [CREATE, b"\x01"].concat();
-        let validated = send::<CreateTopicsRequest>(&mut cluster, 1, &body);
-        assert_eq!(validated, b"\0\0\0\x01\0\x01n\0\0\xff\xff");
+        let validate_response = send_request::<CreateTopicsRequest>(&mut cluster, 1, &body);
+        assert_eq!(validate_response, b"\0\0\0\x01\0\x01n\0\0\xff\xff");
         assert!(cluster.image.topic_by_name("n").is_none());
-        assert_eq!(send::<CreateTopicsRequest>(&mut cluster, 0, &body), b"\0\0\0\x01\0\x01n\0\0");
-        let already_exists = send::<CreateTopicsRequest>(&mut cluster, 0, CREATE);
+        assert_eq!(
+            send_request::<CreateTopicsRequest>(&mut cluster, 0, &body),
+            b"\0\0\0\x01\0\x01n\0\0"
+        );
+        let already_exists = send_request::<CreateTopicsRequest>(&mut cluster, 0, CREATE);
         assert_eq!(already_exists, b"\0\0\0\x01\0\x01n\0\x24");
-        let deleted = send::<DeleteTopicsRequest>(&mut cluster, 0, b"\0\0\0\x01\0\x01n\0\0\x10\0");
-        assert_eq!(deleted, b"\0\0\0\x01\0\x01n\0\0");
+        let delete_response =
+            send_request::<DeleteTopicsRequest>(&mut cluster, 0, b"\0\0\0\x01\0\x01n\0\0\x10\0");
+        assert_eq!(delete_response, b"\0\0\0\x01\0\x01n\0\0");
         assert!(cluster.image.topic_by_name("n").is_none());
     }
 
     #[test]
-    fn acls_are_literal() {
+    fn version_0_acls_have_literal_pattern() {
         let mut cluster = cluster_with_levels(&[21]);
         cluster.settings.authorizer_is_set = true;
         let request = [COUNT_OF_ONE, ACL].concat();
-        send::<CreateAclsRequest>(&mut cluster, 0, &request);
+        send_request::<CreateAclsRequest>(&mut cluster, 0, &request);
         let types: Vec<_> = cluster.image.acls().map(|acl| acl.pattern_type).collect();
         assert_eq!(types, [3]);
-        let deleted = send::<DeleteAclsRequest>(&mut cluster, 0, &request);
-        assert!(deleted.ends_with(ACL), "{deleted:?}");
+        let delete_response = send_request::<DeleteAclsRequest>(&mut cluster, 0, &request);
+        assert!(delete_response.ends_with(ACL), "{delete_response:?}");
         assert_eq!(cluster.image.acl_count(), 0);
     }
 
     #[test]
     fn truncated_body_is_rejected() {
-        let removed = RemovedVersion::find(ApiKey::CreateTopics, 0).unwrap();
-        assert!((0..CREATE.len()).all(|end| removed.convert_request(&CREATE[..end]).is_none()));
-        assert_eq!(removed.convert_request(b"\x7f\xff\xff\xff"), None);
+        let removed_version = RemovedVersion::find(ApiKey::CreateTopics, 0).unwrap();
+        assert!(
+            (0..CREATE.len()).all(|end| removed_version.convert_request(&CREATE[..end]).is_none())
+        );
+        assert_eq!(removed_version.convert_request(b"\x7f\xff\xff\xff"), None);
     }
 
     #[test]
-    fn removed_versions_are_advertised_while_a_broker_runs_3_9() {
+    fn removed_versions_are_advertised_with_3_9_broker() {
         for (levels, is_served) in [([21, 33], true), ([25, 33], false)] {
-            let response =
-                ApiVersionsRequest::default().answer(&cluster_with_levels(&levels).ctx(0).view);
-            for removed in REMOVED {
-                let api = response.api_keys.iter().find(|api| api.api_key == removed.api as i16);
-                let oldest = if is_served { 0 } else { removed.converted_version() };
-                assert_eq!(api.unwrap().min_version, oldest);
-                let mut older_versions = 0..removed.converted_version();
+            let response = ApiVersionsRequest::default()
+                .answer(&cluster_with_levels(&levels).decision_context(0).view);
+            for removed_version in REMOVED {
+                let api =
+                    response.api_keys.iter().find(|api| api.api_key == removed_version.api as i16);
+                let min_version = if is_served { 0 } else { removed_version.converted_version() };
+                assert_eq!(api.unwrap().min_version, min_version);
+                let mut older_versions = 0..removed_version.converted_version();
                 assert!(
-                    older_versions
-                        .all(|version| RemovedVersion::find(removed.api, version).is_some())
+                    older_versions.all(|version| RemovedVersion::find(
+                        removed_version.api,
+                        version
+                    )
+                    .is_some())
                 );
             }
         }

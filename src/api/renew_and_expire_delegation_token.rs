@@ -22,7 +22,7 @@ impl WriteRequest for RenewDelegationTokenRequest {
         &self,
         ctx: &DecisionContext<'_>,
     ) -> Result<Decision<RenewDelegationTokenResponse>, Refusal> {
-        Ok(to_decision(ctx, renew(self, ctx)).map(|(code, expiry)| {
+        Ok(to_decision(ctx, renew_token(self, ctx)).map(|(code, expiry)| {
             RenewDelegationTokenResponse::default()
                 .with_error_code(code)
                 .with_expiry_timestamp_ms(expiry)
@@ -39,7 +39,7 @@ impl WriteRequest for ExpireDelegationTokenRequest {
         &self,
         ctx: &DecisionContext<'_>,
     ) -> Result<Decision<ExpireDelegationTokenResponse>, Refusal> {
-        Ok(to_decision(ctx, expire(self, ctx)).map(|(code, expiry)| {
+        Ok(to_decision(ctx, expire_token(self, ctx)).map(|(code, expiry)| {
             ExpireDelegationTokenResponse::default()
                 .with_error_code(code)
                 .with_expiry_timestamp_ms(expiry)
@@ -52,20 +52,20 @@ impl WriteRequest for ExpireDelegationTokenRequest {
 }
 
 /// Kafka checks the expiry of the token before its owner.
-fn renew(
+fn renew_token(
     request: &RenewDelegationTokenRequest,
     ctx: &DecisionContext<'_>,
 ) -> Result<RenewedToken, Refusal> {
     let token = delegation_tokens::find(ctx, delegation_tokens::secret_key(ctx)?, &request.hmac)?;
     delegation_tokens::check_expiry(token, ctx.now)?;
     delegation_tokens::check_renewer(token, &ctx.caller.principal)?;
-    let configured = ctx.view.settings.delegation_token_expiry_time_ms;
-    let period = delegation_tokens::lifetime(configured, request.renew_period_ms);
+    let configured_expiry_ms = ctx.view.settings.delegation_token_expiry_time_ms;
+    let period = delegation_tokens::lifetime(configured_expiry_ms, request.renew_period_ms);
     Ok(with_expiry(token, ctx.now.saturating_add(period)))
 }
 
 /// Here Kafka checks the owner first, and a negative period expires any token at once.
-fn expire(
+fn expire_token(
     request: &ExpireDelegationTokenRequest,
     ctx: &DecisionContext<'_>,
 ) -> Result<RenewedToken, Refusal> {
@@ -110,13 +110,13 @@ mod tests {
 
     /// A token that alice owns, bob may renew and carol requested. It expires in one hour, and after three
     /// days at the latest.
-    fn fixture_at(metadata_version: i16) -> TestCluster {
+    fn cluster_at_version(metadata_version: i16) -> TestCluster {
         let mut fixture = TestCluster::at_version(metadata_version);
         fixture.settings.delegation_token_secret_key = Some(b"key".to_vec().into());
         fixture.caller.forwarded = true;
         let issue_timestamp = fixture.now;
         let expiry = fixture.now + HOUR;
-        fixture.write([DelegationTokenRecord {
+        fixture.write_records([DelegationTokenRecord {
             owner: "User:alice".to_owned(),
             requester: "User:carol".to_owned(),
             renewers: vec!["User:bob".to_owned()],
@@ -128,17 +128,17 @@ mod tests {
         fixture.clear_records()
     }
 
-    fn fixture() -> TestCluster {
-        fixture_at(30)
+    fn cluster_fixture() -> TestCluster {
+        cluster_at_version(30)
     }
 
-    fn hmac(id: &str) -> bytes::Bytes {
+    fn token_hmac(id: &str) -> bytes::Bytes {
         delegation_tokens::hmac(&b"key".to_vec().into(), id).into()
     }
 
     /// Renews as this user after this time, and checks the error code and the remaining hours.
     #[track_caller]
-    fn renew(
+    fn assert_renewal(
         fixture: TestCluster,
         user: &str,
         delay_ms: i64,
@@ -147,16 +147,22 @@ mod tests {
         hours_left: i64,
     ) {
         let request = RenewDelegationTokenRequest::default()
-            .with_hmac(hmac("id"))
+            .with_hmac(token_hmac("id"))
             .with_renew_period_ms(period);
-        let mut fixture = as_user_after(fixture, user, delay_ms);
-        let response = fixture.send(&request, 2);
-        check(&fixture, code, hours_left, response.error_code, response.expiry_timestamp_ms);
+        let mut fixture = switch_user_after_delay(fixture, user, delay_ms);
+        let response = fixture.send_request(&request, 2);
+        assert_code_and_expiry(
+            &fixture,
+            code,
+            hours_left,
+            response.error_code,
+            response.expiry_timestamp_ms,
+        );
     }
 
     /// The same for ExpireDelegationToken.
     #[track_caller]
-    fn expire(
+    fn assert_expiration(
         fixture: TestCluster,
         user: &str,
         delay_ms: i64,
@@ -165,21 +171,33 @@ mod tests {
         hours_left: i64,
     ) {
         let request = ExpireDelegationTokenRequest::default()
-            .with_hmac(hmac("id"))
+            .with_hmac(token_hmac("id"))
             .with_expiry_time_period_ms(period);
-        let mut fixture = as_user_after(fixture, user, delay_ms);
-        let response = fixture.send(&request, 2);
-        check(&fixture, code, hours_left, response.error_code, response.expiry_timestamp_ms);
+        let mut fixture = switch_user_after_delay(fixture, user, delay_ms);
+        let response = fixture.send_request(&request, 2);
+        assert_code_and_expiry(
+            &fixture,
+            code,
+            hours_left,
+            response.error_code,
+            response.expiry_timestamp_ms,
+        );
     }
 
-    fn as_user_after(mut fixture: TestCluster, user: &str, delay_ms: i64) -> TestCluster {
+    fn switch_user_after_delay(mut fixture: TestCluster, user: &str, delay_ms: i64) -> TestCluster {
         fixture.caller.principal = format!("User:{user}").into();
         fixture.advance_ms(delay_ms);
         fixture
     }
 
     #[track_caller]
-    fn check(fixture: &TestCluster, code: i16, hours_left: i64, actual_code: i16, expiry: i64) {
+    fn assert_code_and_expiry(
+        fixture: &TestCluster,
+        code: i16,
+        hours_left: i64,
+        actual_code: i16,
+        expiry: i64,
+    ) {
         assert_eq!(actual_code, code);
         if code == 0 {
             assert_eq!((expiry - fixture.now) / HOUR, hours_left);
@@ -190,58 +208,63 @@ mod tests {
 
     #[test]
     fn owner_and_renewers_may_renew() {
-        renew(fixture(), "alice", 0, -1, 0, 24);
-        renew(fixture(), "bob", 0, 2 * HOUR, 0, 2);
-        renew(fixture(), "bob", 0, 48 * HOUR, 0, 24);
-        renew(fixture(), "carol", 0, -1, 63, 0);
-        renew(fixture(), "alice", HOUR, -1, 0, 24);
-        renew(fixture(), "alice", HOUR + 1, -1, 66, 0);
-        renew(fixture(), "mallory", HOUR + 1, -1, 66, 0);
+        assert_renewal(cluster_fixture(), "alice", 0, -1, 0, 24);
+        assert_renewal(cluster_fixture(), "bob", 0, 2 * HOUR, 0, 2);
+        assert_renewal(cluster_fixture(), "bob", 0, 48 * HOUR, 0, 24);
+        assert_renewal(cluster_fixture(), "carol", 0, -1, 63, 0);
+        assert_renewal(cluster_fixture(), "alice", HOUR, -1, 0, 24);
+        assert_renewal(cluster_fixture(), "alice", HOUR + 1, -1, 66, 0);
+        assert_renewal(cluster_fixture(), "mallory", HOUR + 1, -1, 66, 0);
     }
 
     #[test]
     fn expiry_is_capped_at_max_timestamp() {
-        let mut long_expiry = fixture();
+        let mut long_expiry = cluster_fixture();
         long_expiry.settings.delegation_token_expiry_time_ms = 1_000 * HOUR;
-        renew(long_expiry, "alice", 0, -1, 0, 72);
-        expire(fixture(), "alice", 0, i64::MAX, 0, 72);
+        assert_renewal(long_expiry, "alice", 0, -1, 0, 72);
+        assert_expiration(cluster_fixture(), "alice", 0, i64::MAX, 0, 72);
     }
 
     #[test]
     fn owner_and_renewers_may_expire() {
-        expire(fixture(), "bob", 0, 2 * HOUR, 0, 2);
-        expire(fixture(), "bob", 0, 0, 0, 0);
-        expire(fixture(), "carol", 0, -1, 63, 0);
-        expire(fixture(), "alice", HOUR + 1, 5, 66, 0);
-        expire(fixture(), "mallory", HOUR + 1, 5, 63, 0);
-        let mut expired = fixture();
-        expired.caller.principal = "User:alice".into();
-        expired.advance_ms(2 * HOUR);
+        assert_expiration(cluster_fixture(), "bob", 0, 2 * HOUR, 0, 2);
+        assert_expiration(cluster_fixture(), "bob", 0, 0, 0, 0);
+        assert_expiration(cluster_fixture(), "carol", 0, -1, 63, 0);
+        assert_expiration(cluster_fixture(), "alice", HOUR + 1, 5, 66, 0);
+        assert_expiration(cluster_fixture(), "mallory", HOUR + 1, 5, 63, 0);
+        let mut expired_cluster = cluster_fixture();
+        expired_cluster.caller.principal = "User:alice".into();
+        expired_cluster.advance_ms(2 * HOUR);
         let request = ExpireDelegationTokenRequest::default()
-            .with_hmac(hmac("id"))
+            .with_hmac(token_hmac("id"))
             .with_expiry_time_period_ms(-1);
-        let response = expired.send(&request, 1);
-        assert_eq!((response.error_code, response.expiry_timestamp_ms), (0, expired.now));
-        assert_eq!(expired.image.delegation_tokens().count(), 0);
+        let response = expired_cluster.send_request(&request, 1);
+        assert_eq!((response.error_code, response.expiry_timestamp_ms), (0, expired_cluster.now));
+        assert_eq!(expired_cluster.image.delegation_tokens().count(), 0);
     }
 
     #[test]
-    fn renewal_and_expiry_are_refused_if_a_precondition_fails() {
-        let mut direct = fixture();
+    fn failed_precondition_rejects_renewal_and_expiry() {
+        let mut direct = cluster_fixture();
         direct.caller.forwarded = false;
-        let renew = RenewDelegationTokenRequest::default().with_hmac(hmac("id"));
-        let expire = ExpireDelegationTokenRequest::default().with_hmac(hmac("id"));
-        let response = direct.send(&renew, 2);
+        let renew = RenewDelegationTokenRequest::default().with_hmac(token_hmac("id"));
+        let expire = ExpireDelegationTokenRequest::default().with_hmac(token_hmac("id"));
+        let response = direct.send_request(&renew, 2);
         assert_eq!((response.error_code, response.expiry_timestamp_ms), (64, -1));
-        let response = direct.send(&expire, 2);
+        let response = direct.send_request(&expire, 2);
         assert_eq!((response.error_code, response.expiry_timestamp_ms), (64, -1));
-        let mut disabled = fixture();
-        disabled.settings.delegation_token_secret_key = None;
-        assert_eq!(disabled.send(&renew, 2).error_code, 61);
-        assert_eq!(disabled.send(&expire, 2).error_code, 61);
-        assert_eq!(fixture_at(METADATA_VERSION_MIN).send(&renew, 2).error_code, 35);
-        let unknown = renew.clone().with_hmac(hmac("other"));
-        assert_eq!(fixture().send(&unknown, 2).error_code, 62);
-        assert_eq!(fixture().send(&unknown.with_hmac(vec![0].into()), 2).error_code, 62);
+        let mut disabled_cluster = cluster_fixture();
+        disabled_cluster.settings.delegation_token_secret_key = None;
+        assert_eq!(disabled_cluster.send_request(&renew, 2).error_code, 61);
+        assert_eq!(disabled_cluster.send_request(&expire, 2).error_code, 61);
+        assert_eq!(cluster_at_version(METADATA_VERSION_MIN).send_request(&renew, 2).error_code, 35);
+        let unknown_token_request = renew.clone().with_hmac(token_hmac("other"));
+        assert_eq!(cluster_fixture().send_request(&unknown_token_request, 2).error_code, 62);
+        assert_eq!(
+            cluster_fixture()
+                .send_request(&unknown_token_request.with_hmac(vec![0].into()), 2)
+                .error_code,
+            62
+        );
     }
 }

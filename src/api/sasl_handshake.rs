@@ -29,13 +29,13 @@ impl ReadRequest for SaslAuthenticateRequest {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::testing::respond;
+    use crate::api::testing::respond_with_empty_image;
 
     #[test]
     fn sasl_requests_get_illegal_sasl_state() {
-        assert_eq!(respond(&SaslHandshakeRequest::default(), 1).error_code, 34);
+        assert_eq!(respond_with_empty_image(&SaslHandshakeRequest::default(), 1).error_code, 34);
         for version in 0..=2 {
-            let response = respond(&SaslAuthenticateRequest::default(), version);
+            let response = respond_with_empty_image(&SaslAuthenticateRequest::default(), version);
             assert_eq!(response.error_code, 34);
             assert!(response.error_message.is_some_and(|text| text.contains("successful")));
         }

@@ -140,41 +140,41 @@ impl SupportedApi {
 }
 
 /// [`SupportedApi::check`] for the API with this number. Free if no authorizer is configured.
-pub(super) fn check(key: i16, view: &ReadContext<'_>) -> Result<(), Refusal> {
+pub(super) fn check_access(key: i16, view: &ReadContext<'_>) -> Result<(), Refusal> {
     if !view.settings.authorizer_is_set {
         return Ok(());
     }
     find(key).map_or(Ok(()), |row| row.check(view))
 }
 
-const fn read<R: ReadRequest>(
+const fn read_row<R: ReadRequest>(
     key: ApiKey,
     versions: RangeInclusive<i16>,
     access: ApiAccess,
 ) -> SupportedApi {
     assert!(!matches!(access, Cluster(_)), "it has no way to be refused: see guarded");
-    read_api::<R>(key, versions, access)
+    build_read_row::<R>(key, versions, access)
 }
 
 /// A read that needs this operation on the cluster.
-const fn cluster_read<R: ReadRequest + RefusableRequest>(
+const fn cluster_read_row<R: ReadRequest + RefusableRequest>(
     key: ApiKey,
     versions: RangeInclusive<i16>,
     access: AclOperation,
 ) -> SupportedApi {
-    refusable_read::<R>(key, versions, Cluster(access))
+    refusable_read_row::<R>(key, versions, Cluster(access))
 }
 
 /// A read whose response has a field for a general error.
-const fn refusable_read<R: ReadRequest + RefusableRequest>(
+const fn refusable_read_row<R: ReadRequest + RefusableRequest>(
     key: ApiKey,
     versions: RangeInclusive<i16>,
     access: ApiAccess,
 ) -> SupportedApi {
-    read_api::<R>(key, versions, access).with_error_response::<R>()
+    build_read_row::<R>(key, versions, access).with_error_response::<R>()
 }
 
-const fn read_api<R: ReadRequest>(
+const fn build_read_row<R: ReadRequest>(
     key: ApiKey,
     versions: RangeInclusive<i16>,
     access: ApiAccess,
@@ -184,7 +184,7 @@ const fn read_api<R: ReadRequest>(
     SupportedApi::new::<R>(versions, key, access, ApiHandler::Read(decode))
 }
 
-const fn write<R: WriteRequest>(
+const fn write_row<R: WriteRequest>(
     key: ApiKey,
     versions: RangeInclusive<i16>,
     access: ApiAccess,
@@ -195,7 +195,7 @@ const fn write<R: WriteRequest>(
 }
 
 /// An API of another module that needs this operation on the cluster.
-const fn delegated<R: RefusableRequest>(
+const fn delegated_row<R: RefusableRequest>(
     key: ApiKey,
     versions: RangeInclusive<i16>,
     access: AclOperation,
@@ -207,84 +207,84 @@ const fn delegated<R: RefusableRequest>(
 /// One row per API, ordered by number: API, versions, required permission.
 #[rustfmt::skip]
 pub const TABLE: &[SupportedApi] = &[
-    read::<ProduceRequest>(ApiKey::Produce, 3..=13, Each),
-    delegated::<FetchRequest>(ApiKey::Fetch, 4..=18, ClusterAction, ApiHandler::Feed).with_flags(&[LogsDenials]),
-    read::<ListOffsetsRequest>(ApiKey::ListOffsets, 1..=10, Each),
-    refusable_read::<MetadataRequest>(ApiKey::Metadata, 0..=13, Each),
-    read::<OffsetCommitRequest>(ApiKey::OffsetCommit, 2..=9, Each),
-    read::<OffsetFetchRequest>(ApiKey::OffsetFetch, 1..=9, Each),
-    read::<FindCoordinatorRequest>(ApiKey::FindCoordinator, 0..=6, Each),
-    refusable_read::<JoinGroupRequest>(ApiKey::JoinGroup, 0..=9, Each),
-    refusable_read::<HeartbeatRequest>(ApiKey::Heartbeat, 0..=4, Each),
-    refusable_read::<LeaveGroupRequest>(ApiKey::LeaveGroup, 0..=5, Each),
-    refusable_read::<SyncGroupRequest>(ApiKey::SyncGroup, 0..=5, Each),
-    read::<DescribeGroupsRequest>(ApiKey::DescribeGroups, 0..=6, Each),
-    refusable_read::<ListGroupsRequest>(ApiKey::ListGroups, 0..=5, Nothing),
-    read::<SaslHandshakeRequest>(ApiKey::SaslHandshake, 0..=1, Nothing),
-    read::<ApiVersionsRequest>(ApiKey::ApiVersions, 0..=5, Nothing),
-    write::<CreateTopicsRequest>(ApiKey::CreateTopics, 2..=7, Each).with_flags(&[Forwarded, Throttled]),
-    write::<DeleteTopicsRequest>(ApiKey::DeleteTopics, 1..=6, Each).with_flags(&[Forwarded, Throttled]),
-    read::<DeleteRecordsRequest>(ApiKey::DeleteRecords, 0..=2, Each),
-    write::<InitProducerIdRequest>(ApiKey::InitProducerId, 0..=5, Each),
-    read::<OffsetForLeaderEpochRequest>(ApiKey::OffsetForLeaderEpoch, 2..=4, Each),
-    read::<AddPartitionsToTxnRequest>(ApiKey::AddPartitionsToTxn, 0..=5, Each),
-    refusable_read::<AddOffsetsToTxnRequest>(ApiKey::AddOffsetsToTxn, 0..=4, Each),
-    refusable_read::<EndTxnRequest>(ApiKey::EndTxn, 0..=5, Each),
-    cluster_read::<WriteTxnMarkersRequest>(ApiKey::WriteTxnMarkers, 1..=1, ClusterAction),
-    read::<TxnOffsetCommitRequest>(ApiKey::TxnOffsetCommit, 0..=5, Each),
-    cluster_read::<DescribeAclsRequest>(ApiKey::DescribeAcls, 1..=3, Describe),
-    write::<CreateAclsRequest>(ApiKey::CreateAcls, 1..=3, Cluster(Alter)).with_flags(&[Forwarded]),
-    write::<DeleteAclsRequest>(ApiKey::DeleteAcls, 1..=3, Cluster(Alter)).with_flags(&[Forwarded]),
-    read::<DescribeConfigsRequest>(ApiKey::DescribeConfigs, 1..=4, Each),
-    write::<AlterConfigsRequest>(ApiKey::AlterConfigs, 0..=2, Each).with_flags(&[Forwarded]),
-    cluster_read::<AlterReplicaLogDirsRequest>(ApiKey::AlterReplicaLogDirs, 1..=2, Alter),
-    cluster_read::<DescribeLogDirsRequest>(ApiKey::DescribeLogDirs, 1..=4, Describe),
-    read::<SaslAuthenticateRequest>(ApiKey::SaslAuthenticate, 0..=2, Nothing),
-    write::<CreatePartitionsRequest>(ApiKey::CreatePartitions, 0..=3, Each).with_flags(&[Forwarded, Throttled]),
-    write::<CreateDelegationTokenRequest>(ApiKey::CreateDelegationToken, 1..=3, Each).with_flags(&[Forwarded]),
-    write::<RenewDelegationTokenRequest>(ApiKey::RenewDelegationToken, 1..=2, Each).with_flags(&[Forwarded]),
-    write::<ExpireDelegationTokenRequest>(ApiKey::ExpireDelegationToken, 1..=2, Each).with_flags(&[Forwarded]),
-    refusable_read::<DescribeDelegationTokenRequest>(ApiKey::DescribeDelegationToken, 1..=3, Each),
-    read::<DeleteGroupsRequest>(ApiKey::DeleteGroups, 0..=2, Each),
-    write::<ElectLeadersRequest>(ApiKey::ElectLeaders, 0..=2, Cluster(Alter)).with_flags(&[Forwarded]),
-    write::<IncrementalAlterConfigsRequest>(ApiKey::IncrementalAlterConfigs, 0..=1, Each).with_flags(&[Forwarded]),
-    write::<AlterPartitionReassignmentsRequest>(ApiKey::AlterPartitionReassignments, 0..=1, Cluster(Alter)).with_flags(&[Forwarded]),
-    cluster_read::<ListPartitionReassignmentsRequest>(ApiKey::ListPartitionReassignments, 0..=0, Describe).with_flags(&[Forwarded]),
-    read::<OffsetDeleteRequest>(ApiKey::OffsetDelete, 0..=0, Each),
-    cluster_read::<DescribeClientQuotasRequest>(ApiKey::DescribeClientQuotas, 0..=1, DescribeConfigs),
-    write::<AlterClientQuotasRequest>(ApiKey::AlterClientQuotas, 0..=1, Cluster(AlterConfigs)).with_flags(&[Forwarded]),
-    cluster_read::<DescribeUserScramCredentialsRequest>(ApiKey::DescribeUserScramCredentials, 0..=0, Describe),
-    write::<AlterUserScramCredentialsRequest>(ApiKey::AlterUserScramCredentials, 0..=0, Cluster(Alter)).with_flags(&[Forwarded]),
-    delegated::<DescribeQuorumRequest>(ApiKey::DescribeQuorum, 0..=2, Describe, ApiHandler::Quorum).with_flags(&[Forwarded]),
-    write::<AlterPartitionRequest>(ApiKey::AlterPartition, 2..=3, Cluster(ClusterAction)).with_flags(&[SenderFindsLeader]),
-    write::<UpdateFeaturesRequest>(ApiKey::UpdateFeatures, 0..=2, Cluster(Alter)).with_flags(&[Forwarded]),
-    delegated::<EnvelopeRequest>(ApiKey::Envelope, 0..=0, ClusterAction, ApiHandler::Session).with_flags(&[LogsDenials]),
-    delegated::<FetchSnapshotRequest>(ApiKey::FetchSnapshot, 0..=1, ClusterAction, ApiHandler::Feed).with_flags(&[LogsDenials]),
-    refusable_read::<DescribeClusterRequest>(ApiKey::DescribeCluster, 0..=2, Each),
-    read::<DescribeProducersRequest>(ApiKey::DescribeProducers, 0..=0, Each),
-    write::<BrokerRegistrationRequest>(ApiKey::BrokerRegistration, 0..=4, Cluster(ClusterAction)).with_flags(&[SenderFindsLeader, ActiveLeaderOnly]),
-    write::<BrokerHeartbeatRequest>(ApiKey::BrokerHeartbeat, 0..=2, Cluster(ClusterAction)).with_flags(&[SenderFindsLeader, ActiveLeaderOnly]),
-    write::<UnregisterBrokerRequest>(ApiKey::UnregisterBroker, 0..=0, Cluster(Alter)).with_flags(&[Forwarded]),
-    read::<DescribeTransactionsRequest>(ApiKey::DescribeTransactions, 0..=0, Each),
-    refusable_read::<ListTransactionsRequest>(ApiKey::ListTransactions, 0..=2, Nothing),
-    write::<AllocateProducerIdsRequest>(ApiKey::AllocateProducerIds, 0..=0, Cluster(ClusterAction)).with_flags(&[Forwarded, SenderFindsLeader]),
-    refusable_read::<ConsumerGroupHeartbeatRequest>(ApiKey::ConsumerGroupHeartbeat, 0..=1, Each),
-    read::<ConsumerGroupDescribeRequest>(ApiKey::ConsumerGroupDescribe, 0..=1, Each),
-    write::<ControllerRegistrationRequest>(ApiKey::ControllerRegistration, 0..=0, Cluster(ClusterAction)).with_flags(&[SenderFindsLeader]),
-    refusable_read::<GetTelemetrySubscriptionsRequest>(ApiKey::GetTelemetrySubscriptions, 0..=0, Nothing),
-    refusable_read::<PushTelemetryRequest>(ApiKey::PushTelemetry, 0..=0, Nothing),
-    write::<AssignReplicasToDirsRequest>(ApiKey::AssignReplicasToDirs, 0..=0, Cluster(ClusterAction)).with_flags(&[SenderFindsLeader]),
-    cluster_read::<ListConfigResourcesRequest>(ApiKey::ListConfigResources, 0..=1, DescribeConfigs),
-    read::<DescribeTopicPartitionsRequest>(ApiKey::DescribeTopicPartitions, 0..=0, Each),
-    refusable_read::<ShareGroupHeartbeatRequest>(ApiKey::ShareGroupHeartbeat, 1..=1, Each),
-    read::<ShareGroupDescribeRequest>(ApiKey::ShareGroupDescribe, 1..=1, Each),
-    delegated::<AddRaftVoterRequest>(ApiKey::AddRaftVoter, 0..=1, Alter, ApiHandler::Quorum).with_flags(&[Forwarded]),
-    delegated::<RemoveRaftVoterRequest>(ApiKey::RemoveRaftVoter, 0..=0, Alter, ApiHandler::Quorum).with_flags(&[Forwarded]),
-    delegated::<UpdateRaftVoterRequest>(ApiKey::UpdateRaftVoter, 0..=0, ClusterAction, ApiHandler::Quorum),
-    read::<DescribeShareGroupOffsetsRequest>(ApiKey::DescribeShareGroupOffsets, 0..=0, Each),
-    read::<AlterShareGroupOffsetsRequest>(ApiKey::AlterShareGroupOffsets, 0..=0, Each),
-    read::<DeleteShareGroupOffsetsRequest>(ApiKey::DeleteShareGroupOffsets, 0..=0, Each),
-    write::<UnregisterControllerRequest>(ApiKey::UnregisterController, 0..=0, Cluster(Alter)).with_flags(&[Forwarded]),
+    read_row::<ProduceRequest>(ApiKey::Produce, 3..=13, Each),
+    delegated_row::<FetchRequest>(ApiKey::Fetch, 4..=18, ClusterAction, ApiHandler::Feed).with_flags(&[LogsDenials]),
+    read_row::<ListOffsetsRequest>(ApiKey::ListOffsets, 1..=10, Each),
+    refusable_read_row::<MetadataRequest>(ApiKey::Metadata, 0..=13, Each),
+    read_row::<OffsetCommitRequest>(ApiKey::OffsetCommit, 2..=9, Each),
+    read_row::<OffsetFetchRequest>(ApiKey::OffsetFetch, 1..=9, Each),
+    read_row::<FindCoordinatorRequest>(ApiKey::FindCoordinator, 0..=6, Each),
+    refusable_read_row::<JoinGroupRequest>(ApiKey::JoinGroup, 0..=9, Each),
+    refusable_read_row::<HeartbeatRequest>(ApiKey::Heartbeat, 0..=4, Each),
+    refusable_read_row::<LeaveGroupRequest>(ApiKey::LeaveGroup, 0..=5, Each),
+    refusable_read_row::<SyncGroupRequest>(ApiKey::SyncGroup, 0..=5, Each),
+    read_row::<DescribeGroupsRequest>(ApiKey::DescribeGroups, 0..=6, Each),
+    refusable_read_row::<ListGroupsRequest>(ApiKey::ListGroups, 0..=5, Nothing),
+    read_row::<SaslHandshakeRequest>(ApiKey::SaslHandshake, 0..=1, Nothing),
+    read_row::<ApiVersionsRequest>(ApiKey::ApiVersions, 0..=5, Nothing),
+    write_row::<CreateTopicsRequest>(ApiKey::CreateTopics, 2..=7, Each).with_flags(&[Forwarded, Throttled]),
+    write_row::<DeleteTopicsRequest>(ApiKey::DeleteTopics, 1..=6, Each).with_flags(&[Forwarded, Throttled]),
+    read_row::<DeleteRecordsRequest>(ApiKey::DeleteRecords, 0..=2, Each),
+    write_row::<InitProducerIdRequest>(ApiKey::InitProducerId, 0..=5, Each),
+    read_row::<OffsetForLeaderEpochRequest>(ApiKey::OffsetForLeaderEpoch, 2..=4, Each),
+    read_row::<AddPartitionsToTxnRequest>(ApiKey::AddPartitionsToTxn, 0..=5, Each),
+    refusable_read_row::<AddOffsetsToTxnRequest>(ApiKey::AddOffsetsToTxn, 0..=4, Each),
+    refusable_read_row::<EndTxnRequest>(ApiKey::EndTxn, 0..=5, Each),
+    cluster_read_row::<WriteTxnMarkersRequest>(ApiKey::WriteTxnMarkers, 1..=1, ClusterAction),
+    read_row::<TxnOffsetCommitRequest>(ApiKey::TxnOffsetCommit, 0..=5, Each),
+    cluster_read_row::<DescribeAclsRequest>(ApiKey::DescribeAcls, 1..=3, Describe),
+    write_row::<CreateAclsRequest>(ApiKey::CreateAcls, 1..=3, Cluster(Alter)).with_flags(&[Forwarded]),
+    write_row::<DeleteAclsRequest>(ApiKey::DeleteAcls, 1..=3, Cluster(Alter)).with_flags(&[Forwarded]),
+    read_row::<DescribeConfigsRequest>(ApiKey::DescribeConfigs, 1..=4, Each),
+    write_row::<AlterConfigsRequest>(ApiKey::AlterConfigs, 0..=2, Each).with_flags(&[Forwarded]),
+    cluster_read_row::<AlterReplicaLogDirsRequest>(ApiKey::AlterReplicaLogDirs, 1..=2, Alter),
+    cluster_read_row::<DescribeLogDirsRequest>(ApiKey::DescribeLogDirs, 1..=4, Describe),
+    read_row::<SaslAuthenticateRequest>(ApiKey::SaslAuthenticate, 0..=2, Nothing),
+    write_row::<CreatePartitionsRequest>(ApiKey::CreatePartitions, 0..=3, Each).with_flags(&[Forwarded, Throttled]),
+    write_row::<CreateDelegationTokenRequest>(ApiKey::CreateDelegationToken, 1..=3, Each).with_flags(&[Forwarded]),
+    write_row::<RenewDelegationTokenRequest>(ApiKey::RenewDelegationToken, 1..=2, Each).with_flags(&[Forwarded]),
+    write_row::<ExpireDelegationTokenRequest>(ApiKey::ExpireDelegationToken, 1..=2, Each).with_flags(&[Forwarded]),
+    refusable_read_row::<DescribeDelegationTokenRequest>(ApiKey::DescribeDelegationToken, 1..=3, Each),
+    read_row::<DeleteGroupsRequest>(ApiKey::DeleteGroups, 0..=2, Each),
+    write_row::<ElectLeadersRequest>(ApiKey::ElectLeaders, 0..=2, Cluster(Alter)).with_flags(&[Forwarded]),
+    write_row::<IncrementalAlterConfigsRequest>(ApiKey::IncrementalAlterConfigs, 0..=1, Each).with_flags(&[Forwarded]),
+    write_row::<AlterPartitionReassignmentsRequest>(ApiKey::AlterPartitionReassignments, 0..=1, Cluster(Alter)).with_flags(&[Forwarded]),
+    cluster_read_row::<ListPartitionReassignmentsRequest>(ApiKey::ListPartitionReassignments, 0..=0, Describe).with_flags(&[Forwarded]),
+    read_row::<OffsetDeleteRequest>(ApiKey::OffsetDelete, 0..=0, Each),
+    cluster_read_row::<DescribeClientQuotasRequest>(ApiKey::DescribeClientQuotas, 0..=1, DescribeConfigs),
+    write_row::<AlterClientQuotasRequest>(ApiKey::AlterClientQuotas, 0..=1, Cluster(AlterConfigs)).with_flags(&[Forwarded]),
+    cluster_read_row::<DescribeUserScramCredentialsRequest>(ApiKey::DescribeUserScramCredentials, 0..=0, Describe),
+    write_row::<AlterUserScramCredentialsRequest>(ApiKey::AlterUserScramCredentials, 0..=0, Cluster(Alter)).with_flags(&[Forwarded]),
+    delegated_row::<DescribeQuorumRequest>(ApiKey::DescribeQuorum, 0..=2, Describe, ApiHandler::Quorum).with_flags(&[Forwarded]),
+    write_row::<AlterPartitionRequest>(ApiKey::AlterPartition, 2..=3, Cluster(ClusterAction)).with_flags(&[SenderFindsLeader]),
+    write_row::<UpdateFeaturesRequest>(ApiKey::UpdateFeatures, 0..=2, Cluster(Alter)).with_flags(&[Forwarded]),
+    delegated_row::<EnvelopeRequest>(ApiKey::Envelope, 0..=0, ClusterAction, ApiHandler::Session).with_flags(&[LogsDenials]),
+    delegated_row::<FetchSnapshotRequest>(ApiKey::FetchSnapshot, 0..=1, ClusterAction, ApiHandler::Feed).with_flags(&[LogsDenials]),
+    refusable_read_row::<DescribeClusterRequest>(ApiKey::DescribeCluster, 0..=2, Each),
+    read_row::<DescribeProducersRequest>(ApiKey::DescribeProducers, 0..=0, Each),
+    write_row::<BrokerRegistrationRequest>(ApiKey::BrokerRegistration, 0..=4, Cluster(ClusterAction)).with_flags(&[SenderFindsLeader, ActiveLeaderOnly]),
+    write_row::<BrokerHeartbeatRequest>(ApiKey::BrokerHeartbeat, 0..=2, Cluster(ClusterAction)).with_flags(&[SenderFindsLeader, ActiveLeaderOnly]),
+    write_row::<UnregisterBrokerRequest>(ApiKey::UnregisterBroker, 0..=0, Cluster(Alter)).with_flags(&[Forwarded]),
+    read_row::<DescribeTransactionsRequest>(ApiKey::DescribeTransactions, 0..=0, Each),
+    refusable_read_row::<ListTransactionsRequest>(ApiKey::ListTransactions, 0..=2, Nothing),
+    write_row::<AllocateProducerIdsRequest>(ApiKey::AllocateProducerIds, 0..=0, Cluster(ClusterAction)).with_flags(&[Forwarded, SenderFindsLeader]),
+    refusable_read_row::<ConsumerGroupHeartbeatRequest>(ApiKey::ConsumerGroupHeartbeat, 0..=1, Each),
+    read_row::<ConsumerGroupDescribeRequest>(ApiKey::ConsumerGroupDescribe, 0..=1, Each),
+    write_row::<ControllerRegistrationRequest>(ApiKey::ControllerRegistration, 0..=0, Cluster(ClusterAction)).with_flags(&[SenderFindsLeader]),
+    refusable_read_row::<GetTelemetrySubscriptionsRequest>(ApiKey::GetTelemetrySubscriptions, 0..=0, Nothing),
+    refusable_read_row::<PushTelemetryRequest>(ApiKey::PushTelemetry, 0..=0, Nothing),
+    write_row::<AssignReplicasToDirsRequest>(ApiKey::AssignReplicasToDirs, 0..=0, Cluster(ClusterAction)).with_flags(&[SenderFindsLeader]),
+    cluster_read_row::<ListConfigResourcesRequest>(ApiKey::ListConfigResources, 0..=1, DescribeConfigs),
+    read_row::<DescribeTopicPartitionsRequest>(ApiKey::DescribeTopicPartitions, 0..=0, Each),
+    refusable_read_row::<ShareGroupHeartbeatRequest>(ApiKey::ShareGroupHeartbeat, 1..=1, Each),
+    read_row::<ShareGroupDescribeRequest>(ApiKey::ShareGroupDescribe, 1..=1, Each),
+    delegated_row::<AddRaftVoterRequest>(ApiKey::AddRaftVoter, 0..=1, Alter, ApiHandler::Quorum).with_flags(&[Forwarded]),
+    delegated_row::<RemoveRaftVoterRequest>(ApiKey::RemoveRaftVoter, 0..=0, Alter, ApiHandler::Quorum).with_flags(&[Forwarded]),
+    delegated_row::<UpdateRaftVoterRequest>(ApiKey::UpdateRaftVoter, 0..=0, ClusterAction, ApiHandler::Quorum),
+    read_row::<DescribeShareGroupOffsetsRequest>(ApiKey::DescribeShareGroupOffsets, 0..=0, Each),
+    read_row::<AlterShareGroupOffsetsRequest>(ApiKey::AlterShareGroupOffsets, 0..=0, Each),
+    read_row::<DeleteShareGroupOffsetsRequest>(ApiKey::DeleteShareGroupOffsets, 0..=0, Each),
+    write_row::<UnregisterControllerRequest>(ApiKey::UnregisterController, 0..=0, Cluster(Alter)).with_flags(&[Forwarded]),
 ];
 
 /// The row of this API, whatever the version; `None` if the API is not supported.

@@ -24,15 +24,15 @@ pub(crate) fn read_with_auto_creation<R: ReadRequest>(
     request: &R,
     version: i16,
 ) -> R::Response {
-    let missing = request.topics_to_create(&fixture.ctx(version).view);
-    if !missing.is_empty() {
-        let (request, version) = auto_topic_creation::auto_creation_request(missing);
-        let result = request.decide(&fixture.ctx(version));
+    let missing_topics = request.topics_to_create(&fixture.decision_context(version).view);
+    if !missing_topics.is_empty() {
+        let (request, version) = auto_topic_creation::auto_creation_request(missing_topics);
+        let result = request.decide(&fixture.decision_context(version));
         if let Ok(decision) = result {
-            fixture.apply(decision);
+            fixture.apply_decision(decision);
         }
     }
-    let response = request.answer(&fixture.ctx(version).view);
+    let response = request.answer(&fixture.decision_context(version).view);
     let mut bytes = bytes::BytesMut::new();
     response.encode(&mut bytes, version).expect("the answer can be said in this version");
     R::Response::decode(&mut bytes.freeze(), version).expect("and read by a client")
@@ -63,7 +63,7 @@ impl ReadFixture {
     pub(crate) fn from_records(records: Vec<Record>) -> Self {
         let mut fixture = Self::default();
         fixture.set_leader(3000, "127.0.0.1");
-        fixture.write(records);
+        fixture.apply_records(records);
         fixture
     }
 
@@ -85,20 +85,20 @@ impl ReadFixture {
         };
     }
 
-    pub(crate) fn write(&mut self, records: Vec<Record>) {
+    pub(crate) fn apply_records(&mut self, records: Vec<Record>) {
         let base = self.image.end_offset();
         self.image.apply_records(base, 1, 1000 + base, &records, &[]).expect("the records fit");
     }
 
     /// The context of a read in this version.
-    pub(crate) fn view(&self, version: i16) -> ReadContext<'_> {
+    pub(crate) fn read_context(&self, version: i16) -> ReadContext<'_> {
         let Self { image, quorum, caller, settings } = self;
         ReadContext { image, quorum, caller, settings, version, random: || RandomSource::seeded(1) }
     }
 
     /// The response as a client of this version decodes it.
     pub(crate) fn respond<R: ReadRequest>(&self, request: &R, version: i16) -> R::Response {
-        let response = request.answer(&self.view(version));
+        let response = request.answer(&self.read_context(version));
         let mut bytes = bytes::BytesMut::new();
         response.encode(&mut bytes, version).expect("the answer can be said in this version");
         R::Response::decode(&mut bytes.freeze(), version).expect("and read by a client")
@@ -106,17 +106,17 @@ impl ReadFixture {
 }
 
 /// The response for an empty image.
-pub(crate) fn respond<R: ReadRequest>(request: &R, version: i16) -> R::Response {
+pub(crate) fn respond_with_empty_image<R: ReadRequest>(request: &R, version: i16) -> R::Response {
     ReadFixture::default().respond(request, version)
 }
 
 /// An unfenced broker with one PLAINTEXT endpoint `host<id>:9092` and one directory.
-pub(crate) fn broker(id: i32) -> Record {
-    RegisterBrokerRecord { fenced: false, ..registration(id, &[("PLAINTEXT", 0)]) }.into()
+pub(crate) fn broker_record(id: i32) -> Record {
+    RegisterBrokerRecord { fenced: false, ..registration_record(id, &[("PLAINTEXT", 0)]) }.into()
 }
 
 /// A fenced broker with endpoints of these names and security protocols at ports from 9092 on.
-pub(crate) fn registration(id: i32, end_points: &[(&str, i16)]) -> RegisterBrokerRecord {
+pub(crate) fn registration_record(id: i32, end_points: &[(&str, i16)]) -> RegisterBrokerRecord {
     let end_point = |(port, (name, security_protocol)): (u16, &(&str, i16))| BrokerEndpoint {
         name: (*name).to_owned(),
         host: format!("host{id}"),
@@ -130,17 +130,17 @@ pub(crate) fn registration(id: i32, end_points: &[(&str, i16)]) -> RegisterBroke
         end_points: (9092..).zip(end_points).map(end_point).collect(),
         rack: Some(format!("r{id}")),
         fenced: true,
-        log_dirs: vec![directory(id)],
+        log_dirs: vec![broker_directory(id)],
         ..RegisterBrokerRecord::default()
     }
 }
 
-/// The only directory of each [`broker`].
-pub(crate) fn directory(id: i32) -> Uuid {
+/// The only directory of each [`broker_record`].
+pub(crate) fn broker_directory(id: i32) -> Uuid {
     Uuid::from_u128(2000 + id as u128)
 }
 
-pub(crate) fn fence(id: i32) -> Record {
+pub(crate) fn fence_record(id: i32) -> Record {
     BrokerRegistrationChangeRecord {
         broker_id: BrokerId(id),
         broker_epoch: i64::from(id),
@@ -151,12 +151,12 @@ pub(crate) fn fence(id: i32) -> Record {
 }
 
 /// A topic whose id is `id`.
-pub(crate) fn topic(name: &str, id: u128) -> Record {
+pub(crate) fn topic_record(name: &str, id: u128) -> Record {
     TopicRecord { name: name.to_owned(), topic_id: Uuid::from_u128(id) }.into()
 }
 
 /// A partition on these brokers, all in the ISR; the first one leads.
-pub(crate) fn partition(topic: u128, index: i32, replicas: &[i32]) -> Record {
+pub(crate) fn partition_record(topic: u128, index: i32, replicas: &[i32]) -> Record {
     let replicas: Vec<_> = replicas.iter().copied().map(BrokerId).collect();
     PartitionRecord {
         partition_id: index,
@@ -164,7 +164,7 @@ pub(crate) fn partition(topic: u128, index: i32, replicas: &[i32]) -> Record {
         isr: replicas.clone(),
         leader: replicas[0],
         leader_epoch: 7,
-        directories: replicas.iter().map(|id| directory(id.0)).collect(),
+        directories: replicas.iter().map(|id| broker_directory(id.0)).collect(),
         replicas,
         ..PartitionRecord::default()
     }
@@ -178,13 +178,17 @@ impl TestCluster {
         request: &R,
         version: i16,
     ) -> Result<Decision<R::Response>, Refusal> {
-        request.decide(&self.ctx(version))
+        request.decide(&self.decision_context(version))
     }
 
     /// Sends a request and returns the response as a client of this version decodes it.
-    pub(crate) fn send<R: WriteRequest>(&mut self, request: &R, version: i16) -> R::Response {
+    pub(crate) fn send_request<R: WriteRequest>(
+        &mut self,
+        request: &R,
+        version: i16,
+    ) -> R::Response {
         let response = match self.decide(request, version) {
-            Ok(decision) => self.apply(decision),
+            Ok(decision) => self.apply_decision(decision),
             Err(refusal) => request.refuse(&refusal),
         };
         let codec_version = version.min(R::Response::VERSIONS.max);
@@ -195,7 +199,7 @@ impl TestCluster {
 }
 
 /// An entry that allows a principal to read the topics with this name or, with pattern type 4, this prefix.
-pub(crate) fn acl(
+pub(crate) fn acl_record(
     id: u128,
     pattern_type: i8,
     topic: &str,

@@ -46,13 +46,14 @@ mod tests {
 
     #[test]
     fn running_broker_can_be_unregistered_once() {
-        let mut fixture = TestCluster::new().brokers(2).topic("a", &[&[1, 2]]).clear_records();
+        let mut fixture =
+            TestCluster::new().with_brokers(2).with_topic("a", &[&[1, 2]]).clear_records();
         let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(1));
-        assert_eq!(fixture.send(&request, 0).error_code, 0);
+        assert_eq!(fixture.send_request(&request, 0).error_code, 0);
         assert_eq!(fixture.take_records(), ["a-0 isr=[2] leader=2", "unregister 1"]);
         assert!(!fixture.soft_state.is_tracked(BrokerId(1)));
 
-        let response = fixture.send(&request, 0);
+        let response = fixture.send_request(&request, 0);
         assert_eq!(response.error_code, 102);
         let text = response.error_message.expect("it says why");
         assert_eq!(&*text, "Broker ID 1 is not currently registered");

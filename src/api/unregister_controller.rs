@@ -54,8 +54,8 @@ impl Encodable for UnregisterControllerRequest {
 
 impl Decodable for UnregisterControllerRequest {
     fn decode<B: ByteBuf>(buf: &mut B, version: i16) -> anyhow::Result<Self> {
-        let decoded = UnregisterBrokerRequest::decode(buf, version)?;
-        Ok(Self { controller_id: decoded.broker_id })
+        let broker_request = UnregisterBrokerRequest::decode(buf, version)?;
+        Ok(Self { controller_id: broker_request.broker_id })
     }
 }
 
@@ -110,7 +110,7 @@ mod tests {
     fn controller_is_unregistered_once() {
         let check = |fixture: &mut TestCluster, id: i32, code: i16, expected_message: &str| {
             let request = UnregisterControllerRequest { controller_id: BrokerId(id) };
-            let response = fixture.send(&request, 0);
+            let response = fixture.send_request(&request, 0);
             let text = response.error_message.unwrap_or_default();
             assert!(
                 response.error_code == code && text.contains(expected_message),
@@ -121,7 +121,10 @@ mod tests {
         for level in [32, 33] {
             let mut fixture = TestCluster::at_version(level);
             for controller_id in [3000, 3001].map(BrokerId) {
-                fixture.write([RegisterControllerRecord { controller_id, ..Default::default() }]);
+                fixture.write_records([RegisterControllerRecord {
+                    controller_id,
+                    ..Default::default()
+                }]);
             }
             check(&mut fixture, 3000, 42, "Controller cannot unregister itself");
             if level == 32 {

@@ -36,12 +36,12 @@ impl WriteRequest for UpdateFeaturesRequest {
             records.extend(elr_safety_records(ctx));
         }
         for update in updates.values() {
-            let changed = feature_record(ctx, update, &levels).map_err(|Refusal { code, text }| {
+            let change_record = feature_record(ctx, update, &levels).map_err(|Refusal { code, text }| {
                 let prefix =
                     "The update failed for all features since the following feature had an error";
                 Refusal::new(code, format!("{prefix}: {text}"))
             });
-            records.extend(changed?);
+            records.extend(change_record?);
         }
         if self.validate_only {
             records.clear();
@@ -65,8 +65,10 @@ fn proposed_levels<'a>(
     image: &'a Image,
     updates: impl Iterator<Item = &'a FeatureUpdateKey>,
 ) -> BTreeMap<&'a str, i16> {
-    let current = image.features().iter().map(|(name, level, _)| (name, level));
-    current.chain(updates.map(|update| (&*update.feature, update.max_version_level))).collect()
+    let current_levels = image.features().iter().map(|(name, level, _)| (name, level));
+    current_levels
+        .chain(updates.map(|update| (&*update.feature, update.max_version_level)))
+        .collect()
 }
 
 /// Kafka's response for a successful update.
@@ -88,39 +90,41 @@ fn feature_record(
 ) -> Result<Option<Record>, Refusal> {
     let name = &*update.feature;
     let level = update.max_version_level;
-    let invalid = |reason: String| {
+    let invalid_update_error = |reason: String| {
         invalid_update_version(format!(
             "Invalid update version {level} for feature {name}. {reason}"
         ))
     };
     let kind = UpdateKind::from_code(update.upgrade_type).ok_or_else(|| {
-        invalid("The controller does not support the given upgrade type.".to_owned())
+        invalid_update_error("The controller does not support the given upgrade type.".to_owned())
     })?;
     if level < 0 {
-        return Err(invalid("A feature version cannot be less than 0.".to_owned()));
+        return Err(invalid_update_error("A feature version cannot be less than 0.".to_owned()));
     }
-    check_all_nodes_support(ctx, name, level).map_err(invalid)?;
-    let current = ctx.image.features().level(name);
-    if level < current && kind == UpdateKind::Upgrade {
-        return Err(invalid(
+    check_all_nodes_support(ctx, name, level).map_err(invalid_update_error)?;
+    let current_level = ctx.image.features().level(name);
+    if level < current_level && kind == UpdateKind::Upgrade {
+        return Err(invalid_update_error(
             "Can't downgrade the version of this feature without setting the upgrade type to \
              either safe or unsafe downgrade."
                 .to_owned(),
         ));
     }
-    if level > current && kind != UpdateKind::Upgrade {
-        return Err(invalid("Can't downgrade to a newer version.".to_owned()));
+    if level > current_level && kind != UpdateKind::Upgrade {
+        return Err(invalid_update_error("Can't downgrade to a newer version.".to_owned()));
     }
     match name {
-        METADATA_VERSION => check_metadata_downgrade(current, level, kind)?,
-        KRAFT_VERSION if level < current => {
-            return Err(invalid("Can't downgrade the version of this feature.".to_owned()));
+        METADATA_VERSION => check_metadata_downgrade(current_level, level, kind)?,
+        KRAFT_VERSION if level < current_level => {
+            return Err(invalid_update_error(
+                "Can't downgrade the version of this feature.".to_owned(),
+            ));
         }
         // The voters are in the log from the first election on, so there is nothing to upgrade.
         KRAFT_VERSION => {
             return Ok((kind == UpdateKind::Upgrade).then(|| NoOpRecord {}.into()));
         }
-        _ => check_dependencies(name, level, levels).map_err(invalid)?,
+        _ => check_dependencies(name, level, levels).map_err(invalid_update_error)?,
     }
     let record = FeatureLevelRecord { name: name.to_owned(), feature_level: level };
     Ok(Some(record.into()))
@@ -170,9 +174,9 @@ fn check_all_nodes_support(
             check_support(node_name, controller.supports(name), level)?;
         }
     }
-    let mut others = ctx.quorum.voters.iter().map(|voter| voter.id).filter(|id| *id != node);
-    let unregistered = others.find(|id| ctx.image.controller(*id).is_none());
-    match unregistered {
+    let mut other_voters = ctx.quorum.voters.iter().map(|voter| voter.id).filter(|id| *id != node);
+    let unregistered_voter = other_voters.find(|id| ctx.image.controller(*id).is_none());
+    match unregistered_voter {
         Some(BrokerId(id)) if can_register || !is_known_to_every_release(name, level) => {
             Err(format!("controller {id} has not registered, and may not support this feature"))
         }
@@ -202,20 +206,28 @@ fn check_support(
     range: Option<(i16, i16)>,
     level: i16,
 ) -> Result<(), String> {
-    let (min, max) = range.unwrap_or_default();
-    if RangeInclusive::new(min, max).contains(&level) {
+    let (min_level, max_level) = range.unwrap_or_default();
+    if RangeInclusive::new(min_level, max_level).contains(&level) {
         return Ok(());
     }
-    Err(match (min, max) {
+    Err(match (min_level, max_level) {
         (_, 0) => format!("{node_name} does not support this feature."),
-        (min, max) if min == max => format!("{node_name} only supports versions {min}"),
-        (min, max) => format!("{node_name} only supports versions {min}-{max}"),
+        (min_level, max_level) if min_level == max_level => {
+            format!("{node_name} only supports versions {min_level}")
+        }
+        (min_level, max_level) => {
+            format!("{node_name} only supports versions {min_level}-{max_level}")
+        }
     })
 }
 
 /// metadata.version must not be lowered across a change of the record format, whatever the upgrade type.
-fn check_metadata_downgrade(current: i16, level: i16, kind: UpdateKind) -> Result<(), Refusal> {
-    if level >= current || features::downgrade_keeps_records(current, level) {
+fn check_metadata_downgrade(
+    current_level: i16,
+    level: i16,
+    kind: UpdateKind,
+) -> Result<(), Refusal> {
+    if level >= current_level || features::downgrade_keeps_records(current_level, level) {
         return Ok(());
     }
     let reason = match kind {
@@ -228,7 +240,7 @@ fn check_metadata_downgrade(current: i16, level: i16, kind: UpdateKind) -> Resul
         }
     };
     Err(invalid_update_version(format!(
-        "Unsupported metadata.version downgrade from {current} to {level}. {reason}"
+        "Unsupported metadata.version downgrade from {current_level} to {level}. {reason}"
     )))
 }
 
@@ -237,11 +249,11 @@ fn check_dependencies(name: &str, level: i16, levels: &BTreeMap<&str, i16>) -> R
     let Some(feature) = features::find(name) else {
         return Err(format!("Feature {name} not found."));
     };
-    let needed = feature.metadata_version_for(level);
+    let required_level = feature.metadata_version_for(level);
     let proposed_version = levels.get(METADATA_VERSION).copied().unwrap_or_default();
-    match needed {
-        Some(needed) if proposed_version < needed => Err(format!(
-            "{name} could not be set to {level} because it depends on {METADATA_VERSION} level {needed}"
+    match required_level {
+        Some(required_level) if proposed_version < required_level => Err(format!(
+            "{name} could not be set to {level} because it depends on {METADATA_VERSION} level {required_level}"
         )),
         _ => Ok(()),
     }
@@ -250,9 +262,9 @@ fn check_dependencies(name: &str, level: i16, levels: &BTreeMap<&str, i16>) -> R
 /// Records for enabling eligible leader replicas: they set `min.insync.replicas` for the cluster, and remove
 /// it from all brokers (`ConfigurationControlManager.maybeGenerateElrSafetyRecords`, 4.3.1).
 fn elr_safety_records(ctx: &DecisionContext<'_>) -> Vec<Record> {
-    let min_isr_of =
+    let configured_min_isr =
         |resource: &ConfigResource| ctx.image.config_value(resource, MIN_INSYNC_REPLICAS);
-    let set = |name: &str, value| {
+    let min_isr_record = |name: &str, value| {
         ConfigRecord {
             resource_type: ConfigKind::Broker as i8,
             resource_name: name.to_owned(),
@@ -263,15 +275,17 @@ fn elr_safety_records(ctx: &DecisionContext<'_>) -> Vec<Record> {
     };
     let cluster = ConfigResource::cluster();
     let mut records = Vec::new();
-    if min_isr_of(&cluster).is_none() {
+    if configured_min_isr(&cluster).is_none() {
         let value = ctx.settings.min_insync_replicas.to_string();
-        records.push(set("", Some(value)));
+        records.push(min_isr_record("", Some(value)));
     }
     let brokers = ctx.image.configs().map(|(resource, _)| resource);
     let brokers =
         brokers.filter(|resource| resource.kind == ConfigKind::Broker && **resource != cluster);
     records.extend(
-        brokers.filter(|broker| min_isr_of(broker).is_some()).map(|broker| set(&broker.name, None)),
+        brokers
+            .filter(|broker| configured_min_isr(broker).is_some())
+            .map(|broker| min_isr_record(&broker.name, None)),
     );
     records
 }
@@ -289,7 +303,7 @@ mod tests {
     const SAFE_DOWNGRADE: i8 = 2;
     const UNSAFE_DOWNGRADE: i8 = 3;
 
-    fn request(updates: &[(&'static str, i16, i8)]) -> UpdateFeaturesRequest {
+    fn update_request(updates: &[(&'static str, i16, i8)]) -> UpdateFeaturesRequest {
         let update = |(feature, level, kind): &(&'static str, i16, i8)| {
             FeatureUpdateKey::default()
                 .with_feature((*feature).into())
@@ -302,8 +316,12 @@ mod tests {
     /// The written records, as `feature=level` and `resource:key=value`; for an error, the end of its
     /// message.
     #[track_caller]
-    fn check(fixture: &mut TestCluster, updates: &[(&'static str, i16, i8)], expected: &[&str]) {
-        let result = fixture.decide(&request(updates), 2);
+    fn assert_update(
+        fixture: &mut TestCluster,
+        updates: &[(&'static str, i16, i8)],
+        expected: &[&str],
+    ) {
+        let result = fixture.decide(&update_request(updates), 2);
         let actual: Vec<String> = match &result {
             Ok(decision) => decision.records.iter().map(record_text).collect(),
             Err(refusal) => {
@@ -315,7 +333,7 @@ mod tests {
             }
         };
         assert_eq!(actual, expected);
-        let dry_run = request(updates).with_validate_only(true);
+        let dry_run = update_request(updates).with_validate_only(true);
         let dry_run = fixture.decide(&dry_run, 2).map(|decision| decision.records.len());
         assert_eq!(
             dry_run.ok(),
@@ -323,7 +341,7 @@ mod tests {
             "the same verdict, and no records"
         );
         if let Ok(decision) = result {
-            fixture.apply(decision);
+            fixture.apply_decision(decision);
         }
     }
 
@@ -339,13 +357,13 @@ mod tests {
 
     #[test]
     fn feature_levels_are_upgraded_and_downgraded() {
-        let mut fixture = TestCluster::new().brokers(1);
-        check(&mut fixture, &[("group.version", 0, SAFE_DOWNGRADE)], &["group.version=0"]);
+        let mut fixture = TestCluster::new().with_brokers(1);
+        assert_update(&mut fixture, &[("group.version", 0, SAFE_DOWNGRADE)], &["group.version=0"]);
         assert_eq!(fixture.image.features().level("group.version"), 0);
-        check(&mut fixture, &[("group.version", 1, UPGRADE)], &["group.version=1"]);
+        assert_update(&mut fixture, &[("group.version", 1, UPGRADE)], &["group.version=1"]);
         // The same level is written again, and the last entry for a feature counts.
-        check(&mut fixture, &[("group.version", 1, SAFE_DOWNGRADE)], &["group.version=1"]);
-        check(
+        assert_update(&mut fixture, &[("group.version", 1, SAFE_DOWNGRADE)], &["group.version=1"]);
+        assert_update(
             &mut fixture,
             &[
                 ("share.version", 9, UPGRADE),
@@ -356,9 +374,9 @@ mod tests {
         );
         let expected = "Invalid update version 0 for feature group.version. Can't downgrade the version of \
                   this feature without setting the upgrade type to either safe or unsafe downgrade.";
-        check(&mut fixture, &[("group.version", 0, UPGRADE)], &[expected]);
+        assert_update(&mut fixture, &[("group.version", 0, UPGRADE)], &[expected]);
         let expected = "Invalid update version 1 for feature share.version. Can't downgrade to a newer version.";
-        check(
+        assert_update(
             &mut fixture,
             &[("share.version", 1, SAFE_DOWNGRADE), ("group.version", 0, SAFE_DOWNGRADE)],
             &[expected],
@@ -368,7 +386,7 @@ mod tests {
 
     #[test]
     fn invalid_updates_are_rejected() {
-        let mut fixture = TestCluster::new().brokers(1);
+        let mut fixture = TestCluster::new().with_brokers(1);
         for (feature, level, kind, reason) in [
             ("group.version", 1, 9, "The controller does not support the given upgrade type."),
             ("group.version", -1, SAFE_DOWNGRADE, "A feature version cannot be less than 0."),
@@ -379,62 +397,63 @@ mod tests {
             ("kraft.version", 0, SAFE_DOWNGRADE, "Can't downgrade the version of this feature."),
         ] {
             let reason = format!("Invalid update version {level} for feature {feature}. {reason}");
-            check(&mut fixture, &[(feature, level, kind)], &[&reason]);
+            assert_update(&mut fixture, &[(feature, level, kind)], &[&reason]);
         }
     }
 
     #[test]
     fn lossy_metadata_downgrade_is_rejected() {
         let downgrade = [("metadata.version", 24, SAFE_DOWNGRADE)];
-        let mut fixture = TestCluster::at_version(26).brokers(1);
-        check(&mut fixture, &downgrade, &["metadata.version=24"]);
-        check(&mut fixture, &[("metadata.version", 30, UPGRADE)], &["metadata.version=30"]);
+        let mut fixture = TestCluster::at_version(26).with_brokers(1);
+        assert_update(&mut fixture, &downgrade, &["metadata.version=24"]);
+        assert_update(&mut fixture, &[("metadata.version", 30, UPGRADE)], &["metadata.version=30"]);
         let expected = "Unsupported metadata.version downgrade from 30 to 24. Refusing to perform the \
                   requested downgrade because it might delete metadata information.";
-        check(&mut fixture, &downgrade, &[expected]);
+        assert_update(&mut fixture, &downgrade, &[expected]);
         let expected = "Unsupported metadata.version downgrade from 30 to 24. Unsafe metadata downgrade is \
                   not supported in this version.";
-        check(&mut fixture, &[("metadata.version", 24, UNSAFE_DOWNGRADE)], &[expected]);
+        assert_update(&mut fixture, &[("metadata.version", 24, UNSAFE_DOWNGRADE)], &[expected]);
     }
 
     #[test]
-    fn all_registered_nodes_must_support_a_new_feature_level() {
-        let mut fixture = quorum(20, &[(3002, 33)]).fenced(&[1]);
-        let mut old = fixture.image.broker(BrokerId(1)).expect("the fixture has it").to_record();
-        old.features.retain(|feature| feature.name != "share.version");
-        fixture.write([old]);
+    fn new_feature_level_needs_support_of_all_nodes() {
+        let mut fixture = cluster_with_voters(20, &[(3002, 33)]).with_fenced_brokers(&[1]);
+        let mut old_broker =
+            fixture.image.broker(BrokerId(1)).expect("the fixture has it").to_record();
+        old_broker.features.retain(|feature| feature.name != "share.version");
+        fixture.write_records([old_broker]);
         let expected = "Invalid update version 1 for feature share.version. Broker 1 does not support this feature.";
-        check(&mut fixture, &[("share.version", 1, UPGRADE)], &[expected]);
+        assert_update(&mut fixture, &[("share.version", 1, UPGRADE)], &[expected]);
         let feature = ControllerFeature {
             name: "metadata.version".to_owned(),
             min_supported_version: 7,
             max_supported_version: 21,
         };
         for controller_id in [3000, 3001].map(BrokerId) {
-            fixture.write([RegisterControllerRecord {
+            fixture.write_records([RegisterControllerRecord {
                 controller_id,
                 features: vec![feature.clone()],
                 ..RegisterControllerRecord::default()
             }]);
         }
         let expected = "Invalid update version 22 for feature metadata.version. Controller 3001 only supports versions 7-21";
-        check(&mut fixture, &[("metadata.version", 22, UPGRADE)], &[expected]);
-        check(&mut fixture, &[("metadata.version", 21, UPGRADE)], &["metadata.version=21"]);
+        assert_update(&mut fixture, &[("metadata.version", 22, UPGRADE)], &[expected]);
+        assert_update(&mut fixture, &[("metadata.version", 21, UPGRADE)], &["metadata.version=21"]);
     }
 
-    /// A cluster with three voters; those in `registered` have registered with this newest metadata.version.
-    fn quorum(level: i16, registered: &[(i32, i16)]) -> TestCluster {
-        let mut fixture = TestCluster::at_version(level).brokers(1);
+    /// A cluster with three voters; those in `registered_voters` have registered with this newest metadata.version.
+    fn cluster_with_voters(level: i16, registered_voters: &[(i32, i16)]) -> TestCluster {
+        let mut fixture = TestCluster::at_version(level).with_brokers(1);
         let voter =
             |id| Voter { id: BrokerId(id), directory_id: Uuid::from_u128(1), endpoints: vec![] };
         fixture.quorum.voters = Arc::new([3000, 3001, 3002].map(voter).to_vec());
-        for (id, max_supported_version) in registered {
+        for (id, max_supported_version) in registered_voters {
             let feature = ControllerFeature {
                 name: METADATA_VERSION.to_owned(),
                 min_supported_version: 7,
                 max_supported_version: *max_supported_version,
             };
-            fixture.write([RegisterControllerRecord {
+            fixture.write_records([RegisterControllerRecord {
                 controller_id: BrokerId(*id),
                 features: vec![feature],
                 ..RegisterControllerRecord::default()
@@ -449,20 +468,28 @@ mod tests {
         let error_text = |reason: &str| {
             format!("Invalid update version 33 for feature metadata.version. {reason}")
         };
-        let unregistered =
+        let unregistered_error =
             error_text("controller 3002 has not registered, and may not support this feature");
-        check(&mut quorum(30, &[(3001, 33)]), &upgrade, &[&unregistered]);
-        let old = error_text("Controller 3002 only supports versions 7-30");
-        check(&mut quorum(30, &[(3001, 33), (3002, 30)]), &upgrade, &[&old]);
-        let mut fixture = quorum(30, &[(3001, 33), (3002, 33)]);
-        check(&mut fixture, &upgrade, &["metadata.version=33"]);
+        assert_update(
+            &mut cluster_with_voters(30, &[(3001, 33)]),
+            &upgrade,
+            &[&unregistered_error],
+        );
+        let outdated_error = error_text("Controller 3002 only supports versions 7-30");
+        assert_update(
+            &mut cluster_with_voters(30, &[(3001, 33), (3002, 30)]),
+            &upgrade,
+            &[&outdated_error],
+        );
+        let mut fixture = cluster_with_voters(30, &[(3001, 33), (3002, 33)]);
+        assert_update(&mut fixture, &upgrade, &["metadata.version=33"]);
         assert_eq!(fixture.image.features().metadata_version(), Some(33));
 
         // A replaced controller does not block the update before it can be unregistered.
-        let mut fixture = quorum(32, &[(3001, 33), (3002, 33), (3009, 30)]);
+        let mut fixture = cluster_with_voters(32, &[(3001, 33), (3002, 33), (3009, 30)]);
         let repeated_upgrade = [(METADATA_VERSION, 33, UPGRADE)];
-        check(&mut fixture, &repeated_upgrade, &["metadata.version=33"]);
-        check(
+        assert_update(&mut fixture, &repeated_upgrade, &["metadata.version=33"]);
+        assert_update(
             &mut fixture,
             &repeated_upgrade,
             &[&error_text("Controller 3009 only supports versions 7-30")],
@@ -473,13 +500,21 @@ mod tests {
     fn unregistered_controllers_allow_only_first_release_levels() {
         let expected = "Invalid update version 31 for feature metadata.version. controller 3001 has not \
                   registered, and may not support this feature";
-        check(&mut quorum(14, &[]), &[(METADATA_VERSION, 31, UPGRADE)], &[expected]);
-        check(&mut quorum(14, &[]), &[(METADATA_VERSION, 30, UPGRADE)], &["metadata.version=30"]);
+        assert_update(
+            &mut cluster_with_voters(14, &[]),
+            &[(METADATA_VERSION, 31, UPGRADE)],
+            &[expected],
+        );
+        assert_update(
+            &mut cluster_with_voters(14, &[]),
+            &[(METADATA_VERSION, 30, UPGRADE)],
+            &["metadata.version=30"],
+        );
     }
 
     #[test]
     fn enabling_elr_sets_cluster_wide_min_isr() {
-        let mut fixture = TestCluster::at_version(22).brokers(2).config(
+        let mut fixture = TestCluster::at_version(22).with_brokers(2).with_config(
             ConfigResource::broker(BrokerId(2)),
             MIN_INSYNC_REPLICAS,
             "3",
@@ -488,17 +523,17 @@ mod tests {
         let expected = "Invalid update version 1 for feature eligible.leader.replicas.version. \
                   eligible.leader.replicas.version could not be set to 1 because it depends on \
                   metadata.version level 23";
-        check(&mut fixture, &[(ELR_VERSION, 1, UPGRADE)], &[expected]);
+        assert_update(&mut fixture, &[(ELR_VERSION, 1, UPGRADE)], &[expected]);
         let updates = [(ELR_VERSION, 1, UPGRADE), (METADATA_VERSION, 23, UPGRADE)];
-        let written = [
+        let expected_records = [
             ":min.insync.replicas=Some(\"2\")",
             "2:min.insync.replicas=None",
             "eligible.leader.replicas.version=1",
             "metadata.version=23",
         ];
-        check(&mut fixture, &updates, &written);
-        check(&mut fixture, &updates[..1], &written[2..3]);
-        check(
+        assert_update(&mut fixture, &updates, &expected_records);
+        assert_update(&mut fixture, &updates[..1], &expected_records[2..3]);
+        assert_update(
             &mut fixture,
             &[(ELR_VERSION, 0, SAFE_DOWNGRADE)],
             &["eligible.leader.replicas.version=0"],
@@ -507,18 +542,19 @@ mod tests {
 
     #[test]
     fn kraft_version_update_changes_nothing() {
-        check(&mut TestCluster::new(), &[("kraft.version", 1, UPGRADE)], &["NoOpRecord"]);
-        check(&mut TestCluster::new(), &[("kraft.version", 1, SAFE_DOWNGRADE)], &[]);
+        assert_update(&mut TestCluster::new(), &[("kraft.version", 1, UPGRADE)], &["NoOpRecord"]);
+        assert_update(&mut TestCluster::new(), &[("kraft.version", 1, SAFE_DOWNGRADE)], &[]);
     }
 
     #[test]
     fn old_versions_list_per_feature_results() {
         let mut fixture = TestCluster::new();
         for (version, count) in [(0, 1), (1, 1), (2, 0)] {
-            let response = fixture.send(&request(&[("group.version", 1, UPGRADE)]), version);
+            let response =
+                fixture.send_request(&update_request(&[("group.version", 1, UPGRADE)]), version);
             assert_eq!((response.error_code, response.results.len()), (0, count));
         }
-        let response = fixture.send(&request(&[("group.version", 9, UPGRADE)]), 1);
+        let response = fixture.send_request(&update_request(&[("group.version", 9, UPGRADE)]), 1);
         assert_eq!((response.error_code, response.results.len()), (95, 0));
     }
 }

@@ -34,7 +34,7 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{AllocateProducerIdsRequest, UnregisterBrokerRequest};
 use serde::{Deserialize, Serialize};
 
-use crate::api::broker_registration::broker_host;
+use crate::api::broker_registration::parse_broker_host;
 use crate::api::{AnyResponse, AnyWriteRequest, ApiResult, WriteRequest};
 use crate::ids::{self, BrokerId, PartitionIndex, TopicId, Uuid};
 use crate::image::{BrokerRegistration, Incarnation};
@@ -210,7 +210,7 @@ enum Senders {
 }
 
 impl YaktRequest {
-    fn senders(&self) -> Senders {
+    fn allowed_senders(&self) -> Senders {
         match self {
             Self::RegisterBroker(_)
             | Self::ChangeBroker(_)
@@ -235,14 +235,14 @@ impl YaktRequest {
     /// Whether only commands like `yakt restore` send it, never the HTTP API.
     pub fn is_command(&self) -> bool {
         matches!(
-            self.senders(),
+            self.allowed_senders(),
             Senders::PrivilegedCommands | Senders::Clients { is_command: true }
         )
     }
 
     /// Whether a client without the permissions of a controller may send it.
     pub fn is_open_to_clients(&self) -> bool {
-        matches!(self.senders(), Senders::Clients { .. })
+        matches!(self.allowed_senders(), Senders::Clients { .. })
     }
 
     /// Decides; see [`AnyWriteRequest::decide`].
@@ -350,14 +350,14 @@ fn registered_broker<'a>(
     }
 }
 
-fn ids(numbers: &[i32]) -> Vec<BrokerId> {
+fn broker_ids(numbers: &[i32]) -> Vec<BrokerId> {
     numbers.iter().copied().map(BrokerId).collect()
 }
 
 /// The endpoint of a broker at this address. Its listener name is the security protocol, as by default in
 /// Kafka. Host and port must be given together; without them, the broker can have replicas but is not
 /// returned to clients.
-fn end_points(
+fn broker_endpoints(
     host: Option<&str>,
     port: Option<u16>,
     security_protocol: i16,
@@ -368,7 +368,7 @@ fn end_points(
     match (host, port) {
         (None, None) => Ok(Vec::new()),
         (Some(host), Some(port)) if port > 0 => {
-            let host = broker_host(host)?;
+            let host = parse_broker_host(host)?;
             if host.parse().is_ok_and(|address: IpAddr| address.is_unspecified()) {
                 return Err(refusal::invalid_registration(format!(
                     "{host} is every interface of a machine; clients need the one that they can connect to."

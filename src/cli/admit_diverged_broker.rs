@@ -7,7 +7,7 @@ use clap::Args;
 use super::{block_on, print_line};
 use crate::admin::recovery::{self, AdmissionPlan};
 use crate::ids::base64;
-use crate::text_escaping::shell_word;
+use crate::text_escaping::quote_shell_argument;
 
 #[derive(Debug, Args)]
 pub(super) struct LetGoArgs {
@@ -22,7 +22,7 @@ pub(super) struct LetGoArgs {
 /// Shows the topics. The broker may register if it loses nothing, or if the operator agrees.
 pub(super) fn admit_broker(args: &LetGoArgs) -> anyhow::Result<()> {
     let plan = block_on(recovery::admit_diverged_broker(&args.config, args.confirm.as_deref()))??;
-    print_line(&format_plan(&plan, &shell_word(args.config.display())))
+    print_line(&format_plan(&plan, &quote_shell_argument(args.config.display())))
 }
 
 fn format_plan(plan: &AdmissionPlan, file: &str) -> String {

@@ -42,21 +42,22 @@ pub(super) struct BackupArgs {
 }
 
 /// Takes backups, and prints a line for each.
-pub(super) fn backup(args: &BackupArgs) -> anyhow::Result<()> {
-    check_is_local("--output", &args.output)?;
+pub(super) fn run_backup(args: &BackupArgs) -> anyhow::Result<()> {
+    check_local_directory("--output", &args.output)?;
     // Threads that begin later inherit it. If it cannot be set, other processes are slower for a moment.
     setpriority_process(None, NICENESS).ok();
     let controllers = args.cluster_options.bootstrap_controllers()?;
     block_on(async {
-        let mut known = take_backup(&controllers, args, newest_backup_state(&args.output)?).await?;
+        let mut known_state =
+            take_backup(&controllers, args, newest_backup_state(&args.output)?).await?;
         let Some(period) = args.every else { return Ok(()) };
         let mut ticker = interval(period);
         ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
         ticker.tick().await; // the first tick is immediate
         loop {
             ticker.tick().await;
-            match take_backup(&controllers, args, Some(known.clone())).await {
-                Ok(state) => known = state,
+            match take_backup(&controllers, args, Some(known_state.clone())).await {
+                Ok(state) => known_state = state,
                 Err(error) => print_line(&format!("No backup was taken: {error:#}"))?,
             }
         }
@@ -75,16 +76,17 @@ fn newest_backup_state(directory: &Path) -> anyhow::Result<Option<ClusterState>>
 async fn take_backup(
     controllers: &BootstrapControllers,
     args: &BackupArgs,
-    known: Option<ClusterState>,
+    known_state: Option<ClusterState>,
 ) -> anyhow::Result<ClusterState> {
-    let read = ClusterState::read(&controllers.security, &controllers.servers, known.clone()).await;
-    let state = read.context("cannot read the cluster metadata")?;
+    let read_result =
+        ClusterState::read(&controllers.security, &controllers.servers, known_state.clone()).await;
+    let state = read_result.context("cannot read the cluster metadata")?;
     let mut backup_dir = BackupDirectory::open(&args.output)?;
     for note in &backup_dir.notes {
         print_line(&format!("Warning: {note}."))?;
     }
     let now = SystemClock::new().now();
-    let backup = backup_dir.add(&state, known.as_ref(), now)?;
+    let backup = backup_dir.add(&state, known_state.as_ref(), now)?;
     let counts = state.image.counts();
     print_line(&format!(
         "{} holds cluster {} up to offset {}: {} with {}.",
@@ -102,10 +104,10 @@ async fn take_backup(
 }
 
 /// Refuses a URL, which would be taken as a directory with a name like `s3:`.
-pub(super) fn check_is_local(option: &str, directory: &Path) -> anyhow::Result<()> {
+pub(super) fn check_local_directory(option: &str, directory: &Path) -> anyhow::Result<()> {
     let text = directory.to_string_lossy();
     let is_scheme = |scheme: &str| {
-        scheme.starts_with(|first: char| first.is_ascii_alphabetic())
+        scheme.starts_with(|first_char: char| first_char.is_ascii_alphabetic())
             && scheme.chars().all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c))
     };
     anyhow::ensure!(

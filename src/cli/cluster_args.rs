@@ -6,7 +6,7 @@ use std::thread;
 
 use clap::Args;
 
-use super::{block_on, load};
+use super::{block_on, load_settings};
 use crate::client::cluster_address::ClusterAddress;
 use crate::client::http_client::HttpClient;
 use crate::client::kafka_client::BootstrapControllers;
@@ -35,13 +35,17 @@ impl ClusterArgs {
     /// A client for the given address, if it is that of an HTTP listener.
     pub(super) fn http_client(&self) -> anyhow::Result<Option<HttpClient>> {
         let Some(addresses) = self.addresses() else { return Ok(None) };
-        Ok(match resolve(|| ClusterAddress::identify(addresses, self.command_config.as_deref()))? {
-            ClusterAddress::Http(client) => Some(client),
-            ClusterAddress::Controllers(controllers) => {
-                *lock(&self.identified) = Some(controllers);
-                None
-            }
-        })
+        Ok(
+            match block_on_new_thread(|| {
+                ClusterAddress::identify(addresses, self.command_config.as_deref())
+            })? {
+                ClusterAddress::Http(client) => Some(client),
+                ClusterAddress::Controllers(controllers) => {
+                    *lock(&self.identified) = Some(controllers);
+                    None
+                }
+            },
+        )
     }
 
     /// The controller listeners, from the given addresses or files.
@@ -51,7 +55,7 @@ impl ClusterArgs {
         }
         let command_config = self.command_config.as_deref();
         if let Some(addresses) = self.addresses() {
-            return resolve(|| async {
+            return block_on_new_thread(|| async {
                 ClusterAddress::identify(addresses, command_config)
                     .await?
                     .into_controllers(command_config)
@@ -59,17 +63,18 @@ impl ClusterArgs {
             });
         }
         let file = self.config.clone().or_else(|| self.at.as_ref().map(PathBuf::from));
-        let local_settings = if file.is_some() { Settings::default() } else { load(None, &[])? };
+        let local_settings =
+            if file.is_some() { Settings::default() } else { load_settings(None, &[])? };
         BootstrapControllers::find(None, file.as_deref(), command_config, &local_settings)
     }
 
     fn addresses(&self) -> Option<&str> {
-        self.at.as_deref().filter(|at| !ClusterAddress::is_path(at))
+        self.at.as_deref().filter(|location| !ClusterAddress::is_path(location))
     }
 }
 
 /// Runs requests on a thread of their own, because the caller may be in a runtime.
-fn resolve<T: Send, F: Future<Output = anyhow::Result<T>>>(
+fn block_on_new_thread<T: Send, F: Future<Output = anyhow::Result<T>>>(
     requests: impl FnOnce() -> F + Send,
 ) -> anyhow::Result<T> {
     let result = thread::scope(|scope| scope.spawn(|| block_on(requests())?).join());

@@ -27,11 +27,11 @@ const TEMPLATE: &str =
 /// The parser of the command line, with the grouped list as its help.
 pub(super) fn grouped_command() -> Command {
     let command = CommandLine::command();
-    let list = list(&command);
+    let list = format_command_list(&command);
     command.help_template(TEMPLATE).after_help(list)
 }
 
-fn list(root: &Command) -> String {
+fn format_command_list(root: &Command) -> String {
     let width = root.get_subcommands().map(|command| command.get_name().len()).max().unwrap_or(0);
     let mut text = String::new();
     for (heading, names) in GROUPS {

@@ -10,14 +10,14 @@ use clap_complete::Shell;
 use super::CommandLine;
 
 /// The completion script for this shell.
-pub(super) fn completions(shell: Shell) -> String {
+pub(super) fn completion_script(shell: Shell) -> String {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut CommandLine::command(), "yakt", &mut script);
     String::from_utf8_lossy(&script).trim_end().to_owned()
 }
 
 /// Writes the manual pages, `yakt.1` and one for each command, into this folder.
-pub(super) fn manual(folder: &Path) -> anyhow::Result<()> {
+pub(super) fn write_man_pages(folder: &Path) -> anyhow::Result<()> {
     let write = || -> io::Result<()> {
         std::fs::create_dir_all(folder)?;
         clap_mangen::generate_to(CommandLine::command(), folder)

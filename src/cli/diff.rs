@@ -7,17 +7,17 @@ use anyhow::{Context, bail, ensure};
 use clap::Args;
 use serde_json::Value;
 
-use super::history_source::{HistorySource, TimeOption, warn};
+use super::history_source::{HistorySource, TimeOption, print_warning};
 use super::nonblocking_stderr::StderrLog;
 use super::stdout_lines::{Lines, StdoutClosed, error_text};
-use super::{block_on_multi_thread, load};
+use super::{block_on_multi_thread, load_settings};
 use crate::admin::inspect::MetadataSource;
 use crate::client::http_client;
 use crate::client::http_client::HttpClient;
 use crate::describe::diff_states;
 use crate::http::OffsetOrTime;
 use crate::image::Image;
-use crate::text_escaping::shell_word;
+use crate::text_escaping::quote_shell_argument;
 use crate::time_and_random::utc;
 
 /// The status with which `diff` ends if it cannot compare.
@@ -54,8 +54,8 @@ pub(super) struct DiffArgs {
 
 /// Prints the differences. The exit status is that of `diff`: 0 if there are none, 1 if there are some, 2
 /// after an error.
-pub(super) fn diff(args: &DiffArgs, log: &StderrLog) -> anyhow::Result<ExitCode> {
-    match compare(args) {
+pub(super) fn run_diff(args: &DiffArgs, log: &StderrLog) -> anyhow::Result<ExitCode> {
+    match compare_states(args) {
         Err(error) if !error.is::<StdoutClosed>() => {
             log.write_fatal_error(&error_text(&error));
             Ok(ExitCode::from(EXIT_ERROR))
@@ -66,7 +66,7 @@ pub(super) fn diff(args: &DiffArgs, log: &StderrLog) -> anyhow::Result<ExitCode>
 }
 
 /// Returns whether the states are the same.
-fn compare(args: &DiffArgs) -> anyhow::Result<bool> {
+fn compare_states(args: &DiffArgs) -> anyhow::Result<bool> {
     let mut lines = Lines::new();
     let mut is_same = true;
     let mut print = |change: &Value| {
@@ -78,25 +78,27 @@ fn compare(args: &DiffArgs) -> anyhow::Result<bool> {
         }
     };
     args.since.iter().chain(&args.until).for_each(TimeOption::warn_about_default_zone);
-    let until = args.until.as_ref().filter(|option| !option.is_now());
+    let until_option = args.until.as_ref().filter(|option| !option.is_now());
     let states = match &args.since {
-        None => Some((image(args, args.from.as_deref())?, image(args, args.to.as_deref())?)),
-        Some(since) => match block_on_multi_thread(HistorySource::open(
+        None => {
+            Some((load_image(args, args.from.as_deref())?, load_image(args, args.to.as_deref())?))
+        }
+        Some(since_option) => match block_on_multi_thread(HistorySource::open(
             args.from.as_deref(),
             args.command_config.as_deref(),
         ))?? {
             HistorySource::Http(client) => {
                 block_on_multi_thread(read_from_node(
                     &client,
-                    since,
-                    until,
+                    since_option,
+                    until_option,
                     args.routine,
                     &mut print,
                 ))??;
                 None
             }
             HistorySource::Log(source) => {
-                let states = states_in_log(&source, since, until);
+                let states = states_in_log(&source, since_option, until_option);
                 source.close();
                 Some(states?)
             }
@@ -114,60 +116,63 @@ fn compare(args: &DiffArgs) -> anyhow::Result<bool> {
 /// Passes on all pages of `/v1/diff`.
 async fn read_from_node(
     client: &HttpClient,
-    since: &TimeOption,
-    until: Option<&TimeOption>,
+    since_option: &TimeOption,
+    until_option: Option<&TimeOption>,
     routine: bool,
     print: &mut impl FnMut(&Value) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
-    let mut query = vec![("from", since.query_value())];
-    query.extend(until.map(|until| ("to", until.query_value())));
-    let mut printed = 0;
-    let mut remaining = u64::MAX;
-    while remaining > 0 {
+    let mut query = vec![("from", since_option.query_value())];
+    query.extend(until_option.map(|until_option| ("to", until_option.query_value())));
+    let mut printed_count = 0;
+    let mut remaining_count = u64::MAX;
+    while remaining_count > 0 {
         let parameters =
             form_urlencoded::Serializer::new(String::new()).extend_pairs(&query).finish();
         let response =
             client.get(&format!("/v1/diff?limit=10000&chatter={routine}&{parameters}")).await?;
-        http_client::warnings(&response).iter().for_each(|warning| warn(warning));
-        let page = http_client::json(response).await?;
-        let more = page["more"].as_u64().unwrap_or_default();
+        http_client::response_warnings(&response).iter().for_each(|warning| print_warning(warning));
+        let page = http_client::read_json(response).await?;
+        let more_count = page["more"].as_u64().unwrap_or_default();
         ensure!(
-            more < remaining,
-            "{remaining} differences are missing: the release of {client} returns only the first ones"
+            more_count < remaining_count,
+            "{remaining_count} differences are missing: the release of {client} returns only the first ones"
         );
         for change in page["changes"].as_array().into_iter().flatten() {
             print(change)?;
-            printed += 1;
+            printed_count += 1;
         }
         let offset = |state: &str| page[state]["offset"].to_string();
-        query =
-            vec![("from", offset("from")), ("to", offset("to")), ("skip", format!("{printed}"))];
-        remaining = more;
+        query = vec![
+            ("from", offset("from")),
+            ("to", offset("to")),
+            ("skip", format!("{printed_count}")),
+        ];
+        remaining_count = more_count;
     }
     Ok(())
 }
 
 fn states_in_log(
     source: &MetadataSource,
-    since: &TimeOption,
-    until: Option<&TimeOption>,
+    since_option: &TimeOption,
+    until_option: Option<&TimeOption>,
 ) -> anyhow::Result<(Image, Image)> {
-    let last = source.image()?;
+    let last_image = source.image()?;
     let state_at = |option: &TimeOption| {
-        let position = option.position(last.end_offset())?;
+        let position = option.log_position(last_image.end_offset())?;
         let is_reached = |end_offset, time| match position {
             OffsetOrTime::Offset(target) => end_offset <= target,
             OffsetOrTime::Time(target) => time <= target,
         };
         let mut state = source.first_state()?;
-        let first = state.end_offset();
+        let first_offset = state.end_offset();
         let time = state.last_time();
         ensure!(
-            is_reached(first, time),
-            "this log has no state before offset {first} ({})",
+            is_reached(first_offset, time),
+            "this log has no state before offset {first_offset} ({})",
             utc(time)
         );
-        source.batches(first, &mut |logged| {
+        source.batches(first_offset, &mut |logged| {
             if is_reached(logged.batch.next_offset(), logged.batch.time()) {
                 state.apply_batch(&logged.batch, &logged.sessionless)?;
             }
@@ -175,19 +180,20 @@ fn states_in_log(
         })?;
         Ok(state)
     };
-    Ok((state_at(since)?, until.map_or_else(|| Ok(last.clone()), state_at)?))
+    Ok((state_at(since_option)?, until_option.map_or_else(|| Ok(last_image.clone()), state_at)?))
 }
 
-fn image(args: &DiffArgs, location: Option<&str>) -> anyhow::Result<Image> {
+fn load_image(args: &DiffArgs, location: Option<&str>) -> anyhow::Result<Image> {
     if let Some(time) =
         location.filter(|text| !Path::new(text).exists() && TimeOption::parse(text).is_ok())
     {
         bail!(
             "there is no file {time}. To compare with that time, use --since {}",
-            shell_word(time)
+            quote_shell_argument(time)
         );
     }
-    let local_settings = if location.is_some() { Default::default() } else { load(None, &[])? };
+    let local_settings =
+        if location.is_some() { Default::default() } else { load_settings(None, &[])? };
     let source = block_on_multi_thread(MetadataSource::open(
         location,
         args.command_config.as_deref(),

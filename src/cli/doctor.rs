@@ -2,12 +2,12 @@
 
 use std::process::ExitCode;
 
-use super::{NodeFile, block_on, load, print_line};
+use super::{NodeFile, block_on, load_settings, print_line};
 use crate::admin::inspect::{self, Finding, Severity};
 
 /// Prints the findings, errors first. The exit status is 1 if there are errors.
-pub(super) fn doctor(file: &NodeFile) -> anyhow::Result<ExitCode> {
-    let settings = load(file.path(), &[])?;
+pub(super) fn run_doctor(file: &NodeFile) -> anyhow::Result<ExitCode> {
+    let settings = load_settings(file.path(), &[])?;
     let (text, is_valid) = format_findings(block_on(inspect::examine(&settings, file.path()))?);
     print_line(&text)?;
     Ok(if is_valid { ExitCode::SUCCESS } else { ExitCode::FAILURE })

@@ -6,7 +6,7 @@ use clap::Args;
 use serde_json::{Map, Value, json};
 
 use super::stdout_lines::Lines;
-use super::{block_on_multi_thread, load};
+use super::{block_on_multi_thread, load_settings};
 use crate::admin::inspect::MetadataSource;
 use crate::features::METADATA_VERSION_MIN;
 use crate::ids::{ConfigKind, Offset, base64};
@@ -36,9 +36,10 @@ pub(super) struct DumpArgs {
 }
 
 /// Prints each record on a line of its own. It stops at damaged data, with an error that names the position.
-pub(super) fn dump(args: &DumpArgs) -> anyhow::Result<()> {
+pub(super) fn run_dump(args: &DumpArgs) -> anyhow::Result<()> {
     let location = args.at.as_deref().or(args.config.as_deref());
-    let local_settings = if location.is_some() { Default::default() } else { load(None, &[])? };
+    let local_settings =
+        if location.is_some() { Default::default() } else { load_settings(None, &[])? };
     let command_config = args.command_config.as_deref();
     let source = if args.log {
         block_on_multi_thread(MetadataSource::open_log(location, command_config, &local_settings))??
@@ -80,26 +81,27 @@ fn batch_json(batch: &Batch) -> anyhow::Result<Vec<Value>> {
             .map(|(offset, record)| json_line(offset, control_record_json(&record)))
             .collect());
     }
-    let lines = batch.raw_records().map(|raw| {
-        let raw = raw?;
-        let record = record_json(&Record::decode(raw.value)?, Record::version_of(raw.value)?);
-        Ok(json_line(raw.offset, record))
+    let lines = batch.raw_records().map(|raw_record| {
+        let raw_record = raw_record?;
+        let record =
+            record_json(&Record::decode(raw_record.value)?, Record::version_of(raw_record.value)?);
+        Ok(json_line(raw_record.offset, record))
     });
     lines.collect()
 }
 
 fn record_json(record: &Record, version: i16) -> Map<String, Value> {
-    let mut data = fields(record.show(version));
+    let mut data = fields_json(record.show(version));
     if let Record::Config(config) = record
         && ConfigKind::from_code(config.resource_type)
             .is_some_and(|kind| is_secret(kind, &config.name))
     {
         data.insert("value".to_owned(), Value::Null);
     }
-    line(capitals(record.name()), version, data.into())
+    line_json(capitals(record.name()), version, data.into())
 }
 
-fn line(name: String, version: i16, data: Value) -> Map<String, Value> {
+fn line_json(name: String, version: i16, data: Value) -> Map<String, Value> {
     let pairs = [("type", name.into()), ("version", version.into()), ("data", data)];
     pairs.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
 }
@@ -127,10 +129,10 @@ fn control_record_json(record: &ControlRecord) -> Map<String, Value> {
             ("KRAFT_VOTERS", json!({"voters": voters.collect::<Vec<_>>()}))
         }
     };
-    line(name.to_owned(), 0, data)
+    line_json(name.to_owned(), 0, data)
 }
 
-fn fields(values: Vec<(&'static str, FieldValue)>) -> Map<String, Value> {
+fn fields_json(values: Vec<(&'static str, FieldValue)>) -> Map<String, Value> {
     values.into_iter().map(|(name, value)| (camel_case(name), value_json(value))).collect()
 }
 
@@ -142,7 +144,7 @@ fn value_json(value: FieldValue) -> Value {
         FieldValue::Float(value) => value.into(),
         FieldValue::Text(value) => value.into(),
         FieldValue::List(values) => values.into_iter().map(value_json).collect(),
-        FieldValue::Fields(values) => Value::Object(fields(values)),
+        FieldValue::Fields(values) => Value::Object(fields_json(values)),
     }
 }
 

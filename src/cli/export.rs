@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::hand_back::SCRAM_WARNING;
-use super::{NodeFile, block_on_multi_thread, load, print_line, print_to_stderr};
+use super::{NodeFile, block_on_multi_thread, load_settings, print_line, print_to_stderr};
 use crate::admin::inspect;
 
 #[derive(Debug, Args)]
@@ -39,8 +39,8 @@ struct ExportChoice {
 }
 
 /// Writes the files, and prints their paths.
-pub(super) fn export(args: &ExportArgs) -> anyhow::Result<()> {
-    let settings = load(args.node.path(), &[])?;
+pub(super) fn run_export(args: &ExportArgs) -> anyhow::Result<()> {
+    let settings = load_settings(args.node.path(), &[])?;
     let kind = match &args.what {
         ExportChoice { log: true, .. } => inspect::Export::Log,
         ExportChoice { controllers: Some(controllers), .. } => {

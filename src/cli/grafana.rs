@@ -15,7 +15,7 @@ pub(super) struct GrafanaArgs {
 
 impl GrafanaArgs {
     /// The requested file, by default the dashboard.
-    pub(super) fn file(&self) -> &'static str {
+    pub(super) fn requested_file(&self) -> &'static str {
         match self {
             Self { alerts: true, .. } => include_str!("../../packaging/alerts.yml"),
             Self { scrape: true, .. } => include_str!("../../packaging/scrape.yml"),

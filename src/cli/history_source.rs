@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::Result;
 
-use super::{load, print_to_stderr};
+use super::{load_settings, print_to_stderr};
 use crate::admin::inspect::MetadataSource;
 use crate::client::cluster_address::ClusterAddress;
 use crate::client::http_client::HttpClient;
@@ -40,13 +40,13 @@ impl HistorySource {
                     }
                 }
             }
-            Some(location) if MetadataSource::has_records(Path::new(location)) => Ok(Self::Log(
+            Some(location) if MetadataSource::is_log_path(Path::new(location)) => Ok(Self::Log(
                 MetadataSource::open(Some(location), command_config, &defaults).await?,
             )),
             Some(location) => {
                 let file = Path::new(location);
-                MetadataSource::check_is_properties(file)?;
-                match load(Some(file), &[]) {
+                MetadataSource::check_properties_file(file)?;
+                match load_settings(Some(file), &[]) {
                     Ok(settings) => Self::from_node(&settings, command_config).await,
                     // A broker's properties name controllers, but do not describe one.
                     Err(_) => {
@@ -65,7 +65,7 @@ impl HistorySource {
                     }
                 }
             }
-            None => Self::from_node(&load(None, &[])?, command_config).await,
+            None => Self::from_node(&load_settings(None, &[])?, command_config).await,
         }
     }
 
@@ -91,12 +91,12 @@ impl HistorySource {
         command_config: Option<&Path>,
         settings: &Settings,
     ) -> Result<Self> {
-        let cause = match controllers.find_http(command_config, settings).await {
+        let cause = match controllers.find_http_client(command_config, settings).await {
             Ok(client) => return Ok(Self::Http(Box::new(client))),
             Err(cause) => cause,
         };
-        let source = MetadataSource::of_controllers(controllers).await?;
-        warn(&format!(
+        let source = MetadataSource::from_controllers(controllers).await?;
+        print_warning(&format!(
             "HTTP is not available ({cause:#}). The controller listener provides only the changes from the last snapshot \
              to the present, without their authors"
         ));
@@ -105,7 +105,7 @@ impl HistorySource {
 }
 
 /// Prints a warning of one line.
-pub(super) fn warn(text: &str) {
+pub(super) fn print_warning(text: &str) {
     print_to_stderr(&format!("yakt: {}", escape_line(text)));
 }
 
@@ -129,20 +129,24 @@ impl TimeOption {
 
     /// Says which zone a time without one is in.
     pub(super) fn warn_about_default_zone(&self) {
-        if let Some(typed) = self.time.filter(|typed| typed.uses_default_zone) {
-            warn(&format!("{} has no zone, and is read as {}", self.text, utc(typed.time)));
+        if let Some(typed_time) = self.time.filter(|typed_time| typed_time.uses_default_zone) {
+            print_warning(&format!(
+                "{} has no zone, and is read as {}",
+                self.text,
+                utc(typed_time.time)
+            ));
         }
     }
 
     pub(super) fn is_now(&self) -> bool {
-        self.time.is_some_and(|typed| typed.is_relative && typed.time == self.now)
+        self.time.is_some_and(|typed_time| typed_time.is_relative && typed_time.time == self.now)
     }
 
     /// The value for a query, in a form that all releases read. A relative time is counted by the node's clock.
     pub(super) fn query_value(&self) -> String {
         match self.time {
-            Some(typed) if typed.is_relative => {
-                format!("-{}s", self.now.abs_diff(typed.time).div_ceil(1_000))
+            Some(typed_time) if typed_time.is_relative => {
+                format!("-{}s", self.now.abs_diff(typed_time.time).div_ceil(1_000))
             }
             _ => self.fixed_query_value(),
         }
@@ -152,14 +156,14 @@ impl TimeOption {
     pub(super) fn fixed_query_value(&self) -> String {
         let with_millis =
             |time: Millis| utc(time).replace('Z', &format!(".{:03}Z", time.rem_euclid(1_000)));
-        self.time.map_or_else(|| self.text.clone(), |typed| with_millis(typed.time))
+        self.time.map_or_else(|| self.text.clone(), |typed_time| with_millis(typed_time.time))
     }
 
     /// The position in a log that ends at this offset.
-    pub(super) fn position(&self, log_end: Offset) -> Result<OffsetOrTime> {
+    pub(super) fn log_position(&self, log_end: Offset) -> Result<OffsetOrTime> {
         let (position, warning) =
             OffsetOrTime::parse(&self.text, self.now, log_end).map_err(anyhow::Error::msg)?;
-        warning.iter().for_each(|message| warn(message));
+        warning.iter().for_each(|message| print_warning(message));
         Ok(position)
     }
 }

@@ -29,7 +29,7 @@ pub(super) struct LocalBroker {
 }
 
 /// Whether this node is a single controller in the default directory, which a broker can join without credentials.
-pub(super) fn is_suitable(settings: &Settings) -> bool {
+pub(super) fn supports_local_broker(settings: &Settings) -> bool {
     let mut listeners = settings.listener_security.values();
     settings.metadata_log_dir == Settings::default().metadata_log_dir
         && settings.controller_quorum_voters.is_empty()
@@ -39,7 +39,7 @@ pub(super) fn is_suitable(settings: &Settings) -> bool {
 }
 
 /// Writes `broker.properties` into the folder, unless it exists.
-pub(super) fn prepare(
+pub(super) fn prepare_broker_config(
     folder: &Path,
     settings: &Settings,
     bootstrap_servers: &str,
@@ -47,7 +47,7 @@ pub(super) fn prepare(
     let folder = std::path::absolute(folder).context("cannot find the working directory")?;
     let file = folder.join("broker.properties");
     let data = folder.join("data");
-    let text = configuration(settings, bootstrap_servers, &data)?;
+    let text = broker_config_text(settings, bootstrap_servers, &data)?;
     let is_changed = fs::create_dir_all(&folder)
         .and_then(|()| write_if_absent(&file, &text))
         .with_context(|| format!("cannot create {}", file.display()))?;
@@ -61,9 +61,9 @@ pub(super) fn prepare(
 fn write_if_absent(path: &Path, text: &str) -> std::io::Result<bool> {
     match File::create_new(path) {
         Ok(mut file) => {
-            let written = file.write_all(text.as_bytes());
+            let write_result = file.write_all(text.as_bytes());
             // The next start would keep an incomplete file.
-            written.inspect_err(|_| fs::remove_file(path).unwrap_or_default()).map(|()| false)
+            write_result.inspect_err(|_| fs::remove_file(path).unwrap_or_default()).map(|()| false)
         }
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {
             Ok(fs::read(path)? != text.as_bytes())
@@ -72,7 +72,7 @@ fn write_if_absent(path: &Path, text: &str) -> std::io::Result<bool> {
     }
 }
 
-fn configuration(settings: &Settings, servers: &str, data: &Path) -> anyhow::Result<String> {
+fn broker_config_text(settings: &Settings, servers: &str, data: &Path) -> anyhow::Result<String> {
     let path = data.to_str().with_context(|| format!("{} is not valid UTF-8", data.display()))?;
     ensure!(!path.contains(','), "{path} has a comma, which separates directories in log.dirs");
     let node_id = if settings.node_id.0 == 1 { 2 } else { 1 };
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
     use crate::ids::{BrokerId, Uuid};
 
-    fn settings(cluster_id: &str) -> Settings {
+    fn test_settings(cluster_id: &str) -> Settings {
         Settings { cluster_id: cluster_id.to_owned(), ..Settings::default() }
     }
 
@@ -109,12 +109,13 @@ mod tests {
     fn directory_name_is_escaped_for_java() {
         let root = tempfile::tempdir().unwrap();
         let folder = root.path().join("Zürich's \\ a=b");
-        let broker = prepare(&folder, &settings("a"), "[::1]:9093").unwrap();
+        let broker = prepare_broker_config(&folder, &test_settings("a"), "[::1]:9093").unwrap();
         let keys = properties::parse_properties(&fs::read(broker.file).unwrap()).unwrap();
         assert_eq!(Path::new(&keys["log.dirs"]), folder.join("data"));
         assert_eq!(keys["controller.quorum.bootstrap.servers"], "[::1]:9093");
 
-        let error = prepare(&root.path().join("a,b"), &settings("a"), "c:1").unwrap_err();
+        let error = prepare_broker_config(&root.path().join("a,b"), &test_settings("a"), "c:1")
+            .unwrap_err();
         assert!(error.to_string().contains("has a comma"), "{error}");
         assert!(!root.path().join("a,b").exists());
     }
@@ -122,13 +123,13 @@ mod tests {
     #[test]
     fn existing_file_is_kept() {
         let folder = tempfile::tempdir().unwrap();
-        let prepare = || prepare(folder.path(), &settings("a"), "c:1").unwrap();
-        let first = prepare();
-        assert!(!first.is_changed);
-        assert_eq!(prepare(), first);
-        fs::write(&first.file, "node.id=7").unwrap();
+        let prepare = || prepare_broker_config(folder.path(), &test_settings("a"), "c:1").unwrap();
+        let first_broker = prepare();
+        assert!(!first_broker.is_changed);
+        assert_eq!(prepare(), first_broker);
+        fs::write(&first_broker.file, "node.id=7").unwrap();
         assert!(prepare().is_changed);
-        assert_eq!(fs::read_to_string(first.file).unwrap(), "node.id=7");
+        assert_eq!(fs::read_to_string(first_broker.file).unwrap(), "node.id=7");
     }
 
     #[test]
@@ -138,28 +139,30 @@ mod tests {
         fs::create_dir(&data).unwrap();
         let meta = MetaProperties::new("a".to_owned(), BrokerId(1), Uuid::from_u128(1 << 70));
         meta.write(&data, 0).unwrap();
-        let foreign = |id| prepare(folder.path(), &settings(id), "c:1").unwrap().foreign_data;
-        assert_eq!(foreign("a"), None);
-        assert_eq!(foreign("b"), Some(data));
+        let foreign_data = |id| {
+            prepare_broker_config(folder.path(), &test_settings(id), "c:1").unwrap().foreign_data
+        };
+        assert_eq!(foreign_data("a"), None);
+        assert_eq!(foreign_data("b"), Some(data));
     }
 
     #[test]
     fn broker_id_differs_from_the_controllers() {
         let settings = Settings { node_id: BrokerId(1), ..Settings::default() };
-        let text = configuration(&settings, "c:1", Path::new("/data")).unwrap();
+        let text = broker_config_text(&settings, "c:1", Path::new("/data")).unwrap();
         assert!(text.contains("\nnode.id=2\n"), "{text}");
     }
 
     #[test]
     fn configured_clusters_get_no_broker_config() {
         let default = Settings::default;
-        assert!(is_suitable(&default()));
+        assert!(supports_local_broker(&default()));
         for settings in [
             Settings { metadata_log_dir: "/var/lib/yakt".into(), ..default() },
             Settings { authorizer_is_set: true, ..default() },
             Settings { controller_quorum_bootstrap_servers: vec![("c".into(), 1)], ..default() },
         ] {
-            assert!(!is_suitable(&settings));
+            assert!(!supports_local_broker(&settings));
         }
     }
 }

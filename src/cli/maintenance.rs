@@ -76,23 +76,23 @@ pub(super) struct DemoteArgs {
 }
 
 /// The exit status is 0 if the nodes can be stopped, 2 if not, and 1 if no controller answers.
-pub(super) fn can_stop(args: &CanStopArgs) -> anyhow::Result<ExitCode> {
+pub(super) fn run_can_stop(args: &CanStopArgs) -> anyhow::Result<ExitCode> {
     let controllers = args.cluster.bootstrap_controllers()?;
-    let check = async || maintenance::check_stop(&controllers, &args.nodes).await;
+    let check = async || maintenance::fetch_stop_report(&controllers, &args.nodes).await;
     let report = block_on(async {
-        let first = check().await?;
-        Polling::new(args.wait).repeat(first, check, reasons).await
+        let first_report = check().await?;
+        Polling::new(args.wait).repeat_request(first_report, check, refusal_reasons).await
     })??;
     let text = if args.json {
         serde_json::to_string_pretty(&report)?
     } else {
-        format_stop(&escape_strings(&report)?, args.all)
+        format_stop_report(&escape_strings(&report)?, args.all)
     };
-    finish(&text, report.can_stop)
+    print_outcome(&text, report.can_stop)
 }
 
 /// The exit status is 2 if the brokers cannot be stopped, or if their leaders have not moved in time.
-pub(super) fn demote(args: &DemoteArgs) -> anyhow::Result<ExitCode> {
+pub(super) fn run_demote(args: &DemoteArgs) -> anyhow::Result<ExitCode> {
     let controllers = args.cluster.bootstrap_controllers()?;
     let action = match (args.cancel, args.if_can_stop) {
         (true, _) => MaintenanceAction::Cancel,
@@ -104,19 +104,23 @@ pub(super) fn demote(args: &DemoteArgs) -> anyhow::Result<ExitCode> {
         maintenance::change_demotions(&controllers, &args.brokers, action, is_dry_run).await
     };
     let report = block_on(async {
-        let polling = Polling::new(args.wait);
-        let first = send(action).await?;
-        let refusal = |report: &DemotionReport| reasons(report.refusal()?);
-        let changed = polling.repeat(first, async || send(action).await, refusal).await?;
-        if changed.refusal().is_some() {
-            return anyhow::Ok(changed);
+        let poller = Polling::new(args.wait);
+        let first_report = send(action).await?;
+        let refusal = |report: &DemotionReport| refusal_reasons(report.refusal()?);
+        let change_report =
+            poller.repeat_request(first_report, async || send(action).await, refusal).await?;
+        if change_report.refusal().is_some() {
+            return anyhow::Ok(change_report);
         }
-        let stop_check = changed.stop_check.clone();
-        let unsettled = |report: &DemotionReport| {
+        let stop_check = change_report.stop_check.clone();
+        let unsettled_reason = |report: &DemotionReport| {
             (!report.is_settled()).then(|| "The leaders have not moved yet".into())
         };
         let show = async || send(MaintenanceAction::Show).await;
-        Ok(DemotionReport { stop_check, ..polling.repeat(changed, show, unsettled).await? })
+        Ok(DemotionReport {
+            stop_check,
+            ..poller.repeat_request(change_report, show, unsettled_reason).await?
+        })
     })??;
     report.warnings.iter().for_each(|warning| print_to_stderr(&format!("Warning: {warning}.")));
     let text = if args.json {
@@ -128,15 +132,15 @@ pub(super) fn demote(args: &DemoteArgs) -> anyhow::Result<ExitCode> {
     let is_as_requested =
         report.brokers.iter().all(|broker| (broker.state == DemotionState::Demoted) != args.cancel);
     let is_late = args.wait.is_some() && !report.is_settled();
-    finish(&text, report.refusal().is_none() && is_as_requested && !is_late)
+    print_outcome(&text, report.refusal().is_none() && is_as_requested && !is_late)
 }
 
-fn reasons(report: &StopReport) -> Option<String> {
+fn refusal_reasons(report: &StopReport) -> Option<String> {
     (!report.can_stop).then(|| report.reasons.join(". "))
 }
 
 /// A closed standard output does not change the exit status, because scripts stop a node after a 0.
-fn finish(text: &str, is_success: bool) -> anyhow::Result<ExitCode> {
+fn print_outcome(text: &str, is_success: bool) -> anyhow::Result<ExitCode> {
     match print_line(text) {
         Err(error) if !error.is::<StdoutClosed>() => Err(error),
         _ => Ok(if is_success { ExitCode::SUCCESS } else { ExitCode::from(EXIT_REFUSED) }),
@@ -157,13 +161,13 @@ impl Polling {
 
     /// Repeats a request while its response has an obstacle, and returns the last result. Errors are retried too: the request has
     /// succeeded before, and the controllers may be restarting.
-    async fn repeat<T>(
+    async fn repeat_request<T>(
         &self,
-        first: T,
+        first_response: T,
         request: impl AsyncFn() -> anyhow::Result<T>,
         obstacle: impl Fn(&T) -> Option<String>,
     ) -> anyhow::Result<T> {
-        let mut result = anyhow::Ok(first);
+        let mut result = anyhow::Ok(first_response);
         let mut last_message = String::new();
         while self.start.elapsed() < self.limit {
             let message =
@@ -180,7 +184,7 @@ impl Polling {
     }
 }
 
-fn format_stop(report: &StopReport, lists_all: bool) -> String {
+fn format_stop_report(report: &StopReport, lists_all: bool) -> String {
     let kinds = [("broker", &report.brokers), ("controller", &report.controllers)];
     let node_names = kinds.into_iter().filter(|(_, ids)| !ids.is_empty());
     let node_names: Vec<_> =
@@ -195,7 +199,8 @@ fn format_stop(report: &StopReport, lists_all: bool) -> String {
     lines.extend(report.warnings.iter().map(|warning| format!("  Warning: {warning}.")));
     let limit = if lists_all { usize::MAX } else { LISTED_MAX };
     let rows: Vec<_> = report.partitions.iter().take(limit).map(partition_row).collect();
-    let more = (report.blocking_count + report.unavoidable_count).saturating_sub(rows.len());
+    let omitted_count =
+        (report.blocking_count + report.unavoidable_count).saturating_sub(rows.len());
     if rows.is_empty() {
         return lines.join("\n");
     }
@@ -210,7 +215,7 @@ fn format_stop(report: &StopReport, lists_all: bool) -> String {
         lines.push(cells.collect::<Vec<_>>().join("  ").trim_end().to_owned());
     }
     let hint = if has_more_listed { ": use --all" } else { "" };
-    lines.extend((more > 0).then(|| format!("and {more} more{hint}")));
+    lines.extend((omitted_count > 0).then(|| format!("and {omitted_count} more{hint}")));
     lines.join("\n")
 }
 
@@ -235,10 +240,10 @@ fn partition_row(partition: &AffectedPartition) -> [String; 6] {
 
 fn format_demotion(report: &DemotionReport, is_dry_run: bool, lists_all: bool) -> String {
     if let Some(refusal) = report.refusal() {
-        return format!("{}\n\nNothing was changed.", format_stop(refusal, lists_all));
+        return format!("{}\n\nNothing was changed.", format_stop_report(refusal, lists_all));
     }
     let mut lines =
-        Vec::from_iter(report.stop_check.iter().map(|check| format_stop(check, lists_all)));
+        Vec::from_iter(report.stop_check.iter().map(|check| format_stop_report(check, lists_all)));
     lines.extend(report.brokers.iter().map(|broker| format_broker(broker, is_dry_run)));
     let others =
         report.demoted.iter().filter(|id| report.brokers.iter().all(|broker| broker.id != **id));
@@ -250,32 +255,42 @@ fn format_demotion(report: &DemotionReport, is_dry_run: bool, lists_all: bool) -
 }
 
 fn format_broker(broker: &BrokerDemotion, is_dry_run: bool) -> String {
-    let BrokerDemotion { id, state, leaders, moving_count, waiting_count, waiting } = broker;
+    let BrokerDemotion {
+        id,
+        state,
+        leaders,
+        moving_count,
+        waiting_count,
+        waiting: waiting_partitions,
+    } = broker;
     let led_partitions = many(*leaders, "partition");
-    let moving = many(*moving_count, "leader");
+    let moving_text = many(*moving_count, "leader");
     let (mut text, cause) = match state {
         DemotionState::None => {
             (format!("Broker {id} is not demoted, and leads {led_partitions}."), "")
         }
         DemotionState::Demoted => {
             let summary = match (is_dry_run, moving_count) {
-                (true, _) => format!("Broker {id} leads {led_partitions}; {moving} would move."),
+                (true, _) => {
+                    format!("Broker {id} leads {led_partitions}; {moving_text} would move.")
+                }
                 (false, 0) => format!("Broker {id} is demoted, and leads {led_partitions}."),
-                (false, _) => format!("Broker {id} is demoted; {moving} will move."),
+                (false, _) => format!("Broker {id} is demoted; {moving_text} will move."),
             };
             (summary, "It remains the leader where no other replica is in sync")
         }
         DemotionState::Returning => {
-            let returning = many(moving_count + waiting_count, "leader");
-            let summary = format!("Broker {id} is not demoted; {returning} will return to it.");
+            let returning_text = many(moving_count + waiting_count, "leader");
+            let summary =
+                format!("Broker {id} is not demoted; {returning_text} will return to it.");
             (summary, "It is not in sync yet")
         }
     };
     if *waiting_count > 0 {
         text += &format!("\n  {cause}: {}", many(*waiting_count, "partition"));
-        let more = if waiting.len() < *waiting_count { ", …" } else { "" };
-        if !waiting.is_empty() {
-            text += &format!(" ({}{more})", waiting.join(", "));
+        let ellipsis = if waiting_partitions.len() < *waiting_count { ", …" } else { "" };
+        if !waiting_partitions.is_empty() {
+            text += &format!(" ({}{ellipsis})", waiting_partitions.join(", "));
         }
     }
     text

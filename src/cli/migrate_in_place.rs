@@ -2,7 +2,7 @@
 
 use clap::{Args, ValueEnum};
 
-use super::{NodeFile, block_on_multi_thread, load, print_line};
+use super::{NodeFile, block_on_multi_thread, load_settings, print_line};
 use crate::admin::migration;
 use crate::admin::migration::in_place::stages::MigrationTarget;
 use crate::text_normalization;
@@ -27,7 +27,7 @@ enum Target {
 
 /// Returns when the new controller may start.
 pub(super) fn migrate_in_place(args: &MigrateInPlaceArgs) -> anyhow::Result<()> {
-    let mut settings = load(args.node.path(), &[])?;
+    let mut settings = load_settings(args.node.path(), &[])?;
     settings.cluster_id = text_normalization::trim(&args.cluster_id).to_owned();
     let target = match args.to {
         Target::Yakt => MigrationTarget::Yakt,

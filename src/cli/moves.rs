@@ -122,7 +122,7 @@ struct SharedMoveArgs {
     json: bool,
 }
 
-pub(super) fn decommission(args: &DecommissionArgs) -> anyhow::Result<ExitCode> {
+pub(super) fn run_decommission(args: &DecommissionArgs) -> anyhow::Result<ExitCode> {
     let DecommissionArgs { to, allow_fewer_racks, force, .. } = *args;
     let brokers = args.brokers.clone();
     let action = if args.cancel {
@@ -135,19 +135,19 @@ pub(super) fn decommission(args: &DecommissionArgs) -> anyhow::Result<ExitCode> 
             is_forced: force,
         }
     };
-    send(&args.shared, action, !args.yes && !args.cancel)
+    send_moves_request(&args.shared, action, !args.yes && !args.cancel)
 }
 
-pub(super) fn rebalance(args: &RebalanceArgs) -> anyhow::Result<ExitCode> {
+pub(super) fn run_rebalance(args: &RebalanceArgs) -> anyhow::Result<ExitCode> {
     let action = if args.cancel {
         MovesAction::CancelRebalance
     } else {
         MovesAction::rebalance(args.topics.clone(), args.exclude.clone(), args.leaders_only)
     };
-    send(&args.shared, action, !args.yes && !args.cancel)
+    send_moves_request(&args.shared, action, !args.yes && !args.cancel)
 }
 
-pub(super) fn replication_factor(args: &ReplicationFactorArgs) -> anyhow::Result<ExitCode> {
+pub(super) fn run_replication_factor(args: &ReplicationFactorArgs) -> anyhow::Result<ExitCode> {
     let topics = args.topics.clone();
     let action = if args.cancel {
         MovesAction::CancelReplicationFactor(topics)
@@ -159,19 +159,23 @@ pub(super) fn replication_factor(args: &ReplicationFactorArgs) -> anyhow::Result
             is_forced: args.force,
         }
     };
-    send(&args.shared, action, !args.yes && !args.cancel)
+    send_moves_request(&args.shared, action, !args.yes && !args.cancel)
 }
 
-pub(super) fn moves(args: &MovesArgs) -> anyhow::Result<ExitCode> {
+pub(super) fn run_moves(args: &MovesArgs) -> anyhow::Result<ExitCode> {
     let action = match (args.pause, args.resume) {
         (true, _) => MovesAction::Pause,
         (_, true) => MovesAction::Resume,
         _ => MovesAction::Show,
     };
-    send(&args.shared, action, false)
+    send_moves_request(&args.shared, action, false)
 }
 
-fn send(args: &SharedMoveArgs, action: MovesAction, is_dry_run: bool) -> anyhow::Result<ExitCode> {
+fn send_moves_request(
+    args: &SharedMoveArgs,
+    action: MovesAction,
+    is_dry_run: bool,
+) -> anyhow::Result<ExitCode> {
     if args.wait && is_dry_run {
         bail!("--wait needs --yes, because a plan alone moves nothing");
     }

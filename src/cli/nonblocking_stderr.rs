@@ -37,7 +37,7 @@ pub(super) struct StderrLog(Arc<StderrLogState>);
 #[derive(Default)]
 struct StderrLogState {
     buffer: Mutex<UnwrittenText>,
-    changed: Condvar,
+    buffer_changed: Condvar,
     /// Whether each line is a JSON object.
     is_json: AtomicBool,
     /// Whether systemd's journal reads standard error. It takes a number before each line as its priority.
@@ -49,9 +49,9 @@ struct StderrLogState {
 struct UnwrittenText {
     text: Vec<u8>,
     /// Number of lines that did not fit behind it.
-    dropped: u64,
+    dropped_lines: u64,
     /// Whether earlier text is being written at the moment.
-    writing: bool,
+    is_writing: bool,
 }
 
 impl StderrLog {
@@ -63,7 +63,7 @@ impl StderrLog {
         thread::Builder::new().name("log".to_owned()).spawn(move || {
             loop {
                 // If standard error is closed, there is no other place to report it.
-                let _ = io::stderr().write_all(&writer.take());
+                let _ = io::stderr().write_all(&writer.take_text());
                 writer.mark_written();
                 thread::park_timeout(FLUSH_INTERVAL);
             }
@@ -89,7 +89,7 @@ impl StderrLog {
 
     /// Adds the error that ends the process, with a line break.
     pub(super) fn write_fatal_error(&self, text: &str) {
-        self.write_line(&self.with_priority(Level::ERROR, self.line(text).as_bytes()));
+        self.write_line(&self.with_priority(Level::ERROR, self.format_line(text).as_bytes()));
     }
 
     /// For the journal, adds a priority before each line: `sd-daemon(3)`.
@@ -108,7 +108,7 @@ impl StderrLog {
     }
 
     /// The text as a line of the log.
-    fn line(&self, text: &str) -> String {
+    fn format_line(&self, text: &str) -> String {
         if !self.0.is_json.load(Ordering::Relaxed) {
             return escape_lines(text).into_owned();
         }
@@ -122,35 +122,35 @@ impl StderrLog {
         let fits = buffer.text.len() + line.len() <= BUFFER_BYTES_MAX;
         // Dropped lines are reported with the next write. If no text is waiting there is none, so any line is
         // accepted.
-        if buffer.dropped > 0 || !(fits || buffer.text.is_empty()) {
-            buffer.dropped += 1;
+        if buffer.dropped_lines > 0 || !(fits || buffer.text.is_empty()) {
+            buffer.dropped_lines += 1;
             return;
         }
         buffer.text.extend_from_slice(line);
         drop(buffer);
-        self.0.changed.notify_all();
+        self.0.buffer_changed.notify_all();
     }
 
     /// Waits, within a limit, until everything is written.
     pub(super) fn wait_until_flushed(&self) {
-        let is_pending = |buffer: &mut UnwrittenText| buffer.writing || !buffer.text.is_empty();
+        let is_pending = |buffer: &mut UnwrittenText| buffer.is_writing || !buffer.text.is_empty();
         let buffer = lock(&self.0.buffer);
-        let _ = self.0.changed.wait_timeout_while(buffer, FINAL_FLUSH_TIMEOUT, is_pending);
+        let _ = self.0.buffer_changed.wait_timeout_while(buffer, FINAL_FLUSH_TIMEOUT, is_pending);
     }
 
     /// Waits for text, and takes all of it.
-    fn take(&self) -> Vec<u8> {
+    fn take_text(&self) -> Vec<u8> {
         let buffer = lock(&self.0.buffer);
-        let buffer = self.0.changed.wait_while(buffer, |buffer| buffer.text.is_empty());
+        let buffer = self.0.buffer_changed.wait_while(buffer, |buffer| buffer.text.is_empty());
         let mut buffer = buffer.unwrap_or_else(PoisonError::into_inner);
-        buffer.writing = true;
+        buffer.is_writing = true;
         let mut text = std::mem::take(&mut buffer.text);
-        let dropped = std::mem::take(&mut buffer.dropped);
-        if dropped > 0 {
+        let dropped_lines = std::mem::take(&mut buffer.dropped_lines);
+        if dropped_lines > 0 {
             let notice = format!(
-                "yakt: {dropped} log lines were dropped here: standard error was not read in time\n"
+                "yakt: {dropped_lines} log lines were dropped here: standard error was not read in time\n"
             );
-            let notice = self.line(&notice);
+            let notice = self.format_line(&notice);
             text.extend_from_slice(&self.with_priority(Level::ERROR, notice.as_bytes()));
         }
         text
@@ -158,8 +158,8 @@ impl StderrLog {
 
     /// Marks the taken text as written.
     fn mark_written(&self) {
-        lock(&self.0.buffer).writing = false;
-        self.0.changed.notify_all();
+        lock(&self.0.buffer).is_writing = false;
+        self.0.buffer_changed.notify_all();
     }
 }
 
@@ -208,25 +208,25 @@ mod tests {
         let capacity = BUFFER_BYTES_MAX / line.len();
         (0..capacity + 3).for_each(|_| log.write_line(&line));
         log.write_line(b"short\n");
-        let text = String::from_utf8(log.take()).unwrap();
+        let text = String::from_utf8(log.take_text()).unwrap();
         assert_eq!(text.lines().count(), capacity + 1);
-        let last = text.lines().last().unwrap();
+        let last_line = text.lines().last().unwrap();
         assert_eq!(
-            last,
+            last_line,
             "yakt: 4 log lines were dropped here: standard error was not read in time"
         );
         log.write_line(b"again\n");
-        assert_eq!(log.take(), b"again\n");
+        assert_eq!(log.take_text(), b"again\n");
     }
 
     #[test]
     fn fatal_error_uses_the_log_format() {
         let log = StderrLog::default();
         log.write_fatal_error("yakt: a \"word\"\n");
-        assert_eq!(log.take(), b"yakt: a \"word\"\n");
+        assert_eq!(log.take_text(), b"yakt: a \"word\"\n");
         log.set_json(true);
         log.write_fatal_error("yakt: a \"word\"\nand more\n");
-        let line: serde_json::Value = serde_json::from_slice(&log.take()).unwrap();
+        let line: serde_json::Value = serde_json::from_slice(&log.take_text()).unwrap();
         assert_eq!(line["message"], "yakt: a \"word\"\nand more");
     }
 
@@ -235,20 +235,20 @@ mod tests {
         let log = StderrLog::default();
         log.0.is_journal.store(true, Ordering::Relaxed);
         log.write_fatal_error("yakt: a\nand b\n");
-        assert_eq!(log.take(), b"<3>yakt: a\n<3>and b\n");
+        assert_eq!(log.take_text(), b"<3>yakt: a\n<3>and b\n");
         LogLine(log.clone(), Level::WARN).write_all(b"x\n").unwrap();
-        assert_eq!(log.take(), b"<4>x\n");
+        assert_eq!(log.take_text(), b"<4>x\n");
     }
 
     #[test]
     fn oversized_line_does_not_block_logging() {
         let log = StderrLog::default();
-        let long = vec![b'x'; BUFFER_BYTES_MAX + 1];
-        log.write_line(&long);
-        assert!(lock(&log.0.buffer).text == long);
+        let long_line = vec![b'x'; BUFFER_BYTES_MAX + 1];
+        log.write_line(&long_line);
+        assert!(lock(&log.0.buffer).text == long_line);
         log.write_line(b"dropped\n");
-        log.take();
+        log.take_text();
         log.write_line(b"again\n");
-        assert_eq!(log.take(), b"again\n");
+        assert_eq!(log.take_text(), b"again\n");
     }
 }

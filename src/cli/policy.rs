@@ -56,10 +56,10 @@ struct PolicyChoice {
     unprotect: Vec<String>,
 }
 
-pub(super) fn policy(args: &PolicyArgs) -> anyhow::Result<()> {
+pub(super) fn run_policy(args: &PolicyArgs) -> anyhow::Result<()> {
     let names = |topics: &[String]| topics.iter().map(|topic| trim(topic).to_owned()).collect();
     let action = match &args.choice {
-        PolicyChoice { file: Some(path), .. } => PolicyAction::Replace(read(path)?),
+        PolicyChoice { file: Some(path), .. } => PolicyAction::Replace(read_policy_file(path)?),
         PolicyChoice { clear: true, .. } => PolicyAction::Clear,
         PolicyChoice { protect, .. } if !protect.is_empty() => {
             PolicyAction::Protect(names(protect))
@@ -105,13 +105,14 @@ pub(super) fn policy(args: &PolicyArgs) -> anyhow::Result<()> {
 }
 
 /// Reads and checks a file of rules, so that its errors are found without a cluster, and name the file.
-fn read(path: &Path) -> anyhow::Result<String> {
+fn read_policy_file(path: &Path) -> anyhow::Result<String> {
     let mut bytes = Vec::new();
     let limit = file::FILE_BYTES_MAX as u64 + 1;
-    let read = std::fs::File::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes));
-    read.with_context(|| format!("cannot read {}", path.display()))?;
-    let checked = file::decode(&bytes).and_then(|text| file::parse(&text).map(|_| text));
-    checked.map_err(|errors| {
+    let read_result =
+        std::fs::File::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes));
+    read_result.with_context(|| format!("cannot read {}", path.display()))?;
+    let check_result = file::decode(&bytes).and_then(|text| file::parse(&text).map(|_| text));
+    check_result.map_err(|errors| {
         anyhow!(MultilineError(format!(
             "{} is invalid, and nothing was changed:\n{errors}",
             path.display()
@@ -122,9 +123,11 @@ fn read(path: &Path) -> anyhow::Result<String> {
 fn format_state(report: &PolicyReport) -> String {
     let mut sections = vec![format_rules(report, true)];
     sections.extend((!report.rules.is_empty()).then(|| format_violations(report)));
-    let protected =
-        report.protected.iter().map(|topic| format!("{} ({})", topic.topic, protectors(topic)));
-    sections.push(format_list("Protected topics", report.protected_count, protected));
+    let protected_lines = report
+        .protected
+        .iter()
+        .map(|topic| format!("{} ({})", topic.topic, format_protection_sources(topic)));
+    sections.push(format_list("Protected topics", report.protected_count, protected_lines));
     sections.join("\n\n")
 }
 
@@ -158,9 +161,12 @@ fn format_unprotected(topics: &[String], report: &PolicyReport, is_dry_run: bool
     let line = |topic: &String| match report
         .protected
         .iter()
-        .find(|protected| protected.topic == *topic)
+        .find(|protected_topic| protected_topic.topic == *topic)
     {
-        Some(protected) => format!("Topic {topic} stays protected ({}).", protectors(protected)),
+        Some(protected_topic) => format!(
+            "Topic {topic} stays protected ({}).",
+            format_protection_sources(protected_topic)
+        ),
         None if is_dry_run => format!("Topic {topic} would not be protected."),
         None => format!("Topic {topic} is not protected."),
     };
@@ -202,19 +208,20 @@ fn format_list(
     if count == 0 {
         return format!("{title}: none");
     }
-    let more = match (count.saturating_sub(entries.len()), entries.len()) {
+    let omitted_note = match (count.saturating_sub(entries.len()), entries.len()) {
         (0, _) => None,
-        (more, LISTED_MAX) => {
-            Some(format!("and {more} more: GET /v1/policy?skip={LISTED_MAX} continues the list"))
-        }
-        (more, _) => Some(format!("and {more} more: use --all")),
+        (omitted_count, LISTED_MAX) => Some(format!(
+            "and {omitted_count} more: GET /v1/policy?skip={LISTED_MAX} continues the list"
+        )),
+        (omitted_count, _) => Some(format!("and {omitted_count} more: use --all")),
     };
-    let lines: String = entries.chain(more).map(|line| format!("\n  {line}")).collect();
+    let lines: String = entries.chain(omitted_note).map(|line| format!("\n  {line}")).collect();
     format!("{title}: {count}{lines}")
 }
 
-fn protectors(topic: &ProtectedTopic) -> String {
+fn format_protection_sources(topic: &ProtectedTopic) -> String {
     let by_name = topic.by_name.then(|| "by name".to_owned());
-    let all = by_name.into_iter().chain(topic.rules.iter().map(|rule| format!("by rule {rule}")));
-    all.collect::<Vec<_>>().join(", ")
+    let sources =
+        by_name.into_iter().chain(topic.rules.iter().map(|rule| format!("by rule {rule}")));
+    sources.collect::<Vec<_>>().join(", ")
 }

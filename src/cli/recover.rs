@@ -5,13 +5,13 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::{NodeFile, block_on, load, print_line};
+use super::{NodeFile, block_on, load_settings, print_line};
 use crate::admin::log_files::{LogCopy, MissingTopic};
 use crate::admin::recovery::{self, RecoveryPlan};
 use crate::describe::many;
 use crate::format::meta_properties::date;
 use crate::ids::{BrokerId, base64};
-use crate::text_escaping::shell_word;
+use crate::text_escaping::quote_shell_argument;
 
 #[derive(Debug, Args)]
 pub(super) struct RecoverArgs {
@@ -29,8 +29,8 @@ pub(super) struct RecoverArgs {
 }
 
 /// Shows the copies and the plan, and carries it out if the code of exactly this plan is given.
-pub(super) fn recover(args: &RecoverArgs) -> anyhow::Result<()> {
-    let settings = load(args.node.path(), &[])?;
+pub(super) fn run_recover(args: &RecoverArgs) -> anyhow::Result<()> {
+    let settings = load_settings(args.node.path(), &[])?;
     if recovery::finish_recovery(&settings)? {
         return print_line(
             "Interrupted recovery completed: this node is the only controller now. Start it.",
@@ -58,10 +58,10 @@ pub(super) fn recover(args: &RecoverArgs) -> anyhow::Result<()> {
 }
 
 fn format_plan(plan: &RecoveryPlan) -> String {
-    let best = plan.best();
+    let best_copy = plan.best();
     let mut lines = vec![format!(
         "Cluster {}. Copies of its metadata log, the newest first:",
-        best.owner.cluster_id
+        best_copy.owner.cluster_id
     )];
     lines.extend(plan.copies.iter().enumerate().map(|(index, copy)| {
         let is_best = if index == plan.chosen { "; selected" } else { "" };
@@ -76,22 +76,22 @@ fn format_plan(plan: &RecoveryPlan) -> String {
             format_ids("broker", plan.unseen_brokers.iter().copied())
         ));
     }
-    for (index, unknown) in &plan.lacks {
-        let other = &plan.copies[*index];
-        let directory = other.directory.display();
+    for (index, missing_topics) in &plan.lacks {
+        let other_copy = &plan.copies[*index];
+        let directory = other_copy.directory.display();
         lines.push(format!(
             "The copy of {} has diverged from the selected one, which lacks these topics. Brokers would mark them \
              stray. To keep them: --take {directory}",
-            other.owner_name()
+            other_copy.owner_name()
         ));
-        lines.extend(unknown.iter().map(format_topic));
+        lines.extend(missing_topics.iter().map(format_topic));
     }
-    let counts = best.image().counts();
+    let counts = best_copy.image().counts();
     lines.push(format!(
         "This node would be the only controller, with {}, {} and {}, and start after epoch {}.",
         many(counts.topics, "topic"),
         many(counts.partitions, "partition"),
-        many(best.image().brokers().len(), "broker"),
+        many(best_copy.image().brokers().len(), "broker"),
         plan.epoch
     ));
     lines.join("\n")
@@ -124,10 +124,11 @@ fn format_missing_records(plan: &RecoveryPlan) -> String {
                 records are missing."
             .to_owned();
     }
-    let missing = plan.voters.iter().map(|voter| voter.id).filter(|id| !voter_ids.contains(id));
+    let missing_voters =
+        plan.voters.iter().map(|voter| voter.id).filter(|id| !voter_ids.contains(id));
     format!(
         "No copy of {} was found. Records that they had acknowledged may be missing.",
-        format_ids("controller", missing)
+        format_ids("controller", missing_voters)
     )
 }
 
@@ -141,13 +142,13 @@ fn format_ids(noun: &str, ids: impl Iterator<Item = BrokerId>) -> String {
 fn command_line(args: &RecoverArgs, code: &str) -> String {
     let mut options = String::new();
     if let Some(file) = args.node.path() {
-        options += &format!(" -c {}", shell_word(file.display()));
+        options += &format!(" -c {}", quote_shell_argument(file.display()));
     }
     for from in &args.from {
-        options += &format!(" --from {}", shell_word(from.display()));
+        options += &format!(" --from {}", quote_shell_argument(from.display()));
     }
     if let Some(take) = &args.take {
-        options += &format!(" --take {}", shell_word(take.display()));
+        options += &format!(" --take {}", quote_shell_argument(take.display()));
     }
     format!(
         "Nothing has changed yet. To carry out this plan:\n  yakt recover{options} --confirm {code}"

@@ -7,7 +7,7 @@ use clap::Args;
 use super::{block_on, print_line};
 use crate::admin::migration::{self, RoleRemovalPlan};
 use crate::ids::listed;
-use crate::text_escaping::shell_word;
+use crate::text_escaping::quote_shell_argument;
 
 #[derive(Debug, Args)]
 pub(super) struct BrokerOnlyArgs {
@@ -23,7 +23,7 @@ pub(super) struct BrokerOnlyArgs {
 }
 
 /// Shows what changes in the server's metadata directory, and changes it with `--yes`.
-pub(super) fn broker_only(args: &BrokerOnlyArgs) -> anyhow::Result<()> {
+pub(super) fn run_broker_only(args: &BrokerOnlyArgs) -> anyhow::Result<()> {
     if args.undo {
         let folder = migration::restore_controller_role(&args.config)?;
         return print_line(&format!(
@@ -38,11 +38,11 @@ pub(super) fn broker_only(args: &BrokerOnlyArgs) -> anyhow::Result<()> {
             "Nothing has changed yet. To make these changes, repeat the command with --yes.",
         );
     }
-    let old = plan.execute()?;
+    let old_files_dir = plan.execute()?;
     print_line(&format!(
         "Done; the old files are in {}. Start the broker with {}. To undo this before that: yakt broker-only -c {1} --undo",
-        old.display(),
-        shell_word(args.config.display())
+        old_files_dir.display(),
+        quote_shell_argument(args.config.display())
     ))
 }
 

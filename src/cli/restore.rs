@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use clap::Args;
 
-use super::backup::check_is_local;
+use super::backup::check_local_directory;
 use super::cluster_args::ClusterArgs;
 use super::{block_on, print_line};
 use crate::admin::backup::backup_directory::Backup;
@@ -18,9 +18,9 @@ use crate::client::kafka_client::BootstrapControllers;
 use crate::describe::{ChangeDescription, diff_states};
 use crate::format::meta_properties::date;
 use crate::image::{Image, TopicView};
-use crate::text_escaping::shell_word;
+use crate::text_escaping::quote_shell_argument;
 use crate::time_and_random::{Clock, SystemClock};
-use plan_text::{format_list, format_plan, records_to_save};
+use plan_text::{format_list, format_plan, format_records_to_save};
 
 /// The changes that delete an object.
 const REMOVALS: [&str; 4] = ["topic.delete", "acl.remove", "quota.unset", "credential.remove"];
@@ -58,7 +58,7 @@ pub(super) struct RestoreArgs {
 }
 
 /// Shows what can be restored, and restores what is selected.
-pub(super) fn restore(args: &RestoreArgs) -> anyhow::Result<()> {
+pub(super) fn run_restore(args: &RestoreArgs) -> anyhow::Result<()> {
     let has_selection =
         !args.topic.is_empty() || args.topics || args.acls || args.configs || args.users;
     ensure!(
@@ -66,7 +66,7 @@ pub(super) fn restore(args: &RestoreArgs) -> anyhow::Result<()> {
         "--yes requires --topic NAME, --topics, --acls, --configs or --users"
     );
     if let Some(from) = &args.from {
-        check_is_local("--from", from)?;
+        check_local_directory("--from", from)?;
     }
     let controllers = args.cluster_options.bootstrap_controllers()?;
     let selection = RestoreSelection {
@@ -80,7 +80,7 @@ pub(super) fn restore(args: &RestoreArgs) -> anyhow::Result<()> {
         Some(from) => plan_from_backups(&controllers, from, args, &selection)?,
         None => plan_from_history(&controllers, &selection)?,
     };
-    for line in records_to_save(&plan.to_save).iter().chain(&lines) {
+    for line in format_records_to_save(&plan.to_save).iter().chain(&lines) {
         print_line(line)?;
     }
     let is_partial = !plan.obstacles.is_empty() || !plan.to_save.is_empty();
@@ -99,8 +99,8 @@ pub(super) fn restore(args: &RestoreArgs) -> anyhow::Result<()> {
             "Nothing has changed yet. To restore, select objects by option and add --yes."
         });
     }
-    let restored = block_on(plan.execute(&controllers, &cluster_id))?;
-    restored.context("not everything was restored; run the command again to continue")?;
+    let restore_result = block_on(plan.execute(&controllers, &cluster_id))?;
+    restore_result.context("not everything was restored; run the command again to continue")?;
     print_line(if is_partial {
         "Done, except for the topics that are not restored: see above."
     } else {
@@ -120,14 +120,19 @@ fn plan_from_history(
     selection: &RestoreSelection,
 ) -> anyhow::Result<DescribedPlan> {
     let names = selection.topics.clone().unwrap_or_default();
-    let has_all = |_: &Image, deleted: &DeletedTopics| {
-        names.iter().all(|name| !deleted.find(name).is_empty())
+    let has_all = |_: &Image, deleted_topics: &DeletedTopics| {
+        names.iter().all(|name| !deleted_topics.find(name).is_empty())
     };
-    let (current, history) = block_on(DeletedTopics::read(controllers, names.clone(), has_all))??;
-    let plan =
-        RestorePlan::from_history(&current.image, &history, selection, SystemClock::new().now())?;
-    let lines = format_plan(None, &current.image, selection, &plan);
-    Ok(DescribedPlan { plan, cluster_id: current.cluster_id, lines })
+    let (current_state, history) =
+        block_on(DeletedTopics::read(controllers, names.clone(), has_all))??;
+    let plan = RestorePlan::from_history(
+        &current_state.image,
+        &history,
+        selection,
+        SystemClock::new().now(),
+    )?;
+    let lines = format_plan(None, &current_state.image, selection, &plan);
+    Ok(DescribedPlan { plan, cluster_id: current_state.cluster_id, lines })
 }
 
 fn plan_from_backups(
@@ -140,41 +145,48 @@ fn plan_from_backups(
     for note in unusable {
         print_line(&format!("Warning: {note}."))?;
     }
-    let newest = backups.first().with_context(|| format!("{} holds no backup", from.display()))?;
-    let mut comparison = Comparison::new(controllers, newest)?;
-    let mut older = Vec::new();
+    let newest_backup =
+        backups.first().with_context(|| format!("{} holds no backup", from.display()))?;
+    let mut comparison = Comparison::new(controllers, newest_backup)?;
+    let mut older_backups = Vec::new();
     if args.topic.is_empty() {
-        older = older_objects(&backups, &comparison)?;
+        older_backups = older_objects(&backups, &comparison)?;
     } else if let Some(backup) = newest_backup_with_topics(&args.topic, &backups, &comparison) {
         comparison = Comparison::new(controllers, backup)?;
     }
-    let Comparison { backup, backed_up, current, history } = comparison;
+    let Comparison { backup, backup_state, current_state, history } = comparison;
     let time = SystemClock::new().now();
-    let plan =
-        RestorePlan::from_backup(&backed_up.image, &current.image, &history, selection, time)?;
+    let plan = RestorePlan::from_backup(
+        &backup_state.image,
+        &current_state.image,
+        &history,
+        selection,
+        time,
+    )?;
     let directory = backup.directory.display();
-    let created_at = date(backup.taken);
+    let creation_date = date(backup.taken);
     let mut lines =
-        vec![format!("Current metadata compared with {directory}, taken {created_at}:")];
-    lines.extend(format_plan(Some(&backed_up.image), &current.image, selection, &plan));
-    lines.extend(older.iter().map(OlderObjects::text));
-    Ok(DescribedPlan { plan, cluster_id: current.cluster_id, lines })
+        vec![format!("Current metadata compared with {directory}, taken {creation_date}:")];
+    lines.extend(format_plan(Some(&backup_state.image), &current_state.image, selection, &plan));
+    lines.extend(older_backups.iter().map(OlderObjects::text));
+    Ok(DescribedPlan { plan, cluster_id: current_state.cluster_id, lines })
 }
 
 /// A backup beside the current metadata.
 struct Comparison<'a> {
     backup: &'a Backup,
-    backed_up: ClusterState,
-    current: ClusterState,
+    backup_state: ClusterState,
+    current_state: ClusterState,
     history: DeletedTopics,
 }
 
 impl<'a> Comparison<'a> {
     fn new(controllers: &BootstrapControllers, backup: &'a Backup) -> anyhow::Result<Self> {
-        let backed_up = backup.state()?;
+        let backup_state = backup.state()?;
         // Only later changes are fetched. They also tell which brokers were offline at a deletion.
-        let (current, history) = block_on(DeletedTopics::read_since(controllers, &backed_up))??;
-        Ok(Self { backup, backed_up, current, history })
+        let (current_state, history) =
+            block_on(DeletedTopics::read_since_backup(controllers, &backup_state))??;
+        Ok(Self { backup, backup_state, current_state, history })
     }
 }
 
@@ -182,10 +194,10 @@ impl<'a> Comparison<'a> {
 fn newest_backup_with_topics<'a>(
     topics: &[String],
     backups: &'a [Backup],
-    Comparison { backed_up, current, .. }: &Comparison<'_>,
+    Comparison { backup_state: backed_up, current_state: current, .. }: &Comparison<'_>,
 ) -> Option<&'a Backup> {
-    let has_deleted = |backed_up: &Image| {
-        let ids = topics.iter().map(|name| backed_up.topic_by_name(name).map(TopicView::id));
+    let has_deleted = |backup_image: &Image| {
+        let ids = topics.iter().map(|name| backup_image.topic_by_name(name).map(TopicView::id));
         { ids }.all(|id| id.is_some_and(|id| current.image.topic(id).is_none()))
     };
     let is_in_newest = |name: &String| backed_up.image.topic_by_name(name).is_some();
@@ -196,7 +208,7 @@ fn newest_backup_with_topics<'a>(
     backups
         .iter()
         .skip(1)
-        .find(|backup| backup.state().is_ok_and(|backed_up| has_deleted(&backed_up.image)))
+        .find(|backup| backup.state().is_ok_and(|backup_state| has_deleted(&backup_state.image)))
 }
 
 /// What only an older backup has.
@@ -210,9 +222,9 @@ struct OlderObjects<'a> {
 impl OlderObjects<'_> {
     fn text(&self) -> String {
         let directory = self.backup.directory.display();
-        let created_at = date(self.backup.taken);
-        let title = format!("Deleted earlier, and still in {directory}, taken {created_at}:");
-        let directory = shell_word(directory);
+        let creation_date = date(self.backup.taken);
+        let title = format!("Deleted earlier, and still in {directory}, taken {creation_date}:");
+        let directory = quote_shell_argument(directory);
         let hint = match self.topics.first() {
             Some(topic) => format!(
                 "  To restore them: --topic {topic}, or all of a kind with --from {directory}"
@@ -230,15 +242,15 @@ fn older_objects<'a>(
     backups: &'a [Backup],
     comparison: &Comparison<'_>,
 ) -> anyhow::Result<Vec<OlderObjects<'a>>> {
-    let mut known = BTreeSet::new();
-    let mut older = Vec::new();
-    let mut newer = comparison.backed_up.image.clone();
+    let mut known_objects = BTreeSet::new();
+    let mut older_backups = Vec::new();
+    let mut newer_image = comparison.backup_state.image.clone();
     for pair in backups.windows(2) {
         let backup = &pair[1];
         if pair[0].lacks_deleted == Some(false) {
             continue;
         }
-        let backed_up = match backup.state() {
+        let backup_image = match backup.state() {
             Ok(state) => state.image,
             Err(error) => {
                 print_line(&format!("Warning: skipped a backup: {error:#}."))?;
@@ -247,15 +259,16 @@ fn older_objects<'a>(
         };
         let mut topics = BTreeSet::new();
         let mut texts = Vec::new();
-        let removals =
-            diff_states(&backed_up, &newer).into_iter().map(|change| (change.action, change.key));
+        let removals = diff_states(&backup_image, &newer_image)
+            .into_iter()
+            .map(|change| (change.action, change.key));
         let removals: BTreeSet<_> =
             removals.filter(|(action, _)| REMOVALS.contains(action)).collect();
         for ChangeDescription { action, key, text, .. } in
-            diff_states(&backed_up, &comparison.current.image)
+            diff_states(&backup_image, &comparison.current_state.image)
         {
             let change = (action, key);
-            if !removals.contains(&change) || !known.insert(change.clone()) {
+            if !removals.contains(&change) || !known_objects.insert(change.clone()) {
                 continue;
             }
             if action == "topic.delete" {
@@ -265,9 +278,9 @@ fn older_objects<'a>(
             texts.push(acl.or_else(|| text.strip_prefix("deleted ")).unwrap_or(&text).to_owned());
         }
         if !texts.is_empty() {
-            older.push(OlderObjects { backup, topics, texts });
+            older_backups.push(OlderObjects { backup, topics, texts });
         }
-        newer = backed_up;
+        newer_image = backup_image;
     }
-    Ok(older)
+    Ok(older_backups)
 }

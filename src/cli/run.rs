@@ -12,8 +12,8 @@ use tokio::runtime::Runtime;
 use tracing_subscriber::EnvFilter;
 
 use super::nonblocking_stderr::StderrLog;
-use super::startup_banner::{banner, bootstrap_servers};
-use super::{format_options, load, local_broker, print_line};
+use super::startup_banner::{bootstrap_servers, format_banner};
+use super::{load_settings, local_broker, parse_format_options, print_line};
 use crate::admin::recovery::stopped_node;
 use crate::format::meta_properties::MetaProperties;
 use crate::ids::Millis;
@@ -66,23 +66,24 @@ impl RunArgs {
     /// The properties file to use. Apache's container image looks for one in the same order. Variables that
     /// only set single keys do not replace the default file: without it, the node would form a new cluster of
     /// its own.
-    fn properties(&self, variables: impl Iterator<Item = OsString>) -> Option<PathBuf> {
+    fn properties_file(&self, variables: impl Iterator<Item = OsString>) -> Option<PathBuf> {
         let Some(folder) = &self.mounted else {
             return self.file.clone().or_else(|| self.config.clone());
         };
         let names = ["server.properties", "controller.properties"];
-        let mounted = names.map(|name| folder.join(name)).into_iter().find(|file| file.exists());
+        let mounted_file =
+            names.map(|name| folder.join(name)).into_iter().find(|file| file.exists());
         let variables: Vec<String> = variables.filter_map(|name| name.into_string().ok()).collect();
         let is_described = describe_controller(variables.iter().map(String::as_str));
-        mounted.or_else(|| self.otherwise.clone().filter(|_| !is_described))
+        mounted_file.or_else(|| self.otherwise.clone().filter(|_| !is_described))
     }
 }
 
 /// Starts a node and returns when it has stopped. A directory that is not formatted yet is formatted.
-pub(super) fn run(args: &RunArgs, log: &StderrLog) -> anyhow::Result<()> {
-    let file = args.properties(std::env::vars_os().map(|(name, _)| name));
+pub(super) fn run_node(args: &RunArgs, log: &StderrLog) -> anyhow::Result<()> {
+    let file = args.properties_file(std::env::vars_os().map(|(name, _)| name));
     let file = file.as_deref();
-    let mut settings = load(file, &args.overrides)?;
+    let mut settings = load_settings(file, &args.overrides)?;
     let change_filter = start_logging(&settings, log.clone());
     let cluster_id = cluster_id(args, &settings)?;
     let cluster_id =
@@ -94,20 +95,26 @@ pub(super) fn run(args: &RunArgs, log: &StderrLog) -> anyhow::Result<()> {
         let options = std::env::var(FORMAT_OPTIONS).unwrap_or_default();
         format_with_options(&settings, cluster_id, &options, now, &random)?;
     }
-    let opened =
+    let opened_directory =
         format::open(&mut settings, cluster_id, args.release_version.as_deref(), now, &random)?;
     for note in &settings.notes {
         tracing::warn!("{note}");
     }
     let has_log = Quorum::has_log(&settings.metadata_log_dir);
-    format::lost_log_recovery::check_lost_log(&mut settings, &opened, has_log, now, &random)?;
-    opened.lines.iter().for_each(|line| print_or_warn(line));
+    format::lost_log_recovery::check_lost_log(
+        &mut settings,
+        &opened_directory,
+        has_log,
+        now,
+        &random,
+    )?;
+    opened_directory.lines.iter().for_each(|line| print_or_warn(line));
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(worker_count())
         .enable_all()
         .build();
     let runtime = runtime.context("cannot start the worker threads")?;
-    let reload = || match load(file, &args.overrides) {
+    let reload = || match load_settings(file, &args.overrides) {
         Ok(settings) => {
             change_filter(&settings);
             tracing::info!(
@@ -125,7 +132,7 @@ pub(super) fn run(args: &RunArgs, log: &StderrLog) -> anyhow::Result<()> {
     let has_defaults = file.is_none() && args.mounted.is_none();
     run_and_shut_down(
         runtime,
-        node::run(settings, opened, process_hooks, |started_node| {
+        node::run(settings, opened_directory, process_hooks, |started_node| {
             print_banner(started_node, has_defaults)
         }),
     )
@@ -136,16 +143,19 @@ fn print_banner(started_node: &StartedNode<'_>, has_defaults: bool) {
     let mut broker = None;
     if has_defaults
         && started_node.voters.len() <= 1
-        && local_broker::is_suitable(started_node.settings)
+        && local_broker::supports_local_broker(started_node.settings)
     {
         let folder = Path::new(local_broker::FOLDER);
-        match local_broker::prepare(folder, started_node.settings, &bootstrap_servers(started_node))
-        {
-            Ok(prepared) => broker = Some(prepared),
+        match local_broker::prepare_broker_config(
+            folder,
+            started_node.settings,
+            &bootstrap_servers(started_node),
+        ) {
+            Ok(local_broker) => broker = Some(local_broker),
             Err(error) => tracing::warn!("no broker configuration was written: {error:#}"),
         }
     }
-    print_or_warn(&banner(started_node, broker.as_ref()));
+    print_or_warn(&format_banner(started_node, broker.as_ref()));
 }
 
 /// Formats the directories with the options that Apache's container image takes for that. Without options,
@@ -163,7 +173,7 @@ fn format_with_options(
     let cluster_id = cluster_id.with_context(|| {
         format!("{FORMAT_OPTIONS}={options}: CLUSTER_ID must be set, too, the same for all nodes")
     })?;
-    let parsed_options = format_options(cluster_id, options);
+    let parsed_options = parse_format_options(cluster_id, options);
     let mut parsed_options =
         parsed_options.with_context(|| format!("{FORMAT_OPTIONS}={options}"))?;
     // A container does this at each start, also on a volume that was lost.
@@ -211,29 +221,30 @@ fn worker_count() -> usize {
 fn start_logging(settings: &Settings, log: StderrLog) -> Box<dyn Fn(&Settings)> {
     let on_terminal = io::IsTerminal::is_terminal(&io::stderr());
     log.set_json(settings.yakt_log_is_json);
-    let subscriber = tracing_subscriber::fmt().with_env_filter(filter(settings)).with_writer(log);
+    let subscriber =
+        tracing_subscriber::fmt().with_env_filter(log_filter(settings)).with_writer(log);
     // A reload fails only if the subscriber is gone.
     if settings.yakt_log_is_json {
         let subscriber = subscriber.json().flatten_event(true).with_filter_reloading();
         let handle = subscriber.reload_handle();
         subscriber.init();
-        Box::new(move |settings| handle.reload(filter(settings)).unwrap_or_default())
+        Box::new(move |settings| handle.reload(log_filter(settings)).unwrap_or_default())
     } else {
         let subscriber = subscriber.with_ansi(on_terminal).with_filter_reloading();
         let handle = subscriber.reload_handle();
         subscriber.init();
-        Box::new(move |settings| handle.reload(filter(settings)).unwrap_or_default())
+        Box::new(move |settings| handle.reload(log_filter(settings)).unwrap_or_default())
     }
 }
 
 /// The log filter of `RUST_LOG`, else of `yakt.log`.
-fn filter(settings: &Settings) -> EnvFilter {
+fn log_filter(settings: &Settings) -> EnvFilter {
     let directives = std::env::var("RUST_LOG").ok().or_else(|| settings.yakt_log.clone());
     EnvFilter::builder().parse_lossy(directives.as_deref().unwrap_or(LOG_FILTER))
 }
 
 /// The list of keys for `yakt run --help`.
-pub(super) fn known_keys() -> String {
+pub(super) fn config_keys_help() -> String {
     let mut text = String::from(
         "A FILE that describes a controller has process.roles, node.id, listeners, and controller.quorum.voters or \
          controller.quorum.bootstrap.servers.\n\nKeys, with the environment variable that sets each; the prefix \
@@ -273,7 +284,7 @@ mod tests {
             ..RunArgs::default()
         };
         let config_file =
-            |variables: &[&str]| args.properties(variables.iter().map(OsString::from));
+            |variables: &[&str]| args.properties_file(variables.iter().map(OsString::from));
         for variable in [
             "YAKT_LOG",
             "KAFKA_HEAP_OPTS",
@@ -286,9 +297,9 @@ mod tests {
         for variable in ["KAFKA_NODE_ID", "KAFKA_CFG_PROCESS_ROLES", "KAFKA_LISTENERS"] {
             assert_eq!(config_file(&["PATH", variable, "KAFKA_HEAP_OPTS"]), None, "{variable}");
         }
-        let mounted = folder.path().join("server.properties");
-        std::fs::write(&mounted, "").unwrap();
-        assert_eq!(config_file(&["KAFKA_NODE_ID"]), Some(mounted));
+        let mounted_file = folder.path().join("server.properties");
+        std::fs::write(&mounted_file, "").unwrap();
+        assert_eq!(config_file(&["KAFKA_NODE_ID"]), Some(mounted_file));
     }
 
     #[test]

@@ -11,7 +11,7 @@ use clap::Args;
 use crate::format::meta_properties::MetaProperties;
 use crate::settings::split_combined_mode;
 use crate::settings::split_combined_mode::{NewNodeId, SplitConfig};
-use crate::text_escaping::shell_word;
+use crate::text_escaping::quote_shell_argument;
 
 #[derive(Debug, Args)]
 pub(super) struct SplitArgs {
@@ -25,28 +25,28 @@ pub(super) struct SplitArgs {
 }
 
 /// Writes both files beside the original one, and returns instructions for them.
-pub(super) fn split(args: &SplitArgs) -> anyhow::Result<String> {
+pub(super) fn run_split(args: &SplitArgs) -> anyhow::Result<String> {
     let file = &args.file;
     let text = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
-    let split = |new_id| {
+    let split_configs = |new_id| {
         let configs = split_combined_mode::split(&text, new_id);
         configs.with_context(|| format!("cannot split {}", file.display()))
     };
-    let mut configs = split(NewNodeId::Broker(args.broker_id))?;
+    let mut configs = split_configs(NewNodeId::Broker(args.broker_id))?;
     let data = find_formatted_directory(&configs)?;
     let keeps_data = data.is_some() && args.broker_id.is_none();
     if keeps_data {
-        configs = split(NewNodeId::Controller)?;
+        configs = split_configs(NewNodeId::Controller)?;
     }
-    let controller = path_beside(file, "controller");
-    let broker = path_beside(file, "broker");
+    let controller = path_for_role(file, "controller");
+    let broker = path_for_role(file, "broker");
     for path in [&controller, &broker] {
         ensure!(!path.exists(), "{} already exists; move it away first", path.display());
     }
-    write(&controller, &configs.controller)?;
-    write(&broker, &configs.broker)?;
-    let controller = shell_word(controller.display());
-    let broker = shell_word(broker.display());
+    write_new_file(&controller, &configs.controller)?;
+    write_new_file(&broker, &configs.broker)?;
+    let controller = quote_shell_argument(controller.display());
+    let broker = quote_shell_argument(broker.display());
     let summary = format!(
         "{controller} is for YAKt, node {}; {broker} for the broker beside it, node {}:\n",
         configs.controller_id, configs.broker_id
@@ -81,13 +81,13 @@ fn migration_instructions(
     controller: &str,
     broker: &str,
 ) -> String {
-    let directory = shell_word(configs.metadata_dir.display());
-    let cluster_id = shell_word(&meta.cluster_id);
+    let directory = quote_shell_argument(configs.metadata_dir.display());
+    let cluster_id = quote_shell_argument(&meta.cluster_id);
     let take_over = if configs.controllers.contains(',') {
         format!(
             "\x20 yakt take-over -c {controller} --follow {}    (on one server; it says which ones to stop)\n\
              \x20 yakt run {controller} --cluster-id {cluster_id}    (on that server first)\n",
-            shell_word(&configs.controllers)
+            quote_shell_argument(&configs.controllers)
         )
     } else {
         format!(
@@ -105,15 +105,15 @@ fn migration_instructions(
 }
 
 /// `server.properties` becomes `server-controller.properties`.
-fn path_beside(file: &Path, role: &str) -> PathBuf {
+fn path_for_role(file: &Path, role: &str) -> PathBuf {
     let stem = file.file_stem().unwrap_or_default().to_string_lossy();
     file.with_file_name(format!("{stem}-{role}.properties"))
 }
 
-fn write(path: &Path, text: &[u8]) -> anyhow::Result<()> {
-    let created = File::options().write(true).create_new(true).open(path);
-    let written = created.and_then(|mut file| file.write_all(text));
-    written.with_context(|| format!("cannot write {}", path.display()))
+fn write_new_file(path: &Path, text: &[u8]) -> anyhow::Result<()> {
+    let create_result = File::options().write(true).create_new(true).open(path);
+    let write_result = create_result.and_then(|mut file| file.write_all(text));
+    write_result.with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// The first data directory that belongs to a cluster, and to which one.

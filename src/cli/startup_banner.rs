@@ -6,10 +6,13 @@ use super::local_broker::{self, LocalBroker};
 use crate::ids::Endpoint;
 use crate::node::StartedNode;
 use crate::settings::listeners::join;
-use crate::text_escaping::shell_word;
+use crate::text_escaping::quote_shell_argument;
 
 /// The addresses of the node, its cluster, and the commands for a first broker.
-pub(super) fn banner(started_node: &StartedNode<'_>, broker: Option<&LocalBroker>) -> String {
+pub(super) fn format_banner(
+    started_node: &StartedNode<'_>,
+    broker: Option<&LocalBroker>,
+) -> String {
     let list = |addresses: &[SocketAddr]| {
         let texts: Vec<String> = addresses.iter().map(SocketAddr::to_string).collect();
         if texts.is_empty() { "off".to_owned() } else { texts.join(", ") }
@@ -18,7 +21,7 @@ pub(super) fn banner(started_node: &StartedNode<'_>, broker: Option<&LocalBroker
     let cluster = &started_node.settings.cluster_id;
     // Earlier versions kept the line break at the end of a variable as part of the id. Brokers need the same
     // id.
-    let cluster = shell_word(cluster);
+    let cluster = quote_shell_argument(cluster);
     let servers =
         format!("controller.quorum.bootstrap.servers={}", bootstrap_servers(started_node));
     let commands = match broker {
@@ -45,12 +48,12 @@ pub(super) fn banner(started_node: &StartedNode<'_>, broker: Option<&LocalBroker
 
 /// The commands that format and start the broker. They can be repeated after a restart.
 fn local_broker_commands(broker: &LocalBroker, cluster: &str, servers: &str) -> String {
-    let file = shell_word(broker.file.display());
+    let file = quote_shell_argument(broker.file.display());
     let mut lines = Vec::new();
     if let Some(data) = &broker.foreign_data {
         lines.push(format!(
             "{} belongs to another cluster: move it away first.",
-            shell_word(data.display())
+            quote_shell_argument(data.display())
         ));
     }
     let address = if broker.is_changed {
@@ -91,13 +94,16 @@ pub(super) fn bootstrap_servers(started_node: &StartedNode<'_>) -> String {
     let address = |(host, port): &(String, u16)| join(host, *port);
     let bootstrap: Vec<_> =
         settings.controller_quorum_bootstrap_servers.iter().map(address).collect();
-    let configured = settings.controller_quorum_voters.iter();
-    let configured: Vec<_> = configured.map(|(_, host, port)| join(host, *port)).collect();
-    let known = started_node.voters.iter().filter_map(|voter| voter.endpoints.first());
-    let known: Vec<_> = known.map(|Endpoint { host, port, .. }| join(host, *port)).collect();
+    let configured_voters = settings.controller_quorum_voters.iter();
+    let configured_addresses: Vec<_> =
+        configured_voters.map(|(_, host, port)| join(host, *port)).collect();
+    let known_endpoints = started_node.voters.iter().filter_map(|voter| voter.endpoints.first());
+    let known_addresses: Vec<_> =
+        known_endpoints.map(|Endpoint { host, port, .. }| join(host, *port)).collect();
     // A node that is no voter anywhere joins the quorum of the servers that it was given.
-    let is_joining = configured.is_empty() && known.is_empty() && !bootstrap.is_empty();
-    let lists = [&known, &bootstrap, &configured];
+    let is_joining =
+        configured_addresses.is_empty() && known_addresses.is_empty() && !bootstrap.is_empty();
+    let lists = [&known_addresses, &bootstrap, &configured_addresses];
     match lists.into_iter().find(|list| list.len() > 1).or_else(|| is_joining.then_some(&bootstrap))
     {
         Some(list) => list.join(","),
@@ -124,19 +130,22 @@ mod tests {
     fn bootstrap_servers_list_all_controllers() {
         let server = |host: &str| (host.to_owned(), 9093);
         let servers = |hosts: &[&str]| hosts.iter().copied().map(server).collect();
-        let servers_of = |settings: &Settings, voters: &[Voter]| {
+        let server_list = |settings: &Settings, voters: &[Voter]| {
             bootstrap_servers(&StartedNode { settings, kafka: &[], http: &[], voters })
         };
-        let configured = (1..).zip(["c1", "c2", "c3"]);
-        let configured = configured.map(|(id, host)| (BrokerId(id), host.to_owned(), 9093));
-        let static_quorum =
-            Settings { controller_quorum_voters: configured.collect(), ..Settings::default() };
-        assert_eq!(servers_of(&static_quorum, &[]), "c1:9093,c2:9093,c3:9093");
-        let joining = Settings {
+        let configured_voters = (1..).zip(["c1", "c2", "c3"]);
+        let configured_voters =
+            configured_voters.map(|(id, host)| (BrokerId(id), host.to_owned(), 9093));
+        let static_quorum = Settings {
+            controller_quorum_voters: configured_voters.collect(),
+            ..Settings::default()
+        };
+        assert_eq!(server_list(&static_quorum, &[]), "c1:9093,c2:9093,c3:9093");
+        let joining_settings = Settings {
             controller_quorum_bootstrap_servers: servers(&["c1"]),
             ..Settings::default()
         };
-        assert_eq!(servers_of(&joining, &[]), "c1:9093");
+        assert_eq!(server_list(&joining_settings, &[]), "c1:9093");
         // The quorum has grown since.
         let voter = |(id, host): (i32, &str)| Voter {
             id: BrokerId(id),
@@ -144,13 +153,13 @@ mod tests {
             endpoints: vec![Endpoint { name: String::new(), host: host.to_owned(), port: 9093 }],
         };
         let voters = [(1, "c1"), (2, "c2")].map(voter);
-        assert_eq!(servers_of(&joining, &voters), "c1:9093,c2:9093");
+        assert_eq!(server_list(&joining_settings, &voters), "c1:9093,c2:9093");
     }
 
-    fn banner_of(settings: &Settings, http: &str, broker: Option<&LocalBroker>) -> String {
+    fn test_banner(settings: &Settings, http: &str, broker: Option<&LocalBroker>) -> String {
         let kafka = ["127.0.0.1:9093".parse().unwrap()];
         let http = [http.parse().unwrap()];
-        banner(&StartedNode { settings, kafka: &kafka, http: &http, voters: &[] }, broker)
+        format_banner(&StartedNode { settings, kafka: &kafka, http: &http, voters: &[] }, broker)
     }
 
     #[test]
@@ -164,9 +173,9 @@ mod tests {
               Data     yakt-data
             A first broker needs controller.quorum.bootstrap.servers=127.0.0.1:9093 in its broker.properties (see "Connect brokers" in docs/install.md). Format it once:
               kafka-storage.sh format -t abc -c broker.properties --no-initial-controllers"#]]
-        .assert_eq(&banner_of(&settings, "127.0.0.1:5012", None));
+        .assert_eq(&test_banner(&settings, "127.0.0.1:5012", None));
         let settings = Settings { cluster_id: "abc\n".to_owned(), ..Settings::default() };
-        let text = banner_of(&settings, "127.0.0.1:5012", None);
+        let text = test_banner(&settings, "127.0.0.1:5012", None);
         assert!(
             text.ends_with("format -t $'abc\\n' -c broker.properties --no-initial-controllers"),
             "{text}"
@@ -197,8 +206,8 @@ mod tests {
             advertised_listeners: vec![endpoint],
             ..Settings::default()
         };
-        assert!(banner_of(&settings, "[::]:77", None).contains("Console  https://c1:77/\n"));
+        assert!(test_banner(&settings, "[::]:77", None).contains("Console  https://c1:77/\n"));
         settings.yakt_http_console = false;
-        assert!(banner_of(&settings, "[::]:77", None).contains("Console  off\n"));
+        assert!(test_banner(&settings, "[::]:77", None).contains("Console  off\n"));
     }
 }

@@ -28,7 +28,7 @@ pub(super) struct StatusArgs {
 
 /// Prints the state of the cluster. The exit status is 0 if it is healthy, 2 if not, and 1 if no controller
 /// answers.
-pub(super) fn status(args: &StatusArgs) -> anyhow::Result<ExitCode> {
+pub(super) fn run_status(args: &StatusArgs) -> anyhow::Result<ExitCode> {
     let status = match args.cluster_options.http_client()? {
         Some(client) => block_on(inspect::status_over_http(&client))??,
         None => block_on(inspect::status(&args.cluster_options.bootstrap_controllers()?))??,
@@ -50,7 +50,8 @@ fn format_json(status: &ClusterStatus) -> anyhow::Result<String> {
             "voters": voters.collect::<Vec<_>>(),
         })
     });
-    let brokers = status.brokers.iter().map(|(id, fenced)| json!({"id": id.0, "fenced": fenced}));
+    let brokers =
+        status.brokers.iter().map(|(id, is_fenced)| json!({"id": id.0, "fenced": is_fenced}));
     let health = &status.health;
     let document = json!({
         "status": health.status(),
@@ -75,10 +76,17 @@ fn format_status(status: &ClusterStatus) -> String {
         None => "Quorum      no leader\n".to_owned(),
     };
     text += &format_brokers(&status.brokers);
-    let ClusterStatus { topics, partitions, leaderless, under_replicated, health, .. } = status;
+    let ClusterStatus {
+        topics,
+        partitions,
+        leaderless: leaderless_count,
+        under_replicated: under_replicated_count,
+        health,
+        ..
+    } = status;
     let topics = many(*topics, "topic");
     text += &format!(
-        "Partitions  {partitions} in {topics}; {leaderless} without a leader, {under_replicated} with \
+        "Partitions  {partitions} in {topics}; {leaderless_count} without a leader, {under_replicated_count} with \
          replicas out of sync\n"
     );
     text.extend(health.moves.iter().map(|moves| format!("Moves       {moves}\n")));
@@ -130,36 +138,42 @@ fn format_quorum(quorum: &QuorumStatus) -> String {
 }
 
 fn format_brokers(brokers: &[(BrokerId, bool)]) -> String {
-    let fenced: Vec<_> = brokers.iter().filter(|broker| broker.1).map(|broker| broker.0).collect();
+    let fenced_ids: Vec<_> =
+        brokers.iter().filter(|broker| broker.1).map(|broker| broker.0).collect();
     if brokers.is_empty() {
         return "Brokers     none has registered\n".to_owned();
     }
-    let alive = brokers.len() - fenced.len();
-    let mut text = format!("Brokers     {alive} of {} are alive", brokers.len());
-    if !fenced.is_empty() {
-        text += &format!("; fenced: {}", format_ids(&fenced));
+    let unfenced_count = brokers.len() - fenced_ids.len();
+    let mut text = format!("Brokers     {unfenced_count} of {} are alive", brokers.len());
+    if !fenced_ids.is_empty() {
+        text += &format!("; fenced: {}", format_ids(&fenced_ids));
     }
     text + "\n"
 }
 
 fn format_ids(list: &[BrokerId]) -> String {
     let names = listed(list.iter().copied().take(NAMED_MAX));
-    let more = list.len().saturating_sub(NAMED_MAX);
-    let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-    names + &more
+    let omitted_count = list.len().saturating_sub(NAMED_MAX);
+    let omitted_suffix =
+        if omitted_count > 0 { format!(" and {omitted_count} more") } else { String::new() };
+    names + &omitted_suffix
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn voter(id: i32, lag: i64, behind_ms: Option<i64>) -> VoterStatus {
+    fn voter_status(id: i32, lag: i64, behind_ms: Option<i64>) -> VoterStatus {
         VoterStatus { id: BrokerId(id), address: Some(format!("c{id}:9093")), lag, behind_ms }
     }
 
     #[test]
     fn status_shows_health_and_problems() {
-        let voters = vec![voter(1, 0, Some(0)), voter(2, 0, Some(400)), voter(3, 0, Some(12))];
+        let voters = vec![
+            voter_status(1, 0, Some(0)),
+            voter_status(2, 0, Some(400)),
+            voter_status(3, 0, Some(12)),
+        ];
         let quorum =
             QuorumStatus { leader: BrokerId(1), epoch: 3, is_by_leader: true, now: 0, voters };
         let mut status = ClusterStatus {
@@ -182,8 +196,8 @@ mod tests {
         .assert_eq(&format_status(&status));
 
         let quorum = status.quorum.as_mut().unwrap();
-        quorum.voters[1] = voter(2, 70, Some(12_000));
-        quorum.voters[2] = voter(3, 99, None);
+        quorum.voters[1] = voter_status(2, 70, Some(12_000));
+        quorum.voters[2] = voter_status(3, 99, None);
         status.brokers[1].1 = true;
         (status.leaderless, status.under_replicated) = (1, 6);
         // As controllers of an older release are judged.
@@ -210,8 +224,8 @@ mod tests {
         assert_eq!((&json["status"], &json["quorum"]["leader"]), (&json!("critical"), &json!(1)));
         assert_eq!(json["problems"][2]["name"], "fenced_brokers");
 
-        let leaderless = ClusterStatus::default().with_health(None);
-        let text = format_status(&leaderless);
+        let leaderless_status = ClusterStatus::default().with_health(None);
+        let text = format_status(&leaderless_status);
         assert!(
             text.contains("Quorum      no leader\n") && text.contains("metadata writes"),
             "{text}"

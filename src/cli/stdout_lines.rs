@@ -52,16 +52,16 @@ impl Lines {
 
 /// A copy of a response in which every string is escaped, for output of several lines.
 pub(super) fn escape_strings<T: Serialize + DeserializeOwned>(response: &T) -> anyhow::Result<T> {
-    fn escape(value: &mut Value) {
+    fn escape_value(value: &mut Value) {
         match value {
             Value::String(text) => *text = escape_line(text).into_owned(),
-            Value::Array(items) => items.iter_mut().for_each(escape),
-            Value::Object(fields) => fields.values_mut().for_each(escape),
+            Value::Array(items) => items.iter_mut().for_each(escape_value),
+            Value::Object(fields) => fields.values_mut().for_each(escape_value),
             _ => {}
         }
     }
     let mut value = serde_json::to_value(response)?;
-    escape(&mut value);
+    escape_value(&mut value);
     Ok(serde_json::from_value(value)?)
 }
 

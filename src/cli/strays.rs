@@ -11,7 +11,7 @@ use crate::admin::replica_dirs::replica_dir_on_disk::end_offset;
 use crate::describe::many;
 use crate::format::meta_properties::date;
 use crate::ids::{base64, listed};
-use crate::text_escaping::shell_word;
+use crate::text_escaping::quote_shell_argument;
 
 #[derive(Debug, Args)]
 pub(super) struct StraysArgs {
@@ -35,14 +35,14 @@ pub(super) struct StraysArgs {
 }
 
 /// Lists the stray replicas, and restores them if the code of exactly this list is given.
-pub(super) fn strays(args: &StraysArgs) -> anyhow::Result<()> {
+pub(super) fn run_strays(args: &StraysArgs) -> anyhow::Result<()> {
     block_on(async {
         let options = StrayOptions {
             topics: args.topic.iter().cloned().collect(),
             is_separate: args.separate,
             is_unclean_accepted: args.unclean,
         };
-        let strays = StrayReplicas::find_with(&args.config, &options).await?;
+        let strays = StrayReplicas::find_with_options(&args.config, &options).await?;
         let Some(code) = &args.confirm else {
             return print_line(&format_strays(&strays, args));
         };
@@ -62,7 +62,7 @@ pub(super) fn strays(args: &StraysArgs) -> anyhow::Result<()> {
 
 fn format_strays(strays: &StrayReplicas, args: &StraysArgs) -> String {
     let broker = strays.owner.node_id.0;
-    let file = shell_word(args.config.display());
+    let file = quote_shell_argument(args.config.display());
     if strays.found.is_empty() {
         let topic_suffix = if args.topic.is_empty() {
             String::new()
@@ -73,10 +73,11 @@ fn format_strays(strays: &StrayReplicas, args: &StraysArgs) -> String {
     }
     let mut lines = vec![format!("Stray replicas of broker {broker}:")];
     lines.extend(strays.found.iter().map(format_stray));
-    let not_restored = || strays.found.iter().filter(|stray| !stray.is_restored());
-    let remedies: BTreeSet<_> = not_restored().filter_map(|stray| remedy(&stray.state)).collect();
+    let unrestored_strays = || strays.found.iter().filter(|stray| !stray.is_restored());
+    let remedies: BTreeSet<_> =
+        unrestored_strays().filter_map(|stray| next_step_hint(&stray.state)).collect();
     lines.extend(remedies.into_iter().map(str::to_owned));
-    if not_restored().next().is_some() {
+    if unrestored_strays().next().is_some() {
         lines.push(
             "To restore the others as well, as topics of their own, add --separate.".to_owned(),
         );
@@ -102,8 +103,11 @@ fn format_strays(strays: &StrayReplicas, args: &StraysArgs) -> String {
         (false, true) => "keep the broker from deleting these replicas after its start",
         (false, false) => return lines.join("\n"),
     };
-    let mut options: String =
-        args.topic.iter().map(|topic| format!(" --topic {}", shell_word(topic))).collect();
+    let mut options: String = args
+        .topic
+        .iter()
+        .map(|topic| format!(" --topic {}", quote_shell_argument(topic)))
+        .collect();
     options.extend(args.separate.then_some(" --separate"));
     options.extend(args.unclean.then_some(" --unclean"));
     lines.push(format!(
@@ -114,7 +118,7 @@ fn format_strays(strays: &StrayReplicas, args: &StraysArgs) -> String {
 }
 
 /// The next step for a replica that cannot be restored yet.
-fn remedy(state: &StrayState) -> Option<&'static str> {
+fn next_step_hint(state: &StrayState) -> Option<&'static str> {
     Some(match state {
         StrayState::Incomplete { .. } => {
             "Stop a broker that may have more records, and run this command there. If none has a higher end offset, \
@@ -132,20 +136,20 @@ fn remedy(state: &StrayState) -> Option<&'static str> {
 fn format_result(strays: &StrayReplicas) -> String {
     let count =
         |test: fn(&FoundStray) -> bool| strays.found.iter().filter(|stray| test(stray)).count();
-    let restored = count(FoundStray::is_restored);
-    let kept = count(FoundStray::is_kept);
+    let restored_count = count(FoundStray::is_restored);
+    let kept_count = count(FoundStray::is_kept);
     let mut lines = Vec::new();
-    if restored > 0 {
+    if restored_count > 0 {
         lines.push(
             "Replicas restored. Start the broker. Topics that had been deleted have retention.ms=-1 (unlimited): set \
              their retention."
                 .to_owned(),
         );
     }
-    if kept > 0 {
+    if kept_count > 0 {
         lines.push(format!(
             "Not restored: {}. The directories end in -stray, and stay until you remove them.",
-            many(kept, "replica")
+            many(kept_count, "replica")
         ));
     }
     lines.extend(strays.next_steps.iter().cloned());

@@ -6,7 +6,7 @@ use clap::Args;
 use serde_json::Value;
 
 use super::block_on_multi_thread;
-use super::history_source::{HistorySource, TimeOption, warn};
+use super::history_source::{HistorySource, TimeOption, print_warning};
 use super::stdout_lines::{Lines, wait_until_closed};
 use crate::admin::inspect::{ChangeQuery, ChangesEnd, MetadataSource, WatchEvent};
 use crate::client::http_client::HttpClient;
@@ -81,8 +81,19 @@ struct FilterArgs {
 impl FilterArgs {
     /// The parameters of `/v1/audit`.
     fn parameters(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        let Self { action, topic, key, principal, client, host, api, by, search, routine } = self;
-        let all = [
+        let Self {
+            action,
+            topic,
+            key,
+            principal,
+            client,
+            host,
+            api,
+            by: author_kind,
+            search,
+            routine,
+        } = self;
+        let all_parameters = [
             ("action", action),
             ("topic", topic),
             ("key", key),
@@ -90,12 +101,13 @@ impl FilterArgs {
             ("client", client),
             ("host", host),
             ("api", api),
-            ("by", by),
+            ("by", author_kind),
             ("q", search),
         ];
-        let present = all.into_iter().filter_map(|(name, value)| Some((name, value.as_deref()?)));
+        let present_parameters =
+            all_parameters.into_iter().filter_map(|(name, value)| Some((name, value.as_deref()?)));
         // All releases know this name.
-        present.chain(routine.then_some(("chatter", "true")))
+        present_parameters.chain(routine.then_some(("chatter", "true")))
     }
 
     fn query(&self) -> String {
@@ -104,7 +116,7 @@ impl FilterArgs {
 }
 
 /// Prints changes until it is stopped; those of a file or of a stopped node to their end.
-pub(super) fn tail(args: &TailArgs) -> anyhow::Result<()> {
+pub(super) fn run_tail(args: &TailArgs) -> anyhow::Result<()> {
     args.since.iter().chain(&args.until).for_each(TimeOption::warn_about_default_zone);
     let mut printer = Printer { lines: Lines::new(), json: args.json };
     let location = args.at.as_deref().or(args.config.as_deref());
@@ -124,8 +136,8 @@ fn tail_node(args: &TailArgs, client: &HttpClient, printer: &mut Printer) -> any
         since: args.since.as_ref().map(TimeOption::query_value),
         until: match &args.until {
             None => ChangesEnd::Never,
-            Some(until) if until.is_now() => ChangesEnd::Now,
-            Some(until) => ChangesEnd::At(until.fixed_query_value()),
+            Some(until_option) if until_option.is_now() => ChangesEnd::Now,
+            Some(until_option) => ChangesEnd::At(until_option.fixed_query_value()),
         },
         parameters: format!("before=true&{}", args.filter.query()),
     };
@@ -135,7 +147,7 @@ fn tail_node(args: &TailArgs, client: &HttpClient, printer: &mut Printer) -> any
             printer.lines.flush()
         }
         WatchEvent::Warning(text) => {
-            warn(&text);
+            print_warning(&text);
             Ok(())
         }
     };
@@ -150,34 +162,35 @@ fn tail_node(args: &TailArgs, client: &HttpClient, printer: &mut Printer) -> any
 fn tail_log(args: &TailArgs, source: &MetadataSource, printer: &mut Printer) -> anyhow::Result<()> {
     args.filter
         .parameters()
-        .filter_map(|(name, value)| ChangeFilter::unknown_value(name, value))
-        .for_each(|warning| warn(&warning));
+        .filter_map(|(name, value)| ChangeFilter::unknown_value_warning(name, value))
+        .for_each(|warning| print_warning(&warning));
     let filter = ChangeFilter::from_query(&args.filter.query())?;
     // Records identify topics by id. A file without the beginning of the log does not name all of them.
-    let last = source.image().unwrap_or_default();
-    let end = Stamp { offset: last.end_offset(), time: last.last_time() };
-    let names = ResourceNames::new(last);
-    let position =
-        |option: Option<&TimeOption>| option.map(|option| option.position(end.offset)).transpose();
-    let since = position(args.since.as_ref())?;
-    let until = position(args.until.as_ref().filter(|option| !option.is_now()))?;
+    let last_image = source.image().unwrap_or_default();
+    let end = Stamp { offset: last_image.end_offset(), time: last_image.last_time() };
+    let names = ResourceNames::new(last_image);
+    let position = |option: Option<&TimeOption>| {
+        option.map(|option| option.log_position(end.offset)).transpose()
+    };
+    let start_position = position(args.since.as_ref())?;
+    let end_position = position(args.until.as_ref().filter(|option| !option.is_now()))?;
     let mut state = source.first_state().ok();
     let mut is_first = true;
     source.batches(0, &mut |logged| {
         let batch = &logged.batch;
         if std::mem::take(&mut is_first) {
             warn_if_log_starts_later(
-                since,
+                start_position,
                 Stamp { offset: batch.base_offset(), time: batch.time() },
             );
         }
         let is_known =
             state.as_ref().is_some_and(|image| image.end_offset() == batch.base_offset());
-        if since.is_none_or(|bound| !is_before(batch, bound))
-            && until.is_none_or(|bound| is_before(batch, bound))
+        if start_position.is_none_or(|bound| !is_before(batch, bound))
+            && end_position.is_none_or(|bound| is_before(batch, bound))
         {
-            let before = state.as_ref().filter(|_| is_known);
-            let entries = matching_audit_entries(&logged, &names, &filter, before)?;
+            let image_before = state.as_ref().filter(|_| is_known);
+            let entries = matching_audit_entries(&logged, &names, &filter, image_before)?;
             entries.iter().try_for_each(|entry| printer.print_entry(entry))?;
         }
         // Without a state, changes are printed without old values.
@@ -185,7 +198,7 @@ fn tail_log(args: &TailArgs, source: &MetadataSource, printer: &mut Printer) -> 
         Ok(())
     })?;
     if is_first {
-        warn_if_log_starts_later(since, end);
+        warn_if_log_starts_later(start_position, end);
     }
     Ok(())
 }
@@ -198,17 +211,17 @@ fn is_before(batch: &Batch, position: OffsetOrTime) -> bool {
 }
 
 /// Warns if the log begins after the requested start.
-fn warn_if_log_starts_later(since: Option<OffsetOrTime>, first: Stamp) {
-    let is_earlier = match since {
-        Some(OffsetOrTime::Time(time)) => time <= first.time,
-        Some(OffsetOrTime::Offset(offset)) => offset < first.offset,
+fn warn_if_log_starts_later(start_position: Option<OffsetOrTime>, first_stamp: Stamp) {
+    let is_earlier = match start_position {
+        Some(OffsetOrTime::Time(time)) => time <= first_stamp.time,
+        Some(OffsetOrTime::Offset(offset)) => offset < first_stamp.offset,
         None => true,
     };
-    if is_earlier && first.offset > 0 {
-        warn(&format!(
+    if is_earlier && first_stamp.offset > 0 {
+        print_warning(&format!(
             "this log has no changes before offset {} ({})",
-            first.offset,
-            utc(first.time)
+            first_stamp.offset,
+            utc(first_stamp.time)
         ));
     }
 }
@@ -233,8 +246,8 @@ impl Printer {
         // Nodes of older releases send only the first changes of an entry.
         match entry["more"].as_u64() {
             None | Some(0) => Ok(()),
-            Some(more) => {
-                self.lines.write_line(format_args!("{time}  {author}{more} more changes"))
+            Some(omitted_count) => {
+                self.lines.write_line(format_args!("{time}  {author}{omitted_count} more changes"))
             }
         }
     }

@@ -6,7 +6,7 @@ use std::slice;
 use anyhow::{Context, ensure};
 use clap::Args;
 
-use super::{NodeFile, block_on_multi_thread, load, print_line};
+use super::{NodeFile, block_on_multi_thread, load_settings, print_line};
 use crate::admin::log_files::kafka_quorum_copies::KafkaQuorumCopies;
 use crate::admin::migration;
 use crate::admin::migration::checks::{MigrationFindings, check_migration};
@@ -39,17 +39,21 @@ pub(super) struct TakeOverArgs {
 }
 
 /// Prints what was found, and creates the node's directory from it.
-pub(super) fn take_over(args: &TakeOverArgs) -> anyhow::Result<()> {
-    let settings = load(args.node.path(), &[])?;
+pub(super) fn run_take_over(args: &TakeOverArgs) -> anyhow::Result<()> {
+    let settings = load_settings(args.node.path(), &[])?;
     block_on_multi_thread(async {
         match &args.follow {
-            None => from_directories(settings, &args.from, args.check).await,
-            Some(servers) => from_running(settings, servers, args.check).await,
+            None => migrate_from_directories(settings, &args.from, args.check).await,
+            Some(servers) => migrate_from_running_quorum(settings, servers, args.check).await,
         }
     })?
 }
 
-async fn from_directories(settings: Settings, from: &[PathBuf], check: bool) -> anyhow::Result<()> {
+async fn migrate_from_directories(
+    settings: Settings,
+    from: &[PathBuf],
+    check: bool,
+) -> anyhow::Result<()> {
     let copies = KafkaQuorumCopies::read(from)?;
     let findings = migration_findings(&copies, &settings, &[])?;
     if check {
@@ -59,10 +63,14 @@ async fn from_directories(settings: Settings, from: &[PathBuf], check: bool) -> 
         });
     }
     ensure!(findings.running.is_empty(), "{}: stop it first", findings.running.join(", "));
-    finish(settings, &copies).await
+    finish_migration(settings, &copies).await
 }
 
-async fn from_running(settings: Settings, servers: &str, check: bool) -> anyhow::Result<()> {
+async fn migrate_from_running_quorum(
+    settings: Settings,
+    servers: &str,
+    check: bool,
+) -> anyhow::Result<()> {
     let servers = parse_addresses(servers).map_err(anyhow::Error::msg).context("--follow")?;
     let servers: Vec<_> = servers.into_iter().map(|address| (address.host, address.port)).collect();
     let security = ConnectionSecurity::load(&settings)?;
@@ -79,7 +87,7 @@ async fn from_running(settings: Settings, servers: &str, check: bool) -> anyhow:
         return print_line("No obstacles found.");
     }
     follower.follow_until_stopped().await?;
-    finish(settings, &read_complete_copy(&directory, &follower)?).await
+    finish_migration(settings, &read_complete_copy(&directory, &follower)?).await
 }
 
 /// The copy of a follower, which has everything that its leader had.
@@ -108,7 +116,7 @@ fn migration_findings(
     Ok(findings)
 }
 
-async fn finish(settings: Settings, copies: &KafkaQuorumCopies) -> anyhow::Result<()> {
+async fn finish_migration(settings: Settings, copies: &KafkaQuorumCopies) -> anyhow::Result<()> {
     let message = format!(
         "{} now has all metadata for node {}, which starts after epoch {}. Prevent the old controllers from starting \
          again, and start this node.",
@@ -121,13 +129,13 @@ async fn finish(settings: Settings, copies: &KafkaQuorumCopies) -> anyhow::Resul
 }
 
 fn format_copies(copies: &KafkaQuorumCopies) -> String {
-    let best = copies.best();
+    let best_copy = copies.best();
     let image = &copies.image;
     let level = image.features().metadata_version().and_then(features::metadata_version);
     let level = level.map_or_else(|| "none".to_owned(), |level| level.to_string());
     let counts = image.counts();
     let mut lines = vec![
-        format!("Cluster {}, metadata.version {level}", best.owner.cluster_id),
+        format!("Cluster {}, metadata.version {level}", best_copy.owner.cluster_id),
         format!(
             "  topics {}, partitions {}, brokers {}, ACLs {}, SCRAM users {}, delegation tokens {}",
             counts.topics,
@@ -140,9 +148,10 @@ fn format_copies(copies: &KafkaQuorumCopies) -> String {
     ];
     let rules = policy::stored_entries(image).into_iter();
     lines.extend(rules.map(|(key, value)| format!("  topic policy: {key}={value}")));
-    let protected = policy::protected_by_name(image).count();
+    let protected_count = policy::topics_protected_by_name(image).count();
     lines.extend(
-        (protected > 0).then(|| format!("  topics that are protected by name: {protected}")),
+        (protected_count > 0)
+            .then(|| format!("  topics that are protected by name: {protected_count}")),
     );
     for (index, copy) in copies.copies.iter().enumerate() {
         let is_best = index == 0 && copies.copies.len() > 1;

@@ -39,10 +39,10 @@ impl BrokerConnector {
         let Some(file) = self.settings.yakt_moves_client_config.clone() else {
             return Ok(ConnectionSecurity::none());
         };
-        if let Some((_, cached)) =
+        if let Some((_, cached_security)) =
             lock(&self.security).clone().filter(|entry| entry.0.elapsed() < RELOAD_INTERVAL)
         {
-            return Ok(cached);
+            return Ok(cached_security);
         }
         let task = spawn_blocking(move || {
             let (listener, keys) = client_security(&read_properties(&file)?)?;
@@ -67,11 +67,11 @@ impl BrokerConnector {
             (true, true) => "SASL_SSL",
         };
         let name = self.settings.yakt_moves_listener_name.as_deref();
-        let matching = listeners.iter().find(|listener| {
+        let matching_listener = listeners.iter().find(|listener| {
             security_protocol(listener.security_protocol) == Some(protocol)
                 && name.is_none_or(|name| listener.name.eq_ignore_ascii_case(name))
         });
-        let endpoint = matching.with_context(|| {
+        let endpoint = matching_listener.with_context(|| {
             let name_suffix = name.map(|name| format!(" named {name}")).unwrap_or_default();
             format!("it has no {protocol} listener{name_suffix}; name a client configuration in yakt.moves.client.config")
         })?;

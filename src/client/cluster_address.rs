@@ -42,13 +42,15 @@ impl ClusterAddress {
     /// reports the error. `command_config`: the file of `--command-config`.
     pub async fn identify(text: &str, command_config: Option<&Path>) -> Result<Self> {
         let addresses = parse_addresses(text).map_err(anyhow::Error::msg)?;
-        let probes = addresses.iter().map(|address| probe(address, command_config).boxed_local());
-        let probed = timeout(PROBE_TIMEOUT, select_ok(probes)).await.ok().and_then(Result::ok);
-        let as_typed =
+        let probes =
+            addresses.iter().map(|address| probe_address(address, command_config).boxed_local());
+        let probe_result =
+            timeout(PROBE_TIMEOUT, select_ok(probes)).await.ok().and_then(Result::ok);
+        let listener_by_scheme =
             || addresses.iter().find_map(|address| http_listener(address, address.scheme));
-        Ok(match probed.map_or_else(as_typed, |(listener, _)| listener) {
+        Ok(match probe_result.map_or_else(listener_by_scheme, |(listener, _)| listener) {
             Some(listener) => Self::Http(http_client(&listener, command_config)?),
-            None => Self::Controllers(controllers(&addresses, command_config)?),
+            None => Self::Controllers(bootstrap_controllers(&addresses, command_config)?),
         })
     }
 
@@ -61,7 +63,7 @@ impl ClusterAddress {
             Self::Controllers(controllers) => return Ok(controllers),
             Self::Http(http) => http,
         };
-        let quorum = http.json(Method::GET, "/v1/quorum").await?;
+        let quorum = http.request_json(Method::GET, "/v1/quorum").await?;
         let server = |voter: &Value| {
             let endpoint = &voter["endpoint"];
             Some((
@@ -75,7 +77,7 @@ impl ClusterAddress {
         let controllers =
             BootstrapControllers::find(Some(servers), None, command_config, &Settings::default())?;
         // Advertised addresses such as localhost can lead to another cluster from this machine.
-        let (cluster_id, _) = controllers.send_to_any(async |mut client| client.cluster().await).await.with_context(|| {
+        let (cluster_id, _) = controllers.send_to_any_controller(async |mut client| client.describe_cluster().await).await.with_context(|| {
             format!("this command needs a controller listener, and those that {http} names do not respond")
         })?;
         check_cluster_id(&http, &cluster_id).await?;
@@ -85,14 +87,14 @@ impl ClusterAddress {
 
 impl BootstrapControllers {
     /// A client for the HTTP listener of one of these controllers. `settings` has the login if `command_config` is `None`.
-    pub async fn find_http(
+    pub async fn find_http_client(
         &self,
         command_config: Option<&Path>,
         settings: &Settings,
     ) -> Result<HttpClient> {
         let mut causes = Vec::new();
         for server in &self.servers {
-            match self.http_client_for(server, command_config, settings).await {
+            match self.http_client_for_controller(server, command_config, settings).await {
                 Ok(http) => return Ok(http),
                 Err(error) => causes.push(format!("{error:#}")),
             }
@@ -100,7 +102,7 @@ impl BootstrapControllers {
         Err(anyhow!("{}", causes.join("; ")))
     }
 
-    async fn http_client_for(
+    async fn http_client_for_controller(
         &self,
         server: &(String, u16),
         command_config: Option<&Path>,
@@ -110,10 +112,10 @@ impl BootstrapControllers {
         let mut request = DescribeClusterRequest::default();
         request.unknown_tagged_fields.insert(HTTP_LISTENERS_TAG, Bytes::new());
         let response = client.send(0, &request).await?;
-        let encoded =
+        let encoded_listeners =
             response.unknown_tagged_fields.get(&HTTP_LISTENERS_TAG).cloned().unwrap_or_default();
         let listeners =
-            parse_http(&String::from_utf8_lossy(&encoded)).map_err(anyhow::Error::msg)?;
+            parse_http(&String::from_utf8_lossy(&encoded_listeners)).map_err(anyhow::Error::msg)?;
         // Only the addresses of this machine can be bound.
         let is_local = UdpSocket::bind((&*server.0, 0)).await.is_ok();
         let mut cause = anyhow!("{} names no HTTP listener", client.address);
@@ -142,7 +144,7 @@ impl BootstrapControllers {
 }
 
 async fn check_cluster_id(http: &HttpClient, expected: &str) -> Result<()> {
-    let cluster = http.json(Method::GET, "/v1/cluster").await?;
+    let cluster = http.request_json(Method::GET, "/v1/cluster").await?;
     let id = cluster["cluster_id"].as_str().unwrap_or_default();
     ensure!(
         id == expected,
@@ -153,7 +155,7 @@ async fn check_cluster_id(http: &HttpClient, expected: &str) -> Result<()> {
 
 /// The HTTP listener at this address; `None`: it is a controller listener. The protocol that the form names is tried
 /// first, so that a correct address causes no warning in a node's log.
-async fn probe(
+async fn probe_address(
     address: &TypedAddress,
     command_config: Option<&Path>,
 ) -> Result<Option<HttpListener>> {
@@ -182,8 +184,8 @@ async fn probe(
                     let request = async |mut client: KafkaClient| {
                         client.send(0, &ApiVersionsRequest::default()).await
                     };
-                    controllers(std::slice::from_ref(address), command_config)?
-                        .send_to_any(request)
+                    bootstrap_controllers(std::slice::from_ref(address), command_config)?
+                        .send_to_any_controller(request)
                         .await
                         .map(drop)
                 }
@@ -209,7 +211,7 @@ fn http_client(listener: &HttpListener, command_config: Option<&Path>) -> Result
     HttpClient::at(Some(&listener.to_string()), command_config, &Settings::default())
 }
 
-fn controllers(
+fn bootstrap_controllers(
     addresses: &[TypedAddress],
     command_config: Option<&Path>,
 ) -> Result<BootstrapControllers> {

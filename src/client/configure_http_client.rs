@@ -65,8 +65,8 @@ impl HttpClientCredentials {
                 Some(Ok(Self::Password(credentials.clone())))
             }
             OutboundLogin::Token(_) => {
-                let loaded = ConnectionSecurity::to_dial(String::new(), keys);
-                loaded.map(|security| security.at("").tokens.map(Self::Token)).transpose()
+                let load_result = ConnectionSecurity::to_dial(String::new(), keys);
+                load_result.map(|security| security.at("").tokens.map(Self::Token)).transpose()
             }
         }
     }

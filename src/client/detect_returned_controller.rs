@@ -20,10 +20,10 @@ pub async fn leader_at(
     epoch: Epoch,
 ) -> Result<Option<(BrokerId, Epoch)>> {
     let mut connection = ControllerConnection::open(security, server).await?;
-    if log_fetcher::cluster_id(&mut connection).await? != settings.cluster_id {
+    if log_fetcher::fetch_cluster_id(&mut connection).await? != settings.cluster_id {
         return Ok(None);
     }
-    let quorum = quorum_description::describe(&mut connection).await?;
+    let quorum = quorum_description::describe_quorum(&mut connection).await?;
     let leader = quorum.voters.iter().find(|voter| voter.id == quorum.leader);
     let leader = leader.map(|voter| (voter.id, voter.directory_id));
     // A quorum of one takes an epoch from the clock at each start, which may be later than the current one.

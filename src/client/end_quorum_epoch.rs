@@ -10,7 +10,7 @@ use kafka_protocol::messages::end_quorum_epoch_request::{
 };
 use kafka_protocol::messages::{EndQuorumEpochRequest, TopicName};
 
-use super::quorum_description::{HostAndPort, address, find};
+use super::quorum_description::{HostAndPort, find, voter_address};
 use super::single_controller_connection::ControllerConnection;
 use crate::feed::SuccessorQuorum;
 use crate::ids::{Endpoint, Epoch, METADATA_TOPIC, Voter};
@@ -25,7 +25,7 @@ pub async fn find_leader(
     successors: &[Voter],
 ) -> Result<SuccessorQuorum> {
     let servers: Vec<_> =
-        successors.iter().filter_map(|successor| address(successor).ok()).collect();
+        successors.iter().filter_map(|successor| voter_address(successor).ok()).collect();
     let quorum = find(security, &servers).await?;
     let is_reachable = |voter: &Voter| voter.id == quorum.leader && !voter.endpoints.is_empty();
     ensure!(quorum.voters.iter().any(is_reachable), "their leader has no address");
@@ -43,20 +43,21 @@ pub async fn end_epoch(
     successors: &[Voter],
 ) {
     let request = end_quorum_epoch_request(cluster_id, (leader, epoch), successors);
-    let sends = successors.iter().filter_map(|successor| address(successor).ok()).map(|address| {
-        let request = &request;
-        async move {
-            if let Err(error) = send_end_quorum_epoch(security, &address, request).await {
-                // That controller waits for its timeout instead.
-                tracing::debug!(
-                    target: LOG_TARGET,
-                    "cannot send EndQuorumEpoch to {}:{}: {error:#}",
-                    address.0,
-                    address.1
-                );
+    let sends =
+        successors.iter().filter_map(|successor| voter_address(successor).ok()).map(|address| {
+            let request = &request;
+            async move {
+                if let Err(error) = send_end_quorum_epoch(security, &address, request).await {
+                    // That controller waits for its timeout instead.
+                    tracing::debug!(
+                        target: LOG_TARGET,
+                        "cannot send EndQuorumEpoch to {}:{}: {error:#}",
+                        address.0,
+                        address.1
+                    );
+                }
             }
-        }
-    });
+        });
     join_all(sends).await;
 }
 

@@ -14,7 +14,7 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use crate::ids::Endpoint;
-pub(crate) use crate::security::http_exchange::chunk;
+pub(crate) use crate::security::http_exchange::next_chunk;
 use crate::security::http_exchange::send_request;
 use crate::security::{ConnectionSecurity, LoginTokenSource};
 use crate::settings::listeners::HttpListener;
@@ -83,14 +83,14 @@ impl HttpClient {
     }
 
     /// Sends a request and parses the response as JSON.
-    pub(crate) async fn json(&self, method: Method, path: &str) -> Result<Value> {
-        json(self.send(method, path).await?).await
+    pub(crate) async fn request_json(&self, method: Method, path: &str) -> Result<Value> {
+        read_json(self.send(method, path).await?).await
     }
 
     /// Writes a response to a file.
-    pub(crate) async fn save(&self, path: &str, writer: &mut impl Write) -> Result<()> {
+    pub(crate) async fn save_response(&self, path: &str, writer: &mut impl Write) -> Result<()> {
         let mut body = self.get(path).await?.into_body();
-        while let Some(chunk) = timeout(RESPONSE_TIMEOUT, chunk(&mut body)).await? {
+        while let Some(chunk) = timeout(RESPONSE_TIMEOUT, next_chunk(&mut body)).await? {
             writer.write_all(&chunk?)?;
         }
         Ok(())
@@ -105,7 +105,8 @@ impl HttpClient {
         let mut request =
             Request::builder().method(method).uri(path).header(header::HOST, authority);
         if let Some(credentials) = &self.credentials {
-            request = request.header(header::AUTHORIZATION, credentials.header().await?);
+            request =
+                request.header(header::AUTHORIZATION, credentials.authorization_header().await?);
         }
         let response =
             timeout(RESPONSE_TIMEOUT, send_request(stream, request.body(String::new())?));
@@ -119,7 +120,7 @@ impl HttpClient {
                 server: self.to_string(),
                 status,
                 retry_after: retry_after.map(Duration::from_secs),
-                why: error_message(&body(response).await?),
+                why: error_message(&read_body(response).await?),
             });
         }
         Ok(response)
@@ -127,7 +128,7 @@ impl HttpClient {
 }
 
 impl HttpClientCredentials {
-    async fn header(&self) -> Result<Vec<u8>> {
+    async fn authorization_header(&self) -> Result<Vec<u8>> {
         Ok(match self {
             Self::Password(LoginCredentials { username, password }) => {
                 let user_and_password = [username.as_bytes(), b":", &password.0].concat();
@@ -140,14 +141,14 @@ impl HttpClientCredentials {
 }
 
 /// The warnings of a response about its query.
-pub(crate) fn warnings(response: &Response<Incoming>) -> Vec<String> {
+pub(crate) fn response_warnings(response: &Response<Incoming>) -> Vec<String> {
     let headers = response.headers().get_all("yakt-warning");
     headers.iter().map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()).collect()
 }
 
 /// Parses a response as JSON.
-pub(crate) async fn json(response: Response<Incoming>) -> Result<Value> {
-    Ok(serde_json::from_slice(&body(response).await?)?)
+pub(crate) async fn read_json(response: Response<Incoming>) -> Result<Value> {
+    Ok(serde_json::from_slice(&read_body(response).await?)?)
 }
 
 /// The message in the body of an error. The Kubernetes API calls it `message`, and proxies send plain text.
@@ -161,10 +162,10 @@ fn error_message(body: &[u8]) -> String {
     json["error"].as_str().or_else(|| json["message"].as_str()).unwrap_or_default().to_owned()
 }
 
-async fn body(response: Response<Incoming>) -> Result<Vec<u8>> {
+async fn read_body(response: Response<Incoming>) -> Result<Vec<u8>> {
     let mut body = response.into_body();
     let mut text = Vec::new();
-    while let Some(chunk) = timeout(RESPONSE_TIMEOUT, chunk(&mut body)).await? {
+    while let Some(chunk) = timeout(RESPONSE_TIMEOUT, next_chunk(&mut body)).await? {
         text.extend_from_slice(&chunk?);
         ensure!(text.len() <= TEXT_BYTES_MAX, "an answer of more than {TEXT_BYTES_MAX} bytes");
     }

@@ -75,7 +75,7 @@ impl BootstrapControllers {
     }
 
     /// Asks the controllers one after another until one of them answers.
-    pub(crate) async fn send_to_any<T>(
+    pub(crate) async fn send_to_any_controller<T>(
         &self,
         send: impl AsyncFn(KafkaClient) -> Result<T>,
     ) -> Result<T> {
@@ -148,12 +148,12 @@ impl KafkaClient {
         version: i16,
         request: &R,
     ) -> Result<Bytes> {
-        let result = timeout(RESPONSE_TIMEOUT, self.exchange(version, request)).await;
+        let result = timeout(RESPONSE_TIMEOUT, self.send_and_receive(version, request)).await;
         let result = result.context("no answer came in time").and_then(|response| response);
         result.with_context(|| format!("{} does not answer", self.address))
     }
 
-    async fn exchange<R: Request>(&mut self, version: i16, request: &R) -> Result<Bytes> {
+    async fn send_and_receive<R: Request>(&mut self, version: i16, request: &R) -> Result<Bytes> {
         let header = RequestHeader::default()
             .with_request_api_key(R::KEY)
             .with_request_api_version(version)
@@ -186,18 +186,18 @@ impl KafkaClient {
     }
 
     /// The shortest of several round trips, because the machine may be busy.
-    pub(crate) async fn round_trip(&mut self) -> Result<Duration> {
-        let mut shortest = RESPONSE_TIMEOUT;
+    pub(crate) async fn measure_round_trip(&mut self) -> Result<Duration> {
+        let mut shortest_time = RESPONSE_TIMEOUT;
         for _ in 0..ROUND_TRIPS {
             let start = Instant::now();
             self.send(0, &ApiVersionsRequest::default()).await?;
-            shortest = shortest.min(start.elapsed());
+            shortest_time = shortest_time.min(start.elapsed());
         }
-        Ok(shortest)
+        Ok(shortest_time)
     }
 
     /// The cluster id, and the address of the active controller, if there is one.
-    pub(crate) async fn cluster(&mut self) -> Result<(String, Option<(String, u16)>)> {
+    pub(crate) async fn describe_cluster(&mut self) -> Result<(String, Option<(String, u16)>)> {
         let request = MetadataRequest::default()
             .with_topics(Some(Vec::new()))
             .with_allow_auto_topic_creation(false);

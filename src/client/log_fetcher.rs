@@ -35,7 +35,7 @@ const CONTROLLERS: i8 = 2;
 pub(crate) struct FetchedLog {
     /// All records before this offset were committed at the time of the response; -1: unknown.
     pub(crate) high_watermark: Offset,
-    pub(crate) next: FetchedNext,
+    pub(crate) outcome: FetchedNext,
 }
 
 /// How to continue.
@@ -65,7 +65,7 @@ impl LeaderConnection {
         let mut errors = Vec::new();
         let mut is_reachable = false;
         for server in servers {
-            match Self::find_via(security, server).await {
+            match Self::find_via_controller(security, server).await {
                 Ok(Some(leader)) => return Ok(Some(leader)),
                 Ok(None) => is_reachable = true,
                 Err(error) => errors.push(format!("{error:#}")),
@@ -76,7 +76,7 @@ impl LeaderConnection {
     }
 
     /// The leader that this controller names, which may be itself.
-    async fn find_via(
+    async fn find_via_controller(
         security: &ConnectionSecurity,
         server: &(String, u16),
     ) -> Result<Option<Self>> {
@@ -90,9 +90,9 @@ impl LeaderConnection {
         mut connection: ControllerConnection,
     ) -> Result<Option<Self>> {
         // No controller serves epoch 0, but each names the current epoch and leader in its response.
-        let response = connection.send(&request(0, SnapshotId::default()), 17).await?;
+        let response = connection.send(&fetch_request(0, SnapshotId::default()), 17).await?;
         check_error_code(response.error_code)?;
-        let current_leader = partition(&response)?.current_leader.clone();
+        let current_leader = response_partition(&response)?.current_leader.clone();
         let (id, epoch) = (current_leader.leader_id, current_leader.leader_epoch);
         let Some(endpoint) = response.node_endpoints.iter().find(|node| node.node_id == id) else {
             return Ok(None);
@@ -100,8 +100,8 @@ impl LeaderConnection {
         // Only the leader accepts a request for an offset beyond every log, and answers it at once. If this
         // is the leader, the connection stays: the address that it advertises may not work from here.
         let past_end = SnapshotId { epoch, end_offset: Offset::MAX };
-        let response = connection.send(&request(epoch, past_end), 17).await?;
-        if partition(&response)?.error_code != 0 {
+        let response = connection.send(&fetch_request(epoch, past_end), 17).await?;
+        if response_partition(&response)?.error_code != 0 {
             let address = (endpoint.host.to_string(), u16::try_from(endpoint.port)?);
             let context = || format!("the leader, node {}, at {}:{}", id.0, address.0, address.1);
             connection =
@@ -112,12 +112,12 @@ impl LeaderConnection {
 
     /// The id of its cluster.
     pub(crate) async fn cluster_id(&mut self) -> Result<String> {
-        cluster_id(&mut self.connection).await
+        fetch_cluster_id(&mut self.connection).await
     }
 }
 
 /// The id of this controller's cluster.
-pub(crate) async fn cluster_id(controller: &mut ControllerConnection) -> Result<String> {
+pub(crate) async fn fetch_cluster_id(controller: &mut ControllerConnection) -> Result<String> {
     let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS);
     let cluster = controller.send(&request, 1).await?;
     check_error_code(cluster.error_code).context("it did not return its cluster id")?;
@@ -125,52 +125,56 @@ pub(crate) async fn cluster_id(controller: &mut ControllerConnection) -> Result<
 }
 
 /// Fetches from the leader of this epoch what follows `end`.
-pub(crate) async fn fetch(
+pub(crate) async fn fetch_log(
     leader: &mut ControllerConnection,
     epoch: Epoch,
     end: SnapshotId,
 ) -> Result<FetchedLog> {
-    fetch_as(NO_BROKER, leader, epoch, end).await
+    fetch_as_consumer(NO_BROKER, leader, epoch, end).await
 }
 
 /// The same under the negative replica id of a consumer.
-pub(crate) async fn fetch_as(
+pub(crate) async fn fetch_as_consumer(
     consumer: BrokerId,
     leader: &mut ControllerConnection,
     epoch: Epoch,
     end: SnapshotId,
 ) -> Result<FetchedLog> {
-    let mut request = request(epoch, end);
+    let mut request = fetch_request(epoch, end);
     request.replica_state.replica_id = consumer;
     let mut response = leader.send(&request, 17).await?;
     check_error_code(response.error_code).context("it refused the fetch request")?;
-    let high_watermark = partition(&response)?.high_watermark;
+    let high_watermark = response_partition(&response)?.high_watermark;
     let partition = &mut response.responses[0].partitions[0];
     check_error_code(partition.error_code).context("it does not lead")?;
     if partition.diverging_epoch.epoch >= 0 {
-        return Ok(FetchedLog { high_watermark, next: FetchedNext::Diverging });
+        return Ok(FetchedLog { high_watermark, outcome: FetchedNext::Diverging });
     }
     if partition.snapshot_id.epoch >= 0 {
         let (epoch, end_offset) = (partition.snapshot_id.epoch, partition.snapshot_id.end_offset);
         return Ok(FetchedLog {
             high_watermark,
-            next: FetchedNext::Snapshot(SnapshotId { epoch, end_offset }),
+            outcome: FetchedNext::Snapshot(SnapshotId { epoch, end_offset }),
         });
     }
     let records = partition.records.take().unwrap_or_default();
     let is_caught_up = records.is_empty();
     let batches = Batch::split(records, CutTail::Ignore)?;
     ensure!(is_caught_up || !batches.is_empty(), "it sent an incomplete batch");
-    let mut next = end.end_offset;
+    let mut next_offset = end.end_offset;
     for batch in &batches {
         batch.verify()?;
-        ensure!(batch.base_offset() == next, "it sends offset {}, not {next}", batch.base_offset());
-        next = batch.next_offset();
+        ensure!(
+            batch.base_offset() == next_offset,
+            "it sends offset {}, not {next_offset}",
+            batch.base_offset()
+        );
+        next_offset = batch.next_offset();
     }
-    Ok(FetchedLog { high_watermark, next: FetchedNext::Batches(batches) })
+    Ok(FetchedLog { high_watermark, outcome: FetchedNext::Batches(batches) })
 }
 
-fn request(epoch: Epoch, end: SnapshotId) -> FetchRequest {
+fn fetch_request(epoch: Epoch, end: SnapshotId) -> FetchRequest {
     let partition = FetchPartition::default()
         .with_current_leader_epoch(epoch)
         .with_fetch_offset(end.end_offset)
@@ -184,13 +188,13 @@ fn request(epoch: Epoch, end: SnapshotId) -> FetchRequest {
         .with_topics(vec![topic])
 }
 
-fn partition(response: &FetchResponse) -> Result<&PartitionData> {
+fn response_partition(response: &FetchResponse) -> Result<&PartitionData> {
     let partition = response.responses.first().and_then(|topic| topic.partitions.first());
     partition.context("its response does not contain the metadata log")
 }
 
 /// Writes one of the leader's snapshots into an empty file.
-pub(crate) async fn download(
+pub(crate) async fn download_snapshot(
     leader: &mut ControllerConnection,
     epoch: Epoch,
     id: SnapshotId,

@@ -30,8 +30,9 @@ pub(crate) async fn find(
 ) -> Result<QuorumDescription> {
     let mut errors = Vec::new();
     for server in servers {
-        let attempt =
-            async { describe(&mut ControllerConnection::open(security, server).await?).await };
+        let attempt = async {
+            describe_quorum(&mut ControllerConnection::open(security, server).await?).await
+        };
         match attempt.await {
             Ok(quorum) => return Ok(quorum),
             Err(error) => errors.push(format!("{}:{}: {error:#}", server.0, server.1)),
@@ -41,22 +42,24 @@ pub(crate) async fn find(
 }
 
 /// The address of a voter's first listener.
-pub(crate) fn address(voter: &Voter) -> Result<HostAndPort> {
+pub(crate) fn voter_address(voter: &Voter) -> Result<HostAndPort> {
     let listener = voter.endpoints.first();
     let listener = listener.with_context(|| format!("controller {} has no address", voter.id.0))?;
     Ok((listener.host.clone(), listener.port))
 }
 
 /// The description by this controller; an error if it is not the leader.
-pub(crate) async fn describe(controller: &mut ControllerConnection) -> Result<QuorumDescription> {
+pub(crate) async fn describe_quorum(
+    controller: &mut ControllerConnection,
+) -> Result<QuorumDescription> {
     let topic = TopicData::default()
         .with_topic_name(TopicName(METADATA_TOPIC.into()))
         .with_partitions(vec![PartitionData::default()]);
     let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
-    quorum(&controller.send(&request, 2).await?)
+    parse_quorum(&controller.send(&request, 2).await?)
 }
 
-fn quorum(response: &DescribeQuorumResponse) -> Result<QuorumDescription> {
+fn parse_quorum(response: &DescribeQuorumResponse) -> Result<QuorumDescription> {
     ensure!(response.error_code == 0, "error {}", response.error_code);
     let partition = response.topics.first().and_then(|topic| topic.partitions.first());
     let partition = partition.context("its response does not contain the metadata log")?;

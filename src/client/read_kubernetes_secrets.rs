@@ -34,9 +34,9 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
 /// Reads the entries of an object. An error is a clause that names the object and the cause.
 pub fn read_object(object: &ObjectReference) -> Result<BTreeMap<String, String>, String> {
     // Configurations are also read on threads that run a runtime already.
-    let joined = thread::scope(|scope| scope.spawn(|| read_blocking(object)).join());
-    let read = joined.unwrap_or_else(|_| Err(anyhow::anyhow!("the request panicked")));
-    read.map_err(|error| format!("{object} cannot be read: {error:#}"))
+    let join_result = thread::scope(|scope| scope.spawn(|| read_blocking(object)).join());
+    let read_result = join_result.unwrap_or_else(|_| Err(anyhow::anyhow!("the request panicked")));
+    read_result.map_err(|error| format!("{object} cannot be read: {error:#}"))
 }
 
 fn read_blocking(object: &ObjectReference) -> Result<BTreeMap<String, String>> {
@@ -93,14 +93,14 @@ impl KubernetesApi {
         let mut attempts_left = ATTEMPTS;
         loop {
             attempts_left -= 1;
-            match self.client.json(Method::GET, &path).await {
+            match self.client.request_json(Method::GET, &path).await {
                 Err(error) if attempts_left > 0 && is_retriable(&error) => {
                     let status_error = error.downcast_ref::<HttpStatusError>();
-                    let requested =
+                    let requested_delay =
                         status_error.and_then(|error| error.retry_after).unwrap_or_default();
-                    tokio::time::sleep(backoff.max(requested.min(RETRY_AFTER_MAX))).await;
+                    tokio::time::sleep(backoff.max(requested_delay.min(RETRY_AFTER_MAX))).await;
                 }
-                response => return entries(object.kind, &response?),
+                response => return data_entries(object.kind, &response?),
             }
             backoff *= 2;
         }
@@ -116,7 +116,7 @@ fn is_retriable(error: &anyhow::Error) -> bool {
 }
 
 /// The `data` of an object. Secrets are encoded in base64.
-fn entries(kind: ObjectKind, object: &Value) -> Result<BTreeMap<String, String>> {
+fn data_entries(kind: ObjectKind, object: &Value) -> Result<BTreeMap<String, String>> {
     let data = object["data"].as_object().into_iter().flatten();
     let entry = |(name, value): (&String, &Value)| {
         let value = value.as_str().with_context(|| format!("{name} is not text"))?;
@@ -147,7 +147,9 @@ mod tests {
     use super::*;
 
     /// Reads a ConfigMap from a server that sends these responses: status with headers, and body.
-    async fn read_from(responses: &'static [(&str, &str)]) -> Result<BTreeMap<String, String>> {
+    async fn read_from_mock_server(
+        responses: &'static [(&str, &str)],
+    ) -> Result<BTreeMap<String, String>> {
         let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let listener = HttpListener::plain("127.0.0.1", server.local_addr().unwrap().port());
         tokio::spawn(async move {
@@ -168,7 +170,7 @@ mod tests {
     #[tokio::test]
     async fn status_429_is_retried_after_the_requested_time() {
         let start = Instant::now();
-        let entries = read_from(&[
+        let entries = read_from_mock_server(&[
             ("429 Too Many Requests\r\nRetry-After: 1", r#"{"message":"later"}"#),
             ("429 Too Many Requests", "later"),
             ("200 OK", r#"{"data":{"key":"value"}}"#),
@@ -179,7 +181,7 @@ mod tests {
 
     #[tokio::test]
     async fn error_in_plain_text_has_its_status() {
-        let error = read_from(&[("403 Forbidden", "no role\n")]).await.unwrap_err();
+        let error = read_from_mock_server(&[("403 Forbidden", "no role\n")]).await.unwrap_err();
         assert!(error.to_string().ends_with("403 Forbidden: no role"), "{error}");
     }
 }

@@ -54,7 +54,7 @@ impl ControllerConnection {
         request.encode(&mut frame, version)?;
         let length = i32::try_from(frame.len() - 4).context("the request is too large")?;
         frame[..4].copy_from_slice(&length.to_be_bytes());
-        let response = timeout(RESPONSE_TIMEOUT, self.exchange(&frame)).await;
+        let response = timeout(RESPONSE_TIMEOUT, self.send_and_receive(&frame)).await;
         let mut response = response.context("it does not answer")??;
         ensure!(response.len() >= 4, "its answer is {} bytes long", response.len());
         let header = ResponseHeader::decode(&mut response, R::Response::header_version(version))?;
@@ -65,7 +65,7 @@ impl ControllerConnection {
         R::Response::decode(&mut response, version)
     }
 
-    async fn exchange(&mut self, frame: &[u8]) -> Result<Bytes> {
+    async fn send_and_receive(&mut self, frame: &[u8]) -> Result<Bytes> {
         self.stream.write_all(frame).await?;
         self.stream.flush().await?;
         let mut length = [0; 4];

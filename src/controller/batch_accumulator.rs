@@ -19,7 +19,7 @@ const DECISIONS_MAX: usize = 256;
 
 pub(super) struct BatchAccumulator {
     builder: BatchBuilder,
-    sessionless: Vec<BrokerId>,
+    sessionless_brokers: Vec<BrokerId>,
     origins: Vec<(u32, RecordOrigin)>,
     decisions: usize,
     complete: bool,
@@ -27,7 +27,7 @@ pub(super) struct BatchAccumulator {
 
 pub(super) struct AccumulatedBatch {
     pub(super) batch: Batch,
-    pub(super) sessionless: Vec<BrokerId>,
+    pub(super) sessionless_brokers: Vec<BrokerId>,
     pub(super) origins: Vec<(u32, RecordOrigin)>,
 }
 
@@ -46,7 +46,7 @@ impl BatchAccumulator {
         let time = now.max(ahead.last_time());
         Self {
             builder: BatchBuilder::new(ahead.end_offset(), epoch, time),
-            sessionless: Vec::new(),
+            sessionless_brokers: Vec::new(),
             origins: Vec::new(),
             decisions: 0,
             complete: false,
@@ -66,7 +66,7 @@ impl BatchAccumulator {
     pub(super) fn add(
         &mut self,
         records: &[Record],
-        sessionless: &[BrokerId],
+        sessionless_brokers: &[BrokerId],
         origin: &RecordOrigin,
         ahead: &mut Image,
     ) -> Result<(), Rejected> {
@@ -83,15 +83,16 @@ impl BatchAccumulator {
         let time = self.builder.time();
         let offset = ahead.end_offset();
         let features_before = ahead.features().epoch();
-        let result = ahead.apply_read(offset, epoch, time, records_read, sessionless);
+        let result = ahead.apply_read(offset, epoch, time, records_read, sessionless_brokers);
         result.map_err(|error| Rejected::BatchAborted(error.to_string()))?;
         // Sessionless brokers and the epoch of the features take the last offset of the batch, so these
         // records must be the last ones.
-        self.complete |= !sessionless.is_empty() || ahead.features().epoch() != features_before;
-        self.sessionless.extend_from_slice(sessionless);
+        self.complete |=
+            !sessionless_brokers.is_empty() || ahead.features().epoch() != features_before;
+        self.sessionless_brokers.extend_from_slice(sessionless_brokers);
         let count = records.len() as u32;
         match self.origins.last_mut() {
-            Some((records, last)) if last == origin => *records += count,
+            Some((records, last_origin)) if last_origin == origin => *records += count,
             _ => self.origins.push((count, origin.clone())),
         }
         self.decisions += 1;
@@ -102,14 +103,14 @@ impl BatchAccumulator {
     pub(super) fn finish(self) -> Result<AccumulatedBatch, String> {
         Ok(AccumulatedBatch {
             batch: self.builder.finish().map_err(|error| error.to_string())?,
-            sessionless: self.sessionless,
+            sessionless_brokers: self.sessionless_brokers,
             origins: self.origins,
         })
     }
 }
 
 /// Encodes a batch of control records and applies it to `ahead`.
-pub(super) fn control(
+pub(super) fn encode_control_batch(
     ahead: &mut Image,
     epoch: Epoch,
     now: Millis,
@@ -121,7 +122,7 @@ pub(super) fn control(
     let result = ahead.apply_batch(&batch, &[]);
     result.map_err(|error| Rejected::BatchAborted(error.to_string()))?;
     let origins = vec![(records.len() as u32, RecordOrigin::background_task(BackgroundTask::Term))];
-    Ok(AccumulatedBatch { batch, sessionless: Vec::new(), origins })
+    Ok(AccumulatedBatch { batch, sessionless_brokers: Vec::new(), origins })
 }
 
 /// The metadata.version for encoding the records: the finalized one, or, in an empty log, the one that these
@@ -148,13 +149,13 @@ mod tests {
     use crate::ids::Uuid;
     use crate::records::TopicRecord;
 
-    fn topic(name: &str, id: u128) -> Vec<Record> {
+    fn topic_records(name: &str, id: u128) -> Vec<Record> {
         let topic_id = Uuid::from_u128(id);
         let name = name.to_owned();
         vec![TopicRecord { name, topic_id }.into()]
     }
 
-    fn origin(client_id: &str) -> RecordOrigin {
+    fn record_origin(client_id: &str) -> RecordOrigin {
         RecordOrigin {
             client_id: client_id.into(),
             ..RecordOrigin::background_task(BackgroundTask::Idle)
@@ -164,18 +165,20 @@ mod tests {
     #[test]
     fn several_decisions_share_one_batch() {
         let mut ahead = Image::default();
-        let before = Image::default();
+        let image_before = Image::default();
         let mut accumulator = BatchAccumulator::begin(&ahead, 3, 1_000);
         for (id, client) in [(1, "a"), (2, "a"), (3, "b")] {
-            let records = topic(&format!("t{id}"), id);
-            let result = accumulator.add(&records, &[], &origin(client), &mut ahead);
+            let records = topic_records(&format!("t{id}"), id);
+            let result = accumulator.add(&records, &[], &record_origin(client), &mut ahead);
             assert!(result.is_ok() && ahead.topic_by_name(&format!("t{id}")).is_some());
         }
-        let accumulated = accumulator.finish().unwrap();
-        assert_eq!(accumulated.batch.record_count(), 3);
-        assert_eq!(accumulated.origins, [(2, origin("a")), (1, origin("b"))]);
-        let mut follower_image = before;
-        follower_image.apply_batch(&accumulated.batch, &accumulated.sessionless).unwrap();
+        let accumulated_batch = accumulator.finish().unwrap();
+        assert_eq!(accumulated_batch.batch.record_count(), 3);
+        assert_eq!(accumulated_batch.origins, [(2, record_origin("a")), (1, record_origin("b"))]);
+        let mut follower_image = image_before;
+        follower_image
+            .apply_batch(&accumulated_batch.batch, &accumulated_batch.sessionless_brokers)
+            .unwrap();
         assert_eq!(follower_image, ahead);
     }
 
@@ -183,11 +186,12 @@ mod tests {
     fn unencodable_decision_changes_nothing() {
         let mut ahead = Image::default();
         let mut accumulator = BatchAccumulator::begin(&ahead, 3, 1_000);
-        let result = accumulator.add(&topic("good", 1), &[], &origin("a"), &mut ahead);
+        let result =
+            accumulator.add(&topic_records("good", 1), &[], &record_origin("a"), &mut ahead);
         assert!(result.is_ok());
-        let mut bad_records = topic("half", 2);
-        bad_records.extend(topic(&"x".repeat(100_000), 3));
-        let result = accumulator.add(&bad_records, &[], &origin("a"), &mut ahead);
+        let mut bad_records = topic_records("half", 2);
+        bad_records.extend(topic_records(&"x".repeat(100_000), 3));
+        let result = accumulator.add(&bad_records, &[], &record_origin("a"), &mut ahead);
         assert!(matches!(result, Err(Rejected::Unencodable(_))));
         assert!(ahead.topic_by_name("half").is_none());
         assert_eq!(accumulator.finish().unwrap().batch.record_count(), 1);
@@ -197,9 +201,9 @@ mod tests {
     fn inapplicable_decision_aborts_the_batch() {
         let mut ahead = Image::default();
         let mut accumulator = BatchAccumulator::begin(&ahead, 3, 1_000);
-        let mut duplicates = topic("t", 1);
-        duplicates.extend(topic("t", 1));
-        let result = accumulator.add(&duplicates, &[], &origin("a"), &mut ahead);
+        let mut duplicates = topic_records("t", 1);
+        duplicates.extend(topic_records("t", 1));
+        let result = accumulator.add(&duplicates, &[], &record_origin("a"), &mut ahead);
         assert!(matches!(result, Err(Rejected::BatchAborted(_))));
     }
 }

@@ -49,7 +49,7 @@ const NODES_MAX: usize = 100;
 /// Judges the health of the cluster, on any node. Clones share their state.
 #[derive(Clone)]
 pub struct HealthMonitor {
-    published: watch::Receiver<Arc<PublishedState>>,
+    published_state: watch::Receiver<Arc<PublishedState>>,
     fetch_server: FetchServer,
     settings: Arc<Settings>,
     clock: Arc<dyn Clock>,
@@ -67,7 +67,7 @@ struct HealthState {
     /// What other nodes have reported, by node id.
     conditions: BTreeMap<i32, (Ticks, NodeCondition)>,
     /// The result of the last exchange.
-    latest: Option<ExchangedHealth>,
+    latest_health: Option<ExchangedHealth>,
     /// The term in which this node leads, and since when.
     leader_since: Option<(Epoch, Ticks)>,
 }
@@ -84,13 +84,13 @@ impl HealthMonitor {
     /// A monitor of this node.
     pub fn new(
         fetch_server: FetchServer,
-        published: watch::Receiver<Arc<PublishedState>>,
+        published_state: watch::Receiver<Arc<PublishedState>>,
         settings: Arc<Settings>,
         clock: Arc<dyn Clock>,
         metrics: Arc<Metrics>,
     ) -> Self {
         Self {
-            published,
+            published_state,
             fetch_server,
             settings,
             clock,
@@ -106,12 +106,12 @@ impl HealthMonitor {
     pub async fn run(self: Arc<Self>, leader: LeaderRouter) {
         self.moves.get_or_init(|| Arc::clone(&leader.moves));
         loop {
-            let before = self.published();
-            let leader_id = before.quorum.leader;
-            let epoch = before.quorum.epoch;
+            let state_before = self.current_state();
+            let leader_id = state_before.quorum.leader;
+            let epoch = state_before.quorum.epoch;
             let health = self.ask(&leader).await;
             let received_at = self.clock.ticks();
-            lock(&self.state).latest =
+            lock(&self.state).latest_health =
                 Some(ExchangedHealth { received_at, leader: leader_id, epoch, health });
             tokio::time::sleep(EXCHANGE_INTERVAL).await;
         }
@@ -131,7 +131,7 @@ impl HealthMonitor {
         };
         let response = async {
             if self.items_to_read() > SMALL_READ_ITEMS_MAX {
-                leader.ask_remote_leader_unordered(&call).await
+                leader.send_to_leader_unordered(&call).await
             } else {
                 leader.ask_remote_leader(&call).await
             }
@@ -160,11 +160,11 @@ impl HealthMonitor {
     }
 
     fn items_to_read(&self) -> usize {
-        health::items_to_read(&self.published.borrow().image)
+        health::items_to_read(&self.published_state.borrow().image)
     }
 
     /// [`Self::latest`] for async tasks.
-    pub async fn latest_without_blocking(&self) -> ClusterHealth {
+    pub async fn latest_health_async(&self) -> ClusterHealth {
         match self.exchanged_health() {
             Some(health) => health,
             None => self.run_evaluation(Self::latest).await,
@@ -177,14 +177,15 @@ impl HealthMonitor {
     }
 
     fn exchanged_health(&self) -> Option<ClusterHealth> {
-        let published = self.published();
+        let published_state = self.current_state();
         let ticks = self.clock.ticks();
         let state = lock(&self.state);
-        let valid = state.latest.as_ref().filter(|latest| {
-            (latest.leader, latest.epoch) == (published.quorum.leader, published.quorum.epoch)
-                && ticks.ms_since(latest.received_at) <= AGE_MS_MAX
+        let valid_health = state.latest_health.as_ref().filter(|latest_health| {
+            (latest_health.leader, latest_health.epoch)
+                == (published_state.quorum.leader, published_state.quorum.epoch)
+                && ticks.ms_since(latest_health.received_at) <= AGE_MS_MAX
         });
-        valid.map(|latest| latest.health.clone())
+        valid_health.map(|latest_report| latest_report.health.clone())
     }
 
     /// The response to a request with [`HEALTH_TAG`]: the health as this node judges it. Topics that the caller may not
@@ -202,26 +203,27 @@ impl HealthMonitor {
             }
         }
         let mut health = self.evaluate();
-        health.hide_topics(&view(&self.published(), &self.settings, caller, 0));
+        health.hide_topics(&view(&self.current_state(), &self.settings, caller, 0));
         serde_json::to_vec(&health).ok().map(Bytes::from)
     }
 
     /// The health as far as this node knows it.
     fn evaluate(&self) -> ClusterHealth {
-        let published = self.published();
+        let published_state = self.current_state();
         let ticks = self.clock.ticks();
-        let quorum = &published.quorum;
+        let quorum = &published_state.quorum;
         let mut nodes = vec![self.local_condition()];
         let mut state = lock(&self.state);
         let mut leading_ms = 0;
         if quorum.active {
-            let reported = state.conditions.values();
-            let valid =
-                reported.filter(|(received_at, _)| ticks.ms_since(*received_at) <= AGE_MS_MAX);
-            nodes.extend(valid.map(|(_, condition)| condition.clone()));
-            let since = state.leader_since.filter(|(epoch, _)| *epoch == quorum.epoch);
-            let (_, since) = *state.leader_since.insert(since.unwrap_or((quorum.epoch, ticks)));
-            leading_ms = ticks.ms_since(since);
+            let reported_conditions = state.conditions.values();
+            let valid_conditions = reported_conditions
+                .filter(|(received_at, _)| ticks.ms_since(*received_at) <= AGE_MS_MAX);
+            nodes.extend(valid_conditions.map(|(_, condition)| condition.clone()));
+            let term_start = state.leader_since.filter(|(epoch, _)| *epoch == quorum.epoch);
+            let (_, leader_since) =
+                *state.leader_since.insert(term_start.unwrap_or((quorum.epoch, ticks)));
+            leading_ms = ticks.ms_since(leader_since);
         }
         drop(state);
         nodes.sort_by_key(|node| node.node_id);
@@ -229,21 +231,24 @@ impl HealthMonitor {
         let mut replicas = quorum.replicas.as_ref().clone();
         replicas.extend(self.fetch_server.observer_rows(quorum.epoch));
         let mut health = health::evaluate(&ClusterCondition {
-            view: view(&published, &self.settings, &Caller::internal(), 0),
+            view: view(&published_state, &self.settings, &Caller::internal(), 0),
             replicas: &replicas,
             diverged_brokers: &self.fetch_server.observers().diverged_brokers().all(),
             refused_brokers: &self.metrics.refused_brokers(ticks),
-            divergence: published.divergence.as_deref(),
+            divergence: published_state.divergence.as_deref(),
             nodes: &nodes,
             now: self.clock.now(),
             leading_ms,
         });
         if let Some(moves) = self.moves.get().filter(|_| quorum.active) {
-            health.add_paths(&moves.paths_of(&health.failed_dirs));
-            if let Some(report) = moves.current(&published) {
-                health.add_moves(
+            health.add_log_dir_paths(&moves.failed_dir_paths(&health.failed_dirs));
+            if let Some(report) = moves.current_report(&published_state) {
+                health.add_move_problems(
                     &report,
-                    &OperationKind::requested(&MoveIntent::of(&published.image), &published.image),
+                    &OperationKind::requested_operations(
+                        &MoveIntent::of(&published_state.image),
+                        &published_state.image,
+                    ),
                 );
             }
         }
@@ -251,10 +256,10 @@ impl HealthMonitor {
     }
 
     fn with_policy_problems(&self, mut health: ClusterHealth) -> ClusterHealth {
-        let published = self.published();
+        let published_state = self.current_state();
         let caller = Caller::internal();
-        let view = view(&published, &self.settings, &caller, 0);
-        if let Some(policy) = TopicPolicy::cached(&view, &lock(&self.policy)) {
+        let view = view(&published_state, &self.settings, &caller, 0);
+        if let Some(policy) = TopicPolicy::from_cache(&view, &lock(&self.policy)) {
             health.add_policy_problems(&view, &policy);
         }
         health
@@ -271,9 +276,10 @@ impl HealthMonitor {
         }
     }
 
-    fn published(&self) -> Arc<PublishedState> {
-        let published = Arc::clone(&self.published.borrow());
-        published.for_users(self.clock.ticks(), self.settings.controller_quorum_fetch_timeout_ms)
+    fn current_state(&self) -> Arc<PublishedState> {
+        let published_state = Arc::clone(&self.published_state.borrow());
+        published_state
+            .for_users(self.clock.ticks(), self.settings.controller_quorum_fetch_timeout_ms)
     }
 }
 
@@ -290,8 +296,8 @@ pub fn describe_quorum(condition: Option<&NodeCondition>) -> DescribeQuorumReque
 
 fn health_request(condition: Option<&NodeCondition>) -> Bytes {
     let mut body = BytesMut::new();
-    let encoded = describe_quorum(condition).encode(&mut body, DESCRIBE_QUORUM_VERSION);
-    encoded.expect("the request has only fields of this version");
+    let encode_result = describe_quorum(condition).encode(&mut body, DESCRIBE_QUORUM_VERSION);
+    encode_result.expect("the request has only fields of this version");
     body.freeze()
 }
 

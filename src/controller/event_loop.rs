@@ -120,10 +120,10 @@ impl ControllerLoop {
                     Some(event) => self.step(ControllerEvent::Quorum(event)),
                     None => return,
                 },
-                Some(disconnected) = self.disconnects.recv() => {
+                Some(disconnected_broker) = self.disconnects.recv() => {
                     // A heartbeat on another connection may have come first.
                     self.step_heartbeats();
-                    self.step(ControllerEvent::Disconnected(disconnected));
+                    self.step(ControllerEvent::Disconnected(disconnected_broker));
                 }
                 count = self.brokers.recv_many(&mut from_brokers, REQUESTS_PER_POLL_MAX), if takes_requests => {
                     if count == 0 { return }
@@ -171,13 +171,13 @@ impl ControllerLoop {
 
     fn step_heartbeats(&mut self) {
         let mut heartbeats = lock(&self.heartbeats);
-        let pending = std::mem::take(&mut *heartbeats);
+        let pending_heartbeats = std::mem::take(&mut *heartbeats);
         drop(heartbeats);
-        if !pending.is_empty() {
+        if !pending_heartbeats.is_empty() {
             if let Some(ahead) = self.controller.ahead() {
-                self.loop_metrics.note_heartbeats(&pending, ahead);
+                self.loop_metrics.note_heartbeats(&pending_heartbeats, ahead);
             }
-            self.step(ControllerEvent::Heartbeats(pending));
+            self.step(ControllerEvent::Heartbeats(pending_heartbeats));
         }
     }
 
@@ -186,7 +186,7 @@ impl ControllerLoop {
     fn step_broker_logs(&mut self, requests: &[QueuedRequest]) {
         let diverged_brokers = self.observers.diverged_brokers().all();
         let needs_observer_positions =
-            requests.iter().any(|queued| queued.request.needs_observer_positions());
+            requests.iter().any(|queued_request| queued_request.request.needs_observer_positions());
         if diverged_brokers.is_empty() && !self.has_reported_divergence && !needs_observer_positions
         {
             return;
@@ -206,17 +206,21 @@ impl ControllerLoop {
 
     fn step_requests(&mut self, mut requests: Vec<QueuedRequest>) {
         self.step_broker_logs(&requests);
-        requests.iter_mut().for_each(|queued| self.loop_metrics.note_dequeued(queued));
+        requests
+            .iter_mut()
+            .for_each(|queued_request| self.loop_metrics.note_dequeued(queued_request));
         self.step(ControllerEvent::Requests(requests));
     }
 
     fn step(&mut self, event: ControllerEvent) {
         let now = StepTime { millis: self.clock.now(), ticks: self.clock.ticks() };
-        let mut completed = None;
+        let mut completed_proposal = None;
         if let ControllerEvent::Quorum(quorum_event) = &event {
             self.loop_metrics.note_event(quorum_event, self.controller.node_id());
             match quorum_event {
-                QuorumEvent::Outcome { ticket, outcome } => completed = Some((*ticket, *outcome)),
+                QuorumEvent::Outcome { ticket, outcome } => {
+                    completed_proposal = Some((*ticket, *outcome))
+                }
                 QuorumEvent::Following { .. } => {
                     self.operator_log.clear();
                     *lock(&self.mutations) = QuotaBuckets::default();
@@ -250,7 +254,12 @@ impl ControllerLoop {
             self.observers.diverged_brokers().allow_registration(replica);
         }
         for (origin, violations) in policy_violations {
-            self.policy_log.note(&origin, &violations, &self.loop_metrics.metrics, now.ticks);
+            self.policy_log.log_violations(
+                &origin,
+                &violations,
+                &self.loop_metrics.metrics,
+                now.ticks,
+            );
         }
         for (reply, result) in replies {
             reply(result);
@@ -258,7 +267,7 @@ impl ControllerLoop {
         for (owner, bucket) in mutations {
             lock(&self.mutations).put(owner, bucket);
         }
-        if let Some((ticket, outcome)) = completed {
+        if let Some((ticket, outcome)) = completed_proposal {
             self.operator_log.note_outcome(ticket, outcome, now.ticks);
         }
         if let Some(epoch) = barrier {

@@ -32,18 +32,19 @@ impl ControllerMetrics {
     }
 
     /// Records that a request leaves the mailbox: its queue time ends and its processing time begins.
-    pub(super) fn note_dequeued(&self, queued: &mut QueuedRequest) {
+    pub(super) fn note_dequeued(&self, queued_request: &mut QueuedRequest) {
         let started_at = self.clock.ticks();
         self.metrics.operations_started.inc();
-        self.metrics.queue_time.note(queued.arrived, started_at);
-        let queue_us = started_at.0.saturating_sub(queued.arrived.0);
-        let is_heartbeat = queued.request.heartbeat().is_some();
-        let is_registration = queued.source == ChangeSource::Kafka(ApiKey::BrokerRegistration);
-        let registering_broker = queued.request.broker().filter(|_| is_registration);
+        self.metrics.queue_time.note(queued_request.arrived, started_at);
+        let queue_us = started_at.0.saturating_sub(queued_request.arrived.0);
+        let is_heartbeat = queued_request.request.heartbeat().is_some();
+        let is_registration =
+            queued_request.source == ChangeSource::Kafka(ApiKey::BrokerRegistration);
+        let registering_broker = queued_request.request.broker().filter(|_| is_registration);
         let metrics = Arc::clone(&self.metrics);
         let clock = Arc::clone(&self.clock);
-        let reply = std::mem::replace(&mut queued.reply, Box::new(|_| {}));
-        queued.reply = Box::new(move |mut response| {
+        let reply = std::mem::replace(&mut queued_request.reply, Box::new(|_| {}));
+        queued_request.reply = Box::new(move |mut response| {
             let remote_us = clock.ticks().0.saturating_sub(started_at.0);
             metrics.processing_time.note_us(remote_us);
             response.times = RequestTimes { queue_us, remote_us };
@@ -113,8 +114,8 @@ impl ControllerMetrics {
             return;
         }
         self.metrics.leaders_seen.inc();
-        if let Some(since) = self.leaderless_since.take() {
-            self.metrics.election_latency.note(since, now);
+        if let Some(leaderless_since) = self.leaderless_since.take() {
+            self.metrics.election_latency.note(leaderless_since, now);
         }
     }
 

@@ -71,46 +71,51 @@ pub fn put_change(
     caller: &Caller,
     change: &YaktRequest,
 ) -> Result<Bytes, Refusal> {
-    let forwarded = ForwardedChange {
+    let forwarded_change = ForwardedChange {
         cluster_id: cluster_id.to_owned(),
         principal: caller.principal.to_string(),
         host: caller.host.clone(),
         is_judged: !caller.is_trusted(),
         change,
     };
-    serde_json::to_vec(&forwarded).map(Bytes::from).map_err(|_| refusal::internal())
+    serde_json::to_vec(&forwarded_change).map(Bytes::from).map_err(|_| refusal::internal())
 }
 
 /// Decodes what [`put_change`] wrote. `None` if it is for another cluster.
-pub(super) fn take_change(
+pub(super) fn decode_change(
     body: &[u8],
     cluster_id: &str,
 ) -> Option<Result<(YaktRequest, Caller), Refusal>> {
-    let Ok(forwarded) = serde_json::from_slice::<ForwardedChange<YaktRequest>>(body) else {
+    let Ok(forwarded_change) = serde_json::from_slice::<ForwardedChange<YaktRequest>>(body) else {
         // A newer follower can send changes that this node does not know. The connection stays open, because
         // it also carries other requests.
         return Some(Err(refusal::unsupported_version(UNKNOWN_REQUEST)));
     };
-    let ForwardedChange { principal, host, is_judged, change, .. } = forwarded;
-    let kind = if is_judged { CallerKind::HttpClient } else { CallerKind::TrustedClient };
+    let ForwardedChange { principal, host, is_judged: should_check_acls, change, .. } =
+        forwarded_change;
+    let kind = if should_check_acls { CallerKind::HttpClient } else { CallerKind::TrustedClient };
     let caller = Caller { principal: principal.into(), ..Caller::new(kind, host) };
-    text_normalization::is_same(&forwarded.cluster_id, cluster_id).then_some(Ok((change, caller)))
+    text_normalization::is_same(&forwarded_change.cluster_id, cluster_id)
+        .then_some(Ok((change, caller)))
 }
 
 /// Encodes the response to a forwarded [`YaktRequest`].
-pub(super) fn put_result(result: Result<YaktResponse, Refusal>, offset: Offset) -> Option<Bytes> {
+pub(super) fn encode_result(
+    result: Result<YaktResponse, Refusal>,
+    offset: Offset,
+) -> Option<Bytes> {
     let result = result.unwrap_or_else(|refusal| YaktResponse::refused(&refusal));
     serde_json::to_vec(&ForwardedChangeResult { offset, done: result }).ok().map(Bytes::from)
 }
 
-/// Decodes what [`put_result`] wrote.
+/// Decodes what [`encode_result`] wrote.
 pub fn take_done(response: Bytes) -> anyhow::Result<(Offset, ApiResult)> {
     let ForwardedChangeResult { offset, done: result } = serde_json::from_slice(&response)?;
     Ok((offset, Ok(Box::new(result))))
 }
 
 /// Encodes a forwarded Kafka request.
-pub(super) fn put_call(call: &KafkaRequest, cluster_id: &str) -> Bytes {
+pub(super) fn encode_kafka_request(call: &KafkaRequest, cluster_id: &str) -> Bytes {
     let Caller { principal, host, client_id, .. } = call.caller.as_ref();
     let listener = listener_with_auth_suffix(&call.caller);
     let mut out = BytesMut::with_capacity(call.body.len().saturating_add(128));
@@ -154,12 +159,12 @@ fn put_text(out: &mut BytesMut, text: &str) {
 
 /// Decodes a forwarded Kafka request. Its body is not yet checked against its schema.
 pub fn take_call(mut body: Bytes, cluster_id: &str) -> Result<KafkaRequest, CloseReason> {
-    if !take_text(&mut body)?.is_some_and(|sender_cluster_id| {
+    if !read_text(&mut body)?.is_some_and(|sender_cluster_id| {
         text_normalization::is_same(&sender_cluster_id, cluster_id)
     }) {
         return Err(CloseReason::Peer);
     }
-    let mut text = || take_text(&mut body);
+    let mut text = || read_text(&mut body);
     let principal = text()?;
     let host = text()?;
     let listener = text()?;
@@ -182,7 +187,7 @@ pub fn take_call(mut body: Bytes, cluster_id: &str) -> Result<KafkaRequest, Clos
     Ok(KafkaRequest { api, version, body, caller: Arc::new(caller) })
 }
 
-fn take_text(body: &mut Bytes) -> Result<Option<String>, CloseReason> {
+fn read_text(body: &mut Bytes) -> Result<Option<String>, CloseReason> {
     let length = body.try_get_u16().map_err(|_| CloseReason::Peer)?;
     if length == NO_CLIENT_ID {
         return Ok(None);
@@ -194,14 +199,14 @@ fn take_text(body: &mut Bytes) -> Result<Option<String>, CloseReason> {
     String::from_utf8(text.to_vec()).map(Some).map_err(|_| CloseReason::Peer)
 }
 
-/// Decodes the leader's response to [`put_call`].
-pub(super) fn take_response(response: Bytes) -> anyhow::Result<(Offset, ApiResult)> {
-    let (offset, body) = take_body(response)?;
+/// Decodes the leader's response to [`encode_kafka_request`].
+pub(super) fn decode_response(response: Bytes) -> anyhow::Result<(Offset, ApiResult)> {
+    let (offset, body) = decode_response_body(response)?;
     Ok((offset, Ok(Box::new(EncodedResponse(Ok(body))))))
 }
 
 /// The same, with the body as it was encoded.
-pub(super) fn take_body(mut response: Bytes) -> anyhow::Result<(Offset, Bytes)> {
+pub(super) fn decode_response_body(mut response: Bytes) -> anyhow::Result<(Offset, Bytes)> {
     let offset = response.try_get_i64()?;
     anyhow::ensure!(!response.is_empty(), "the leader does not answer it");
     Ok((offset, response))
@@ -232,13 +237,16 @@ mod tests {
                 body,
                 caller: Arc::new(caller),
             };
-            let encoded = put_call(&call, "a cluster");
-            let decoded = take_call(encoded.clone(), "a cluster").unwrap();
-            assert_eq!(format!("{decoded:?}"), format!("{call:?}"));
-            assert_eq!(take_call(encoded.clone(), "another").unwrap_err(), CloseReason::Peer);
-            for end in 0..encoded.len() - call.body.len() {
-                let truncated = take_call(encoded.slice(..end), "a cluster");
-                assert_eq!(truncated.unwrap_err(), CloseReason::Peer);
+            let encoded_request = encode_kafka_request(&call, "a cluster");
+            let decoded_request = take_call(encoded_request.clone(), "a cluster").unwrap();
+            assert_eq!(format!("{decoded_request:?}"), format!("{call:?}"));
+            assert_eq!(
+                take_call(encoded_request.clone(), "another").unwrap_err(),
+                CloseReason::Peer
+            );
+            for end in 0..encoded_request.len() - call.body.len() {
+                let truncated_result = take_call(encoded_request.slice(..end), "a cluster");
+                assert_eq!(truncated_result.unwrap_err(), CloseReason::Peer);
             }
         }
     }

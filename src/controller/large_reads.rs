@@ -52,27 +52,27 @@ impl LargeReadQueue {
         Arc::clone(&self.permits)
     }
 
-    /// Runs `read` after all earlier ones, unless the caller has stopped waiting by then. Fails if it panics.
+    /// Runs `read_fn` after all earlier ones, unless the caller has stopped waiting by then. Fails if it panics.
     pub async fn run<T: Send + 'static>(
         &self,
-        read: impl FnOnce() -> T + Send + 'static,
+        read_fn: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Refusal> {
         let permit = self.permits().acquire_owned().await;
         let task = self.thread.runtime().spawn_blocking(move || {
             // Held until the read ends, even if the caller no longer waits.
             let _permit = permit;
-            read()
+            read_fn()
         });
         task.await.map_err(|_| refusal::internal())
     }
 
-    /// Runs `read` at once if it looks at few `items`, and in this queue otherwise.
+    /// Runs `read_fn` at once if it looks at few `items`, and in this queue otherwise.
     pub async fn run_if_large<T: Send + 'static>(
         &self,
         items: usize,
-        read: impl FnOnce() -> T + Send + 'static,
+        read_fn: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Refusal> {
-        if items > SMALL_READ_ITEMS_MAX { self.run(read).await } else { Ok(read()) }
+        if items > SMALL_READ_ITEMS_MAX { self.run(read_fn).await } else { Ok(read_fn()) }
     }
 
     /// The same bytes, which the thread of this queue frees. Freeing megabytes takes milliseconds.
@@ -139,21 +139,21 @@ mod tests {
     async fn large_reads_wait_in_order_and_small_ones_do_not() {
         let queue = LargeReadQueue::new("reads");
         let (events, log) = mpsc::channel();
-        let read = |items, name| {
+        let queue_read = |items, name| {
             let events = events.clone();
             Box::pin(queue.run_if_large(items, move || events.send(name).unwrap()))
         };
         let permit = queue.permits().acquire_owned().await;
-        let mut large =
-            ["first", "abandoned", "second"].map(|name| read(SMALL_READ_ITEMS_MAX + 1, name));
-        assert!(large.iter_mut().all(|read| read.now_or_never().is_none()));
-        read(SMALL_READ_ITEMS_MAX, "small").await.unwrap();
+        let mut large_reads =
+            ["first", "abandoned", "second"].map(|name| queue_read(SMALL_READ_ITEMS_MAX + 1, name));
+        assert!(large_reads.iter_mut().all(|large_read| large_read.now_or_never().is_none()));
+        queue_read(SMALL_READ_ITEMS_MAX, "small").await.unwrap();
         let other_kind = LargeReadQueue::new("other reads");
         assert_eq!(other_kind.run(thread_name).await.unwrap(), "other reads");
-        let [first, abandoned, second] = large;
-        drop((abandoned, permit));
-        let (second, first) = tokio::join!(second, first);
-        assert!(first.is_ok() && second.is_ok());
+        let [first_read, abandoned_read, second_read] = large_reads;
+        drop((abandoned_read, permit));
+        let (second_result, first_result) = tokio::join!(second_read, first_read);
+        assert!(first_result.is_ok() && second_result.is_ok());
         assert_eq!(log.try_iter().collect::<Vec<_>>(), ["small", "first", "second"]);
     }
 
@@ -169,8 +169,8 @@ mod tests {
     async fn only_the_read_thread_has_a_low_priority() {
         let nice_value = || rustix::process::getpriority_process(None).unwrap();
         let normal = nice_value();
-        let lowered = LargeReadQueue::new("reads").run(nice_value).await.unwrap();
-        assert_eq!((nice_value(), lowered), (normal, (normal + NICENESS).min(19)));
+        let read_thread_nice = LargeReadQueue::new("reads").run(nice_value).await.unwrap();
+        assert_eq!((nice_value(), read_thread_nice), (normal, (normal + NICENESS).min(19)));
     }
 
     #[tokio::test]
@@ -186,11 +186,11 @@ mod tests {
                 self.0.take().unwrap().send(thread_name()).unwrap();
             }
         }
-        let (sender, freed_by) = oneshot::channel();
+        let (sender, thread_name_receiver) = oneshot::channel();
         let queue = LargeReadQueue::new("reads");
         let response = queue.free_after_use(Bytes::from_owner(ReportsDrop(Some(sender))));
         assert_eq!(response, &b"response"[..]);
         drop(response);
-        assert_eq!(freed_by.await.unwrap(), "reads");
+        assert_eq!(thread_name_receiver.await.unwrap(), "reads");
     }
 }

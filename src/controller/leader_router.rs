@@ -98,10 +98,10 @@ impl Future for WriteReply {
 impl LeaderRouter {
     /// Whether another node is known to lead.
     pub fn is_leader_remote(&self) -> bool {
-        let published = self.published.borrow();
-        let quorum = &published.quorum;
+        let published_state = self.published.borrow();
+        let quorum = &published_state.quorum;
         // After a migration to Kafka's controllers, those do not know YAKt's private APIs.
-        !published.is_transferred()
+        !published_state.is_transferred()
             && quorum.leader.is_some_and(|leader| !quorum.active && leader.0 != quorum.node_id)
     }
 
@@ -119,9 +119,9 @@ impl LeaderRouter {
         if !self.is_leader_remote() {
             return self.write_here(call, request);
         }
-        let body = forwarded_request_codec::put_call(&call, &self.settings.cluster_id);
+        let body = forwarded_request_codec::encode_kafka_request(&call, &self.settings.cluster_id);
         let response = self.remote_leader.send(forwarded_request_codec::CALL_KEY, body);
-        self.await_leader(request, response, forwarded_request_codec::take_response)
+        self.await_leader_response(request, response, forwarded_request_codec::decode_response)
     }
 
     /// Decides a write on this node, and refuses it if this node does not lead. Forwarded requests are not
@@ -134,24 +134,24 @@ impl LeaderRouter {
     /// The same as [`Self::write`] for changes that no Kafka request can express. The response is a
     /// [`YaktResponse`].
     pub fn change(&self, change: YaktRequest, caller: Caller) -> WriteReply {
-        let published = Arc::clone(&self.published.borrow());
-        if published.quorum.active {
+        let published_state = Arc::clone(&self.published.borrow());
+        if published_state.quorum.active {
             return self.change_locally(change, caller);
         }
         // The leader may know a topic that this node has not applied yet.
-        let is_unknown_topic = matches!(&change, YaktRequest::CreatePartition(request) if published.image.topic(request.topic_id).is_none());
+        let is_unknown_topic = matches!(&change, YaktRequest::CreatePartition(request) if published_state.image.topic(request.topic_id).is_none());
         let precheck = if !self.is_leader_remote() {
-            Err(if published.is_transferred() {
+            Err(if published_state.is_transferred() {
                 refusal::quorum_handed_over()
             } else {
-                refusal::not_controller(published.quorum.leader)
+                refusal::not_controller(published_state.quorum.leader)
             })
         } else if is_unknown_topic {
             Ok(())
         } else {
             // The leader checks the ACLs, but leaders of older versions trust their followers, so this node
             // checks them too.
-            change.check(&view(&published, &self.settings, &caller, 0))
+            change.check(&view(&published_state, &self.settings, &caller, 0))
         };
         let body = precheck.and_then(|()| {
             forwarded_request_codec::put_change(&self.settings.cluster_id, &caller, &change)
@@ -168,9 +168,13 @@ impl LeaderRouter {
                     YaktRequest::Maintenance(_) => self.remote_leader.send_unordered(key, body),
                     _ => self.remote_leader.send(key, body),
                 };
-                self.await_leader(Box::new(change), response, forwarded_request_codec::take_done)
+                self.await_leader_response(
+                    Box::new(change),
+                    response,
+                    forwarded_request_codec::take_done,
+                )
             }
-            Err(refusal) => WriteReply::Remote(Box::pin(ready(refuse(&change, refusal)))),
+            Err(refusal) => WriteReply::Remote(Box::pin(ready(refusal_result(&change, refusal)))),
         }
     }
 
@@ -179,7 +183,8 @@ impl LeaderRouter {
         if let YaktRequest::Moves(request) = change {
             let moves = Arc::clone(&self.moves);
             let controller = self.local_controller();
-            let response = async move { moves.handle(&controller, request, caller, source).await };
+            let response =
+                async move { moves.handle_request(&controller, request, caller, source).await };
             return WriteReply::Remote(Box::pin(response));
         }
         if let YaktRequest::Maintenance(request) = change {
@@ -191,8 +196,12 @@ impl LeaderRouter {
         if let YaktRequest::Policy(request) = &change
             && let Some(listing) = request.listing.clone()
         {
-            let response =
-                policy_command::handle(self.local_controller(), request.clone(), listing, caller);
+            let response = policy_command::handle_policy_request(
+                self.local_controller(),
+                request.clone(),
+                listing,
+                caller,
+            );
             return WriteReply::Remote(Box::pin(response));
         }
         WriteReply::Local(self.mailbox.submit(Box::new(change), caller.into(), source, 0))
@@ -201,7 +210,7 @@ impl LeaderRouter {
     /// Lets the leader answer requests about Raft's state and changes of the voters. If the leader does not
     /// respond, this node answers.
     pub fn ask_leader(&self, call: KafkaRequest) -> BoxedFuture<Option<ApiResult>> {
-        let body = forwarded_request_codec::put_call(&call, &self.settings.cluster_id);
+        let body = forwarded_request_codec::encode_kafka_request(&call, &self.settings.cluster_id);
         let response = match call.api {
             ApiKey::DescribeQuorum => {
                 self.remote_leader.send(forwarded_request_codec::CALL_KEY, body)
@@ -211,7 +220,7 @@ impl LeaderRouter {
         };
         let local_handler = Arc::clone(&self.quorum);
         Box::pin(async move {
-            match response.await.and_then(forwarded_request_codec::take_response) {
+            match response.await.and_then(forwarded_request_codec::decode_response) {
                 Ok((_, result)) => Some(result),
                 Err(_) => local_handler.serve(call).await,
             }
@@ -220,19 +229,19 @@ impl LeaderRouter {
 
     /// Sends a read to the leader if that is another node, and returns the body of its response.
     pub async fn ask_remote_leader(&self, call: &KafkaRequest) -> anyhow::Result<Bytes> {
-        let body = forwarded_request_codec::put_call(call, &self.settings.cluster_id);
+        let body = forwarded_request_codec::encode_kafka_request(call, &self.settings.cluster_id);
         let response = self.remote_leader.send(forwarded_request_codec::CALL_KEY, body).await?;
-        Ok(forwarded_request_codec::take_body(response)?.1)
+        Ok(forwarded_request_codec::decode_response_body(response)?.1)
     }
 
     /// The same for a read that takes long, so that the responses to forwarded writes do not wait for it.
-    pub(super) async fn ask_remote_leader_unordered(
+    pub(super) async fn send_to_leader_unordered(
         &self,
         call: &KafkaRequest,
     ) -> anyhow::Result<Bytes> {
-        let body = forwarded_request_codec::put_call(call, &self.settings.cluster_id);
+        let body = forwarded_request_codec::encode_kafka_request(call, &self.settings.cluster_id);
         match self.remote_leader.send_unordered(forwarded_request_codec::CALL_KEY, body).await {
-            Ok(response) => Ok(forwarded_request_codec::take_body(response)?.1),
+            Ok(response) => Ok(forwarded_request_codec::decode_response_body(response)?.1),
             // Nothing was sent, for example because too many such requests are in flight.
             Err(error) if error.is::<Refusal>() => self.ask_remote_leader(call).await,
             Err(error) => Err(error),
@@ -241,14 +250,18 @@ impl LeaderRouter {
 
     /// Decides a [`YaktRequest`] that a follower forwarded. `None` if it is for another cluster.
     pub async fn answer_follower(&self, body: &[u8]) -> Option<Bytes> {
-        self.decide_encoded(body, None).await
+        self.decide_encoded_request(body, None).await
     }
 
     /// Decides a [`YaktRequest`] for `sender`, or without one for the caller that the request names. `None` if it is for
     /// another cluster.
-    pub async fn decide_encoded(&self, body: &[u8], sender: Option<Caller>) -> Option<Bytes> {
+    pub async fn decide_encoded_request(
+        &self,
+        body: &[u8],
+        sender: Option<Caller>,
+    ) -> Option<Bytes> {
         let (result, offset) =
-            match forwarded_request_codec::take_change(body, &self.settings.cluster_id)? {
+            match forwarded_request_codec::decode_change(body, &self.settings.cluster_id)? {
                 Ok((change, _))
                     if !change.is_open_to_clients()
                         && sender.as_ref().is_some_and(|caller| !caller.is_trusted()) =>
@@ -264,35 +277,36 @@ impl LeaderRouter {
                 }
                 Err(refusal) => (Err(refusal), 0),
             };
-        forwarded_request_codec::put_result(result, offset)
+        forwarded_request_codec::encode_result(result, offset)
     }
 
     /// The leader's response, once this node has applied the write.
-    fn await_leader(
+    fn await_leader_response(
         &self,
         request: Box<dyn AnyWriteRequest>,
         response: BoxedFuture<anyhow::Result<Bytes>>,
         decode: fn(Bytes) -> anyhow::Result<(Offset, ApiResult)>,
     ) -> WriteReply {
-        let mut published = self.published.clone();
+        let mut published_state = self.published.clone();
         WriteReply::Remote(Box::pin(async move {
             match response.await.and_then(decode) {
                 Ok((offset, result)) => {
-                    let applied = published.wait_for(|state| state.image.end_offset() >= offset);
-                    let _ = tokio::time::timeout(APPLY_TIMEOUT, applied).await;
+                    let applied_future =
+                        published_state.wait_for(|state| state.image.end_offset() >= offset);
+                    let _ = tokio::time::timeout(APPLY_TIMEOUT, applied_future).await;
                     RequestResult { result, offset, times: RequestTimes::default() }
                 }
                 Err(error) => {
                     tracing::debug!(%error, "the leader does not answer a write");
                     let refusal = error.downcast().unwrap_or_else(|_| refusal::outcome_unknown());
-                    refuse(&*request, refusal)
+                    refusal_result(&*request, refusal)
                 }
             }
         }))
     }
 }
 
-fn refuse(request: &dyn AnyWriteRequest, refusal: Refusal) -> RequestResult {
+fn refusal_result(request: &dyn AnyWriteRequest, refusal: Refusal) -> RequestResult {
     let response = request.refuse(&refusal);
     RequestResult { result: Err((refusal, response)), offset: 0, times: RequestTimes::default() }
 }

@@ -54,7 +54,7 @@ pub trait Mailbox: Send + Sync {
     ) -> oneshot::Receiver<RequestResult>;
 
     /// Reports that a broker has closed its connections.
-    fn disconnect(&self, disconnected: DisconnectedBroker);
+    fn disconnect(&self, disconnected_broker: DisconnectedBroker);
 
     /// Reports a Fetch of the metadata log. Without such reports a crashed broker is fenced when the others have
     /// sent their next heartbeats.
@@ -70,25 +70,26 @@ impl Mailbox for ControllerHandle {
         version: i16,
     ) -> oneshot::Receiver<RequestResult> {
         let (sender, receiver) = oneshot::channel();
-        let arrived = self.clock.ticks();
+        let arrival_time = self.clock.ticks();
         let broker = request.broker();
         if let Some((broker, epoch)) = request.heartbeat() {
             // Recorded before the request is queued, so that a slow controller does not fence a broker that
             // sends heartbeats.
             let mut heartbeats = lock(&self.heartbeats);
             if heartbeats.len() < HEARTBEATS_MAX {
-                heartbeats.push(SeenHeartbeat { broker, epoch, at: arrived });
+                heartbeats.push(SeenHeartbeat { broker, epoch, at: arrival_time });
             }
         }
         let reply = Box::new(move |result| {
             // The client may have disconnected; then the response is discarded.
             let _ = sender.send(result);
         });
-        let queued = QueuedRequest { request, caller, source, version, arrived, reply };
+        let queued_request =
+            QueuedRequest { request, caller, source, version, arrived: arrival_time, reply };
         let mailbox = if broker.is_some() { &self.brokers } else { &self.clients };
         if let Err(
             mpsc::error::TrySendError::Full(queued) | mpsc::error::TrySendError::Closed(queued),
-        ) = mailbox.try_send(queued)
+        ) = mailbox.try_send(queued_request)
         {
             let refusal = refusal::overloaded();
             let response = queued.request.refuse(&refusal);
@@ -101,9 +102,9 @@ impl Mailbox for ControllerHandle {
         receiver
     }
 
-    fn disconnect(&self, disconnected: DisconnectedBroker) {
+    fn disconnect(&self, disconnected_broker: DisconnectedBroker) {
         // Without this report the session of the broker expires as usual.
-        let _ = self.disconnects.try_send(disconnected);
+        let _ = self.disconnects.try_send(disconnected_broker);
     }
 
     fn report_fetch(&self, fetch: BrokerFetch) {

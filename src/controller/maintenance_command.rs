@@ -54,7 +54,7 @@ impl MaintenanceCommand {
         };
         self.wait_for_voters(&liveness).await;
         let mut stop_check =
-            self.report(move |request, view| request.check_stop(view, &liveness)).await?;
+            self.build_report(move |request, view| request.check_stop(view, &liveness)).await?;
         if self.request.action == MaintenanceAction::CanStop {
             let report = stop_check.ok_or_else(refusal::internal)?;
             return Ok((YaktResponse::StopCheck(Box::new(report)), 0));
@@ -68,7 +68,7 @@ impl MaintenanceCommand {
             }
         }
         let is_preview = can_stop && self.request.is_dry_run;
-        let report = self.report(move |request, view| {
+        let report = self.build_report(move |request, view| {
             if is_preview {
                 request.preview(view)
             } else {
@@ -83,14 +83,18 @@ impl MaintenanceCommand {
     /// nothing in a rolling restart: that voter may have been stopped since.
     async fn wait_for_voters(&self, liveness: &NodeLiveness) {
         let nodes = self.request.node_ids();
-        let check =
-            StopCheck { nodes: &nodes, unresponsive: &[], demoted: &[], began: liveness.now };
+        let check = StopCheck {
+            nodes: &nodes,
+            unresponsive_brokers: &[],
+            demoted_brokers: &[],
+            began: liveness.now,
+        };
         let heartbeat = Duration::from_millis(self.controller.settings.raft_heartbeat_ms);
-        let mut published = self.controller.published.clone();
+        let mut published_state = self.controller.published.clone();
         let is_enough = |state: &Arc<PublishedState>| !check.is_refused_by_quorum(&state.quorum);
         let time_limit = VOTERS_WAIT_MAX + 2 * heartbeat;
         // The report names the voters that have not responded in time.
-        let _ = tokio::time::timeout(time_limit, published.wait_for(is_enough)).await;
+        let _ = tokio::time::timeout(time_limit, published_state.wait_for(is_enough)).await;
     }
 
     async fn submit(&self, is_dry_run: bool) -> Result<(YaktResponse, Offset), Refusal> {
@@ -103,17 +107,17 @@ impl MaintenanceCommand {
     }
 
     /// Reads the published state on the thread of [`REPORT_QUEUE`].
-    async fn report<T: Send + 'static>(
+    async fn build_report<T: Send + 'static>(
         &self,
-        read: impl FnOnce(&MaintenanceRequest, &ReadContext<'_>) -> T + Send + 'static,
+        read_report: impl FnOnce(&MaintenanceRequest, &ReadContext<'_>) -> T + Send + 'static,
     ) -> Result<T, Refusal> {
-        let published = self.controller.published.clone();
+        let state_receiver = self.controller.published.clone();
         let request = self.request.clone();
         let caller = Arc::clone(&self.caller);
         let settings = Arc::clone(&self.controller.settings);
         let make_report = move || {
-            let published = Arc::clone(&published.borrow());
-            read(&request, &view(&published, &settings, &caller, 0))
+            let published_state = Arc::clone(&state_receiver.borrow());
+            read_report(&request, &view(&published_state, &settings, &caller, 0))
         };
         REPORT_QUEUE.run(make_report).await
     }

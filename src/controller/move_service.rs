@@ -33,7 +33,7 @@ use crate::rules::moves::scheduler::MoveScheduler;
 use crate::rules::moves::sizes::ReplicaSizes;
 use crate::rules::moves::summary::{MoveSummary, OperationKind};
 use crate::rules::moves::{MoveContext, throttles};
-use crate::rules::policy::voters_without;
+use crate::rules::policy::voters_without_feature;
 use crate::rules::{Caller, ReadContext};
 use crate::settings::Settings;
 use crate::time_and_random::Clock;
@@ -80,7 +80,7 @@ pub struct MoveService {
 #[derive(Default)]
 struct FailedPaths {
     /// The directories whose paths were requested last.
-    requested: FailedLogDirs,
+    requested_dirs: FailedLogDirs,
     /// `None` until the brokers have been asked.
     paths: Option<BTreeMap<BrokerId, Vec<String>>>,
 }
@@ -113,16 +113,16 @@ impl MoveService {
         // A broker that does not respond delays only this loop.
         let measurements = async {
             loop {
-                if let Ok(published) = leader_state(&controller) {
-                    self.find_failed_paths(&published.image).await;
+                if let Ok(published_state) = leader_state(&controller) {
+                    self.find_failed_paths(&published_state.image).await;
                 }
                 match leader_state(&controller) {
-                    Ok(published) if !MoveIntent::of(&published.image).is_idle() => {
-                        self.fresh_sizes(&published.image).await;
+                    Ok(published_state) if !MoveIntent::of(&published_state.image).is_idle() => {
+                        self.fresh_sizes(&published_state.image).await;
                     }
                     _ => {
                         _ = lock(&self.sizes)
-                            .take_if(|(measured_at, _)| self.is_old(*measured_at, 0))
+                            .take_if(|(measured_at, _)| self.is_measurement_stale(*measured_at, 0))
                     }
                 }
                 sleep(ROUND_INTERVAL).await;
@@ -140,57 +140,59 @@ impl MoveService {
     }
 
     /// The same for this state, in which a broker that was empty in the last round may have replicas.
-    pub fn current(&self, published: &PublishedState) -> Option<Arc<MovesReport>> {
-        let latest = self.latest(published.quorum.epoch)?;
-        Some(latest.corrected_for(&published.image).map_or(latest, Arc::new))
+    pub fn current_report(&self, published_state: &PublishedState) -> Option<Arc<MovesReport>> {
+        let latest_report = self.latest(published_state.quorum.epoch)?;
+        Some(latest_report.corrected_report(&published_state.image).map_or(latest_report, Arc::new))
     }
 
     /// The paths of these directories, by broker. They are unknown at the first call, and on other nodes than the leader.
-    pub(super) fn paths_of(&self, dirs: &FailedLogDirs) -> BTreeMap<BrokerId, Vec<String>> {
-        let mut cached = lock(&self.failed_paths);
-        if cached.requested != *dirs {
-            *cached = FailedPaths { requested: dirs.clone(), paths: None };
+    pub(super) fn failed_dir_paths(&self, dirs: &FailedLogDirs) -> BTreeMap<BrokerId, Vec<String>> {
+        let mut cached_paths = lock(&self.failed_paths);
+        if cached_paths.requested_dirs != *dirs {
+            *cached_paths = FailedPaths { requested_dirs: dirs.clone(), paths: None };
         }
-        cached.paths.clone().unwrap_or_default()
+        cached_paths.paths.clone().unwrap_or_default()
     }
 
     async fn find_failed_paths(&self, image: &Image) {
-        let requested = {
-            let cached = lock(&self.failed_paths);
-            if cached.requested.is_empty() || cached.paths.is_some() {
+        let requested_dirs = {
+            let cached_paths = lock(&self.failed_paths);
+            if cached_paths.requested_dirs.is_empty() || cached_paths.paths.is_some() {
                 return;
             }
-            cached.requested.clone()
+            cached_paths.requested_dirs.clone()
         };
         // Sizes from before the failure do not have it.
-        lock(&self.sizes)
-            .take_if(|(_, sizes)| !requested.keys().all(|id| sizes.failed_dirs().contains_key(id)));
+        lock(&self.sizes).take_if(|(_, sizes)| {
+            !requested_dirs.keys().all(|id| sizes.failed_dirs().contains_key(id))
+        });
         let sizes = self.fresh_sizes(image).await;
-        let mut cached = lock(&self.failed_paths);
-        if cached.requested == requested {
-            cached.paths = Some(sizes.failed_dirs().clone());
+        let mut cached_paths = lock(&self.failed_paths);
+        if cached_paths.requested_dirs == requested_dirs {
+            cached_paths.paths = Some(sizes.failed_dirs().clone());
         }
     }
 
     /// Answers a request on the leader.
-    pub(super) async fn handle(
+    pub(super) async fn handle_request(
         &self,
         controller: &LocalController,
         request: MovesRequest,
         caller: Caller,
         source: ChangeSource,
     ) -> RequestResult {
-        let (result, offset) = match self.execute(controller, &request, caller, source).await {
-            Ok((response, offset)) => (Ok(Box::new(response) as Box<dyn AnyResponse>), offset),
-            Err(refusal) => {
-                let response = YaktRequest::Moves(request).refuse(&refusal);
-                (Err((refusal, response)), 0)
-            }
-        };
+        let (result, offset) =
+            match self.execute_request(controller, &request, caller, source).await {
+                Ok((response, offset)) => (Ok(Box::new(response) as Box<dyn AnyResponse>), offset),
+                Err(refusal) => {
+                    let response = YaktRequest::Moves(request).refuse(&refusal);
+                    (Err((refusal, response)), 0)
+                }
+            };
         RequestResult { result, offset, times: RequestTimes::default() }
     }
 
-    async fn execute(
+    async fn execute_request(
         &self,
         controller: &LocalController,
         request: &MovesRequest,
@@ -198,32 +200,40 @@ impl MoveService {
         source: ChangeSource,
     ) -> Result<(YaktResponse, Offset), Refusal> {
         let respond = |report, refusal| YaktResponse::Moves { report: Box::new(report), refusal };
-        let (published, change) = (leader_state(controller)?, YaktRequest::Moves(request.clone()));
-        change.check(&view(&published, &controller.settings, &caller, 0))?;
+        let (published_state, change) =
+            (leader_state(controller)?, YaktRequest::Moves(request.clone()));
+        change.check(&view(&published_state, &controller.settings, &caller, 0))?;
         if request.is_read() {
             // A read never waits, because followers forward it in one order with their writes.
-            let latest = self.current(&published).map(Arc::unwrap_or_clone);
+            let latest_report = self.current_report(&published_state).map(Arc::unwrap_or_clone);
             return Ok((
                 respond(
-                    latest.unwrap_or_else(|| report_before_first_round(&published.image)),
+                    latest_report
+                        .unwrap_or_else(|| report_before_first_round(&published_state.image)),
                     None,
                 ),
                 0,
             ));
         }
-        check_releases(&view(&published, &controller.settings, &caller, 0), &request.action)?;
-        let (is_start, intent) = (request.action.begins(), request.intent(&published.image)?);
-        let sizes = self.sizes_for(&intent, &published.image, is_start).await;
+        check_voter_releases(
+            &view(&published_state, &controller.settings, &caller, 0),
+            &request.action,
+        )?;
+        let (is_start, intent) =
+            (request.action.begins_operation(), request.intent(&published_state.image)?);
+        let sizes = self.sizes_for_intent(&intent, &published_state.image, is_start).await;
         let mut guard = self.scheduler.lock().await;
-        let published = leader_state(controller)?;
-        let (epoch, intent) = (published.quorum.epoch, request.intent(&published.image)?);
+        let published_state = leader_state(controller)?;
+        let (epoch, intent) =
+            (published_state.quorum.epoch, request.intent(&published_state.image)?);
         let mut trial_scheduler =
             if guard.0 == epoch { guard.1.clone() } else { MoveScheduler::default() };
         if is_start {
             trial_scheduler.discard_plan();
         }
-        let (trial_scheduler, _, mut report) =
-            self.schedule(controller, published, trial_scheduler, intent, sizes).await?;
+        let (trial_scheduler, _, mut report) = self
+            .schedule_moves(controller, published_state, trial_scheduler, intent, sizes)
+            .await?;
         report.throttle = request.throttle.unwrap_or(report.throttle);
         let refusal = match &request.action {
             MovesAction::Decommission { brokers, is_forced: false, .. } => trial_scheduler
@@ -245,46 +255,53 @@ impl MoveService {
                 // A refusal by min.insync.replicas or a topic policy comes first, and only a decision knows the policies.
                 let check =
                     YaktRequest::Moves(MovesRequest { is_dry_run: true, ..request.clone() });
-                submit(controller, Box::new(check), caller, source).await?;
+                submit_request(controller, Box::new(check), caller, source).await?;
             }
             return Ok((respond(report, refusal), 0));
         }
-        let offset = submit(controller, Box::new(change), caller, source).await?;
+        let offset = submit_request(controller, Box::new(change), caller, source).await?;
         // The plan of the response is the one that is carried out.
         *guard = (epoch, trial_scheduler);
-        self.publish(epoch, Arc::new(report.clone()));
-        let published = Arc::clone(&controller.published.borrow());
-        Ok((respond(report.corrected_for(&published.image).unwrap_or(report), None), offset))
+        self.publish_report(epoch, Arc::new(report.clone()));
+        let published_state = Arc::clone(&controller.published.borrow());
+        Ok((
+            respond(report.corrected_report(&published_state.image).unwrap_or(report), None),
+            offset,
+        ))
     }
 
     /// One round, if this node leads.
     async fn run_round(&self, controller: &LocalController) -> Result<(), Refusal> {
         let mut guard = self.scheduler.lock().await;
-        let published = leader_state(controller).inspect_err(|_| *guard = Default::default())?;
-        let (epoch, intent) = (published.quorum.epoch, MoveIntent::of(&published.image));
+        let published_state =
+            leader_state(controller).inspect_err(|_| *guard = Default::default())?;
+        let (epoch, intent) =
+            (published_state.quorum.epoch, MoveIntent::of(&published_state.image));
         if guard.0 != epoch {
             *guard = (epoch, MoveScheduler::default());
         }
         if self
             .latest(epoch)
             .is_some_and(|report| report.state == MoveState::Idle && report.notes.is_empty())
-            && guard.1.is_idle(&published.image)
+            && guard.1.is_idle(&published_state.image)
         {
             return Ok(());
         }
-        let sizes = self.sizes_for(&intent, &published.image, false).await;
+        let sizes = self.sizes_for_intent(&intent, &published_state.image, false).await;
         let scheduler = std::mem::take(&mut guard.1);
-        let (scheduler, round, report) =
-            self.schedule(controller, Arc::clone(&published), scheduler, intent, sizes).await?;
-        let is_idle = scheduler.is_idle(&published.image);
+        let (scheduler, round, report) = self
+            .schedule_moves(controller, Arc::clone(&published_state), scheduler, intent, sizes)
+            .await?;
+        let is_idle = scheduler.is_idle(&published_state.image);
         guard.1 = scheduler;
         if !is_idle {
             let source = ChangeSource::BackgroundTask(BackgroundTask::PartitionMoves);
             let caller =
                 Caller { principal: Arc::default(), host: String::new(), ..Caller::internal() };
-            let removed_brokers =
-                round.frees_broker_ids.then(|| listed(round.intent.gone.iter().copied()));
-            submit(controller, Box::new(round), caller, source).await?;
+            let removed_brokers = round
+                .frees_broker_ids
+                .then(|| listed(round.intent.removed_brokers.iter().copied()));
+            submit_request(controller, Box::new(round), caller, source).await?;
             let is_done = || stored_epochs(&controller.published.borrow().image).is_empty();
             if let Some(brokers) = removed_brokers.filter(|_| is_done()) {
                 tracing::info!(
@@ -293,14 +310,14 @@ impl MoveService {
                 );
             }
         }
-        self.publish(epoch, Arc::new(report));
+        self.publish_report(epoch, Arc::new(report));
         Ok(())
     }
 
-    async fn schedule(
+    async fn schedule_moves(
         &self,
         controller: &LocalController,
-        published: Arc<PublishedState>,
+        published_state: Arc<PublishedState>,
         mut scheduler: MoveScheduler,
         intent: MoveIntent,
         sizes: Arc<ReplicaSizes>,
@@ -308,7 +325,7 @@ impl MoveService {
         let (settings, time) = (Arc::clone(&controller.settings), self.clock.now());
         let task = self.planning_queue.run(move || {
             let caller = Caller::internal();
-            let view = view(&published, &settings, &caller, 0);
+            let view = view(&published_state, &settings, &caller, 0);
             let (round, report) = scheduler.next_round(&MoveContext {
                 view,
                 intent: &intent,
@@ -321,9 +338,9 @@ impl MoveService {
     }
 
     /// Keeps the report, and logs a change of its state.
-    fn publish(&self, epoch: Epoch, report: Arc<MovesReport>) {
-        let before = lock(&self.report).replace((epoch, Arc::clone(&report)));
-        if before.map_or(MoveState::Idle, |(_, report)| report.state) == report.state {
+    fn publish_report(&self, epoch: Epoch, report: Arc<MovesReport>) {
+        let previous_report = lock(&self.report).replace((epoch, Arc::clone(&report)));
+        if previous_report.map_or(MoveState::Idle, |(_, report)| report.state) == report.state {
             return;
         }
         let reason = report.reasons.first().map_or("", String::as_str);
@@ -333,15 +350,15 @@ impl MoveService {
         }
     }
 
-    /// The sizes, if the intent needs any. Known ones suffice unless they `must_be_fresh`.
-    async fn sizes_for(
+    /// The sizes, if the intent needs any. Known ones suffice unless they `needs_fresh_sizes`.
+    async fn sizes_for_intent(
         &self,
         intent: &MoveIntent,
         image: &Image,
-        must_be_fresh: bool,
+        needs_fresh_sizes: bool,
     ) -> Arc<ReplicaSizes> {
-        let cached = lock(&self.sizes).clone().filter(|_| !must_be_fresh);
-        match cached {
+        let cached_sizes = lock(&self.sizes).clone().filter(|_| !needs_fresh_sizes);
+        match cached_sizes {
             _ if intent.is_idle() => Arc::default(),
             Some((_, sizes)) => sizes,
             None => self.fresh_sizes(image).await,
@@ -354,7 +371,7 @@ impl MoveService {
         let partitions = image.counts().partitions;
         if let Some((_, sizes)) = lock(&self.sizes)
             .clone()
-            .filter(|(measured_at, _)| !self.is_old(*measured_at, partitions))
+            .filter(|(measured_at, _)| !self.is_measurement_stale(*measured_at, partitions))
         {
             return sizes;
         }
@@ -367,7 +384,7 @@ impl MoveService {
         sizes
     }
 
-    fn is_old(&self, measured_at: Millis, partitions: usize) -> bool {
+    fn is_measurement_stale(&self, measured_at: Millis, partitions: usize) -> bool {
         let age_ms = (self.clock.now() - measured_at).abs();
         age_ms >= MEASURE_INTERVAL_MS + (partitions / PARTITIONS_PER_MS) as Millis
     }
@@ -375,21 +392,21 @@ impl MoveService {
 
 /// The published state, if this node leads.
 fn leader_state(controller: &LocalController) -> Result<Arc<PublishedState>, Refusal> {
-    let published = Arc::clone(&controller.published.borrow());
-    match published.quorum.active && !published.is_transferred() {
-        true => Ok(published),
-        false => Err(refusal::not_controller(published.quorum.leader)),
+    let published_state = Arc::clone(&controller.published.borrow());
+    match published_state.quorum.active && !published_state.is_transferred() {
+        true => Ok(published_state),
+        false => Err(refusal::not_controller(published_state.quorum.leader)),
     }
 }
 
 /// Refuses the operations that older releases do not know, until all voters are upgraded: as the leader, such a release
 /// would delete the pause and the throttle. They came with the release that has demotion.
-fn check_releases(view: &ReadContext<'_>, action: &MovesAction) -> Result<(), Refusal> {
+fn check_voter_releases(view: &ReadContext<'_>, action: &MovesAction) -> Result<(), Refusal> {
     let is_new = matches!(
         action,
         MovesAction::ChangeReplicationFactor { .. } | MovesAction::LimitedRebalance { .. }
     );
-    match voters_without(view, DEMOTION_FEATURE).filter(|ids| is_new && !ids.is_empty()) {
+    match voters_without_feature(view, DEMOTION_FEATURE).filter(|ids| is_new && !ids.is_empty()) {
         None => Ok(()),
         Some(ids) => Err(refusal::invalid_request(format!(
             "Not all controllers have registered with a release that knows this operation. Start or upgrade: {}.",
@@ -400,8 +417,8 @@ fn check_releases(view: &ReadContext<'_>, action: &MovesAction) -> Result<(), Re
 
 fn report_before_first_round(image: &Image) -> MovesReport {
     let intent = MoveIntent::of(image);
-    let (throttle, last) = (throttles::rate(image, &intent), MoveSummary::of(image));
-    let report = MovesReport { throttle, last, ..MovesReport::default() };
+    let (throttle, last_summary) = (throttles::rate(image, &intent), MoveSummary::of(image));
+    let report = MovesReport { throttle, last: last_summary, ..MovesReport::default() };
     if intent.is_idle() {
         return report;
     }
@@ -409,7 +426,7 @@ fn report_before_first_round(image: &Image) -> MovesReport {
     MovesReport {
         state: MoveState::Waiting,
         reasons,
-        operations: OperationKind::requested(&intent, image)
+        operations: OperationKind::requested_operations(&intent, image)
             .iter()
             .map(|operation| operation.describe(&intent))
             .collect(),
@@ -419,7 +436,7 @@ fn report_before_first_round(image: &Image) -> MovesReport {
 }
 
 /// Lets the controller decide, and returns the end offset from which an image holds the result.
-async fn submit(
+async fn submit_request(
     controller: &LocalController,
     request: Box<dyn AnyWriteRequest>,
     caller: Caller,
@@ -438,10 +455,11 @@ mod tests {
     use crate::rules::test_cluster::TestCluster;
 
     #[test]
-    fn new_operations_are_refused_until_all_voters_are_upgraded() {
-        let mut cluster = TestCluster::new().brokers(1);
-        let local = cluster.quorum.voters[0].clone();
-        cluster.quorum.voters = vec![local.clone(), Voter { id: BrokerId(7), ..local }].into();
+    fn new_operations_need_all_voters_upgraded() {
+        let mut cluster = TestCluster::new().with_brokers(1);
+        let local_voter = cluster.quorum.voters[0].clone();
+        cluster.quorum.voters =
+            vec![local_voter.clone(), Voter { id: BrokerId(7), ..local_voter }].into();
         let actions = [
             MovesAction::ChangeReplicationFactor {
                 topics: vec!["a".to_owned()],
@@ -456,24 +474,27 @@ mod tests {
             },
             MovesAction::CancelRebalance,
         ];
-        let mut reasons_with = |feature: &str| {
+        let mut refusal_reasons = |feature: &str| {
             let features =
                 vec![ControllerFeature { name: feature.to_owned(), ..Default::default() }];
             let controller_id = BrokerId(7);
-            cluster.write([RegisterControllerRecord {
+            cluster.write_records([RegisterControllerRecord {
                 controller_id,
                 features,
                 ..Default::default()
             }]);
-            let view = cluster.ctx(0).view;
+            let view = cluster.decision_context(0).view;
             actions
                 .each_ref()
-                .map(|action| Some(check_releases(&view, action).err()?.text.into_owned()))
+                .map(|action| Some(check_voter_releases(&view, action).err()?.text.into_owned()))
         };
         let reason = "Not all controllers have registered with a release that knows this operation. \
                       Start or upgrade: 7.";
-        let refused = Some(reason.to_owned());
-        assert_eq!(reasons_with("metadata.version"), [refused.clone(), refused, None]);
-        assert_eq!(reasons_with(DEMOTION_FEATURE), [None, None, None]);
+        let expected_reason = Some(reason.to_owned());
+        assert_eq!(
+            refusal_reasons("metadata.version"),
+            [expected_reason.clone(), expected_reason, None]
+        );
+        assert_eq!(refusal_reasons(DEMOTION_FEATURE), [None, None, None]);
     }
 }

@@ -129,9 +129,9 @@ fn outdated_login(record: &Record, settings: &Settings) -> Option<String> {
     };
     let (key, login) = settings.own_login_of(name, mechanism)?;
     let is_same = credential.is_some_and(|credential| {
-        let salted =
+        let salted_password =
             hash.salted_password(&login.password.0, &credential.salt.0, credential.iterations);
-        hash.credential(name, Vec::new(), &salted, credential.iterations).stored_key
+        hash.credential(name, Vec::new(), &salted_password, credential.iterations).stored_key
             == credential.stored_key
     });
     (!is_same).then_some(key)
@@ -143,15 +143,15 @@ fn outdated_login(record: &Record, settings: &Settings) -> Option<String> {
 pub(super) struct OperatorLog {
     in_flight: VecDeque<(u64, BatchLogLine)>,
     /// The state after the last proposal, with its epoch and run.
-    last_proposed: Option<(Epoch, u32, Image)>,
+    last_proposal: Option<(Epoch, u32, Image)>,
     /// When the current second began, and how many records were described in it.
     described_window: (Ticks, i64),
 }
 
 /// The log line of a batch.
 struct BatchLogLine {
-    first: Offset,
-    last: Offset,
+    first_offset: Offset,
+    last_offset: Offset,
     origins: Vec<(u32, RecordOrigin)>,
     /// The batch and the state before it; `None`: that is not known.
     content: Option<(Batch, Image)>,
@@ -164,30 +164,32 @@ impl OperatorLog {
         if !tracing::enabled!(tracing::Level::INFO) {
             return self.clear();
         }
-        let Proposal { ticket, epoch, run, batch, origins, after, .. } = proposal;
-        let before = self.last_proposed.replace((*epoch, *run, after.clone()));
+        let Proposal { ticket, epoch, run, batch, origins, after: image_after, .. } = proposal;
+        let previous_proposal = self.last_proposal.replace((*epoch, *run, image_after.clone()));
         if origins.iter().any(|(_, origin)| is_logged(origin.source)) {
-            let first = batch.base_offset();
-            let last = batch.next_offset() - 1;
-            let before = before.filter(|previous| {
-                (previous.0, previous.1, previous.2.end_offset()) == (*epoch, *run, first)
+            let first_offset = batch.base_offset();
+            let last_offset = batch.next_offset() - 1;
+            let image_before = previous_proposal.filter(|last_proposal| {
+                (last_proposal.0, last_proposal.1, last_proposal.2.end_offset())
+                    == (*epoch, *run, first_offset)
             });
-            let content = before.map(|(.., image)| (batch.clone(), image));
+            let content = image_before.map(|(.., image)| (batch.clone(), image));
             self.in_flight.push_back((
                 *ticket,
-                BatchLogLine { first, last, origins: origins.clone(), content },
+                BatchLogLine { first_offset, last_offset, origins: origins.clone(), content },
             ));
         }
     }
 
     /// Logs the batch of this proposal if it was committed.
     pub(super) fn note_outcome(&mut self, ticket: u64, outcome: ProposalOutcome, now: Ticks) {
-        let Some(line) = self.take(ticket).filter(|_| outcome == ProposalOutcome::Applied) else {
+        let Some(line) = self.take_line(ticket).filter(|_| outcome == ProposalOutcome::Applied)
+        else {
             return;
         };
         match self
-            .may_describe(line.last - line.first + 1, now)
-            .then(|| line.with_changes())
+            .may_describe(line.last_offset - line.first_offset + 1, now)
+            .then(|| line.lines_with_changes())
             .flatten()
         {
             Some(lines) => lines.iter().for_each(|line| tracing::info!("{line}")),
@@ -205,7 +207,7 @@ impl OperatorLog {
     }
 
     /// Removes the line of this proposal and all earlier ones, which have ended too.
-    fn take(&mut self, ticket: u64) -> Option<BatchLogLine> {
+    fn take_line(&mut self, ticket: u64) -> Option<BatchLogLine> {
         while self.in_flight.pop_front_if(|(line_ticket, _)| *line_ticket < ticket).is_some() {}
         let entry = self.in_flight.pop_front_if(|(line_ticket, _)| *line_ticket == ticket);
         entry.map(|(_, line)| line)
@@ -214,7 +216,7 @@ impl OperatorLog {
     /// Forgets all batches in flight, because their outcomes will not be reported.
     pub(super) fn clear(&mut self) {
         self.in_flight.clear();
-        self.last_proposed = None;
+        self.last_proposal = None;
     }
 }
 
@@ -229,36 +231,44 @@ fn is_logged(source: ChangeSource) -> bool {
 
 impl BatchLogLine {
     /// One line for each origin, with its changes in the words of `yakt tail`.
-    fn with_changes(&self) -> Option<Vec<String>> {
-        let (batch, before) = self.content.as_ref()?;
+    fn lines_with_changes(&self) -> Option<Vec<String>> {
+        let (batch, image_before) = self.content.as_ref()?;
         let records = batch.decode().ok()?;
-        let names = ResourceNames::new(before.clone());
-        let mut previous = PreviousState::new(before);
+        let names = ResourceNames::new(image_before.clone());
+        let mut previous_state = PreviousState::new(image_before);
         let mut lines = Vec::new();
-        let mut rest = &*records;
-        let mut first = self.first;
+        let mut remaining_records = &*records;
+        let mut first_offset = self.first_offset;
         for (count, origin) in &self.origins {
             let origin_records;
-            (origin_records, rest) = rest.split_at_checked(*count as usize)?;
-            let since = if origin.source == ChangeSource::Http { first } else { 0 };
-            let changes = describe_changes(since, origin_records, &names, Some(&mut previous));
-            let last = first + i64::from(*count) - 1;
-            let mut line =
-                Self { first, last, origins: vec![(*count, origin.clone())], content: None }
-                    .to_string();
+            (origin_records, remaining_records) =
+                remaining_records.split_at_checked(*count as usize)?;
+            let since_offset = if origin.source == ChangeSource::Http { first_offset } else { 0 };
+            let changes =
+                describe_changes(since_offset, origin_records, &names, Some(&mut previous_state));
+            let last_offset = first_offset + i64::from(*count) - 1;
+            let mut line = Self {
+                first_offset,
+                last_offset,
+                origins: vec![(*count, origin.clone())],
+                content: None,
+            }
+            .to_string();
             let texts: Vec<_> =
                 changes.iter().take(CHANGES_MAX).map(|change| change.text.as_str()).collect();
             let text = texts.join("; ");
-            let truncated: String = text.chars().take(CHANGES_CHARS_MAX).collect();
-            if !truncated.is_empty() {
-                line += &format!(": {}", escape_line(&truncated));
+            let truncated_text: String = text.chars().take(CHANGES_CHARS_MAX).collect();
+            if !truncated_text.is_empty() {
+                line += &format!(": {}", escape_line(&truncated_text));
             }
-            if truncated.len() < text.len() || texts.len() < changes.len() {
-                line +=
-                    &format!(" ... (all changes: yakt tail --since {first} --until {})", last + 1);
+            if truncated_text.len() < text.len() || texts.len() < changes.len() {
+                line += &format!(
+                    " ... (all changes: yakt tail --since {first_offset} --until {})",
+                    last_offset + 1
+                );
             }
             lines.push(line);
-            first = last + 1;
+            first_offset = last_offset + 1;
         }
         Some(lines)
     }
@@ -266,9 +276,11 @@ impl BatchLogLine {
 
 impl fmt::Display for BatchLogLine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (self.first, self.last) {
-            (first, last) if first == last => write!(f, "offset {first}:")?,
-            (first, last) => write!(f, "offsets {first} to {last}:")?,
+        match (self.first_offset, self.last_offset) {
+            (first_offset, last_offset) if first_offset == last_offset => {
+                write!(f, "offset {first_offset}:")?
+            }
+            (first_offset, last_offset) => write!(f, "offsets {first_offset} to {last_offset}:")?,
         }
         for (index, (records, origin)) in self.origins.iter().take(ORIGINS_MAX).enumerate() {
             let separator = if index == 0 { "" } else { "," };
@@ -312,7 +324,7 @@ mod tests {
     const CREATE: ChangeSource = ChangeSource::Kafka(ApiKey::CreateTopics);
 
     #[track_caller]
-    fn check(principal: &str, client_id: &str, source: ChangeSource, expected: &str) {
+    fn assert_origin_text(principal: &str, client_id: &str, source: ChangeSource, expected: &str) {
         let principal = principal.into();
         let client_id = client_id.into();
         let origin = RecordOrigin { principal, client_id, host: "::1".into(), source };
@@ -321,12 +333,27 @@ mod tests {
 
     #[test]
     fn origin_text_is_readable_and_escaped() {
-        check("User:bob", "kcat", CREATE, "CreateTopics of User:bob (kcat)");
-        check("User:bob", "", CREATE, "CreateTopics of User:bob");
-        check("User:bob", "a\nb", CREATE, "CreateTopics of User:bob (a\\nb)");
-        check("User:ANONYMOUS", "", ChangeSource::Http, "a request over HTTP of User:ANONYMOUS");
-        check("User:ANONYMOUS", "", ChangeSource::Command, "a yakt command of User:ANONYMOUS");
-        check("", "", ChangeSource::BackgroundTask(BackgroundTask::Idle), "the controller itself");
+        assert_origin_text("User:bob", "kcat", CREATE, "CreateTopics of User:bob (kcat)");
+        assert_origin_text("User:bob", "", CREATE, "CreateTopics of User:bob");
+        assert_origin_text("User:bob", "a\nb", CREATE, "CreateTopics of User:bob (a\\nb)");
+        assert_origin_text(
+            "User:ANONYMOUS",
+            "",
+            ChangeSource::Http,
+            "a request over HTTP of User:ANONYMOUS",
+        );
+        assert_origin_text(
+            "User:ANONYMOUS",
+            "",
+            ChangeSource::Command,
+            "a yakt command of User:ANONYMOUS",
+        );
+        assert_origin_text(
+            "",
+            "",
+            ChangeSource::BackgroundTask(BackgroundTask::Idle),
+            "the controller itself",
+        );
     }
 
     #[test]
@@ -347,14 +374,14 @@ mod tests {
             };
             clients.iter().map(|client| (2, origin(client))).collect::<Vec<_>>()
         };
-        let line = |last, clients: &[&str]| BatchLogLine {
-            first: 7,
-            last,
+        let line = |last_offset, clients: &[&str]| BatchLogLine {
+            first_offset: 7,
+            last_offset,
             origins: origins(clients),
             content: None,
         };
-        let one = "offset 7: 2 by CreateTopics of User:bob (a)";
-        assert_eq!(line(7, &["a"]).to_string(), one);
+        let single_origin_line = "offset 7: 2 by CreateTopics of User:bob (a)";
+        assert_eq!(line(7, &["a"]).to_string(), single_origin_line);
         let several = line(16, &["a", "b", "c", "d", "e"]).to_string();
         let expected = "offsets 7 to 16: 2 by CreateTopics of User:bob (a), 2 by CreateTopics of User:bob (b), \
                         2 by CreateTopics of User:bob (c) and 2 more";
@@ -363,10 +390,15 @@ mod tests {
 
     #[test]
     fn log_line_is_matched_by_ticket() {
-        let line = |first| BatchLogLine { first, last: first, origins: Vec::new(), content: None };
+        let line = |first_offset| BatchLogLine {
+            first_offset,
+            last_offset: first_offset,
+            origins: Vec::new(),
+            content: None,
+        };
         let lines = [(1, line(10)), (2, line(20)), (5, line(50))];
         let mut log = OperatorLog { in_flight: lines.into(), ..OperatorLog::default() };
-        let mut take_offset = |ticket| log.take(ticket).map(|line| line.first);
+        let mut take_offset = |ticket| log.take_line(ticket).map(|line| line.first_offset);
         assert_eq!(take_offset(2), Some(20), "the one before it is over");
         assert_eq!([take_offset(1), take_offset(3)], [None, None]);
         assert_eq!([take_offset(5), take_offset(5)], [Some(50), None]);
@@ -391,17 +423,17 @@ mod tests {
         let lines = lines.lines().filter_map(|line| line.split_once('='));
         let properties = lines.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
         let settings = Settings::from_given(properties).expect("valid");
-        let set = |user: &str, hash: ScramHash, password: &str| {
-            let salted = hash.salted_password(password.as_bytes(), b"salt", 4096);
-            let record = hash.credential(user, b"salt".to_vec(), &salted, 4096).into();
+        let credential_record = |user: &str, hash: ScramHash, password: &str| {
+            let salted_password = hash.salted_password(password.as_bytes(), b"salt", 4096);
+            let record = hash.credential(user, b"salt".to_vec(), &salted_password, 4096).into();
             outdated_login(&record, &settings)
         };
         let key = "listener.name.controller.scram-sha-512.sasl.jaas.config";
-        assert_eq!(set("c", ScramHash::Sha512, "new").as_deref(), Some(key));
-        assert_eq!(set("c", ScramHash::Sha512, "old"), None);
-        assert_eq!(set("c", ScramHash::Sha256, "new"), None);
-        assert_eq!(set("d", ScramHash::Sha512, "new"), None);
-        let removed = RemoveUserScramCredentialRecord { name: "c".to_owned(), mechanism: 2 };
-        assert_eq!(outdated_login(&removed.into(), &settings).as_deref(), Some(key));
+        assert_eq!(credential_record("c", ScramHash::Sha512, "new").as_deref(), Some(key));
+        assert_eq!(credential_record("c", ScramHash::Sha512, "old"), None);
+        assert_eq!(credential_record("c", ScramHash::Sha256, "new"), None);
+        assert_eq!(credential_record("d", ScramHash::Sha512, "new"), None);
+        let removal_record = RemoveUserScramCredentialRecord { name: "c".to_owned(), mechanism: 2 };
+        assert_eq!(outdated_login(&removal_record.into(), &settings).as_deref(), Some(key));
     }
 }

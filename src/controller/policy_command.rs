@@ -19,13 +19,14 @@ static REPORT_QUEUE: LazyLock<LargeReadQueue> =
     LazyLock::new(|| LargeReadQueue::new("policy-reports"));
 
 /// The report, once the change, if there is one, is committed.
-pub(super) async fn handle(
+pub(super) async fn handle_policy_request(
     controller: LocalController,
     request: PolicyRequest,
     listing: PolicyListing,
     caller: Caller,
 ) -> RequestResult {
-    let (result, offset) = match execute(&controller, request, listing, caller).await {
+    let (result, offset) = match execute_policy_request(&controller, request, listing, caller).await
+    {
         Ok((response, offset)) => (Ok(Box::new(response) as Box<dyn AnyResponse>), offset),
         Err(refusal) => {
             let response = YaktRequest::Nothing.refuse(&refusal);
@@ -35,7 +36,7 @@ pub(super) async fn handle(
     RequestResult { result, offset, times: RequestTimes::default() }
 }
 
-async fn execute(
+async fn execute_policy_request(
     controller: &LocalController,
     request: PolicyRequest,
     listing: PolicyListing,
@@ -44,20 +45,24 @@ async fn execute(
     let caller = Arc::new(caller);
     // This checks the permissions and the leadership, and waits until earlier writes are committed.
     let dry_run = PolicyRequest { is_dry_run: true, ..request.clone() };
-    submit(controller, dry_run, &caller).await?;
+    submit_policy_change(controller, dry_run, &caller).await?;
     let preview = {
-        let published = Arc::clone(&controller.published.borrow());
+        let published_state = Arc::clone(&controller.published.borrow());
         let request = request.clone();
         let caller = Arc::clone(&caller);
         let settings = Arc::clone(&controller.settings);
-        move || request.preview(&view(&published, &settings, &caller, 0), &listing)
+        move || request.preview(&view(&published_state, &settings, &caller, 0), &listing)
     };
     let report = REPORT_QUEUE.run(preview).await??;
-    let offset = if request.is_read() { 0 } else { submit(controller, request, &caller).await? };
+    let offset = if request.is_read() {
+        0
+    } else {
+        submit_policy_change(controller, request, &caller).await?
+    };
     Ok((YaktResponse::Policy(Box::new(report)), offset))
 }
 
-async fn submit(
+async fn submit_policy_change(
     controller: &LocalController,
     request: PolicyRequest,
     caller: &Arc<Caller>,

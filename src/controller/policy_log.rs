@@ -19,7 +19,7 @@ const RULES_MAX: usize = 5_000;
 pub(super) struct PolicyLog(BTreeMap<Arc<str>, (Ticks, u64)>);
 
 impl PolicyLog {
-    pub(super) fn note(
+    pub(super) fn log_violations(
         &mut self,
         origin: &RecordOrigin,
         violations: &RuleViolations,
@@ -50,17 +50,17 @@ impl PolicyLog {
 
     /// The number of violations that have no line, if a line is due.
     fn check_rate_limit(&mut self, violations: &RuleViolations, now: Ticks) -> Option<u64> {
-        if let Some((last, omitted)) = self.0.get_mut(&violations.rule)
-            && now.ms_since(*last) < LOG_INTERVAL_MS
+        if let Some((last_log_time, omitted_count)) = self.0.get_mut(&violations.rule)
+            && now.ms_since(*last_log_time) < LOG_INTERVAL_MS
         {
-            *omitted += violations.count;
+            *omitted_count += violations.count;
             return None;
         }
         if self.0.len() >= RULES_MAX {
             self.0.clear();
         }
-        let previous = self.0.insert(Arc::clone(&violations.rule), (now, 0));
-        Some(previous.map_or(0, |(_, omitted)| omitted) + violations.count - 1)
+        let previous_entry = self.0.insert(Arc::clone(&violations.rule), (now, 0));
+        Some(previous_entry.map_or(0, |(_, omitted_count)| omitted_count) + violations.count - 1)
     }
 }
 

@@ -92,10 +92,10 @@ struct LeaderState {
     epoch: Epoch,
     run: u32,
     ahead: Image,
-    /// The batch of this step. It is already applied to `ahead`; its responses are the last of `deferred`.
+    /// The batch of this step. It is already applied to `ahead`; its responses are the last of `deferred_responses`.
     batch: Option<BatchAccumulator>,
     soft_state: LeaderSoftState,
-    deferred: VecDeque<DeferredResponses>,
+    deferred_responses: VecDeque<DeferredResponses>,
     operations: MultiBatchOperations,
     schedule: TaskSchedule,
     pending_resync: Option<Resync>,
@@ -115,8 +115,11 @@ impl QuorumController {
             ActiveController { leader, node: &mut self.node, effects: &mut effects, now }
                 .step(event);
         } else if let ControllerEvent::Requests(requests) = event {
-            for queued in requests {
-                effects.refuse(queued.into(), refusal::not_controller(self.node.quorum.leader));
+            for queued_request in requests {
+                effects.refuse_request(
+                    queued_request.into(),
+                    refusal::not_controller(self.node.quorum.leader),
+                );
             }
         }
         effects
@@ -161,8 +164,8 @@ impl QuorumController {
     /// leader leaves them there. A node that does not lead, or that has resigned, takes them to refuse them.
     pub fn takes_requests(&self) -> bool {
         self.leader.as_ref().is_none_or(|leader| match &leader.pending_resync {
-            Some(pending_resync) => pending_resync.timed_out,
-            None => leader.deferred.len() < PROPOSALS_IN_FLIGHT_MAX,
+            Some(pending_resync) => pending_resync.has_timed_out,
+            None => leader.deferred_responses.len() < PROPOSALS_IN_FLIGHT_MAX,
         })
     }
 
@@ -175,7 +178,7 @@ impl QuorumController {
     pub fn wake_at(&self) -> Option<Ticks> {
         let leader = self.leader.as_ref()?;
         if let Some(pending_resync) = &leader.pending_resync {
-            let retry = (!pending_resync.barrier_requested && leader.deferred.is_empty())
+            let retry = (!pending_resync.barrier_requested && leader.deferred_responses.is_empty())
                 .then_some(pending_resync.retry_at);
             return retry.into_iter().chain([pending_resync.resign_at]).min();
         }
@@ -184,9 +187,9 @@ impl QuorumController {
         // While there are sessions, regular steps make a pause of the controller distinguishable from silent
         // brokers.
         let step_deadline = expiry.map(|_| leader.last_step.plus_ms((timeout_ms / 16).max(1)));
-        let fence = leader.next_fence(timeout_ms);
+        let fence = leader.next_fence_time(timeout_ms);
         let task =
-            fence.into_iter().chain(leader.schedule.next_due(leader.may_begin_slice())).min();
+            fence.into_iter().chain(leader.schedule.next_due_time(leader.may_begin_slice())).min();
         let task = task.map(|deadline| deadline.max(leader.tasks_paused_until));
         task.into_iter().chain(step_deadline).min()
     }
@@ -205,14 +208,16 @@ impl ActiveController<'_> {
     fn step(mut self, event: ControllerEvent) {
         match event {
             ControllerEvent::Requests(requests) => {
-                requests.into_iter().for_each(|queued| self.on_request(queued))
+                requests.into_iter().for_each(|queued_request| self.on_request(queued_request))
             }
             ControllerEvent::Heartbeats(heartbeats) => {
-                for SeenHeartbeat { broker, epoch, at } in heartbeats {
-                    self.leader.soft_state.touch(broker, epoch, at);
+                for SeenHeartbeat { broker, epoch, at: heartbeat_time } in heartbeats {
+                    self.leader.soft_state.touch(broker, epoch, heartbeat_time);
                 }
             }
-            ControllerEvent::Disconnected(disconnected) => self.on_disconnected(&disconnected),
+            ControllerEvent::Disconnected(disconnected_broker) => {
+                self.on_disconnected(&disconnected_broker)
+            }
             ControllerEvent::Fetches(fetches) => {
                 fetches.iter().for_each(|fetch| self.leader.soft_state.note_fetch(fetch))
             }
@@ -239,7 +244,7 @@ impl ActiveController<'_> {
     }
 
     /// The context of a decision.
-    fn ctx<'a>(&'a self, caller: &'a Caller, version: i16) -> DecisionContext<'a> {
+    fn decision_context<'a>(&'a self, caller: &'a Caller, version: i16) -> DecisionContext<'a> {
         let view = ReadContext {
             image: &self.leader.ahead,
             quorum: &self.node.quorum,
@@ -270,14 +275,15 @@ impl LeaderState {
 
     /// Whether the limit of slices in flight allows another one.
     fn may_begin_slice(&self) -> bool {
-        let slices =
-            self.deferred.iter().filter(|deferred| deferred.has_slice && !deferred.has_outcome);
+        let slices = self.deferred_responses.iter().filter(|deferred_responses| {
+            deferred_responses.has_slice && !deferred_responses.has_outcome
+        });
         slices.count() < SLICES_IN_FLIGHT_MAX
     }
 
     /// When the next crashed or silent broker is due to be fenced, unless too many proposals are in flight.
-    fn next_fence(&self, timeout_ms: i64) -> Option<Ticks> {
-        if self.deferred.len() >= PROPOSALS_BEFORE_FENCES_MAX {
+    fn next_fence_time(&self, timeout_ms: i64) -> Option<Ticks> {
+        if self.deferred_responses.len() >= PROPOSALS_BEFORE_FENCES_MAX {
             None
         } else if self.can_fence_crashed_broker() {
             Some(self.last_step)
@@ -287,23 +293,25 @@ impl LeaderState {
     }
 
     fn can_fence_crashed_broker(&self) -> bool {
-        crashed_brokers::next_to_fence(&self.ahead, &self.soft_state).is_some()
+        crashed_brokers::next_broker_to_fence(&self.ahead, &self.soft_state).is_some()
     }
 
     /// Marks the newest proposal as a slice.
     fn mark_slice(&mut self) {
-        if let Some(deferred) = self.deferred.back_mut() {
-            deferred.has_slice = true;
+        if let Some(deferred_responses) = self.deferred_responses.back_mut() {
+            deferred_responses.has_slice = true;
         }
     }
 
     /// Removes and returns all requests that wait for a proposal or a multi-batch operation.
-    fn take_waiting(&mut self) -> Vec<WaitingRequest> {
-        let deferred = self.deferred.iter_mut();
-        let responses = deferred.flat_map(|deferred| std::mem::take(&mut deferred.responses));
-        let mut waiting: Vec<WaitingRequest> = responses.map(|(waiting, _)| waiting).collect();
-        waiting.extend(self.operations.cancel_all(&mut self.soft_state));
-        waiting
+    fn take_waiting_requests(&mut self) -> Vec<WaitingRequest> {
+        let deferred_responses = self.deferred_responses.iter_mut();
+        let responses = deferred_responses
+            .flat_map(|deferred_responses| std::mem::take(&mut deferred_responses.responses));
+        let mut waiting_requests: Vec<WaitingRequest> =
+            responses.map(|(waiting_requests, _)| waiting_requests).collect();
+        waiting_requests.extend(self.operations.cancel_all(&mut self.soft_state));
+        waiting_requests
     }
 }
 

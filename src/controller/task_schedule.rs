@@ -65,16 +65,16 @@ impl DueTask {
 /// When each periodic task is due next. Sessions are not included: `LeaderSoftState` knows when they expire.
 pub(super) struct TaskSchedule {
     /// Due at the begin of leadership, and after a broker was unfenced.
-    leaderless: Option<(Ticks, PartitionCursor)>,
+    leaderless_elections: Option<(Ticks, PartitionCursor)>,
     /// Whether a broker was unfenced in this step.
-    unfenced: bool,
+    has_unfenced_broker: bool,
     /// Due only while a broker is demoted or returning.
     demotions: Option<(Ticks, TransferCursor)>,
     balance: PeriodicTask,
-    unclean: PeriodicTask,
+    unclean_elections: PeriodicTask,
     tokens: PeriodicTask,
     internal_topics: PeriodicTask,
-    idle: PeriodicTask,
+    idle_task: PeriodicTask,
 }
 
 /// A periodic task. Without a period it never runs.
@@ -90,50 +90,67 @@ impl TaskSchedule {
         let balance_ms = settings.leader_imbalance_check_interval_seconds.saturating_mul(1000);
         let balance_ms = if settings.auto_leader_rebalance_enable { balance_ms } else { 0 };
         Self {
-            leaderless: Some((now, PartitionCursor::default())),
+            leaderless_elections: Some((now, PartitionCursor::default())),
             demotions: None,
             balance: PeriodicTask::new(balance_ms, now),
-            unclean: PeriodicTask::new(settings.unclean_leader_election_interval_ms, now),
+            unclean_elections: PeriodicTask::new(settings.unclean_leader_election_interval_ms, now),
             tokens: PeriodicTask::new(settings.delegation_token_expiry_check_interval_ms, now),
             internal_topics: PeriodicTask::new(INTERNAL_TOPICS_INTERVAL_MS, now),
-            idle: PeriodicTask::new(settings.metadata_max_idle_interval_ms, now),
-            unfenced: false,
+            idle_task: PeriodicTask::new(settings.metadata_max_idle_interval_ms, now),
+            has_unfenced_broker: false,
         }
     }
 
     /// Notes that a batch was written, so that the log is not idle.
     pub(super) fn note_write(&mut self, now: Ticks) {
-        self.idle.postpone(now);
+        self.idle_task.postpone(now);
     }
 
     /// Notes that a broker was unfenced. Kafka then checks all partitions without a leader. Those of this
     /// broker are already done, but others may have become electable through a configuration or a directory
     /// that is online again.
     pub(super) fn note_unfenced(&mut self, now: Ticks) {
-        self.unfenced = true;
-        self.leaderless = Some((now, PartitionCursor::default()));
+        self.has_unfenced_broker = true;
+        self.leaderless_elections = Some((now, PartitionCursor::default()));
     }
 
     /// The task that a step runs at its end if it unfenced a broker, so that all elections are in one batch,
-    /// as in Kafka. `may_scan` is as in [`next_due`](Self::next_due). If it is false, the task runs later.
-    pub(super) fn take_unfenced(&mut self, may_scan: bool, now: Ticks) -> Option<DueTask> {
-        let is_due = std::mem::take(&mut self.unfenced) && may_scan;
-        if is_due { self.take_leaderless(now) } else { None }
+    /// as in Kafka. `may_scan` is as in [`next_due_time`](Self::next_due_time). If it is false, the task runs later.
+    pub(super) fn take_task_after_unfencing(
+        &mut self,
+        may_scan: bool,
+        now: Ticks,
+    ) -> Option<DueTask> {
+        let is_due = std::mem::take(&mut self.has_unfenced_broker) && may_scan;
+        if is_due { self.take_leaderless_task(now) } else { None }
     }
 
-    /// Notes that leaders were elected for partitions without one. `next`: where to continue.
-    pub(super) fn note_leaderless_elections(&mut self, next: Option<PartitionCursor>, now: Ticks) {
-        self.leaderless = next.map(|cursor| (now.plus_ms(RESCHEDULE_DELAY_MS), cursor));
+    /// Notes that leaders were elected for partitions without one. `next_cursor`: where to continue.
+    pub(super) fn note_leaderless_elections(
+        &mut self,
+        next_cursor: Option<PartitionCursor>,
+        now: Ticks,
+    ) {
+        self.leaderless_elections =
+            next_cursor.map(|cursor| (now.plus_ms(RESCHEDULE_DELAY_MS), cursor));
     }
 
-    /// Notes that preferred leaders were elected. `next`: where to continue.
-    pub(super) fn note_preferred_elections(&mut self, next: Option<PartitionCursor>, now: Ticks) {
-        self.balance.note_progress(next, now);
+    /// Notes that preferred leaders were elected. `next_cursor`: where to continue.
+    pub(super) fn note_preferred_elections(
+        &mut self,
+        next_cursor: Option<PartitionCursor>,
+        now: Ticks,
+    ) {
+        self.balance.note_progress(next_cursor, now);
     }
 
-    /// Notes that unclean elections were held. `next`: where to continue.
-    pub(super) fn note_unclean_elections(&mut self, next: Option<PartitionCursor>, now: Ticks) {
-        self.unclean.note_progress(next, now);
+    /// Notes that unclean elections were held. `next_cursor`: where to continue.
+    pub(super) fn note_unclean_elections(
+        &mut self,
+        next_cursor: Option<PartitionCursor>,
+        now: Ticks,
+    ) {
+        self.unclean_elections.note_progress(next_cursor, now);
     }
 
     /// Begins a check of all demotions now, or ends the checks if there are no demotions.
@@ -142,9 +159,13 @@ impl TaskSchedule {
         self.demotions = has_demotions.then(|| (now, TransferCursor::default()));
     }
 
-    /// Notes that leaders were moved because of demotions. `next`: where to continue.
-    pub(super) fn note_leader_transfers(&mut self, next: Option<TransferCursor>, now: Ticks) {
-        if let Some(cursor) = next {
+    /// Notes that leaders were moved because of demotions. `next_cursor`: where to continue.
+    pub(super) fn note_leader_transfers(
+        &mut self,
+        next_cursor: Option<TransferCursor>,
+        now: Ticks,
+    ) {
+        if let Some(cursor) = next_cursor {
             self.demotions = Some((now.plus_ms(RESCHEDULE_DELAY_MS), cursor));
         }
     }
@@ -155,21 +176,25 @@ impl TaskSchedule {
     }
 
     /// When the next task is due. `may_scan` includes those that go through all partitions.
-    pub(super) fn next_due(&self, may_scan: bool) -> Option<Ticks> {
+    pub(super) fn next_due_time(&self, may_scan: bool) -> Option<Ticks> {
         let scans = [
-            self.balance.next(),
-            self.unclean.next(),
-            self.leaderless.map(|(due_at, _)| due_at),
+            self.balance.next_due_time(),
+            self.unclean_elections.next_due_time(),
+            self.leaderless_elections.map(|(due_at, _)| due_at),
             self.demotions.map(|(due_at, _)| due_at),
         ];
         let scans = scans.into_iter().filter(|_| may_scan);
-        let others = [self.tokens.next(), self.internal_topics.next(), self.idle.next()];
-        scans.chain(others).flatten().min()
+        let other_due_times = [
+            self.tokens.next_due_time(),
+            self.internal_topics.next_due_time(),
+            self.idle_task.next_due_time(),
+        ];
+        scans.chain(other_due_times).flatten().min()
     }
 
     /// A task that is due now. `expiry` is when the next session expires, and `may_scan` is as in
-    /// [`next_due`](Self::next_due). A periodic task is scheduled for its next run.
-    pub(super) fn take_due(
+    /// [`next_due_time`](Self::next_due_time). A periodic task is scheduled for its next run.
+    pub(super) fn take_due_task(
         &mut self,
         expiry: Option<Ticks>,
         may_scan: bool,
@@ -179,25 +204,25 @@ impl TaskSchedule {
             return Some(DueTask::Expiry);
         }
         let scan = if may_scan { self.take_due_scan(now) } else { None };
-        scan.or_else(|| self.tokens.take(now).map(|_| DueTask::Tokens))
-            .or_else(|| self.internal_topics.take(now).map(|_| DueTask::InternalTopics))
-            .or_else(|| self.idle.take(now).map(|_| DueTask::Idle))
+        scan.or_else(|| self.tokens.take_if_due(now).map(|_| DueTask::Tokens))
+            .or_else(|| self.internal_topics.take_if_due(now).map(|_| DueTask::InternalTopics))
+            .or_else(|| self.idle_task.take_if_due(now).map(|_| DueTask::Idle))
     }
 
     fn take_due_scan(&mut self, now: Ticks) -> Option<DueTask> {
-        if let Some(due) = self.take_leaderless(now) {
-            return Some(due);
+        if let Some(due_task) = self.take_leaderless_task(now) {
+            return Some(due_task);
         }
         if let Some((_, cursor)) = self.demotions.filter(|(due_at, _)| *due_at <= now) {
             self.demotions = Some((now.plus_ms(DEMOTIONS_INTERVAL_MS), TransferCursor::default()));
             return Some(DueTask::Demotions(cursor));
         }
-        let balance = self.balance.take(now).map(DueTask::Balance);
-        balance.or_else(|| self.unclean.take(now).map(DueTask::Unclean))
+        let balance = self.balance.take_if_due(now).map(DueTask::Balance);
+        balance.or_else(|| self.unclean_elections.take_if_due(now).map(DueTask::Unclean))
     }
 
-    fn take_leaderless(&mut self, now: Ticks) -> Option<DueTask> {
-        let entry = self.leaderless.take_if(|(due_at, _)| *due_at <= now);
+    fn take_leaderless_task(&mut self, now: Ticks) -> Option<DueTask> {
+        let entry = self.leaderless_elections.take_if(|(due_at, _)| *due_at <= now);
         entry.map(|(_, cursor)| DueTask::Leaderless(cursor))
     }
 }
@@ -213,13 +238,13 @@ impl PeriodicTask {
         }
     }
 
-    fn next(&self) -> Option<Ticks> {
+    fn next_due_time(&self) -> Option<Ticks> {
         self.interval_ms.map(|_| self.due_at)
     }
 
     /// Where to begin, if the task is due. If a run fails, the next one begins at the first partition.
-    fn take(&mut self, now: Ticks) -> Option<PartitionCursor> {
-        self.next().filter(|due_at| *due_at <= now)?;
+    fn take_if_due(&mut self, now: Ticks) -> Option<PartitionCursor> {
+        self.next_due_time().filter(|due_at| *due_at <= now)?;
         self.postpone(now);
         Some(std::mem::take(&mut self.cursor))
     }
@@ -228,9 +253,9 @@ impl PeriodicTask {
         self.due_at = now.plus_ms(self.interval_ms.unwrap_or(0));
     }
 
-    fn note_progress(&mut self, next: Option<PartitionCursor>, now: Ticks) {
-        self.cursor = next.unwrap_or_default();
-        self.finish_run(next.is_some(), now);
+    fn note_progress(&mut self, next_cursor: Option<PartitionCursor>, now: Ticks) {
+        self.cursor = next_cursor.unwrap_or_default();
+        self.finish_run(next_cursor.is_some(), now);
     }
 
     fn finish_run(&mut self, has_more: bool, now: Ticks) {
@@ -245,31 +270,31 @@ mod tests {
     use super::*;
     use crate::rules::test_cluster::TestCluster;
 
-    fn ms(ms: i64) -> Ticks {
+    fn ticks_at_ms(ms: i64) -> Ticks {
         Ticks(ms * 1000)
     }
 
     /// A cursor that is not at the first partition.
     fn midway_cursor() -> PartitionCursor {
-        let fixture = TestCluster::new().brokers(1).topic("a", &[&[1]]);
-        let first = fixture.image.partitions().next().expect("the fixture has it");
-        first.next()
+        let fixture = TestCluster::new().with_brokers(1).with_topic("a", &[&[1]]);
+        let first_partition = fixture.image.partitions().next().expect("the fixture has it");
+        first_partition.next()
     }
 
     /// The schedule of a leader that has finished its initial tasks.
     fn started_schedule(settings: &Settings) -> TaskSchedule {
-        let mut schedule = TaskSchedule::new(settings, ms(0));
-        assert_eq!(schedule.next_due(true), Some(ms(0)));
+        let mut schedule = TaskSchedule::new(settings, ticks_at_ms(0));
+        assert_eq!(schedule.next_due_time(true), Some(ticks_at_ms(0)));
         assert_eq!(
-            schedule.take_due(None, true, ms(0)),
+            schedule.take_due_task(None, true, ticks_at_ms(0)),
             Some(DueTask::Leaderless(PartitionCursor::default()))
         );
-        schedule.note_leaderless_elections(Some(midway_cursor()), ms(0));
+        schedule.note_leaderless_elections(Some(midway_cursor()), ticks_at_ms(0));
         assert_eq!(
-            schedule.take_due(None, true, ms(RESCHEDULE_DELAY_MS)),
+            schedule.take_due_task(None, true, ticks_at_ms(RESCHEDULE_DELAY_MS)),
             Some(DueTask::Leaderless(midway_cursor()))
         );
-        schedule.note_leaderless_elections(None, ms(RESCHEDULE_DELAY_MS));
+        schedule.note_leaderless_elections(None, ticks_at_ms(RESCHEDULE_DELAY_MS));
         schedule
     }
 
@@ -277,11 +302,11 @@ mod tests {
     fn write_postpones_idle_task() {
         let settings = Settings { metadata_max_idle_interval_ms: 500, ..Settings::default() };
         let mut schedule = started_schedule(&settings);
-        schedule.note_write(ms(400));
-        assert_eq!(schedule.take_due(None, true, ms(899)), None);
-        assert_eq!(schedule.take_due(None, true, ms(900)), Some(DueTask::Idle));
-        assert_eq!(schedule.take_due(None, true, ms(900)), None, "it is put off");
-        assert_eq!(schedule.next_due(true), Some(ms(1_400)));
+        schedule.note_write(ticks_at_ms(400));
+        assert_eq!(schedule.take_due_task(None, true, ticks_at_ms(899)), None);
+        assert_eq!(schedule.take_due_task(None, true, ticks_at_ms(900)), Some(DueTask::Idle));
+        assert_eq!(schedule.take_due_task(None, true, ticks_at_ms(900)), None, "it is put off");
+        assert_eq!(schedule.next_due_time(true), Some(ticks_at_ms(1_400)));
     }
 
     #[test]
@@ -292,19 +317,25 @@ mod tests {
             ..Settings::default()
         };
         let mut schedule = started_schedule(&settings);
-        let expired_at = Some(ms(1_999));
-        assert_eq!(schedule.take_due(expired_at, true, ms(2_000)), Some(DueTask::Expiry));
-        let begin = PartitionCursor::default();
-        assert_eq!(schedule.take_due(None, true, ms(2_000)), Some(DueTask::Balance(begin)));
-        schedule.note_preferred_elections(Some(midway_cursor()), ms(2_000));
-        assert_eq!(schedule.next_due(true), Some(ms(2_000 + RESCHEDULE_DELAY_MS)));
+        let expired_at = Some(ticks_at_ms(1_999));
         assert_eq!(
-            schedule.take_due(None, true, ms(2_010)),
+            schedule.take_due_task(expired_at, true, ticks_at_ms(2_000)),
+            Some(DueTask::Expiry)
+        );
+        let begin = PartitionCursor::default();
+        assert_eq!(
+            schedule.take_due_task(None, true, ticks_at_ms(2_000)),
+            Some(DueTask::Balance(begin))
+        );
+        schedule.note_preferred_elections(Some(midway_cursor()), ticks_at_ms(2_000));
+        assert_eq!(schedule.next_due_time(true), Some(ticks_at_ms(2_000 + RESCHEDULE_DELAY_MS)));
+        assert_eq!(
+            schedule.take_due_task(None, true, ticks_at_ms(2_010)),
             Some(DueTask::Balance(midway_cursor()))
         );
-        assert_eq!(schedule.next_due(true), Some(ms(4_010)));
+        assert_eq!(schedule.next_due_time(true), Some(ticks_at_ms(4_010)));
         assert_eq!(
-            schedule.take_due(None, true, ms(4_010)),
+            schedule.take_due_task(None, true, ticks_at_ms(4_010)),
             Some(DueTask::Balance(begin)),
             "that one failed"
         );
@@ -320,9 +351,12 @@ mod tests {
             ..Settings::default()
         };
         let mut schedule = started_schedule(&settings);
-        let late = ms(1_000_000_000);
-        assert_eq!(schedule.take_due(None, true, late), Some(DueTask::InternalTopics));
-        assert_eq!(schedule.take_due(None, true, late), None);
-        assert_eq!(schedule.next_due(true), Some(late.plus_ms(INTERNAL_TOPICS_INTERVAL_MS)));
+        let late_time = ticks_at_ms(1_000_000_000);
+        assert_eq!(schedule.take_due_task(None, true, late_time), Some(DueTask::InternalTopics));
+        assert_eq!(schedule.take_due_task(None, true, late_time), None);
+        assert_eq!(
+            schedule.next_due_time(true),
+            Some(late_time.plus_ms(INTERNAL_TOPICS_INTERVAL_MS))
+        );
     }
 }

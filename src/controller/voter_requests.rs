@@ -92,11 +92,11 @@ impl VoterRequests<'_> {
             host: listener.host.to_string(),
             port: listener.port,
         });
-        let endpoints = self.with_default_first(endpoints.collect())?;
+        let endpoints = self.with_default_listener_first(endpoints.collect())?;
         self.check_ready()?;
         // Stricter than Kafka: a broker with the same id as the leader would end its process.
         if self.published.image.broker(id).is_some() {
-            return Err(invalid_voter(
+            return Err(invalid_voter_error(
                 "a broker is registered with the same id; each node needs its own",
             ));
         }
@@ -125,17 +125,17 @@ impl VoterRequests<'_> {
             host: listener.host.to_string(),
             port: listener.port,
         });
-        let endpoints = self.with_default_first(endpoints.collect())?;
+        let endpoints = self.with_default_listener_first(endpoints.collect())?;
         let range = &request.k_raft_version_feature;
         let min_version = range.min_supported_version;
         let max_version = range.max_supported_version;
         if min_version < 0 || max_version < min_version {
-            return Err(invalid_voter("its supported range of kraft.version is invalid"));
+            return Err(invalid_voter_error("its supported range of kraft.version is invalid"));
         }
         self.check_ready()?;
-        let finalized = self.published.image.features().kraft_version();
-        if !(min_version..=max_version).contains(&finalized) {
-            return Err(invalid_voter("it does not support the finalized kraft.version"));
+        let finalized_version = self.published.image.features().kraft_version();
+        if !(min_version..=max_version).contains(&finalized_version) {
+            return Err(invalid_voter_error("it does not support the finalized kraft.version"));
         }
         let voter = Voter {
             id: request.voter_id.into(),
@@ -143,15 +143,17 @@ impl VoterRequests<'_> {
             endpoints,
         };
         let voters = &self.published.quorum.voters;
-        if voters.iter().any(|old| old.id == voter.id && old.directory_id == voter.directory_id) {
+        if voters.iter().any(|old_voter| {
+            old_voter.id == voter.id && old_voter.directory_id == voter.directory_id
+        }) {
             Ok(voter)
         } else {
             Err(refusal::voter_not_found(voter.id))
         }
     }
 
-    fn check_cluster_id(&self, requested: Option<&str>) -> Result<(), Refusal> {
-        match requested {
+    fn check_cluster_id(&self, requested_id: Option<&str>) -> Result<(), Refusal> {
+        match requested_id {
             Some(id) if !text_normalization::is_same(id, &self.settings.cluster_id) => {
                 Err(refusal::inconsistent_cluster_id(&self.settings.cluster_id, id))
             }
@@ -167,16 +169,18 @@ impl VoterRequests<'_> {
         Err(refusal::not_leader(quorum.leader))
     }
 
-    fn check_epoch(&self, requested: Epoch) -> Result<(), Refusal> {
+    fn check_epoch(&self, requested_epoch: Epoch) -> Result<(), Refusal> {
         let epoch = self.published.quorum.epoch;
-        match requested.cmp(&epoch) {
+        match requested_epoch.cmp(&epoch) {
             std::cmp::Ordering::Less => Err(Refusal::new(
                 ResponseError::FencedLeaderEpoch,
-                format!("Epoch {requested} is over; the quorum is in epoch {epoch}."),
+                format!("Epoch {requested_epoch} is over; the quorum is in epoch {epoch}."),
             )),
             std::cmp::Ordering::Greater => Err(Refusal::new(
                 ResponseError::UnknownLeaderEpoch,
-                format!("Epoch {requested} is not known here; the quorum is in epoch {epoch}."),
+                format!(
+                    "Epoch {requested_epoch} is not known here; the quorum is in epoch {epoch}."
+                ),
             )),
             std::cmp::Ordering::Equal => Ok(()),
         }
@@ -192,16 +196,19 @@ impl VoterRequests<'_> {
     }
 
     /// The default listener must be among the endpoints, because all nodes use it. It goes first.
-    fn with_default_first(&self, mut endpoints: Vec<Endpoint>) -> Result<Vec<Endpoint>, Refusal> {
+    fn with_default_listener_first(
+        &self,
+        mut endpoints: Vec<Endpoint>,
+    ) -> Result<Vec<Endpoint>, Refusal> {
         let names = &self.settings.controller_listener_names;
         let default = names.first().map_or("CONTROLLER", String::as_str);
         let index =
             endpoints.iter().position(|endpoint| endpoint.name.eq_ignore_ascii_case(default));
         let Some(index) = index else {
-            return Err(invalid_voter("it has no endpoint for the default listener"));
+            return Err(invalid_voter_error("it has no endpoint for the default listener"));
         };
         if endpoints.len() > ENDPOINTS_MAX {
-            return Err(invalid_voter("it has more than 16 endpoints"));
+            return Err(invalid_voter_error("it has more than 16 endpoints"));
         }
         endpoints.iter_mut().for_each(|endpoint| endpoint.name.make_ascii_uppercase());
         endpoints.swap(0, index);
@@ -211,13 +218,13 @@ impl VoterRequests<'_> {
 
 fn check_voter_key(id: BrokerId, directory_id: Uuid) -> Result<(), Refusal> {
     if id.0 < 0 || directory_id.is_nil() {
-        return Err(invalid_voter("it needs an id and a directory id"));
+        return Err(invalid_voter_error("it needs an id and a directory id"));
     }
     Ok(())
 }
 
 /// The error for an invalid voter.
-fn invalid_voter(reason: &str) -> Refusal {
+fn invalid_voter_error(reason: &str) -> Refusal {
     refusal::invalid_request(format!("Invalid voter: {reason}."))
 }
 

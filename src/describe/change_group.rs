@@ -15,7 +15,7 @@ pub(super) struct ChangeGroup {
     pub(super) topic: Option<String>,
     pub(super) text: String,
     pub(super) values: BTreeMap<String, Option<String>>,
-    pub(super) before: BTreeMap<String, Option<String>>,
+    pub(super) old_values: BTreeMap<String, Option<String>>,
     /// Names that are known to have had no value.
     were_unset: BTreeSet<String>,
     /// The partitions with each change of replicas, and the order in which the change first appeared.
@@ -32,7 +32,7 @@ impl ChangeGroup {
             topic: None,
             text: String::new(),
             values: BTreeMap::new(),
-            before: BTreeMap::new(),
+            old_values: BTreeMap::new(),
             were_unset: BTreeSet::new(),
             moves: BTreeMap::new(),
             partitions: Vec::new(),
@@ -59,17 +59,22 @@ impl ChangeGroup {
     }
 
     /// Adds the old and the new value. `None`: there was none, or is none.
-    pub(super) fn add_value(&mut self, name: &str, before: Option<String>, after: Option<String>) {
-        self.values.insert(name.to_owned(), after);
-        if before.is_some() {
-            self.before.entry(name.to_owned()).or_insert(before);
+    pub(super) fn add_value(
+        &mut self,
+        name: &str,
+        old_value: Option<String>,
+        new_value: Option<String>,
+    ) {
+        self.values.insert(name.to_owned(), new_value);
+        if old_value.is_some() {
+            self.old_values.entry(name.to_owned()).or_insert(old_value);
         }
     }
 
     /// Adds the old value of a configuration or a quota. `None`: it was not set.
-    pub(super) fn set_before(&mut self, name: &str, previous: Option<String>, is_secret: bool) {
-        if previous.is_some() {
-            self.before.insert(name.to_owned(), previous.filter(|_| !is_secret));
+    pub(super) fn set_old_value(&mut self, name: &str, old_value: Option<String>, is_secret: bool) {
+        if old_value.is_some() {
+            self.old_values.insert(name.to_owned(), old_value.filter(|_| !is_secret));
         } else {
             self.were_unset.insert(name.to_owned());
         }
@@ -77,12 +82,12 @@ impl ChangeGroup {
 
     pub(super) fn into_description(self) -> ChangeDescription {
         let text = self.format_text();
-        let Self { action, mut key, topic, values, before, partitions, .. } = self;
+        let Self { action, mut key, topic, values, old_values, partitions, .. } = self;
         if let ([partition], true) = (&*partitions, action.starts_with("partition.")) {
             key = format!("{key}-{partition}");
         }
         let defaults = BTreeMap::new();
-        ChangeDescription { action, key, topic, text, values, before, defaults }
+        ChangeDescription { action, key, topic, text, values, before: old_values, defaults }
     }
 
     fn format_text(&self) -> String {
@@ -97,8 +102,10 @@ impl ChangeGroup {
             "topic.delete" => format!("deleted {key}{}", self.size_text()),
             "partition.add" => match (self.partitions.iter().min(), self.partitions.iter().max()) {
                 // Indexes begin at 0, so the first new one is the old number of partitions.
-                (Some(first), Some(last)) if (last - first) as usize == count - 1 => {
-                    format!("{key}: partitions {first} → {}", last + 1)
+                (Some(first_partition), Some(last_partition))
+                    if (last_partition - first_partition) as usize == count - 1 =>
+                {
+                    format!("{key}: partitions {first_partition} → {}", last_partition + 1)
                 }
                 _ => format!("{key} has {} more", many(count, "partition")),
             },
@@ -115,17 +122,25 @@ impl ChangeGroup {
                 format!(
                     "{} offline: no leader{}",
                     self.partitions_text(),
-                    self.previous_if_single()
+                    self.single_old_value_suffix()
                 )
             }
             "partition.leader" => {
-                format!("{} is led by {text}{}", self.partitions_text(), self.previous_if_single())
+                format!(
+                    "{} is led by {text}{}",
+                    self.partitions_text(),
+                    self.single_old_value_suffix()
+                )
             }
             "partition.isr" if text.is_empty() => {
                 format!("ISR of {} changed", self.partitions_text())
             }
             "partition.isr" => {
-                format!("{}: ISR is {text}{}", self.partitions_text(), self.previous_if_single())
+                format!(
+                    "{}: ISR is {text}{}",
+                    self.partitions_text(),
+                    self.single_old_value_suffix()
+                )
             }
             "partition.directory" => format!("{}: log directory changed", self.partitions_text()),
             "partition.elr" if count > 0 => {
@@ -133,12 +148,12 @@ impl ChangeGroup {
             }
             "config.set" | "quota.set" => format!("{text}: {}", self.settings_text()),
             "config.unset" | "quota.unset" => {
-                let name = |name: &String| format!("{name}{}", self.previous_suffix(name));
+                let name = |name: &String| format!("{name}{}", self.old_value_suffix(name));
                 let names: Vec<_> = self.values.keys().map(name).collect();
                 format!("{text}: {} reset to default", names.join(", "))
             }
             "acl.remove" => format!("deleted ACL: {text}"),
-            _ => format!("{text}{}", self.previous_if_single()),
+            _ => format!("{text}{}", self.single_old_value_suffix()),
         }
     }
 
@@ -153,23 +168,23 @@ impl ChangeGroup {
     }
 
     /// The old value, if it is known and not secret.
-    fn previous_suffix(&self, name: &str) -> String {
-        let previous = self.before.get(name).and_then(Option::as_deref);
-        let previous = previous.or_else(|| self.were_unset.contains(name).then_some("not set"));
-        previous.map_or_else(String::new, |previous| format!(" (was {previous})"))
+    fn old_value_suffix(&self, name: &str) -> String {
+        let old_value = self.old_values.get(name).and_then(Option::as_deref);
+        let old_value = old_value.or_else(|| self.were_unset.contains(name).then_some("not set"));
+        old_value.map_or_else(String::new, |old_value| format!(" (was {old_value})"))
     }
 
     /// The same if there is only one value.
-    fn previous_if_single(&self) -> String {
+    fn single_old_value_suffix(&self) -> String {
         match self.values.first_key_value() {
-            Some((name, _)) if self.values.len() == 1 => self.previous_suffix(name),
+            Some((name, _)) if self.values.len() == 1 => self.old_value_suffix(name),
             _ => String::new(),
         }
     }
 
     fn settings_text(&self) -> String {
         let pair = |(name, value): (&String, &Option<String>)| match value {
-            Some(value) => format!("{name} = {value}{}", self.previous_suffix(name)),
+            Some(value) => format!("{name} = {value}{}", self.old_value_suffix(name)),
             None => format!("{name} (secret)"),
         };
         self.values.iter().map(pair).collect::<Vec<_>>().join(", ")
@@ -185,9 +200,9 @@ impl ChangeGroup {
 
     /// `orders-3` or `orders-{0,1,2}`.
     fn format_partitions(&self, partitions: &[i32]) -> String {
-        let mut sorted = partitions.to_vec();
-        sorted.sort_unstable();
-        let numbers: Vec<_> = sorted.iter().map(i32::to_string).collect();
+        let mut sorted_partitions = partitions.to_vec();
+        sorted_partitions.sort_unstable();
+        let numbers: Vec<_> = sorted_partitions.iter().map(i32::to_string).collect();
         match &*numbers {
             [index] => format!("{}-{index}", self.key),
             _ => format!("{}-{{{}}}", self.key, numbers.join(",")),

@@ -15,21 +15,28 @@ const SAME_LEADER: i32 = -2;
 
 impl ChangeDescriber<'_, '_> {
     pub(super) fn add_partition_change(&mut self, record: &PartitionChangeRecord) {
-        let states = self.previous.as_mut().and_then(|previous| previous.change_partition(record));
+        let states = self
+            .previous_state
+            .as_mut()
+            .and_then(|previous_state| previous_state.change_partition(record));
         let moves = [&record.replicas, &record.adding_replicas, &record.removing_replicas];
         if moves.into_iter().any(Option::is_some) {
             let change = match states {
-                Some((before, after)) => ReplicaChange::between(&before, after),
+                Some((old_partition, new_partition)) => {
+                    ReplicaChange::between(&old_partition, new_partition)
+                }
                 None => ReplicaChange::from_record(record),
             };
-            return change
-                .add_to(self.topic_group("partition.move", record.topic_id), record.partition_id);
+            return change.add_to_group(
+                self.topic_group("partition.move", record.topic_id),
+                record.partition_id,
+            );
         }
-        let before = states.map(|(before, _)| before);
+        let old_partition = states.map(|(old_partition, _)| old_partition);
         let (action, text, values) = if record.leader != SAME_LEADER {
-            let values = before.map(|previous| {
+            let values = old_partition.map(|previous_partition| {
                 (
-                    format_leader(previous.leader.unwrap_or(NO_BROKER).0, false),
+                    format_leader(previous_partition.leader.unwrap_or(NO_BROKER).0, false),
                     format_leader(record.leader, false),
                 )
             });
@@ -42,7 +49,9 @@ impl ChangeDescriber<'_, '_> {
             (
                 "partition.isr",
                 format_isr(members),
-                before.map(|previous| (format_isr(&previous.isr), format_isr(members))),
+                old_partition.map(|previous_partition| {
+                    (format_isr(&previous_partition.isr), format_isr(members))
+                }),
             )
         } else if record.directories.is_some() {
             ("partition.directory", String::new(), None)
@@ -51,11 +60,11 @@ impl ChangeDescriber<'_, '_> {
         };
         let group = self.topic_group(action, record.topic_id);
         group.add_partition(record.partition_id, text);
-        if let Some((before, after)) = values {
+        if let Some((old_value, new_value)) = values {
             group.add_value(
                 &format!("{}-{}", group.key, record.partition_id),
-                Some(before),
-                Some(after),
+                Some(old_value),
+                Some(new_value),
             );
         }
     }
@@ -63,14 +72,19 @@ impl ChangeDescriber<'_, '_> {
 
 /// A change of the replicas of one partition. Lists that are `None` are unknown.
 pub(super) struct ReplicaChange {
-    before: Option<String>,
-    after: Option<String>,
+    old_value: Option<String>,
+    new_value: Option<String>,
     text: String,
 }
 
 impl ReplicaChange {
-    pub(super) fn between(before: &Partition, after: &Partition) -> Self {
-        Self::new(Some(&before.replicas), Some(&after.replicas), &after.adding, &after.removing)
+    pub(super) fn between(old_partition: &Partition, new_partition: &Partition) -> Self {
+        Self::new(
+            Some(&old_partition.replicas),
+            Some(&new_partition.replicas),
+            &new_partition.adding,
+            &new_partition.removing,
+        )
     }
 
     fn from_record(record: &PartitionChangeRecord) -> Self {
@@ -86,32 +100,33 @@ impl ReplicaChange {
 
     /// During a reassignment, the replicas include those that it adds and removes.
     fn new(
-        before: Option<&[BrokerId]>,
-        after: Option<&[BrokerId]>,
+        old_replicas: Option<&[BrokerId]>,
+        new_replicas: Option<&[BrokerId]>,
         adding: &[BrokerId],
         removing: &[BrokerId],
     ) -> Self {
-        let is_same = after.is_none() || before == after;
-        let (before, after) = (before.map(format_brokers), after.map(format_brokers));
+        let is_same = new_replicas.is_none() || old_replicas == new_replicas;
+        let (old_replicas, new_replicas) =
+            (old_replicas.map(format_brokers), new_replicas.map(format_brokers));
         let state = match (adding, removing) {
             ([], []) => is_same.then(|| "reassignment ended".to_owned()),
             _ => Some("reassigning".to_owned()),
         };
         let previous_suffix =
-            before.as_ref().filter(|_| !is_same).map(|list| format!(" (was {list})"));
-        let replicas = after
+            old_replicas.as_ref().filter(|_| !is_same).map(|list| format!(" (was {list})"));
+        let replicas = new_replicas
             .as_ref()
             .map(|list| format!("replicas {list}{}", previous_suffix.unwrap_or_default()));
-        let removing =
+        let removing_text =
             (!removing.is_empty()).then(|| format!("removing {}", format_brokers(removing)));
-        let parts: Vec<_> = [state, replicas, removing].into_iter().flatten().collect();
-        Self { before, after, text: parts.join(", ") }
+        let parts: Vec<_> = [state, replicas, removing_text].into_iter().flatten().collect();
+        Self { old_value: old_replicas, new_value: new_replicas, text: parts.join(", ") }
     }
 
-    pub(super) fn add_to(self, group: &mut ChangeGroup, partition: i32) {
+    pub(super) fn add_to_group(self, group: &mut ChangeGroup, partition: i32) {
         group.add_move(partition, self.text);
-        if self.after.is_some() {
-            group.add_value(&format!("{}-{partition}", group.key), self.before, self.after);
+        if self.new_value.is_some() {
+            group.add_value(&format!("{}-{partition}", group.key), self.old_value, self.new_value);
         }
     }
 }

@@ -31,9 +31,9 @@ impl<'a> PreviousState<'a> {
         key: &str,
         value: Option<&str>,
     ) -> Option<String> {
-        let replaced =
+        let replaced_value =
             self.configs.insert((resource.clone(), key.to_owned()), value.map(str::to_owned));
-        replaced.unwrap_or_else(|| self.image.config_value(resource, key).map(str::to_owned))
+        replaced_value.unwrap_or_else(|| self.image.config_value(resource, key).map(str::to_owned))
     }
 
     /// The same for a quota.
@@ -43,8 +43,8 @@ impl<'a> PreviousState<'a> {
         key: &str,
         value: Option<f64>,
     ) -> Option<f64> {
-        let replaced = self.quotas.insert((entity.clone(), key.to_owned()), value);
-        replaced.unwrap_or_else(|| self.image.quota(entity)?.get(key).copied())
+        let replaced_value = self.quotas.insert((entity.clone(), key.to_owned()), value);
+        replaced_value.unwrap_or_else(|| self.image.quota(entity)?.get(key).copied())
     }
 
     /// Notes a change, and returns the partition before and after it. `None`: the batch has created the partition.
@@ -53,11 +53,11 @@ impl<'a> PreviousState<'a> {
         change: &PartitionChangeRecord,
     ) -> Option<(Partition, &Partition)> {
         let key = (change.topic_id, change.partition_id);
-        let before = self
+        let old_partition = self
             .partitions
             .remove(&key)
             .or_else(|| Some(self.image.partition(key.0, key.1)?.to_owned()))?;
-        let after = before.merge(change).ok()?;
-        Some((before, self.partitions.entry(key).or_insert(after)))
+        let new_partition = old_partition.merge(change).ok()?;
+        Some((old_partition, self.partitions.entry(key).or_insert(new_partition)))
     }
 }

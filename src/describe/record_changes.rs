@@ -13,7 +13,7 @@ use crate::records::{
 };
 use crate::rules::acls;
 use crate::rules::config_keys::{is_policy_key, is_secret};
-use crate::rules::maintenance::demotions::{DemotionState, broker_of_key};
+use crate::rules::maintenance::demotions::{DemotionState, broker_from_key};
 use crate::rules::policy::PROTECTED_PREFIX;
 
 /// How a broker is that is fenced, and one that is not.
@@ -21,7 +21,7 @@ const DOWN: &str = "down (fenced)";
 const UP: &str = "up";
 
 impl ChangeDescriber<'_, '_> {
-    pub(super) fn add(&mut self, record: &Record) {
+    pub(super) fn add_record(&mut self, record: &Record) {
         match record {
             Record::Topic(topic) => self.add_topic(topic),
             Record::RemoveTopic(removal) => self.add_topic_removal(removal),
@@ -50,7 +50,7 @@ impl ChangeDescriber<'_, '_> {
                 self.add_controller_state("controller.remove", removal.controller_id, "is removed")
             }
             Record::AccessControlEntry(entry) => self.add_acl("acl.add", entry),
-            Record::RemoveAccessControlEntry(removal) => match self.names.acl(removal.id) {
+            Record::RemoveAccessControlEntry(removal) => match self.names.acl_entry(removal.id) {
                 Some(entry) => self.add_acl("acl.remove", &entry),
                 None => {
                     self.set_text("acl.remove", &id(removal.id), "an ACL was deleted".to_owned())
@@ -98,11 +98,11 @@ impl ChangeDescriber<'_, '_> {
     }
 
     fn add_topic_removal(&mut self, removal: &RemoveTopicRecord) {
-        let image = self.previous.as_ref().map(|previous| previous.image);
+        let image = self.previous_state.as_ref().map(|previous_state| previous_state.image);
         let group = self.topic_group("topic.delete", removal.topic_id);
         let config = image.and_then(|image| image.config(&ConfigResource::topic(&group.key)));
         for (key, value) in config.iter().flat_map(|config| config.iter()) {
-            group.before.insert(key.to_owned(), Some(value.to_owned()));
+            group.old_values.insert(key.to_owned(), Some(value.to_owned()));
         }
     }
 
@@ -119,20 +119,24 @@ impl ChangeDescriber<'_, '_> {
         let resource = ConfigResource { kind, name: config.resource_name.clone() };
         let value = config.value.as_deref();
         let old_value = self
-            .previous
+            .previous_state
             .as_mut()
-            .map(|previous| previous.replace_config(&resource, &config.name, value));
-        self.end_groups_with(["config.set", "config.unset"], &config_key(&resource), &config.name);
+            .map(|previous_state| previous_state.replace_config(&resource, &config.name, value));
+        self.end_groups_with_value(
+            ["config.set", "config.unset"],
+            &config_key(&resource),
+            &config.name,
+        );
         let group = self.add_config(&resource, &config.name, value);
         if let Some(old_value) = old_value.filter(|_| group.action.starts_with("config.")) {
-            group.set_before(&config.name, old_value, is_secret(kind, &config.name));
+            group.set_old_value(&config.name, old_value, is_secret(kind, &config.name));
         }
     }
 
     fn add_registration(&mut self, registration: &RegisterBrokerRecord) {
         let id = registration.broker_id.0;
         // A change over HTTP is written as a whole registration if it has a new address.
-        if registration.broker_epoch < self.since {
+        if registration.broker_epoch < self.since_offset {
             let state = if registration.fenced { DOWN } else { UP };
             let address = registration
                 .end_points
@@ -165,13 +169,17 @@ impl ChangeDescriber<'_, '_> {
         let value = (!quota.remove).then_some(quota.value);
         let entity = QuotaEntity::new(&quota.entity);
         let old_value = self
-            .previous
+            .previous_state
             .as_mut()
-            .map(|previous| previous.replace_quota(&entity, &quota.key, value));
-        self.end_groups_with(["quota.set", "quota.unset"], &quota_key(&entity), &quota.key);
+            .map(|previous_state| previous_state.replace_quota(&entity, &quota.key, value));
+        self.end_groups_with_value(["quota.set", "quota.unset"], &quota_key(&entity), &quota.key);
         let group = self.add_quota(&entity, &quota.key, value);
         if let Some(old_value) = old_value {
-            group.set_before(&quota.key, old_value.map(|old_value| old_value.to_string()), false);
+            group.set_old_value(
+                &quota.key,
+                old_value.map(|old_value| old_value.to_string()),
+                false,
+            );
         }
     }
 
@@ -183,12 +191,15 @@ impl ChangeDescriber<'_, '_> {
             _ => format!("{} is at level {}", feature.name, feature.feature_level),
         };
         self.set_text("feature.set", &feature.name, text);
-        let old_value =
-            self.previous.as_ref().map(|previous| previous.image.features().level(&feature.name));
+        let old_value = self
+            .previous_state
+            .as_ref()
+            .map(|previous_state| previous_state.image.features().level(&feature.name));
         if let Some(old_value) = old_value.filter(|old_value| *old_value > 0) {
             let old_value = Some(old_value.to_string());
             let level = Some(feature.feature_level.to_string());
-            self.group("feature.set", &feature.name).add_value("level", old_value, level);
+            self.get_or_add_group("feature.set", &feature.name)
+                .add_value("level", old_value, level);
         }
     }
 
@@ -222,22 +233,22 @@ impl ChangeDescriber<'_, '_> {
             group.text = format!("{verb} {topic}");
             return group;
         }
-        if let Some(BrokerId(id)) = broker_of_key(resource, key) {
+        if let Some(BrokerId(id)) = broker_from_key(resource, key) {
             let (action, verb) = match DemotionState::of(value) {
                 DemotionState::Demoted => ("broker.demote", "demoted"),
                 DemotionState::Returning => ("broker.undemote", "cancelled the demotion of"),
                 DemotionState::None => ("broker.undemote", "ended the demotion of"),
             };
-            let group = self.group(action, &id.to_string());
+            let group = self.get_or_add_group(action, &id.to_string());
             group.text = format!("{verb} broker {id}");
             return group;
         }
         let is_topic = *kind == ConfigKind::Topic;
         let is_new = is_topic && self.group_indexes.contains_key(&("topic.create", name.clone()));
         let group = match (is_new, value) {
-            (true, _) => self.group("topic.create", name),
-            (false, Some(_)) => self.group("config.set", &config_key(resource)),
-            (false, None) => self.group("config.unset", &config_key(resource)),
+            (true, _) => self.get_or_add_group("topic.create", name),
+            (false, Some(_)) => self.get_or_add_group("config.set", &config_key(resource)),
+            (false, None) => self.get_or_add_group("config.unset", &config_key(resource)),
         };
         let value = value.filter(|_| !is_secret(*kind, key));
         group.values.insert(key.to_owned(), value.map(str::to_owned));
@@ -259,7 +270,7 @@ impl ChangeDescriber<'_, '_> {
     ) -> &mut ChangeGroup {
         let entity_key = quota_key(entity);
         let action = if value.is_none() { "quota.unset" } else { "quota.set" };
-        let group = self.group(action, &entity_key);
+        let group = self.get_or_add_group(action, &entity_key);
         group.values.insert(key.to_owned(), value.map(|value| value.to_string()));
         group.text = entity_key;
         group
@@ -271,7 +282,7 @@ impl ChangeDescriber<'_, '_> {
     }
 
     pub(super) fn add_acl(&mut self, action: &'static str, entry: &AccessControlEntryRecord) {
-        let group = self.group(action, &id(entry.id));
+        let group = self.get_or_add_group(action, &id(entry.id));
         group.text = acls::ReadableAcl(entry).to_string();
         group.topic = (entry.resource_type == acls::TOPIC).then(|| entry.resource_name.clone());
     }

@@ -60,14 +60,16 @@ fn all_partitions<'a>(from: &'a Image, to: &'a Image) -> ChangedPartitions<'a> {
 /// The topics and partitions that changed between the two states.
 fn changed_partitions<'a>(from: &'a Image, to: &'a Image) -> ChangedPartitions<'a> {
     let is_forward = from.end_offset() <= to.end_offset();
-    let (earlier, later) = if is_forward { (from, to) } else { (to, from) };
-    let since = earlier.end_offset() - 1;
-    if since < later.complete_since() {
+    let (earlier_image, later_image) = if is_forward { (from, to) } else { (to, from) };
+    let since_offset = earlier_image.end_offset() - 1;
+    if since_offset < later_image.complete_since() {
         return all_partitions(from, to);
     }
     let mut candidates = ChangedPartitions::new();
-    let updated = later.changed_since(since, ObjectKinds::TOPIC | ObjectKinds::PARTITION);
-    for change in updated.chain(later.deleted_since(since, ObjectKinds::TOPIC)) {
+    let updated_objects =
+        later_image.changed_since(since_offset, ObjectKinds::TOPIC | ObjectKinds::PARTITION);
+    for change in updated_objects.chain(later_image.deleted_since(since_offset, ObjectKinds::TOPIC))
+    {
         match change.what {
             ChangedObject::Topic(changed_topic) => {
                 candidates.entry((changed_topic.name(), changed_topic.id())).or_default();
@@ -109,12 +111,16 @@ impl ChangeDescriber<'_, '_> {
         let names = from.iter().chain(to.iter()).map(|(name, _, _)| name);
         let names: BTreeSet<_> = names.chain([KRAFT_VERSION]).collect();
         for name in names {
-            let (before, after) = (from.level(name), to.level(name));
-            if before != after {
-                let record = FeatureLevelRecord { name: name.to_owned(), feature_level: after };
-                self.add(&record.into());
-                let (before, after) = (before.to_string(), after.to_string());
-                self.group("feature.set", name).add_value("level", Some(before), Some(after));
+            let (old_level, new_level) = (from.level(name), to.level(name));
+            if old_level != new_level {
+                let record = FeatureLevelRecord { name: name.to_owned(), feature_level: new_level };
+                self.add_record(&record.into());
+                let (old_level, new_level) = (old_level.to_string(), new_level.to_string());
+                self.get_or_add_group("feature.set", name).add_value(
+                    "level",
+                    Some(old_level),
+                    Some(new_level),
+                );
             }
         }
         let ids = |voters: &[Voter]| {
@@ -122,38 +128,51 @@ impl ChangeDescriber<'_, '_> {
             ids.sort_unstable();
             format_brokers(&ids)
         };
-        let (before, after) = (ids(from.voters()), ids(to.voters()));
-        if before != after {
-            self.set_text("quorum.voters", &after, format!("voters: {after}"));
-            let before = Some(before).filter(|before| !before.is_empty());
-            self.group("quorum.voters", &after).add_value("voters", before, Some(after.clone()));
+        let (old_voters, new_voters) = (ids(from.voters()), ids(to.voters()));
+        if old_voters != new_voters {
+            self.set_text("quorum.voters", &new_voters, format!("voters: {new_voters}"));
+            let old_voters = Some(old_voters).filter(|old_voters| !old_voters.is_empty());
+            self.get_or_add_group("quorum.voters", &new_voters).add_value(
+                "voters",
+                old_voters,
+                Some(new_voters.clone()),
+            );
         }
     }
 
     fn diff_nodes(&mut self, from: &Image, to: &Image) {
-        for removed in from.brokers().filter(|broker| to.broker(broker.id).is_none()) {
-            let record =
-                UnregisterBrokerRecord { broker_id: removed.id, broker_epoch: removed.epoch };
-            self.add(&record.into());
+        for removed_broker in from.brokers().filter(|broker| to.broker(broker.id).is_none()) {
+            let record = UnregisterBrokerRecord {
+                broker_id: removed_broker.id,
+                broker_epoch: removed_broker.epoch,
+            };
+            self.add_record(&record.into());
         }
-        for current in to.brokers() {
-            self.diff_broker(from.broker(current.id), current);
+        for current_broker in to.brokers() {
+            self.diff_broker(from.broker(current_broker.id), current_broker);
         }
         for removed in
             from.controllers().filter(|controller| to.controller(controller.id).is_none())
         {
-            self.add(&UnregisterControllerRecord { controller_id: removed.id }.into());
+            self.add_record(&UnregisterControllerRecord { controller_id: removed.id }.into());
         }
-        for current in to.controllers() {
-            let (before, current) = (from.controller(current.id), current.to_record());
-            if before.is_none_or(|before| before.to_record() != current) {
-                self.add(&current.into());
+        for current_controller in to.controllers() {
+            let (old_controller, current_controller) =
+                (from.controller(current_controller.id), current_controller.to_record());
+            if old_controller
+                .is_none_or(|old_controller| old_controller.to_record() != current_controller)
+            {
+                self.add_record(&current_controller.into());
             }
         }
     }
 
-    fn diff_broker(&mut self, before: Option<&BrokerRegistration>, current: &BrokerRegistration) {
-        let registered = |broker: &BrokerRegistration| {
+    fn diff_broker(
+        &mut self,
+        old_broker: Option<&BrokerRegistration>,
+        current_broker: &BrokerRegistration,
+    ) {
+        let registration_fields = |broker: &BrokerRegistration| {
             (
                 broker.incarnation_id,
                 broker.end_points.clone(),
@@ -161,29 +180,36 @@ impl ChangeDescriber<'_, '_> {
                 broker.rack.clone(),
             )
         };
-        let is_new = before.is_none_or(|before| registered(before) != registered(current));
+        let is_new = old_broker.is_none_or(|old_broker| {
+            registration_fields(old_broker) != registration_fields(current_broker)
+        });
         if is_new {
-            self.add(&current.to_record().into());
+            self.add_record(&current_broker.to_record().into());
         }
         let change = || BrokerRegistrationChangeRecord {
-            broker_id: current.id,
-            broker_epoch: current.epoch,
+            broker_id: current_broker.id,
+            broker_epoch: current_broker.epoch,
             ..Default::default()
         };
-        if before.is_some_and(|before| before.fenced) != current.fenced {
-            let fenced = if current.fenced { 1 } else { -1 };
-            self.add(&BrokerRegistrationChangeRecord { fenced, ..change() }.into());
+        if old_broker.is_some_and(|old_broker| old_broker.fenced) != current_broker.fenced {
+            let fenced = if current_broker.fenced { 1 } else { -1 };
+            self.add_record(&BrokerRegistrationChangeRecord { fenced, ..change() }.into());
         }
-        let was_stopping = before.is_some_and(|before| before.in_controlled_shutdown);
-        if current.in_controlled_shutdown && !was_stopping {
+        let was_stopping = old_broker.is_some_and(|old_broker| old_broker.in_controlled_shutdown);
+        if current_broker.in_controlled_shutdown && !was_stopping {
             let in_controlled_shutdown = 1;
-            self.add(&BrokerRegistrationChangeRecord { in_controlled_shutdown, ..change() }.into());
+            self.add_record(
+                &BrokerRegistrationChangeRecord { in_controlled_shutdown, ..change() }.into(),
+            );
         }
         let directories = |broker: &BrokerRegistration| {
             (broker.log_dirs.clone(), broker.cordoned_log_dirs.clone())
         };
-        if !is_new && before.is_some_and(|before| directories(before) != directories(current)) {
-            self.add(&change().into());
+        if !is_new
+            && old_broker
+                .is_some_and(|old_broker| directories(old_broker) != directories(current_broker))
+        {
+            self.add_record(&change().into());
         }
     }
 
@@ -194,37 +220,37 @@ impl ChangeDescriber<'_, '_> {
         candidates: &ChangedPartitions<'_>,
         action_filter: ActionFilter<'_>,
     ) {
-        let removed = candidates.keys().filter(|(_, id)| to.topic(*id).is_none());
-        for removed in removed.filter_map(|(_, id)| from.topic(*id)) {
-            let group = self.topic_group_by_name("topic.delete", removed.name());
-            set_topic_size(group, removed);
-            let resource = ConfigResource::topic(removed.name());
+        let removed_keys = candidates.keys().filter(|(_, id)| to.topic(*id).is_none());
+        for removed_topic in removed_keys.filter_map(|(_, id)| from.topic(*id)) {
+            let group = self.topic_group_by_name("topic.delete", removed_topic.name());
+            set_topic_size(group, removed_topic);
+            let resource = ConfigResource::topic(removed_topic.name());
             for (key, value) in from.config(&resource).iter().flat_map(|config| config.iter()) {
-                group.before.insert(key.to_owned(), Some(value.to_owned()));
+                group.old_values.insert(key.to_owned(), Some(value.to_owned()));
             }
         }
-        let (mut old, mut new) = (Partition::default(), Partition::default());
+        let (mut old_partition, mut new_partition) = (Partition::default(), Partition::default());
         // A broker that goes down changes the ISR and the leader of very many partitions.
         let (has_leaders, has_isr) =
             (action_filter("partition.leader"), action_filter("partition.isr"));
         for ((name, id), partitions) in candidates {
-            let Some(current) = to.topic(*id) else { continue };
-            let Some(before) = from.topic(*id) else {
-                set_topic_size(self.topic_group_by_name("topic.create", name), current);
+            let Some(current_topic) = to.topic(*id) else { continue };
+            let Some(old_topic) = from.topic(*id) else {
+                set_topic_size(self.topic_group_by_name("topic.create", name), current_topic);
                 continue;
             };
             for index in partitions {
-                match (before.partition(*index), current.partition(*index)) {
-                    (Some(before), Some(current)) => {
-                        before.copy_to(&mut old);
-                        current.copy_to(&mut new);
+                match (old_topic.partition(*index), current_topic.partition(*index)) {
+                    (Some(old_view), Some(current_view)) => {
+                        old_view.copy_to(&mut old_partition);
+                        current_view.copy_to(&mut new_partition);
                         if !has_leaders {
-                            old.leader = new.leader;
+                            old_partition.leader = new_partition.leader;
                         }
                         if !has_isr {
-                            old.isr.clone_from(&new.isr);
+                            old_partition.isr.clone_from(&new_partition.isr);
                         }
-                        self.diff_partition(name, &mut old, &mut new);
+                        self.diff_partition(name, &mut old_partition, &mut new_partition);
                     }
                     (None, _) => self
                         .topic_group_by_name("partition.add", name)
@@ -237,50 +263,73 @@ impl ChangeDescriber<'_, '_> {
         }
     }
 
-    fn diff_partition(&mut self, topic: &str, old: &mut Partition, new: &mut Partition) {
+    fn diff_partition(
+        &mut self,
+        topic: &str,
+        old_partition: &mut Partition,
+        new_partition: &mut Partition,
+    ) {
         // The order of the ISR has no meaning.
-        for partition in [&mut *old, &mut *new] {
+        for partition in [&mut *old_partition, &mut *new_partition] {
             partition.isr.sort_unstable();
         }
-        let is_moved = old.replicas != new.replicas;
-        if is_moved || (&old.adding, &old.removing) != (&new.adding, &new.removing) {
-            ReplicaChange::between(old, new)
-                .add_to(self.topic_group_by_name("partition.move", topic), new.index);
-        }
-        let mut add_change = |action, text: String, before: String, after: String| {
-            let group = self.topic_group_by_name(action, topic);
-            group.add_partition(new.index, text);
-            if group.values.len() < VALUES_MAX {
-                group.add_value(&format!("{topic}-{}", new.index), Some(before), Some(after));
-            }
-        };
-        if old.leader != new.leader {
-            let number = |leader_id: Option<BrokerId>| leader_id.unwrap_or(NO_BROKER).0;
-            let (before, after) = (format_leader(number(old.leader), false), number(new.leader));
-            add_change(
-                "partition.leader",
-                format_leader(after, new.recovering),
-                before,
-                format_leader(after, false),
+        let is_moved = old_partition.replicas != new_partition.replicas;
+        if is_moved
+            || (&old_partition.adding, &old_partition.removing)
+                != (&new_partition.adding, &new_partition.removing)
+        {
+            ReplicaChange::between(old_partition, new_partition).add_to_group(
+                self.topic_group_by_name("partition.move", topic),
+                new_partition.index,
             );
         }
-        if old.isr != new.isr {
-            let (before, after) = (format_brokers(&old.isr), format_brokers(&new.isr));
-            add_change("partition.isr", format_isr(&new.isr), before, after);
+        let mut add_change = |action, text: String, old_text: String, new_text: String| {
+            let group = self.topic_group_by_name(action, topic);
+            group.add_partition(new_partition.index, text);
+            if group.values.len() < VALUES_MAX {
+                group.add_value(
+                    &format!("{topic}-{}", new_partition.index),
+                    Some(old_text),
+                    Some(new_text),
+                );
+            }
+        };
+        if old_partition.leader != new_partition.leader {
+            let number = |leader_id: Option<BrokerId>| leader_id.unwrap_or(NO_BROKER).0;
+            let (old_leader, new_leader) =
+                (format_leader(number(old_partition.leader), false), number(new_partition.leader));
+            add_change(
+                "partition.leader",
+                format_leader(new_leader, new_partition.recovering),
+                old_leader,
+                format_leader(new_leader, false),
+            );
         }
-        if old.directories != new.directories && !is_moved {
+        if old_partition.isr != new_partition.isr {
+            let (old_isr, new_isr) =
+                (format_brokers(&old_partition.isr), format_brokers(&new_partition.isr));
+            add_change("partition.isr", format_isr(&new_partition.isr), old_isr, new_isr);
+        }
+        if old_partition.directories != new_partition.directories && !is_moved {
             let ids = |partition: &Partition| {
                 let ids: Vec<_> = partition.directories.iter().copied().map(id).collect();
                 ids.join(",")
             };
-            add_change("partition.directory", String::new(), ids(old), ids(new));
+            add_change(
+                "partition.directory",
+                String::new(),
+                ids(old_partition),
+                ids(new_partition),
+            );
         }
-        if (&old.elr, &old.last_known_elr) != (&new.elr, &new.last_known_elr) {
+        if (&old_partition.elr, &old_partition.last_known_elr)
+            != (&new_partition.elr, &new_partition.last_known_elr)
+        {
             add_change(
                 "partition.elr",
                 String::new(),
-                format_brokers(&old.elr),
-                format_brokers(&new.elr),
+                format_brokers(&old_partition.elr),
+                format_brokers(&new_partition.elr),
             );
         }
     }
@@ -291,21 +340,24 @@ impl ChangeDescriber<'_, '_> {
             let topic = |image: &Image| image.topic_by_name(&resource.name).map(TopicView::id);
             resource.kind == ConfigKind::Topic && topic(from) != topic(to)
         };
-        for (resource, current) in to.configs() {
-            let before = from.config(resource).filter(|_| !is_replaced(resource));
-            for (key, value) in current.iter() {
-                let old = before.and_then(|before| before.get(key));
-                if old != Some(value) {
-                    self.diff_config(resource, key, old, Some(value));
+        for (resource, current_configs) in to.configs() {
+            let old_configs = from.config(resource).filter(|_| !is_replaced(resource));
+            for (key, value) in current_configs.iter() {
+                let old_value = old_configs.and_then(|old_configs| old_configs.get(key));
+                if old_value != Some(value) {
+                    self.diff_config(resource, key, old_value, Some(value));
                 }
             }
         }
-        for (resource, before) in from.configs().filter(|(resource, _)| !is_replaced(resource)) {
-            let current = to.config(resource);
+        for (resource, old_configs) in from.configs().filter(|(resource, _)| !is_replaced(resource))
+        {
+            let current_configs = to.config(resource);
             let is_removed = |key: &str| {
-                current.and_then(|current: &ConfigurationImage| current.get(key)).is_none()
+                current_configs
+                    .and_then(|current_configs: &ConfigurationImage| current_configs.get(key))
+                    .is_none()
             };
-            for (key, value) in before.iter().filter(|(key, _)| is_removed(key)) {
+            for (key, value) in old_configs.iter().filter(|(key, _)| is_removed(key)) {
                 self.diff_config(resource, key, Some(value), None);
             }
         }
@@ -315,33 +367,35 @@ impl ChangeDescriber<'_, '_> {
         &mut self,
         resource: &ConfigResource,
         key: &str,
-        old: Option<&str>,
-        new: Option<&str>,
+        old_value: Option<&str>,
+        new_value: Option<&str>,
     ) {
-        let group = self.add_config(resource, key, new);
-        if let Some(old) = old {
-            let old = Some(old).filter(|_| !is_secret(resource.kind, key));
-            group.before.insert(key.to_owned(), old.map(str::to_owned));
+        let group = self.add_config(resource, key, new_value);
+        if let Some(old_value) = old_value {
+            let old_value = Some(old_value).filter(|_| !is_secret(resource.kind, key));
+            group.old_values.insert(key.to_owned(), old_value.map(str::to_owned));
         }
     }
 
     fn diff_quotas(&mut self, from: &Image, to: &Image) {
-        for (entity, current) in to.quotas() {
-            let before = from.quota(entity);
-            for (key, value) in &current.value {
-                let old = before.and_then(|before| before.get(key));
-                if old != Some(value) {
+        for (entity, current_quotas) in to.quotas() {
+            let old_quotas = from.quota(entity);
+            for (key, value) in &current_quotas.value {
+                let old_value = old_quotas.and_then(|old_quotas| old_quotas.get(key));
+                if old_value != Some(value) {
                     let group = self.add_quota(entity, key, Some(*value));
-                    group.before.extend(old.map(|old| (key.clone(), Some(old.to_string()))));
+                    group.old_values.extend(
+                        old_value.map(|old_value| (key.clone(), Some(old_value.to_string()))),
+                    );
                 }
             }
         }
-        for (entity, before) in from.quotas() {
-            let current = to.quota(entity);
-            for (key, old) in &before.value {
-                if current.is_none_or(|current| !current.contains_key(key)) {
+        for (entity, old_quotas) in from.quotas() {
+            let current_quotas = to.quota(entity);
+            for (key, old_value) in &old_quotas.value {
+                if current_quotas.is_none_or(|current_quotas| !current_quotas.contains_key(key)) {
                     let group = self.add_quota(entity, key, None);
-                    group.before.insert(key.clone(), Some(old.to_string()));
+                    group.old_values.insert(key.clone(), Some(old_value.to_string()));
                 }
             }
         }
@@ -349,50 +403,54 @@ impl ChangeDescriber<'_, '_> {
 
     fn diff_acls_and_credentials(&mut self, from: &Image, to: &Image) {
         // ACL ids do not matter: an entry that was deleted and created again is no difference.
-        for removed in from.acls().filter(|entry| !to.has_acl(entry)) {
-            self.add_acl("acl.remove", removed);
+        for removed_acl in from.acls().filter(|entry| !to.has_acl(entry)) {
+            self.add_acl("acl.remove", removed_acl);
         }
-        for added in to.acls().filter(|entry| !from.has_acl(entry)) {
-            self.add_acl("acl.add", added);
+        for added_acl in to.acls().filter(|entry| !from.has_acl(entry)) {
+            self.add_acl("acl.add", added_acl);
         }
-        for removed in from.scram_credentials() {
-            if to.scram_credential(removed.mechanism, &removed.name).is_none() {
-                let name = removed.name.clone();
-                let mechanism = removed.mechanism;
-                self.add(&RemoveUserScramCredentialRecord { name, mechanism }.into());
+        for removed_credential in from.scram_credentials() {
+            if to.scram_credential(removed_credential.mechanism, &removed_credential.name).is_none()
+            {
+                let name = removed_credential.name.clone();
+                let mechanism = removed_credential.mechanism;
+                self.add_record(&RemoveUserScramCredentialRecord { name, mechanism }.into());
             }
         }
-        for current in to.scram_credentials() {
-            let before = from.scram_credential(current.mechanism, &current.name);
-            if before.is_none_or(|before| before.value != current.value) {
-                self.add(&current.value.clone().into());
+        for current_credential in to.scram_credentials() {
+            let old_credential =
+                from.scram_credential(current_credential.mechanism, &current_credential.name);
+            if old_credential
+                .is_none_or(|old_credential| old_credential.value != current_credential.value)
+            {
+                self.add_record(&current_credential.value.clone().into());
             }
         }
-        for removed in from.delegation_tokens() {
-            if to.delegation_token(&removed.token_id).is_none() {
-                let text = format!("a delegation token of {} was deleted", removed.owner);
-                self.set_text("token.remove", &removed.token_id, text);
+        for removed_token in from.delegation_tokens() {
+            if to.delegation_token(&removed_token.token_id).is_none() {
+                let text = format!("a delegation token of {} was deleted", removed_token.owner);
+                self.set_text("token.remove", &removed_token.token_id, text);
             }
         }
-        for current in to.delegation_tokens() {
-            let before = from.delegation_token(&current.token_id);
-            if before.is_none_or(|before| before.value != current.value) {
-                self.add(&current.value.clone().into());
+        for current_token in to.delegation_tokens() {
+            let old_token = from.delegation_token(&current_token.token_id);
+            if old_token.is_none_or(|old_token| old_token.value != current_token.value) {
+                self.add_record(&current_token.value.clone().into());
             }
         }
     }
 
     fn diff_producer_ids(&mut self, from: &Image, to: &Image) {
-        let next = |image: &Image| image.next_producer_id().unwrap_or_default();
-        let (before, after) = (next(from), next(to));
-        if before != after {
+        let next_producer_id = |image: &Image| image.next_producer_id().unwrap_or_default();
+        let (old_id, new_id) = (next_producer_id(from), next_producer_id(to));
+        if old_id != new_id {
             let action = "producer_ids.allocate";
             let text = "producer ids are allocated up to";
-            self.set_text(action, "", format!("{text} {after}"));
-            self.group(action, "").add_value(
+            self.set_text(action, "", format!("{text} {new_id}"));
+            self.get_or_add_group(action, "").add_value(
                 "next",
-                Some(before.to_string()),
-                Some(after.to_string()),
+                Some(old_id.to_string()),
+                Some(new_id.to_string()),
             );
         }
     }

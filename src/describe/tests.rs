@@ -6,20 +6,20 @@ use crate::records::{
 };
 use crate::rules::test_cluster::{TestCluster, topic_id};
 
-fn described(image: &Image, records: &[Record]) -> Vec<(&'static str, String, String)> {
+fn description_tuples(image: &Image, records: &[Record]) -> Vec<(&'static str, String, String)> {
     let descriptions =
         describe_records(image.end_offset(), records, &ResourceNames::new(image.clone()));
     descriptions.into_iter().map(|change| (change.action, change.key, change.text)).collect()
 }
 
 #[track_caller]
-fn check(image: &Image, records: &[Record], expected: &[(&str, &str, &str)]) {
-    let actual = described(image, records);
+fn assert_descriptions(image: &Image, records: &[Record], expected: &[(&str, &str, &str)]) {
+    let actual = description_tuples(image, records);
     let actual: Vec<_> = actual.iter().map(|change| (change.0, &*change.1, &*change.2)).collect();
     assert_eq!(actual, expected);
 }
 
-fn config(kind: ConfigKind, resource: &str, name: &str, value: Option<&str>) -> Record {
+fn config_record(kind: ConfigKind, resource: &str, name: &str, value: Option<&str>) -> Record {
     let resource_name = resource.to_owned();
     let name = name.to_owned();
     let value = value.map(str::to_owned);
@@ -35,26 +35,27 @@ fn topic_creation_is_one_description() {
     };
     let records = [
         TopicRecord { name: "a".to_owned(), topic_id: topic_id("a") }.into(),
-        config(ConfigKind::Topic, "a", "retention.ms", Some("5")),
+        config_record(ConfigKind::Topic, "a", "retention.ms", Some("5")),
         partition(0).into(),
         partition(1).into(),
         NoOpRecord {}.into(),
     ];
     let expected = "created a: 2 partitions, 2 replicas each, retention.ms = 5";
-    check(&image, &records, &[("topic.create", "a", expected)]);
+    assert_descriptions(&image, &records, &[("topic.create", "a", expected)]);
 }
 
 #[test]
 fn deleted_topic_keeps_its_name() {
-    let mut fixture = TestCluster::new().brokers(1).topic("a", &[&[1]]);
+    let mut fixture = TestCluster::new().with_brokers(1).with_topic("a", &[&[1]]);
     let removal = RemoveTopicRecord { topic_id: topic_id("a") };
-    fixture.write([removal.clone()]);
-    check(&fixture.image, &[removal.into()], &[("topic.delete", "a", "deleted a")]);
+    fixture.write_records([removal.clone()]);
+    assert_descriptions(&fixture.image, &[removal.into()], &[("topic.delete", "a", "deleted a")]);
 }
 
 #[test]
 fn partitions_are_reported_by_topic_and_reason() {
-    let image = TestCluster::new().brokers(3).topic("a", &[&[1, 2], &[2, 3], &[3, 1]]).image;
+    let image =
+        TestCluster::new().with_brokers(3).with_topic("a", &[&[1, 2], &[2, 3], &[3, 1]]).image;
     let change = |partition_id, leader, isr: Option<&[i32]>| {
         let isr = isr.map(|isr| isr.iter().copied().map(BrokerId).collect());
         let topic_id = topic_id("a");
@@ -69,23 +70,23 @@ fn partitions_are_reported_by_topic_and_reason() {
         ("partition.leader", "a", "a-{0,1} is led by several brokers"),
         ("partition.isr", "a-2", "a-2: ISR is 3"),
     ];
-    check(&image, &records, &expected);
+    assert_descriptions(&image, &records, &expected);
 }
 
 #[test]
 fn secrets_are_not_reported() {
     let image = Image::default();
     let records = [
-        config(ConfigKind::Broker, "1", "ssl.keystore.password", Some("hunter2")),
-        config(ConfigKind::Broker, "", "log.retention.ms", Some("7")),
-        config(ConfigKind::Topic, "a", "retention.ms", None),
+        config_record(ConfigKind::Broker, "1", "ssl.keystore.password", Some("hunter2")),
+        config_record(ConfigKind::Broker, "", "log.retention.ms", Some("7")),
+        config_record(ConfigKind::Topic, "a", "retention.ms", None),
     ];
     let expected = [
         ("config.set", "broker:1", "broker 1: ssl.keystore.password (secret)"),
         ("config.set", "broker:", "all brokers: log.retention.ms = 7"),
         ("config.unset", "topic:a", "a: retention.ms reset to default"),
     ];
-    check(&image, &records, &expected);
+    assert_descriptions(&image, &records, &expected);
 }
 
 #[test]
@@ -100,31 +101,43 @@ fn broker_state_changes_are_reported() {
         ("broker.fence", "4", "broker 4 is down (fenced)"),
         ("broker.unfence", "4", "broker 4 is up"),
     ];
-    check(&Image::default(), &[change(0, 1), change(1, 0), change(-1, 0)], &expected);
+    assert_descriptions(&Image::default(), &[change(0, 1), change(1, 0), change(-1, 0)], &expected);
 }
 
 /// A record with the broker's current epoch changes its registration. A new epoch means that the broker was
 /// started.
 #[test]
 fn reregistration_reports_current_broker_state() {
-    let image = TestCluster::new().brokers(2).image;
+    let image = TestCluster::new().with_brokers(2).image;
     let broker = image.broker(BrokerId(2)).expect("there").to_record();
     let endpoint = broker.end_points[0].clone();
     let new_endpoint = BrokerEndpoint { host: "b".to_owned(), port: 9, ..endpoint };
-    let fenced =
+    let fenced_record =
         RegisterBrokerRecord { fenced: true, end_points: vec![new_endpoint], ..broker.clone() };
-    check(&image, &[fenced.into()], &[("broker.change", "2", "broker 2 is down (fenced), at b:9")]);
-    let alive = RegisterBrokerRecord { end_points: Vec::new(), ..broker.clone() };
-    check(&image, &[alive.into()], &[("broker.change", "2", "broker 2 is up")]);
+    assert_descriptions(
+        &image,
+        &[fenced_record.into()],
+        &[("broker.change", "2", "broker 2 is down (fenced), at b:9")],
+    );
+    let unfenced_record = RegisterBrokerRecord { end_points: Vec::new(), ..broker.clone() };
+    assert_descriptions(
+        &image,
+        &[unfenced_record.into()],
+        &[("broker.change", "2", "broker 2 is up")],
+    );
     let broker_epoch = image.end_offset();
-    let restarted = RegisterBrokerRecord { broker_epoch, ..broker };
-    check(&image, &[restarted.into()], &[("broker.register", "2", "broker 2 started")]);
+    let restart_record = RegisterBrokerRecord { broker_epoch, ..broker };
+    assert_descriptions(
+        &image,
+        &[restart_record.into()],
+        &[("broker.register", "2", "broker 2 started")],
+    );
 }
 
 fn texts_with_old_values(image: &Image, records: &[Record]) -> Vec<String> {
     let names = ResourceNames::new(image.clone());
-    let mut previous = PreviousState::new(image);
-    describe_changes(0, records, &names, Some(&mut previous))
+    let mut previous_state = PreviousState::new(image);
+    describe_changes(0, records, &names, Some(&mut previous_state))
         .into_iter()
         .map(|change| change.text)
         .collect()
@@ -132,14 +145,19 @@ fn texts_with_old_values(image: &Image, records: &[Record]) -> Vec<String> {
 
 #[test]
 fn config_changes_include_previous_values() {
-    let mut fixture = TestCluster::new().brokers(1).topic("a", &[&[1]]);
-    fixture.write([config(ConfigKind::Broker, "1", "ssl.keystore.password", Some("hunter2"))]);
-    let retention = |value| config(ConfigKind::Topic, "a", "retention.ms", value);
+    let mut fixture = TestCluster::new().with_brokers(1).with_topic("a", &[&[1]]);
+    fixture.write_records([config_record(
+        ConfigKind::Broker,
+        "1",
+        "ssl.keystore.password",
+        Some("hunter2"),
+    )]);
+    let retention = |value| config_record(ConfigKind::Topic, "a", "retention.ms", value);
     let records = [
         retention(Some("5")),
         retention(Some("7")),
         retention(None),
-        config(ConfigKind::Broker, "1", "ssl.keystore.password", None),
+        config_record(ConfigKind::Broker, "1", "ssl.keystore.password", None),
     ];
     let expected = [
         "a: retention.ms = 5 (was not set)",
@@ -151,10 +169,10 @@ fn config_changes_include_previous_values() {
 }
 
 #[test]
-fn a_reassignment_has_the_replicas_of_each_partition() {
-    let image = TestCluster::new().brokers(3).topic("a", &[&[1], &[2], &[1]]).image;
+fn reassignment_lists_replicas_per_partition() {
+    let image = TestCluster::new().with_brokers(3).with_topic("a", &[&[1], &[2], &[1]]).image;
     let ids = |ids: &[i32]| Some(ids.iter().copied().map(BrokerId).collect::<Vec<_>>());
-    let change_of = |partition_id| PartitionChangeRecord {
+    let change_record = |partition_id| PartitionChangeRecord {
         topic_id: topic_id("a"),
         partition_id,
         ..Default::default()
@@ -163,24 +181,24 @@ fn a_reassignment_has_the_replicas_of_each_partition() {
         replicas: ids(replicas),
         directories: Some(vec![Uuid::default(); 2]),
         adding_replicas: ids(&[3]),
-        ..change_of(partition)
+        ..change_record(partition)
     };
     let records = [
         add(0, &[1, 3]).into(),
         PartitionChangeRecord { removing_replicas: ids(&[2]), ..add(1, &[3, 2]) }.into(),
         add(2, &[1, 3]).into(),
-        PartitionChangeRecord { adding_replicas: ids(&[]), ..change_of(0) }.into(),
+        PartitionChangeRecord { adding_replicas: ids(&[]), ..change_record(0) }.into(),
     ];
     let expected = "a-{0,2}: reassigning, replicas 1,3 (was 1); a-1: reassigning, replicas 3,2 (was 2), removing 2; \
                     a-0: reassignment ended, replicas 1,3";
     assert_eq!(texts_with_old_values(&image, &records), [expected]);
     let expected = "a-{0,2}: reassigning, replicas 1,3; a-1: reassigning, replicas 3,2, removing 2; \
                     a-0: reassignment ended";
-    check(&image, &records, &[("partition.move", "a", expected)]);
+    assert_descriptions(&image, &records, &[("partition.move", "a", expected)]);
 }
 
 #[track_caller]
-fn check_between(from: &Image, to: &Image, expected: &[(&str, &str, &str)]) {
+fn assert_diff(from: &Image, to: &Image, expected: &[(&str, &str, &str)]) {
     let actual = diff_states(from, to);
     let actual: Vec<_> =
         actual.iter().map(|change| (change.action, &*change.key, &*change.text)).collect();
@@ -189,8 +207,8 @@ fn check_between(from: &Image, to: &Image, expected: &[(&str, &str, &str)]) {
 
 /// Also compares them as two states of one log.
 #[track_caller]
-fn check_one_log(from: &Image, to: &Image, expected: &[(&str, &str, &str)]) {
-    check_between(from, to, expected);
+fn assert_diff_within_log(from: &Image, to: &Image, expected: &[(&str, &str, &str)]) {
+    assert_diff(from, to, expected);
     assert_eq!(
         diff_states_of_one_log(from, to, &|_| true),
         diff_states(from, to),
@@ -200,34 +218,36 @@ fn check_one_log(from: &Image, to: &Image, expected: &[(&str, &str, &str)]) {
 
 #[test]
 fn diff_omits_unchanged_and_transient_objects() {
-    let mut fixture = TestCluster::new().brokers(2).topic("a", &[&[1, 2], &[2, 1]]);
-    let before = fixture.image.clone();
-    check_one_log(&before, &before, &[]);
-    fixture = fixture.topic("b", &[&[1]]);
-    fixture.write([RemoveTopicRecord { topic_id: topic_id("b") }]);
-    fixture.write([config(ConfigKind::Topic, "a", "retention.ms", Some("5"))]);
-    fixture.write([config(ConfigKind::Topic, "a", "retention.ms", None)]);
-    check_one_log(&before, &fixture.image, &[]);
+    let mut fixture = TestCluster::new().with_brokers(2).with_topic("a", &[&[1, 2], &[2, 1]]);
+    let image_before = fixture.image.clone();
+    assert_diff_within_log(&image_before, &image_before, &[]);
+    fixture = fixture.with_topic("b", &[&[1]]);
+    fixture.write_records([RemoveTopicRecord { topic_id: topic_id("b") }]);
+    fixture.write_records([config_record(ConfigKind::Topic, "a", "retention.ms", Some("5"))]);
+    fixture.write_records([config_record(ConfigKind::Topic, "a", "retention.ms", None)]);
+    assert_diff_within_log(&image_before, &fixture.image, &[]);
 }
 
 #[test]
 fn diff_has_old_and_new_values() {
-    let mut fixture =
-        TestCluster::new().brokers(3).topic("a", &[&[1, 2], &[2, 3]]).topic("gone", &[&[1]]);
-    fixture.write([
-        config(ConfigKind::Topic, "a", "retention.ms", Some("5")),
-        config(ConfigKind::Topic, "gone", "retention.ms", Some("6")),
-        config(ConfigKind::Broker, "1", "ssl.keystore.password", Some("hunter2")),
+    let mut fixture = TestCluster::new()
+        .with_brokers(3)
+        .with_topic("a", &[&[1, 2], &[2, 3]])
+        .with_topic("gone", &[&[1]]);
+    fixture.write_records([
+        config_record(ConfigKind::Topic, "a", "retention.ms", Some("5")),
+        config_record(ConfigKind::Topic, "gone", "retention.ms", Some("6")),
+        config_record(ConfigKind::Broker, "1", "ssl.keystore.password", Some("hunter2")),
     ]);
-    let before = fixture.image.clone();
+    let image_before = fixture.image.clone();
     let change = PartitionChangeRecord { topic_id: topic_id("a"), ..Default::default() };
-    fixture.write([PartitionChangeRecord { partition_id: 1, leader: 3, ..change }]);
-    fixture.write([RemoveTopicRecord { topic_id: topic_id("gone") }]);
-    fixture.write([
-        config(ConfigKind::Topic, "a", "retention.ms", Some("7")),
-        config(ConfigKind::Broker, "1", "ssl.keystore.password", Some("hunter3")),
+    fixture.write_records([PartitionChangeRecord { partition_id: 1, leader: 3, ..change }]);
+    fixture.write_records([RemoveTopicRecord { topic_id: topic_id("gone") }]);
+    fixture.write_records([
+        config_record(ConfigKind::Topic, "a", "retention.ms", Some("7")),
+        config_record(ConfigKind::Broker, "1", "ssl.keystore.password", Some("hunter3")),
     ]);
-    let after = fixture.topic("new", &[&[1, 2]]).image;
+    let image_after = fixture.with_topic("new", &[&[1, 2]]).image;
     let expected = [
         ("topic.delete", "gone", "deleted gone: 1 partition, 1 replica each"),
         ("partition.leader", "a-1", "a-1 is led by broker 3 (was broker 2)"),
@@ -235,8 +255,8 @@ fn diff_has_old_and_new_values() {
         ("config.set", "topic:a", "a: retention.ms = 7 (was 5)"),
         ("config.set", "broker:1", "broker 1: ssl.keystore.password (secret)"),
     ];
-    check_one_log(&before, &after, &expected);
-    let text = serde_json::to_string(&diff_states(&before, &after)).expect("JSON");
+    assert_diff_within_log(&image_before, &image_after, &expected);
+    let text = serde_json::to_string(&diff_states(&image_before, &image_after)).expect("JSON");
     assert!(
         text.contains(r#""before":{"retention.ms":"6"}"#) && !text.contains("hunter"),
         "{text}"
@@ -248,15 +268,15 @@ fn diff_has_old_and_new_values() {
         ("config.set", "topic:a", "a: retention.ms = 5 (was 7)"),
         ("config.set", "broker:1", "broker 1: ssl.keystore.password (secret)"),
     ];
-    check_one_log(&after, &before, &reverse);
+    assert_diff_within_log(&image_after, &image_before, &reverse);
 }
 
 #[test]
 fn diff_shows_ongoing_reassignment_and_empty_isr() {
-    let mut fixture = TestCluster::new().brokers(2).topic("a", &[&[1], &[1]]);
-    let before = fixture.image.clone();
+    let mut fixture = TestCluster::new().with_brokers(2).with_topic("a", &[&[1], &[1]]);
+    let image_before = fixture.image.clone();
     let change = PartitionChangeRecord { topic_id: topic_id("a"), ..Default::default() };
-    fixture.write([
+    fixture.write_records([
         PartitionChangeRecord {
             partition_id: 0,
             replicas: Some(vec![BrokerId(1), BrokerId(2)]),
@@ -267,7 +287,7 @@ fn diff_shows_ongoing_reassignment_and_empty_isr() {
         PartitionChangeRecord { partition_id: 1, leader: -1, isr: Some(Vec::new()), ..change },
     ]);
     let texts: Vec<_> =
-        diff_states(&before, &fixture.image).into_iter().map(|change| change.text).collect();
+        diff_states(&image_before, &fixture.image).into_iter().map(|change| change.text).collect();
     for text in ["a-0: reassigning, replicas 1,2 (was 1)", "a-1: ISR is empty (was 1)"] {
         assert!(texts.iter().any(|actual| actual == text), "{texts:?}");
     }
@@ -276,12 +296,12 @@ fn diff_shows_ongoing_reassignment_and_empty_isr() {
 /// The data of the old topic is gone, although its name exists again.
 #[test]
 fn recreated_topic_is_deletion_and_creation() {
-    let fixture = TestCluster::new().brokers(1);
-    let image_with = |id: &str, value| {
+    let fixture = TestCluster::new().with_brokers(1);
+    let image_with_topic = |id: &str, value| {
         let mut image = fixture.image.clone();
         let records = [
             TopicRecord { name: "a".to_owned(), topic_id: topic_id(id) }.into(),
-            config(ConfigKind::Topic, "a", "retention.ms", Some(value)),
+            config_record(ConfigKind::Topic, "a", "retention.ms", Some(value)),
         ];
         for (record, offset) in records.iter().zip(image.end_offset()..) {
             image.apply(record, Stamp { offset, time: 0 }).expect("valid");
@@ -290,12 +310,12 @@ fn recreated_topic_is_deletion_and_creation() {
     };
     let expected =
         [("topic.delete", "a", "deleted a"), ("topic.create", "a", "created a, retention.ms = 5")];
-    check_between(&image_with("one", "5"), &image_with("other", "5"), &expected);
+    assert_diff(&image_with_topic("one", "5"), &image_with_topic("other", "5"), &expected);
 }
 
 #[test]
 fn diff_from_empty_image_lists_everything() {
-    let actual = diff_states(&Image::default(), &TestCluster::new().brokers(2).image);
+    let actual = diff_states(&Image::default(), &TestCluster::new().with_brokers(2).image);
     let actions: Vec<_> = actual.iter().map(|change| change.action).collect();
     assert_eq!(
         actions.iter().filter(|action| **action == "broker.register").count(),

@@ -26,7 +26,7 @@ use crate::time_and_random::{Clock, Ticks};
 /// Serves the metadata log to observers. Clones are cheap and share the observers.
 #[derive(Clone)]
 pub struct FetchServer {
-    published: watch::Receiver<Arc<PublishedState>>,
+    published_state: watch::Receiver<Arc<PublishedState>>,
     observers: Arc<Observers>,
     clock: Arc<dyn Clock>,
     cluster_id: Arc<str>,
@@ -36,13 +36,13 @@ pub struct FetchServer {
 impl FetchServer {
     /// Serves the published state. `fetch_timeout_ms` is `controller.quorum.fetch.timeout.ms`.
     pub fn new(
-        published: watch::Receiver<Arc<PublishedState>>,
+        published_state: watch::Receiver<Arc<PublishedState>>,
         clock: Arc<dyn Clock>,
         cluster_id: &str,
         fetch_timeout_ms: i64,
     ) -> Self {
         let observers = Arc::default();
-        Self { published, observers, clock, cluster_id: cluster_id.into(), fetch_timeout_ms }
+        Self { published_state, observers, clock, cluster_id: cluster_id.into(), fetch_timeout_ms }
     }
 
     /// The id of the cluster.
@@ -80,9 +80,9 @@ impl FetchServer {
     ) -> Option<(FetchResponse, Option<FetchError>)> {
         use fetch::FetchDecision;
         let started_at = self.clock.ticks();
-        let mut published = self.published.clone();
+        let mut published_state = self.published_state.clone();
         loop {
-            let state = Arc::clone(&published.borrow_and_update());
+            let state = Arc::clone(&published_state.borrow_and_update());
             let (decision, error) = self.decide_and_record(request, &state, version, listener);
             let (timeout_response, wait_ms) = match decision {
                 FetchDecision::Close => return None,
@@ -94,7 +94,7 @@ impl FetchServer {
                     bytes_max,
                     defers_high_watermark,
                 } => {
-                    let batches = read(&state.log, offset, bytes_max).await;
+                    let batches = read_batches(&state.log, offset, bytes_max).await;
                     let batches = batches.inspect_err(log_error).ok()?;
                     let is_last =
                         batches.last().is_some_and(|batch| batch.next_offset() == state.log.end());
@@ -111,7 +111,10 @@ impl FetchServer {
                 | FetchDecision::AwaitSnapshot(response, wait_ms, _)
                 | FetchDecision::Ahead(response, wait_ms, _) => (Some(response), wait_ms),
             };
-            if !self.wait(&mut published, started_at.plus_ms(wait_ms)).await? {
+            if !self
+                .wait_for_state_change(&mut published_state, started_at.plus_ms(wait_ms))
+                .await?
+            {
                 return Some((timeout_response?, error));
             }
         }
@@ -121,19 +124,20 @@ impl FetchServer {
     fn decide_and_record(
         &self,
         request: &FetchRequest,
-        published: &PublishedState,
+        published_state: &PublishedState,
         version: i16,
         listener: &str,
     ) -> (fetch::FetchDecision, Option<FetchError>) {
         use fetch::FetchDecision;
-        let epoch = published.quorum.epoch;
+        let epoch = published_state.quorum.epoch;
         let replica = fetch::replica(request, version);
         let mut ctx = self.fetch_context(version, listener);
         ctx.fetched_before = self.observers.has_fetched(epoch, replica);
         let diverged_brokers = self.observers.diverged_brokers();
         ctx.trust = diverged_brokers.status(replica);
-        ctx.awaited_snapshot_end = published.awaited_snapshots.end_for(replica.0, ctx.now);
-        let (decision, error) = fetch::decide_with_error(request, published, &ctx);
+        ctx.awaited_snapshot_end =
+            published_state.awaited_snapshots.awaited_end_offset(replica.0, ctx.now);
+        let (decision, error) = fetch::decide_with_error(request, published_state, &ctx);
         let partition = request.topics.first().and_then(|topic| topic.partitions.first());
         let Some(partition) = partition.filter(|_| replica.0.0 >= 0) else {
             return (decision, error);
@@ -141,11 +145,11 @@ impl FetchServer {
         match &decision {
             FetchDecision::Records { .. } | FetchDecision::Park(..) => {
                 let times = (ctx.now, self.clock.now());
-                let end = published.log.end();
+                let end = published_state.log.end();
                 self.observers.fetched(epoch, replica, partition.fetch_offset, end, times);
             }
             FetchDecision::AwaitSnapshot(_, _, end) => {
-                published.awaited_snapshots.add(replica.0, *end, ctx.now);
+                published_state.awaited_snapshots.add(replica.0, *end, ctx.now);
             }
             FetchDecision::Ahead(_, _, diverges_at) => {
                 let diverged_broker = DivergedBroker {
@@ -162,7 +166,8 @@ impl FetchServer {
                 }
             }
             FetchDecision::Hold(..)
-                if published.quorum.leader.is_some() && partition.current_leader_epoch > epoch =>
+                if published_state.quorum.leader.is_some()
+                    && partition.current_leader_epoch > epoch =>
             {
                 diverged_brokers.report_later_epoch(partition.current_leader_epoch, ctx.now);
             }
@@ -193,9 +198,9 @@ impl FetchServer {
     ) -> Option<(FetchSnapshotResponse, Option<FetchError>)> {
         use fetch_snapshot::FetchSnapshotDecision;
         let started_at = self.clock.ticks();
-        let mut published = self.published.clone();
+        let mut published_state = self.published_state.clone();
         loop {
-            let state = Arc::clone(&published.borrow_and_update());
+            let state = Arc::clone(&published_state.borrow_and_update());
             let ctx = self.fetch_context(version, listener);
             let (decision, error) = fetch_snapshot::decide_with_error(request, &state, &ctx);
             let (timeout_response, wait_ms) = match decision {
@@ -209,7 +214,10 @@ impl FetchServer {
                 }
                 FetchSnapshotDecision::Hold(response, wait_ms) => (response, wait_ms),
             };
-            if !self.wait(&mut published, started_at.plus_ms(wait_ms)).await? {
+            if !self
+                .wait_for_state_change(&mut published_state, started_at.plus_ms(wait_ms))
+                .await?
+            {
                 return Some((timeout_response?, error));
             }
         }
@@ -229,17 +237,17 @@ impl FetchServer {
     }
 
     /// Waits until the state changes (`true`). `false` if `deadline` has passed, `None` if the node stops.
-    async fn wait(
+    async fn wait_for_state_change(
         &self,
-        published: &mut watch::Receiver<Arc<PublishedState>>,
+        published_state: &mut watch::Receiver<Arc<PublishedState>>,
         deadline: Ticks,
     ) -> Option<bool> {
         let remaining_ms = deadline.ms_since(self.clock.ticks());
         if remaining_ms <= 0 {
             return Some(false);
         }
-        let remaining = Duration::from_millis(remaining_ms.unsigned_abs());
-        match tokio::time::timeout(remaining, published.changed()).await {
+        let remaining_time = Duration::from_millis(remaining_ms.unsigned_abs());
+        match tokio::time::timeout(remaining_time, published_state.changed()).await {
             Ok(Err(_stopped)) => None,
             Ok(Ok(())) | Err(_) => Some(true),
         }
@@ -247,7 +255,11 @@ impl FetchServer {
 }
 
 /// Reads whole batches, on a blocking thread only if they are not in memory.
-async fn read(log: &MetadataLog, offset: Offset, bytes_max: usize) -> anyhow::Result<Vec<Batch>> {
+async fn read_batches(
+    log: &MetadataLog,
+    offset: Offset,
+    bytes_max: usize,
+) -> anyhow::Result<Vec<Batch>> {
     let batches = if log.is_in_memory(offset) {
         log.slice(offset, bytes_max)
     } else {
@@ -263,8 +275,8 @@ async fn read_chunk(
     bytes_max: usize,
 ) -> anyhow::Result<Bytes> {
     let path = snapshot.path().display().to_string();
-    let read = tokio::task::spawn_blocking(move || snapshot.read_at(position, bytes_max));
-    read.await?.with_context(|| format!("reading {path} at {position}"))
+    let read_task = tokio::task::spawn_blocking(move || snapshot.read_at(position, bytes_max));
+    read_task.await?.with_context(|| format!("reading {path} at {position}"))
 }
 
 fn log_error(error: &anyhow::Error) {

@@ -43,7 +43,7 @@ pub struct DivergedBrokers {
 #[derive(Debug, Default)]
 struct DivergenceState {
     diverged_brokers: BTreeMap<Replica, DivergedBroker>,
-    admitted: BTreeSet<Replica>,
+    admitted_replicas: BTreeSet<Replica>,
     claim: Option<LaterEpochClaim>,
 }
 
@@ -51,15 +51,15 @@ struct DivergenceState {
 #[derive(Clone, Copy, Debug)]
 struct LaterEpochClaim {
     epoch: Epoch,
-    first_reported: Ticks,
-    last_reported: Ticks,
+    first_report_time: Ticks,
+    last_report_time: Ticks,
 }
 
 impl DivergedBrokers {
     /// Whether this replica is diverged, or was admitted.
     pub fn status(&self, replica: Replica) -> DivergenceStatus {
         let state = lock(&self.state);
-        if state.admitted.contains(&replica) {
+        if state.admitted_replicas.contains(&replica) {
             DivergenceStatus::Admitted
         } else if state.diverged_brokers.contains_key(&replica) {
             DivergenceStatus::Blocked
@@ -73,19 +73,21 @@ impl DivergedBrokers {
         let mut state = lock(&self.state);
         let replica = (diverged_broker.broker, diverged_broker.directory_id);
         let is_full = state.diverged_brokers.len() >= TRACKED_MAX;
-        let Some(before) = state.diverged_brokers.get_mut(&replica) else {
+        let Some(existing_entry) = state.diverged_brokers.get_mut(&replica) else {
             if !is_full {
                 state.diverged_brokers.insert(replica, diverged_broker);
             }
             return !is_full;
         };
         // Only the log after the divergence can have grown meanwhile, so the lowest offset stays right.
-        let updated = DivergedBroker {
-            divergence_offset: diverged_broker.divergence_offset.min(before.divergence_offset),
+        let updated_entry = DivergedBroker {
+            divergence_offset: diverged_broker
+                .divergence_offset
+                .min(existing_entry.divergence_offset),
             ..diverged_broker
         };
-        let has_changed = *before != updated;
-        *before = updated;
+        let has_changed = *existing_entry != updated_entry;
+        *existing_entry = updated_entry;
         has_changed
     }
 
@@ -93,15 +95,15 @@ impl DivergedBrokers {
     pub fn remove(&self, replica: Replica) {
         let mut state = lock(&self.state);
         state.diverged_brokers.remove(&replica);
-        state.admitted.remove(&replica);
+        state.admitted_replicas.remove(&replica);
     }
 
     /// Admits this replica, because an operator has accepted that some of its replicas become stray.
     pub fn allow_registration(&self, replica: Replica) {
         let mut state = lock(&self.state);
         state.diverged_brokers.retain(|(broker, _), _| *broker != replica.0);
-        if state.admitted.len() < TRACKED_MAX {
-            state.admitted.insert(replica);
+        if state.admitted_replicas.len() < TRACKED_MAX {
+            state.admitted_replicas.insert(replica);
         }
     }
 
@@ -113,12 +115,12 @@ impl DivergedBrokers {
     /// Records that a broker sends requests with this epoch, although the leader's is earlier.
     pub fn report_later_epoch(&self, epoch: Epoch, now: Ticks) {
         let mut state = lock(&self.state);
-        let before = state.claim.filter(|claim| {
-            claim.epoch == epoch && now.ms_since(claim.last_reported) <= CLAIM_SILENT_MS_MAX
+        let previous_claim = state.claim.filter(|claim| {
+            claim.epoch == epoch && now.ms_since(claim.last_report_time) <= CLAIM_SILENT_MS_MAX
         });
-        let first_reported = before.map_or(now, |claim| claim.first_reported);
-        state.claim = Some(LaterEpochClaim { epoch, first_reported, last_reported: now });
-        if now.ms_since(first_reported) >= CLAIMED_MS_MIN {
+        let first_report_time = previous_claim.map_or(now, |claim| claim.first_report_time);
+        state.claim = Some(LaterEpochClaim { epoch, first_report_time, last_report_time: now });
+        if now.ms_since(first_report_time) >= CLAIMED_MS_MIN {
             state.claim = None;
             drop(state);
             self.epoch_to_exceed.send_replace(epoch);

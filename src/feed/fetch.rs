@@ -151,16 +151,16 @@ pub fn replica(request: &FetchRequest, version: i16) -> (BrokerId, Uuid) {
 /// Decides a request on this state.
 pub fn decide(
     request: &FetchRequest,
-    published: &PublishedState,
+    published_state: &PublishedState,
     ctx: &FetchContext<'_>,
 ) -> FetchDecision {
-    decide_with_error(request, published, ctx).0
+    decide_with_error(request, published_state, ctx).0
 }
 
 /// The decision, and the error if its response refuses the sender.
 pub(super) fn decide_with_error(
     request: &FetchRequest,
-    published: &PublishedState,
+    published_state: &PublishedState,
     ctx: &FetchContext<'_>,
 ) -> (FetchDecision, Option<FetchError>) {
     let refuse = |error| (FetchDecision::Answer(top_level_error(error)), Some(error));
@@ -174,20 +174,25 @@ pub(super) fn decide_with_error(
     let Some(partition) = metadata_partition(request) else {
         return refuse(FetchError::InvalidRequest);
     };
-    let responses = FetchResponses { published, ctx };
+    let responses = FetchResponses { published_state, ctx };
     if request.max_wait_ms < 0
         || partition.fetch_offset < 0
         || partition.last_fetched_epoch < 0
         || partition.last_fetched_epoch > partition.current_leader_epoch
     {
         let error = FetchError::InvalidRequest;
-        return (FetchDecision::Answer(responses.error(error.response_error())), Some(error));
+        return (
+            FetchDecision::Answer(responses.error_response(error.response_error())),
+            Some(error),
+        );
     }
     let wait_ms = i64::from(request.max_wait_ms).min(WAIT_MS_MAX);
     // A broker ends its process if a response names a leader with its own id, so no response may do so. It
     // retries at once and logs a line each time.
     let requester = replica(request, ctx.version).0;
-    if requester.0 == published.quorum.node_id || published.quorum.leader == Some(requester) {
+    if requester.0 == published_state.quorum.node_id
+        || published_state.quorum.leader == Some(requester)
+    {
         let error = FetchError::ControllerId;
         return (FetchDecision::Hold(top_level_error(error), wait_ms.min(HOLD_MS)), Some(error));
     }
@@ -201,74 +206,78 @@ fn decide_by_position(
     responses: FetchResponses<'_>,
     wait_ms: i64,
 ) -> FetchDecision {
-    let FetchResponses { published, ctx } = responses;
+    let FetchResponses { published_state, ctx } = responses;
     let requester = replica(request, ctx.version).0;
     let epoch = partition.current_leader_epoch;
-    match check_leader(published, epoch, ctx.now, ctx.fetch_timeout_ms) {
+    match check_leader(published_state, epoch, ctx.now, ctx.fetch_timeout_ms) {
         LeaderCheck::Leads => {}
         LeaderCheck::OutOfContact => return FetchDecision::Close,
         LeaderCheck::BeforeBarrier => {
-            return FetchDecision::Hold(responses.empty(), wait_ms.min(HOLD_MS));
+            return FetchDecision::Hold(responses.empty_response(), wait_ms.min(HOLD_MS));
         }
         LeaderCheck::Refuses { error: ResponseError::NotLeaderOrFollower, hold_ms }
-            if observes_successor(published, requester) =>
+            if observes_successor(published_state, requester) =>
         {
-            return FetchDecision::Hold(responses.empty(), wait_ms.min(hold_ms));
+            return FetchDecision::Hold(responses.empty_response(), wait_ms.min(hold_ms));
         }
         LeaderCheck::Refuses { error, hold_ms: 0 } => {
-            return FetchDecision::Answer(responses.error(error));
+            return FetchDecision::Answer(responses.error_response(error));
         }
         LeaderCheck::Refuses { error, hold_ms } => {
-            return FetchDecision::Hold(responses.error(error), wait_ms.min(hold_ms));
+            return FetchDecision::Hold(responses.error_response(error), wait_ms.min(hold_ms));
         }
     }
-    if requester.0 >= 0 && is_ahead_of_quorum(partition, published, ctx) {
+    if requester.0 >= 0 && is_ahead_of_quorum(partition, published_state, ctx) {
         return FetchDecision::Ahead(
-            responses.empty(),
+            responses.empty_response(),
             wait_ms.min(HOLD_MS),
-            end_of_common_log(partition, published),
+            end_of_common_log(partition, published_state),
         );
     }
     let offset = partition.fetch_offset;
-    let is_broker = stale_state_guard::is_broker(&published.image, requester);
-    match position(published, offset, partition.last_fetched_epoch) {
+    let is_broker = stale_state_guard::is_broker(&published_state.image, requester);
+    match compare_log_position(published_state, offset, partition.last_fetched_epoch) {
         Position::Snapshot(_) if is_broker => {
             current_snapshot(requester, ctx.awaited_snapshot_end, responses, wait_ms)
         }
-        Position::Snapshot(_) if requester.0 < 0 && continues_in_history(partition, published) => {
+        Position::Snapshot(_)
+            if requester.0 < 0 && continues_in_history(partition, published_state) =>
+        {
             decide_valid_fetch(request, partition, responses, wait_ms)
         }
-        Position::Snapshot(newest) if requester == HISTORY_READER && offset == 0 => {
-            match published.log.history() {
+        Position::Snapshot(newest_snapshot) if requester == HISTORY_READER && offset == 0 => {
+            match published_state.log.history() {
                 Some(history) if history.first_offset() == 0 => {
                     decide_valid_fetch(request, partition, responses, wait_ms)
                 }
                 history => {
-                    let oldest = history.and_then(|snapshots| {
+                    let oldest_snapshot = history.and_then(|snapshots| {
                         snapshots.snapshots().first().map(|snapshots| snapshots.id())
                     });
-                    FetchDecision::Answer(responses.snapshot(oldest.unwrap_or(newest)))
+                    FetchDecision::Answer(
+                        responses.snapshot_response(oldest_snapshot.unwrap_or(newest_snapshot)),
+                    )
                 }
             }
         }
-        Position::Snapshot(id) => FetchDecision::Answer(responses.snapshot(id)),
+        Position::Snapshot(id) => FetchDecision::Answer(responses.snapshot_response(id)),
         Position::Diverging(end) if may_truncate(partition, end, ctx) => {
-            FetchDecision::Answer(responses.diverging(end))
+            FetchDecision::Answer(responses.diverging_response(end))
         }
         Position::Diverging(end) => {
-            FetchDecision::Ahead(responses.empty(), wait_ms.min(HOLD_MS), end)
+            FetchDecision::Ahead(responses.empty_response(), wait_ms.min(HOLD_MS), end)
         }
         Position::Valid
-            if partition.fetch_offset >= published.log.end()
-                && published.is_transferred_to(replica(request, ctx.version)) =>
+            if partition.fetch_offset >= published_state.log.end()
+                && published_state.is_transferred_to(replica(request, ctx.version)) =>
         {
             FetchDecision::AwaitNewLeader(wait_ms)
         }
         Position::Valid
             if is_broker
-                && offset < published.log.end()
+                && offset < published_state.log.end()
                 && stale_state_guard::has_missed_restoration(
-                    &published.image,
+                    &published_state.image,
                     requester,
                     offset,
                 ) =>
@@ -283,8 +292,8 @@ fn decide_by_position(
 
 /// Whether the history before the log start offset continues this log. Only consumers get it: `yakt restore` needs the
 /// records since a backup to find the brokers that were offline at a deletion.
-fn continues_in_history(partition: &FetchPartition, published: &PublishedState) -> bool {
-    let log = &published.log;
+fn continues_in_history(partition: &FetchPartition, published_state: &PublishedState) -> bool {
+    let log = &published_state.log;
     let offset = partition.fetch_offset;
     offset > 0
         && log.history().is_some_and(|history| history.first_offset() <= offset)
@@ -298,15 +307,15 @@ fn current_snapshot(
     responses: FetchResponses<'_>,
     wait_ms: i64,
 ) -> FetchDecision {
-    let PublishedState { image, log, .. } = responses.published;
+    let PublishedState { image, log, .. } = responses.published_state;
     let end = awaited_end.unwrap_or_else(|| log.end());
     let is_current = |id: &SnapshotId| {
         id.end_offset >= end
             || !stale_state_guard::have_replicas_changed(image, broker, id.end_offset)
     };
-    match responses.published.latest_snapshot().filter(is_current) {
-        Some(id) => FetchDecision::Answer(responses.snapshot(id)),
-        None => FetchDecision::AwaitSnapshot(responses.empty(), wait_ms.min(HOLD_MS), end),
+    match responses.published_state.latest_snapshot().filter(is_current) {
+        Some(id) => FetchDecision::Answer(responses.snapshot_response(id)),
+        None => FetchDecision::AwaitSnapshot(responses.empty_response(), wait_ms.min(HOLD_MS), end),
     }
 }
 
@@ -318,12 +327,12 @@ fn decide_valid_fetch(
     responses: FetchResponses<'_>,
     wait_ms: i64,
 ) -> FetchDecision {
-    let end = responses.published.log.end();
-    let response = responses.records();
+    let end = responses.published_state.log.end();
+    let response = responses.records_response();
     if partition.fetch_offset < end {
         let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(FETCH_BYTES_MAX);
         let defers_high_watermark = stale_state_guard::may_be_starting(
-            &responses.published.image,
+            &responses.published_state.image,
             replica(request, responses.ctx.version).0,
             sent_high_watermark(partition, responses.ctx),
         );
@@ -340,11 +349,11 @@ fn decide_valid_fetch(
 /// snapshot does not contain.
 fn is_ahead_of_quorum(
     partition: &FetchPartition,
-    published: &PublishedState,
+    published_state: &PublishedState,
     ctx: &FetchContext<'_>,
 ) -> bool {
     let offset = partition.fetch_offset;
-    let matches_log = published.log.holds(offset, partition.last_fetched_epoch);
+    let matches_log = published_state.log.holds(offset, partition.last_fetched_epoch);
     match ctx.trust {
         DivergenceStatus::NotDiverged => offset > 0 && !matches_log,
         // The metadata log was deleted in the same directory, but the data of the topics is still there.
@@ -359,8 +368,10 @@ fn is_ahead_of_quorum(
 }
 
 /// The highest offset at which the replica's log can diverge from this one.
-fn end_of_common_log(partition: &FetchPartition, published: &PublishedState) -> EpochEnd {
-    published.log.end_of_epoch(partition.last_fetched_epoch, published.earliest_snapshot())
+fn end_of_common_log(partition: &FetchPartition, published_state: &PublishedState) -> EpochEnd {
+    published_state
+        .log
+        .end_of_epoch(partition.last_fetched_epoch, published_state.earliest_snapshot())
 }
 
 /// The replica's high watermark; -1 if it does not know one yet. `None`: its version does not send it.
@@ -380,26 +391,30 @@ enum Position {
 
 /// Kafka's comparison of logs (`ReplicatedLog.validateOffsetAndEpoch`, 4.3.1). An empty replica gets a
 /// snapshot if there is one, because that is always less work than the log.
-fn position(published: &PublishedState, offset: Offset, last_epoch: Epoch) -> Position {
-    let snapshots = published.earliest_snapshot().zip(published.latest_snapshot());
+fn compare_log_position(
+    published_state: &PublishedState,
+    offset: Offset,
+    last_epoch: Epoch,
+) -> Position {
+    let snapshots = published_state.earliest_snapshot().zip(published_state.latest_snapshot());
     if offset == 0
-        && let Some((_, latest)) = snapshots
-        && latest != SnapshotId::default()
+        && let Some((_, latest_snapshot)) = snapshots
+        && latest_snapshot != SnapshotId::default()
     {
-        return Position::Snapshot(latest);
+        return Position::Snapshot(latest_snapshot);
     }
-    let start = published.log_start();
+    let start = published_state.log_start();
     if start == 0 && offset == 0 {
         return Position::Valid;
     }
-    if let Some((earliest, latest)) = snapshots
+    if let Some((earliest_snapshot, latest_snapshot)) = snapshots
         && (offset < start
-            || (offset == start && last_epoch != earliest.epoch)
-            || last_epoch < earliest.epoch)
+            || (offset == start && last_epoch != earliest_snapshot.epoch)
+            || last_epoch < earliest_snapshot.epoch)
     {
-        return Position::Snapshot(latest);
+        return Position::Snapshot(latest_snapshot);
     }
-    let end = published.log.end_of_epoch(last_epoch, snapshots.map(|(earliest, _)| earliest));
+    let end = published_state.log.end_of_epoch(last_epoch, snapshots.map(|(earliest, _)| earliest));
     if end.epoch != last_epoch || end.offset < offset {
         return Position::Diverging(end);
     }
@@ -432,7 +447,7 @@ fn top_level_error(error: FetchError) -> FetchResponse {
 
 /// Adds the records to the response of a valid fetch.
 pub fn with_records(mut response: FetchResponse, records: Bytes) -> FetchResponse {
-    if let Some(partition) = partition_of(&mut response) {
+    if let Some(partition) = response_partition_mut(&mut response) {
         partition.records = Some(records);
     }
     response
@@ -440,13 +455,13 @@ pub fn with_records(mut response: FetchResponse, records: Bytes) -> FetchRespons
 
 /// Removes the high watermark from a response. The replica stores the records, and acts on none of them yet.
 pub fn without_high_watermark(mut response: FetchResponse) -> FetchResponse {
-    if let Some(partition) = partition_of(&mut response) {
+    if let Some(partition) = response_partition_mut(&mut response) {
         partition.high_watermark = -1;
     }
     response
 }
 
-fn partition_of(response: &mut FetchResponse) -> Option<&mut PartitionData> {
+fn response_partition_mut(response: &mut FetchResponse) -> Option<&mut PartitionData> {
     response.responses.first_mut()?.partitions.first_mut()
 }
 

@@ -48,16 +48,16 @@ pub enum FetchSnapshotDecision {
 /// Decides a request on this state.
 pub fn decide(
     request: &FetchSnapshotRequest,
-    published: &PublishedState,
+    published_state: &PublishedState,
     ctx: &FetchContext<'_>,
 ) -> FetchSnapshotDecision {
-    decide_with_error(request, published, ctx).0
+    decide_with_error(request, published_state, ctx).0
 }
 
 /// The decision, and the error if its response refuses the sender.
 pub(super) fn decide_with_error(
     request: &FetchSnapshotRequest,
-    published: &PublishedState,
+    published_state: &PublishedState,
     ctx: &FetchContext<'_>,
 ) -> (FetchSnapshotDecision, Option<FetchError>) {
     let refuse = |error| (FetchSnapshotDecision::Answer(top_level_error(error)), Some(error));
@@ -68,10 +68,16 @@ pub(super) fn decide_with_error(
     {
         return refuse(FetchError::OtherCluster);
     }
-    let Some((topic, requested)) = single_partition(request) else {
+    let Some((topic, requested_partition)) = single_partition(request) else {
         return refuse(FetchError::InvalidRequest);
     };
-    (decide_chunk(request, FetchSnapshotResponses { published, ctx, topic, requested }), None)
+    (
+        decide_chunk(
+            request,
+            FetchSnapshotResponses { published_state, ctx, topic, requested_partition },
+        ),
+        None,
+    )
 }
 
 /// Decides a well-formed request.
@@ -79,43 +85,53 @@ fn decide_chunk(
     request: &FetchSnapshotRequest,
     responses: FetchSnapshotResponses<'_>,
 ) -> FetchSnapshotDecision {
-    let FetchSnapshotResponses { published, ctx, topic, requested } = responses;
-    if topic.as_str() != METADATA_TOPIC || requested.partition != 0 {
+    let FetchSnapshotResponses { published_state, ctx, topic, requested_partition } = responses;
+    if topic.as_str() != METADATA_TOPIC || requested_partition.partition != 0 {
         return FetchSnapshotDecision::Answer(
-            responses.error(ResponseError::UnknownTopicOrPartition),
+            responses.error_response(ResponseError::UnknownTopicOrPartition),
         );
     }
-    match check_leader(published, requested.current_leader_epoch, ctx.now, ctx.fetch_timeout_ms) {
+    match check_leader(
+        published_state,
+        requested_partition.current_leader_epoch,
+        ctx.now,
+        ctx.fetch_timeout_ms,
+    ) {
         LeaderCheck::Leads => {}
         LeaderCheck::OutOfContact => return FetchSnapshotDecision::Close,
         LeaderCheck::BeforeBarrier => return FetchSnapshotDecision::Hold(None, HOLD_MS),
         LeaderCheck::Refuses { error, hold_ms: 0 } => {
-            return FetchSnapshotDecision::Answer(responses.error(error));
+            return FetchSnapshotDecision::Answer(responses.error_response(error));
         }
         LeaderCheck::Refuses { error, hold_ms } => {
-            return FetchSnapshotDecision::Hold(Some(responses.error(error)), hold_ms);
+            return FetchSnapshotDecision::Hold(Some(responses.error_response(error)), hold_ms);
         }
     }
     let id = SnapshotId {
-        epoch: requested.snapshot_id.epoch,
-        end_offset: requested.snapshot_id.end_offset,
+        epoch: requested_partition.snapshot_id.epoch,
+        end_offset: requested_partition.snapshot_id.end_offset,
     };
     let is_requested = |snapshot: &Arc<Snapshot>| snapshot.id() == id;
     // Only consumers get the older snapshots of the history.
-    let history = published.log.history().filter(|_| request.replica_id.0 < 0);
-    let snapshot = published.snapshots.iter().find(|snapshot| is_requested(snapshot)).cloned();
+    let history = published_state.log.history().filter(|_| request.replica_id.0 < 0);
+    let snapshot =
+        published_state.snapshots.iter().find(|snapshot| is_requested(snapshot)).cloned();
     let snapshot = snapshot.or_else(|| history?.snapshots().into_iter().find(is_requested));
     let Some(snapshot) = snapshot.filter(|_| id != SnapshotId::default()) else {
-        return FetchSnapshotDecision::Answer(responses.error(ResponseError::SnapshotNotFound));
+        return FetchSnapshotDecision::Answer(
+            responses.error_response(ResponseError::SnapshotNotFound),
+        );
     };
-    match u64::try_from(requested.position) {
+    match u64::try_from(requested_partition.position) {
         Ok(position) if position < snapshot.bytes() => FetchSnapshotDecision::Piece {
-            response: responses.chunk(&snapshot),
+            response: responses.chunk_response(&snapshot),
             snapshot,
             position,
             bytes_max: usize::try_from(request.max_bytes).unwrap_or(0),
         },
-        _ => FetchSnapshotDecision::Answer(responses.error(ResponseError::PositionOutOfRange)),
+        _ => FetchSnapshotDecision::Answer(
+            responses.error_response(ResponseError::PositionOutOfRange),
+        ),
     }
 }
 
@@ -145,32 +161,32 @@ fn top_level_error(error: FetchError) -> FetchSnapshotResponse {
 /// Creates responses that contain a partition. All of them name the leader and repeat the requested position.
 #[derive(Clone, Copy)]
 struct FetchSnapshotResponses<'a> {
-    published: &'a PublishedState,
+    published_state: &'a PublishedState,
     ctx: &'a FetchContext<'a>,
     topic: &'a TopicName,
-    requested: &'a Wanted,
+    requested_partition: &'a Wanted,
 }
 
 impl FetchSnapshotResponses<'_> {
-    fn error(self, error: ResponseError) -> FetchSnapshotResponse {
-        self.response(|partition| partition.error_code = error.code())
+    fn error_response(self, error: ResponseError) -> FetchSnapshotResponse {
+        self.build_response(|partition| partition.error_code = error.code())
     }
-    fn chunk(self, snapshot: &Snapshot) -> FetchSnapshotResponse {
-        self.response(|partition| {
+    fn chunk_response(self, snapshot: &Snapshot) -> FetchSnapshotResponse {
+        self.build_response(|partition| {
             partition.size = i64::try_from(snapshot.bytes()).unwrap_or(i64::MAX);
-            partition.position = self.requested.position;
+            partition.position = self.requested_partition.position;
         })
     }
 
-    fn response(self, fill: impl FnOnce(&mut PartitionSnapshot)) -> FetchSnapshotResponse {
-        let leader = advertised_leader(self.published, self.ctx.listener);
+    fn build_response(self, fill: impl FnOnce(&mut PartitionSnapshot)) -> FetchSnapshotResponse {
+        let leader = advertised_leader(self.published_state, self.ctx.listener);
         let id = SnapshotIdOnWire::default()
-            .with_end_offset(self.requested.snapshot_id.end_offset)
-            .with_epoch(self.requested.snapshot_id.epoch);
+            .with_end_offset(self.requested_partition.snapshot_id.end_offset)
+            .with_epoch(self.requested_partition.snapshot_id.epoch);
         let current_leader =
             LeaderIdAndEpoch::default().with_leader_id(leader.id).with_leader_epoch(leader.epoch);
         let mut partition = PartitionSnapshot::default()
-            .with_index(self.requested.partition)
+            .with_index(self.requested_partition.partition)
             .with_snapshot_id(id)
             .with_current_leader(current_leader);
         fill(&mut partition);

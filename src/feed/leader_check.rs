@@ -41,15 +41,15 @@ pub(super) enum LeaderCheck {
 /// Kafka's check of the leader (`KafkaRaftClient.validateLeaderOnlyRequest`, 4.3.1), preceded by the checks
 /// that an openraft leader needs.
 pub(super) fn check_leader(
-    published: &PublishedState,
+    published_state: &PublishedState,
     epoch: Epoch,
     now: Ticks,
     fetch_timeout_ms: i64,
 ) -> LeaderCheck {
-    let quorum = &published.quorum;
+    let quorum = &published_state.quorum;
     let reject = |error, hold_ms| LeaderCheck::Refuses { error, hold_ms };
-    let visible_epoch = reported_epoch(published);
-    if published.is_transferred() && published.successor.is_none() {
+    let visible_epoch = reported_epoch(published_state);
+    if published_state.is_transferred() && published_state.successor.is_none() {
         // The log of this quorum has ended, so every node can answer for its last leader.
         return match epoch.cmp(&visible_epoch) {
             Ordering::Less => reject(ResponseError::FencedLeaderEpoch, 0),
@@ -66,7 +66,7 @@ pub(super) fn check_leader(
     if is_leader && !quorum.active && visible_epoch == quorum.epoch {
         return LeaderCheck::BeforeBarrier;
     }
-    let has_quorum = || published.leads_with_quorum(now, fetch_timeout_ms);
+    let has_quorum = || published_state.leads_with_quorum(now, fetch_timeout_ms);
     if is_leader && quorum.active && !has_quorum() || quorum.leader.is_none() && !quorum.votes() {
         return LeaderCheck::OutOfContact;
     }
@@ -90,18 +90,18 @@ pub(super) fn check_leader(
 /// a fetch succeeds or the epoch changes (KAFKA-19354). These may all be nodes of this quorum, so after one pause a
 /// broker would get no more metadata. The empty response restarts the timeout, and the broker returns to the leader.
 /// Voters keep the error: their timeout has to expire if the leader fails.
-pub(super) fn observes_successor(published: &PublishedState, replica: BrokerId) -> bool {
-    let successor = published.successor.as_ref().filter(|_| replica.0 >= 0);
+pub(super) fn observes_successor(published_state: &PublishedState, replica: BrokerId) -> bool {
+    let successor = published_state.successor.as_ref().filter(|_| replica.0 >= 0);
     successor.is_some_and(|successor| successor.voters.iter().all(|voter| voter.id != replica))
 }
 
 /// The newest epoch that responses may contain. A leader is named only after its first record, because the
 /// log before it may contain the migration to Kafka's controllers, and then the epoch belongs to one of
 /// those.
-fn reported_epoch(published: &PublishedState) -> Epoch {
-    match published.successor {
-        Some(_) => published.quorum.epoch,
-        None => published.quorum.epoch.min(published.log.last_epoch()),
+fn reported_epoch(published_state: &PublishedState) -> Epoch {
+    match published_state.successor {
+        Some(_) => published_state.quorum.epoch,
+        None => published_state.quorum.epoch.min(published_state.log.last_epoch()),
     }
 }
 
@@ -120,14 +120,15 @@ pub(super) struct AdvertisedLeader<'a> {
 /// without a known endpoint is not named, because a broker that gets an id without an address ends its
 /// process.
 pub(super) fn advertised_leader<'a>(
-    published: &'a PublishedState,
+    published_state: &'a PublishedState,
     listener: &str,
 ) -> AdvertisedLeader<'a> {
-    let epoch = reported_epoch(published);
-    let leader = published.quorum.leader_voter().filter(|_| epoch == published.quorum.epoch);
+    let epoch = reported_epoch(published_state);
+    let leader =
+        published_state.quorum.leader_voter().filter(|_| epoch == published_state.quorum.epoch);
     let endpoint = leader.and_then(|voter| {
-        let matching = voter.endpoints.iter().find(|endpoint| endpoint.name == listener);
-        matching.or_else(|| voter.endpoints.first()).map(|endpoint| (voter.id, endpoint))
+        let matching_endpoint = voter.endpoints.iter().find(|endpoint| endpoint.name == listener);
+        matching_endpoint.or_else(|| voter.endpoints.first()).map(|endpoint| (voter.id, endpoint))
     });
     match endpoint {
         Some((id, endpoint)) => AdvertisedLeader { id, epoch, endpoint: Some(endpoint) },

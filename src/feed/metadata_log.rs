@@ -32,9 +32,9 @@ pub trait LogHistory: fmt::Debug + Send + Sync {
     fn offset_for_time(&self, time: Millis) -> anyhow::Result<Option<Offset>>;
     /// The first stored offset; the end of the log if nothing is stored.
     fn first_offset(&self) -> Offset;
-    /// The newest stored state whose end offset is above `after` and at most `last`. The log contains the
+    /// The newest stored state whose end offset is above `after_offset` and at most `last_offset`. The log contains the
     /// entries after it. Blocks.
-    fn state(&self, after: Offset, last: Offset) -> anyhow::Result<Option<Image>>;
+    fn state(&self, after_offset: Offset, last_offset: Offset) -> anyhow::Result<Option<Image>>;
     /// The end offset of the oldest state that can be rebuilt.
     fn oldest_state(&self) -> Offset;
     /// The stored snapshots after which the log has no gap, oldest first. Does not block.
@@ -100,7 +100,7 @@ impl MetadataLog {
 
     /// The epoch of the newest record; 0 if there is none.
     pub fn last_epoch(&self) -> Epoch {
-        self.epochs.last().map_or(0, |newest| newest.epoch)
+        self.epochs.last().map_or(0, |newest_epoch| newest_epoch.epoch)
     }
 
     /// The stored log, which also has the entries before the log start offset.
@@ -112,21 +112,21 @@ impl MetadataLog {
     pub fn push(&mut self, batch: Batch) {
         debug_assert_eq!(batch.base_offset(), self.end, "a batch that leaves a gap in the log");
         self.end = batch.next_offset();
-        if self.epochs.last().is_none_or(|last| last.epoch < batch.epoch()) {
+        if self.epochs.last().is_none_or(|last_start| last_start.epoch < batch.epoch()) {
             self.epochs.push_back(EpochStart { epoch: batch.epoch(), offset: batch.base_offset() });
         }
         self.bytes += batch.len() + BATCH_OVERHEAD_BYTES;
         self.batches.push_back(batch);
         while self.bytes > TAIL_BYTES_MAX && self.batches.len() > 1 {
-            let oldest = self.batches.pop_front().map_or(0, |batch| batch.len());
-            self.bytes -= oldest + BATCH_OVERHEAD_BYTES;
+            let oldest_batch_bytes = self.batches.pop_front().map_or(0, |batch| batch.len());
+            self.bytes -= oldest_batch_bytes + BATCH_OVERHEAD_BYTES;
         }
     }
 
     /// Whether [`MetadataLog::slice`] from this offset reads no disk.
     pub fn is_in_memory(&self, offset: Offset) -> bool {
-        let first = self.batches.front().map_or(self.end, Batch::base_offset);
-        (first..=self.end).contains(&offset)
+        let first_offset = self.batches.front().map_or(self.end, Batch::base_offset);
+        (first_offset..=self.end).contains(&offset)
     }
 
     /// Whole batches from the one that contains `offset` on: at least one, and otherwise up to `bytes_max`;
@@ -145,11 +145,11 @@ impl MetadataLog {
             return Ok(batches);
         }
         let position = self.batches.binary_search_by_key(&offset, Batch::base_offset);
-        let first = position.unwrap_or_else(|index| index.saturating_sub(1));
+        let first_index = position.unwrap_or_else(|index| index.saturating_sub(1));
         let mut batches = Vec::new();
         let mut bytes = 0;
         // `skip` would visit every element before the first one, and most requests are for the newest batch.
-        for batch in self.batches.focus().narrow(first..) {
+        for batch in self.batches.focus().narrow(first_index..) {
             bytes += batch.len();
             if bytes > bytes_max && !batches.is_empty() {
                 break;
@@ -164,11 +164,12 @@ impl MetadataLog {
     pub fn holds(&self, offset: Offset, epoch: Epoch) -> bool {
         let position = self.epochs.binary_search_by_key(&offset, |start| start.offset);
         let started_epochs = position.unwrap_or_else(|index| index);
-        let record_epoch = started_epochs.checked_sub(1).and_then(|last| self.epochs.get(last));
+        let record_epoch =
+            started_epochs.checked_sub(1).and_then(|last_index| self.epochs.get(last_index));
         offset <= self.end
             && match (record_epoch, self.epochs.front()) {
                 (Some(record_epoch), _) => record_epoch.epoch == epoch,
-                (None, Some(first)) => epoch <= first.epoch,
+                (None, Some(first_start)) => epoch <= first_start.epoch,
                 (None, None) => true,
             }
     }
@@ -178,12 +179,13 @@ impl MetadataLog {
     /// has diverged.
     pub fn end_of_epoch(&self, epoch: Epoch, earliest_snapshot: Option<SnapshotId>) -> EpochEnd {
         let snapshot_epoch = earliest_snapshot.map_or(0, |id| id.epoch);
-        let newest = self.epochs.last().map_or(snapshot_epoch, |newest| newest.epoch);
-        if epoch >= newest {
-            return EpochEnd { epoch: newest, offset: self.end };
+        let newest_epoch =
+            self.epochs.last().map_or(snapshot_epoch, |newest_epoch| newest_epoch.epoch);
+        if epoch >= newest_epoch {
+            return EpochEnd { epoch: newest_epoch, offset: self.end };
         }
-        let higher = self.epochs.iter().find(|start| start.epoch > epoch);
-        let offset = higher.map_or(self.end, |start| start.offset);
+        let higher_epoch_start = self.epochs.iter().find(|start| start.epoch > epoch);
+        let offset = higher_epoch_start.map_or(self.end, |start| start.offset);
         match self.epochs.iter().rfind(|start| start.epoch <= epoch) {
             Some(start) => EpochEnd { epoch: start.epoch, offset },
             None => match earliest_snapshot {
@@ -213,7 +215,7 @@ pub(crate) mod tests {
     use crate::feed::record_origin::{BackgroundTask, RecordOrigin};
     use crate::records::NoOpRecord;
 
-    pub(crate) fn batch(offset: Offset, epoch: Epoch, records: usize) -> Batch {
+    pub(crate) fn test_batch(offset: Offset, epoch: Epoch, records: usize) -> Batch {
         let records = vec![NoOpRecord {}.into(); records];
         Batch::build(offset, epoch, offset, 30, &records).unwrap()
     }
@@ -234,20 +236,20 @@ pub(crate) mod tests {
         }
         fn logged(&self, offset: Offset, bytes_max: usize) -> anyhow::Result<Vec<LoggedBatch>> {
             let batches = self.read(offset, bytes_max)?.into_iter();
-            let logged = |batch: Batch| {
+            let logged_batch = |batch: Batch| {
                 let records = u32::try_from(batch.record_count()).unwrap();
                 let origins =
                     vec![(records, RecordOrigin::background_task(BackgroundTask::Unknown))];
                 LoggedBatch { batch, sessionless: Vec::new(), origins }
             };
-            Ok(batches.map(logged).collect())
+            Ok(batches.map(logged_batch).collect())
         }
         fn back(&self, offset: Offset, bytes: u64) -> Offset {
-            let mut remaining = bytes;
-            let before = self.0.iter().rev().filter(|batch| batch.next_offset() <= offset);
-            let start_batch = before.clone().find(|batch| {
-                remaining = remaining.saturating_sub(batch.len() as u64);
-                remaining == 0
+            let mut remaining_bytes = bytes;
+            let earlier_batches = self.0.iter().rev().filter(|batch| batch.next_offset() <= offset);
+            let start_batch = earlier_batches.clone().find(|batch| {
+                remaining_bytes = remaining_bytes.saturating_sub(batch.len() as u64);
+                remaining_bytes == 0
             });
             start_batch.map_or_else(|| self.first_offset(), Batch::base_offset)
         }
@@ -257,26 +259,26 @@ pub(crate) mod tests {
         fn first_offset(&self) -> Offset {
             self.0.first().map_or(0, Batch::base_offset)
         }
-        fn state(&self, after: Offset, _last: Offset) -> anyhow::Result<Option<Image>> {
-            Ok((after < 0).then(Image::default))
+        fn state(&self, after_offset: Offset, _last: Offset) -> anyhow::Result<Option<Image>> {
+            Ok((after_offset < 0).then(Image::default))
         }
         fn oldest_state(&self) -> Offset {
             0
         }
     }
 
-    fn offsets(batches: Vec<Batch>) -> Vec<Offset> {
+    fn base_offsets(batches: Vec<Batch>) -> Vec<Offset> {
         batches.iter().map(Batch::base_offset).collect()
     }
 
     #[test]
     fn slices_are_whole_batches_and_at_least_one() {
         let mut log = MetadataLog::default();
-        for n in 0..10 {
-            log.push(batch(n * 2, 1, 2));
+        for batch_index in 0..10 {
+            log.push(test_batch(batch_index * 2, 1, 2));
         }
-        let size = batch(0, 1, 2).len();
-        let slice = |offset, bytes_max| offsets(log.slice(offset, bytes_max).unwrap());
+        let size = test_batch(0, 1, 2).len();
+        let slice = |offset, bytes_max| base_offsets(log.slice(offset, bytes_max).unwrap());
         assert_eq!(slice(0, usize::MAX).len(), 10);
         assert_eq!(slice(4, 3 * size), [4, 6, 8]);
         assert_eq!(slice(5, 2 * size), [4, 6], "the batch that contains the offset");
@@ -288,28 +290,34 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn memory_is_bounded_and_the_rest_comes_from_history() {
+    fn evicted_batches_are_read_from_history() {
         let per_batch = 20_000;
-        let size = batch(0, 1, per_batch).len() + BATCH_OVERHEAD_BYTES;
+        let size = test_batch(0, 1, per_batch).len() + BATCH_OVERHEAD_BYTES;
         let count = TAIL_BYTES_MAX / size + 3;
-        let stored: Vec<_> =
-            (0..count).map(|n| batch((n * per_batch) as i64, 1, per_batch)).collect();
-        let mut log = MetadataLog::new(0, [], Arc::new(Store(stored.clone())));
-        stored.iter().for_each(|batch| log.push(batch.clone()));
+        let stored_batches: Vec<_> = (0..count)
+            .map(|batch_index| test_batch((batch_index * per_batch) as i64, 1, per_batch))
+            .collect();
+        let mut log = MetadataLog::new(0, [], Arc::new(Store(stored_batches.clone())));
+        stored_batches.iter().for_each(|batch| log.push(batch.clone()));
         assert!(log.bytes <= TAIL_BYTES_MAX);
         assert_eq!(log.batches.len(), count - 3);
         assert!(!log.is_in_memory(0));
         assert!(log.is_in_memory((3 * per_batch) as i64));
         assert!(log.is_in_memory(log.end()));
-        assert_eq!(log.slice(0, 1).unwrap(), stored[..1]);
-        assert_eq!(log.slice((3 * per_batch) as i64, 1).unwrap(), stored[3..4]);
+        assert_eq!(log.slice(0, 1).unwrap(), stored_batches[..1]);
+        assert_eq!(log.slice((3 * per_batch) as i64, 1).unwrap(), stored_batches[3..4]);
 
-        let earlier = MetadataLog::new(per_batch as i64, [], Arc::new(Store(stored.clone())));
-        assert_eq!(earlier.slice(0, usize::MAX).unwrap(), stored[..1], "not beyond its own end");
+        let earlier_log =
+            MetadataLog::new(per_batch as i64, [], Arc::new(Store(stored_batches.clone())));
+        assert_eq!(
+            earlier_log.slice(0, usize::MAX).unwrap(),
+            stored_batches[..1],
+            "not beyond its own end"
+        );
     }
 
     #[test]
-    fn holds_matches_offset_and_epoch() {
+    fn log_prefix_check_compares_offset_and_epoch() {
         let epochs = [(2, 5), (4, 10), (7, 25)];
         let epochs = epochs.map(|(epoch, offset)| EpochStart { epoch, offset });
         let log = MetadataLog::new(40, epochs, Arc::new(Store(Vec::new())));
@@ -322,8 +330,8 @@ pub(crate) mod tests {
         {
             assert!(!log.holds(offset, epoch), "{offset} in epoch {epoch}");
         }
-        let unknown = MetadataLog::new(40, [], Arc::new(Store(Vec::new())));
-        assert!(unknown.holds(40, 9) && !unknown.holds(41, 9));
+        let log_without_epochs = MetadataLog::new(40, [], Arc::new(Store(Vec::new())));
+        assert!(log_without_epochs.holds(40, 9) && !log_without_epochs.holds(41, 9));
     }
 
     #[test]
@@ -344,9 +352,9 @@ pub(crate) mod tests {
         check(1, None, (1, 0)); // below all known epochs
         check(1, Some((2, 0)), (2, 0)); // replaced by the id of the earliest snapshot
         check(1, Some((2, 5)), (1, 0));
-        let empty = MetadataLog::new(100, [], Arc::new(Store(Vec::new())));
+        let empty_log = MetadataLog::new(100, [], Arc::new(Store(Vec::new())));
         let snapshot = Some(SnapshotId { epoch: 3, end_offset: 100 });
-        assert_eq!(empty.end_of_epoch(3, snapshot), EpochEnd { epoch: 3, offset: 100 });
-        assert_eq!(empty.end_of_epoch(3, None), EpochEnd { epoch: 0, offset: 100 });
+        assert_eq!(empty_log.end_of_epoch(3, snapshot), EpochEnd { epoch: 3, offset: 100 });
+        assert_eq!(empty_log.end_of_epoch(3, None), EpochEnd { epoch: 0, offset: 100 });
     }
 }

@@ -36,7 +36,7 @@ struct Observer {
     state: ReplicaState,
     /// The end of the log at its previous fetch.
     previous_log_end: Offset,
-    last_seen: Ticks,
+    last_fetch_time: Ticks,
 }
 
 impl Observers {
@@ -50,7 +50,7 @@ impl Observers {
         end: Offset,
         (now, now_ms): (Ticks, Millis),
     ) {
-        let Some(mut term) = self.term(epoch) else {
+        let Some(mut term) = self.lock_term(epoch) else {
             return;
         };
         let Some(observer) = term.observer(replica, now) else {
@@ -71,7 +71,7 @@ impl Observers {
 
     /// Whether this replica has fetched successfully in the term `epoch`.
     pub fn has_fetched(&self, epoch: Epoch, replica: (BrokerId, Uuid)) -> bool {
-        self.term(epoch).is_some_and(|term| {
+        self.lock_term(epoch).is_some_and(|term| {
             term.observers.get(&replica).is_some_and(|observer| observer.state.end_offset >= 0)
         })
     }
@@ -83,7 +83,7 @@ impl Observers {
 
     /// All observers that fetched in the term `epoch`, ordered by id.
     pub fn rows(&self, epoch: Epoch, now: Ticks) -> Vec<ReplicaState> {
-        let Some(mut term) = self.term(epoch) else {
+        let Some(mut term) = self.lock_term(epoch) else {
             return Vec::new();
         };
         term.remove_expired(now);
@@ -93,7 +93,7 @@ impl Observers {
 
     /// The observers of this term; a new term begins without any. `None` if the term is over: the request
     /// began before an election.
-    fn term(&self, epoch: Epoch) -> Option<MutexGuard<'_, Term>> {
+    fn lock_term(&self, epoch: Epoch) -> Option<MutexGuard<'_, Term>> {
         let mut term = self.lock();
         if epoch > term.epoch {
             *term = Term { epoch, ..Term::default() };
@@ -118,9 +118,9 @@ impl Term {
         let last_fetch_ms = -1;
         let last_caught_up_ms = -1;
         let state = ReplicaState { id, directory_id, end_offset, last_fetch_ms, last_caught_up_ms };
-        let unknown = Observer { state, previous_log_end: -1, last_seen: now };
-        let observer = self.observers.entry(replica).or_insert(unknown);
-        observer.last_seen = now;
+        let new_observer = Observer { state, previous_log_end: -1, last_fetch_time: now };
+        let observer = self.observers.entry(replica).or_insert(new_observer);
+        observer.last_fetch_time = now;
         Some(observer)
     }
 
@@ -130,7 +130,7 @@ impl Term {
         if is_full(self)
             && self
                 .last_expiry_check
-                .is_none_or(|last| now.ms_since(last) >= EXPIRY_CHECK_INTERVAL_MS)
+                .is_none_or(|last_check| now.ms_since(last_check) >= EXPIRY_CHECK_INTERVAL_MS)
         {
             self.last_expiry_check = Some(now);
             self.remove_expired(now);
@@ -139,7 +139,8 @@ impl Term {
     }
 
     fn remove_expired(&mut self, now: Ticks) {
-        self.observers.retain(|_, observer| now.ms_since(observer.last_seen) < OBSERVER_SILENT_MS);
+        self.observers
+            .retain(|_, observer| now.ms_since(observer.last_fetch_time) < OBSERVER_SILENT_MS);
     }
 }
 
@@ -149,7 +150,7 @@ mod tests {
 
     const REPLICA: (BrokerId, Uuid) = (BrokerId(1), Uuid::from_u128(7));
 
-    fn time_at(ms: i64) -> (Ticks, Millis) {
+    fn clock_readings(ms: i64) -> (Ticks, Millis) {
         (Ticks(ms * 1000), ms)
     }
 
@@ -157,8 +158,8 @@ mod tests {
     fn observer_progress_matches_kafka() {
         let observers = Observers::default();
         let check = |offset, end, ms, expected: (Offset, Millis, Millis)| {
-            observers.fetched(3, REPLICA, offset, end, time_at(ms));
-            let rows = observers.rows(3, time_at(ms).0);
+            observers.fetched(3, REPLICA, offset, end, clock_readings(ms));
+            let rows = observers.rows(3, clock_readings(ms).0);
             let [row] = rows.as_slice() else { panic!("{rows:?}") };
             assert_eq!((row.end_offset, row.last_fetch_ms, row.last_caught_up_ms), expected);
         };
@@ -167,46 +168,49 @@ mod tests {
         check(11, 13, 300, (11, 300, 100));
         check(13, 13, 400, (13, 400, 400));
         assert!(observers.has_fetched(3, REPLICA));
-        assert!(observers.rows(4, time_at(500).0).is_empty(), "a new term knows nobody");
+        assert!(observers.rows(4, clock_readings(500).0).is_empty(), "a new term knows nobody");
         assert!(!observers.has_fetched(3, REPLICA));
     }
 
     #[test]
     fn fetch_from_older_term_is_ignored() {
         let observers = Observers::default();
-        observers.fetched(4, REPLICA, 10, 10, time_at(0));
-        observers.fetched(3, REPLICA, 5, 5, time_at(1));
-        assert!(observers.rows(3, time_at(1).0).is_empty());
-        assert_eq!(observers.rows(4, time_at(1).0).first().map(|row| row.end_offset), Some(10));
+        observers.fetched(4, REPLICA, 10, 10, clock_readings(0));
+        observers.fetched(3, REPLICA, 5, 5, clock_readings(1));
+        assert!(observers.rows(3, clock_readings(1).0).is_empty());
+        assert_eq!(
+            observers.rows(4, clock_readings(1).0).first().map(|row| row.end_offset),
+            Some(10)
+        );
     }
 
     #[test]
     fn expired_observers_and_consumers_are_not_listed() {
         let observers = Observers::default();
-        observers.fetched(1, (BrokerId(-1), Uuid::nil()), 0, 1, time_at(0));
-        observers.fetched(1, REPLICA, 0, 1, time_at(0));
-        assert_eq!(observers.rows(1, time_at(OBSERVER_SILENT_MS - 1).0).len(), 1);
-        assert!(observers.rows(1, time_at(OBSERVER_SILENT_MS).0).is_empty());
+        observers.fetched(1, (BrokerId(-1), Uuid::nil()), 0, 1, clock_readings(0));
+        observers.fetched(1, REPLICA, 0, 1, clock_readings(0));
+        assert_eq!(observers.rows(1, clock_readings(OBSERVER_SILENT_MS - 1).0).len(), 1);
+        assert!(observers.rows(1, clock_readings(OBSERVER_SILENT_MS).0).is_empty());
     }
 
     #[test]
     fn observer_count_is_bounded() {
         let observers = Observers::default();
         for id in 0..OBSERVERS_MAX as i32 + 10 {
-            observers.fetched(1, (BrokerId(id), Uuid::nil()), 0, 1, time_at(0));
+            observers.fetched(1, (BrokerId(id), Uuid::nil()), 0, 1, clock_readings(0));
         }
-        assert_eq!(observers.rows(1, time_at(0).0).len(), OBSERVERS_MAX);
+        assert_eq!(observers.rows(1, clock_readings(0).0).len(), OBSERVERS_MAX);
     }
 
     #[test]
     fn full_table_rate_limits_expiry_checks() {
         let observers = Observers::default();
         for id in 0..OBSERVERS_MAX as i32 {
-            observers.fetched(1, (BrokerId(id), Uuid::nil()), 0, 1, time_at(0));
+            observers.fetched(1, (BrokerId(id), Uuid::nil()), 0, 1, clock_readings(0));
         }
         let unknown_id = (BrokerId(1), Uuid::from_u128(7));
         let is_tracked_at = |ms| {
-            observers.fetched(1, unknown_id, 0, 1, time_at(ms));
+            observers.fetched(1, unknown_id, 0, 1, clock_readings(ms));
             observers.has_fetched(1, unknown_id)
         };
         let timeout_ms = OBSERVER_SILENT_MS;

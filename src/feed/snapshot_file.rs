@@ -126,10 +126,10 @@ pub fn write(
         metadata_version,
         next_offset: 0,
         bytes: 0,
-        unsynced: 0,
+        unsynced_bytes: 0,
         crc: 0,
     };
-    writer.write_all(records).with_context(context)?;
+    writer.write_records(records).with_context(context)?;
     writer.file.sync_all().with_context(context)?;
     Ok(FileChecksum { bytes: writer.bytes, crc: writer.crc })
 }
@@ -141,7 +141,7 @@ pub fn read(path: &Path) -> anyhow::Result<SnapshotReader> {
     let file = File::open(path).with_context(context)?;
     let mut input = BufReader::with_capacity(SYNC_INTERVAL_BYTES, file);
     let (header, position) = read_header(&mut input).with_context(context)?;
-    Ok(SnapshotReader { head: header, path: path.to_owned(), input, position, done: false })
+    Ok(SnapshotReader { head: header, path: path.to_owned(), input, position, is_done: false })
 }
 
 /// Loads the image from a snapshot file, with the extra state if its bytes are given. Errors are as with
@@ -189,7 +189,7 @@ pub struct Snapshot {
     path: PathBuf,
     file: File,
     bytes: u64,
-    last_read: AtomicI64,
+    last_read_time: AtomicI64,
 }
 
 impl Snapshot {
@@ -198,7 +198,7 @@ impl Snapshot {
         let path = dir.join(id.file_name());
         let file = File::open(&path).with_context(|| format!("opening {}", path.display()))?;
         let bytes = file.metadata()?.len();
-        Ok(Self { id, path, file, bytes, last_read: AtomicI64::new(i64::MIN) })
+        Ok(Self { id, path, file, bytes, last_read_time: AtomicI64::new(i64::MIN) })
     }
 
     /// The id.
@@ -216,8 +216,8 @@ impl Snapshot {
 
     /// At most `bytes_max` bytes from `position` on, up to the end of the file. Blocks.
     pub fn read_at(&self, position: u64, bytes_max: usize) -> io::Result<Bytes> {
-        let remaining = self.bytes.saturating_sub(position);
-        let size = remaining.min(bytes_max.min(CHUNK_BYTES_MAX) as u64) as usize;
+        let remaining_bytes = self.bytes.saturating_sub(position);
+        let size = remaining_bytes.min(bytes_max.min(CHUNK_BYTES_MAX) as u64) as usize;
         let mut chunk = BytesMut::zeroed(size);
         self.file.read_exact_at(&mut chunk, position)?;
         Ok(chunk.freeze())
@@ -232,13 +232,13 @@ impl Snapshot {
 
     /// Notes that a download has requested a chunk.
     pub fn touch(&self, now: Ticks) {
-        self.last_read.fetch_max(now.0, Ordering::Relaxed);
+        self.last_read_time.fetch_max(now.0, Ordering::Relaxed);
     }
 
     /// Whether a download is in progress. Between two chunks this is an estimate.
     pub fn is_being_downloaded(&self, now: Ticks) -> bool {
-        let last_read = Ticks(self.last_read.load(Ordering::Relaxed));
-        last_read.0 != i64::MIN && now.ms_since(last_read) < DOWNLOAD_IDLE_MS
+        let last_read_time = Ticks(self.last_read_time.load(Ordering::Relaxed));
+        last_read_time.0 != i64::MIN && now.ms_since(last_read_time) < DOWNLOAD_IDLE_MS
     }
 
     /// Deletes the file. Blocks, and does so here because the last reference can be dropped on a thread that
@@ -257,52 +257,52 @@ struct SnapshotWriter<'a> {
     metadata_version: i16,
     next_offset: Offset,
     bytes: u64,
-    unsynced: usize,
+    unsynced_bytes: usize,
     crc: u32,
 }
 
 impl SnapshotWriter<'_> {
-    fn write_all(&mut self, records: impl IntoIterator<Item = Record>) -> anyhow::Result<()> {
-        self.write_control(&self.header.records())?;
+    fn write_records(&mut self, records: impl IntoIterator<Item = Record>) -> anyhow::Result<()> {
+        self.write_control_records(&self.header.records())?;
         let mut batch = self.new_batch();
         for record in records {
             // The batch can reach its limit of bytes before that of records. An empty batch always takes one
             // record.
             if let Err(error) = batch.push(&record, self.metadata_version) {
                 ensure!(!batch.is_empty(), error);
-                self.write(batch.finish()?)?;
+                self.write_batch(batch.finish()?)?;
                 batch = self.new_batch();
                 batch.push(&record, self.metadata_version)?;
             }
             if batch.record_count() == RECORDS_PER_BATCH_MAX {
-                self.write(batch.finish()?)?;
+                self.write_batch(batch.finish()?)?;
                 batch = self.new_batch();
             }
         }
         if !batch.is_empty() {
-            self.write(batch.finish()?)?;
+            self.write_batch(batch.finish()?)?;
         }
-        self.write_control(&[ControlRecord::SnapshotFooter])
+        self.write_control_records(&[ControlRecord::SnapshotFooter])
     }
 
     fn new_batch(&self) -> BatchBuilder {
         BatchBuilder::new(self.next_offset, self.id.epoch, self.header.last_contained_log_time)
     }
 
-    fn write_control(&mut self, records: &[ControlRecord]) -> anyhow::Result<()> {
+    fn write_control_records(&mut self, records: &[ControlRecord]) -> anyhow::Result<()> {
         let time = self.header.last_contained_log_time;
-        self.write(Batch::control(self.next_offset, self.id.epoch, time, records)?)
+        self.write_batch(Batch::control(self.next_offset, self.id.epoch, time, records)?)
     }
 
-    fn write(&mut self, batch: Batch) -> anyhow::Result<()> {
+    fn write_batch(&mut self, batch: Batch) -> anyhow::Result<()> {
         self.file.write_all(&batch.0)?;
         self.crc = crc32c::crc32c_append(self.crc, &batch.0);
         self.next_offset = batch.next_offset();
         self.bytes += batch.len() as u64;
-        self.unsynced += batch.len();
-        if self.unsynced >= SYNC_INTERVAL_BYTES {
+        self.unsynced_bytes += batch.len();
+        if self.unsynced_bytes >= SYNC_INTERVAL_BYTES {
             self.file.sync_data()?;
-            self.unsynced = 0;
+            self.unsynced_bytes = 0;
         }
         Ok(())
     }
@@ -310,8 +310,8 @@ impl SnapshotWriter<'_> {
 
 /// Reads the header, and returns the position after it.
 fn read_header(input: &mut impl Read) -> anyhow::Result<(SnapshotHeader, u64)> {
-    let first = next_batch(input)?.context("an empty file")?;
-    Ok((decode_header(&first)?, first.len() as u64))
+    let first_batch = next_batch(input)?.context("an empty file")?;
+    Ok((decode_header(&first_batch)?, first_batch.len() as u64))
 }
 
 fn decode_header(batch: &Batch) -> anyhow::Result<SnapshotHeader> {
@@ -343,7 +343,7 @@ pub struct SnapshotReader {
     input: BufReader<File>,
     /// The position of the next batch.
     position: u64,
-    done: bool,
+    is_done: bool,
 }
 
 impl Iterator for SnapshotReader {
@@ -351,11 +351,11 @@ impl Iterator for SnapshotReader {
 
     /// Ends after an error.
     fn next(&mut self) -> Option<Self::Item> {
-        if self.done {
+        if self.is_done {
             return None;
         }
         let batch = self.next_data_batch();
-        self.done = !matches!(batch, Ok(Some(_)));
+        self.is_done = !matches!(batch, Ok(Some(_)));
         batch.with_context(|| read_error_context(&self.path, self.position)).transpose()
     }
 }

@@ -48,19 +48,23 @@ pub(super) fn may_be_starting(
 /// Whether the records from `offset` on may delete a topic and restore it with a replica on this broker. If the
 /// tombstones do not reach back so far, each new topic may be a restored one.
 pub(super) fn has_missed_restoration(image: &Image, broker: BrokerId, offset: Offset) -> bool {
-    let after = offset - 1;
-    let deleted =
-        image.deleted_since(after, ObjectKinds::TOPIC).filter_map(|change| match change.what {
-            ChangedObject::Deleted(DeletedObject::Topic { id, .. }) => Some(*id),
-            _ => None,
+    let after_offset = offset - 1;
+    let deleted_topics =
+        image.deleted_since(after_offset, ObjectKinds::TOPIC).filter_map(|change| {
+            match change.what {
+                ChangedObject::Deleted(DeletedObject::Topic { id, .. }) => Some(*id),
+                _ => None,
+            }
         });
-    let deleted: BTreeSet<_> = deleted.collect();
-    let are_all_known = image.complete_since() <= after;
-    if are_all_known && deleted.is_empty() {
+    let deleted_topics: BTreeSet<_> = deleted_topics.collect();
+    let has_all_tombstones = image.complete_since() <= after_offset;
+    if has_all_tombstones && deleted_topics.is_empty() {
         return false;
     }
-    image.changed_since(after, ObjectKinds::TOPIC).any(|change| match change.what {
-        ChangedObject::Topic(topic) if !are_all_known || deleted.contains(&topic.id()) => {
+    image.changed_since(after_offset, ObjectKinds::TOPIC).any(|change| match change.what {
+        ChangedObject::Topic(topic)
+            if !has_all_tombstones || deleted_topics.contains(&topic.id()) =>
+        {
             topic.partitions().any(|partition| has_replica(partition, broker))
         }
         _ => false,
@@ -69,10 +73,11 @@ pub(super) fn has_missed_restoration(image: &Image, broker: BrokerId, offset: Of
 
 /// Whether a partition with a replica on this broker may have been created, changed or deleted from `offset` on.
 pub(super) fn have_replicas_changed(image: &Image, broker: BrokerId, offset: Offset) -> bool {
-    let after = offset - 1;
+    let after_offset = offset - 1;
     let kind = ObjectKinds::PARTITION;
-    let mut changes = image.deleted_since(after, kind).chain(image.changed_since(after, kind));
-    image.complete_since() > after
+    let mut changes =
+        image.deleted_since(after_offset, kind).chain(image.changed_since(after_offset, kind));
+    image.complete_since() > after_offset
         || changes.any(|change| match change.what {
             ChangedObject::Partition(partition) => has_replica(partition, broker),
             ChangedObject::Deleted(DeletedObject::Partition { partition, .. }) => {
@@ -95,20 +100,21 @@ pub struct AwaitedSnapshots(Arc<Mutex<BTreeMap<BrokerId, (Offset, Ticks)>>>);
 impl AwaitedSnapshots {
     /// Records that this broker waits for a snapshot that ends at `end` or later.
     pub(super) fn add(&self, broker: BrokerId, end: Offset, now: Ticks) {
-        let mut waiting = lock(&self.0);
-        waiting.retain(|_, (_, requested_at)| now.ms_since(*requested_at) <= WAITING_MS_MAX);
-        waiting.insert(broker, (end, now));
+        let mut waiting_brokers = lock(&self.0);
+        waiting_brokers
+            .retain(|_, (_, requested_at)| now.ms_since(*requested_at) <= WAITING_MS_MAX);
+        waiting_brokers.insert(broker, (end, now));
     }
 
     /// The end that this broker waits for.
-    pub(super) fn end_for(&self, broker: BrokerId, now: Ticks) -> Option<Offset> {
+    pub(super) fn awaited_end_offset(&self, broker: BrokerId, now: Ticks) -> Option<Offset> {
         let (end, requested_at) = *lock(&self.0).get(&broker)?;
         (now.ms_since(requested_at) <= WAITING_MS_MAX).then_some(end)
     }
 
     /// Whether a broker waits for a later snapshot than the one that ends here.
     pub fn is_any_beyond(&self, end: Offset) -> bool {
-        lock(&self.0).values().any(|(awaited, _)| *awaited > end)
+        lock(&self.0).values().any(|(awaited_end, _)| *awaited_end > end)
     }
 }
 

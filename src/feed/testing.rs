@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::PublishedState;
 use super::fetch::{DivergenceStatus, FetchContext};
-use super::metadata_log::tests::batch;
+use super::metadata_log::tests::test_batch;
 use super::snapshot_file::{Snapshot, SnapshotId};
 use crate::ids::{BrokerId, Endpoint, Epoch, Offset, QuorumView, Uuid, Voter};
 use crate::time_and_random::Ticks;
@@ -17,7 +17,7 @@ pub(super) const CLUSTER: &str = "CNi-Mi4bQci9gi1TsXKryQ";
 /// Node 3000 of two voters. It leads epoch 5, has passed its barrier, and a majority responded at tick 0. The
 /// log has two records in a batch; epoch 2 begins at offset 0, epoch 4 at 10, epoch 5 at 20, and the log ends
 /// at 24.
-pub(super) fn leader() -> PublishedState {
+pub(super) fn leader_state() -> PublishedState {
     let voter = |id: i32| {
         let endpoint =
             |name: &str, port| Endpoint { name: name.into(), host: format!("h{id}"), port };
@@ -35,36 +35,38 @@ pub(super) fn leader() -> PublishedState {
         voters: Arc::new(vec![voter(LOCAL_ID), voter(OTHER_ID)]),
         ..QuorumView::default()
     };
-    let mut published = PublishedState { quorum, ..PublishedState::default() };
-    published.contact.note_acknowledgement(Ticks(0));
+    let mut published_state = PublishedState { quorum, ..PublishedState::default() };
+    published_state.contact.note_acknowledgement(Ticks(0));
     for (epoch, offsets) in [(2, 0..10), (4, 10..20), (5, 20..24)] {
-        offsets.step_by(2).for_each(|offset| published.log.push(batch(offset, epoch, 2)));
+        offsets
+            .step_by(2)
+            .for_each(|offset| published_state.log.push(test_batch(offset, epoch, 2)));
     }
-    published
+    published_state
 }
 
 /// The same with another leader; `None`: no leader is known.
-pub(super) fn follower(leader: Option<i32>) -> PublishedState {
-    let mut published = self::leader();
-    published.quorum.leader = leader.map(BrokerId);
-    published.quorum.active = false;
-    published
+pub(super) fn follower_state(leader: Option<i32>) -> PublishedState {
+    let mut published_state = leader_state();
+    published_state.quorum.leader = leader.map(BrokerId);
+    published_state.quorum.active = false;
+    published_state
 }
 
 /// The same with snapshot files of ten bytes. The log begins at the end of the first one. The files are
 /// deleted with the state.
 pub(super) fn with_snapshots(
-    mut published: PublishedState,
+    mut published_state: PublishedState,
     ids: &[(Epoch, Offset)],
 ) -> PublishedState {
     let dir = tempfile::tempdir().unwrap();
-    let open = |&(epoch, end_offset): &(Epoch, Offset)| {
+    let open_snapshot = |&(epoch, end_offset): &(Epoch, Offset)| {
         let id = SnapshotId { epoch, end_offset };
         fs::write(dir.path().join(id.file_name()), b"0123456789").unwrap();
         Arc::new(Snapshot::open(dir.path(), id).unwrap())
     };
-    published.snapshots = Arc::new(ids.iter().map(open).collect());
-    published
+    published_state.snapshots = Arc::new(ids.iter().map(open_snapshot).collect());
+    published_state
 }
 
 pub(super) fn fetch_context() -> FetchContext<'static> {

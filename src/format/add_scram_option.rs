@@ -23,28 +23,29 @@ fn parse_parts(option: &str, random: &RandomSource) -> anyhow::Result<UserScramC
         "SCRAM-SHA-512" => ScramHash::Sha512,
         other => bail!("{other} is not supported; use SCRAM-SHA-256 or SCRAM-SHA-512"),
     };
-    let mut fields = fields(config)?;
+    let mut fields = parse_fields(config)?;
     let name = fields.remove("name").context("it must have a name")?;
     ensure!(!name.is_empty(), "its name must not be empty");
     let iterations = match fields.remove("iterations") {
         None => *ITERATIONS.start(),
         Some(text) => {
             text.parse().ok().filter(|count| ITERATIONS.contains(count)).with_context(|| {
-                let (min, max) = (ITERATIONS.start(), ITERATIONS.end());
-                format!("iterations must be {min} to {max}")
+                let (min_iterations, max_iterations) = (ITERATIONS.start(), ITERATIONS.end());
+                format!("iterations must be {min_iterations} to {max_iterations}")
             })?
         }
     };
-    let explicit_salt = fields.remove("salt").map(|text| bytes("salt", &text)).transpose()?;
+    let explicit_salt =
+        fields.remove("salt").map(|text| decode_base64("salt", &text)).transpose()?;
     let salted_password = match (fields.remove("password"), fields.remove("saltedpassword")) {
         (Some(_), Some(_)) => bail!("it must have either password or saltedpassword, not both"),
         (None, None) => bail!("it must have password or saltedpassword"),
         (None, Some(_)) if explicit_salt.is_none() => bail!("saltedpassword needs its salt"),
-        (None, Some(salted)) => PasswordInput::Salted(bytes("saltedpassword", &salted)?),
+        (None, Some(salted)) => PasswordInput::Salted(decode_base64("saltedpassword", &salted)?),
         (Some(password), None) => PasswordInput::Plain(password),
     };
-    if let Some(unknown) = fields.keys().next() {
-        bail!("{unknown} is not a valid field");
+    if let Some(unknown_field) = fields.keys().next() {
+        bail!("{unknown_field} is not a valid field");
     }
     let salt = explicit_salt.unwrap_or_else(|| random_salt(random));
     let salted_password = match salted_password {
@@ -62,31 +63,34 @@ enum PasswordInput {
 }
 
 /// Reads `[name=alice,salt="N3E=",password=secret]`. Values can be in quotes.
-fn fields(config: &str) -> anyhow::Result<BTreeMap<String, String>> {
-    let inner = config.trim().strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
-    let mut rest =
-        inner.context("the value after the equals sign must be enclosed in [ and ]")?.trim();
+fn parse_fields(config: &str) -> anyhow::Result<BTreeMap<String, String>> {
+    let bracket_contents =
+        config.trim().strip_prefix('[').and_then(|remaining_text| remaining_text.strip_suffix(']'));
+    let mut remaining_text = bracket_contents
+        .context("the value after the equals sign must be enclosed in [ and ]")?
+        .trim();
     let mut fields = BTreeMap::new();
-    while !rest.is_empty() {
-        let (key, after) = rest.split_once('=').context("its fields must be key=value")?;
-        let (value, after) = match after.trim_start().strip_prefix('"') {
-            Some(quoted) => quoted.split_once('"').context("a quote is not closed")?,
-            None => after.split_at(after.find(',').unwrap_or(after.len())),
+    while !remaining_text.is_empty() {
+        let (key, text_after) =
+            remaining_text.split_once('=').context("its fields must be key=value")?;
+        let (value, text_after) = match text_after.trim_start().strip_prefix('"') {
+            Some(quoted_text) => quoted_text.split_once('"').context("a quote is not closed")?,
+            None => text_after.split_at(text_after.find(',').unwrap_or(text_after.len())),
         };
         let key = key.trim().to_owned();
         ensure!(!fields.contains_key(&key), "{key} is given twice");
         fields.insert(key, value.trim().to_owned());
-        let after = after.trim_start();
+        let text_after = text_after.trim_start();
         ensure!(
-            after.is_empty() || after.starts_with(','),
+            text_after.is_empty() || text_after.starts_with(','),
             "its fields must be separated by commas"
         );
-        rest = after.strip_prefix(',').unwrap_or(after).trim_start();
+        remaining_text = text_after.strip_prefix(',').unwrap_or(text_after).trim_start();
     }
     Ok(fields)
 }
 
-fn bytes(key: &str, text: &str) -> anyhow::Result<Vec<u8>> {
+fn decode_base64(key: &str, text: &str) -> anyhow::Result<Vec<u8>> {
     STANDARD.decode(text).with_context(|| format!("{key} must be base64"))
 }
 
@@ -104,14 +108,15 @@ fn without_password(option: &str) -> &str {
 mod tests {
     use super::*;
 
-    fn record(option: &str) -> anyhow::Result<UserScramCredentialRecord> {
+    fn parse_record(option: &str) -> anyhow::Result<UserScramCredentialRecord> {
         parse(option, &RandomSource::seeded(1))
     }
 
     #[test]
     fn keys_match_rfc_7677() {
-        let user =
-            record(r#"SCRAM-SHA-256=[name=user,password=pencil,salt="W22ZaJ0SNY7soEsUEjb6gQ=="]"#);
+        let user = parse_record(
+            r#"SCRAM-SHA-256=[name=user,password=pencil,salt="W22ZaJ0SNY7soEsUEjb6gQ=="]"#,
+        );
         let user = user.expect("valid");
         // The server signature of the example in RFC 7677 is computed with this server key.
         assert_eq!(
@@ -127,19 +132,19 @@ mod tests {
 
     #[test]
     fn salted_password_is_used_unchanged() {
-        let salted = ScramHash::Sha512.salted_password(b"secret", b"7q", 8192);
-        let explicit = record(&format!(
+        let salted_password = ScramHash::Sha512.salted_password(b"secret", b"7q", 8192);
+        let explicit = parse_record(&format!(
             r#"SCRAM-SHA-512=[name=alice,iterations=8192,salt="N3E=",saltedpassword="{}"]"#,
-            STANDARD.encode(&salted)
+            STANDARD.encode(&salted_password)
         ));
-        let derived =
-            record("SCRAM-SHA-512=[name=alice,iterations=8192,salt=N3E=,password=secret]");
-        assert_eq!(explicit.expect("valid"), derived.expect("valid"));
+        let derived_record =
+            parse_record("SCRAM-SHA-512=[name=alice,iterations=8192,salt=N3E=,password=secret]");
+        assert_eq!(explicit.expect("valid"), derived_record.expect("valid"));
     }
 
     #[test]
     fn missing_salt_is_generated() {
-        let user = record("SCRAM-SHA-512=[password=secret, name=alice]").expect("valid");
+        let user = parse_record("SCRAM-SHA-512=[password=secret, name=alice]").expect("valid");
         assert_eq!(
             (user.name.as_str(), user.salt.0.len(), user.stored_key.0.len()),
             ("alice", 32, 64)
@@ -149,7 +154,7 @@ mod tests {
     #[test]
     fn errors_omit_the_password() {
         let check = |option: &str, expected: &str| {
-            let error = format!("{:#}", record(option).expect_err(option));
+            let error = format!("{:#}", parse_record(option).expect_err(option));
             assert_eq!(error, format!("--add-scram {expected}"));
         };
         check("alice", "alice: there is no equals sign in it");

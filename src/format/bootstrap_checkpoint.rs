@@ -62,16 +62,17 @@ pub struct BootstrapRecords {
 /// Kafka 4.4.
 pub fn read_beginning(directory: &Path) -> anyhow::Result<BootstrapRecords> {
     let snapshot = directory.join(LOG_DIRECTORY).join(VOTERS_FILE);
-    let (mut records, voters) = read(&snapshot)?.unwrap_or_default();
+    let (mut records, voters) = read_checkpoint(&snapshot)?.unwrap_or_default();
     if records.is_empty() {
-        let (bootstrap_records, _) = read(&directory.join(BOOTSTRAP_FILE))?.unwrap_or_default();
+        let (bootstrap_records, _) =
+            read_checkpoint(&directory.join(BOOTSTRAP_FILE))?.unwrap_or_default();
         records = bootstrap_records;
     }
     Ok(BootstrapRecords { records: (!records.is_empty()).then_some(records), voters })
 }
 
 /// The records and the voters in one file; `None` if it does not exist.
-fn read(path: &Path) -> anyhow::Result<Option<(Vec<Record>, Vec<Voter>)>> {
+fn read_checkpoint(path: &Path) -> anyhow::Result<Option<(Vec<Record>, Vec<Voter>)>> {
     let mut records = Vec::new();
     let mut voters = Vec::new();
     let exists = read_file(path, |batch| {
@@ -113,9 +114,9 @@ fn read_batches(
     mut on_batch: impl FnMut(&Batch) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let batches = Batch::split(bytes, CutTail::Refuse)?;
-    let first = batches.first().context("it is empty")?;
-    first.verify()?;
-    if !first.is_control() {
+    let first_batch = batches.first().context("it is empty")?;
+    first_batch.verify()?;
+    if !first_batch.is_control() {
         bail!("it does not begin with a snapshot header");
     }
     for batch in &batches {
@@ -142,11 +143,11 @@ mod tests {
     );
 
     /// Kafka reads its clock for each batch, YAKt once. With the same times the bytes are equal.
-    fn with_times_of(actual: &[u8], expected: &[u8]) -> Vec<u8> {
-        let split = |bytes: &[u8]| {
+    fn with_expected_times(actual: &[u8], expected: &[u8]) -> Vec<u8> {
+        let split_batches = |bytes: &[u8]| {
             Batch::split(Bytes::copy_from_slice(bytes), CutTail::Refuse).expect("whole")
         };
-        let (actual, expected) = (split(actual), split(expected));
+        let (actual, expected) = (split_batches(actual), split_batches(expected));
         assert_eq!(actual.len(), expected.len());
         let rebuild = |(actual, expected): (&Batch, &Batch)| {
             let base = actual.base_offset();
@@ -166,7 +167,7 @@ mod tests {
     fn files_match_kafka_bytes() {
         let records = InitialFeatureLevels::choose(None, &[], 1).expect("defaults").records();
         let actual = bootstrap(&records, 30, 0).expect("valid");
-        assert_eq!(with_times_of(&actual, BOOTSTRAP), BOOTSTRAP);
+        assert_eq!(with_expected_times(&actual, BOOTSTRAP), BOOTSTRAP);
 
         let voter = Voter {
             id: BrokerId(3000),
@@ -179,23 +180,23 @@ mod tests {
         };
         // The header record has a time field of its own.
         let actual = voters(&[voter], 1_795_396_874_654).expect("valid");
-        assert_eq!(with_times_of(&actual, VOTERS), VOTERS);
+        assert_eq!(with_expected_times(&actual, VOTERS), VOTERS);
     }
 
     #[test]
     fn error_names_damaged_file() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join(BOOTSTRAP_FILE);
-        let check = |bytes: &[u8]| {
+        let assert_read_error = |bytes: &[u8]| {
             std::fs::write(&path, bytes).expect("written");
             let error = read_beginning(directory.path()).expect_err("damaged");
             assert_eq!(error.to_string(), format!("{} is damaged", path.display()));
         };
-        check(b"");
-        check(&BOOTSTRAP[..BOOTSTRAP.len() - 1]);
-        let mut flipped = BOOTSTRAP.to_vec();
-        flipped[200] ^= 1;
-        check(&flipped);
+        assert_read_error(b"");
+        assert_read_error(&BOOTSTRAP[..BOOTSTRAP.len() - 1]);
+        let mut corrupted_bytes = BOOTSTRAP.to_vec();
+        corrupted_bytes[200] ^= 1;
+        assert_read_error(&corrupted_bytes);
         std::fs::write(&path, BOOTSTRAP).expect("written");
         let bootstrap = read_beginning(directory.path()).expect("whole");
         assert_eq!(bootstrap.records.expect("there").len(), 6);

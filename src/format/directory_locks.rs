@@ -108,11 +108,11 @@ mod tests {
     #[test]
     fn directory_lock_is_exclusive() {
         let directory = tempfile::tempdir().expect("a directory");
-        let first = LockedDirectory::take(directory.path()).expect("free");
+        let first_lock = LockedDirectory::take(directory.path()).expect("free");
         let error = LockedDirectory::take(directory.path()).expect_err("taken");
         let expected = format!("in use by process {}", std::process::id());
         assert!(error.to_string().contains(&expected), "{error}");
-        drop(first);
+        drop(first_lock);
         LockedDirectory::take(directory.path()).expect("free again");
     }
 }

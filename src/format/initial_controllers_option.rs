@@ -11,13 +11,13 @@ use crate::text_normalization::list;
 pub fn parse(text: &str, listener: &str) -> anyhow::Result<Vec<Voter>> {
     let mut voters: Vec<Voter> = Vec::new();
     for entry in list(text) {
-        let voter = parse_one(entry, listener).with_context(|| {
+        let voter = parse_voter(entry, listener).with_context(|| {
             format!("--initial-controllers: it must be id@host:port:directory-id,..., but {entry} is not")
         })?;
         let id = voter.id;
         let directory_id = voter.directory_id;
         ensure!(
-            voters.iter().all(|other| other.id != id && other.directory_id != directory_id),
+            voters.iter().all(|other_voter| other_voter.id != id && other_voter.directory_id != directory_id),
             "--initial-controllers: each voter must have an id and a directory id of its own, but those of {entry} \
              are used twice"
         );
@@ -32,9 +32,9 @@ pub fn parse(text: &str, listener: &str) -> anyhow::Result<Vec<Voter>> {
     Ok(voters)
 }
 
-fn parse_one(entry: &str, listener: &str) -> Option<Voter> {
-    let (id, rest) = entry.split_once('@')?;
-    let (address, directory_id) = rest.rsplit_once(':')?;
+fn parse_voter(entry: &str, listener: &str) -> Option<Voter> {
+    let (id, remaining_text) = entry.split_once('@')?;
+    let (address, directory_id) = remaining_text.rsplit_once(':')?;
     let id = id.parse().ok().filter(|id| *id >= 0)?;
     let (host, port) = host_port(address).filter(|(host, port)| !host.is_empty() && *port != 0)?;
     let directory_id = parse_base64(directory_id).filter(|id| !directory::is_reserved(*id))?;
@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn invalid_voters_are_rejected() {
-        for invalid in [
+        for invalid_option in [
             String::new(),
             format!("0@example.com:{A}"),
             format!("example.com:8082:{A}"),
@@ -71,7 +71,7 @@ mod tests {
             format!("0@a:1:{A},0@b:2:{B}"),
             format!("0@a:1:{A},1@b:2:{A}"),
         ] {
-            parse(&invalid, "CTRL").expect_err(&invalid);
+            parse(&invalid_option, "CTRL").expect_err(&invalid_option);
         }
     }
 }

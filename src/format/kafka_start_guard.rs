@@ -38,7 +38,7 @@ pub fn write(directory: &Path) -> anyhow::Result<()> {
 /// Writes the guard, also into the log of a Kafka controller, which then cannot start again.
 pub fn write_beside_log(directory: &Path) -> anyhow::Result<()> {
     let folder = directory.join(LOG_DIRECTORY);
-    if is_guard(&folder.join(FILE)) {
+    if is_guard_file(&folder.join(FILE)) {
         return Ok(());
     }
     create_directory(&folder)?;
@@ -49,14 +49,14 @@ pub fn write_beside_log(directory: &Path) -> anyhow::Result<()> {
 pub fn remove(directory: &Path) -> anyhow::Result<()> {
     let folder = directory.join(LOG_DIRECTORY);
     let path = folder.join(FILE);
-    if !is_guard(&path) {
+    if !is_guard_file(&path) {
         return Ok(());
     }
-    let removed = fs::remove_file(&path).and_then(|()| fs::File::open(&folder)?.sync_all());
-    removed.with_context(|| format!("cannot remove {}", path.display()))
+    let remove_result = fs::remove_file(&path).and_then(|()| fs::File::open(&folder)?.sync_all());
+    remove_result.with_context(|| format!("cannot remove {}", path.display()))
 }
 
-fn is_guard(path: &Path) -> bool {
+fn is_guard_file(path: &Path) -> bool {
     fs::read(path).is_ok_and(|text| text == TEXT.as_bytes())
 }
 

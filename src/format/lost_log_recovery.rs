@@ -24,7 +24,7 @@ const TOO_FEW_VOTERS: usize = 2;
 /// If it was lost, the directory gets a new id. Fails if the quorum could not recover acknowledged entries.
 pub fn check_lost_log(
     settings: &mut Settings,
-    opened: &OpenedDirectory,
+    opened_directory: &OpenedDirectory,
     has_log: bool,
     now: Millis,
     random: &RandomSource,
@@ -32,7 +32,8 @@ pub fn check_lost_log(
     let directory = &settings.metadata_log_dir;
     let mut meta = MetaProperties::read(directory)?.context("open has just read it")?;
     if meta.log != LogPresence::None && !has_log {
-        let voter_count = opened.voters.len().max(settings.controller_quorum_voters.len());
+        let voter_count =
+            opened_directory.voters.len().max(settings.controller_quorum_voters.len());
         if (1..=TOO_FEW_VOTERS).contains(&voter_count) {
             bail!(
                 "the log of {} is missing, and a quorum of {voter_count} cannot restore it: restore the whole directory \
@@ -77,7 +78,7 @@ mod tests {
 
     /// A directory that was formatted with these settings and started, and that then lost its log unless
     /// `has_log`.
-    fn restart(
+    fn restart_node(
         lines: &str,
         options: &FormatOptions,
         has_log: bool,
@@ -89,52 +90,60 @@ mod tests {
         format(&settings(), options, NOW, &RandomSource::seeded(1)).expect("formatted");
         let start = |has_log, seed| -> Result<(Uuid, Settings), String> {
             let mut settings = settings();
-            let opened =
+            let opened_directory =
                 open(&mut settings, None, None, NOW, &RandomSource::seeded(seed)).expect("open");
-            let before = settings.directory_id;
-            let result =
-                check_lost_log(&mut settings, &opened, has_log, NOW, &RandomSource::seeded(seed));
+            let old_directory_id = settings.directory_id;
+            let result = check_lost_log(
+                &mut settings,
+                &opened_directory,
+                has_log,
+                NOW,
+                &RandomSource::seeded(seed),
+            );
             result.map_err(|error| format!("{error:#}"))?;
             note_log_created(&settings, NOW).expect("written");
-            Ok((before, settings))
+            Ok((old_directory_id, settings))
         };
         // The first start has no log either, but did not lose one.
-        let (before, first) = start(false, 2)?;
-        assert_eq!((first.directory_id, first.log_was_lost), (before, false));
-        let (_, second) = start(has_log, 3)?;
+        let (old_directory_id, first_start) = start(false, 2)?;
+        assert_eq!((first_start.directory_id, first_start.log_was_lost), (old_directory_id, false));
+        let (_, second_start) = start(has_log, 3)?;
         // Further starts do not change the result.
-        let (_, third) = start(true, 4)?;
-        assert_eq!(third.directory_id, second.directory_id);
-        assert_eq!(third.log_was_lost, second.log_was_lost);
-        Ok((before, second))
+        let (_, third_start) = start(true, 4)?;
+        assert_eq!(third_start.directory_id, second_start.directory_id);
+        assert_eq!(third_start.log_was_lost, second_start.log_was_lost);
+        Ok((old_directory_id, second_start))
     }
 
-    fn options(controllers: InitialControllers) -> FormatOptions {
+    fn test_options(controllers: InitialControllers) -> FormatOptions {
         FormatOptions { cluster_id: "abc".to_owned(), controllers, ..FormatOptions::default() }
     }
 
     #[test]
     fn lost_log_gives_new_directory_id() {
-        let three = "controller.quorum.voters=1@a:1,2@b:1,3@c:1";
+        let three_voters = "controller.quorum.voters=1@a:1,2@b:1,3@c:1";
         for (lines, controllers) in
-            [(three, InitialControllers::Configured), ("", InitialControllers::None)]
+            [(three_voters, InitialControllers::Configured), ("", InitialControllers::None)]
         {
-            let format_options = options(controllers);
-            let (before, with_log) = restart(lines, &format_options, true).expect("it starts");
-            assert_eq!((with_log.directory_id, with_log.log_was_lost), (before, false));
-            let (before, without_log) = restart(lines, &format_options, false).expect("it starts");
-            assert_ne!(without_log.directory_id, before);
+            let format_options = test_options(controllers);
+            let (old_directory_id, with_log) =
+                restart_node(lines, &format_options, true).expect("it starts");
+            assert_eq!((with_log.directory_id, with_log.log_was_lost), (old_directory_id, false));
+            let (old_directory_id, without_log) =
+                restart_node(lines, &format_options, false).expect("it starts");
+            assert_ne!(without_log.directory_id, old_directory_id);
             assert!(without_log.log_was_lost);
         }
     }
 
     #[test]
     fn lost_log_is_fatal_below_three_voters() {
-        let two = "controller.quorum.voters=1@a:1,2@b:1";
+        let two_voters = "controller.quorum.voters=1@a:1,2@b:1";
         for (lines, controllers) in
-            [(two, InitialControllers::Configured), ("", InitialControllers::Standalone)]
+            [(two_voters, InitialControllers::Configured), ("", InitialControllers::Standalone)]
         {
-            let error = restart(lines, &options(controllers), false).expect_err("it is lost");
+            let error =
+                restart_node(lines, &test_options(controllers), false).expect_err("it is lost");
             assert!(error.contains("cannot restore it"), "{error}");
         }
     }

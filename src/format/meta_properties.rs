@@ -75,11 +75,11 @@ impl LogPresence {
             None => Self::None,
             Some("begun") => Self::Begun,
             Some("lost") => Self::Lost,
-            Some(other) => bail!("{}={other}: it must be begun or lost", Self::KEY),
+            Some(invalid_value) => bail!("{}={invalid_value}: it must be begun or lost", Self::KEY),
         })
     }
 
-    fn line(self) -> String {
+    fn property_line(self) -> String {
         match self {
             Self::None => String::new(),
             Self::Begun => format!("{}=begun\n", Self::KEY),
@@ -133,8 +133,8 @@ impl MetaProperties {
                 parse_base64(id).with_context(|| format!("directory.id={id} is no uuid"))?
             }
         };
-        let earlier = properties.get(EARLIER_CONTROLLERS).map_or("", String::as_str);
-        let earlier = parse_servers(earlier).map_err(anyhow::Error::msg);
+        let earlier_controllers = properties.get(EARLIER_CONTROLLERS).map_or("", String::as_str);
+        let earlier_controllers = parse_servers(earlier_controllers).map_err(anyhow::Error::msg);
         let host_names = properties.get(HOST_NAMES);
         let host_names = host_names.map(|names| names.split(',').map(str::to_owned).collect());
         Ok(Self {
@@ -147,13 +147,13 @@ impl MetaProperties {
             left_behind: properties
                 .get(EXCLUDED_CONTROLLERS)
                 .map_or_else(|| Ok(Vec::new()), |value| parse_excluded_controllers(value))?,
-            earlier_controllers: earlier.context(EARLIER_CONTROLLERS)?,
+            earlier_controllers: earlier_controllers.context(EARLIER_CONTROLLERS)?,
         })
     }
 
     /// Notes that this controller was excluded, with its directory id.
     pub fn exclude_controller(&mut self, node: BrokerId, directory_id: Uuid) {
-        self.left_behind.retain(|known| *known != (node, directory_id));
+        self.left_behind.retain(|known_voter| *known_voter != (node, directory_id));
         self.left_behind.push((node, directory_id));
         let excess = self.left_behind.len().saturating_sub(EXCLUDED_CONTROLLERS_MAX);
         self.left_behind.drain(..excess);
@@ -169,37 +169,38 @@ impl MetaProperties {
 
     /// Writes the file of this directory atomically.
     pub fn write(&self, directory: &Path, now: Millis) -> anyhow::Result<()> {
-        files::write_durably(&directory.join(FILE), self.text(now).as_bytes())
+        files::write_durably(&directory.join(FILE), self.file_contents(now).as_bytes())
     }
 
     /// The contents of the file, with the keys in the iteration order of Java's hash table.
-    fn text(&self, now: Millis) -> String {
-        let formatted =
+    fn file_contents(&self, now: Millis) -> String {
+        let formatted_line =
             if self.is_unattended { format!("{FORMATTED}=unattended\n") } else { String::new() };
         let host_names = match self.host_names.as_slice() {
             [] => String::new(),
             names => format!("{HOST_NAMES}={}\n", escape(&names.join(","))),
         };
-        let excluded = self
+        let excluded_controllers = self
             .left_behind
             .iter()
             .map(|(id, directory)| format!("{}@{}", id.0, base64(*directory)));
-        let excluded_line = match excluded.collect::<Vec<_>>().join(",") {
+        let excluded_line = match excluded_controllers.collect::<Vec<_>>().join(",") {
             text if text.is_empty() => text,
             text => format!("{EXCLUDED_CONTROLLERS}={text}\n"),
         };
-        let earlier = self.earlier_controllers.iter().map(|(host, port)| join(host, *port));
-        let earlier = match earlier.collect::<Vec<_>>().join(",") {
+        let earlier_controllers =
+            self.earlier_controllers.iter().map(|(host, port)| join(host, *port));
+        let earlier_controllers = match earlier_controllers.collect::<Vec<_>>().join(",") {
             text if text.is_empty() => text,
             text => format!("{EARLIER_CONTROLLERS}={}\n", escape(&text)),
         };
         format!(
-            "#\n#{}\nnode.id={}\ndirectory.id={}\nversion=1\ncluster.id={}\n{}{formatted}{host_names}{excluded_line}{earlier}",
+            "#\n#{}\nnode.id={}\ndirectory.id={}\nversion=1\ncluster.id={}\n{}{formatted_line}{host_names}{excluded_line}{earlier_controllers}",
             date(now),
             self.node_id.0,
             base64(self.directory_id),
             escape(&self.cluster_id),
-            self.log.line()
+            self.log.property_line()
         )
     }
 }
@@ -261,10 +262,10 @@ mod tests {
         let directory_id = parse_base64("2Qw-k9fZRgOOLIEHUcMsnQ").expect("a uuid");
         let meta =
             MetaProperties::new("CNi-Mi4bQci9gi1TsXKryQ".to_owned(), BrokerId(3000), directory_id);
-        let recorded = include_str!("../../tests/data/formatted/controller/meta.properties");
-        assert_eq!(meta.text(1_795_396_874_000), recorded);
-        let read = parse_properties(recorded.as_bytes()).expect("valid");
-        assert_eq!(MetaProperties::from_properties(&read).expect("valid"), meta);
+        let recorded_text = include_str!("../../tests/data/formatted/controller/meta.properties");
+        assert_eq!(meta.file_contents(1_795_396_874_000), recorded_text);
+        let parsed_properties = parse_properties(recorded_text.as_bytes()).expect("valid");
+        assert_eq!(MetaProperties::from_properties(&parsed_properties).expect("valid"), meta);
     }
 
     #[test]
@@ -284,8 +285,9 @@ mod tests {
                 left_behind: vec![(BrokerId(2), Uuid::from_u128(7)), (BrokerId(3), Uuid::nil())],
                 earlier_controllers: vec![("a1".to_owned(), 9093), ("::1".to_owned(), 9094)],
             };
-            let read = parse_properties(meta.text(0).as_bytes()).expect("valid");
-            assert_eq!(MetaProperties::from_properties(&read).expect("valid"), meta);
+            let parsed_properties =
+                parse_properties(meta.file_contents(0).as_bytes()).expect("valid");
+            assert_eq!(MetaProperties::from_properties(&parsed_properties).expect("valid"), meta);
         }
     }
 

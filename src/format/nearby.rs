@@ -24,13 +24,14 @@ pub(super) fn refuse_second_log(
         None => true,
         Some(id) => text_normalization::is_same(id, &meta.cluster_id) && meta.node_id == node_id,
     };
-    let existing = adjacent_log_directories(directory).into_iter().find(|(_, meta)| is_same(meta));
-    if let Some((other, MetaProperties { cluster_id, node_id, .. })) = existing {
+    let existing_log =
+        adjacent_log_directories(directory).into_iter().find(|(_, meta)| is_same(meta));
+    if let Some((other_dir, MetaProperties { cluster_id, node_id, .. })) = existing_log {
         bail!(
             "{} is not formatted, but {other} holds the metadata of cluster {cluster_id}, node {id}: to use it, set \
              log.dirs={other} and node.id={id}; for another cluster, format {0} with yakt format",
             directory.display(),
-            other = other.display(),
+            other = other_dir.display(),
             id = node_id.0
         );
     }

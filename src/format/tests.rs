@@ -5,13 +5,13 @@ use crate::settings::suggestions::KafkaKeys;
 const NOW: Millis = 1_795_396_874_654;
 
 /// Settings of node 1 with two directories `a` (for the metadata) and `b` below `root`.
-fn settings(root: &Path, extra_lines: &str) -> Settings {
+fn test_settings(root: &Path, extra_lines: &str) -> Settings {
     let text = format!("node.id=1\nlog.dirs={0}/a,{0}/b\n{extra_lines}", root.display());
     let properties = crate::settings::parse_properties(text.as_bytes()).expect("properties");
     Settings::from_given(properties).expect("settings")
 }
 
-fn standalone(cluster_id: &str) -> FormatOptions {
+fn standalone_options(cluster_id: &str) -> FormatOptions {
     FormatOptions {
         cluster_id: cluster_id.to_owned(),
         controllers: InitialControllers::Standalone,
@@ -19,14 +19,18 @@ fn standalone(cluster_id: &str) -> FormatOptions {
     }
 }
 
-fn root() -> tempfile::TempDir {
+fn temp_root() -> tempfile::TempDir {
     tempfile::tempdir().expect("a directory")
 }
 
 /// Formats, and returns the lines without the path of the root.
-fn run(root: &Path, extra_lines: &str, options: &FormatOptions) -> Result<Vec<String>, String> {
+fn run_format(
+    root: &Path,
+    extra_lines: &str,
+    options: &FormatOptions,
+) -> Result<Vec<String>, String> {
     let shorten = |text: String| text.replace(&format!("{}/", root.display()), "");
-    let lines = format(&settings(root, extra_lines), options, NOW, &RandomSource::seeded(1));
+    let lines = format(&test_settings(root, extra_lines), options, NOW, &RandomSource::seeded(1));
     lines
         .map(|lines| lines.into_iter().map(shorten).collect())
         .map_err(|error| shorten(format!("{error:#}")))
@@ -34,8 +38,8 @@ fn run(root: &Path, extra_lines: &str, options: &FormatOptions) -> Result<Vec<St
 
 #[test]
 fn standalone_node_is_the_only_voter() {
-    let root = root();
-    let lines = run(root.path(), "", &standalone("abc")).expect("formatted");
+    let root = temp_root();
+    let lines = run_format(root.path(), "", &standalone_options("abc")).expect("formatted");
     assert_eq!(
         lines,
         [
@@ -45,44 +49,48 @@ fn standalone_node_is_the_only_voter() {
     );
     let meta = MetaProperties::read(&root.path().join("a")).expect("readable").expect("there");
     assert_eq!((meta.cluster_id.as_str(), meta.node_id), ("abc", BrokerId(1)));
-    let voters_of = |directory: &str| {
+    let read_voters = |directory: &str| {
         bootstrap_checkpoint::read_beginning(&root.path().join(directory)).expect("readable").voters
     };
-    let voters = voters_of("a");
+    let voters = read_voters("a");
     assert_eq!(voters.len(), 1);
     assert_eq!((voters[0].id, voters[0].directory_id), (BrokerId(1), meta.directory_id));
-    assert_eq!(voters_of("b"), []);
-    let other = MetaProperties::read(&root.path().join("b")).expect("readable").expect("there");
-    assert_ne!(other.directory_id, meta.directory_id);
+    assert_eq!(read_voters("b"), []);
+    let other_meta =
+        MetaProperties::read(&root.path().join("b")).expect("readable").expect("there");
+    assert_ne!(other_meta.directory_id, meta.directory_id);
 }
 
 #[test]
 fn formatted_directories_are_not_changed() {
-    let root = root();
-    run(root.path(), "", &standalone("abc")).expect("formatted");
-    let error = run(root.path(), "", &standalone("abc")).expect_err("formatted");
+    let root = temp_root();
+    run_format(root.path(), "", &standalone_options("abc")).expect("formatted");
+    let error = run_format(root.path(), "", &standalone_options("abc")).expect_err("formatted");
     assert_eq!(
         error,
         "Log directory a is already formatted. Use --ignore-formatted to ignore this directory and \
          format the others."
     );
-    let ignore_formatted = |id| FormatOptions { ignore_formatted: true, ..standalone(id) };
-    let lines = run(root.path(), "", &ignore_formatted("abc")).expect("nothing to do");
+    let ignore_formatted = |id| FormatOptions { ignore_formatted: true, ..standalone_options(id) };
+    let lines = run_format(root.path(), "", &ignore_formatted("abc")).expect("nothing to do");
     assert_eq!(lines, ["All of the log directories are already formatted."]);
-    let other = run(root.path(), "", &ignore_formatted("abd")).expect_err("another cluster");
-    assert_eq!(other, "a belongs to cluster abc, but the cluster id given is abd");
-    let other = run(root.path(), "node.id=2", &ignore_formatted("abc")).expect_err("another node");
-    assert_eq!(other, "a belongs to node 1, but node.id is 2");
+    let mismatch_error =
+        run_format(root.path(), "", &ignore_formatted("abd")).expect_err("another cluster");
+    assert_eq!(mismatch_error, "a belongs to cluster abc, but the cluster id given is abd");
+    let mismatch_error =
+        run_format(root.path(), "node.id=2", &ignore_formatted("abc")).expect_err("another node");
+    assert_eq!(mismatch_error, "a belongs to node 1, but node.id is 2");
 
     std::fs::remove_dir_all(root.path().join("b")).expect("removed");
-    let lines = run(root.path(), "", &ignore_formatted("abc")).expect("formatted");
+    let lines = run_format(root.path(), "", &ignore_formatted("abc")).expect("formatted");
     assert_eq!(lines, ["Formatting data directory b with metadata.version 4.3-IV0."]);
 }
 
 #[test]
 fn invalid_cluster_id_is_rejected() {
-    for invalid in ["", "😀", &"x".repeat(STRING_BYTES_MAX + 1)] {
-        let error = run(root().path(), "", &standalone(invalid)).expect_err(invalid);
+    for invalid_id in ["", "😀", &"x".repeat(STRING_BYTES_MAX + 1)] {
+        let error = run_format(temp_root().path(), "", &standalone_options(invalid_id))
+            .expect_err(invalid_id);
         assert!(error.starts_with("--cluster-id "), "{error}");
     }
 }
@@ -90,12 +98,14 @@ fn invalid_cluster_id_is_rejected() {
 #[test]
 fn exactly_one_voter_source_is_required() {
     let voters = "controller.quorum.voters=1@localhost:9093";
-    let configured = FormatOptions { cluster_id: "abc".to_owned(), ..FormatOptions::default() };
-    let lines = run(root().path(), voters, &configured).expect("formatted");
+    let configured_options =
+        FormatOptions { cluster_id: "abc".to_owned(), ..FormatOptions::default() };
+    let lines = run_format(temp_root().path(), voters, &configured_options).expect("formatted");
     assert_eq!(lines[0], "Formatting metadata directory a with metadata.version 4.3-IV0.");
-    let error = run(root().path(), voters, &standalone("abc")).expect_err("both");
+    let error =
+        run_format(temp_root().path(), voters, &standalone_options("abc")).expect_err("both");
     assert!(error.starts_with("controller.quorum.voters is set, so neither"), "{error}");
-    let error = run(root().path(), "", &configured).expect_err("neither");
+    let error = run_format(temp_root().path(), "", &configured_options).expect_err("neither");
     assert!(error.starts_with("controller.quorum.voters is not set, so one of"), "{error}");
 }
 
@@ -103,70 +113,96 @@ fn exactly_one_voter_source_is_required() {
 fn initial_controller_uses_its_listed_directory_id() {
     let id = "JEXY6aqzQY-32P5TStzaFg";
     let text = format!("1@localhost:9093:{id},2@localhost:9094:MvDxzVmcRsaTz33bUuRU6A");
-    let options =
-        FormatOptions { controllers: InitialControllers::Initial(text), ..standalone("abc") };
-    let root = root();
-    run(root.path(), "", &options).expect("formatted");
+    let options = FormatOptions {
+        controllers: InitialControllers::Initial(text),
+        ..standalone_options("abc")
+    };
+    let root = temp_root();
+    run_format(root.path(), "", &options).expect("formatted");
     let meta = MetaProperties::read(&root.path().join("a")).expect("readable").expect("there");
     assert_eq!(Some(meta.directory_id), parse_base64(id));
-    let opened = open(&mut settings(root.path(), ""), None, None, NOW, &RandomSource::seeded(2))
-        .expect("open");
-    assert_eq!(opened.voters.len(), 2);
+    let opened_directory =
+        open(&mut test_settings(root.path(), ""), None, None, NOW, &RandomSource::seeded(2))
+            .expect("open");
+    assert_eq!(opened_directory.voters.len(), 2);
 }
 
 #[test]
 fn scram_records_follow_feature_records() {
     let user = "SCRAM-SHA-256=[name=alice,password=secret]".to_owned();
-    let options = FormatOptions { scram: vec![user.clone()], ..standalone("abc") };
-    let root = root();
-    run(root.path(), "", &options).expect("formatted");
+    let options = FormatOptions { scram: vec![user.clone()], ..standalone_options("abc") };
+    let root = temp_root();
+    run_format(root.path(), "", &options).expect("formatted");
     let bootstrap = bootstrap_checkpoint::read_beginning(&root.path().join("a")).expect("readable");
     let records = bootstrap.records.expect("there");
     assert!(
         matches!(records.last(), Some(Record::UserScramCredential(user)) if user.name == "alice")
     );
-    let old = FormatOptions {
+    let old_release_options = FormatOptions {
         release_version: Some("3.4".to_owned()),
         scram: vec![user],
-        ..standalone("abc")
+        ..standalone_options("abc")
     };
-    let error = run(root.path(), "", &old).expect_err("too old");
+    let error = run_format(root.path(), "", &old_release_options).expect_err("too old");
     assert!(error.contains("SCRAM needs metadata.version 3.5-IV2"), "{error}");
 }
 
 #[test]
 fn first_start_formats_directories() {
-    let root = root();
-    let mut first = settings(root.path(), "");
-    let opened = open(&mut first, None, None, NOW, &RandomSource::seeded(1)).expect("open");
-    assert_eq!((opened.records.len(), opened.voters.len(), opened.lines.len()), (6, 1, 2));
-    assert_eq!(opened.voters[0].directory_id, first.directory_id);
-    assert!(first.cluster_is_new);
-
-    let error = open(&mut settings(root.path(), ""), None, None, NOW, &RandomSource::seeded(2))
-        .expect_err("locked");
-    assert!(error.to_string().contains("is in use"), "{error}");
-    drop(opened);
-
-    let mut second = settings(root.path(), "");
-    let opened = open(&mut second, Some(&first.cluster_id), None, NOW, &RandomSource::seeded(3))
-        .expect("open");
-    assert_eq!(opened.lines, Vec::<String>::new());
-    assert!(!second.cluster_is_new);
-    assert_eq!((second.cluster_id, second.directory_id), (first.cluster_id, first.directory_id));
-    drop(opened);
+    let root = temp_root();
+    let mut first_settings = test_settings(root.path(), "");
+    let opened_directory =
+        open(&mut first_settings, None, None, NOW, &RandomSource::seeded(1)).expect("open");
+    assert_eq!(
+        (
+            opened_directory.records.len(),
+            opened_directory.voters.len(),
+            opened_directory.lines.len()
+        ),
+        (6, 1, 2)
+    );
+    assert_eq!(opened_directory.voters[0].directory_id, first_settings.directory_id);
+    assert!(first_settings.cluster_is_new);
 
     let error =
-        open(&mut settings(root.path(), ""), Some("other"), None, NOW, &RandomSource::seeded(4))
-            .expect_err("other");
+        open(&mut test_settings(root.path(), ""), None, None, NOW, &RandomSource::seeded(2))
+            .expect_err("locked");
+    assert!(error.to_string().contains("is in use"), "{error}");
+    drop(opened_directory);
+
+    let mut second_settings = test_settings(root.path(), "");
+    let opened_directory = open(
+        &mut second_settings,
+        Some(&first_settings.cluster_id),
+        None,
+        NOW,
+        &RandomSource::seeded(3),
+    )
+    .expect("open");
+    assert_eq!(opened_directory.lines, Vec::<String>::new());
+    assert!(!second_settings.cluster_is_new);
+    assert_eq!(
+        (second_settings.cluster_id, second_settings.directory_id),
+        (first_settings.cluster_id, first_settings.directory_id)
+    );
+    drop(opened_directory);
+
+    let error = open(
+        &mut test_settings(root.path(), ""),
+        Some("other"),
+        None,
+        NOW,
+        &RandomSource::seeded(4),
+    )
+    .expect_err("other");
     assert!(error.to_string().ends_with("but the cluster id given is other"), "{error}");
 }
 
 #[test]
 fn previous_host_names_are_persisted() {
-    let root = root();
+    let root = temp_root();
     let start = |extra_lines: &str| {
-        let mut settings = settings(root.path(), extra_lines);
+        let mut settings = test_settings(root.path(), extra_lines);
         open(&mut settings, None, None, NOW, &RandomSource::seeded(1)).expect("open");
         settings.host_names
     };
@@ -186,22 +222,23 @@ fn previous_host_names_are_persisted() {
 
 #[test]
 fn several_voters_need_one_cluster_id() {
-    let root = root();
+    let root = temp_root();
     let voters = "controller.quorum.voters=1@localhost:9093,2@localhost:9094";
-    let error = open(&mut settings(root.path(), voters), None, None, NOW, &RandomSource::seeded(1))
-        .expect_err("no id");
+    let error =
+        open(&mut test_settings(root.path(), voters), None, None, NOW, &RandomSource::seeded(1))
+            .expect_err("no id");
     let generated_id = base64(RandomSource::seeded(1).uuid()).to_string();
     assert!(error.to_string().ends_with(&format!("--cluster-id {generated_id}")), "{error}");
-    let mut with_id = settings(root.path(), voters);
+    let mut with_id = test_settings(root.path(), voters);
     open(&mut with_id, Some("abc"), None, NOW, &RandomSource::seeded(1)).expect("open");
     assert_eq!((with_id.cluster_id.as_str(), with_id.cluster_is_new), ("abc", false));
 }
 
 #[test]
 fn other_bootstrap_servers_require_auto_join() {
-    let others = "controller.quorum.bootstrap.servers=a:9093,b:9093";
+    let other_servers = "controller.quorum.bootstrap.servers=a:9093,b:9093";
     let error = open(
-        &mut settings(root().path(), others),
+        &mut test_settings(temp_root().path(), other_servers),
         Some("abc"),
         None,
         NOW,
@@ -212,7 +249,7 @@ fn other_bootstrap_servers_require_auto_join() {
     // One name for all nodes, such as that of a Kubernetes service. No node can know whether it is the first.
     let service = "controller.quorum.bootstrap.servers=yakt.example:9093";
     let error = open(
-        &mut settings(root().path(), service),
+        &mut test_settings(temp_root().path(), service),
         Some("abc"),
         None,
         NOW,
@@ -221,52 +258,59 @@ fn other_bootstrap_servers_require_auto_join() {
     .expect_err("unclear");
     assert!(error.to_string().contains("names other controllers"), "{error}");
     // But one that is told to join by itself, and which cluster, does.
-    let auto_join = format!("{others}\ncontroller.quorum.auto.join.enable=true");
-    let root = root();
-    let opened = open(
-        &mut settings(root.path(), &auto_join),
+    let auto_join = format!("{other_servers}\ncontroller.quorum.auto.join.enable=true");
+    let root = temp_root();
+    let opened_directory = open(
+        &mut test_settings(root.path(), &auto_join),
         Some("abc"),
         None,
         NOW,
         &RandomSource::seeded(1),
     );
-    assert_eq!(opened.expect("it joins").voters, []);
+    assert_eq!(opened_directory.expect("it joins").voters, []);
     let self_only = "controller.quorum.bootstrap.servers=localhost:9093";
     let other_root = tempfile::tempdir().expect("a directory");
-    open(&mut settings(other_root.path(), self_only), None, None, NOW, &RandomSource::seeded(1))
-        .expect("alone");
+    open(
+        &mut test_settings(other_root.path(), self_only),
+        None,
+        None,
+        NOW,
+        &RandomSource::seeded(1),
+    )
+    .expect("alone");
 }
 
 #[test]
 fn kafka_controller_log_is_rejected() {
-    let root = root();
-    run(root.path(), "", &standalone("abc")).expect("formatted");
+    let root = temp_root();
+    run_format(root.path(), "", &standalone_options("abc")).expect("formatted");
     std::fs::write(root.path().join("a/__cluster_metadata-0/00000000000000000000.log"), b"x")
         .expect("written");
-    let error = open(&mut settings(root.path(), ""), None, None, NOW, &RandomSource::seeded(1))
-        .expect_err("Apache's");
+    let error =
+        open(&mut test_settings(root.path(), ""), None, None, NOW, &RandomSource::seeded(1))
+            .expect_err("Apache's");
     assert!(error.to_string().contains("holds the log of an Apache Kafka controller"), "{error}");
 }
 
 #[test]
 fn info_matches_kafka_storage() {
-    let root = root();
+    let root = temp_root();
     let shorten = |(text, is_ok): (String, bool)| {
         (text.replace(&format!("{}/", root.path().display()), ""), is_ok)
     };
-    let unformatted = shorten(info(&settings(root.path(), "")));
+    let unformatted_info = shorten(info(&test_settings(root.path(), "")));
     assert_eq!(
-        unformatted,
+        unformatted_info,
         ("Found problems:\n  a does not exist\n  b does not exist\n\n".to_owned(), false)
     );
-    run(root.path(), "", &standalone("abc")).expect("formatted");
+    run_format(root.path(), "", &standalone_options("abc")).expect("formatted");
     let meta = MetaProperties::read(&root.path().join("a")).expect("readable").expect("there");
-    let formatted = shorten(info(&settings(root.path(), "")));
+    let formatted_info = shorten(info(&test_settings(root.path(), "")));
     let id = base64(meta.directory_id);
     let text = format!(
         "Found log directories:\n  a\n  b\n\nFound metadata: {{cluster.id=abc, directory.id={id}, node.id=1, version=1}}\n\n"
     );
-    assert_eq!(formatted, (text, true));
+    assert_eq!(formatted_info, (text, true));
 }
 
 /// Earlier versions created clusters with each of these files, and those must continue to work.
@@ -284,7 +328,7 @@ fn formation_errors_block_only_new_clusters() {
         "log.dirs=$HOME/data",
         "",
     ] {
-        let root = root();
+        let root = temp_root();
         let file = root.path().join("node.properties");
         std::fs::write(&file, lines).expect("written");
         let data = root.path().join("data");
@@ -301,9 +345,9 @@ fn formation_errors_block_only_new_clusters() {
         let error = start(load(), Some("abc")).expect_err(lines);
         assert_eq!(error.to_string(), load().formation_errors.join(". And "));
         assert!(!data.exists(), "nothing is made: {lines}");
-        let before =
+        let existing_settings =
             Settings { formation_errors: Vec::new(), log_dirs: vec![data.clone()], ..load() };
-        let node = start(before, Some("abc")).expect(lines);
+        let node = start(existing_settings, Some("abc")).expect(lines);
         assert_eq!(start(load(), Some(" abc\n")).expect(lines), node);
     }
 }

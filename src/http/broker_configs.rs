@@ -16,7 +16,7 @@ use utoipa::ToSchema;
 pub(crate) use broker_file::BrokerFile;
 pub(crate) use file_cache::BrokerFileCache;
 
-use crate::api::describe_configs::{applied_by_brokers, effective_layers};
+use crate::api::describe_configs::{configs_applied_by_brokers, effective_layers};
 use crate::ids::{BrokerId, ConfigResource};
 use crate::image::Image;
 use crate::rules::ReadContext;
@@ -49,8 +49,8 @@ pub(crate) struct UnknownFileJson {
 
 /// The brokers among these whose file is unknown.
 pub(crate) fn unknown_files(files: &BrokerFiles) -> Vec<UnknownFileJson> {
-    let failed = files.iter().filter_map(|(id, file)| Some((id.0, file.clone().err()?)));
-    failed.map(|(broker, reason)| UnknownFileJson { broker, reason }).collect()
+    let failed_brokers = files.iter().filter_map(|(id, file)| Some((id.0, file.clone().err()?)));
+    failed_brokers.map(|(broker, reason)| UnknownFileJson { broker, reason }).collect()
 }
 
 /// The value of a key for topics that do not set it.
@@ -79,7 +79,7 @@ impl<'a> InheritedConfigs<'a> {
         let brokers = files.iter().map(|(id, file)| {
             let file = file.as_deref().ok();
             let layers = ConfigLayers {
-                node: applied_by_brokers(
+                node: configs_applied_by_brokers(
                     overrides(view.image, &ConfigResource::broker(*id)),
                     false,
                 ),
@@ -93,34 +93,34 @@ impl<'a> InheritedConfigs<'a> {
     }
 
     /// The value of a topic key. Brokers that have not reported their file do not count while another one has.
-    pub(crate) fn value(&self, key: &'static ConfigKey) -> InheritedValue {
+    pub(crate) fn inherited_value(&self, key: &'static ConfigKey) -> InheritedValue {
         let broker_value =
             |(id, layers, file): &(BrokerId, ConfigLayers<'_>, Option<&BrokerFile>)| {
                 Some((id.0, known_value(key, layers, *file)?))
             };
         let known_values: Vec<_> = self.brokers.iter().filter_map(broker_value).collect();
         let has_file = self.brokers.iter().any(|(.., file)| file.is_some());
-        let first = match known_values.first() {
-            Some((_, first)) => {
-                (has_file || known_values.len() == self.brokers.len()).then(|| first.clone())
+        let first_value = match known_values.first() {
+            Some((_, first_value)) => {
+                (has_file || known_values.len() == self.brokers.len()).then(|| first_value.clone())
             }
             None => {
                 let cluster = self.local_layers.cluster.clone();
                 known_value(key, &ConfigLayers { cluster, ..ConfigLayers::default() }, None)
             }
         };
-        let Some((value, source)) = first else {
-            let resolved = self.local_layers.resolve(key);
-            let value = resolved.value.map(|text| canonical(key, &text));
+        let Some((value, source)) = first_value else {
+            let resolved_value = self.local_layers.resolve(key);
+            let value = resolved_value.value.map(|text| canonical(key, &text));
             let assumption = Some(Assumption::BrokerDefault);
             return InheritedValue {
                 value,
-                source: resolved.source,
+                source: resolved_value.source,
                 assumption,
                 by_broker: [].into(),
             };
         };
-        let differs = known_values.iter().any(|(_, (other, _))| *other != value);
+        let differs = known_values.iter().any(|(_, (other_value, _))| *other_value != value);
         let by_broker =
             known_values.into_iter().filter(|_| differs).map(|(id, (value, _))| (id, value));
         let assumption = differs.then_some(Assumption::DiffersByBroker);
@@ -129,7 +129,7 @@ impl<'a> InheritedConfigs<'a> {
 
     /// The same by the name of a topic key.
     pub(crate) fn value_by_name(&self, name: &str) -> InheritedValue {
-        self.value(
+        self.inherited_value(
             config_keys::find(self.local_layers.topic_keys(), name)
                 .expect("callers name keys of the table"),
         )
@@ -142,22 +142,22 @@ fn known_value(
     layers: &ConfigLayers<'_>,
     file: Option<&BrokerFile>,
 ) -> Option<(Option<String>, ConfigSource)> {
-    let resolved = layers.resolve(key);
-    let value = match resolved.source {
+    let resolved_value = layers.resolve(key);
+    let value = match resolved_value.source {
         ConfigSource::Default if !key.behind.is_empty() => {
             // Defaults differ between releases.
             let defaults =
                 ConfigLayers { given: file?.other_defaults().collect(), ..ConfigLayers::default() };
             defaults.resolve(key).value
         }
-        _ => resolved.value,
+        _ => resolved_value.value,
     };
-    Some((value.map(|text| canonical(key, &text)), resolved.source))
+    Some((value.map(|text| canonical(key, &text)), resolved_value.source))
 }
 
 impl InheritedValue {
     /// The value for this topic, and why it is only assumed. `self` is the inherited value of the key `name`.
-    pub(crate) fn for_topic<'a>(
+    pub(crate) fn value_for_topic<'a>(
         &'a self,
         image: &'a Image,
         topic: &str,
@@ -171,7 +171,7 @@ impl InheritedValue {
 
     /// `min.insync.replicas` of this topic. `self` is the inherited value of that key.
     pub(crate) fn min_isr(&self, image: &Image, topic: &str) -> i32 {
-        let (value, _) = self.for_topic(image, topic, MIN_INSYNC_REPLICAS);
+        let (value, _) = self.value_for_topic(image, topic, MIN_INSYNC_REPLICAS);
         value.and_then(|text| text.trim().parse().ok()).unwrap_or(1)
     }
 }

@@ -71,7 +71,7 @@ pub(super) struct HttpAcceptor {
 }
 
 /// Accepts and serves connections until `stop` turns true, then waits for running responses.
-pub(super) async fn serve(
+pub(super) async fn serve_connections(
     socket: TcpListener,
     acceptor: HttpAcceptor,
     mut stop: watch::Receiver<bool>,
@@ -95,9 +95,9 @@ pub(super) async fn serve(
         }
     }
     drop(socket);
-    let all_ended = async { while connections.join_next().await.is_some() {} };
+    let drain_connections = async { while connections.join_next().await.is_some() {} };
     // Connections that are still open are closed when the set is dropped.
-    let _ = tokio::time::timeout(STOP_TIMEOUT, all_ended).await;
+    let _ = tokio::time::timeout(STOP_TIMEOUT, drain_connections).await;
 }
 
 async fn serve_connection(
@@ -166,11 +166,11 @@ impl AsyncRead for IdentifiedStream {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let Self { stream, security, connection_info } = self.get_mut();
-        let read = ready!(Pin::new(&mut *stream).poll_read(cx, buffer));
+        let read_result = ready!(Pin::new(&mut *stream).poll_read(cx, buffer));
         if let (Some(tls), Some(certificates)) = (&security.tls, stream.certificates()) {
             connection_info.certificate.get_or_init(|| tls.principal(Some(certificates)));
         }
-        Poll::Ready(read)
+        Poll::Ready(read_result)
     }
 }
 

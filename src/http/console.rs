@@ -89,28 +89,30 @@ struct ServedFile {
     name: &'static str,
     kind: &'static str,
     text: String,
-    deflated: Vec<u8>,
+    deflated_bytes: Vec<u8>,
     hash: String,
 }
 
 impl ServedFile {
     fn new(name: &'static str, kind: &'static str, text: String) -> Self {
-        let deflated = compress_to_vec_zlib(text.as_bytes(), COMPRESSION_LEVEL);
+        let deflated_bytes = compress_to_vec_zlib(text.as_bytes(), COMPRESSION_LEVEL);
         let hash = format!("{:016x}", xxh3_64(text.as_bytes()));
-        Self { name, kind, text, deflated, hash }
+        Self { name, kind, text, deflated_bytes, hash }
     }
 }
 
 static FILES: LazyLock<Vec<ServedFile>> = LazyLock::new(|| {
     let scripts = ASSETS.iter().filter(|asset| asset.kind == SCRIPT);
     let scripts: Vec<_> = scripts.map(|asset| (asset.name, asset.text)).collect();
-    let script = console_script::join("main.js", &scripts).expect("a test joins the same text");
+    let script =
+        console_script::bundle_modules("main.js", &scripts).expect("a test joins the same text");
     let style = ASSETS.iter().filter(|asset| asset.kind == STYLE).map(|asset| asset.text).collect();
-    let joined =
+    let bundled_files =
         [ServedFile::new("main.js", SCRIPT, script), ServedFile::new("console.css", STYLE, style)];
-    let others = ASSETS.iter().filter(|asset| ![SCRIPT, STYLE, HTML].contains(&asset.kind));
-    let others = others.map(|asset| ServedFile::new(asset.name, asset.kind, asset.text.to_owned()));
-    let mut files: Vec<_> = others.chain(joined).collect();
+    let other_assets = ASSETS.iter().filter(|asset| ![SCRIPT, STYLE, HTML].contains(&asset.kind));
+    let other_files =
+        other_assets.map(|asset| ServedFile::new(asset.name, asset.kind, asset.text.to_owned()));
+    let mut files: Vec<_> = other_files.chain(bundled_files).collect();
     let page =
         files.iter().fold(ASSETS[0].text.to_owned(), |page, ServedFile { name, hash, .. }| {
             page.replace(&format!("/console/{name}"), &format!("/console/{name}?{hash}"))
@@ -120,21 +122,29 @@ static FILES: LazyLock<Vec<ServedFile>> = LazyLock::new(|| {
 });
 
 /// `GET /`.
-pub(super) async fn page(State(context): State<HttpContext>, headers: HeaderMap) -> Response {
-    serve(&context, PAGE, None, &headers)
+pub(super) async fn get_console_page(
+    State(context): State<HttpContext>,
+    headers: HeaderMap,
+) -> Response {
+    serve_file(&context, PAGE, None, &headers)
 }
 
 /// `GET /console/…`.
-pub(super) async fn asset(
+pub(super) async fn get_console_asset(
     State(context): State<HttpContext>,
     Path(name): Path<String>,
     RawQuery(hash): RawQuery,
     headers: HeaderMap,
 ) -> Response {
-    serve(&context, &name, hash.as_deref(), &headers)
+    serve_file(&context, &name, hash.as_deref(), &headers)
 }
 
-fn serve(context: &HttpContext, name: &str, hash: Option<&str>, headers: &HeaderMap) -> Response {
+fn serve_file(
+    context: &HttpContext,
+    name: &str,
+    hash: Option<&str>,
+    headers: &HeaderMap,
+) -> Response {
     let is_enabled = context.settings.yakt_http_console;
     let Some(file) = is_enabled.then(|| FILES.iter().find(|file| file.name == name)).flatten()
     else {
@@ -159,7 +169,7 @@ fn serve(context: &HttpContext, name: &str, hash: Option<&str>, headers: &Header
         (StatusCode::NOT_MODIFIED, response_headers).into_response()
     } else if accepts_deflate(headers) {
         let encoding = [(header::CONTENT_ENCODING, HeaderValue::from_static("deflate"))];
-        (response_headers, encoding, file.deflated.as_slice()).into_response()
+        (response_headers, encoding, file.deflated_bytes.as_slice()).into_response()
     } else {
         (response_headers, file.text.as_str()).into_response()
     }
@@ -167,8 +177,9 @@ fn serve(context: &HttpContext, name: &str, hash: Option<&str>, headers: &Header
 
 /// Browsers name it without a weight. Other clients get the plain text.
 fn accepts_deflate(headers: &HeaderMap) -> bool {
-    let accepted = headers.get(header::ACCEPT_ENCODING).and_then(|value| value.to_str().ok());
-    accepted
+    let accepted_encodings =
+        headers.get(header::ACCEPT_ENCODING).and_then(|value| value.to_str().ok());
+    accepted_encodings
         .is_some_and(|encodings| encodings.split(',').any(|encoding| encoding.trim() == "deflate"))
 }
 
@@ -185,19 +196,19 @@ mod tests {
     fn all_assets_are_embedded_and_imported() {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/http/console");
         let mut on_disk = BTreeSet::new();
-        for inner in ["", "styles/", "vendor/"] {
-            for file in fs::read_dir(folder.join(inner)).expect("it is there") {
+        for subfolder in ["", "styles/", "vendor/"] {
+            for file in fs::read_dir(folder.join(subfolder)).expect("it is there") {
                 let name = file.expect("it is readable").file_name().into_string().expect("text");
                 let ignored_suffixes = ["LICENSE", ".md", ".json", ".d.ts"];
                 if name.contains('.')
                     && !ignored_suffixes.iter().any(|suffix| name.ends_with(suffix))
                 {
-                    on_disk.insert(format!("{inner}{name}"));
+                    on_disk.insert(format!("{subfolder}{name}"));
                 }
             }
         }
-        let served: BTreeSet<_> = ASSETS.iter().map(|asset| asset.name.to_owned()).collect();
-        assert_eq!(served, on_disk);
+        let served_names: BTreeSet<_> = ASSETS.iter().map(|asset| asset.name.to_owned()).collect();
+        assert_eq!(served_names, on_disk);
         let text = |name| &FILES.iter().find(|file| file.name == name).expect("it is served").text;
         for asset in ASSETS.iter().filter(|asset| asset.kind == SCRIPT) {
             let definition = format!("modules[{:?}] = ", asset.name);

@@ -13,16 +13,16 @@ use regex::{Captures, Regex};
 const DEPTH_MAX: usize = 32;
 
 /// The module `main` with all that it imports. `modules`: the name and the text of each file.
-pub(super) fn join(main: &str, modules: &[(&str, &str)]) -> Result<String> {
+pub(super) fn bundle_modules(main: &str, modules: &[(&str, &str)]) -> Result<String> {
     let mut script = ConsoleScript {
         modules,
         import: Regex::new(r#"(?m)^import\s*(?:\{([^}]*)\}|(\w+))\s*from\s*"\./([^"]+)";"#)?,
         declaration: Regex::new(r"(?m)^export ((?:const|class|function|async function) (\w+))")?,
         list: Regex::new(r"\bexport\{([^}]*)\};")?,
-        joined: Vec::new(),
+        bundled_modules: Vec::new(),
         text: "const modules = {};\n".to_owned(),
     };
-    script.add(main, 0)?;
+    script.add_module(main, 0)?;
     Ok(script.text)
 }
 
@@ -32,14 +32,14 @@ struct ConsoleScript<'a> {
     declaration: Regex,
     list: Regex,
     /// The names of the modules in `text`.
-    joined: Vec<String>,
+    bundled_modules: Vec<String>,
     text: String,
 }
 
 impl ConsoleScript<'_> {
     /// Appends a module behind those that it imports.
-    fn add(&mut self, name: &str, depth: usize) -> Result<()> {
-        if self.joined.iter().any(|module| module == name) {
+    fn add_module(&mut self, name: &str, depth: usize) -> Result<()> {
+        if self.bundled_modules.iter().any(|module| module == name) {
             return Ok(());
         }
         ensure!(depth < DEPTH_MAX, "the imports of {name} form a cycle");
@@ -61,29 +61,34 @@ impl ConsoleScript<'_> {
         });
         let text = self.list.replace(&text, |captures: &Captures<'_>| {
             let pairs = captures[1].split(',').filter_map(|pair| pair.split_once(" as "));
-            exports.extend(pairs.map(|(local, public)| format!("{public}: {local}")));
+            exports.extend(
+                pairs.map(|(local_name, exported_name)| format!("{exported_name}: {local_name}")),
+            );
             ""
         });
         let text = match text.split_once("export default ") {
-            Some((before, value)) => {
+            Some((text_before, value)) => {
                 exports.push("default: exported".to_owned());
-                format!("{before}const exported = {value}")
+                format!("{text_before}const exported = {value}")
             }
             None => text.into_owned(),
         };
         let is_unsupported =
             |line: &&str| line.starts_with("import ") || line.starts_with("export ");
-        let unsupported = text.lines().find(is_unsupported);
-        ensure!(unsupported.is_none(), "{name}: this form is not supported: {unsupported:?}");
+        let unsupported_line = text.lines().find(is_unsupported);
+        ensure!(
+            unsupported_line.is_none(),
+            "{name}: this form is not supported: {unsupported_line:?}"
+        );
         for import in imports {
-            self.add(&import, depth + 1)?;
+            self.add_module(&import, depth + 1)?;
         }
         let exports = exports.join(", ");
         writeln!(
             self.text,
             "modules[{name:?}] = (function () {{\n{text}\nreturn {{ {exports} }};\n}})();"
         )?;
-        self.joined.push(name.to_owned());
+        self.bundled_modules.push(name.to_owned());
         Ok(())
     }
 }
@@ -119,7 +124,7 @@ mod tests {
             return { e };
             })();
         "#]]
-        .assert_eq(&join("main.js", &modules).unwrap());
+        .assert_eq(&bundle_modules("main.js", &modules).unwrap());
     }
 
     #[test]
@@ -130,7 +135,7 @@ mod tests {
             ("import * as a from \"./main.js\";", "not supported"),
             ("export let a = 1;", "not supported"),
         ] {
-            let message = join("main.js", &[("main.js", text)]).unwrap_err().to_string();
+            let message = bundle_modules("main.js", &[("main.js", text)]).unwrap_err().to_string();
             assert!(message.contains(error), "{text}: {message}");
         }
     }

@@ -107,14 +107,14 @@ impl HttpContext {
     }
 
     /// The positions of voters and observers that this node knows. A follower knows only few.
-    pub(super) fn replicas(&self, state: &PublishedState) -> Vec<ReplicaState> {
+    pub(super) fn replica_states(&self, state: &PublishedState) -> Vec<ReplicaState> {
         let mut replicas = state.quorum.replicas.as_ref().clone();
         replicas.extend(self.feed.observer_rows(state.quorum.epoch));
         replicas
     }
 
     /// The positions that the leader knows, if that is another node and it answers.
-    pub(super) async fn replicas_by_leader(&self) -> Option<LeaderView> {
+    pub(super) async fn fetch_leader_view(&self) -> Option<LeaderView> {
         if !self.leader.is_leader_remote() {
             return None;
         }
@@ -140,7 +140,7 @@ impl HttpContext {
 
     /// Sends a write to the leader, and waits until this node has applied it. Returns the result, and a state
     /// that includes it.
-    pub(super) async fn write(
+    pub(super) async fn submit_write(
         &self,
         change: YaktRequest,
         caller: Caller,
@@ -156,7 +156,7 @@ impl HttpContext {
     }
 
     /// Asks the leader what a request would do. Nothing is written, even if this fails.
-    pub(super) async fn plan(
+    pub(super) async fn preview_request(
         &self,
         plan: DryRunRequest,
         caller: Caller,
@@ -173,7 +173,7 @@ impl HttpContext {
         request: YaktRequest,
         caller: Caller,
     ) -> Result<(YaktResponse, Arc<PublishedState>), HttpError> {
-        match self.write(request, caller).await {
+        match self.submit_write(request, caller).await {
             Ok(result) => Ok(result),
             Err(WriteError::Refused(refusal)) if refusal != refusal::outcome_unknown() => {
                 Err(refusal.into())
@@ -185,12 +185,12 @@ impl HttpContext {
     /// Waits until this node has applied everything that was decided before. Nothing is written, so any
     /// failure is a 503.
     pub(super) async fn catch_up(&self) -> Result<(), HttpError> {
-        to_http_result(self.write(YaktRequest::Nothing, Caller::internal()).await.map(drop))
+        to_http_result(self.submit_write(YaktRequest::Nothing, Caller::internal()).await.map(drop))
     }
 
     /// The same, but it also fails if the leader blocks a diverged broker.
     pub(super) async fn check_ready(&self) -> Result<(), HttpError> {
-        match self.write(YaktRequest::Ready, Caller::internal()).await {
+        match self.submit_write(YaktRequest::Ready, Caller::internal()).await {
             // A leader of an older version does not know this request.
             Err(WriteError::Refused(refusal))
                 if refusal.code == ResponseError::UnsupportedVersion =>
@@ -208,9 +208,9 @@ impl HttpContext {
         offset: Offset,
         time_limit: Duration,
     ) -> Option<Arc<PublishedState>> {
-        let mut published = self.published.clone();
-        let reached = published.wait_for(|state| state.image.end_offset() >= offset);
-        let state = tokio::time::timeout(time_limit, reached).await.ok()?.ok()?;
+        let mut published_state = self.published.clone();
+        let offset_reached = published_state.wait_for(|state| state.image.end_offset() >= offset);
+        let state = tokio::time::timeout(time_limit, offset_reached).await.ok()?.ok()?;
         Some(state.clone())
     }
 }

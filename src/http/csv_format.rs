@@ -31,7 +31,7 @@ const NEXT: HeaderName = HeaderName::from_static("yakt-next");
 const CONTENT_TYPE: HeaderValue =
     HeaderValue::from_static("text/csv; charset=utf-8; header=present");
 
-/// Marks a request for CSV. Its handler may respond with [`CsvFormat::stream`] instead of JSON.
+/// Marks a request for CSV. Its handler may respond with [`CsvFormat::stream_pages`] instead of JSON.
 #[derive(Clone, Copy)]
 pub(crate) struct CsvRequested;
 
@@ -41,7 +41,7 @@ pub(super) struct CsvFormat {
     /// The list that has the rows.
     pub(super) rows: &'static str,
     /// A list in each row. Each of its elements gets a row of its own.
-    pub(super) inner: Option<&'static str>,
+    pub(super) nested_list: Option<&'static str>,
     /// The fields that become columns, of a row or of its inner element.
     pub(super) columns: &'static [&'static str],
 }
@@ -49,7 +49,7 @@ pub(super) struct CsvFormat {
 /// `/v1/audit`.
 pub(super) const AUDIT: &CsvFormat = &CsvFormat {
     rows: "entries",
-    inner: Some("changes"),
+    nested_list: Some("changes"),
     columns: &[
         "time",
         "offset",
@@ -66,7 +66,7 @@ pub(super) const AUDIT: &CsvFormat = &CsvFormat {
 /// `/v1/topics`.
 pub(super) const TOPICS: &CsvFormat = &CsvFormat {
     rows: "topics",
-    inner: None,
+    nested_list: None,
     columns: &[
         "name",
         "id",
@@ -82,25 +82,25 @@ pub(super) const TOPICS: &CsvFormat = &CsvFormat {
 /// `/v1/partitions`.
 pub(super) const ALL_PARTITIONS: &CsvFormat = &CsvFormat {
     rows: "partitions",
-    inner: None,
+    nested_list: None,
     columns: &["topic", "partition", "leader", "replicas", "isr", "adding", "removing", "states"],
 };
 /// `/v1/brokers`.
 pub(super) const BROKERS: &CsvFormat = &CsvFormat {
     rows: "brokers",
-    inner: None,
+    nested_list: None,
     columns: &["id", "status", "rack", "leader_count", "replica_count", "epoch"],
 };
 /// `/v1/quotas`.
 pub(super) const QUOTAS: &CsvFormat =
-    &CsvFormat { rows: "quotas", inner: None, columns: &["entity", "quotas"] };
+    &CsvFormat { rows: "quotas", nested_list: None, columns: &["entity", "quotas"] };
 /// `/v1/users`.
 pub(super) const USERS: &CsvFormat =
-    &CsvFormat { rows: "users", inner: None, columns: &["user", "mechanism", "iterations"] };
+    &CsvFormat { rows: "users", nested_list: None, columns: &["user", "mechanism", "iterations"] };
 /// `/v1/topics/{name}`: its partitions.
 pub(super) const PARTITIONS: &CsvFormat = &CsvFormat {
     rows: "partitions",
-    inner: None,
+    nested_list: None,
     columns: &[
         "topic",
         "partition",
@@ -118,7 +118,7 @@ pub(super) const PARTITIONS: &CsvFormat = &CsvFormat {
 /// `/v1/acls`.
 pub(super) const ACLS: &CsvFormat = &CsvFormat {
     rows: "acls",
-    inner: None,
+    nested_list: None,
     columns: &[
         "text",
         "principal",
@@ -134,11 +134,11 @@ pub(super) const ACLS: &CsvFormat = &CsvFormat {
 
 impl CsvFormat {
     /// Converts the response to CSV, if the client asked for that.
-    pub(super) async fn middleware(
+    pub(super) async fn csv_middleware(
         State(csv_table): State<&'static Self>,
         Extension(ListQueue(queue)): Extension<ListQueue>,
         mut request: Request,
-        next: Next,
+        next_handler: Next,
     ) -> Response {
         let is_csv = match is_csv_requested(&request) {
             Ok(is_csv) => is_csv,
@@ -147,7 +147,7 @@ impl CsvFormat {
         if is_csv {
             request.extensions_mut().insert(CsvRequested);
         }
-        let mut response = next.run(request).await;
+        let mut response = next_handler.run(request).await;
         response.headers_mut().append(header::VARY, HeaderValue::from_static("accept"));
         let is_converted = response
             .headers()
@@ -160,21 +160,23 @@ impl CsvFormat {
         let Ok(json) = to_bytes(body, RESPONSE_BYTES_MAX).await else {
             return HttpError::from(refusal::internal()).into_response();
         };
-        queue.respond(json.len() / BYTES_PER_ITEM, move || csv_table.convert(parts, &json)).await
+        queue
+            .respond(json.len() / BYTES_PER_ITEM, move || csv_table.convert_response(parts, &json))
+            .await
     }
 
-    fn convert(&self, mut parts: Parts, json: &[u8]) -> Response {
+    fn convert_response(&self, mut parts: Parts, json: &[u8]) -> Response {
         let json = serde_json::from_slice::<Value>(json).map_err(anyhow::Error::from);
-        let written = json.and_then(|json| Ok((self.write(&json, true)?, json)));
-        let Ok((text, json)) = written else {
+        let csv_result = json.and_then(|json| Ok((self.write_csv(&json, true)?, json)));
+        let Ok((text, json)) = csv_result else {
             return HttpError::from(refusal::internal()).into_response();
         };
-        let next = match &json["next"] {
+        let next_cursor = match &json["next"] {
             Value::Null => None,
-            Value::String(next) => HeaderValue::from_str(next).ok(),
+            Value::String(next_cursor) => HeaderValue::from_str(next_cursor).ok(),
             next => HeaderValue::from_str(&next.to_string()).ok(),
         };
-        parts.headers.extend(next.map(|next| (NEXT, next)));
+        parts.headers.extend(next_cursor.map(|next_cursor| (NEXT, next_cursor)));
         parts.headers.remove(header::CONTENT_LENGTH);
         parts.headers.insert(header::CONTENT_TYPE, CONTENT_TYPE);
         Response::from_parts(parts, Body::from(text))
@@ -182,18 +184,18 @@ impl CsvFormat {
 
     /// One file of all pages, each read when the client has taken the previous one. An error breaks the connection, so
     /// that clients do not take the file for complete.
-    pub(super) fn stream(
+    pub(super) fn stream_pages(
         &'static self,
         pages: impl Stream<Item = Result<impl Serialize, HttpError>> + Send + 'static,
     ) -> Response {
         let text = pages.enumerate().map(|(index, page)| {
             let page = page.map_err(|error| anyhow::anyhow!("{error}"))?;
-            self.write(&serde_json::to_value(page)?, index == 0)
+            self.write_csv(&serde_json::to_value(page)?, index == 0)
         });
         ([(header::CONTENT_TYPE, CONTENT_TYPE)], Body::from_stream(text)).into_response()
     }
 
-    fn write(&self, json: &Value, has_header: bool) -> anyhow::Result<Vec<u8>> {
+    fn write_csv(&self, json: &Value, has_header: bool) -> anyhow::Result<Vec<u8>> {
         let mut writer =
             csv::WriterBuilder::new().terminator(csv::Terminator::CRLF).from_writer(Vec::new());
         if has_header {
@@ -201,14 +203,15 @@ impl CsvFormat {
         }
         for row in json[self.rows].as_array().into_iter().flatten() {
             let single_row = std::slice::from_ref(row);
-            let inner = self.inner.and_then(|inner| row[inner].as_array());
-            for element in inner.map_or(single_row, Vec::as_slice) {
+            let nested_rows = self.nested_list.and_then(|nested_rows| row[nested_rows].as_array());
+            for element in nested_rows.map_or(single_row, Vec::as_slice) {
                 // A cell has no room for a mark, so it says `broker default` in place of an assumed value.
                 let column_value = |name: &&str| {
                     [&row["assumed"], element, row].into_iter().find_map(|object| object.get(name))
                 };
-                writer
-                    .write_record(self.columns.iter().map(|name| cell(name, column_value(name))))?;
+                writer.write_record(
+                    self.columns.iter().map(|name| format_cell(name, column_value(name))),
+                )?;
             }
         }
         Ok(writer.into_inner()?)
@@ -230,16 +233,20 @@ fn is_csv_requested(request: &Request) -> Result<bool, HttpError> {
     }
 }
 
-fn cell(column: &str, value: Option<&Value>) -> String {
+fn format_cell(column: &str, value: Option<&Value>) -> String {
     match value {
         None | Some(Value::Null) => String::new(),
         Some(Value::String(text)) => escape_formulas(text),
         Some(Value::Number(time)) if column == "time" => utc(time.as_i64().unwrap_or_default()),
         Some(Value::Array(list)) => escape_formulas(
-            &list.iter().map(|element| cell("", Some(element))).collect::<Vec<_>>().join(" "),
+            &list
+                .iter()
+                .map(|element| format_cell("", Some(element)))
+                .collect::<Vec<_>>()
+                .join(" "),
         ),
         Some(Value::Object(fields)) => {
-            let pair = |(name, value)| format!("{name}={}", cell("", Some(value)));
+            let pair = |(name, value)| format!("{name}={}", format_cell("", Some(value)));
             escape_formulas(&fields.iter().map(pair).collect::<Vec<_>>().join(" "))
         }
         Some(value) => value.to_string(),
@@ -291,13 +298,13 @@ mod tests {
         let change = |text: &str| json!({"action": "a", "key": "k", "text": text});
         let entry = json!({"time": 1_700_000_000_123_i64, "offset": 7, "principal": "User:a", "client_id": "=1+1",
             "host": null, "api": "CreateTopics", "because": null, "changes": [change("x, \"y\""), change("-2")]});
-        let written = AUDIT.write(&json!({"entries": [entry]}), true).unwrap();
+        let csv_bytes = AUDIT.write_csv(&json!({"entries": [entry]}), true).unwrap();
         let expected = "time,offset,principal,client_id,host,api,because,action,key,text\r\n\
             2023-11-14T22:13:20Z,7,User:a,'=1+1,,CreateTopics,,a,k,\"x, \"\"y\"\"\"\r\n\
             2023-11-14T22:13:20Z,7,User:a,'=1+1,,CreateTopics,,a,k,'-2\r\n";
-        assert_eq!(String::from_utf8(written).unwrap(), expected);
+        assert_eq!(String::from_utf8(csv_bytes).unwrap(), expected);
         let partition = json!({"topic": "t", "partition": 0, "leader": -1, "replicas": [1, 2], "recovering": false});
-        let written = PARTITIONS.write(&json!({"partitions": [partition]}), true).unwrap();
-        assert!(String::from_utf8(written).unwrap().ends_with("\r\nt,0,-1,1 2,,,,,false,,\r\n"));
+        let csv_bytes = PARTITIONS.write_csv(&json!({"partitions": [partition]}), true).unwrap();
+        assert!(String::from_utf8(csv_bytes).unwrap().ends_with("\r\nt,0,-1,1 2,,,,,false,,\r\n"));
     }
 }

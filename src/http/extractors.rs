@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 
 use super::connections::{BODY_BYTES_MAX, BODY_TIMEOUT};
 use super::response::HttpError;
-use super::site_check::check_name;
+use super::site_check::check_host_name;
 use crate::text_normalization::{self, Text};
 
 /// From this value on, a time is in milliseconds: it means March 1973, and not the year 5138.
@@ -28,8 +28,10 @@ where
     type Rejection = HttpError;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, HttpError> {
-        let checked = T::from_request_parts(parts, state).await;
-        checked.map(Self).map_err(|rejection| HttpError::bad_request(format!("{rejection}.")))
+        let extract_result = T::from_request_parts(parts, state).await;
+        extract_result
+            .map(Self)
+            .map_err(|rejection| HttpError::bad_request(format!("{rejection}.")))
     }
 }
 
@@ -40,7 +42,7 @@ impl<S: Sync> FromRequestParts<S> for KnownHost {
     type Rejection = HttpError;
 
     async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, HttpError> {
-        check_name(&parts.headers, &parts.extensions).map(|()| Self)
+        check_host_name(&parts.headers, &parts.extensions).map(|()| Self)
     }
 }
 
@@ -89,7 +91,7 @@ pub(super) async fn read_body(request: Request<Body>) -> Result<Bytes, HttpError
 
 /// Parses a body in UTF-8 or UTF-16, because editors and shells write either.
 fn parse_json(body: &[u8]) -> Result<Value, String> {
-    let parsed = match text_normalization::read(body) {
+    let parse_result = match text_normalization::read(body) {
         Ok(Text::Letters(text)) => serde_json::from_str(&text),
         Ok(Text::Bytes(bytes)) if std::str::from_utf8(bytes).is_err() => {
             return Err("it is not in UTF-8".to_owned());
@@ -97,7 +99,7 @@ fn parse_json(body: &[u8]) -> Result<Value, String> {
         Ok(Text::Bytes(bytes)) => serde_json::from_slice(bytes),
         Err(error) => return Err(error.to_string()),
     };
-    parsed.map_err(|error| error.to_string())
+    parse_result.map_err(|error| error.to_string())
 }
 
 fn is_too_long(error: &axum::Error) -> bool {
@@ -135,14 +137,14 @@ impl LenientFields {
     }
 
     /// The value of a field that is an object.
-    pub(super) fn object(&self, name: &str) -> Result<Option<&Map<String, Value>>, HttpError> {
+    pub(super) fn get_object(&self, name: &str) -> Result<Option<&Map<String, Value>>, HttpError> {
         let value = self.get(name);
         let object = value.map(|value| value.as_object().ok_or(value)).transpose();
         object.map_err(|_| HttpError::bad_request(format!("{name} must be a JSON object.")))
     }
 
     /// A text without surrounding blanks. A number becomes its digits.
-    pub(super) fn text(&self, name: &str) -> Result<Option<String>, HttpError> {
+    pub(super) fn get_text(&self, name: &str) -> Result<Option<String>, HttpError> {
         match self.get(name) {
             None => Ok(None),
             Some(Value::String(value)) => Ok(Some(text_normalization::trim(value).to_owned())),
@@ -152,12 +154,12 @@ impl LenientFields {
     }
 
     /// A whole number, or a text with its digits.
-    pub(super) fn number<N: TryFrom<i64>>(&self, name: &str) -> Result<Option<N>, HttpError> {
+    pub(super) fn get_number<N: TryFrom<i64>>(&self, name: &str) -> Result<Option<N>, HttpError> {
         self.get(name).map(|value| parse_integer(name, value)).transpose()
     }
 
     /// A list of numbers, or a single one.
-    pub(super) fn numbers<N: TryFrom<i64>>(&self, name: &str) -> Result<Vec<N>, HttpError> {
+    pub(super) fn get_numbers<N: TryFrom<i64>>(&self, name: &str) -> Result<Vec<N>, HttpError> {
         match self.get(name) {
             None => Ok(Vec::new()),
             Some(Value::Array(list)) => {
@@ -169,7 +171,7 @@ impl LenientFields {
 
     /// Seconds since 1970, with fractions, as milliseconds. Values that are too large for seconds are
     /// milliseconds: clients send a `YAKt-Time` back.
-    pub(super) fn seconds(&self, name: &str) -> Result<Option<i64>, HttpError> {
+    pub(super) fn get_seconds_as_ms(&self, name: &str) -> Result<Option<i64>, HttpError> {
         let Some(value) = self.get(name) else {
             return Ok(None);
         };
@@ -187,13 +189,13 @@ impl LenientFields {
 }
 
 /// The value of a parameter that is `true` or `false`.
-pub(super) fn flag(name: &str, text: Option<String>) -> Result<Option<bool>, HttpError> {
-    let parsed = text.map(|text| text.parse()).transpose();
-    parsed.map_err(|_| HttpError::bad_request(format!("{name} must be true or false.")))
+pub(super) fn parse_flag(name: &str, text: Option<String>) -> Result<Option<bool>, HttpError> {
+    let parse_result = text.map(|text| text.parse()).transpose();
+    parse_result.map_err(|_| HttpError::bad_request(format!("{name} must be true or false.")))
 }
 
 /// The value of a required field.
-pub(super) fn required<T>(name: &str, value: Option<T>) -> Result<T, HttpError> {
+pub(super) fn require_field<T>(name: &str, value: Option<T>) -> Result<T, HttpError> {
     value.ok_or_else(|| HttpError::bad_request(format!("{name} is missing.")))
 }
 
@@ -206,8 +208,8 @@ fn parse_integer<N: TryFrom<i64>>(name: &str, value: &Value) -> Result<N, HttpEr
         }
         _ => None,
     };
-    let converted = number.and_then(|number| N::try_from(number).ok());
-    converted.ok_or_else(|| {
+    let converted_number = number.and_then(|number| N::try_from(number).ok());
+    converted_number.ok_or_else(|| {
         HttpError::bad_request(format!("{name} must be a whole number in its range."))
     })
 }
@@ -246,8 +248,8 @@ mod tests {
                 prop_assert_eq!(parse_json(&body), Ok(value.clone()));
             }
             for literal in [format!("{number}"), format!("{number}.0"), format!("\" {number}\\r\\n\""), format!("\"{number}.0\"")] {
-                let fields = fields(&format!("{{\"number\": {literal}}}"));
-                prop_assert_eq!(fields.number::<i64>("number").unwrap(), Some(number));
+                let fields = parse_fields(&format!("{{\"number\": {literal}}}"));
+                prop_assert_eq!(fields.get_number::<i64>("number").unwrap(), Some(number));
             }
         }
     }
@@ -258,46 +260,55 @@ mod tests {
         assert!(parse_json(b"{}\0").unwrap_err().contains("no plain text"));
     }
 
-    fn fields(text: &str) -> LenientFields {
+    fn parse_fields(text: &str) -> LenientFields {
         let Ok(Value::Object(fields)) = serde_json::from_str(text) else { panic!("{text}") };
         LenientFields(fields)
     }
 
     #[test]
     fn fields_accept_numeric_and_empty_strings() {
-        let parsed = fields(
+        let parsed_fields = parse_fields(
             r#"{"a": 5, "b": "8005", "c": "", "d": null, "e": 1.5, "f": "x", "g": [1, "2"], "h": " \n", "i": " x\r\n"}"#,
         );
         assert_eq!(
-            (parsed.text("h").unwrap(), parsed.text("i").unwrap()),
+            (parsed_fields.get_text("h").unwrap(), parsed_fields.get_text("i").unwrap()),
             (None, Some("x".to_owned()))
         );
-        assert_eq!(parsed.number("a").unwrap(), Some(5));
-        assert_eq!(parsed.number("b").unwrap(), Some(8005u16));
-        assert_eq!(parsed.number::<i32>("c").unwrap(), None);
-        assert_eq!(parsed.number::<i32>("d").unwrap(), None);
-        assert_eq!(parsed.text("b").unwrap().as_deref(), Some("8005"));
-        assert_eq!(parsed.text("a").unwrap().as_deref(), Some("5"));
-        assert_eq!(parsed.numbers::<i32>("g").unwrap(), vec![1, 2]);
-        assert_eq!(parsed.numbers::<i32>("a").unwrap(), vec![5]);
-        assert_eq!(parsed.numbers::<i32>("c").unwrap(), Vec::<i32>::new());
-        assert_eq!(parsed.seconds("e").unwrap(), Some(1500));
-        let times = fields(r#"{"s": 1700000000.5, "ms": "1700000000500", "never": -1e300}"#);
-        assert_eq!(times.seconds("s").unwrap(), times.seconds("ms").unwrap());
-        assert_eq!(times.seconds("never").unwrap(), Some(i64::MIN));
-        for (bad, text) in [("e", "e must be"), ("f", "f must be"), ("g", "g must be")] {
-            assert!(parsed.number::<i32>(bad).unwrap_err().to_string().contains(text));
+        assert_eq!(parsed_fields.get_number("a").unwrap(), Some(5));
+        assert_eq!(parsed_fields.get_number("b").unwrap(), Some(8005u16));
+        assert_eq!(parsed_fields.get_number::<i32>("c").unwrap(), None);
+        assert_eq!(parsed_fields.get_number::<i32>("d").unwrap(), None);
+        assert_eq!(parsed_fields.get_text("b").unwrap().as_deref(), Some("8005"));
+        assert_eq!(parsed_fields.get_text("a").unwrap().as_deref(), Some("5"));
+        assert_eq!(parsed_fields.get_numbers::<i32>("g").unwrap(), vec![1, 2]);
+        assert_eq!(parsed_fields.get_numbers::<i32>("a").unwrap(), vec![5]);
+        assert_eq!(parsed_fields.get_numbers::<i32>("c").unwrap(), Vec::<i32>::new());
+        assert_eq!(parsed_fields.get_seconds_as_ms("e").unwrap(), Some(1500));
+        let times = parse_fields(r#"{"s": 1700000000.5, "ms": "1700000000500", "never": -1e300}"#);
+        assert_eq!(times.get_seconds_as_ms("s").unwrap(), times.get_seconds_as_ms("ms").unwrap());
+        assert_eq!(times.get_seconds_as_ms("never").unwrap(), Some(i64::MIN));
+        for (invalid_field, text) in [("e", "e must be"), ("f", "f must be"), ("g", "g must be")] {
+            assert!(
+                parsed_fields
+                    .get_number::<i32>(invalid_field)
+                    .unwrap_err()
+                    .to_string()
+                    .contains(text)
+            );
         }
-        assert!(parsed.number::<i8>("b").is_err(), "out of its range");
+        assert!(parsed_fields.get_number::<i8>("b").is_err(), "out of its range");
     }
 
     #[test]
     fn envelope_with_wrong_record_is_rejected() {
-        let record =
-            fields(r#"{"type": "metadata", "name": "TopicRecord", "fields": {"name": "Likes"}}"#);
-        let parsed = record.record_fields(&["TopicRecord"]).unwrap();
-        assert_eq!(parsed.text("name").unwrap().as_deref(), Some("Likes"));
+        let record = parse_fields(
+            r#"{"type": "metadata", "name": "TopicRecord", "fields": {"name": "Likes"}}"#,
+        );
+        let parsed_fields = record.record_fields(&["TopicRecord"]).unwrap();
+        assert_eq!(parsed_fields.get_text("name").unwrap().as_deref(), Some("Likes"));
         assert!(record.record_fields(&["PartitionRecord"]).is_err());
-        assert!(fields(r#"{"name": "TopicRecord"}"#).record_fields(&["TopicRecord"]).is_err());
+        assert!(
+            parse_fields(r#"{"name": "TopicRecord"}"#).record_fields(&["TopicRecord"]).is_err()
+        );
     }
 }

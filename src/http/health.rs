@@ -21,7 +21,10 @@ pub(super) struct Health {
 
 /// `GET /healthz`: the process lives and answers.
 pub(super) async fn healthz(State(context): State<HttpContext>) -> JsonReply<Health> {
-    JsonReply::at_end(&context.current_state().image, Health { status: "ok", problems: Vec::new() })
+    JsonReply::at_image_end(
+        &context.current_state().image,
+        Health { status: "ok", problems: Vec::new() },
+    )
 }
 
 /// `GET /readyz`: a leader is known, and this node has everything that the leader had committed a moment ago,
@@ -30,18 +33,21 @@ pub(super) async fn healthz(State(context): State<HttpContext>) -> JsonReply<Hea
 pub(super) async fn readyz(
     State(context): State<HttpContext>,
 ) -> Result<JsonReply<Health>, HttpError> {
-    check(&context).await?;
-    let problems = context.health.latest_without_blocking().await.problems;
+    check_readiness(&context).await?;
+    let problems = context.health.latest_health_async().await.problems;
     let problems = problems.into_iter().map(|problem| problem.name.into()).collect();
-    Ok(JsonReply::at_end(&context.current_state().image, Health { status: "ready", problems }))
+    Ok(JsonReply::at_image_end(
+        &context.current_state().image,
+        Health { status: "ready", problems },
+    ))
 }
 
 /// Whether `GET /readyz` would succeed.
 pub async fn is_ready(context: &HttpContext) -> bool {
-    check(context).await.is_ok()
+    check_readiness(context).await.is_ok()
 }
 
-async fn check(context: &HttpContext) -> Result<(), HttpError> {
+async fn check_readiness(context: &HttpContext) -> Result<(), HttpError> {
     let unready = |text: String| HttpError::new(StatusCode::SERVICE_UNAVAILABLE, text);
     let state = context.current_state();
     let quorum = &state.quorum;

@@ -30,7 +30,7 @@ use axum::response::IntoResponse;
 
 use super::HttpContext;
 use super::auth::authorization::HttpCaller;
-use super::legacy::endpoints::role;
+use super::legacy::endpoints::quorum_role;
 use crate::features::FEATURES;
 use crate::feed::PublishedState;
 use crate::ids::{ApiKey, BrokerId, Offset};
@@ -41,47 +41,55 @@ use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 use crate::rules::health;
 use crate::rules::mutation_quota::QuotaBalance;
 use crate::time_and_random::Ticks;
-use text_format::{MetricsPage, Series, label, single};
+use text_format::{MetricsPage, Series, label_pair, single_series};
 
 /// Rates cover at least this time.
 const RATE_WINDOW_MS: i64 = 1000;
 
 /// `GET /metrics`.
-pub(super) async fn page(
+pub(super) async fn get_metrics(
     State(context): State<HttpContext>,
     Extension(rates): Extension<Arc<Rates>>,
     Extension(client): Extension<Arc<HttpCaller>>,
 ) -> impl IntoResponse {
-    let health = context.health.latest_without_blocking().await;
-    let published = context.published_for_users();
+    let health = context.health.latest_health_async().await;
+    let published_state = context.published_for_users();
     let mut page = MetricsPage::default();
-    controller(&mut page, &context, &published);
-    let rate = rates.since_last(&context, &published);
-    event_manager(&mut page, &context.metrics, rate);
-    raft(&mut page, &context, &published, rate);
-    loader_and_snapshots(&mut page, &context, &published);
-    requests(&mut page, &context);
+    add_controller_metrics(&mut page, &context, &published_state);
+    let rate = rates.rates_since_last_sample(&context, &published_state);
+    add_event_manager_metrics(&mut page, &context.metrics, rate);
+    add_raft_metrics(&mut page, &context, &published_state, rate);
+    add_loader_and_snapshot_metrics(&mut page, &context, &published_state);
+    add_request_metrics(&mut page, &context);
     let authorizer = RequestAuthorizer::of(
-        &client.view(&published, &context.settings),
+        &client.read_view(&published_state, &context.settings),
         ApiKey::DescribeClientQuotas,
     );
     // The names of users and clients need the same permission as DescribeClientQuotas.
     if authorizer.may_also(AclOperation::DescribeConfigs, AclResource::Cluster) {
-        mutations(&mut page, &context);
+        add_mutation_metrics(&mut page, &context);
     }
-    yakt_metrics(&mut page, &context);
-    cluster(&mut page, &context, &published, &health);
-    let moves = context.leader.moves.current(&published).filter(|_| published.quorum.active);
-    move_metrics::add_to(&mut page, moves.as_deref());
-    policy_metrics::add_to(&mut page, &context.metrics, &published.image);
-    process_metrics::add_to(&mut page, &context.settings.metadata_log_dir);
-    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], page.text())
+    add_yakt_metrics(&mut page, &context);
+    write_cluster_metrics(&mut page, &context, &published_state, &health);
+    let moves = context
+        .leader
+        .moves
+        .current_report(&published_state)
+        .filter(|_| published_state.quorum.active);
+    move_metrics::add_move_metrics(&mut page, moves.as_deref());
+    policy_metrics::add_policy_metrics(&mut page, &context.metrics, &published_state.image);
+    process_metrics::add_process_metrics(&mut page, &context.settings.metadata_log_dir);
+    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], page.into_text())
 }
 
 /// `kafka.controller:type=KafkaController` and `ControllerStats`.
-fn controller(page: &mut MetricsPage, context: &HttpContext, published: &PublishedState) {
-    let image = &published.image;
-    let quorum = &published.quorum;
+fn add_controller_metrics(
+    page: &mut MetricsPage,
+    context: &HttpContext,
+    published_state: &PublishedState,
+) {
+    let image = &published_state.image;
+    let quorum = &published_state.quorum;
     let metrics = &context.metrics;
     let count = |predicate: fn(&BrokerRegistration) -> bool| {
         image.brokers().filter(|broker| predicate(broker)).count() as f64
@@ -111,29 +119,33 @@ fn controller(page: &mut MetricsPage, context: &HttpContext, published: &Publish
         ("NewActiveControllersCount", metrics.leaders_seen.get() as f64),
     ];
     for (name, value) in gauges {
-        page.gauge("controller", "KafkaController", name, single(value));
+        page.add_gauge("controller", "KafkaController", name, single_series(value));
     }
-    brokers(page, context, published);
+    add_broker_metrics(page, context, published_state);
     let meters = [
         ("UncleanLeaderElections", &metrics.unclean_elections),
         ("ElectionFromEligibleLeaderReplicas", &metrics.eligible_elections),
     ];
     for (name, counter) in meters {
-        page.meter("controller", "ControllerStats", name, single(counter.get() as f64));
+        page.add_meter("controller", "ControllerStats", name, single_series(counter.get() as f64));
     }
 }
 
 /// The metrics of `KafkaController` for each broker. Only the leader knows the times of the last heartbeats.
-fn brokers(page: &mut MetricsPage, context: &HttpContext, published: &PublishedState) {
-    let image = &published.image;
+fn add_broker_metrics(
+    page: &mut MetricsPage,
+    context: &HttpContext,
+    published_state: &PublishedState,
+) {
+    let image = &published_state.image;
     let metrics = &context.metrics;
     let mut gauge =
-        |name, series: Vec<Series>| page.gauge("controller", "KafkaController", name, series);
+        |name, series: Vec<Series>| page.add_gauge("controller", "KafkaController", name, series);
     let states = image
         .brokers()
         .map(|broker| (broker_label(broker.id), f64::from(registration_state(broker))));
     gauge("BrokerRegistrationState", states.collect());
-    if published.quorum.active {
+    if published_state.quorum.active {
         let last_heartbeats = metrics.heartbeats();
         let ticks = context.clock.ticks();
         let timeout_ms = context.settings.broker_session_timeout_ms;
@@ -155,30 +167,43 @@ fn registration_state(broker: &BrokerRegistration) -> u8 {
 }
 
 fn broker_label(id: BrokerId) -> String {
-    label("broker", &id.0.to_string())
+    label_pair("broker", &id.0.to_string())
 }
 
 /// `kafka.controller:type=ControllerEventManager`.
-fn event_manager(page: &mut MetricsPage, metrics: &Metrics, rates: Rate) {
+fn add_event_manager_metrics(page: &mut MetricsPage, metrics: &Metrics, rates: Rate) {
     let timers = [
         ("EventQueueTimeMs", &metrics.queue_time),
         ("EventQueueProcessingTimeMs", &metrics.processing_time),
     ];
     for (name, timer) in timers {
-        page.histogram("controller", "ControllerEventManager", name, &single(timer));
+        page.add_histogram("controller", "ControllerEventManager", name, &single_series(timer));
     }
-    let idle = single(rates.idle);
-    page.gauge("controller", "ControllerEventManager", "AvgIdleRatio", idle);
+    let idle_ratio = single_series(rates.idle_ratio);
+    page.add_gauge("controller", "ControllerEventManager", "AvgIdleRatio", idle_ratio);
 }
 
 /// `kafka.server:type=raft-metrics` and `raft-channel-metrics`.
-fn raft(page: &mut MetricsPage, context: &HttpContext, published: &PublishedState, rates: Rate) {
-    let image = &published.image;
-    let quorum = &published.quorum;
+fn add_raft_metrics(
+    page: &mut MetricsPage,
+    context: &HttpContext,
+    published_state: &PublishedState,
+    rates: Rate,
+) {
+    let image = &published_state.image;
+    let quorum = &published_state.quorum;
     let metrics = &context.metrics;
     // Kafka's name for a node that does not vote (`KafkaRaftMetrics`, 4.3.1).
-    let state = if role(published) == "learner" { "observer" } else { role(published) };
-    page.attribute("raft-metrics", "current-state", [(label("current_state", state), 1.0)]);
+    let state = if quorum_role(published_state) == "learner" {
+        "observer"
+    } else {
+        quorum_role(published_state)
+    };
+    page.add_attribute(
+        "raft-metrics",
+        "current-state",
+        [(label_pair("current_state", state), 1.0)],
+    );
     let mut attributes = vec![
         ("current-leader", quorum.leader.map_or(-1.0, |leader| f64::from(leader.0))),
         // A Raft vote names the leader that got it.
@@ -198,15 +223,15 @@ fn raft(page: &mut MetricsPage, context: &HttpContext, published: &PublishedStat
         ("fetch-records-rate", if quorum.active { 0.0 } else { rates.records }),
     ];
     if quorum.active {
-        let replicas = context.replicas(published);
+        let replicas = context.replica_states(published_state);
         let observers = replicas.iter().filter(|replica| !quorum.has_vote(replica)).count();
         attributes.push(("number-of-observers", observers as f64));
         // The voters in the log follow those that Raft has committed.
-        let changing = image.features().voters() != &quorum.voters;
-        attributes.push(("uncommitted-voter-change", f64::from(u8::from(changing))));
+        let has_voter_change = image.features().voters() != &quorum.voters;
+        attributes.push(("uncommitted-voter-change", f64::from(u8::from(has_voter_change))));
     }
     for (name, value) in attributes {
-        page.attribute("raft-metrics", name, single(value));
+        page.add_attribute("raft-metrics", name, single_series(value));
     }
     let channel = &metrics.channel;
     for (name, counter) in [
@@ -215,68 +240,88 @@ fn raft(page: &mut MetricsPage, context: &HttpContext, published: &PublishedStat
         ("outgoing-byte-total", &channel.outgoing_bytes),
         ("incoming-byte-total", &channel.incoming_bytes),
     ] {
-        page.attribute("raft-channel-metrics", name, single(counter.get() as f64));
+        page.add_attribute("raft-channel-metrics", name, single_series(counter.get() as f64));
     }
 }
 
 /// `kafka.server:type=MetadataLoader`, `SnapshotEmitter`, `node-metrics`, `ControllerServer`.
-fn loader_and_snapshots(page: &mut MetricsPage, context: &HttpContext, published: &PublishedState) {
-    let image = &published.image;
+fn add_loader_and_snapshot_metrics(
+    page: &mut MetricsPage,
+    context: &HttpContext,
+    published_state: &PublishedState,
+) {
+    let image = &published_state.image;
     let version = image.features().metadata_version().map_or(-1.0, f64::from);
-    let leader = published.quorum.leader.map_or(-1.0, |leader| f64::from(leader.0));
-    let (snapshot_bytes, snapshot_age) = newest_snapshot(context, published);
+    let leader = published_state.quorum.leader.map_or(-1.0, |leader| f64::from(leader.0));
+    let (snapshot_bytes, snapshot_age) = newest_snapshot(context, published_state);
     let gauges = [
         ("MetadataLoader", "CurrentMetadataVersion", version),
         ("MetadataLoader", "CurrentControllerId", leader),
-        ("MetadataLoader", "HandleLoadSnapshotCount", published.snapshots_loaded as f64),
+        ("MetadataLoader", "HandleLoadSnapshotCount", published_state.snapshots_loaded as f64),
         ("SnapshotEmitter", "LatestSnapshotGeneratedBytes", snapshot_bytes),
         ("SnapshotEmitter", "LatestSnapshotGeneratedAgeMs", snapshot_age),
     ];
     for (kind, name, value) in gauges {
-        page.gauge("server", kind, name, single(value));
+        page.add_gauge("server", kind, name, single_series(value));
     }
     let levels = image.features().iter();
-    let levels =
-        levels.map(|(name, level, _)| (label("featureName", &camel_case(name)), f64::from(level)));
-    page.gauge("server", "MetadataLoader", "FinalizedLevel", levels);
-    let supported = |level: fn(&crate::features::Feature) -> i16| {
-        let row =
-            move |feature| (label("feature_name", &dashed(feature)), f64::from(level(feature)));
+    let levels = levels
+        .map(|(name, level, _)| (label_pair("featureName", &camel_case(name)), f64::from(level)));
+    page.add_gauge("server", "MetadataLoader", "FinalizedLevel", levels);
+    let supported_levels = |level: fn(&crate::features::Feature) -> i16| {
+        let row = move |feature| {
+            (label_pair("feature_name", &dashed_name(feature)), f64::from(level(feature)))
+        };
         FEATURES.iter().map(row)
     };
-    page.attribute("node-metrics", "maximum-supported-level", supported(|feature| feature.max));
-    page.attribute("node-metrics", "minimum-supported-level", supported(|feature| feature.min));
-    if let Some((read, written)) = disk_bytes() {
-        page.gauge("server", "ControllerServer", "linux-disk-read-bytes", single(read));
-        let written = single(written);
-        page.gauge("server", "ControllerServer", "linux-disk-write-bytes", written);
+    page.add_attribute(
+        "node-metrics",
+        "maximum-supported-level",
+        supported_levels(|feature| feature.max),
+    );
+    page.add_attribute(
+        "node-metrics",
+        "minimum-supported-level",
+        supported_levels(|feature| feature.min),
+    );
+    if let Some((read_bytes, written_bytes)) = disk_bytes() {
+        page.add_gauge(
+            "server",
+            "ControllerServer",
+            "linux-disk-read-bytes",
+            single_series(read_bytes),
+        );
+        let written_bytes = single_series(written_bytes);
+        page.add_gauge("server", "ControllerServer", "linux-disk-write-bytes", written_bytes);
     }
 }
 
 /// Size of the newest snapshot, and how many milliseconds ago it was finished; zeros before the first.
-fn newest_snapshot(context: &HttpContext, published: &PublishedState) -> (f64, f64) {
-    let Some(snapshot) = published.snapshots.last() else {
+fn newest_snapshot(context: &HttpContext, published_state: &PublishedState) -> (f64, f64) {
+    let Some(snapshot) = published_state.snapshots.last() else {
         return (0.0, 0.0);
     };
-    let finished = std::fs::metadata(snapshot.path()).and_then(|file| file.modified());
-    let since_1970 =
-        finished.ok().and_then(|modified| modified.duration_since(std::time::UNIX_EPOCH).ok());
-    let age = since_1970.map_or(0, |elapsed| context.clock.now() - elapsed.as_millis() as i64);
+    let modified_result = std::fs::metadata(snapshot.path()).and_then(|file| file.modified());
+    let unix_time = modified_result
+        .ok()
+        .and_then(|modified_time| modified_time.duration_since(std::time::UNIX_EPOCH).ok());
+    let age =
+        unix_time.map_or(0, |finish_time| context.clock.now() - finish_time.as_millis() as i64);
     (snapshot.bytes() as f64, age.max(0) as f64)
 }
 
 /// `metadata.version` as `metadataVersion`.
 fn camel_case(name: &str) -> String {
     let mut parts = name.split('.');
-    let first = parts.next().unwrap_or_default().to_owned();
-    parts.fold(first, |joined, part| {
+    let first_word = parts.next().unwrap_or_default().to_owned();
+    parts.fold(first_word, |joined_name, part| {
         let (head, tail) = part.split_at_checked(1).unwrap_or((part, ""));
-        joined + &head.to_ascii_uppercase() + tail
+        joined_name + &head.to_ascii_uppercase() + tail
     })
 }
 
 /// `metadata.version` as `metadata-version`.
-fn dashed(feature: &crate::features::Feature) -> String {
+fn dashed_name(feature: &crate::features::Feature) -> String {
     feature.name.replace('.', "-")
 }
 
@@ -291,23 +336,23 @@ fn disk_bytes() -> Option<(f64, f64)> {
 }
 
 /// `kafka.network:type=RequestMetrics`, for the APIs that were used, and `RequestChannel`.
-fn requests(page: &mut MetricsPage, context: &HttpContext) {
-    let waiting = single(context.mailbox.waiting() as f64);
-    page.gauge("network", "RequestChannel", "RequestQueueSize", waiting);
+fn add_request_metrics(page: &mut MetricsPage, context: &HttpContext) {
+    let queue_size = single_series(context.mailbox.waiting() as f64);
+    page.add_gauge("network", "RequestChannel", "RequestQueueSize", queue_size);
     let metrics = &context.metrics;
     let used_apis: Vec<_> = (0..=i16::from(i8::MAX))
         .filter_map(|key| Some((ApiKey::try_from(key).ok()?, metrics.api(key))))
         .filter(|(_, api)| api.requests.get() > 0)
-        .map(|(key, api)| (label("request", &format!("{key:?}")), api))
+        .map(|(key, api)| (label_pair("request", &format!("{key:?}")), api))
         .collect();
     let requests = used_apis.iter().map(|(label, api)| (label.clone(), api.requests.get() as f64));
-    page.meter("network", "RequestMetrics", "Requests", requests);
+    page.add_meter("network", "RequestMetrics", "Requests", requests);
     let errors = used_apis.iter().map(|(label, api)| (label.clone(), api.errors.get() as f64));
-    page.meter("network", "RequestMetrics", "Errors", errors);
+    page.add_meter("network", "RequestMetrics", "Errors", errors);
     let mut times = |name: &str, timer: fn(&ApiMetrics) -> &Timer| {
         let times: Vec<_> =
             used_apis.iter().map(|(label, api)| (label.clone(), timer(api))).collect();
-        page.histogram("network", "RequestMetrics", name, &times);
+        page.add_histogram("network", "RequestMetrics", name, &times);
     };
     times("TotalTimeMs", |api| &api.time);
     times("RequestQueueTimeMs", |api| &api.queue_time);
@@ -316,15 +361,16 @@ fn requests(page: &mut MetricsPage, context: &HttpContext) {
 }
 
 /// `kafka.server:type=ControllerMutation`, on the leader.
-fn mutations(page: &mut MetricsPage, context: &HttpContext) {
+fn add_mutation_metrics(page: &mut MetricsPage, context: &HttpContext) {
     let balances = context.mailbox.mutations();
     let mut gauge = |name: &str, help: &str, value: fn(&QuotaBalance) -> f64| {
         let series = balances.iter().map(|balance| {
-            let client_id = label("client_id", balance.client_id.as_deref().unwrap_or_default());
-            let user = label("user", balance.user.as_deref().unwrap_or_default());
+            let client_id =
+                label_pair("client_id", balance.client_id.as_deref().unwrap_or_default());
+            let user = label_pair("user", balance.user.as_deref().unwrap_or_default());
             (format!("{client_id},{user}"), value(balance))
         });
-        page.metric(&format!("kafka_server_controllermutation_{name}"), "gauge", help, series);
+        page.add_metric(&format!("kafka_server_controllermutation_{name}"), "gauge", help, series);
     };
     let tokens = "Partitions that a client can create or delete before it is throttled";
     gauge("tokens", tokens, |balance| balance.tokens);
@@ -335,89 +381,110 @@ fn mutations(page: &mut MetricsPage, context: &HttpContext) {
 }
 
 /// YAKt's own metrics.
-fn yakt_metrics(page: &mut MetricsPage, context: &HttpContext) {
+fn add_yakt_metrics(page: &mut MetricsPage, context: &HttpContext) {
     let metrics = &context.metrics;
-    let open = single(metrics.connections.get() as f64);
-    page.metric("yakt_connections", "gauge", "Open connections on the Kafka listeners", open);
-    let accepted = single(metrics.connections_accepted.get() as f64);
+    let open_connections = single_series(metrics.connections.get() as f64);
+    page.add_metric(
+        "yakt_connections",
+        "gauge",
+        "Open connections on the Kafka listeners",
+        open_connections,
+    );
+    let accepted_connections = single_series(metrics.connections_accepted.get() as f64);
     let help = "Connections accepted by the Kafka listeners";
-    page.metric("yakt_connections_accepted_total", "counter", help, accepted);
-    let closed = CloseReason::ALL.map(|reason| {
-        let reason_label = label("reason", &format!("{reason:?}").to_ascii_lowercase());
+    page.add_metric("yakt_connections_accepted_total", "counter", help, accepted_connections);
+    let closed_connections = CloseReason::ALL.map(|reason| {
+        let reason_label = label_pair("reason", &format!("{reason:?}").to_ascii_lowercase());
         (reason_label, metrics.connections_closed(reason) as f64)
     });
     let help = "Closed connections of the Kafka listeners, by reason";
-    page.metric("yakt_connections_closed_total", "counter", help, closed);
+    page.add_metric("yakt_connections_closed_total", "counter", help, closed_connections);
     let help = "Successful authentications, including reauthentications";
-    page.metric("yakt_logins_total", "counter", help, single(metrics.logins.get() as f64));
-    let failed = LoginFailure::ALL.map(|reason| {
-        let reason_label = label("reason", &format!("{reason:?}").to_ascii_lowercase());
+    page.add_metric(
+        "yakt_logins_total",
+        "counter",
+        help,
+        single_series(metrics.logins.get() as f64),
+    );
+    let failed_logins = LoginFailure::ALL.map(|reason| {
+        let reason_label = label_pair("reason", &format!("{reason:?}").to_ascii_lowercase());
         (reason_label, metrics.logins_failed(reason) as f64)
     });
     let help = "Failed authentications, by reason";
-    page.metric("yakt_logins_failed_total", "counter", help, failed);
-    page.attribute("socket-server-metrics", "successful-authentication-total", {
-        single(metrics.logins.get() as f64)
+    page.add_metric("yakt_logins_failed_total", "counter", help, failed_logins);
+    page.add_attribute("socket-server-metrics", "successful-authentication-total", {
+        single_series(metrics.logins.get() as f64)
     });
-    let all_failed =
+    let total_failed_logins =
         LoginFailure::ALL.iter().map(|reason| metrics.logins_failed(*reason)).sum::<u64>();
-    let all_failed = single(all_failed as f64);
-    page.attribute("socket-server-metrics", "failed-authentication-total", all_failed);
+    let total_failed_logins = single_series(total_failed_logins as f64);
+    page.add_attribute("socket-server-metrics", "failed-authentication-total", total_failed_logins);
     if context.settings.authorizer_is_set {
         let decisions = &context.settings.authorizations;
         let decisions = [("allowed", &decisions.allowed), ("denied", &decisions.denied)];
         let decisions =
-            decisions.map(|(result, count)| (label("answer", result), count.get() as f64));
+            decisions.map(|(result, count)| (label_pair("answer", result), count.get() as f64));
         let help = "Authorization decisions of this node, by result";
-        page.metric("yakt_authorizations_total", "counter", help, decisions);
-        let entries = single(context.current_state().image.acl_count() as f64);
-        page.metric("yakt_acls", "gauge", "Number of ACLs", entries);
+        page.add_metric("yakt_authorizations_total", "counter", help, decisions);
+        let entries = single_series(context.current_state().image.acl_count() as f64);
+        page.add_metric("yakt_acls", "gauge", "Number of ACLs", entries);
     }
-    let fenced = [
+    let fence_counts = [
         ("session_timeout", &metrics.fenced_session_timeout),
         ("process_ended", &metrics.fenced_process_ended),
     ];
-    let fenced = fenced.map(|(reason, count)| (label("reason", reason), count.get() as f64));
+    let fence_counts =
+        fence_counts.map(|(reason, count)| (label_pair("reason", reason), count.get() as f64));
     let help = "Brokers that this node fenced without a request, by reason";
-    page.metric("yakt_brokers_fenced_total", "counter", help, fenced);
+    page.add_metric("yakt_brokers_fenced_total", "counter", help, fence_counts);
     let expiry_ms = metrics.certificate_ends_ms.get();
     if expiry_ms > 0 {
         let help = "Earliest expiry of this node's certificates, in seconds since 1970";
-        page.metric("yakt_certificate_end_seconds", "gauge", help, single(expiry_ms as f64 / 1e3));
+        page.add_metric(
+            "yakt_certificate_end_seconds",
+            "gauge",
+            help,
+            single_series(expiry_ms as f64 / 1e3),
+        );
     }
-    let old_active = single(metrics.old_controllers_active.get() as f64);
+    let active_old_controllers = single_series(metrics.old_controllers_active.get() as f64);
     let help = "1 if the replaced Kafka controllers are active again: see the log";
-    page.metric("yakt_earlier_controllers_lead", "gauge", help, old_active);
-    let diverged = context.feed.observers().diverged_brokers().all().len() as f64;
+    page.add_metric("yakt_earlier_controllers_lead", "gauge", help, active_old_controllers);
+    let diverged_count = context.feed.observers().diverged_brokers().all().len() as f64;
     let help = "Brokers whose metadata log has records that this quorum does not: see the log";
-    page.metric("yakt_replicas_ahead", "gauge", help, single(diverged));
+    page.add_metric("yakt_replicas_ahead", "gauge", help, single_series(diverged_count));
 }
 
 /// The state of the cluster in a few values.
-fn cluster(
+fn write_cluster_metrics(
     page: &mut MetricsPage,
     context: &HttpContext,
-    published: &PublishedState,
+    published_state: &PublishedState,
     health: &health::ClusterHealth,
 ) {
-    let image = &published.image;
-    let quorum = &published.quorum;
-    let version = label("version", env!("CARGO_PKG_VERSION"));
-    page.metric("yakt_build_info", "gauge", "1, with the version of this node", [(version, 1.0)]);
+    let image = &published_state.image;
+    let quorum = &published_state.quorum;
+    let version = label_pair("version", env!("CARGO_PKG_VERSION"));
+    page.add_metric(
+        "yakt_build_info",
+        "gauge",
+        "1, with the version of this node",
+        [(version, 1.0)],
+    );
     let states = [("fenced", 10), ("stopping", 20), ("alive", 30)];
     let brokers = states.map(|(state, number)| {
         let count = image.brokers().filter(|broker| registration_state(broker) == number).count();
-        (label("state", state), count as f64)
+        (label_pair("state", state), count as f64)
     });
-    page.metric("yakt_brokers", "gauge", "Registered brokers, by state", brokers);
+    page.add_metric("yakt_brokers", "gauge", "Registered brokers, by state", brokers);
     let problems = health::known_problems().map(|(name, severity)| {
         let active_problem = health.problems.iter().find(|problem| problem.name == name);
-        let severity = label("severity", severity.name());
-        let labels = format!("{},{severity}", label("name", name));
+        let severity = label_pair("severity", severity.name());
+        let labels = format!("{},{severity}", label_pair("name", name));
         (labels, active_problem.map_or(0, |problem| problem.count) as f64)
     });
     let help = "Objects with a problem, by the name of the problem, as /v1/health lists them";
-    page.metric("yakt_problems", "gauge", help, problems);
+    page.add_metric("yakt_problems", "gauge", help, problems);
     let counts = image.counts();
     let partitions = [
         ("leaderless", counts.leaderless),
@@ -425,11 +492,11 @@ fn cluster(
         ("reassigning", image.reassigning().count()),
         ("under_replicated", counts.under_replicated),
     ];
-    let partitions = partitions.map(|(state, count)| (label("state", state), count as f64));
+    let partitions = partitions.map(|(state, count)| (label_pair("state", state), count as f64));
     let help = "Partitions with a problem, by state; a partition can have several states";
-    page.metric("yakt_partitions", "gauge", help, partitions);
+    page.add_metric("yakt_partitions", "gauge", help, partitions);
     if quorum.active {
-        let replicas = context.replicas(published);
+        let replicas = context.replica_states(published_state);
         let end = image.end_offset();
         let lag = quorum.voters.iter().map(|voter| {
             let position = replicas.iter().find(|replica| voter.is_replica(replica));
@@ -439,10 +506,10 @@ fn cluster(
             } else {
                 position.map_or(0, |replica| replica.end_offset.max(0))
             };
-            (label("voter", &voter.id.0.to_string()), (end - end_offset).max(0) as f64)
+            (label_pair("voter", &voter.id.0.to_string()), (end - end_offset).max(0) as f64)
         });
         let help = "Records that a voter is behind; only the leader reports it";
-        page.metric("yakt_voter_lag_records", "gauge", help, lag);
+        page.add_metric("yakt_voter_lag_records", "gauge", help, lag);
     }
 }
 
@@ -467,30 +534,35 @@ struct CounterSample {
 /// Rates per second, and the share of the time in which the controller was idle.
 #[derive(Clone, Copy)]
 struct Rate {
-    idle: f64,
+    idle_ratio: f64,
     records: f64,
 }
 
 impl Default for Rate {
     fn default() -> Self {
-        Self { idle: 1.0, records: 0.0 }
+        Self { idle_ratio: 1.0, records: 0.0 }
     }
 }
 
 impl Rates {
-    fn since_last(&self, context: &HttpContext, published: &PublishedState) -> Rate {
+    fn rates_since_last_sample(
+        &self,
+        context: &HttpContext,
+        published_state: &PublishedState,
+    ) -> Rate {
         let sample = CounterSample {
             time: context.clock.ticks(),
             busy_us: context.metrics.busy_us.get(),
-            end: published.image.end_offset(),
+            end: published_state.image.end_offset(),
         };
         let mut window = lock(&self.0);
         let from = *window.from.get_or_insert(sample);
         let ms = sample.time.ms_since(from.time);
         if ms >= RATE_WINDOW_MS {
             let records = (sample.end - from.end).max(0) as f64 * 1000.0 / ms as f64;
-            let busy = sample.busy_us.saturating_sub(from.busy_us) as f64 / (ms as f64 * 1000.0);
-            window.rate = Rate { idle: (1.0 - busy).clamp(0.0, 1.0), records };
+            let busy_ratio =
+                sample.busy_us.saturating_sub(from.busy_us) as f64 / (ms as f64 * 1000.0);
+            window.rate = Rate { idle_ratio: (1.0 - busy_ratio).clamp(0.0, 1.0), records };
             window.from = Some(sample);
         }
         window.rate
@@ -505,6 +577,6 @@ mod tests {
     fn feature_names_use_kafka_spelling() {
         assert_eq!(camel_case("metadata.version"), "metadataVersion");
         assert_eq!(camel_case("eligible.leader.replicas.version"), "eligibleLeaderReplicasVersion");
-        assert_eq!(dashed(&FEATURES[0]), "metadata-version");
+        assert_eq!(dashed_name(&FEATURES[0]), "metadata-version");
     }
 }

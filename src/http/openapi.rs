@@ -26,9 +26,9 @@ pub(super) struct Route {
     description: &'static str,
     parameters: Vec<Parameter>,
     /// Parameters, or fields of the body, without which the request is refused. A dot leads into an object.
-    required: &'static [&'static str],
+    required_names: &'static [&'static str],
     /// Whether it never changes anything.
-    read_only: bool,
+    is_read_only: bool,
     /// Whether its response is also available as CSV.
     has_csv: bool,
     example: Option<&'static str>,
@@ -71,8 +71,8 @@ impl Route {
             method,
             description: "",
             parameters: Vec::new(),
-            required: &[],
-            read_only: method == "get",
+            required_names: &[],
+            is_read_only: method == "get",
             has_csv: false,
             example: None,
             text_example: None,
@@ -108,65 +108,65 @@ impl Route {
         Self::new("delete", path, access, handler)
     }
     /// Adds another path.
-    pub(super) fn alias(mut self, path: &'static str) -> Self {
+    pub(super) fn with_alias(mut self, path: &'static str) -> Self {
         self.paths.push(path);
         self
     }
     /// Sets the description, one sentence.
-    pub(super) fn describe(mut self, description: &'static str) -> Self {
+    pub(super) fn with_description(mut self, description: &'static str) -> Self {
         self.description = description;
         self
     }
     /// Adds the parameters of a query that the handler deserializes.
-    pub(super) fn query<T: QueryParameters>(self) -> Self {
-        self.parameters(&T::parameters())
+    pub(super) fn with_query<T: QueryParameters>(self) -> Self {
+        self.with_parameters(&T::parameters())
     }
     /// Adds single query parameters.
-    pub(super) fn parameters(mut self, parameters: &[Parameter]) -> Self {
+    pub(super) fn with_parameters(mut self, parameters: &[Parameter]) -> Self {
         self.parameters.extend(parameters);
         self
     }
     /// Names what a request must have: parameters, or fields of its body.
-    pub(super) fn requires(mut self, required: &'static [&'static str]) -> Self {
-        self.required = required;
+    pub(super) fn with_required_names(mut self, required_names: &'static [&'static str]) -> Self {
+        self.required_names = required_names;
         self
     }
     /// Marks a route that changes nothing, although its method could.
-    pub(super) fn read_only(mut self) -> Self {
-        self.read_only = true;
+    pub(super) fn mark_read_only(mut self) -> Self {
+        self.is_read_only = true;
         self
     }
     /// The check for unknown parameters in its queries.
     pub(super) fn query_check(&self) -> QueryCheck {
         QueryCheck {
-            writes: !self.read_only,
+            writes: !self.is_read_only,
             is_v1: self.paths.iter().all(|path| path.starts_with("/v1/")),
             known_names: self.parameters.iter().map(|parameter| parameter.name).collect(),
         }
     }
     /// Adds CSV as a format of the response.
-    pub(super) fn or_csv(mut self, format: &'static CsvFormat) -> Self {
+    pub(super) fn with_csv_format(mut self, format: &'static CsvFormat) -> Self {
         self.handler =
-            self.handler.layer(middleware::from_fn_with_state(format, CsvFormat::middleware));
+            self.handler.layer(middleware::from_fn_with_state(format, CsvFormat::csv_middleware));
         self.has_csv = true;
-        self.parameters(FORMAT)
+        self.with_parameters(FORMAT)
     }
     /// Sets an example of the request body.
-    pub(super) fn accepts(mut self, example: &'static str) -> Self {
+    pub(super) fn with_body_example(mut self, example: &'static str) -> Self {
         self.example = Some(example);
         self
     }
     /// Sets an example of a request body that is plain text.
-    pub(super) fn accepts_text(mut self, example: &'static str) -> Self {
+    pub(super) fn with_text_example(mut self, example: &'static str) -> Self {
         self.text_example = Some(example);
         self
     }
     /// Sets the type of the JSON response.
-    pub(super) fn returns<T: ToSchema>(self) -> Self {
+    pub(super) fn with_response_type<T: ToSchema>(self) -> Self {
         self.returns_json::<T>(false)
     }
     /// Sets the response to a JSON object with values of this type.
-    pub(super) fn returns_map_of<T: ToSchema>(self) -> Self {
+    pub(super) fn returns_map<T: ToSchema>(self) -> Self {
         self.returns_json::<T>(true)
     }
     /// Sets the content type of a response that is not JSON.
@@ -183,7 +183,7 @@ impl Route {
         self
     }
 
-    fn operation(&self, path: &str) -> Value {
+    fn openapi_operation(&self, path: &str) -> Value {
         let in_path =
             path.split('/').filter_map(|segment| segment.strip_prefix('{')?.strip_suffix('}'));
         let in_path = in_path.map(|name| {
@@ -191,8 +191,8 @@ impl Route {
         });
         let in_query = self.parameters.iter().chain([&CONSISTENT]).map(|parameter| {
             let schema = parameter.kind.schema();
-            let required = self.required.contains(&parameter.name);
-            json!({"name": parameter.name, "in": "query", "required": required, "description": parameter.description, "schema": schema})
+            let is_required = self.required_names.contains(&parameter.name);
+            json!({"name": parameter.name, "in": "query", "required": is_required, "description": parameter.description, "schema": schema})
         });
         let mut content = match &self.response {
             RouteResponse::Json { schema, map: false, .. } => {
@@ -226,7 +226,7 @@ impl Route {
             let example: Value = serde_json::from_str(example).expect("examples are JSON");
             operation["requestBody"] = json!({
                 "required": true,
-                "content": {"application/json": {"schema": object_with(self.required, &example), "example": example}},
+                "content": {"application/json": {"schema": object_schema(self.required_names, &example), "example": example}},
             });
         }
         if let Some(example) = self.text_example {
@@ -240,54 +240,57 @@ impl Route {
 }
 
 /// The schema of an object that has at least these fields. Texts and numbers may stand for each other.
-fn object_with(required: &[&str], example: &Value) -> Value {
-    let mut inner: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for path in required {
-        let (name, rest) = path.split_once('.').unwrap_or((path, ""));
-        let names = inner.entry(name).or_default();
-        names.extend(Some(rest).filter(|rest| !rest.is_empty()));
+fn object_schema(required_names: &[&str], example: &Value) -> Value {
+    let mut nested_fields: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for path in required_names {
+        let (name, nested_path) = path.split_once('.').unwrap_or((path, ""));
+        let names = nested_fields.entry(name).or_default();
+        names.extend(Some(nested_path).filter(|nested_path| !nested_path.is_empty()));
     }
     let field = |(name, names): (&&str, &Vec<&str>)| {
         let schema = match &example[*name] {
-            value @ Value::Object(_) => object_with(names, value),
+            value @ Value::Object(_) => object_schema(names, value),
             _ => json!({"type": ["string", "number"]}),
         };
         ((*name).to_owned(), schema)
     };
-    let properties: Map<String, Value> = inner.iter().map(field).collect();
-    json!({"type": "object", "required": inner.keys().collect::<Vec<_>>(), "properties": properties})
+    let properties: Map<String, Value> = nested_fields.iter().map(field).collect();
+    json!({"type": "object", "required": nested_fields.keys().collect::<Vec<_>>(), "properties": properties})
 }
 
 /// utoipa writes `oneOf` for an untagged enum, but a value may fit several of its variants.
-fn any_of(schema: Value) -> Value {
+fn relax_union_schemas(schema: Value) -> Value {
     match schema {
         Value::Object(fields) => {
             let rename = |name: String| if name == "oneOf" { "anyOf".to_owned() } else { name };
-            fields.into_iter().map(|(name, value)| (rename(name), any_of(value))).collect()
+            fields
+                .into_iter()
+                .map(|(name, value)| (rename(name), relax_union_schemas(value)))
+                .collect()
         }
-        Value::Array(items) => items.into_iter().map(any_of).collect(),
+        Value::Array(items) => items.into_iter().map(relax_union_schemas).collect(),
         other => other,
     }
 }
 
 /// The OpenAPI document for these routes.
-pub(super) fn document(routes: &[Route]) -> Value {
+pub(super) fn openapi_document(routes: &[Route]) -> Value {
     let mut paths = Map::new();
     let mut schemas: BTreeMap<String, Value> = BTreeMap::new();
     for route in routes {
         for path in &route.paths {
             let path_item = paths.entry(*path).or_insert_with(|| json!({}));
-            path_item[route.method] = route.operation(path);
+            path_item[route.method] = route.openapi_operation(path);
         }
         if let RouteResponse::Json { parts, .. } = &route.response {
             for (name, schema) in parts {
-                schemas.insert(name.clone(), any_of(json!(schema)));
+                schemas.insert(name.clone(), relax_union_schemas(json!(schema)));
             }
         }
     }
     schemas.insert("Error".to_owned(), error_schema());
-    let v1 = routes.iter().filter(|route| route.query_check().is_v1);
-    let responses = v1.filter_map(|route| match &route.response {
+    let v1_routes = routes.iter().filter(|route| route.query_check().is_v1);
+    let responses = v1_routes.filter_map(|route| match &route.response {
         RouteResponse::Json { parts, .. } => parts.first().map(|(name, _)| name.as_str()),
         RouteResponse::Bytes(_) => None,
     });
@@ -346,7 +349,7 @@ fn error_schema() -> Value {
 }
 
 /// `GET /openapi.json`.
-pub(super) async fn page(Extension(document): Extension<Arc<Value>>) -> Response {
+pub(super) async fn get_openapi_document(Extension(document): Extension<Arc<Value>>) -> Response {
     axum::Json(&*document).into_response()
 }
 
@@ -355,15 +358,17 @@ mod tests {
     use super::*;
 
     /// All names that a `$ref` in the document refers to.
-    fn references(value: &Value, targets: &mut Vec<String>) {
+    fn collect_references(value: &Value, targets: &mut Vec<String>) {
         match value {
             Value::Object(fields) => {
                 if let Some(Value::String(target)) = fields.get("$ref") {
                     targets.push(target.clone());
                 }
-                fields.values().for_each(|value| references(value, targets));
+                fields.values().for_each(|value| collect_references(value, targets));
             }
-            Value::Array(items) => items.iter().for_each(|value| references(value, targets)),
+            Value::Array(items) => {
+                items.iter().for_each(|value| collect_references(value, targets))
+            }
             _ => {}
         }
     }
@@ -371,15 +376,16 @@ mod tests {
     #[test]
     fn document_lists_all_routes_and_resolves_references() {
         let routes = super::super::routes();
-        let document = document(&routes);
-        let documented: Vec<_> = document["paths"].as_object().expect("paths").keys().collect();
+        let document = openapi_document(&routes);
+        let documented_paths: Vec<_> =
+            document["paths"].as_object().expect("paths").keys().collect();
         let paths: Vec<_> = routes.iter().flat_map(|route| &route.paths).collect();
         assert!(paths.iter().all(|path| {
-            documented.iter().any(|documented_path| documented_path.as_str() == **path)
+            documented_paths.iter().any(|documented_path| documented_path.as_str() == **path)
         }));
         assert!(routes.iter().all(|route| !route.description.is_empty()));
         let mut targets = Vec::new();
-        references(&document, &mut targets);
+        collect_references(&document, &mut targets);
         assert!(!targets.is_empty());
         for target in targets {
             let pointer = target.strip_prefix('#').expect("a place in this document");

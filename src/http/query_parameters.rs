@@ -44,8 +44,12 @@ impl ParameterKind {
             Self::Flag => json!({"type": "boolean"}),
             Self::Integer => json!({"type": "integer"}),
             Self::Unsigned => json!({"type": "integer", "minimum": 0}),
-            Self::Range(min, max) => json!({"type": "integer", "minimum": min, "maximum": max}),
-            Self::Limit(max) => json!({"type": "integer", "minimum": 1, "maximum": max}),
+            Self::Range(min_value, max_value) => {
+                json!({"type": "integer", "minimum": min_value, "maximum": max_value})
+            }
+            Self::Limit(max_value) => {
+                json!({"type": "integer", "minimum": 1, "maximum": max_value})
+            }
             Self::OneOf(values) => json!({"type": "string", "enum": values}),
             Self::Position => json!({"anyOf": [
                 {"type": "integer", "minimum": 0, "maximum": 99_999_999_999_i64},
@@ -129,13 +133,13 @@ mod tests {
 
     #[test]
     fn fields_are_documented_and_deserialized() {
-        let documented: Vec<_> = PageQuery::parameters()
+        let documented_parameters: Vec<_> = PageQuery::parameters()
             .iter()
             .map(|parameter| (parameter.name, parameter.description, parameter.kind.schema()))
             .collect();
         let limit = json!({"type": "integer", "minimum": 1, "maximum": 10});
         assert_eq!(
-            documented,
+            documented_parameters,
             [
                 ("limit", "Maximum number of entries.", limit),
                 ("q", "A text.", json!({"type": "string"}))

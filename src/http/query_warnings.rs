@@ -37,7 +37,7 @@ impl QueryWarnings {
     }
 
     /// Adds the warnings to a response. The bodies of routes outside `/v1` stay as they are.
-    pub(super) fn add_to(&self, mut response: Response, is_v1: bool) -> Response {
+    pub(super) fn add_to_response(&self, mut response: Response, is_v1: bool) -> Response {
         let warnings = std::mem::take(&mut *lock(&self.0));
         // A refused request has ignored nothing, and its error names the parameter.
         if warnings.is_empty() || response.status() == StatusCode::BAD_REQUEST {
@@ -86,7 +86,7 @@ impl QueryWarnings {
 
 /// Printable ASCII of limited length.
 fn header_text(warning: &str) -> String {
-    let escaped = escape_line(warning);
+    let escaped_text = escape_line(warning);
     let ascii = |character: char| {
         if character.is_ascii() {
             character.to_string()
@@ -94,7 +94,7 @@ fn header_text(warning: &str) -> String {
             character.escape_unicode().to_string()
         }
     };
-    let mut text: String = escaped.chars().map(ascii).collect();
+    let mut text: String = escaped_text.chars().map(ascii).collect();
     if text.len() > WARNING_CHARS_MAX {
         text.replace_range(WARNING_CHARS_MAX.., "...");
     }

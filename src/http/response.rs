@@ -38,13 +38,13 @@ pub(super) struct JsonReply<T> {
 
 impl<T> JsonReply<T> {
     /// A response that describes the end of this image.
-    pub(super) fn at_end(image: &Image, body: T) -> Self {
-        Self { body, stamp: end_of(image) }
+    pub(super) fn at_image_end(image: &Image, body: T) -> Self {
+        Self { body, stamp: end_stamp(image) }
     }
 }
 
 /// The end of an image, as the headers of a response name it.
-pub(super) fn end_of(image: &Image) -> Stamp {
+pub(super) fn end_stamp(image: &Image) -> Stamp {
     Stamp { offset: image.end_offset(), time: image.last_time() }
 }
 
@@ -56,10 +56,10 @@ impl<T: Serialize> IntoResponse for JsonReply<T> {
     }
 }
 
-/// A JSON response that may name every partition, so it is written while it is sent. `full`: it is the full
+/// A JSON response that may name every partition, so it is written while it is sent. `is_full_state`: it is the full
 /// state.
 pub(super) fn stream_json<W>(
-    full: bool,
+    is_full_state: bool,
     stamp: Stamp,
     write: impl FnOnce(BodyStream) -> W,
 ) -> Response
@@ -73,8 +73,8 @@ where
         let _ = writer.as_mut().poll(context);
         receiver.poll_recv(context).map(|chunk| chunk.map(Ok::<Bytes, Infallible>))
     });
-    let full = if full { "true" } else { "false" };
-    let headers = [(header::CONTENT_TYPE, "application/json"), (FULL, full)];
+    let full_header = if is_full_state { "true" } else { "false" };
+    let headers = [(header::CONTENT_TYPE, "application/json"), (FULL, full_header)];
     let mut response = (headers, Body::from_stream(body)).into_response();
     set_state_headers(response.headers_mut(), stamp);
     response
@@ -120,14 +120,14 @@ pub(super) fn set_state_headers(headers: &mut HeaderMap, stamp: Stamp) {
 pub(super) struct MissingPermission;
 
 /// Makes clients ask for a user and a password.
-pub(super) fn challenge(response: &mut Response) {
+pub(super) fn add_basic_challenge(response: &mut Response) {
     *response.status_mut() = StatusCode::UNAUTHORIZED;
     let scheme = HeaderValue::from_static("Basic realm=\"yakt\"");
     response.headers_mut().insert(header::WWW_AUTHENTICATE, scheme);
 }
 
 /// Tells clients that they can also log in with a token.
-pub(super) fn challenge_for_token(response: &mut Response) {
+pub(super) fn add_bearer_challenge(response: &mut Response) {
     let scheme = HeaderValue::from_static("Bearer realm=\"yakt\"");
     response.headers_mut().append(header::WWW_AUTHENTICATE, scheme);
 }
@@ -157,7 +157,7 @@ pub(crate) struct HttpError {
     /// The write succeeded nevertheless. States from this end offset on include it.
     written_offset: Option<Offset>,
     /// The requested state is too old. This is the oldest one.
-    oldest: Option<Stamp>,
+    oldest_state: Option<Stamp>,
 }
 
 impl HttpError {
@@ -168,7 +168,7 @@ impl HttpError {
             text: text.into(),
             lacks_permission: false,
             written_offset: None,
-            oldest: None,
+            oldest_state: None,
         }
     }
     /// 400.
@@ -176,12 +176,12 @@ impl HttpError {
         Self::new(StatusCode::BAD_REQUEST, text)
     }
     /// 410: the requested state is too old.
-    pub(super) fn history_deleted(oldest: Stamp) -> Self {
+    pub(super) fn history_deleted(oldest_state: Stamp) -> Self {
         let text = format!(
             "History before offset {} is deleted on this node. Another node may still have it.",
-            oldest.offset
+            oldest_state.offset
         );
-        Self { oldest: Some(oldest), ..Self::new(StatusCode::GONE, text) }
+        Self { oldest_state: Some(oldest_state), ..Self::new(StatusCode::GONE, text) }
     }
     /// 404.
     pub(super) fn not_found(text: impl Into<String>) -> Self {
@@ -222,9 +222,10 @@ impl IntoResponse for HttpError {
         let body = match (self.written_offset, self.status) {
             (Some(_), _) => json!({ "error": self.text, "outcome": "written" }),
             (None, StatusCode::GONE) => {
-                let oldest =
-                    self.oldest.map(|stamp| json!({ "offset": stamp.offset, "time": stamp.time }));
-                json!({ "error": self.text, "oldest": oldest })
+                let oldest_state = self
+                    .oldest_state
+                    .map(|stamp| json!({ "offset": stamp.offset, "time": stamp.time }));
+                json!({ "error": self.text, "oldest": oldest_state })
             }
             (None, StatusCode::GATEWAY_TIMEOUT) => {
                 json!({ "error": self.text, "outcome": "unknown" })
@@ -239,7 +240,7 @@ impl IntoResponse for HttpError {
             response.extensions_mut().insert(MissingPermission);
         }
         if self.status == StatusCode::UNAUTHORIZED {
-            challenge(&mut response);
+            add_basic_challenge(&mut response);
         }
         if self.status == StatusCode::SERVICE_UNAVAILABLE {
             // An election takes less than that.

@@ -34,21 +34,21 @@ impl QueryCheck {
     pub(super) async fn middleware(
         State(check): State<Self>,
         mut request: Request,
-        next: Next,
+        next_handler: Next,
     ) -> Response {
         let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
         if let Err(error) = check.check(path, query) {
             return error.into_response();
         }
         let warnings = QueryWarnings::default();
-        parameters(query)
-            .filter_map(|(name, value)| check.warning(&name, &value))
+        parse_parameters(query)
+            .filter_map(|(name, value)| check.parameter_warning(&name, &value))
             .for_each(|warning| warnings.add(warning));
         request.extensions_mut().insert(warnings.clone());
-        warnings.add_to(next.run(request).await, check.is_v1)
+        warnings.add_to_response(next_handler.run(request).await, check.is_v1)
     }
 
-    fn warning(&self, name: &str, value: &str) -> Option<String> {
+    fn parameter_warning(&self, name: &str, value: &str) -> Option<String> {
         match name {
             CONSISTENT => None,
             DRY_RUN if value == "false" => None,
@@ -65,12 +65,12 @@ impl QueryCheck {
             {
                 Some(format!("Unknown topic configuration {value:?} matches nothing."))
             }
-            _ => ChangeFilter::unknown_value(name, value),
+            _ => ChangeFilter::unknown_value_warning(name, value),
         }
     }
 
     fn check(&self, path: &str, query: &str) -> Result<(), HttpError> {
-        for (name, value) in parameters(query) {
+        for (name, value) in parse_parameters(query) {
             if self.known_names.contains(&&*name) {
                 continue;
             }
@@ -98,19 +98,20 @@ impl QueryCheck {
 
 fn is_dry_run(name: &str) -> bool {
     let chars = name.chars().filter(char::is_ascii_alphanumeric);
-    let normalized: String = chars.map(|character| character.to_ascii_lowercase()).collect();
-    DRY_RUNS.contains(&normalized.as_str())
+    let normalized_name: String = chars.map(|character| character.to_ascii_lowercase()).collect();
+    DRY_RUNS.contains(&normalized_name.as_str())
 }
 
 /// Whether `consistent` is requested. Every value but a negative one counts, because an ignored request would
 /// promise what is not true.
 pub(super) fn is_consistent(query: &str) -> bool {
-    let is_false =
-        |value: &str| ["false", "0", "no"].iter().any(|no| value.eq_ignore_ascii_case(no));
-    parameters(query).any(|(name, value)| name == CONSISTENT && !is_false(&value))
+    let is_false = |value: &str| {
+        ["false", "0", "no"].iter().any(|negative_value| value.eq_ignore_ascii_case(negative_value))
+    };
+    parse_parameters(query).any(|(name, value)| name == CONSISTENT && !is_false(&value))
 }
 
-fn parameters(query: &str) -> impl Iterator<Item = (Cow<'_, str>, Cow<'_, str>)> {
+fn parse_parameters(query: &str) -> impl Iterator<Item = (Cow<'_, str>, Cow<'_, str>)> {
     form_urlencoded::parse(query.as_bytes())
 }
 

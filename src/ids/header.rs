@@ -51,7 +51,7 @@ fn take_nullable_string(frame: &mut Bytes) -> Result<Option<StrBytes>, CloseReas
         return Ok(None);
     }
     let length = usize::try_from(length).map_err(|_| CloseReason::Header)?;
-    let text = take(frame, length)?;
+    let text = take_bytes(frame, length)?;
     StrBytes::from_utf8(text).map(Some).map_err(|_| CloseReason::Header)
 }
 
@@ -60,12 +60,12 @@ fn skip_tagged_fields(frame: &mut Bytes) -> Result<(), CloseReason> {
     for _ in 0..number(frame)? {
         let _tag = number(frame)?;
         let length = number(frame)? as usize;
-        take(frame, length)?;
+        take_bytes(frame, length)?;
     }
     Ok(())
 }
 
-fn take(frame: &mut Bytes, length: usize) -> Result<Bytes, CloseReason> {
+fn take_bytes(frame: &mut Bytes, length: usize) -> Result<Bytes, CloseReason> {
     if length > frame.len() {
         return Err(CloseReason::Header);
     }
@@ -124,11 +124,11 @@ mod tests {
         let start = |key: i16, version: i16| {
             [&key.to_be_bytes()[..], &version.to_be_bytes(), &[0, 0, 0, 9]].concat()
         };
-        let check = |key, version, rest: &[u8], client_id: Option<&'static str>, body| {
+        let check = |key, version, header_tail: &[u8], client_id: Option<&'static str>, body| {
             let client_id = client_id.map(StrBytes::from_static_str);
-            let parsed = parse_header(&[start(key, version), rest.to_vec()].concat());
+            let parsed_header = parse_header(&[start(key, version), header_tail.to_vec()].concat());
             assert_eq!(
-                parsed,
+                parsed_header,
                 Ok((RequestFrameHeader { key, version, correlation_id: 9, client_id }, body))
             );
         };
@@ -139,7 +139,7 @@ mod tests {
         // A newer, unknown version of ApiVersions has request header 2, as in Kafka.
         check(18, 99, &[0, 1, b'c', 0, 7], Some("c"), 1);
         check(PEER_KEY_MIN, 0, &[0xff, 0xff, 7, 7], None, 2);
-        for (rest, reason) in [
+        for (header_tail, reason) in [
             (&[][..], CloseReason::Header),
             (&[0, 5, b'c'], CloseReason::Header),
             (&[0xff, 0xfe], CloseReason::Header),
@@ -149,9 +149,9 @@ mod tests {
             (&[0, 0, 0xff, 0xff, 0xff, 0xff, 0xff], CloseReason::Header),
         ] {
             assert_eq!(
-                parse_header(&[start(3, 9), rest.to_vec()].concat()),
+                parse_header(&[start(3, 9), header_tail.to_vec()].concat()),
                 Err(reason),
-                "{rest:?}"
+                "{header_tail:?}"
             );
         }
         assert_eq!(parse_header(&start(999, 0)), Err(CloseReason::UnknownApi));

@@ -33,7 +33,7 @@ use imbl::{OrdMap, OrdSet};
 use crate::ids::{Offset, Stamp, Uuid};
 use crate::records::AccessControlEntryRecord;
 
-use self::by_principal::{AclsByPrincipal, prefixes};
+use self::by_principal::{AclsByPrincipal, existing_prefixes};
 use super::stamped_map::Stamped;
 
 /// Pattern type: exactly this name, or [`WILDCARD`].
@@ -67,39 +67,39 @@ impl AclsImage {
         self.by_id.values().map(|acl| &**acl)
     }
 
-    pub(super) fn by_resource_from(
+    pub(super) fn iter_from_resource(
         &self,
         resource_type: i8,
         name: &str,
     ) -> impl Iterator<Item = &Stamped<AccessControlEntryRecord>> + use<'_> {
-        let first = AccessControlEntryRecord {
+        let start_key = AccessControlEntryRecord {
             resource_type,
             resource_name: name.to_owned(),
             pattern_type: i8::MIN,
             ..AccessControlEntryRecord::default()
         };
-        self.by_content.range(AclByResource::new(first, Stamp::default())..).map(|acl| &*acl.0)
+        self.by_content.range(AclByResource::new(start_key, Stamp::default())..).map(|acl| &*acl.0)
     }
 
-    pub(super) fn matching<'a>(
+    pub(super) fn matching_entries<'a>(
         &'a self,
         resource_type: i8,
         name: &'a str,
         principal: &'a str,
     ) -> impl Iterator<Item = &'a AccessControlEntryRecord> {
-        self.by_principal.matching(resource_type, name, principal)
+        self.by_principal.matching_entries(resource_type, name, principal)
     }
 
-    pub(super) fn all_for_principal<'a>(
+    pub(super) fn principal_entries<'a>(
         &'a self,
         resource_type: i8,
         principal: &'a str,
     ) -> impl Iterator<Item = &'a AccessControlEntryRecord> {
-        self.by_principal.all(resource_type, principal)
+        self.by_principal.principal_entries(resource_type, principal)
     }
 
     /// Whether any entry applies to a resource of this name, for any principal.
-    pub(super) fn any_matching(&self, resource_type: i8, name: &str) -> bool {
+    pub(super) fn has_matching_entry(&self, resource_type: i8, name: &str) -> bool {
         let search_key = |name: &str, pattern_type| {
             let resource_name = name.to_owned();
             let defaults = AccessControlEntryRecord::default();
@@ -108,8 +108,8 @@ impl AclsImage {
             AclByResource::new(record, Stamp::default())
         };
         let has_entry = |name: &str, pattern_type| {
-            let next = self.by_content.get_next(&search_key(name, pattern_type));
-            next.is_some_and(|AclByResource(acl)| {
+            let next_entry = self.by_content.get_next(&search_key(name, pattern_type));
+            next_entry.is_some_and(|AclByResource(acl)| {
                 (acl.resource_type, &*acl.resource_name, acl.pattern_type)
                     == (resource_type, name, pattern_type)
             })
@@ -120,7 +120,7 @@ impl AclsImage {
         };
         has_entry(name, LITERAL)
             || has_entry(WILDCARD, LITERAL)
-            || prefixes(name, floor_name).any(|prefix| has_entry(prefix, PREFIXED))
+            || existing_prefixes(name, floor_name).any(|prefix| has_entry(prefix, PREFIXED))
     }
 
     pub(super) fn len(&self) -> usize {
@@ -129,8 +129,9 @@ impl AclsImage {
 
     /// Whether there is an entry with the same content, whatever its id.
     pub(super) fn has_content(&self, entry: &AccessControlEntryRecord) -> bool {
-        let first = AccessControlEntryRecord { id: Uuid::nil(), ..entry.clone() };
-        let candidate = self.by_content.range(AclByResource::new(first, Stamp::default())..).next();
+        let start_key = AccessControlEntryRecord { id: Uuid::nil(), ..entry.clone() };
+        let candidate =
+            self.by_content.range(AclByResource::new(start_key, Stamp::default())..).next();
         candidate.is_some_and(|acl| content_order(&acl.0) == content_order(entry))
     }
 

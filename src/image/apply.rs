@@ -23,13 +23,13 @@ impl Image {
     pub fn apply_batch(
         &mut self,
         batch: &Batch,
-        sessionless: &[BrokerId],
+        sessionless_brokers: &[BrokerId],
     ) -> Result<(), ApplyError> {
         let (base, epoch, time) = (batch.base_offset(), batch.epoch(), batch.time());
         if batch.is_control() {
             return self.apply_control(base, epoch, time, &batch.decode_control()?);
         }
-        self.apply_read(base, epoch, time, batch.raw_records().decoded(), sessionless)
+        self.apply_read(base, epoch, time, batch.raw_records().decoded(), sessionless_brokers)
     }
 
     /// [`apply_batch`](Self::apply_batch) for decoded records.
@@ -39,9 +39,9 @@ impl Image {
         epoch: Epoch,
         time: Millis,
         records: &[Record],
-        sessionless: &[BrokerId],
+        sessionless_brokers: &[BrokerId],
     ) -> Result<(), ApplyError> {
-        self.apply_read(base_offset, epoch, time, records.iter().map(Ok), sessionless)
+        self.apply_read(base_offset, epoch, time, records.iter().map(Ok), sessionless_brokers)
     }
 
     /// [`apply_batch`](Self::apply_batch) for records that are decoded one by one.
@@ -51,15 +51,15 @@ impl Image {
         epoch: Epoch,
         time: Millis,
         records: impl IntoIterator<Item = Result<impl Borrow<Record>, DecodeError>>,
-        sessionless: &[BrokerId],
+        sessionless_brokers: &[BrokerId],
     ) -> Result<(), ApplyError> {
-        self.expect_next(base_offset)?;
+        self.check_next_offset(base_offset)?;
         let features_before = self.features.epoch();
         for (offset, record) in (base_offset..).zip(records) {
             self.apply(record?.borrow(), Stamp { offset, time })?;
         }
         let stamp = Stamp { offset: self.end_offset - 1, time };
-        for id in sessionless {
+        for id in sessionless_brokers {
             self.mark_sessionless(*id, stamp)?;
         }
         if self.features.epoch() != features_before {
@@ -77,9 +77,9 @@ impl Image {
         time: Millis,
         records: &[ControlRecord],
     ) -> Result<(), ApplyError> {
-        self.expect_next(base_offset)?;
+        self.check_next_offset(base_offset)?;
         for (offset, record) in (base_offset..).zip(records) {
-            self.advance(Stamp { offset, time });
+            self.advance_end_offset(Stamp { offset, time });
             self.apply_control_record(record);
         }
         match records {
@@ -97,7 +97,7 @@ impl Image {
 
     /// Applies one record. After an error the image is inconsistent and must be dropped.
     pub fn apply(&mut self, record: &Record, stamp: Stamp) -> Result<(), ApplyError> {
-        self.advance(stamp);
+        self.advance_end_offset(stamp);
         self.apply_change(record, stamp)
     }
 
@@ -107,29 +107,31 @@ impl Image {
     pub(super) fn apply_change(&mut self, record: &Record, stamp: Stamp) -> Result<(), ApplyError> {
         match record {
             Record::RegisterBroker(registration) => {
-                let before = self.cluster.register(registration, stamp)?;
-                let current = self.cluster.brokers.get(&registration.broker_id).cloned();
-                current
-                    .iter()
-                    .for_each(|current| self.extra_state.on_registered(current, before.as_ref()));
+                let previous_registration = self.cluster.register_broker(registration, stamp)?;
+                let current_registration =
+                    self.cluster.brokers.get(&registration.broker_id).cloned();
+                current_registration.iter().for_each(|current_registration| {
+                    self.extra_state
+                        .on_broker_registered(current_registration, previous_registration.as_ref())
+                });
             }
             Record::UnregisterBroker(record) => {
-                let broker = self.cluster.unregister(record)?;
-                self.extra_state.on_closed(&broker, stamp);
+                let broker = self.cluster.unregister_broker(record)?;
+                self.extra_state.on_incarnation_closed(&broker, stamp);
                 let (id, epoch, incarnation_id) = (broker.id, broker.epoch, broker.incarnation_id);
                 self.tombstones.push(stamp, DeletedObject::Broker { id, epoch, incarnation_id });
             }
             Record::FenceBroker(record) => {
                 self.cluster.set_fenced(record.id, record.epoch, true, stamp)?;
-                self.broker_changed(record.id);
+                self.on_broker_changed(record.id);
             }
             Record::UnfenceBroker(record) => {
                 self.cluster.set_fenced(record.id, record.epoch, false, stamp)?;
-                self.broker_changed(record.id);
+                self.on_broker_changed(record.id);
             }
             Record::BrokerRegistrationChange(record) => {
-                self.cluster.change(record, stamp)?;
-                self.broker_changed(record.broker_id);
+                self.cluster.change_registration(record, stamp)?;
+                self.on_broker_changed(record.broker_id);
             }
             Record::RegisterController(record) => {
                 self.cluster.register_controller(record, stamp)?
@@ -139,27 +141,29 @@ impl Image {
                 self.tombstones.push(stamp, DeletedObject::Controller(record.controller_id));
             }
             Record::Topic(record) => self.topics.create(record, stamp.offset)?,
-            Record::Partition(record) => self.topics.set(record, stamp.offset)?,
-            Record::PartitionChange(record) => self.topics.change(record, stamp.offset)?,
+            Record::Partition(record) => self.topics.set_partition(record, stamp.offset)?,
+            Record::PartitionChange(record) => {
+                self.topics.change_partition(record, stamp.offset)?
+            }
             Record::RemoveTopic(record) => {
-                let removed = self.topics.remove(record)?;
-                self.record_topic_removal(record.topic_id, removed, stamp);
+                let removed_topic = self.topics.remove(record)?;
+                self.record_topic_removal(record.topic_id, removed_topic, stamp);
             }
             Record::ClearElr(record) => self.topics.clear_elr(record, stamp.offset)?,
             Record::Config(record) => {
-                let removed = self.configs.apply(record, stamp);
-                self.add_tombstone(stamp, removed.map(DeletedObject::Config));
+                let removed_resource = self.configs.apply(record, stamp);
+                self.add_tombstone(stamp, removed_resource.map(DeletedObject::Config));
             }
             Record::ClientQuota(record) => {
-                let removed = stamped_map::apply_quota(&mut self.quotas, record, stamp);
-                self.add_tombstone(stamp, removed.map(DeletedObject::Quota));
+                let removed_entity = stamped_map::apply_quota(&mut self.quotas, record, stamp);
+                self.add_tombstone(stamp, removed_entity.map(DeletedObject::Quota));
             }
             Record::ProducerIds(record) => self.apply_producer_ids(record, stamp)?,
             Record::AccessControlEntry(record) => self.acls.put(record.clone(), stamp),
             Record::RemoveAccessControlEntry(record) => {
-                let removed =
+                let removed_acl =
                     self.acls.remove(record.id).ok_or(ApplyError::UnknownAcl(record.id))?;
-                self.tombstones.push(stamp, DeletedObject::Acl(removed.value.clone()));
+                self.tombstones.push(stamp, DeletedObject::Acl(removed_acl.value.clone()));
             }
             Record::UserScramCredential(record) => {
                 self.credentials.put(
@@ -169,26 +173,29 @@ impl Image {
                 );
             }
             Record::RemoveUserScramCredential(record) => {
-                let removed = self.credentials.remove(&(record.mechanism, record.name.clone()));
-                let unknown =
+                let removed_credential =
+                    self.credentials.remove(&(record.mechanism, record.name.clone()));
+                let unknown_credential_error =
                     || ApplyError::UnknownCredential(record.name.clone(), record.mechanism);
-                let removed = removed.ok_or_else(unknown)?;
-                self.tombstones.push(stamp, DeletedObject::credential(removed.value.clone()));
+                let removed_credential = removed_credential.ok_or_else(unknown_credential_error)?;
+                self.tombstones
+                    .push(stamp, DeletedObject::credential(removed_credential.value.clone()));
             }
             Record::DelegationToken(record) => {
                 self.tokens.put(record.token_id.clone(), record.clone(), stamp)
             }
             Record::RemoveDelegationToken(record) => {
-                let removed = self.tokens.remove(&record.token_id);
+                let removed_token = self.tokens.remove(&record.token_id);
                 self.add_tombstone(
                     stamp,
-                    removed.map(|removed| DeletedObject::Token(removed.value.clone())),
+                    removed_token
+                        .map(|removed_token| DeletedObject::Token(removed_token.value.clone())),
                 );
             }
             Record::FeatureLevel(record) => {
-                let existed = self.features.get(&record.name).is_some();
-                self.features.set(record, stamp)?;
-                let is_removed = existed && record.feature_level == 0;
+                let was_finalized = self.features.get(&record.name).is_some();
+                self.features.set_level(record, stamp)?;
+                let is_removed = was_finalized && record.feature_level == 0;
                 self.add_tombstone(
                     stamp,
                     is_removed.then(|| DeletedObject::Feature(record.name.clone())),
@@ -224,7 +231,7 @@ impl Image {
         Ok(())
     }
 
-    fn expect_next(&self, actual: Offset) -> Result<(), ApplyError> {
+    fn check_next_offset(&self, actual: Offset) -> Result<(), ApplyError> {
         let expected = self.end_offset;
         if actual == expected {
             Ok(())
@@ -233,31 +240,38 @@ impl Image {
         }
     }
 
-    fn advance(&mut self, stamp: Stamp) {
+    fn advance_end_offset(&mut self, stamp: Stamp) {
         self.end_offset = self.end_offset.max(stamp.offset + 1);
         self.last_time = self.last_time.max(stamp.time);
-        self.times.record(stamp.offset, stamp.time);
+        self.times.record_batch(stamp.offset, stamp.time);
     }
 
-    fn broker_changed(&mut self, id: BrokerId) {
+    fn on_broker_changed(&mut self, id: BrokerId) {
         if let Some(broker) = self.cluster.brokers.get(&id) {
-            self.extra_state.on_changed(broker);
+            self.extra_state.on_broker_changed(broker);
         }
     }
 
-    fn record_topic_removal(&mut self, id: TopicId, removed: topics::RemovedTopic, stamp: Stamp) {
-        for partition in removed.partitions {
-            self.tombstones
-                .push(stamp, DeletedObject::Partition { topic: removed.name.clone(), partition });
+    fn record_topic_removal(
+        &mut self,
+        id: TopicId,
+        removed_topic: topics::RemovedTopic,
+        stamp: Stamp,
+    ) {
+        for partition in removed_topic.partitions {
+            self.tombstones.push(
+                stamp,
+                DeletedObject::Partition { topic: removed_topic.name.clone(), partition },
+            );
         }
-        let config = self.configs.remove_topic(&removed.name);
+        let config = self.configs.remove_topic(&removed_topic.name);
         self.add_tombstone(stamp, config.map(DeletedObject::Config));
-        self.tombstones.push(stamp, DeletedObject::Topic { id, name: removed.name });
+        self.tombstones.push(stamp, DeletedObject::Topic { id, name: removed_topic.name });
     }
 
-    fn add_tombstone(&mut self, stamp: Stamp, deleted: Option<DeletedObject>) {
-        if let Some(deleted) = deleted {
-            self.tombstones.push(stamp, deleted);
+    fn add_tombstone(&mut self, stamp: Stamp, deleted_object: Option<DeletedObject>) {
+        if let Some(deleted_object) = deleted_object {
+            self.tombstones.push(stamp, deleted_object);
         }
     }
 
@@ -266,15 +280,18 @@ impl Image {
         record: &ProducerIdsRecord,
         stamp: Stamp,
     ) -> Result<(), ApplyError> {
-        let before = self.next_producer_id();
-        if let Some(before) = before
-            && record.next_producer_id <= before
+        let previous_id = self.next_producer_id();
+        if let Some(previous_id) = previous_id
+            && record.next_producer_id <= previous_id
         {
-            let found = record.next_producer_id;
-            return Err(ApplyError::ProducerIdNotRising { expected_above: before, found });
+            let record_id = record.next_producer_id;
+            return Err(ApplyError::ProducerIdNotRising {
+                expected_above: previous_id,
+                found: record_id,
+            });
         }
         let incarnation = self.broker(record.broker_id).map(|broker| broker.incarnation_id);
-        self.extra_state.on_block_allocated(record, incarnation, before, stamp);
+        self.extra_state.on_block_allocated(record, incarnation, previous_id, stamp);
         self.next_producer_id = Some(Stamped { value: record.next_producer_id, stamp });
         Ok(())
     }
@@ -283,7 +300,7 @@ impl Image {
         if self.transaction.is_some() {
             return Err(ApplyError::TransactionOrder("BeginTransactionRecord"));
         }
-        self.transaction = Some(Arc::new(Transaction { name, before: self.clone() }));
+        self.transaction = Some(Arc::new(Transaction { name, image_before: self.clone() }));
         Ok(())
     }
 
@@ -292,10 +309,10 @@ impl Image {
         let transaction = self.transaction.take();
         let transaction =
             transaction.ok_or(ApplyError::TransactionOrder("AbortTransactionRecord"))?;
-        let current = std::mem::replace(self, transaction.before.clone());
-        self.end_offset = current.end_offset;
-        self.last_time = current.last_time;
-        self.times = current.times;
+        let aborted_image = std::mem::replace(self, transaction.image_before.clone());
+        self.end_offset = aborted_image.end_offset;
+        self.last_time = aborted_image.last_time;
+        self.times = aborted_image.times;
         Ok(())
     }
 }

@@ -32,19 +32,19 @@ const RESERVED: [Uuid; 3] = [directory::MIGRATING, directory::UNASSIGNED, direct
 
 impl Interner {
     /// The broker's number, if it has one.
-    pub(super) fn find(&self, id: BrokerId) -> Option<BrokerNumber> {
+    pub(super) fn find_broker(&self, id: BrokerId) -> Option<BrokerNumber> {
         self.numbers.get(&id.0).map(|number| BrokerNumber(*number))
     }
 
     /// The number of this directory on this broker, if it has one.
     pub(super) fn find_directory(&self, broker: BrokerNumber, id: Uuid) -> Option<u8> {
-        if let Some(number) = RESERVED.iter().position(|reserved| *reserved == id) {
+        if let Some(number) = RESERVED.iter().position(|reserved_id| *reserved_id == id) {
             return Some(number as u8);
         }
         let directories = &self.brokers[usize::from(broker.0)].directories;
         directories
             .iter()
-            .position(|other| *other == id)
+            .position(|directory_id| *directory_id == id)
             .map(|index| (index + RESERVED.len()) as u8)
     }
 
@@ -54,7 +54,7 @@ impl Interner {
     }
 
     /// Assigns a number to the broker; `None` if all are used.
-    pub(super) fn add(&mut self, id: BrokerId) -> Option<BrokerNumber> {
+    pub(super) fn add_broker(&mut self, id: BrokerId) -> Option<BrokerNumber> {
         if self.is_full() {
             return None;
         }

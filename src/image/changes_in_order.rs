@@ -33,32 +33,37 @@ impl Image {
     /// [`deleted_since`](Self::deleted_since), as [`in_order`] would sort them.
     pub(crate) fn changes_in_order(
         &self,
-        after: Offset,
+        after_offset: Offset,
         kinds: ObjectKinds,
         include_deleted: bool,
     ) -> SortedChanges<'_> {
         let cluster_kinds = ObjectKinds::FEATURE | ObjectKinds::BROKER | ObjectKinds::CONTROLLER;
-        let sorted = |few_kinds| {
-            in_order(self.changed_since(after, kinds.intersection(few_kinds))).into_iter()
+        let sorted_changes = |few_kinds| {
+            in_order(self.changed_since(after_offset, kinds.intersection(few_kinds))).into_iter()
         };
-        let mut sources: Vec<SortedChanges<'_>> = vec![Box::new(sorted(cluster_kinds))];
+        let mut sources: Vec<SortedChanges<'_>> = vec![Box::new(sorted_changes(cluster_kinds))];
         if kinds.has(ObjectKinds::TOPIC) {
             let topic = |slot| TopicView::from_slot(self, slot).map(ChangedObject::Topic);
-            sources.push(self.row_changes(self.topics.since_in_order(after), topic));
+            sources.push(self.row_changes(self.topics.sorted_creations_since(after_offset), topic));
         }
         if kinds.has(ObjectKinds::PARTITION) {
             let partition =
                 |slot| PartitionView::from_slot(self, slot).map(ChangedObject::Partition);
-            sources.push(self.row_changes(self.topics.partitions.since_in_order(after), partition));
+            sources.push(
+                self.row_changes(
+                    self.topics.partitions.sorted_changes_since(after_offset),
+                    partition,
+                ),
+            );
         }
-        let map_changes = |kind| self.map_changes(after, kinds, kind);
+        let map_changes = |kind| self.map_changes(after_offset, kinds, kind);
         sources
             .extend([ObjectKinds::CONFIG, ObjectKinds::QUOTA].into_iter().filter_map(map_changes));
-        sources.push(Box::new(sorted(ObjectKinds::PRODUCER_IDS)));
+        sources.push(Box::new(sorted_changes(ObjectKinds::PRODUCER_IDS)));
         let security_kinds = [ObjectKinds::ACL, ObjectKinds::CREDENTIAL, ObjectKinds::TOKEN];
         sources.extend(security_kinds.into_iter().filter_map(map_changes));
         if include_deleted {
-            sources.push(Box::new(self.deleted_since(after, kinds)));
+            sources.push(Box::new(self.deleted_since(after_offset, kinds)));
         }
         merge_by_offset(sources)
     }
@@ -67,41 +72,47 @@ impl Image {
     /// are at most `count_max` newer records and as many tombstones, and no index is further behind.
     pub(crate) fn has_few_changes_since(
         &self,
-        after: Offset,
+        after_offset: Offset,
         kinds: ObjectKinds,
         count_max: usize,
     ) -> bool {
         let indexes = &*self.stamp_indexes;
         let is_index_near = |(kind, last_change_offset)| match kind {
-            ObjectKinds::CONFIG => indexes.configs.is_near(last_change_offset, count_max),
-            ObjectKinds::QUOTA => indexes.quotas.is_near(last_change_offset, count_max),
-            ObjectKinds::ACL => indexes.acls.is_near(last_change_offset, count_max),
-            ObjectKinds::CREDENTIAL => indexes.credentials.is_near(last_change_offset, count_max),
-            _ => indexes.tokens.is_near(last_change_offset, count_max),
+            ObjectKinds::CONFIG => {
+                indexes.configs.is_near_indexed_version(last_change_offset, count_max)
+            }
+            ObjectKinds::QUOTA => {
+                indexes.quotas.is_near_indexed_version(last_change_offset, count_max)
+            }
+            ObjectKinds::ACL => indexes.acls.is_near_indexed_version(last_change_offset, count_max),
+            ObjectKinds::CREDENTIAL => {
+                indexes.credentials.is_near_indexed_version(last_change_offset, count_max)
+            }
+            _ => indexes.tokens.is_near_indexed_version(last_change_offset, count_max),
         };
-        self.end_offset.abs_diff(after + 1) <= count_max as u64
-            && self.deleted_since(after, ObjectKinds::ALL).nth(count_max).is_none()
-            && self.changed_maps(after, kinds).all(is_index_near)
+        self.end_offset.abs_diff(after_offset + 1) <= count_max as u64
+            && self.deleted_since(after_offset, ObjectKinds::ALL).nth(count_max).is_none()
+            && self.changed_maps(after_offset, kinds).all(is_index_near)
     }
 
     /// False if no object of these kinds changed or was deleted after this offset. It searches no map.
-    pub(crate) fn may_have_changed_since(&self, after: Offset, kinds: ObjectKinds) -> bool {
+    pub(crate) fn may_have_changed_since(&self, after_offset: Offset, kinds: ObjectKinds) -> bool {
         let other_kinds = ObjectKinds::FEATURE
             | ObjectKinds::BROKER
             | ObjectKinds::CONTROLLER
             | ObjectKinds::TOPIC
             | ObjectKinds::PARTITION
             | ObjectKinds::PRODUCER_IDS;
-        self.changed_maps(after, kinds).next().is_some()
-            || self.changed_since(after, kinds.intersection(other_kinds)).next().is_some()
-            || self.deleted_since(after, kinds).next().is_some()
+        self.changed_maps(after_offset, kinds).next().is_some()
+            || self.changed_since(after_offset, kinds.intersection(other_kinds)).next().is_some()
+            || self.deleted_since(after_offset, kinds).next().is_some()
     }
 
     /// Those of `kinds` that are stored in a map with a change after this offset, and the offset of the map's
     /// newest change.
     fn changed_maps(
         &self,
-        after: Offset,
+        after_offset: Offset,
         kinds: ObjectKinds,
     ) -> impl Iterator<Item = (ObjectKinds, Offset)> {
         let maps = [
@@ -111,53 +122,70 @@ impl Image {
             (ObjectKinds::CREDENTIAL, self.credentials.last_change_offset),
             (ObjectKinds::TOKEN, self.tokens.last_change_offset),
         ];
-        maps.into_iter().filter(move |(kind, offset)| kinds.has(*kind) && *offset > after)
+        maps.into_iter().filter(move |(kind, offset)| kinds.has(*kind) && *offset > after_offset)
     }
 
     /// The changes in the map of this kind, if it is one of `kinds` and has any.
     fn map_changes(
         &self,
-        after: Offset,
+        after_offset: Offset,
         kinds: ObjectKinds,
         kind: ObjectKinds,
     ) -> Option<SortedChanges<'_>> {
-        let (_, last_offset) = self.changed_maps(after, kinds.intersection(kind)).next()?;
+        let (_, last_offset) = self.changed_maps(after_offset, kinds.intersection(kind)).next()?;
         let indexes = &*self.stamp_indexes;
-        let change = |stamp, what| ObjectChange { stamp, what };
+        let change = |stamp, changed_object| ObjectChange { stamp, what: changed_object };
         Some(match kind {
             ObjectKinds::CONFIG => {
-                let offset_of = |config: &ConfigurationImage| config.stamp().offset;
-                let configs =
-                    indexes.configs.since(&self.configs.resources, last_offset, offset_of, after);
+                let config_offset = |config: &ConfigurationImage| config.stamp().offset;
+                let configs = indexes.configs.entries_changed_since(
+                    &self.configs.resources,
+                    last_offset,
+                    config_offset,
+                    after_offset,
+                );
                 Box::new(configs.map(move |(resource, config)| {
                     change(config.stamp(), ChangedObject::Config(resource, config))
                 }))
             }
             ObjectKinds::QUOTA => {
-                let quotas =
-                    indexes.quotas.since(&self.quotas.map, last_offset, stamp_offset, after);
+                let quotas = indexes.quotas.entries_changed_since(
+                    &self.quotas.map,
+                    last_offset,
+                    stamp_offset,
+                    after_offset,
+                );
                 Box::new(quotas.map(move |(entity, quota)| {
                     change(quota.stamp, ChangedObject::Quota(entity, quota))
                 }))
             }
             ObjectKinds::ACL => {
-                let acls = indexes.acls.since(&self.acls.by_id, last_offset, stamp_offset, after);
+                let acls = indexes.acls.entries_changed_since(
+                    &self.acls.by_id,
+                    last_offset,
+                    stamp_offset,
+                    after_offset,
+                );
                 Box::new(acls.map(move |(_, acl)| change(acl.stamp, ChangedObject::Acl(acl))))
             }
             ObjectKinds::CREDENTIAL => {
-                let credentials = indexes.credentials.since(
+                let credentials = indexes.credentials.entries_changed_since(
                     &self.credentials.map,
                     last_offset,
                     stamp_offset,
-                    after,
+                    after_offset,
                 );
                 Box::new(credentials.map(move |(_, credential)| {
                     change(credential.stamp, ChangedObject::Credential(credential))
                 }))
             }
             _ => {
-                let tokens =
-                    indexes.tokens.since(&self.tokens.map, last_offset, stamp_offset, after);
+                let tokens = indexes.tokens.entries_changed_since(
+                    &self.tokens.map,
+                    last_offset,
+                    stamp_offset,
+                    after_offset,
+                );
                 Box::new(
                     tokens.map(move |(_, token)| change(token.stamp, ChangedObject::Token(token))),
                 )
@@ -171,7 +199,7 @@ impl Image {
         rows: impl Iterator<Item = (Offset, u32)> + Send + 'a,
         object_at: impl Fn(u32) -> Option<ChangedObject<'a>> + Send + 'a,
     ) -> SortedChanges<'a> {
-        let mut time_at = self.times.ascending_lookup();
+        let mut time_at = self.times.ascending_time_lookup();
         Box::new(rows.filter_map(move |(offset, slot)| {
             let stamp = Stamp { offset, time: time_at(offset) };
             Some(ObjectChange { stamp, what: object_at(slot)? })
@@ -189,8 +217,8 @@ fn merge_by_offset(sources: Vec<SortedChanges<'_>>) -> SortedChanges<'_> {
     let mut sources: Vec<_> = with_first_change.collect();
     Box::new(iter::from_fn(move || {
         let index = (0..sources.len()).min_by_key(|index| sources[*index].0.stamp.offset)?;
-        let (change, rest) = &mut sources[index];
-        Some(match rest.next() {
+        let (change, remaining_changes) = &mut sources[index];
+        Some(match remaining_changes.next() {
             Some(next_change) => std::mem::replace(change, next_change),
             None => sources.remove(index).0,
         })

@@ -134,13 +134,13 @@ impl ObjectKinds {
     pub const ALL: Self = Self((1 << 11) - 1);
 
     /// Whether this includes all kinds of `other`.
-    pub fn has(self, other: Self) -> bool {
-        self.0 & other.0 == other.0
+    pub fn has(self, other_kinds: Self) -> bool {
+        self.0 & other_kinds.0 == other_kinds.0
     }
 
     /// The kinds that are in `other` as well.
-    pub(super) fn intersection(self, other: Self) -> Self {
-        Self(self.0 & other.0)
+    pub(super) fn intersection(self, other_kinds: Self) -> Self {
+        Self(self.0 & other_kinds.0)
     }
 }
 
@@ -164,7 +164,7 @@ impl DeletedObject {
     }
 
     /// The size of its strings.
-    fn bytes(&self) -> usize {
+    fn size_bytes(&self) -> usize {
         let total_len = |texts: &[&str]| texts.iter().map(|text| text.len()).sum::<usize>();
         match self {
             Self::Feature(name) | Self::Topic { name, .. } => name.len(),
@@ -216,31 +216,34 @@ pub(super) struct Tombstones {
 }
 
 impl Tombstones {
-    pub(super) fn push(&mut self, stamp: Stamp, deleted: DeletedObject) {
-        self.bytes += deleted.bytes();
-        self.log.push_back(Arc::new((stamp, deleted)));
+    pub(super) fn push(&mut self, stamp: Stamp, deleted_object: DeletedObject) {
+        self.bytes += deleted_object.size_bytes();
+        self.log.push_back(Arc::new((stamp, deleted_object)));
         while self.log.len() > TOMBSTONES_MAX || self.bytes > TOMBSTONES_BYTES_MAX {
-            let Some(evicted) = self.log.pop_front() else {
+            let Some(evicted_tombstone) = self.log.pop_front() else {
                 return;
             };
-            self.bytes -= evicted.1.bytes();
-            self.complete_since = self.complete_since.max(Some(evicted.0.offset));
+            self.bytes -= evicted_tombstone.1.size_bytes();
+            self.complete_since = self.complete_since.max(Some(evicted_tombstone.0.offset));
         }
     }
 
-    /// Tombstones with a stamp above `after`, in order.
-    fn since(&self, after: Offset) -> impl Iterator<Item = &(Stamp, DeletedObject)> {
-        let (mut low, mut high) = (0, self.log.len());
-        while low < high {
-            let middle = low + (high - low) / 2;
-            if self.log.get(middle).is_some_and(|tombstone| tombstone.0.offset <= after) {
-                low = middle + 1;
+    /// Tombstones with a stamp above `after_offset`, in order.
+    fn iter_after_offset(
+        &self,
+        after_offset: Offset,
+    ) -> impl Iterator<Item = &(Stamp, DeletedObject)> {
+        let (mut low_index, mut high_index) = (0, self.log.len());
+        while low_index < high_index {
+            let middle = low_index + (high_index - low_index) / 2;
+            if self.log.get(middle).is_some_and(|tombstone| tombstone.0.offset <= after_offset) {
+                low_index = middle + 1;
             } else {
-                high = middle;
+                high_index = middle;
             }
         }
-        let newer = self.log.focus().narrow(low..);
-        newer.into_iter().map(|tombstone| &**tombstone)
+        let newer_tombstones = self.log.focus().narrow(low_index..);
+        newer_tombstones.into_iter().map(|tombstone| &**tombstone)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &(Stamp, DeletedObject)> {
@@ -260,14 +263,14 @@ impl Image {
     /// them.
     pub fn changed_since(
         &self,
-        after: Offset,
+        after_offset: Offset,
         kinds: ObjectKinds,
     ) -> impl Iterator<Item = ObjectChange<'_>> {
-        let change = |stamp, what| ObjectChange { stamp, what };
+        let change = |stamp, changed_object| ObjectChange { stamp, what: changed_object };
         let features = self.features.iter();
         let features = features
             .map(move |(name, level, stamp)| change(stamp, ChangedObject::Feature(name, level)));
-        let brokers = self.brokers().filter(move |broker| broker.stamp.offset > after);
+        let brokers = self.brokers().filter(move |broker| broker.stamp.offset > after_offset);
         let brokers = brokers.map(move |broker| {
             change(
                 broker.stamp,
@@ -276,18 +279,18 @@ impl Image {
         });
         // This scan is much cheaper than the lookup of each ended incarnation.
         let has_closed = kinds.has(ObjectKinds::BROKER)
-            && self.incarnations().any(|incarnation| incarnation.stamp().offset > after);
-        let closed = include_if(has_closed, self.closed_brokers());
-        let closed = closed.map(move |(incarnation, broker)| {
+            && self.incarnations().any(|incarnation| incarnation.stamp().offset > after_offset);
+        let closed_brokers = include_if(has_closed, self.closed_brokers());
+        let closed_brokers = closed_brokers.map(move |(incarnation, broker)| {
             change(incarnation.stamp(), ChangedObject::Closed(incarnation, broker))
         });
         let controllers = self
             .controllers()
             .map(move |controller| change(controller.stamp, ChangedObject::Controller(controller)));
-        let topics = self.topics.since(after);
+        let topics = self.topics.slots_created_since(after_offset);
         let topics = topics.filter_map(|slot| TopicView::from_slot(self, slot));
         let topics = topics.map(move |topic| change(topic.stamp(), ChangedObject::Topic(topic)));
-        let partitions = self.topics.partitions.since(after);
+        let partitions = self.topics.partitions.slots_changed_since(after_offset);
         let partitions = partitions.filter_map(|slot| PartitionView::from_slot(self, slot));
         let partitions = partitions
             .map(move |partition| change(partition.stamp(), ChangedObject::Partition(partition)));
@@ -309,46 +312,49 @@ impl Image {
         let tokens = tokens.map(move |token| change(token.stamp, ChangedObject::Token(token)));
 
         include_if(kinds.has(ObjectKinds::FEATURE), features)
-            .chain(include_if(kinds.has(ObjectKinds::BROKER), brokers.chain(closed)))
+            .chain(include_if(kinds.has(ObjectKinds::BROKER), brokers.chain(closed_brokers)))
             .chain(include_if(kinds.has(ObjectKinds::CONTROLLER), controllers))
             .chain(include_if(kinds.has(ObjectKinds::TOPIC), topics))
             .chain(include_if(kinds.has(ObjectKinds::PARTITION), partitions))
             .chain(include_if(
-                kinds.has(ObjectKinds::CONFIG) && self.configs.last_change_offset > after,
+                kinds.has(ObjectKinds::CONFIG) && self.configs.last_change_offset > after_offset,
                 configs,
             ))
             .chain(include_if(
-                kinds.has(ObjectKinds::QUOTA) && self.quotas.last_change_offset > after,
+                kinds.has(ObjectKinds::QUOTA) && self.quotas.last_change_offset > after_offset,
                 quotas,
             ))
             .chain(include_if(kinds.has(ObjectKinds::PRODUCER_IDS), blocks))
             .chain(include_if(
-                kinds.has(ObjectKinds::ACL) && self.acls.last_change_offset > after,
+                kinds.has(ObjectKinds::ACL) && self.acls.last_change_offset > after_offset,
                 acls,
             ))
             .chain(include_if(
-                kinds.has(ObjectKinds::CREDENTIAL) && self.credentials.last_change_offset > after,
+                kinds.has(ObjectKinds::CREDENTIAL)
+                    && self.credentials.last_change_offset > after_offset,
                 credentials,
             ))
             .chain(include_if(
-                kinds.has(ObjectKinds::TOKEN) && self.tokens.last_change_offset > after,
+                kinds.has(ObjectKinds::TOKEN) && self.tokens.last_change_offset > after_offset,
                 tokens,
             ))
-            .filter(move |object| object.stamp.offset > after)
+            .filter(move |object| object.stamp.offset > after_offset)
     }
 
     /// Objects of these kinds that were deleted after this offset, in the order of deletion. Complete only
     /// from [`complete_since`](Self::complete_since) on; for an earlier offset, read all objects again.
     pub fn deleted_since(
         &self,
-        after: Offset,
+        after_offset: Offset,
         kinds: ObjectKinds,
     ) -> impl Iterator<Item = ObjectChange<'_>> {
-        let newer =
-            self.tombstones.since(after).filter(move |(_, deleted)| kinds.has(deleted.kind()));
-        newer.map(|(stamp, deleted)| ObjectChange {
+        let newer_tombstones = self
+            .tombstones
+            .iter_after_offset(after_offset)
+            .filter(move |(_, deleted_object)| kinds.has(deleted_object.kind()));
+        newer_tombstones.map(|(stamp, deleted_object)| ObjectChange {
             stamp: *stamp,
-            what: ChangedObject::Deleted(deleted),
+            what: ChangedObject::Deleted(deleted_object),
         })
     }
 }

@@ -55,8 +55,9 @@ impl BrokerRegistration {
     }
     /// The lowest and highest level of this feature that it supports.
     pub fn supports(&self, feature: &str) -> Option<(i16, i16)> {
-        let supported = self.features.iter().find(|supported| supported.name == feature)?;
-        Some((supported.min_supported_version, supported.max_supported_version))
+        let supported_feature =
+            self.features.iter().find(|supported_feature| supported_feature.name == feature)?;
+        Some((supported_feature.min_supported_version, supported_feature.max_supported_version))
     }
     /// The record that creates exactly this registration.
     pub fn to_record(&self) -> RegisterBrokerRecord {
@@ -96,8 +97,9 @@ pub struct ControllerRegistration {
 impl ControllerRegistration {
     /// The lowest and highest level of this feature that it supports.
     pub fn supports(&self, feature: &str) -> Option<(i16, i16)> {
-        let supported = self.features.iter().find(|supported| supported.name == feature)?;
-        Some((supported.min_supported_version, supported.max_supported_version))
+        let supported_feature =
+            self.features.iter().find(|supported_feature| supported_feature.name == feature)?;
+        Some((supported_feature.min_supported_version, supported_feature.max_supported_version))
     }
     /// The record that creates exactly this registration.
     pub fn to_record(&self) -> RegisterControllerRecord {
@@ -120,7 +122,7 @@ pub(super) struct ClusterImage {
 
 impl ClusterImage {
     /// RegisterBrokerRecord: replaces the whole registration and changes nothing else.
-    pub(super) fn register(
+    pub(super) fn register_broker(
         &mut self,
         record: &RegisterBrokerRecord,
         stamp: Stamp,
@@ -137,7 +139,7 @@ impl ClusterImage {
             rack: record.rack.clone(),
             fenced: record.fenced,
             in_controlled_shutdown: record.in_controlled_shutdown,
-            log_dirs: sorted(&record.log_dirs),
+            log_dirs: sort_like_java(&record.log_dirs),
             cordoned_log_dirs: record.cordoned_log_dirs.clone(),
             is_migrating_zk_broker: record.is_migrating_zk_broker,
             registered_at: stamp.offset,
@@ -147,7 +149,7 @@ impl ClusterImage {
     }
 
     /// UnregisterBrokerRecord: removes the registration; replicas and configurations stay.
-    pub(super) fn unregister(
+    pub(super) fn unregister_broker(
         &mut self,
         record: &UnregisterBrokerRecord,
     ) -> Result<Arc<BrokerRegistration>, ApplyError> {
@@ -173,7 +175,7 @@ impl ClusterImage {
     }
 
     /// BrokerRegistrationChangeRecord: absent fields keep their values.
-    pub(super) fn change(
+    pub(super) fn change_registration(
         &mut self,
         record: &BrokerRegistrationChangeRecord,
         stamp: Stamp,
@@ -194,10 +196,10 @@ impl ClusterImage {
             }
         }
         if !record.log_dirs.is_empty() {
-            broker.log_dirs = sorted(&record.log_dirs);
+            broker.log_dirs = sort_like_java(&record.log_dirs);
         }
-        if let Some(cordoned) = &record.cordoned_log_dirs {
-            broker.cordoned_log_dirs = Some(cordoned.clone());
+        if let Some(cordoned_dirs) = &record.cordoned_log_dirs {
+            broker.cordoned_log_dirs = Some(cordoned_dirs.clone());
         }
         self.brokers.insert(record.broker_id, Arc::new(broker));
         Ok(())
@@ -237,10 +239,12 @@ impl ClusterImage {
     }
 
     /// Sets the offset of the registration when a snapshot is loaded: it is not in the record.
-    pub(super) fn set_registered_at(&mut self, id: BrokerId, registered_at: Offset) {
+    pub(super) fn set_registration_offset(&mut self, id: BrokerId, registration_offset: Offset) {
         if let Some(broker) = self.brokers.get_mut(&id) {
-            *broker =
-                Arc::new(BrokerRegistration { registered_at, ..BrokerRegistration::clone(broker) });
+            *broker = Arc::new(BrokerRegistration {
+                registered_at: registration_offset,
+                ..BrokerRegistration::clone(broker)
+            });
         }
     }
 
@@ -262,11 +266,11 @@ impl ClusterImage {
 }
 
 /// Java orders UUIDs by their two halves as signed integers.
-fn sorted(ids: &[Uuid]) -> Vec<Uuid> {
+fn sort_like_java(ids: &[Uuid]) -> Vec<Uuid> {
     let mut ids = ids.to_vec();
     ids.sort_unstable_by_key(|id| {
-        let (high, low) = id.as_u64_pair();
-        (high as i64, low as i64)
+        let (high_bits, low_bits) = id.as_u64_pair();
+        (high_bits as i64, low_bits as i64)
     });
     ids
 }

@@ -35,7 +35,7 @@ impl fmt::Debug for ConfigurationImage {
 impl ConfigurationImage {
     /// The value of this key, if it is set.
     pub fn get(&self, key: &str) -> Option<&str> {
-        let index = self.search(key).ok()?;
+        let index = self.search_key(key).ok()?;
         Some(&self.entries[index].1)
     }
     /// Keys and values, ordered by key.
@@ -43,14 +43,20 @@ impl ConfigurationImage {
         self.entries.iter().map(|(key, value)| (&**key, &**value))
     }
     /// The keys that begin with this prefix, and their values, ordered by key.
-    pub fn with_prefix(&self, prefix: &str) -> impl Iterator<Item = (&str, &str)> + use<'_> {
+    pub fn entries_with_prefix(
+        &self,
+        prefix: &str,
+    ) -> impl Iterator<Item = (&str, &str)> + use<'_> {
         self.entries[self.prefix_range(prefix)].iter().map(|(key, value)| (&**key, &**value))
     }
     /// The other keys, and their values, ordered by key.
-    pub fn without_prefix(&self, prefix: &str) -> impl Iterator<Item = (&str, &str)> + use<'_> {
+    pub fn entries_without_prefix(
+        &self,
+        prefix: &str,
+    ) -> impl Iterator<Item = (&str, &str)> + use<'_> {
         let Range { start, end } = self.prefix_range(prefix);
-        let others = self.entries[..start].iter().chain(&self.entries[end..]);
-        others.map(|(key, value)| (&**key, &**value))
+        let other_entries = self.entries[..start].iter().chain(&self.entries[end..]);
+        other_entries.map(|(key, value)| (&**key, &**value))
     }
     /// How many keys are set.
     pub fn len(&self) -> usize {
@@ -68,8 +74,8 @@ impl ConfigurationImage {
         let start = self.entries.partition_point(|(key, _)| **key < *prefix);
         start..start + self.entries[start..].partition_point(|(key, _)| key.starts_with(prefix))
     }
-    fn search(&self, key: &str) -> Result<usize, usize> {
-        self.entries.binary_search_by(|(other, _)| (**other).cmp(key))
+    fn search_key(&self, key: &str) -> Result<usize, usize> {
+        self.entries.binary_search_by(|(entry_key, _)| (**entry_key).cmp(key))
     }
 }
 
@@ -102,11 +108,11 @@ impl ConfigurationsImage {
         self.last_change_offset = self.last_change_offset.max(stamp.offset);
         match &record.value {
             Some(value) => {
-                let empty = || ConfigurationImage { entries: Arc::default(), stamp };
-                let config = self.resources.entry(resource).or_insert_with(empty);
+                let empty_config = || ConfigurationImage { entries: Arc::default(), stamp };
+                let config = self.resources.entry(resource).or_insert_with(empty_config);
                 config.stamp = config.stamp.max(stamp);
                 let value = value.as_str().into();
-                let position = config.search(&record.name);
+                let position = config.search_key(&record.name);
                 let entries = Arc::make_mut(&mut config.entries);
                 match position {
                     Ok(index) => entries[index].1 = value,
@@ -116,7 +122,7 @@ impl ConfigurationsImage {
             }
             None => {
                 let config = self.resources.get_mut(&resource)?;
-                let index = config.search(&record.name).ok()?;
+                let index = config.search_key(&record.name).ok()?;
                 config.stamp = stamp;
                 Arc::make_mut(&mut config.entries).remove(index);
                 config.is_empty().then(|| {

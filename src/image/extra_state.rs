@@ -86,46 +86,55 @@ pub struct ProducerBlock {
 pub(super) struct ExtraState {
     pub(super) incarnations: OrdMap<Uuid, Arc<Incarnation>>,
     /// Ended incarnations, the oldest first.
-    pub(super) closed: Vector<Uuid>,
+    pub(super) closed_incarnations: Vector<Uuid>,
     /// The newest end of an incarnation that is no longer kept.
     pub(super) last_evicted_offset: Option<Offset>,
     pub(super) blocks: OrdMap<BrokerId, Arc<ProducerBlock>>,
 }
 
 impl ExtraState {
-    /// A broker registered. `before` is its previous registration, which ends if its incarnation differs.
-    pub(super) fn on_registered(
+    /// A broker registered. `previous_registration` is its previous registration, which ends if its incarnation differs.
+    pub(super) fn on_broker_registered(
         &mut self,
         broker: &BrokerRegistration,
-        before: Option<&Arc<BrokerRegistration>>,
+        previous_registration: Option<&Arc<BrokerRegistration>>,
     ) {
-        if let Some(before) =
-            before.filter(|previous| previous.incarnation_id != broker.incarnation_id)
+        if let Some(previous_registration) = previous_registration
+            .filter(|registration| registration.incarnation_id != broker.incarnation_id)
         {
-            self.on_closed(before, broker.stamp);
+            self.on_incarnation_closed(previous_registration, broker.stamp);
         }
         let id = broker.incarnation_id;
-        let previous = self.incarnations.get(&id).cloned();
-        if previous.as_ref().is_some_and(|previous| previous.closed.is_some()) {
-            self.closed.retain(|other| *other != id);
+        let previous_incarnation = self.incarnations.get(&id).cloned();
+        if previous_incarnation
+            .as_ref()
+            .is_some_and(|previous_incarnation| previous_incarnation.closed.is_some())
+        {
+            self.closed_incarnations.retain(|closed_id| *closed_id != id);
         }
-        let registered = previous.as_ref().map_or(broker.stamp, |previous| previous.registered);
+        let registration_stamp = previous_incarnation
+            .as_ref()
+            .map_or(broker.stamp, |previous_incarnation| previous_incarnation.registered);
         let incarnation = Incarnation {
             id,
             broker_id: broker.id,
             sessionless: false,
-            changes: previous.as_ref().map_or(0, |previous| previous.changes + 1),
-            registered,
-            changed: previous.as_ref().map(|_| broker.stamp),
-            was_unfenced: !broker.fenced || previous.is_some_and(|previous| previous.was_unfenced),
+            changes: previous_incarnation
+                .as_ref()
+                .map_or(0, |previous_incarnation| previous_incarnation.changes + 1),
+            registered: registration_stamp,
+            changed: previous_incarnation.as_ref().map(|_| broker.stamp),
+            was_unfenced: !broker.fenced
+                || previous_incarnation
+                    .is_some_and(|previous_incarnation| previous_incarnation.was_unfenced),
             closed: None,
         };
         self.incarnations.insert(id, Arc::new(incarnation));
     }
 
     /// The registration of a broker changed.
-    pub(super) fn on_changed(&mut self, broker: &BrokerRegistration) {
-        self.edit(broker.incarnation_id, |incarnation| {
+    pub(super) fn on_broker_changed(&mut self, broker: &BrokerRegistration) {
+        self.edit_incarnation(broker.incarnation_id, |incarnation| {
             incarnation.changes += 1;
             incarnation.changed = Some(broker.stamp);
             incarnation.was_unfenced |= !broker.fenced;
@@ -133,26 +142,26 @@ impl ExtraState {
     }
 
     /// An incarnation of a broker ended.
-    pub(super) fn on_closed(&mut self, broker: &Arc<BrokerRegistration>, stamp: Stamp) {
-        self.edit(broker.incarnation_id, |incarnation| {
+    pub(super) fn on_incarnation_closed(&mut self, broker: &Arc<BrokerRegistration>, stamp: Stamp) {
+        self.edit_incarnation(broker.incarnation_id, |incarnation| {
             incarnation.changes += 1;
             incarnation.changed = Some(stamp);
             incarnation.closed = Some(broker.clone());
         });
-        self.closed.push_back(broker.incarnation_id);
-        while self.closed.len() > CLOSED_MAX {
-            if let Some(oldest) = self.closed.pop_front() {
-                let evicted = self.incarnations.remove(&oldest);
+        self.closed_incarnations.push_back(broker.incarnation_id);
+        while self.closed_incarnations.len() > CLOSED_MAX {
+            if let Some(oldest_id) = self.closed_incarnations.pop_front() {
+                let evicted_incarnation = self.incarnations.remove(&oldest_id);
                 self.last_evicted_offset = self
                     .last_evicted_offset
-                    .max(evicted.map(|incarnation| incarnation.stamp().offset));
+                    .max(evicted_incarnation.map(|incarnation| incarnation.stamp().offset));
             }
         }
     }
 
     /// Marks this broker as sessionless.
     pub(super) fn mark_sessionless(&mut self, broker: &BrokerRegistration) {
-        self.edit(broker.incarnation_id, |incarnation| {
+        self.edit_incarnation(broker.incarnation_id, |incarnation| {
             incarnation.sessionless = true;
             if broker.stamp > incarnation.stamp() {
                 incarnation.changed = Some(broker.stamp);
@@ -160,37 +169,37 @@ impl ExtraState {
         });
     }
 
-    /// A block of producer ids was allocated; `before` is the previous next id.
+    /// A block of producer ids was allocated; `previous_next_id` is the previous next id.
     pub(super) fn on_block_allocated(
         &mut self,
         record: &ProducerIdsRecord,
         incarnation_id: Option<Uuid>,
-        before: Option<i64>,
+        previous_next_id: Option<i64>,
         stamp: Stamp,
     ) {
         // In snapshots the record has no broker.
         if record.broker_id.0 < 0 {
             return;
         }
-        let next = record.next_producer_id;
+        let next_id = record.next_producer_id;
         let block = ProducerBlock {
             broker_id: record.broker_id,
             broker_epoch: record.broker_epoch,
             incarnation_id,
-            first: before.unwrap_or_else(|| (next - PRODUCER_BLOCK_SIZE).max(0)),
-            next,
+            first: previous_next_id.unwrap_or_else(|| (next_id - PRODUCER_BLOCK_SIZE).max(0)),
+            next: next_id,
             stamp,
         };
         self.blocks.insert(record.broker_id, Arc::new(block));
         if self.blocks.len() > PRODUCER_BLOCKS_MAX {
-            let oldest = self.blocks.values().min_by_key(|block| block.stamp);
-            if let Some(oldest) = oldest.map(|block| block.broker_id) {
-                self.blocks.remove(&oldest);
+            let oldest_block = self.blocks.values().min_by_key(|block| block.stamp);
+            if let Some(oldest_broker) = oldest_block.map(|block| block.broker_id) {
+                self.blocks.remove(&oldest_broker);
             }
         }
     }
 
-    fn edit(&mut self, id: Uuid, change: impl FnOnce(&mut Incarnation)) {
+    fn edit_incarnation(&mut self, id: Uuid, change: impl FnOnce(&mut Incarnation)) {
         if let Some(incarnation) = self.incarnations.get(&id) {
             let mut incarnation = Incarnation::clone(incarnation);
             change(&mut incarnation);

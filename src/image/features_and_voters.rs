@@ -29,13 +29,13 @@ struct FinalizedLevel {
 impl FeaturesImage {
     /// The level of `metadata.version`; `None` before the bootstrap records.
     pub fn metadata_version(&self) -> Option<i16> {
-        self.levels.get(METADATA_VERSION).map(|finalized| finalized.level)
+        self.levels.get(METADATA_VERSION).map(|finalized_feature| finalized_feature.level)
     }
     /// The finalized level of this feature; 0 if it has none.
     pub fn level(&self, name: &str) -> i16 {
         match name {
             KRAFT_VERSION => self.kraft_version,
-            name => self.levels.get(name).map_or(0, |finalized| finalized.level),
+            name => self.levels.get(name).map_or(0, |finalized_feature| finalized_feature.level),
         }
     }
     /// Whether partitions keep eligible leader replicas.
@@ -45,9 +45,9 @@ impl FeaturesImage {
     /// Name, level and last change of each feature, ordered by name; with `metadata.version`, without
     /// `kraft.version`.
     pub fn iter(&self) -> impl Iterator<Item = (&str, i16, Stamp)> {
-        self.levels
-            .iter()
-            .map(|(name, finalized)| (name.as_str(), finalized.level, finalized.stamp))
+        self.levels.iter().map(|(name, finalized_feature)| {
+            (name.as_str(), finalized_feature.level, finalized_feature.stamp)
+        })
     }
     /// The last offset of the newest batch that changed a feature: Kafka's `FinalizedFeaturesEpoch`.
     pub fn epoch(&self) -> Option<Offset> {
@@ -68,11 +68,13 @@ impl FeaturesImage {
     }
 
     pub(super) fn get(&self, name: &str) -> Option<(i16, Stamp)> {
-        self.levels.get(name).map(|finalized| (finalized.level, finalized.stamp))
+        self.levels
+            .get(name)
+            .map(|finalized_feature| (finalized_feature.level, finalized_feature.stamp))
     }
 
     /// FeatureLevelRecord: sets a level; level 0 removes the feature.
-    pub(super) fn set(
+    pub(super) fn set_level(
         &mut self,
         record: &FeatureLevelRecord,
         stamp: Stamp,

@@ -24,7 +24,7 @@ impl Image {
             + self.tokens.len();
         FIXED_BYTES
             + self.counts().partitions * PARTITION_BYTES
-            + self.topics.partitions.wide_count() * WIDE_PARTITION_BYTES
+            + self.topics.partitions.wide_partition_count() * WIDE_PARTITION_BYTES
             + self.counts().topics * TOPIC_BYTES
             + other_objects * OTHER_OBJECT_BYTES
     }

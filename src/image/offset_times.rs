@@ -15,7 +15,7 @@ pub(super) struct OffsetTimes(Vector<(Offset, Millis)>);
 
 impl OffsetTimes {
     /// Adds a batch that begins at this offset and has this time.
-    pub(super) fn record(&mut self, offset: Offset, time: Millis) {
+    pub(super) fn record_batch(&mut self, offset: Offset, time: Millis) {
         if self
             .0
             .last()
@@ -24,10 +24,10 @@ impl OffsetTimes {
             return;
         }
         if self.0.len() >= TIMES_MAX {
-            let newer = self.0.split_off(TIMES_MAX / 2);
-            let mut thinned: Vector<_> = self.0.iter().step_by(2).copied().collect();
-            thinned.append(newer);
-            self.0 = thinned;
+            let newer_times = self.0.split_off(TIMES_MAX / 2);
+            let mut thinned_times: Vector<_> = self.0.iter().step_by(2).copied().collect();
+            thinned_times.append(newer_times);
+            self.0 = thinned_times;
         }
         self.0.push_back((offset, time));
     }
@@ -44,7 +44,7 @@ impl OffsetTimes {
     }
 
     /// [`time_at`](Self::time_at) for offsets that do not decrease, with one search for each entry.
-    pub(super) fn ascending_lookup(&self) -> impl FnMut(Offset) -> Millis {
+    pub(super) fn ascending_time_lookup(&self) -> impl FnMut(Offset) -> Millis {
         let (mut time, mut next_base_offset) = (0, Offset::MIN);
         move |offset| {
             if offset >= next_base_offset {
@@ -61,12 +61,12 @@ impl OffsetTimes {
     /// An offset that precedes everything with a log time of at least `time`; `None` if no such offset is
     /// known. `end` is the end of the log.
     pub(super) fn offset_before(&self, time: Millis, end: Offset) -> Option<Offset> {
-        let older = self.0.binary_search_by_key(&time, |(_, other)| *other);
-        let older = older.unwrap_or_else(|next_index| next_index);
-        if older == self.0.len() && older > 0 {
+        let older_count = self.0.binary_search_by_key(&time, |(_, entry_time)| *entry_time);
+        let older_count = older_count.unwrap_or_else(|next_index| next_index);
+        if older_count == self.0.len() && older_count > 0 {
             return Some(end - 1);
         }
-        older.checked_sub(1).and_then(|i| self.0.get(i)).map(|(offset, _)| *offset)
+        older_count.checked_sub(1).and_then(|i| self.0.get(i)).map(|(offset, _)| *offset)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (Offset, Millis)> + '_ {
@@ -82,13 +82,14 @@ mod tests {
     fn newest_offset_times_are_exact() {
         let mut times = OffsetTimes::default();
         for (offset, time) in [(0, 1000), (3, 1000), (5, 1010), (9, 2000)] {
-            times.record(offset, time);
+            times.record_batch(offset, time);
         }
         let actual = [0, 4, 5, 8, 9, 100].map(|offset| times.time_at(offset));
         assert_eq!(actual, [1000, 1000, 1010, 1010, 2000, 2000]);
-        assert_eq!([0, 4, 5, 8, 9, 100].map(times.ascending_lookup()), actual);
-        let before = [1000, 1001, 1010, 2000, 2001].map(|time| times.offset_before(time, 12));
-        assert_eq!(before, [None, Some(0), Some(0), Some(5), Some(11)]);
+        assert_eq!([0, 4, 5, 8, 9, 100].map(times.ascending_time_lookup()), actual);
+        let offsets_before =
+            [1000, 1001, 1010, 2000, 2001].map(|time| times.offset_before(time, 12));
+        assert_eq!(offsets_before, [None, Some(0), Some(0), Some(5), Some(11)]);
         assert_eq!(OffsetTimes::default().offset_before(5, 0), None);
     }
 
@@ -97,12 +98,16 @@ mod tests {
         let mut times = OffsetTimes::default();
         let end = 10 * TIMES_MAX as i64;
         for offset in 0..end {
-            times.record(offset, offset * 7);
+            times.record_batch(offset, offset * 7);
         }
         assert!(times.0.len() <= TIMES_MAX);
         for offset in (0..end).step_by(1001) {
             assert!(times.time_at(offset) <= offset * 7);
-            assert!(times.offset_before(offset * 7, end).is_none_or(|before| before < offset));
+            assert!(
+                times
+                    .offset_before(offset * 7, end)
+                    .is_none_or(|earlier_offset| earlier_offset < offset)
+            );
         }
         assert_eq!(times.time_at(end - 5), (end - 5) * 7);
     }

@@ -79,12 +79,12 @@ impl PartitionRow {
         let mut row = Self::without_lists(topic, value, stamp);
         row.flags &= !WIDE;
         for (index, id) in value.replicas.iter().enumerate() {
-            let number = interner.find(*id)?;
+            let number = interner.find_broker(*id)?;
             row.replicas[index] = number;
             row.directories[index] = interner.find_directory(number, value.directory(index))?;
         }
         if let Some(id) = value.leader {
-            row.leader = interner.find(id)?;
+            row.leader = interner.find_broker(id)?;
         }
         row.isr = ReplicaPositions::from_replicas(value.isr, value.replicas)?;
         row.elr = ReplicaPositions::from_replicas(value.elr, value.replicas)?;
@@ -103,7 +103,7 @@ impl PartitionRow {
             flags: WIDE,
             ..Self::VACANT
         };
-        row.set_recovering(value.recovering);
+        row.set_recovering(value.is_recovering);
         row
     }
 
@@ -111,8 +111,8 @@ impl PartitionRow {
         self.flags & WIDE != 0
     }
 
-    pub(super) fn set_recovering(&mut self, recovering: bool) {
-        self.flags = self.flags & !RECOVERING | if recovering { RECOVERING } else { 0 };
+    pub(super) fn set_recovering(&mut self, is_recovering: bool) {
+        self.flags = self.flags & !RECOVERING | if is_recovering { RECOVERING } else { 0 };
     }
 
     /// Whether the preferred leader leads.
@@ -129,11 +129,11 @@ impl PartitionRow {
 
     /// Whether the leader, if there is one, is a replica. Only unusual records violate this.
     pub(super) fn is_leader_a_replica(&self) -> bool {
-        self.leader == BrokerNumber::NONE || self.position(self.leader).is_some()
+        self.leader == BrokerNumber::NONE || self.replica_position(self.leader).is_some()
     }
 
     /// The position of this broker in the replicas.
-    pub(super) fn position(&self, broker: BrokerNumber) -> Option<u8> {
+    pub(super) fn replica_position(&self, broker: BrokerNumber) -> Option<u8> {
         self.replica_numbers()
             .iter()
             .position(|replica| *replica == broker)
@@ -145,12 +145,12 @@ impl PartitionRow {
 /// left. This includes brokers that are not replicas: if one got its number later, the index would lack this
 /// partition.
 pub(super) fn assign_numbers(interner: &mut Interner, value: &PartitionRef<'_>) {
-    for id in value.members() {
-        let _ = interner.find(id).or_else(|| interner.add(id));
+    for id in value.all_brokers() {
+        let _ = interner.find_broker(id).or_else(|| interner.add_broker(id));
     }
     for (index, id) in value.replicas.iter().enumerate() {
         let directory = value.directory(index);
-        if let Some(broker) = interner.find(*id)
+        if let Some(broker) = interner.find_broker(*id)
             && interner.find_directory(broker, directory).is_none()
         {
             interner.add_directory(broker, directory);
@@ -196,7 +196,7 @@ impl ReplicaPositions {
     }
 
     pub(super) fn contains(self, position: u8) -> bool {
-        self.iter().any(|other| other == position)
+        self.iter().any(|other_position| other_position == position)
     }
 }
 
@@ -206,7 +206,7 @@ pub(super) struct TopicRow {
     pub(super) id: TopicId,
     pub(super) stamp: Offset,
     /// Partition `i` is at `first + i`, except for the constants below.
-    pub(super) first: u32,
+    pub(super) first_slot: u32,
     /// How many partitions it has.
     pub(super) count: u32,
 }
@@ -217,12 +217,12 @@ impl TopicRow {
     const REMOVED: u32 = u32::MAX - 1;
 
     pub(super) const VACANT: Self =
-        Self { id: Uuid::nil(), stamp: 0, first: Self::REMOVED, count: 0 };
+        Self { id: Uuid::nil(), stamp: 0, first_slot: Self::REMOVED, count: 0 };
 }
 
 impl TopicRow {
     pub(super) fn is_split(&self) -> bool {
-        self.first == Self::SPLIT
+        self.first_slot == Self::SPLIT
     }
 }
 
@@ -233,7 +233,7 @@ impl VectorRow for TopicRow {
         self.stamp
     }
     fn is_vacant(&self) -> bool {
-        self.first == Self::REMOVED
+        self.first_slot == Self::REMOVED
     }
 }
 
@@ -247,7 +247,7 @@ pub(super) struct Run {
 
 impl Run {
     /// Whether a partition with this index and position continues the run.
-    pub(super) fn is_continued_by(&self, index: PartitionIndex, slot: u32) -> bool {
+    pub(super) fn is_next_partition(&self, index: PartitionIndex, slot: u32) -> bool {
         i64::from(self.index) + i64::from(self.count) == i64::from(index)
             && self.slot + self.count == slot
     }

@@ -51,22 +51,27 @@ impl Partition {
     /// the leader epoch even if it is the same; the partition epoch always increases
     /// (`PartitionRegistration.merge`, 4.3.1).
     pub fn merge(&self, record: &PartitionChangeRecord) -> Result<Self, ApplyError> {
-        let list =
-            |new: &Option<Vec<BrokerId>>, old: &Vec<BrokerId>| new.as_ref().unwrap_or(old).clone();
+        let list = |new_list: &Option<Vec<BrokerId>>, old_list: &Vec<BrokerId>| {
+            new_list.as_ref().unwrap_or(old_list).clone()
+        };
         let replicas = list(&record.replicas, &self.replicas);
         let directories = record.directories.as_ref().unwrap_or(&self.directories);
         let changes_leader = record.leader != NO_LEADER_CHANGE;
         let partition = Self {
             topic_id: self.topic_id,
             index: self.index,
-            directories: or_migrating(directories, replicas.len()).into_owned(),
+            directories: directories_or_migrating(directories, replicas.len()).into_owned(),
             replicas,
             isr: list(&record.isr, &self.isr),
             elr: list(&record.eligible_leader_replicas, &self.elr),
             last_known_elr: list(&record.last_known_elr, &self.last_known_elr),
             adding: list(&record.adding_replicas, &self.adding),
             removing: list(&record.removing_replicas, &self.removing),
-            leader: if changes_leader { leader(BrokerId(record.leader)) } else { self.leader },
+            leader: if changes_leader {
+                parse_leader(BrokerId(record.leader))
+            } else {
+                self.leader
+            },
             leader_epoch: self.leader_epoch + i32::from(changes_leader),
             partition_epoch: self.partition_epoch + 1,
             recovering: match record.leader_recovery_state {
@@ -82,7 +87,7 @@ impl Partition {
 
     /// The record that creates exactly this partition.
     pub fn to_record(&self) -> PartitionRecord {
-        let unless_empty = |list: &Vec<BrokerId>| (!list.is_empty()).then(|| list.clone());
+        let non_empty_list = |list: &Vec<BrokerId>| (!list.is_empty()).then(|| list.clone());
         PartitionRecord {
             partition_id: self.index,
             topic_id: self.topic_id,
@@ -95,8 +100,8 @@ impl Partition {
             partition_epoch: self.partition_epoch,
             directories: self.directories.clone(),
             leader_recovery_state: i8::from(self.recovering),
-            eligible_leader_replicas: unless_empty(&self.elr),
-            last_known_elr: unless_empty(&self.last_known_elr),
+            eligible_leader_replicas: non_empty_list(&self.elr),
+            last_known_elr: non_empty_list(&self.last_known_elr),
         }
     }
 
@@ -131,7 +136,7 @@ impl Partition {
             leader: self.leader,
             leader_epoch: self.leader_epoch,
             partition_epoch: self.partition_epoch,
-            recovering: self.recovering,
+            is_recovering: self.recovering,
         }
     }
 }
@@ -151,7 +156,7 @@ pub(super) struct PartitionRef<'a> {
     pub(super) leader: Option<BrokerId>,
     pub(super) leader_epoch: Epoch,
     pub(super) partition_epoch: i32,
-    pub(super) recovering: bool,
+    pub(super) is_recovering: bool,
 }
 
 impl<'a> PartitionRef<'a> {
@@ -175,10 +180,10 @@ impl<'a> PartitionRef<'a> {
             last_known_elr: record.last_known_elr.as_deref().unwrap_or_default(),
             adding: &record.adding_replicas,
             removing: &record.removing_replicas,
-            leader: leader(record.leader),
+            leader: parse_leader(record.leader),
             leader_epoch: record.leader_epoch,
             partition_epoch: record.partition_epoch,
-            recovering: parse_recovery_state(record.leader_recovery_state)?,
+            is_recovering: parse_recovery_state(record.leader_recovery_state)?,
         })
     }
 
@@ -188,7 +193,7 @@ impl<'a> PartitionRef<'a> {
     }
 
     /// All brokers in any of the lists, without duplicates, ordered by id.
-    pub(super) fn members(&self) -> Vec<BrokerId> {
+    pub(super) fn all_brokers(&self) -> Vec<BrokerId> {
         let lists = [self.replicas, self.isr, self.elr, self.last_known_elr];
         let mut members: Vec<BrokerId> = lists.concat();
         members.extend(self.leader);
@@ -203,7 +208,8 @@ impl<'a> PartitionRef<'a> {
             topic_id: self.topic_id,
             index: self.index,
             replicas: self.replicas.to_vec(),
-            directories: or_migrating(self.directories, self.replicas.len()).into_owned(),
+            directories: directories_or_migrating(self.directories, self.replicas.len())
+                .into_owned(),
             isr: self.isr.to_vec(),
             elr: self.elr.to_vec(),
             last_known_elr: self.last_known_elr.to_vec(),
@@ -212,13 +218,13 @@ impl<'a> PartitionRef<'a> {
             leader: self.leader,
             leader_epoch: self.leader_epoch,
             partition_epoch: self.partition_epoch,
-            recovering: self.recovering,
+            recovering: self.is_recovering,
         }
     }
 }
 
 /// A list of zero ids, of any length, means MIGRATING for each replica.
-fn or_migrating(ids: &[Uuid], replicas: usize) -> Cow<'_, [Uuid]> {
+fn directories_or_migrating(ids: &[Uuid], replicas: usize) -> Cow<'_, [Uuid]> {
     if is_migrating(ids) { vec![directory::MIGRATING; replicas].into() } else { ids.into() }
 }
 
@@ -234,7 +240,7 @@ pub(super) fn parse_recovery_state(state: i8) -> Result<bool, ApplyError> {
     }
 }
 
-pub(super) fn leader(id: BrokerId) -> Option<BrokerId> {
+pub(super) fn parse_leader(id: BrokerId) -> Option<BrokerId> {
     (id != NO_BROKER).then_some(id)
 }
 
@@ -242,7 +248,7 @@ pub(super) fn leader(id: BrokerId) -> Option<BrokerId> {
 mod tests {
     use super::*;
 
-    fn ids(list: &[i32]) -> Vec<BrokerId> {
+    fn broker_ids(list: &[i32]) -> Vec<BrokerId> {
         list.iter().map(|id| BrokerId(*id)).collect()
     }
 
@@ -250,13 +256,13 @@ mod tests {
         Partition {
             topic_id: Uuid::from_u128(7),
             index: 3,
-            replicas: ids(&[1, 2, 3]),
+            replicas: broker_ids(&[1, 2, 3]),
             directories: [101, 102, 103].map(Uuid::from_u128).to_vec(),
-            isr: ids(&[1, 2]),
-            elr: ids(&[3]),
-            last_known_elr: ids(&[]),
-            adding: ids(&[]),
-            removing: ids(&[]),
+            isr: broker_ids(&[1, 2]),
+            elr: broker_ids(&[3]),
+            last_known_elr: broker_ids(&[]),
+            adding: broker_ids(&[]),
+            removing: broker_ids(&[]),
             leader: Some(BrokerId(1)),
             leader_epoch: 4,
             partition_epoch: 9,
@@ -282,7 +288,10 @@ mod tests {
     }
 
     #[track_caller]
-    fn check(change: impl FnOnce(&mut PartitionChangeRecord), expect: impl FnOnce(&mut Partition)) {
+    fn assert_merge_result(
+        change: impl FnOnce(&mut PartitionChangeRecord),
+        expect: impl FnOnce(&mut Partition),
+    ) {
         let mut record = empty_change();
         change(&mut record);
         let mut expected = Partition { partition_epoch: 10, ..base_partition() };
@@ -292,37 +301,49 @@ mod tests {
 
     #[test]
     fn change_replaces_only_present_fields() {
-        check(|_| {}, |_| {});
-        check(|change| change.isr = Some(ids(&[1])), |partition| partition.isr = ids(&[1]));
-        check(|change| change.isr = Some(ids(&[])), |partition| partition.isr = ids(&[]));
-        check(
-            |change| change.eligible_leader_replicas = Some(ids(&[])),
-            |partition| partition.elr = ids(&[]),
+        assert_merge_result(|_| {}, |_| {});
+        assert_merge_result(
+            |change| change.isr = Some(broker_ids(&[1])),
+            |partition| partition.isr = broker_ids(&[1]),
         );
-        check(
-            |change| change.last_known_elr = Some(ids(&[2])),
-            |partition| partition.last_known_elr = ids(&[2]),
+        assert_merge_result(
+            |change| change.isr = Some(broker_ids(&[])),
+            |partition| partition.isr = broker_ids(&[]),
         );
-        check(
-            |change| change.adding_replicas = Some(ids(&[4])),
-            |partition| partition.adding = ids(&[4]),
+        assert_merge_result(
+            |change| change.eligible_leader_replicas = Some(broker_ids(&[])),
+            |partition| partition.elr = broker_ids(&[]),
         );
-        check(
-            |change| change.removing_replicas = Some(ids(&[1])),
-            |partition| partition.removing = ids(&[1]),
+        assert_merge_result(
+            |change| change.last_known_elr = Some(broker_ids(&[2])),
+            |partition| partition.last_known_elr = broker_ids(&[2]),
         );
-        check(
-            |change| change.replicas = Some(ids(&[3, 2, 1])),
-            |partition| partition.replicas = ids(&[3, 2, 1]),
+        assert_merge_result(
+            |change| change.adding_replicas = Some(broker_ids(&[4])),
+            |partition| partition.adding = broker_ids(&[4]),
         );
-        check(|change| change.leader_recovery_state = 1, |partition| partition.recovering = true);
-        check(|change| change.leader_recovery_state = 0, |partition| partition.recovering = false);
+        assert_merge_result(
+            |change| change.removing_replicas = Some(broker_ids(&[1])),
+            |partition| partition.removing = broker_ids(&[1]),
+        );
+        assert_merge_result(
+            |change| change.replicas = Some(broker_ids(&[3, 2, 1])),
+            |partition| partition.replicas = broker_ids(&[3, 2, 1]),
+        );
+        assert_merge_result(
+            |change| change.leader_recovery_state = 1,
+            |partition| partition.recovering = true,
+        );
+        assert_merge_result(
+            |change| change.leader_recovery_state = 0,
+            |partition| partition.recovering = false,
+        );
     }
 
     #[test]
     fn leader_field_always_bumps_leader_epoch() {
         for (leader_id, leader) in [(2, Some(BrokerId(2))), (1, Some(BrokerId(1))), (-1, None)] {
-            check(
+            assert_merge_result(
                 |change| change.leader = leader_id,
                 |partition| (partition.leader, partition.leader_epoch) = (leader, 5),
             );
@@ -331,35 +352,38 @@ mod tests {
 
     #[test]
     fn directory_count_must_match_replica_count() {
-        let new = [201, 202, 203].map(Uuid::from_u128).to_vec();
-        check(
-            |change| change.directories = Some(new.clone()),
-            |partition| partition.directories = new.clone(),
+        let new_directories = [201, 202, 203].map(Uuid::from_u128).to_vec();
+        assert_merge_result(
+            |change| change.directories = Some(new_directories.clone()),
+            |partition| partition.directories = new_directories.clone(),
         );
-        check(
+        assert_merge_result(
             |change| change.directories = Some(vec![]),
             |partition| partition.directories = vec![directory::MIGRATING; 3],
         );
-        check(
+        assert_merge_result(
             |change| {
                 (change.replicas, change.directories) =
-                    (Some(ids(&[1, 2])), Some(new[..2].to_vec()))
+                    (Some(broker_ids(&[1, 2])), Some(new_directories[..2].to_vec()))
             },
             |partition| {
-                (partition.replicas, partition.directories) = (ids(&[1, 2]), new[..2].to_vec())
+                (partition.replicas, partition.directories) =
+                    (broker_ids(&[1, 2]), new_directories[..2].to_vec())
             },
         );
         let error = Err(ApplyError::BadPartition(Uuid::from_u128(7), 3));
         let fewer_replicas =
-            PartitionChangeRecord { replicas: Some(ids(&[1, 2])), ..empty_change() };
+            PartitionChangeRecord { replicas: Some(broker_ids(&[1, 2])), ..empty_change() };
         assert_eq!(base_partition().merge(&fewer_replicas), error);
-        let fewer_directories =
-            PartitionChangeRecord { directories: Some(new[..2].to_vec()), ..empty_change() };
+        let fewer_directories = PartitionChangeRecord {
+            directories: Some(new_directories[..2].to_vec()),
+            ..empty_change()
+        };
         assert_eq!(base_partition().merge(&fewer_directories), error);
-        let migrating =
+        let migrating_partition =
             Partition { directories: vec![directory::MIGRATING; 3], ..base_partition() };
         assert_eq!(
-            migrating.merge(&fewer_replicas).unwrap().directories,
+            migrating_partition.merge(&fewer_replicas).unwrap().directories,
             [directory::MIGRATING; 2]
         );
     }

@@ -11,7 +11,9 @@ use super::broker_and_dir_numbers::{BrokerNumber, Interner};
 use super::error::ApplyError;
 use super::packed_rows;
 use super::packed_rows::{PartitionRow, RECOVERING, ReplicaPositions};
-use super::partition::{NO_LEADER_CHANGE, Partition, PartitionRef, leader, parse_recovery_state};
+use super::partition::{
+    NO_LEADER_CHANGE, Partition, PartitionRef, parse_leader, parse_recovery_state,
+};
 use super::partitions_by_broker::{BrokerPartitions, PartitionsByBroker};
 use super::persistent_vector::PersistentVector;
 
@@ -24,9 +26,9 @@ pub(super) struct PartitionTable {
     by_broker: PartitionsByBroker,
     interner: Arc<Interner>,
     count: u32,
-    leaderless: u32,
-    not_preferred: u32,
-    under_replicated: u32,
+    leaderless_count: u32,
+    non_preferred_count: u32,
+    under_replicated_count: u32,
 }
 
 /// The properties of a partition that are counted.
@@ -51,7 +53,7 @@ impl PartitionHealth {
 impl PartitionTable {
     /// Adds a partition of the topic at this position, and returns its own position.
     pub(super) fn push(&mut self, topic: u32, value: &PartitionRef<'_>, stamp: Offset) -> u32 {
-        let row = self.row(topic, value, stamp);
+        let row = self.pack_row(topic, value, stamp);
         let slot = self.rows.push(row);
         if row.is_wide() {
             self.wide.insert(slot, Arc::new(value.to_partition()));
@@ -66,39 +68,40 @@ impl PartitionTable {
         let Some(topic) = self.rows.get(slot).map(|row| row.topic) else {
             return;
         };
-        let row = self.row(topic, value, stamp);
+        let row = self.pack_row(topic, value, stamp);
         self.update_counts(slot, -1);
         if row.is_wide() {
             self.wide.insert(slot, Arc::new(value.to_partition()));
         } else {
             self.wide.remove(&slot);
         }
-        self.write(slot, row);
+        self.write_row(slot, row);
         self.update_counts(slot, 1);
     }
 
     /// Applies a change to a partition: see [`Partition::merge`].
-    pub(super) fn change(
+    pub(super) fn apply_change(
         &mut self,
         slot: u32,
         topic_id: TopicId,
         record: &PartitionChangeRecord,
         stamp: Offset,
     ) -> Result<(), ApplyError> {
-        if let Some((before, after)) = self.changed_in_place(slot, record, stamp)? {
-            self.move_leader(&before, &after);
-            self.write(slot, after);
+        if let Some((row_before, row_after)) = self.try_change_row(slot, record, stamp)? {
+            self.update_leader_counts(&row_before, &row_after);
+            self.write_row(slot, row_after);
             return Ok(());
         }
-        let unknown = ApplyError::UnknownPartition(topic_id, record.partition_id);
-        let after = self.unpack(slot, topic_id).ok_or(unknown)?.merge(record)?;
-        self.put(slot, &after.borrow(), stamp);
+        let unknown_partition_error = ApplyError::UnknownPartition(topic_id, record.partition_id);
+        let merged_partition =
+            self.unpack(slot, topic_id).ok_or(unknown_partition_error)?.merge(record)?;
+        self.put(slot, &merged_partition.borrow(), stamp);
         Ok(())
     }
 
     /// Clears both ELRs of a partition and increases its epoch, unless both are empty.
     pub(super) fn clear_elr(&mut self, slot: u32, topic_id: TopicId, stamp: Offset) {
-        let has_elr = self.get(slot).is_some_and(|row| match self.wide(slot) {
+        let has_elr = self.get(slot).is_some_and(|row| match self.wide_partition(slot) {
             Some(wide) => !wide.elr.is_empty() || !wide.last_known_elr.is_empty(),
             None => {
                 row.elr != ReplicaPositions::EMPTY || row.last_known_elr != ReplicaPositions::EMPTY
@@ -118,7 +121,7 @@ impl PartitionTable {
         self.update_counts(slot, -1);
         self.count -= 1;
         self.wide.remove(&slot);
-        self.rows.vacate(slot, PartitionRow::VACANT);
+        self.rows.vacate_slot(slot, PartitionRow::VACANT);
         Some(partition)
     }
 }
@@ -136,27 +139,33 @@ impl PartitionTable {
     }
 
     /// Positions of all partitions that changed after this offset; all positions for the lowest offset.
-    pub(super) fn since(&self, after: Offset) -> impl Iterator<Item = u32> + use<'_> {
-        self.rows.since(after).map(|(slot, _)| slot)
+    pub(super) fn slots_changed_since(
+        &self,
+        after_offset: Offset,
+    ) -> impl Iterator<Item = u32> + use<'_> {
+        self.rows.rows_changed_since(after_offset).map(|(slot, _)| slot)
     }
 
     /// Number of wide partitions.
-    pub(super) fn wide_count(&self) -> usize {
+    pub(super) fn wide_partition_count(&self) -> usize {
         self.wide.len()
     }
 
     /// The offsets of their last changes and their positions, in that order.
-    pub(super) fn since_in_order(&self, after: Offset) -> impl Iterator<Item = (Offset, u32)> {
-        self.rows.since_in_order(after)
+    pub(super) fn sorted_changes_since(
+        &self,
+        after_offset: Offset,
+    ) -> impl Iterator<Item = (Offset, u32)> {
+        self.rows.sorted_changes_since(after_offset)
     }
 
     /// The lists of a wide partition.
-    pub(super) fn wide(&self, slot: u32) -> Option<&Partition> {
+    pub(super) fn wide_partition(&self, slot: u32) -> Option<&Partition> {
         self.wide.get(&slot).map(|wide| &**wide)
     }
 
     /// Positions of the partitions with a reassignment in progress.
-    pub(super) fn reassigning(&self) -> impl Iterator<Item = u32> + use<'_> {
+    pub(super) fn reassigning_slots(&self) -> impl Iterator<Item = u32> + use<'_> {
         let wide = self.wide.iter().filter(|(_, partition)| partition.is_reassigning());
         wide.map(|(slot, _)| *slot)
     }
@@ -178,18 +187,18 @@ impl PartitionTable {
     ) -> Option<()> {
         let row = self.rows.get(slot)?;
         if row.is_wide() {
-            target.clone_from(self.wide(slot)?);
+            target.clone_from(self.wide_partition(slot)?);
             return Some(());
         }
-        refill(&mut target.replicas, self.replicas(row));
-        refill(&mut target.directories, self.directories(row));
+        refill_list(&mut target.replicas, self.replicas(row));
+        refill_list(&mut target.directories, self.directories(row));
         let replicas = &target.replicas;
         let list = |positions: ReplicaPositions| {
             positions.iter().map(|positions| replicas[usize::from(positions)])
         };
-        refill(&mut target.isr, list(row.isr));
-        refill(&mut target.elr, list(row.elr));
-        refill(&mut target.last_known_elr, list(row.last_known_elr));
+        refill_list(&mut target.isr, list(row.isr));
+        refill_list(&mut target.elr, list(row.elr));
+        refill_list(&mut target.last_known_elr, list(row.last_known_elr));
         target.adding.clear();
         target.removing.clear();
         target.topic_id = topic_id;
@@ -218,18 +227,18 @@ impl PartitionTable {
     }
 
     /// The number of this broker in rows.
-    pub(super) fn number(&self, broker: BrokerId) -> Option<BrokerNumber> {
-        self.interner.find(broker)
+    pub(super) fn broker_number(&self, broker: BrokerId) -> Option<BrokerNumber> {
+        self.interner.find_broker(broker)
     }
 
     /// Number of partitions; of those without a leader, of those not led by the preferred leader, and of
     /// those with replicas out of sync.
     pub(super) fn counts(&self) -> [u32; 4] {
-        [self.count, self.leaderless, self.not_preferred, self.under_replicated]
+        [self.count, self.leaderless_count, self.non_preferred_count, self.under_replicated_count]
     }
 
     /// Number of replicas on this broker, and number of partitions that it leads.
-    pub(super) fn on_broker(&self, broker: BrokerId) -> (usize, usize) {
+    pub(super) fn counts_on_broker(&self, broker: BrokerId) -> (usize, usize) {
         let partitions = self.broker_partitions(broker);
         partitions.map_or((0, 0), |partitions| {
             (partitions.replicas as usize, partitions.leaders as usize)
@@ -242,31 +251,32 @@ impl PartitionTable {
         broker: BrokerId,
         from: u32,
     ) -> impl Iterator<Item = u32> + use<'_> {
-        let indexed = self.broker_partitions(broker);
-        let unnumbered = self.may_lack_number(broker).then(|| self.wide.range(from..));
+        let indexed_slots = self.broker_partitions(broker);
+        let scanned_partitions = self.may_lack_number(broker).then(|| self.wide.range(from..));
         let has_broker = move |(_, partition): &(&u32, &Arc<Partition>)| {
-            partition.borrow().members().contains(&broker)
+            partition.borrow().all_brokers().contains(&broker)
         };
-        let unnumbered = unnumbered.into_iter().flatten().filter(has_broker);
-        let indexed = indexed.into_iter().flat_map(move |partitions| partitions.slots(from));
-        indexed.chain(unnumbered.map(|(slot, _)| *slot))
+        let scanned_partitions = scanned_partitions.into_iter().flatten().filter(has_broker);
+        let indexed_slots =
+            indexed_slots.into_iter().flat_map(move |partitions| partitions.slots(from));
+        indexed_slots.chain(scanned_partitions.map(|(slot, _)| *slot))
     }
 
     /// Whether partitions may contain this broker although it has no number, which happens only if all
     /// numbers are used. Such brokers are rare, so their partitions are found by a linear search.
     fn may_lack_number(&self, broker: BrokerId) -> bool {
-        self.interner.is_full() && self.number(broker).is_none()
+        self.interner.is_full() && self.broker_number(broker).is_none()
     }
 
     fn broker_partitions(&self, broker: BrokerId) -> Option<&BrokerPartitions> {
-        self.by_broker.get(self.number(broker)?)
+        self.by_broker.get(self.broker_number(broker)?)
     }
 }
 
 /// Rows, and the counters and indexes derived from them.
 impl PartitionTable {
     /// The value as a packed row, or as a wide row if it does not fit.
-    fn row(&mut self, topic: u32, value: &PartitionRef<'_>, stamp: Offset) -> PartitionRow {
+    fn pack_row(&mut self, topic: u32, value: &PartitionRef<'_>, stamp: Offset) -> PartitionRow {
         if let Some(row) = PartitionRow::pack(&self.interner, topic, value, stamp) {
             return row;
         }
@@ -275,7 +285,7 @@ impl PartitionTable {
             .unwrap_or_else(|| PartitionRow::without_lists(topic, value, stamp))
     }
 
-    fn write(&mut self, slot: u32, row: PartitionRow) {
+    fn write_row(&mut self, slot: u32, row: PartitionRow) {
         if let Some(target) = self.rows.edit(slot, row.stamp) {
             *target = row;
         }
@@ -283,7 +293,7 @@ impl PartitionTable {
 
     /// The row before and after a change that keeps replicas and directories, as nearly all changes do;
     /// `None` if the change needs the partition's full lists.
-    fn changed_in_place(
+    fn try_change_row(
         &self,
         slot: u32,
         record: &PartitionChangeRecord,
@@ -294,29 +304,29 @@ impl PartitionTable {
             && record.directories.is_none()
             && is_empty(&record.adding_replicas)
             && is_empty(&record.removing_replicas);
-        let Some(before) = self.rows.get(slot).filter(|row| keeps_replicas && !row.is_wide())
+        let Some(row_before) = self.rows.get(slot).filter(|row| keeps_replicas && !row.is_wide())
         else {
             return Ok(None);
         };
-        let mut after = *before;
-        after.stamp = stamp;
-        after.partition_epoch += 1;
+        let mut row_after = *row_before;
+        row_after.stamp = stamp;
+        row_after.partition_epoch += 1;
         if record.leader_recovery_state != -1 {
-            after.set_recovering(parse_recovery_state(record.leader_recovery_state)?);
+            row_after.set_recovering(parse_recovery_state(record.leader_recovery_state)?);
         }
         if record.leader != NO_LEADER_CHANGE {
-            let number = leader(BrokerId(record.leader)).map(|id| self.number(id));
+            let number = parse_leader(BrokerId(record.leader)).map(|id| self.broker_number(id));
             let Some(number) = number.unwrap_or(Some(BrokerNumber::NONE)) else {
                 return Ok(None);
             };
-            after.leader = number;
-            after.leader_epoch += 1;
+            row_after.leader = number;
+            row_after.leader_epoch += 1;
         }
-        let position = |id| before.position(self.number(id)?);
+        let position = |id| row_before.replica_position(self.broker_number(id)?);
         for (list, target) in [
-            (&record.isr, &mut after.isr),
-            (&record.eligible_leader_replicas, &mut after.elr),
-            (&record.last_known_elr, &mut after.last_known_elr),
+            (&record.isr, &mut row_after.isr),
+            (&record.eligible_leader_replicas, &mut row_after.elr),
+            (&record.last_known_elr, &mut row_after.last_known_elr),
         ] {
             if let Some(list) = list {
                 let Some(positions) = ReplicaPositions::from_lookup(list, position) else {
@@ -325,15 +335,16 @@ impl PartitionTable {
                 *target = positions;
             }
         }
-        let leaders_are_replicas = before.is_leader_a_replica() && after.is_leader_a_replica();
-        Ok(leaders_are_replicas.then_some((*before, after)))
+        let leaders_are_replicas =
+            row_before.is_leader_a_replica() && row_after.is_leader_a_replica();
+        Ok(leaders_are_replicas.then_some((*row_before, row_after)))
     }
 
     /// Updates the counters after a change of leader or ISR with the same replicas.
-    fn move_leader(&mut self, before: &PartitionRow, after: &PartitionRow) {
-        for (row, delta) in [(before, -1), (after, 1)] {
-            if row.leader != BrokerNumber::NONE && before.leader != after.leader {
-                add(&mut self.by_broker.edit(row.leader).leaders, delta);
+    fn update_leader_counts(&mut self, row_before: &PartitionRow, row_after: &PartitionRow) {
+        for (row, delta) in [(row_before, -1), (row_after, 1)] {
+            if row.leader != BrokerNumber::NONE && row_before.leader != row_after.leader {
+                adjust_count(&mut self.by_broker.edit(row.leader).leaders, delta);
             }
             self.update_health_counts(&PartitionHealth::from_row(row), delta);
         }
@@ -348,13 +359,13 @@ impl PartitionTable {
         let by_broker = &mut self.by_broker;
         let mut update_broker = |number: BrokerNumber, is_replica: bool, is_leader: bool| {
             let partitions = by_broker.edit(number);
-            add(&mut partitions.replicas, delta * i32::from(is_replica));
-            add(&mut partitions.leaders, delta * i32::from(is_leader));
+            adjust_count(&mut partitions.replicas, delta * i32::from(is_replica));
+            adjust_count(&mut partitions.leaders, delta * i32::from(is_leader));
             if delta > 0 { partitions.insert(slot) } else { partitions.remove(slot) }
         };
         if let Some(wide) = self.wide.get(&slot) {
-            let numbered = |id: BrokerId| Some((id, self.interner.find(id)?));
-            for (id, number) in wide.borrow().members().into_iter().filter_map(numbered) {
+            let with_number = |id: BrokerId| Some((id, self.interner.find_broker(id)?));
+            for (id, number) in wide.borrow().all_brokers().into_iter().filter_map(with_number) {
                 update_broker(number, wide.replicas.contains(&id), wide.leader == Some(id));
             }
             // Replicas that are being added need not be in sync yet (`Partition.isUnderReplicated`, 4.3.1).
@@ -369,7 +380,7 @@ impl PartitionTable {
         let row = *row;
         for (index, number) in row.replica_numbers().iter().enumerate() {
             // Counts each broker once, even if a record lists a replica twice.
-            if row.position(*number) == Some(index as u8) {
+            if row.replica_position(*number) == Some(index as u8) {
                 update_broker(*number, true, row.leader == *number);
             }
         }
@@ -380,19 +391,22 @@ impl PartitionTable {
     }
 
     fn update_health_counts(&mut self, health: &PartitionHealth, delta: i32) {
-        add(&mut self.leaderless, delta * i32::from(!health.has_leader));
-        add(&mut self.not_preferred, delta * i32::from(!health.is_preferred));
-        add(&mut self.under_replicated, delta * i32::from(health.is_under_replicated));
+        adjust_count(&mut self.leaderless_count, delta * i32::from(!health.has_leader));
+        adjust_count(&mut self.non_preferred_count, delta * i32::from(!health.is_preferred));
+        adjust_count(
+            &mut self.under_replicated_count,
+            delta * i32::from(health.is_under_replicated),
+        );
     }
 }
 
-fn refill<T>(list: &mut Vec<T>, items: impl Iterator<Item = T>) {
+fn refill_list<T>(list: &mut Vec<T>, items: impl Iterator<Item = T>) {
     list.clear();
     list.extend(items);
 }
 
 /// Changes a counter, which never becomes negative.
-fn add(count: &mut u32, delta: i32) {
+fn adjust_count(count: &mut u32, delta: i32) {
     *count = count.wrapping_add_signed(delta);
 }
 
@@ -403,18 +417,18 @@ mod tests {
     #[test]
     fn unnumbered_brokers_are_found_by_scan() {
         let mut partitions = PartitionTable::default();
-        let unnumbered = BrokerId(70_000);
-        let unregistered = BrokerId(70_001);
-        assert!(!partitions.may_lack_number(unnumbered), "there are numbers left");
+        let unnumbered_broker = BrokerId(70_000);
+        let unregistered_broker = BrokerId(70_001);
+        assert!(!partitions.may_lack_number(unnumbered_broker), "there are numbers left");
         let interner = Arc::make_mut(&mut partitions.interner);
-        (0..).map(BrokerId).take_while(|id| interner.add(*id).is_some()).for_each(drop);
+        (0..).map(BrokerId).take_while(|id| interner.add_broker(*id).is_some()).for_each(drop);
         let value = Partition {
-            replicas: vec![unnumbered],
-            leader: Some(unnumbered),
+            replicas: vec![unnumbered_broker],
+            leader: Some(unnumbered_broker),
             ..Partition::default()
         };
         let slot = partitions.push(0, &value.borrow(), 1);
-        assert!(partitions.slots_with_broker(unnumbered, 0).eq([slot]));
-        assert_eq!(partitions.slots_with_broker(unregistered, 0).count(), 0);
+        assert!(partitions.slots_with_broker(unnumbered_broker, 0).eq([slot]));
+        assert_eq!(partitions.slots_with_broker(unregistered_broker, 0).count(), 0);
     }
 }

@@ -63,33 +63,35 @@ impl PartitionsByBroker {
 impl BrokerPartitions {
     /// Positions from `from` on, in order.
     pub(super) fn slots(&self, from: u32) -> impl Iterator<Item = u32> + use<'_> {
-        let first = (from >> 16) as u16;
-        let low = from as u16;
-        let start = self.pages.partition_point(|(page, _)| *page < first);
+        let first_page = (from >> 16) as u16;
+        let low_bits = from as u16;
+        let start = self.pages.partition_point(|(page, _)| *page < first_page);
         self.pages[start..].iter().flat_map(move |(page, slots)| {
             let base = u32::from(*page) << 16;
-            let start_low = if *page == first { low } else { 0 };
-            slots.iter_from(start_low).map(move |low| base | u32::from(low))
+            let start_low = if *page == first_page { low_bits } else { 0 };
+            slots.iter_from(start_low).map(move |low_bits| base | u32::from(low_bits))
         })
     }
 
     /// Adds a position; does nothing if it exists.
     pub(super) fn insert(&mut self, slot: u32) {
-        let (high, low) = ((slot >> 16) as u16, slot as u16);
+        let (high_bits, low_bits) = ((slot >> 16) as u16, slot as u16);
         let pages = Arc::make_mut(&mut self.pages);
-        match pages.binary_search_by_key(&high, |(page, _)| *page) {
-            Ok(index) => Arc::make_mut(&mut pages[index].1).insert(low),
-            Err(index) => pages.insert(index, (high, Arc::new(PositionPage::List(vec![low])))),
+        match pages.binary_search_by_key(&high_bits, |(page, _)| *page) {
+            Ok(index) => Arc::make_mut(&mut pages[index].1).insert(low_bits),
+            Err(index) => {
+                pages.insert(index, (high_bits, Arc::new(PositionPage::List(vec![low_bits]))))
+            }
         }
     }
 
     /// Removes a position; does nothing if it is missing.
     pub(super) fn remove(&mut self, slot: u32) {
-        let (high, low) = ((slot >> 16) as u16, slot as u16);
+        let (high_bits, low_bits) = ((slot >> 16) as u16, slot as u16);
         let pages = Arc::make_mut(&mut self.pages);
-        if let Ok(index) = pages.binary_search_by_key(&high, |(page, _)| *page) {
+        if let Ok(index) = pages.binary_search_by_key(&high_bits, |(page, _)| *page) {
             let page = Arc::make_mut(&mut pages[index].1);
-            page.remove(low);
+            page.remove(low_bits);
             if page.is_empty() {
                 pages.remove(index);
             }
@@ -98,33 +100,35 @@ impl BrokerPartitions {
 }
 
 impl PositionPage {
-    fn insert(&mut self, low: u16) {
+    fn insert(&mut self, low_bits: u16) {
         match self {
             Self::List(list) => {
                 // Positions are assigned in increasing order, so most are appended.
-                if list.last().is_some_and(|last| *last < low) {
-                    list.push(low);
-                } else if let Err(index) = list.binary_search(&low) {
-                    list.insert(index, low);
+                if list.last().is_some_and(|last_entry| *last_entry < low_bits) {
+                    list.push(low_bits);
+                } else if let Err(index) = list.binary_search(&low_bits) {
+                    list.insert(index, low_bits);
                 }
                 if list.len() > LIST_MAX {
                     let mut bits = Box::new([0; WORDS]);
-                    list.iter().for_each(|low| bits[usize::from(low >> 6)] |= 1 << (low & 63));
+                    list.iter().for_each(|low_bits| {
+                        bits[usize::from(low_bits >> 6)] |= 1 << (low_bits & 63)
+                    });
                     *self = Self::Bits(bits);
                 }
             }
-            Self::Bits(bits) => bits[usize::from(low >> 6)] |= 1 << (low & 63),
+            Self::Bits(bits) => bits[usize::from(low_bits >> 6)] |= 1 << (low_bits & 63),
         }
     }
 
-    fn remove(&mut self, low: u16) {
+    fn remove(&mut self, low_bits: u16) {
         match self {
             Self::List(list) => {
-                if let Ok(index) = list.binary_search(&low) {
+                if let Ok(index) = list.binary_search(&low_bits) {
                     list.remove(index);
                 }
             }
-            Self::Bits(bits) => bits[usize::from(low >> 6)] &= !(1 << (low & 63)),
+            Self::Bits(bits) => bits[usize::from(low_bits >> 6)] &= !(1 << (low_bits & 63)),
         }
     }
 
@@ -138,20 +142,23 @@ impl PositionPage {
     /// Positions from `start` on, without reading earlier ones: long iterations are done in slices.
     fn iter_from(&self, start: u16) -> impl Iterator<Item = u16> + use<'_> {
         let (list, bits) = match self {
-            Self::List(list) => (&list[list.partition_point(|low| *low < start)..], None),
+            Self::List(list) => (&list[list.partition_point(|low_bits| *low_bits < start)..], None),
             Self::Bits(bits) => (&[][..], Some(bits)),
         };
-        let first = usize::from(start >> 6);
-        let words = bits.into_iter().flat_map(move |bits| bits.iter().enumerate().skip(first));
-        let set = words.flat_map(move |(n, word)| {
-            let mut remaining = if n == first { *word & u64::MAX << (start & 63) } else { *word };
+        let first_word = usize::from(start >> 6);
+        let bitmap_words =
+            bits.into_iter().flat_map(move |bits| bits.iter().enumerate().skip(first_word));
+        let set_bits = bitmap_words.flat_map(move |(word_index, word)| {
+            let mut remaining_bits =
+                if word_index == first_word { *word & u64::MAX << (start & 63) } else { *word };
             std::iter::from_fn(move || {
-                let bit = (remaining != 0).then(|| remaining.trailing_zeros() as usize)?;
-                remaining &= remaining - 1;
-                Some((n * 64 + bit) as u16)
+                let bit =
+                    (remaining_bits != 0).then(|| remaining_bits.trailing_zeros() as usize)?;
+                remaining_bits &= remaining_bits - 1;
+                Some((word_index * 64 + bit) as u16)
             })
         });
-        list.iter().copied().chain(set)
+        list.iter().copied().chain(set_bits)
     }
 }
 

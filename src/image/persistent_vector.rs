@@ -145,7 +145,7 @@ impl<T: VectorRow> PersistentVector<T> {
     }
 
     /// Replaces a row with `vacant`, and frees its leaf if the leaf is full and has no live row left.
-    pub(super) fn vacate(&mut self, slot: u32, vacant: T) {
+    pub(super) fn vacate_slot(&mut self, slot: u32, vacant: T) {
         let Some(row) = self.edit(slot, Offset::MIN) else {
             return;
         };
@@ -176,43 +176,50 @@ impl<T: VectorRow> PersistentVector<T> {
 
     /// The same from this position on, without reading earlier rows: long iterations are done in slices.
     pub(super) fn iter_from(&self, slot: u32) -> impl Iterator<Item = (u32, &T)> {
-        self.walk(slot, Offset::MIN)
+        self.walk_changed_rows(slot, Offset::MIN)
     }
 
-    /// The rows with a stamp above `after`, with their positions, in order.
-    pub(super) fn since(&self, after: Offset) -> impl Iterator<Item = (u32, &T)> {
-        self.walk(0, after)
+    /// The rows with a stamp above `after_offset`, with their positions, in order.
+    pub(super) fn rows_changed_since(
+        &self,
+        after_offset: Offset,
+    ) -> impl Iterator<Item = (u32, &T)> {
+        self.walk_changed_rows(0, after_offset)
     }
 
     /// Stamps and positions of the same rows, ordered by stamp, then by position. The start looks at two
     /// rows of each node with newer rows, or searches the node. Then each row costs O(log n).
-    pub(super) fn since_in_order(&self, after: Offset) -> impl Iterator<Item = (Offset, u32)> {
+    pub(super) fn sorted_changes_since(
+        &self,
+        after_offset: Offset,
+    ) -> impl Iterator<Item = (Offset, u32)> {
         let newer_rows = |(base, node): (usize, _)| {
-            VectorNode::since_in_order(node, after)
+            VectorNode::sorted_changes_since(node, after_offset)
                 .map(move |(stamp, position)| (stamp, (base + position) as u32))
         };
-        let mut nodes: Vec<_> = self.nodes_since(0, after).map(newer_rows).collect();
+        let mut nodes: Vec<_> = self.nodes_since(0, after_offset).map(newer_rows).collect();
         let first_rows = nodes.iter_mut().enumerate();
         let mut next_rows: BinaryHeap<_> =
             first_rows.filter_map(|(index, rows)| Some(Reverse((rows.next()?, index)))).collect();
         std::iter::from_fn(move || {
-            let mut oldest = next_rows.peek_mut()?;
-            let Reverse((row, index)) = *oldest;
+            let mut oldest_row = next_rows.peek_mut()?;
+            let Reverse((row, index)) = *oldest_row;
             match nodes[index].next() {
-                Some(next_row) => *oldest = Reverse((next_row, index)),
-                None => _ = PeekMut::pop(oldest),
+                Some(next_row) => *oldest_row = Reverse((next_row, index)),
+                None => _ = PeekMut::pop(oldest_row),
             }
             Some(row)
         })
     }
 
-    /// The nodes from position `from` on that may have a stamp above `after`, with their first positions.
+    /// The nodes from position `from` on that may have a stamp above `after_offset`, with their first positions.
     fn nodes_since(
         &self,
         from: usize,
-        after: Offset,
+        after_offset: Offset,
     ) -> impl Iterator<Item = (usize, &VectorNode<T>)> {
-        let is_newer = move |max_stamp: Offset| max_stamp > after || after == Offset::MIN;
+        let is_newer =
+            move |max_stamp: Offset| max_stamp > after_offset || after_offset == Offset::MIN;
         let roots = self.root.iter().enumerate().skip(from / PER_ROOT);
         roots
             .filter_map(move |(i, root)| {
@@ -220,25 +227,32 @@ impl<T: VectorRow> PersistentVector<T> {
             })
             .flat_map(move |(base, root)| {
                 let nodes = root.children.iter().enumerate();
-                nodes.skip(from.saturating_sub(base) / PER_NODE).filter_map(move |(j, node)| {
-                    Some((
-                        base + j * PER_NODE,
-                        node.as_deref().filter(|branch| is_newer(branch.max_stamp))?,
-                    ))
-                })
+                nodes.skip(from.saturating_sub(base) / PER_NODE).filter_map(
+                    move |(node_index, node)| {
+                        Some((
+                            base + node_index * PER_NODE,
+                            node.as_deref().filter(|branch| is_newer(branch.max_stamp))?,
+                        ))
+                    },
+                )
             })
     }
 
-    fn walk(&self, from: u32, after: Offset) -> impl Iterator<Item = (u32, &T)> {
+    fn walk_changed_rows(
+        &self,
+        from: u32,
+        after_offset: Offset,
+    ) -> impl Iterator<Item = (u32, &T)> {
         let from = from as usize;
-        let is_newer = move |max_stamp: Offset| max_stamp > after || after == Offset::MIN;
-        self.nodes_since(from, after)
+        let is_newer =
+            move |max_stamp: Offset| max_stamp > after_offset || after_offset == Offset::MIN;
+        self.nodes_since(from, after_offset)
             .flat_map(move |(base, node)| {
                 let leaves = node.children.iter().enumerate();
                 leaves.skip(from.saturating_sub(base) / ROWS_PER_LEAF).filter_map(
-                    move |(k, leaf)| {
+                    move |(leaf_index, leaf)| {
                         Some((
-                            base + k * ROWS_PER_LEAF,
+                            base + leaf_index * ROWS_PER_LEAF,
                             leaf.as_ref().filter(|leaf| is_newer(leaf.max_stamp))?,
                         ))
                     },
@@ -247,37 +261,41 @@ impl<T: VectorRow> PersistentVector<T> {
             .flat_map(move |(base, leaf)| {
                 let rows = leaf.rows.iter().enumerate().skip(from.saturating_sub(base));
                 rows.filter(move |(_, row)| !row.is_vacant() && is_newer(row.stamp()))
-                    .map(move |(n, row)| ((base + n) as u32, row))
+                    .map(move |(row_index, row)| ((base + row_index) as u32, row))
             })
     }
 }
 
 impl<T: VectorRow> VectorNode<T> {
-    /// Stamps and positions of the rows with a stamp above `after`, in the order of [`StampOrder`].
-    fn since_in_order(&self, after: Offset) -> impl Iterator<Item = (Offset, usize)> {
+    /// Stamps and positions of the rows with a stamp above `after_offset`, in the order of [`StampOrder`].
+    fn sorted_changes_since(&self, after_offset: Offset) -> impl Iterator<Item = (Offset, usize)> {
         let order = self.stamp_order.positions.get_or_init(|| self.sort_by_stamp());
-        let stamp_of = move |position: &u16| {
+        let stamp_at_position = move |position: &u16| {
             let position = usize::from(*position);
             let leaf = self.children[position / ROWS_PER_LEAF].as_ref();
             leaf.expect("the order has only live rows").rows[position % ROWS_PER_LEAF].stamp()
         };
-        let is_older = |position: &u16| stamp_of(position) <= after;
+        let is_older = |position: &u16| stamp_at_position(position) <= after_offset;
         let mut older_count =
             order.len().min(self.stamp_order.last_older_count.load(Relaxed).into());
-        let (older, newer) = order.split_at(older_count);
-        if !older.last().is_none_or(is_older) || newer.first().is_some_and(is_older) {
+        let (older_positions, newer_positions) = order.split_at(older_count);
+        if !older_positions.last().is_none_or(is_older)
+            || newer_positions.first().is_some_and(is_older)
+        {
             older_count = order.partition_point(is_older);
             self.stamp_order.last_older_count.store(older_count as u16, Relaxed);
         }
-        order[older_count..].iter().map(move |position| (stamp_of(position), (*position).into()))
+        order[older_count..]
+            .iter()
+            .map(move |position| (stamp_at_position(position), (*position).into()))
     }
 
     fn sort_by_stamp(&self) -> Box<[u16]> {
         let mut stamps = Vec::with_capacity(PER_NODE);
         for (base, leaf) in (0_u16..).step_by(ROWS_PER_LEAF).zip(&self.children) {
             let rows = (base..).zip(leaf.iter().flat_map(|leaf| &leaf.rows));
-            let live_rows = rows.filter(|(_, row)| !row.is_vacant());
-            stamps.extend(live_rows.map(|(position, row)| (row.stamp(), position)));
+            let occupied_rows = rows.filter(|(_, row)| !row.is_vacant());
+            stamps.extend(occupied_rows.map(|(position, row)| (row.stamp(), position)));
         }
         stamps.sort();
         stamps.iter().map(|(_, position)| *position).collect()
@@ -322,9 +340,9 @@ mod tests {
 
     const VACANT: Cell = Cell(0, u32::MAX);
 
-    fn filled(n: u32) -> PersistentVector<Cell> {
+    fn filled_vector(row_count: u32) -> PersistentVector<Cell> {
         let mut rows = PersistentVector::default();
-        for i in 0..n {
+        for i in 0..row_count {
             assert_eq!(rows.push(Cell(i64::from(i), i)), i);
         }
         rows
@@ -332,62 +350,67 @@ mod tests {
 
     #[test]
     fn rows_keep_positions_across_tree_levels() {
-        let n = (PER_ROOT * 2 + PER_NODE + ROWS_PER_LEAF + 3) as u32;
-        let rows = filled(n);
-        for slot in [0, 25, 26, 831, 832, 26_623, 26_624, n - 1] {
+        let row_count = (PER_ROOT * 2 + PER_NODE + ROWS_PER_LEAF + 3) as u32;
+        let rows = filled_vector(row_count);
+        for slot in [0, 25, 26, 831, 832, 26_623, 26_624, row_count - 1] {
             assert_eq!(rows.get(slot), Some(&Cell(i64::from(slot), slot)));
         }
-        assert_eq!(rows.get(n), None);
-        assert!(rows.iter().map(|(slot, _)| slot).eq(0..n));
-        for from in [1, 26, 832, 26_623, 26_624, 53_250, n - 1, n, u32::MAX] {
-            assert!(rows.iter_from(from).map(|(slot, _)| slot).eq(from..n), "from {from}");
+        assert_eq!(rows.get(row_count), None);
+        assert!(rows.iter().map(|(slot, _)| slot).eq(0..row_count));
+        for from in [1, 26, 832, 26_623, 26_624, 53_250, row_count - 1, row_count, u32::MAX] {
+            assert!(rows.iter_from(from).map(|(slot, _)| slot).eq(from..row_count), "from {from}");
         }
     }
 
     #[test]
     #[should_panic(expected = "rows were added since this node started")]
     fn positions_do_not_wrap_around() {
-        PersistentVector { len: POSITIONS_MAX, ..filled(1) }.push(Cell(1, 1));
+        PersistentVector { len: POSITIONS_MAX, ..filled_vector(1) }.push(Cell(1, 1));
     }
 
     #[test]
     fn clone_is_unaffected_by_later_changes() {
-        let mut rows = filled(1000);
-        let before = rows.clone();
+        let mut rows = filled_vector(1000);
+        let rows_before = rows.clone();
         rows.edit(500, 5000).unwrap().1 = 7;
         rows.edit(500, 5000).unwrap().0 = 5000;
         rows.push(Cell(5001, 1));
-        rows.vacate(3, VACANT);
-        assert_eq!(before.get(500), Some(&Cell(500, 500)));
-        assert_eq!((before.len(), before.get(3)), (1000, Some(&Cell(3, 3))));
+        rows.vacate_slot(3, VACANT);
+        assert_eq!(rows_before.get(500), Some(&Cell(500, 500)));
+        assert_eq!((rows_before.len(), rows_before.get(3)), (1000, Some(&Cell(3, 3))));
         assert_eq!(rows.get(500), Some(&Cell(5000, 7)));
         assert_eq!((rows.len(), rows.get(3)), (1001, None));
     }
 
     #[test]
     fn since_finds_exactly_the_newer_rows() {
-        let mut rows = filled(60_000);
+        let mut rows = filled_vector(60_000);
         for slot in [7, 30_000, 59_999] {
             rows.edit(slot, 70_000).unwrap().0 = 70_000;
         }
-        let newer: Vec<u32> = rows.since(59_998).map(|(slot, _)| slot).collect();
-        assert_eq!(newer, [7, 30_000, 59_999]);
-        assert_eq!(rows.since(70_000).count(), 0);
+        let newer_slots: Vec<u32> = rows.rows_changed_since(59_998).map(|(slot, _)| slot).collect();
+        assert_eq!(newer_slots, [7, 30_000, 59_999]);
+        assert_eq!(rows.rows_changed_since(70_000).count(), 0);
     }
 
     #[test]
     fn stamp_order_follows_changes_and_clones_keep_theirs() {
         let check = |rows: &PersistentVector<Cell>| {
-            for after in [-1, 0, 831, 20_000, 29_999, 40_003, 40_000, 50_000, 500] {
-                let mut expected: Vec<_> =
-                    rows.since(after).map(|(slot, row)| (row.0, slot)).collect();
+            for after_offset in [-1, 0, 831, 20_000, 29_999, 40_003, 40_000, 50_000, 500] {
+                let mut expected: Vec<_> = rows
+                    .rows_changed_since(after_offset)
+                    .map(|(slot, row)| (row.0, slot))
+                    .collect();
                 expected.sort_unstable();
-                assert!(rows.since_in_order(after).eq(expected), "after {after}");
+                assert!(
+                    rows.sorted_changes_since(after_offset).eq(expected),
+                    "after {after_offset}"
+                );
             }
         };
-        let mut rows = filled(30_000);
+        let mut rows = filled_vector(30_000);
         check(&rows);
-        let before = rows.clone();
+        let rows_before = rows.clone();
         // The first round copies the nodes, and the second one changes sorted nodes in place.
         for step in [97, 101] {
             for slot in (0..30_000).step_by(step) {
@@ -395,25 +418,25 @@ mod tests {
                 rows.edit(slot, stamp).into_iter().for_each(|row| row.0 = stamp);
             }
             check(&rows);
-            (step as u32 * 10..step as u32 * 11).for_each(|slot| rows.vacate(slot, VACANT));
+            (step as u32 * 10..step as u32 * 11).for_each(|slot| rows.vacate_slot(slot, VACANT));
             check(&rows);
             // A snapshot adds rows in any order of stamps.
             rows.push(Cell(step as i64, 1));
             check(&rows);
         }
-        check(&before);
+        check(&rows_before);
     }
 
     #[test]
     fn empty_nodes_are_freed_without_reusing_positions() {
-        let n = (PER_ROOT + 5) as u32;
-        let mut rows = filled(n);
-        for slot in 0..n {
-            rows.vacate(slot, VACANT);
+        let row_count = (PER_ROOT + 5) as u32;
+        let mut rows = filled_vector(row_count);
+        for slot in 0..row_count {
+            rows.vacate_slot(slot, VACANT);
         }
         assert!(rows.root[0].is_none(), "a whole root node is empty");
-        assert_eq!(rows.push(Cell(1, 1)), n);
+        assert_eq!(rows.push(Cell(1, 1)), row_count);
         assert_eq!(rows.iter().count(), 1);
-        rows.vacate(0, VACANT); // twice is harmless
+        rows.vacate_slot(0, VACANT); // twice is harmless
     }
 }

@@ -40,7 +40,7 @@ impl Image {
     }
     /// The image for readers: without the changes of an open transaction.
     pub fn visible(&self) -> &Self {
-        self.transaction.as_ref().map_or(self, |transaction| &transaction.before)
+        self.transaction.as_ref().map_or(self, |transaction| &transaction.image_before)
     }
     /// An offset for [`changed_since`](Self::changed_since) that misses no change with a log time of at least
     /// `time`. -1 if `time` is older than the known log times.
@@ -82,11 +82,11 @@ impl Image {
 impl Image {
     /// The topic with this id.
     pub fn topic(&self, id: TopicId) -> Option<TopicView<'_>> {
-        TopicView::from_slot(self, self.topics.find(id)?)
+        TopicView::from_slot(self, self.topics.find_by_id(id)?)
     }
     /// The topic with this name.
     pub fn topic_by_name(&self, name: &str) -> Option<TopicView<'_>> {
-        TopicView::from_slot(self, self.topics.find_name(name)?)
+        TopicView::from_slot(self, self.topics.find_by_name(name)?)
     }
     /// All topics, in the order of names.
     pub fn topics(&self) -> impl Iterator<Item = TopicView<'_>> {
@@ -102,7 +102,10 @@ impl Image {
     }
     /// The partition with this index of the topic with this id.
     pub fn partition(&self, topic: TopicId, index: PartitionIndex) -> Option<PartitionView<'_>> {
-        PartitionView::from_slot(self, self.topics.slot(self.topics.find(topic)?, index)?)
+        PartitionView::from_slot(
+            self,
+            self.topics.partition_slot(self.topics.find_by_id(topic)?, index)?,
+        )
     }
     /// All partitions, in no defined order.
     pub fn partitions(&self) -> impl Iterator<Item = PartitionView<'_>> {
@@ -121,7 +124,7 @@ impl Image {
     }
     /// The partitions with a reassignment in progress, in no defined order.
     pub fn reassigning(&self) -> impl Iterator<Item = PartitionView<'_>> {
-        let slots = self.topics.partitions.reassigning();
+        let slots = self.topics.partitions.reassigning_slots();
         slots.filter_map(|slot| PartitionView::from_slot(self, slot))
     }
     /// Number of topics and partitions, and of partitions without a leader.
@@ -142,11 +145,11 @@ impl Image {
     }
     /// Number of replicas on this broker. O(1).
     pub fn replica_count(&self, broker: BrokerId) -> usize {
-        self.topics.partitions.on_broker(broker).0
+        self.topics.partitions.counts_on_broker(broker).0
     }
     /// Number of partitions that this broker leads. O(1).
     pub fn leader_count(&self, broker: BrokerId) -> usize {
-        self.topics.partitions.on_broker(broker).1
+        self.topics.partitions.counts_on_broker(broker).1
     }
 }
 
@@ -178,7 +181,7 @@ impl Image {
     }
     /// The first producer id that is not allocated yet; `None` before the first block.
     pub fn next_producer_id(&self) -> Option<i64> {
-        self.next_producer_id.as_ref().map(|next| next.value)
+        self.next_producer_id.as_ref().map(|next_id| next_id.value)
     }
     /// The access control entry with this id.
     pub fn acl(&self, id: Uuid) -> Option<&Stamped<AccessControlEntryRecord>> {
@@ -195,7 +198,7 @@ impl Image {
         resource_type: i8,
         name: &str,
     ) -> impl Iterator<Item = &Stamped<AccessControlEntryRecord>> + use<'_> {
-        self.acls.by_resource_from(resource_type, name)
+        self.acls.iter_from_resource(resource_type, name)
     }
     /// The entries of this principal that apply to a resource of this type and name: literal, wildcard and
     /// prefixed ones. The time hardly depends on the number of other entries.
@@ -205,7 +208,7 @@ impl Image {
         name: &'a str,
         principal: &'a str,
     ) -> impl Iterator<Item = &'a AccessControlEntryRecord> {
-        self.acls.matching(resource_type, name, principal)
+        self.acls.matching_entries(resource_type, name, principal)
     }
     /// All entries of this principal for this resource type.
     pub fn all_acls_about<'a>(
@@ -213,11 +216,11 @@ impl Image {
         resource_type: i8,
         principal: &'a str,
     ) -> impl Iterator<Item = &'a AccessControlEntryRecord> {
-        self.acls.all_for_principal(resource_type, principal)
+        self.acls.principal_entries(resource_type, principal)
     }
     /// Whether any entry applies to a resource of this type and name, for any principal.
     pub fn has_acl_on(&self, resource_type: i8, name: &str) -> bool {
-        self.acls.any_matching(resource_type, name)
+        self.acls.has_matching_entry(resource_type, name)
     }
     /// Whether there is an entry with the same content, whatever its id. O(log n).
     pub fn has_acl(&self, entry: &AccessControlEntryRecord) -> bool {
@@ -261,7 +264,8 @@ impl Image {
     }
     /// The ended incarnations, each with its last registration, oldest first.
     pub fn closed_brokers(&self) -> impl Iterator<Item = (&Incarnation, &BrokerRegistration)> {
-        let incarnations = self.extra_state.closed.iter().filter_map(|id| self.incarnation(*id));
+        let incarnations =
+            self.extra_state.closed_incarnations.iter().filter_map(|id| self.incarnation(*id));
         incarnations.filter_map(|incarnation| Some((incarnation, &**incarnation.closed.as_ref()?)))
     }
     /// The current registration of this incarnation, or its last one.

@@ -46,16 +46,16 @@ impl Image {
     /// has a field that its version lacks.
     pub fn records(&self) -> impl Iterator<Item = Record> + '_ {
         let metadata_version = self.features.metadata_version().unwrap_or_default();
-        self.items().map(move |item| item.record(metadata_version))
+        self.snapshot_items().map(move |item| item.build_record(metadata_version))
     }
 
     /// All objects that have a record in a snapshot, in the order of records.
-    pub(super) fn items(&self) -> impl Iterator<Item = SnapshotItem<'_>> {
+    pub(super) fn snapshot_items(&self) -> impl Iterator<Item = SnapshotItem<'_>> {
         let feature = |(name, level, stamp)| SnapshotItem::Feature(name, level, stamp);
         let is_first =
             |item: &SnapshotItem<'_>| matches!(item, SnapshotItem::Feature(METADATA_VERSION, ..));
-        let first = self.features.iter().map(feature).filter(is_first);
-        let others = self.features.iter().map(feature).filter(move |item| !is_first(item));
+        let first_features = self.features.iter().map(feature).filter(is_first);
+        let other_features = self.features.iter().map(feature).filter(move |item| !is_first(item));
         let topics = self.topics().flat_map(|topic| {
             std::iter::once(SnapshotItem::Topic(topic))
                 .chain(topic.partitions().map(SnapshotItem::Partition))
@@ -68,15 +68,15 @@ impl Image {
             let keys = quotas.value.iter();
             keys.map(move |(key, value)| SnapshotItem::Quota(entity, key, *value, quotas.stamp))
         });
-        let next = self.next_producer_id.iter();
-        first
-            .chain(others)
+        let next_id = self.next_producer_id.iter();
+        first_features
+            .chain(other_features)
             .chain(self.brokers().map(SnapshotItem::Broker))
             .chain(self.controllers().map(SnapshotItem::Controller))
             .chain(topics)
             .chain(configs)
             .chain(quotas)
-            .chain(next.map(|next| SnapshotItem::ProducerIds(next.value, next.stamp)))
+            .chain(next_id.map(|next_id| SnapshotItem::ProducerIds(next_id.value, next_id.stamp)))
             .chain(self.acls().map(SnapshotItem::Acl))
             .chain(self.scram_credentials().map(SnapshotItem::Credential))
             .chain(self.delegation_tokens().map(SnapshotItem::Token))
@@ -84,7 +84,7 @@ impl Image {
 }
 
 impl SnapshotItem<'_> {
-    fn record(&self, metadata_version: i16) -> Record {
+    fn build_record(&self, metadata_version: i16) -> Record {
         match *self {
             Self::Feature(name, feature_level, _) => {
                 FeatureLevelRecord { name: name.to_owned(), feature_level }.into()
@@ -187,8 +187,9 @@ impl SnapshotLoader {
         let mut image = Image { end_offset, last_epoch: epoch, ..Image::default() };
         let end_stamp = Stamp { offset: end_offset - 1, time: 0 };
         image.tombstones.complete_since = Some(end_stamp.offset);
-        let stamps =
-            extra_state.map(|bytes| extra_state_file::read(bytes, &mut image)).transpose()?;
+        let stamps = extra_state
+            .map(|bytes| extra_state_file::read_extra_state(bytes, &mut image))
+            .transpose()?;
         if image.end_offset != end_offset {
             return Err(ApplyError::NotNext { expected: end_offset, found: image.end_offset });
         }
@@ -212,13 +213,15 @@ impl SnapshotLoader {
         let Some(stamps) = &mut self.stamps else {
             return self.image.apply_change(record, self.end_stamp);
         };
-        let stamp = stamps.next(record)?;
+        let stamp = stamps.next_stamp(record)?;
         match record {
             // The extra state was read from the file.
             Record::RegisterBroker(registration) => {
-                self.image.cluster.register(registration, stamp)?;
-                let registered_at = stamps.registered_at()?;
-                self.image.cluster.set_registered_at(registration.broker_id, registered_at);
+                self.image.cluster.register_broker(registration, stamp)?;
+                let registration_offset = stamps.read_registration_offset()?;
+                self.image
+                    .cluster
+                    .set_registration_offset(registration.broker_id, registration_offset);
                 Ok(())
             }
             record => self.image.apply_change(record, stamp),
@@ -232,7 +235,7 @@ impl SnapshotLoader {
         {
             self.end_stamp.time = *last_contained_log_time;
             self.image.last_time = *last_contained_log_time;
-            self.image.times.record(self.end_stamp.offset, *last_contained_log_time);
+            self.image.times.record_batch(self.end_stamp.offset, *last_contained_log_time);
         }
         self.image.apply_control_record(record);
     }

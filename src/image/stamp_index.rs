@@ -34,30 +34,35 @@ impl<K, V> Default for StampIndex<K, V> {
 
 impl<K: Ord + Clone, V: Clone + PartialEq> StampIndex<K, V> {
     /// The entries of `map` that changed after this offset, ordered by offset, then by key.
-    pub(super) fn since<'a>(
+    pub(super) fn entries_changed_since<'a>(
         &self,
         map: &'a OrdMap<K, V>,
         last_change_offset: Offset,
         offset_of: fn(&V) -> Offset,
-        after: Offset,
+        after_offset: Offset,
     ) -> impl Iterator<Item = (&'a K, &'a V)> + use<'a, K, V> {
         let entries = lock(&self.0).update(map, last_change_offset, offset_of);
-        let mut previous = (after + 1, None);
+        let mut previous_entry = (after_offset + 1, None);
         iter::from_fn(move || {
             #[cfg(test)]
             super::visit_counter::count_visit();
-            let next =
-                entries.range::<_, (Offset, Option<K>)>((Excluded(&previous), Unbounded)).next()?;
-            previous.clone_from(next);
-            map.get_key_value(previous.1.as_ref()?)
+            let next_entry = entries
+                .range::<_, (Offset, Option<K>)>((Excluded(&previous_entry), Unbounded))
+                .next()?;
+            previous_entry.clone_from(next_entry);
+            map.get_key_value(previous_entry.1.as_ref()?)
         })
     }
 
     /// Whether a search can begin at once in the version whose newest change has this offset: no other
     /// search is updating the index, and the indexed version is at most `records_max` records away.
-    pub(super) fn is_near(&self, last_change_offset: Offset, records_max: usize) -> bool {
-        self.0.try_lock().is_ok_and(|indexed| {
-            indexed.last_change_offset.abs_diff(last_change_offset) <= records_max as u64
+    pub(super) fn is_near_indexed_version(
+        &self,
+        last_change_offset: Offset,
+        records_max: usize,
+    ) -> bool {
+        self.0.try_lock().is_ok_and(|indexed_version| {
+            indexed_version.last_change_offset.abs_diff(last_change_offset) <= records_max as u64
         })
     }
 }
@@ -74,15 +79,15 @@ impl<K: Ord + Clone, V: Clone + PartialEq> IndexedVersion<K, V> {
         for difference in self.map.diff(map) {
             #[cfg(test)]
             super::visit_counter::count_visit();
-            let (removed, added) = match difference {
+            let (removed_entry, added_entry) = match difference {
                 DiffItem::Add(key, value) => (None, Some((key, value))),
                 DiffItem::Update { old, new } => (Some(old), Some(new)),
                 DiffItem::Remove(key, value) => (Some((key, value)), None),
             };
-            if let Some(removed) = removed {
-                self.entries.remove(&entry(removed));
+            if let Some(removed_entry) = removed_entry {
+                self.entries.remove(&entry(removed_entry));
             }
-            self.entries.extend(added.map(entry));
+            self.entries.extend(added_entry.map(entry));
         }
         self.map.clone_from(map);
         self.last_change_offset = last_change_offset;
@@ -115,20 +120,22 @@ mod tests {
     fn search_in_another_version_compares_only_what_differs() {
         let index = StampIndex::default();
         let keys = |map: &OrdMap<i64, Value>, last_change_offset| -> Vec<i64> {
-            let entries = index.since(map, last_change_offset, |value| value.0, 19_998);
+            let entries =
+                index.entries_changed_since(map, last_change_offset, |value| value.0, 19_998);
             entries.map(|(key, _)| *key).collect()
         };
-        let older: OrdMap<i64, Value> = (0..20_000).map(|key| (key, Value(20_000 - key))).collect();
-        assert!(!index.is_near(20_000, 100));
-        assert_eq!(keys(&older, 20_000), [1, 0]);
+        let older_map: OrdMap<i64, Value> =
+            (0..20_000).map(|key| (key, Value(20_000 - key))).collect();
+        assert!(!index.is_near_indexed_version(20_000, 100));
+        assert_eq!(keys(&older_map, 20_000), [1, 0]);
 
-        let mut newer = older.clone();
-        newer.remove(&0);
-        newer.insert(30_000, Value(20_001));
-        newer.insert(7_000, Value(20_001));
-        assert!(index.is_near(20_001, 100));
-        assert_eq!(keys(&newer, 20_001), [1, 7_000, 30_000]);
-        assert_eq!(keys(&older, 20_000), [1, 0]);
+        let mut newer_map = older_map.clone();
+        newer_map.remove(&0);
+        newer_map.insert(30_000, Value(20_001));
+        newer_map.insert(7_000, Value(20_001));
+        assert!(index.is_near_indexed_version(20_001, 100));
+        assert_eq!(keys(&newer_map, 20_001), [1, 7_000, 30_000]);
+        assert_eq!(keys(&older_map, 20_000), [1, 0]);
         assert!(COMPARISONS.get() < 500, "{} comparisons", COMPARISONS.get());
     }
 }

@@ -102,19 +102,19 @@ pub(super) fn apply_quota(
     stamp: Stamp,
 ) -> Option<QuotaEntity> {
     let entity = QuotaEntity::new(&record.entity);
-    let before = quotas.get(&entity);
+    let old_quota = quotas.get(&entity);
     // An older stamp is possible only while a snapshot is loaded key by key.
-    let stamp = before.map_or(stamp, |before| before.stamp.max(stamp));
-    let mut after = before.map(|before| before.value.clone()).unwrap_or_default();
+    let stamp = old_quota.map_or(stamp, |old_quota| old_quota.stamp.max(stamp));
+    let mut new_values = old_quota.map(|old_quota| old_quota.value.clone()).unwrap_or_default();
     if record.remove {
-        after.remove(&record.key)?;
+        new_values.remove(&record.key)?;
     } else {
-        after.insert(record.key.clone(), record.value);
+        new_values.insert(record.key.clone(), record.value);
     }
-    if after.is_empty() {
+    if new_values.is_empty() {
         quotas.remove(&entity);
         return Some(entity);
     }
-    quotas.put(entity, after, stamp);
+    quotas.put(entity, new_values, stamp);
     None
 }

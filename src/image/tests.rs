@@ -1,6 +1,6 @@
 //! Tests of the image as a whole; tests of a single file are at its end.
 
-mod arms;
+mod each_record;
 mod histories;
 
 use super::*;
@@ -17,51 +17,54 @@ pub(super) struct ImageBuilder {
 impl ImageBuilder {
     /// Applies the record at the next offset.
     #[track_caller]
-    pub(super) fn add(&mut self, record: impl Into<Record>) -> Offset {
-        self.try_add(record).expect("the record fits")
+    pub(super) fn apply_record(&mut self, record: impl Into<Record>) -> Offset {
+        self.try_apply_record(record).expect("the record fits")
     }
 
     /// The same for a record that may be invalid; then the image stays unchanged.
-    pub(super) fn try_add(&mut self, record: impl Into<Record>) -> Result<Offset, ApplyError> {
-        self.try_add_with(record, &[])
-    }
-
-    pub(super) fn try_add_with(
+    pub(super) fn try_apply_record(
         &mut self,
         record: impl Into<Record>,
-        sessionless: &[BrokerId],
+    ) -> Result<Offset, ApplyError> {
+        self.try_apply_sessionless_record(record, &[])
+    }
+
+    pub(super) fn try_apply_sessionless_record(
+        &mut self,
+        record: impl Into<Record>,
+        sessionless_brokers: &[BrokerId],
     ) -> Result<Offset, ApplyError> {
         let offset = self.image.end_offset();
-        let mut after = self.image.clone();
+        let mut image_after = self.image.clone();
         let time = 1_000_000 + offset * 1000;
-        after.apply_records(offset, 1, time, &[record.into()], sessionless)?;
-        self.image = after;
+        image_after.apply_records(offset, 1, time, &[record.into()], sessionless_brokers)?;
+        self.image = image_after;
         Ok(offset)
     }
 }
 
 impl Image {
     /// Changed and deleted objects, in the order of offsets.
-    fn changes(&self, after: Offset, kinds: ObjectKinds) -> Vec<ObjectChange<'_>> {
+    fn changes(&self, after_offset: Offset, kinds: ObjectKinds) -> Vec<ObjectChange<'_>> {
         changes_since::in_order(
-            self.changed_since(after, kinds).chain(self.deleted_since(after, kinds)),
+            self.changed_since(after_offset, kinds).chain(self.deleted_since(after_offset, kinds)),
         )
     }
 }
 
-pub(super) fn ids(list: &[i32]) -> Vec<BrokerId> {
+pub(super) fn broker_ids(list: &[i32]) -> Vec<BrokerId> {
     list.iter().map(|id| BrokerId(*id)).collect()
 }
 
-pub(super) fn topic_id(n: u32) -> Uuid {
-    Uuid::from_u128(0x7000 + u128::from(n))
+pub(super) fn topic_id(number: u32) -> Uuid {
+    Uuid::from_u128(0x7000 + u128::from(number))
 }
 
-pub(super) fn metadata_version(level: i16) -> FeatureLevelRecord {
+pub(super) fn metadata_version_record(level: i16) -> FeatureLevelRecord {
     FeatureLevelRecord { name: crate::features::METADATA_VERSION.to_owned(), feature_level: level }
 }
 
-pub(super) fn register(id: i32, epoch: i64) -> RegisterBrokerRecord {
+pub(super) fn registration_record(id: i32, epoch: i64) -> RegisterBrokerRecord {
     RegisterBrokerRecord {
         broker_id: BrokerId(id),
         incarnation_id: Uuid::from_u128(0xb000 + id as u128 * 1000 + epoch as u128),
@@ -78,8 +81,8 @@ pub(super) fn register(id: i32, epoch: i64) -> RegisterBrokerRecord {
     }
 }
 
-pub(super) fn partition(topic: u32, index: i32, replicas: &[i32]) -> PartitionRecord {
-    let replicas = ids(replicas);
+pub(super) fn partition_record(topic: u32, index: i32, replicas: &[i32]) -> PartitionRecord {
+    let replicas = broker_ids(replicas);
     PartitionRecord {
         partition_id: index,
         topic_id: topic_id(topic),
@@ -94,7 +97,7 @@ pub(super) fn partition(topic: u32, index: i32, replicas: &[i32]) -> PartitionRe
 }
 
 /// The image after writing and loading a snapshot, with or without the file beside it.
-pub(super) fn reloaded(image: &Image, with_extra_state: bool) -> Image {
+pub(super) fn reload_image(image: &Image, with_extra_state: bool) -> Image {
     let extra_state = with_extra_state.then(|| image.side_bytes().into());
     let mut loader =
         SnapshotLoader::new(image.end_offset(), image.last_epoch(), extra_state).expect("it reads");
@@ -111,14 +114,20 @@ pub(super) fn reloaded(image: &Image, with_extra_state: bool) -> Image {
 fn topics_are_counted_from_a_name() {
     let mut builder = ImageBuilder::default();
     assert_eq!(builder.image.topic_count_from("t"), 0);
-    for n in 0..500 {
-        builder.add(TopicRecord { name: format!("t{:03}", n * 7 % 500), topic_id: topic_id(n) });
+    for topic_number in 0..500 {
+        builder.apply_record(TopicRecord {
+            name: format!("t{:03}", topic_number * 7 % 500),
+            topic_id: topic_id(topic_number),
+        });
     }
-    for n in (0..500).step_by(3) {
-        builder.add(RemoveTopicRecord { topic_id: topic_id(n) });
+    for topic_number in (0..500).step_by(3) {
+        builder.apply_record(RemoveTopicRecord { topic_id: topic_id(topic_number) });
     }
     let image = &builder.image;
-    for name in (0..=500).map(|n| format!("t{n:03}")).chain(["", "t25", "u"].map(str::to_owned)) {
+    for name in (0..=500)
+        .map(|topic_number| format!("t{topic_number:03}"))
+        .chain(["", "t25", "u"].map(str::to_owned))
+    {
         assert_eq!(image.topic_count_from(&name), image.topics_from(&name).count(), "{name}");
     }
 }
@@ -127,8 +136,10 @@ fn topics_are_counted_from_a_name() {
 fn partitions_of_a_topic_begin_at_an_index() {
     for indexes in [&[0, 1, 2, 3][..], &[5, 6, 0, 1, 9], &[]] {
         let mut builder = ImageBuilder::default();
-        builder.add(TopicRecord { name: "orders".to_owned(), topic_id: topic_id(1) });
-        indexes.iter().for_each(|index| _ = builder.add(partition(1, *index, &[1])));
+        builder.apply_record(TopicRecord { name: "orders".to_owned(), topic_id: topic_id(1) });
+        indexes
+            .iter()
+            .for_each(|index| _ = builder.apply_record(partition_record(1, *index, &[1])));
         let topic = builder.image.topic(topic_id(1)).unwrap();
         for from in (-1..=10).chain([i32::MIN, i32::MAX]) {
             let expected =

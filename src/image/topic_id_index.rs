@@ -57,13 +57,13 @@ impl TopicIdIndex {
     pub(super) fn find(&self, id: TopicId, is_match: impl Fn(u32) -> bool) -> Option<u32> {
         let (shard, hash) = shard_and_hash(id);
         let table = &self.0.get(shard)?.0;
-        let mut index = table.probe(hash);
+        let mut index = table.wrap_index(hash);
         while table.entries.get(index).is_some_and(|entry| *entry != EMPTY) {
-            let (other, slot) = split_entry(table.entries[index]);
-            if other == hash && is_match(slot) {
+            let (entry_hash, slot) = split_entry(table.entries[index]);
+            if entry_hash == hash && is_match(slot) {
                 return Some(slot);
             }
-            index = table.probe(index as u32 + 1);
+            index = table.wrap_index(index as u32 + 1);
         }
         None
     }
@@ -74,18 +74,18 @@ impl TopicIdIndex {
             self.0 = EMPTY_SHARDS.clone();
         }
         let (shard, hash) = shard_and_hash(id);
-        self.edit(shard).insert(u64::from(hash) << 32 | u64::from(slot + 1));
+        self.edit_shard(shard).insert(u64::from(hash) << 32 | u64::from(slot + 1));
     }
 
     /// Removes an id.
     pub(super) fn remove(&mut self, id: TopicId, slot: u32) {
-        if self.find(id, |other| other == slot).is_some() {
+        if self.find(id, |other_slot| other_slot == slot).is_some() {
             let (shard, hash) = shard_and_hash(id);
-            self.edit(shard).remove(u64::from(hash) << 32 | u64::from(slot + 1));
+            self.edit_shard(shard).remove(u64::from(hash) << 32 | u64::from(slot + 1));
         }
     }
 
-    fn edit(&mut self, shard: u32) -> &mut Table {
+    fn edit_shard(&mut self, shard: u32) -> &mut Table {
         let shard = self.0.edit(shard, Offset::MIN);
         Arc::make_mut(&mut shard.expect("all shards were made before the first id").0)
     }
@@ -93,43 +93,46 @@ impl TopicIdIndex {
 
 impl Table {
     /// The table index for a hash, or for an index that may be beyond the end.
-    fn probe(&self, number: u32) -> usize {
+    fn wrap_index(&self, number: u32) -> usize {
         number as usize & self.entries.len().wrapping_sub(1)
     }
 
     fn insert(&mut self, entry: u64) {
         // The table is at most three quarters full, so every search ends at an empty entry.
         if 4 * (self.count + 1) > 3 * self.entries.len() {
-            let larger = vec![EMPTY; (2 * self.entries.len()).max(8)];
-            let old = std::mem::replace(&mut self.entries, larger);
-            old.into_iter().filter(|entry| *entry != EMPTY).for_each(|entry| self.set(entry));
+            let larger_table = vec![EMPTY; (2 * self.entries.len()).max(8)];
+            let old_entries = std::mem::replace(&mut self.entries, larger_table);
+            old_entries
+                .into_iter()
+                .filter(|entry| *entry != EMPTY)
+                .for_each(|entry| self.store_entry(entry));
         }
-        self.set(entry);
+        self.store_entry(entry);
         self.count += 1;
     }
 
-    fn set(&mut self, entry: u64) {
-        let mut index = self.probe(split_entry(entry).0);
+    fn store_entry(&mut self, entry: u64) {
+        let mut index = self.wrap_index(split_entry(entry).0);
         while self.entries[index] != EMPTY {
-            index = self.probe(index as u32 + 1);
+            index = self.wrap_index(index as u32 + 1);
         }
         self.entries[index] = entry;
     }
 
     /// Removes an existing entry.
     fn remove(&mut self, entry: u64) {
-        let mut index = self.probe(split_entry(entry).0);
+        let mut index = self.wrap_index(split_entry(entry).0);
         while self.entries[index] != entry {
-            index = self.probe(index as u32 + 1);
+            index = self.wrap_index(index as u32 + 1);
         }
         self.entries[index] = EMPTY;
         self.count -= 1;
         // Later entries may have been displaced by the removed one, so they are inserted again.
         loop {
-            index = self.probe(index as u32 + 1);
+            index = self.wrap_index(index as u32 + 1);
             match std::mem::replace(&mut self.entries[index], EMPTY) {
                 EMPTY => return,
-                displaced => self.set(displaced),
+                displaced => self.store_entry(displaced),
             }
         }
     }
@@ -142,10 +145,10 @@ fn split_entry(entry: u64) -> (u32, u32) {
 
 /// The shard of an id, and 32 bits of hash that are independent of the shard.
 fn shard_and_hash(id: TopicId) -> (u32, u32) {
-    let (high, low) = id.as_u64_pair();
-    let mixed = (high ^ low.rotate_left(32)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    let mixed = mixed ^ mixed >> 29;
-    ((mixed >> 32) as u32 % SHARDS, mixed as u32)
+    let (high_bits, low_bits) = id.as_u64_pair();
+    let mixed_bits = (high_bits ^ low_bits.rotate_left(32)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    let mixed_bits = mixed_bits ^ mixed_bits >> 29;
+    ((mixed_bits >> 32) as u32 % SHARDS, mixed_bits as u32)
 }
 
 #[cfg(test)]
@@ -155,20 +158,23 @@ mod tests {
 
     #[test]
     fn ids_are_found_until_they_are_removed() {
-        let id = |n: u32| Uuid::from_u128(u128::from(n) * 0x1_0000_0001);
+        let id = |number: u32| Uuid::from_u128(u128::from(number) * 0x1_0000_0001);
         let mut shards = TopicIdIndex::default();
         assert_eq!(shards.find(id(1), |_| true), None);
-        for n in 0..40_000 {
-            shards.insert(id(n), n);
+        for number in 0..40_000 {
+            shards.insert(id(number), number);
         }
-        let before = shards.clone();
-        for n in (0..40_000).filter(|n| n % 3 != 0) {
-            shards.remove(id(n), n);
-            shards.remove(id(n), n);
+        let shards_before = shards.clone();
+        for number in (0..40_000).filter(|number| number % 3 != 0) {
+            shards.remove(id(number), number);
+            shards.remove(id(number), number);
         }
-        for n in 0..40_000 {
-            assert_eq!(before.find(id(n), |slot| slot == n), Some(n));
-            assert_eq!(shards.find(id(n), |slot| slot == n), (n % 3 == 0).then_some(n));
+        for number in 0..40_000 {
+            assert_eq!(shards_before.find(id(number), |slot| slot == number), Some(number));
+            assert_eq!(
+                shards.find(id(number), |slot| slot == number),
+                (number % 3 == 0).then_some(number)
+            );
         }
     }
 
@@ -180,10 +186,13 @@ mod tests {
         table.insert(7 << 32 | 9);
         table.remove(entry(2));
         table.remove(entry(1));
-        let mut remaining = table.entries.clone();
-        remaining.retain(|entry| *entry != EMPTY);
-        remaining.sort();
-        assert_eq!((remaining, table.count), (vec![entry(3), entry(4), entry(5), 7 << 32 | 9], 4));
-        assert_eq!(table.entries[table.probe(6)], entry(3), "nothing stands behind a gap");
+        let mut remaining_entries = table.entries.clone();
+        remaining_entries.retain(|entry| *entry != EMPTY);
+        remaining_entries.sort();
+        assert_eq!(
+            (remaining_entries, table.count),
+            (vec![entry(3), entry(4), entry(5), 7 << 32 | 9], 4)
+        );
+        assert_eq!(table.entries[table.wrap_index(6)], entry(3), "nothing stands behind a gap");
     }
 }

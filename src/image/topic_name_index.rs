@@ -35,9 +35,9 @@ struct TopicNameBlock {
     /// Where each name ends.
     ends: [u16; PER_BLOCK],
     /// How many of the positions got a name so far.
-    assigned: u8,
+    assigned_count: u8,
     /// Which of them still have one, one bit each.
-    occupied: u16,
+    occupied_mask: u16,
 }
 
 impl VectorRow for TopicNameBlock {
@@ -45,26 +45,26 @@ impl VectorRow for TopicNameBlock {
         Offset::MIN
     }
     fn is_vacant(&self) -> bool {
-        self.occupied == 0 && usize::from(self.assigned) == PER_BLOCK
+        self.occupied_mask == 0 && usize::from(self.assigned_count) == PER_BLOCK
     }
 }
 
 impl TopicNameBlock {
-    fn new(assigned: u8) -> Self {
-        Self { text: "".into(), ends: [0; PER_BLOCK], assigned, occupied: 0 }
+    fn new(assigned_count: u8) -> Self {
+        Self { text: "".into(), ends: [0; PER_BLOCK], assigned_count, occupied_mask: 0 }
     }
 
     fn name(&self, index: usize) -> &str {
-        let start = index.checked_sub(1).map_or(0, |before| self.ends[before]);
+        let start = index.checked_sub(1).map_or(0, |previous_index| self.ends[previous_index]);
         &self.text[usize::from(start)..usize::from(self.ends[index])]
     }
 
     fn push(&mut self, name: &str) {
-        let index = usize::from(self.assigned);
+        let index = usize::from(self.assigned_count);
         self.text = [&*self.text, name].concat().into();
         self.ends[index] = self.text.len() as u16;
-        self.occupied |= 1 << index;
-        self.assigned += 1;
+        self.occupied_mask |= 1 << index;
+        self.assigned_count += 1;
     }
 }
 
@@ -78,26 +78,30 @@ impl TopicNameIndex {
     /// The position of the topic with this name.
     pub(super) fn find(&self, name: &str) -> Option<u32> {
         let (_, chunk) = self.order.get_prev(name)?;
-        Some(chunk[self.search(chunk, name).ok()?])
+        Some(chunk[self.search_chunk(chunk, name).ok()?])
     }
 
     /// Positions in the order of their names, from the first name that is not less than `from`.
     pub(super) fn slots_from(&self, from: &str) -> impl Iterator<Item = u32> + use<'_> {
-        let first = self.order.get_prev(from).map(|(_, chunk)| {
-            let index = self.search(chunk, from).unwrap_or_else(|index| index);
+        let first_chunk = self.order.get_prev(from).map(|(_, chunk)| {
+            let index = self.search_chunk(chunk, from).unwrap_or_else(|index| index);
             chunk[index..].iter()
         });
-        let rest = self.order.range::<_, str>((Bound::Excluded(from), Bound::Unbounded));
-        first.into_iter().flatten().chain(rest.flat_map(|(_, chunk)| chunk.iter())).copied()
+        let later_chunks = self.order.range::<_, str>((Bound::Excluded(from), Bound::Unbounded));
+        first_chunk
+            .into_iter()
+            .flatten()
+            .chain(later_chunks.flat_map(|(_, chunk)| chunk.iter()))
+            .copied()
     }
 
     /// Number of names that are less than this one. It looks at the pieces, not at their names.
-    pub(super) fn count_before(&self, name: &str) -> usize {
+    pub(super) fn count_names_before(&self, name: &str) -> usize {
         let pieces = self.order.range::<_, str>((Bound::Unbounded, Bound::Included(name)));
-        let not_less = self.order.get_prev(name).map_or(0, |(_, chunk)| {
-            chunk.len() - self.search(chunk, name).unwrap_or_else(|index| index)
+        let count_from_name = self.order.get_prev(name).map_or(0, |(_, chunk)| {
+            chunk.len() - self.search_chunk(chunk, name).unwrap_or_else(|index| index)
         });
-        pieces.map(|(_, chunk)| chunk.len()).sum::<usize>() - not_less
+        pieces.map(|(_, chunk)| chunk.len()).sum::<usize>() - count_from_name
     }
 
     /// Adds the name of the next position. Returns `false` and changes nothing if the name exists. The name
@@ -123,11 +127,11 @@ impl TopicNameIndex {
         let Some(block) = self.blocks.edit(number, Offset::MIN) else {
             return;
         };
-        let occupied = block.occupied & !(1 << (slot as usize % PER_BLOCK));
-        if occupied == 0 && usize::from(block.assigned) == PER_BLOCK {
-            self.blocks.vacate(number, TopicNameBlock::new(PER_BLOCK as u8));
+        let occupied_mask = block.occupied_mask & !(1 << (slot as usize % PER_BLOCK));
+        if occupied_mask == 0 && usize::from(block.assigned_count) == PER_BLOCK {
+            self.blocks.vacate_slot(number, TopicNameBlock::new(PER_BLOCK as u8));
         } else {
-            block.occupied = occupied;
+            block.occupied_mask = occupied_mask;
         }
     }
 
@@ -135,15 +139,15 @@ impl TopicNameIndex {
         if self.order.is_empty() {
             self.order.insert("".into(), Arc::default());
         }
-        let Some((bound, chunk)) = self.order.get_prev(name) else {
+        let Some((lower_bound, chunk)) = self.order.get_prev(name) else {
             return false;
         };
-        let Err(index) = self.search(chunk, name) else {
+        let Err(index) = self.search_chunk(chunk, name) else {
             return false;
         };
         let is_last = index == chunk.len();
-        let bound = bound.clone();
-        let Some(chunk) = self.order.get_mut(&bound).map(Arc::make_mut) else {
+        let lower_bound = lower_bound.clone();
+        let Some(chunk) = self.order.get_mut(&lower_bound).map(Arc::make_mut) else {
             return false;
         };
         if chunk.len() < PER_CHUNK {
@@ -157,33 +161,33 @@ impl TopicNameIndex {
                 Some(index) if index > 0 => upper.insert(index, slot),
                 _ => chunk.insert(index, slot),
             }
-            let bound = self.name(upper[0]).into();
-            self.order.insert(bound, Arc::new(upper));
+            let lower_bound = self.name(upper[0]).into();
+            self.order.insert(lower_bound, Arc::new(upper));
         }
         true
     }
 
     fn remove_ordered(&mut self, name: &str) {
-        let Some((bound, chunk)) = self.order.get_prev(name) else {
+        let Some((lower_bound, chunk)) = self.order.get_prev(name) else {
             return;
         };
-        let Ok(index) = self.search(chunk, name) else {
+        let Ok(index) = self.search_chunk(chunk, name) else {
             return;
         };
-        let bound = bound.clone();
-        let Some(chunk) = self.order.get_mut(&bound).map(Arc::make_mut) else {
+        let lower_bound = lower_bound.clone();
+        let Some(chunk) = self.order.get_mut(&lower_bound).map(Arc::make_mut) else {
             return;
         };
         chunk.remove(index);
-        if chunk.is_empty() && !bound.is_empty() {
-            self.order.remove(&bound);
+        if chunk.is_empty() && !lower_bound.is_empty() {
+            self.order.remove(&lower_bound);
         }
     }
 
-    fn search(&self, chunk: &[u32], name: &str) -> Result<usize, usize> {
+    fn search_chunk(&self, chunk: &[u32], name: &str) -> Result<usize, usize> {
         match chunk.last() {
             // Fast path for names that are added in order.
-            Some(last) if self.name(*last) < name => Err(chunk.len()),
+            Some(last_slot) if self.name(*last_slot) < name => Err(chunk.len()),
             _ => chunk.binary_search_by(|slot| self.name(*slot).cmp(name)),
         }
     }
@@ -199,7 +203,7 @@ mod tests {
         let mut names = TopicNameIndex::default();
         let mut expected = BTreeMap::new();
         assert_eq!((names.find("a"), names.slots_from("").count()), (None, 0));
-        let name = |n: u32| format!("{:x}", n.wrapping_mul(0x9e37_79b9) % 50_000);
+        let name = |number: u32| format!("{:x}", number.wrapping_mul(0x9e37_79b9) % 50_000);
         for slot in 0..5_000 {
             // Every other name is added in order, the others in random order.
             let name = if slot % 2 == 0 { format!("x{slot:05}") } else { name(slot) };
@@ -210,19 +214,19 @@ mod tests {
                 assert!(!names.insert(expected.len() as u32, &name));
             }
         }
-        let before = names.clone();
-        let all = expected.clone();
-        for (name, slot) in &all {
+        let names_before = names.clone();
+        let all_names = expected.clone();
+        for (name, slot) in &all_names {
             if slot % 3 != 0 || (600..700).contains(slot) {
                 names.remove(*slot);
                 expected.remove(name);
             }
         }
-        for (names, expected) in [(&before, &all), (&names, &expected)] {
+        for (names, expected) in [(&names_before, &all_names), (&names, &expected)] {
             assert!(names.slots_from("").eq(expected.values().copied()));
             for from in ["0", "7a", "x", "x00100", "y", "zz"] {
-                let rest = expected.range(from.to_owned()..).map(|(_, slot)| *slot);
-                assert!(names.slots_from(from).eq(rest), "{from}");
+                let remaining_slots = expected.range(from.to_owned()..).map(|(_, slot)| *slot);
+                assert!(names.slots_from(from).eq(remaining_slots), "{from}");
             }
             for (name, slot) in expected {
                 assert_eq!((names.find(name), names.name(*slot)), (Some(*slot), name.as_str()));

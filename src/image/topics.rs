@@ -24,7 +24,7 @@ pub(super) struct TopicsImage {
     names: TopicNameIndex,
     by_id: TopicIdIndex,
     /// The runs of split topics, by the topic's position.
-    split: OrdMap<u32, Arc<Vec<Run>>>,
+    split_runs: OrdMap<u32, Arc<Vec<Run>>>,
     pub(super) partitions: PartitionTable,
     count: usize,
     /// The topic of the last record, which is tried first.
@@ -61,10 +61,10 @@ impl TopicsImage {
         }
         let id = record.topic_id;
         let slot = self.rows.len();
-        if self.find(id).is_some() || !self.names.insert(slot, &record.name) {
+        if self.find_by_id(id).is_some() || !self.names.insert(slot, &record.name) {
             return Err(ApplyError::TopicExists(record.name.clone()));
         }
-        self.rows.push(TopicRow { id, stamp, first: 0, count: 0 });
+        self.rows.push(TopicRow { id, stamp, first_slot: 0, count: 0 });
         self.by_id.insert(id, slot);
         self.count += 1;
         self.last_topic = slot;
@@ -77,30 +77,30 @@ impl TopicsImage {
         record: &RemoveTopicRecord,
     ) -> Result<RemovedTopic, ApplyError> {
         let id = record.topic_id;
-        let topic = self.find(id).ok_or(ApplyError::UnknownTopic(id))?;
+        let topic = self.find_by_id(id).ok_or(ApplyError::UnknownTopic(id))?;
         let name = self.name(topic).to_owned();
-        let slots: Vec<u32> = self.slots(topic).collect();
-        let removed = slots.iter().filter_map(|slot| self.partitions.remove(*slot, id));
-        let partitions = removed.collect();
-        self.split.remove(&topic);
+        let slots: Vec<u32> = self.partition_slots(topic).collect();
+        let removed_partitions = slots.iter().filter_map(|slot| self.partitions.remove(*slot, id));
+        let partitions = removed_partitions.collect();
+        self.split_runs.remove(&topic);
         self.by_id.remove(id, topic);
-        self.rows.vacate(topic, TopicRow::VACANT);
+        self.rows.vacate_slot(topic, TopicRow::VACANT);
         self.names.remove(topic);
         self.count -= 1;
         Ok(RemovedTopic { name, partitions })
     }
 
     /// PartitionRecord: sets the whole partition, whether it existed or not.
-    pub(super) fn set(
+    pub(super) fn set_partition(
         &mut self,
         record: &PartitionRecord,
         stamp: Offset,
     ) -> Result<(), ApplyError> {
-        let unknown = ApplyError::UnknownTopic(record.topic_id);
-        let topic = self.find(record.topic_id).ok_or(unknown)?;
+        let unknown_topic_error = ApplyError::UnknownTopic(record.topic_id);
+        let topic = self.find_by_id(record.topic_id).ok_or(unknown_topic_error)?;
         self.last_topic = topic;
         let value = PartitionRef::from_record(record)?;
-        match self.slot(topic, value.index) {
+        match self.partition_slot(topic, value.index) {
             Some(slot) => self.partitions.put(slot, &value, stamp),
             None => {
                 let slot = self.partitions.push(topic, &value, stamp);
@@ -111,17 +111,18 @@ impl TopicsImage {
     }
 
     /// PartitionChangeRecord: see [`Partition::merge`].
-    pub(super) fn change(
+    pub(super) fn change_partition(
         &mut self,
         record: &PartitionChangeRecord,
         stamp: Offset,
     ) -> Result<(), ApplyError> {
         let id = record.topic_id;
-        let topic = self.find(id).ok_or(ApplyError::UnknownTopic(id))?;
+        let topic = self.find_by_id(id).ok_or(ApplyError::UnknownTopic(id))?;
         self.last_topic = topic;
-        let unknown = ApplyError::UnknownPartition(id, record.partition_id);
-        let slot = self.slot(topic, record.partition_id).ok_or(unknown)?;
-        self.partitions.change(slot, id, record, stamp)
+        let unknown_partition_error = ApplyError::UnknownPartition(id, record.partition_id);
+        let slot =
+            self.partition_slot(topic, record.partition_id).ok_or(unknown_partition_error)?;
+        self.partitions.apply_change(slot, id, record, stamp)
     }
 
     /// ClearElrRecord: clears the eligible leader replicas of partitions that have any, and increases their
@@ -134,14 +135,14 @@ impl TopicsImage {
         let topics: Vec<u32> = if record.topic_name.is_empty() {
             self.rows.iter().map(|(topic, _)| topic).collect()
         } else {
-            let unknown = || ApplyError::UnknownTopicName(record.topic_name.clone());
-            vec![self.find_name(&record.topic_name).ok_or_else(unknown)?]
+            let unknown_topic_error = || ApplyError::UnknownTopicName(record.topic_name.clone());
+            vec![self.find_by_name(&record.topic_name).ok_or_else(unknown_topic_error)?]
         };
         for topic in topics {
             let Some(id) = self.get(topic).map(|row| row.id) else {
                 continue;
             };
-            let slots: Vec<u32> = self.slots(topic).collect();
+            let slots: Vec<u32> = self.partition_slots(topic).collect();
             slots.iter().for_each(|slot| self.partitions.clear_elr(*slot, id, stamp));
         }
         Ok(())
@@ -156,17 +157,23 @@ impl TopicsImage {
     }
 
     /// Positions of all topics created after this offset.
-    pub(super) fn since(&self, after: Offset) -> impl Iterator<Item = u32> + use<'_> {
-        self.rows.since(after).map(|(topic, _)| topic)
+    pub(super) fn slots_created_since(
+        &self,
+        after_offset: Offset,
+    ) -> impl Iterator<Item = u32> + use<'_> {
+        self.rows.rows_changed_since(after_offset).map(|(topic, _)| topic)
     }
 
     /// The offsets of their creation and their positions, in that order.
-    pub(super) fn since_in_order(&self, after: Offset) -> impl Iterator<Item = (Offset, u32)> {
-        self.rows.since_in_order(after)
+    pub(super) fn sorted_creations_since(
+        &self,
+        after_offset: Offset,
+    ) -> impl Iterator<Item = (Offset, u32)> {
+        self.rows.sorted_changes_since(after_offset)
     }
 
     /// Position of the topic with this id.
-    pub(super) fn find(&self, id: TopicId) -> Option<u32> {
+    pub(super) fn find_by_id(&self, id: TopicId) -> Option<u32> {
         let is_match = |topic| self.rows.get(topic).is_some_and(|row| row.id == id);
         // Consecutive records about partitions are mostly about the same topic.
         Some(self.last_topic)
@@ -175,7 +182,7 @@ impl TopicsImage {
     }
 
     /// Position of the topic with this name.
-    pub(super) fn find_name(&self, name: &str) -> Option<u32> {
+    pub(super) fn find_by_name(&self, name: &str) -> Option<u32> {
         self.names.find(name)
     }
 
@@ -191,13 +198,19 @@ impl TopicsImage {
 
     /// Number of topics named `from` or later.
     pub(super) fn count_from_name(&self, from: &str) -> usize {
-        self.count - self.names.count_before(from)
+        self.count - self.names.count_names_before(from)
     }
 
     pub(super) fn counts(&self) -> TopicCounts {
-        let [partitions, leaderless, not_preferred, under_replicated] =
+        let [partitions, leaderless_count, non_preferred_count, under_replicated_count] =
             self.partitions.counts().map(|count| count as usize);
-        TopicCounts { topics: self.count, partitions, leaderless, not_preferred, under_replicated }
+        TopicCounts {
+            topics: self.count,
+            partitions,
+            leaderless: leaderless_count,
+            not_preferred: non_preferred_count,
+            under_replicated: under_replicated_count,
+        }
     }
 }
 
@@ -205,13 +218,13 @@ impl TopicsImage {
 /// of order, later, or with gaps, the topic is split into runs.
 impl TopicsImage {
     /// Position of the topic's partition with this index.
-    pub(super) fn slot(&self, topic: u32, index: PartitionIndex) -> Option<u32> {
+    pub(super) fn partition_slot(&self, topic: u32, index: PartitionIndex) -> Option<u32> {
         let row = self.rows.get(topic)?;
         if !row.is_split() {
             let position = u32::try_from(index).ok().filter(|position| *position < row.count)?;
-            return Some(row.first + position);
+            return Some(row.first_slot + position);
         }
-        let runs = self.split.get(&topic)?;
+        let runs = self.split_runs.get(&topic)?;
         let next_run = runs.partition_point(|run| run.index <= index);
         let run = &runs[next_run.checked_sub(1)?];
         let position = (index - run.index) as u32;
@@ -219,31 +232,33 @@ impl TopicsImage {
     }
 
     /// Positions of the topic's partitions, in the order of their indexes.
-    pub(super) fn slots(&self, topic: u32) -> impl Iterator<Item = u32> + use<'_> {
-        let contiguous = self.rows.get(topic).filter(|row| !row.is_split());
-        let contiguous = contiguous.map_or(0..0, |row| row.first..row.first + row.count);
-        let runs = self.split.get(&topic).into_iter().flat_map(|runs| runs.iter());
-        contiguous.chain(runs.flat_map(|run| run.slot..run.slot + run.count))
+    pub(super) fn partition_slots(&self, topic: u32) -> impl Iterator<Item = u32> + use<'_> {
+        let contiguous_row = self.rows.get(topic).filter(|row| !row.is_split());
+        let contiguous_slots =
+            contiguous_row.map_or(0..0, |row| row.first_slot..row.first_slot + row.count);
+        let runs = self.split_runs.get(&topic).into_iter().flat_map(|runs| runs.iter());
+        contiguous_slots.chain(runs.flat_map(|run| run.slot..run.slot + run.count))
     }
 
     /// The same from the partition with this index on.
-    pub(super) fn slots_from(
+    pub(super) fn slots_from_index(
         &self,
         topic: u32,
         from: PartitionIndex,
     ) -> impl Iterator<Item = u32> + use<'_> {
-        let contiguous = self.rows.get(topic).filter(|row| !row.is_split());
-        let contiguous = contiguous.map(|row| Run { index: 0, slot: row.first, count: row.count });
-        let runs = self.split.get(&topic).into_iter().flat_map(|runs| runs.iter().copied());
-        contiguous.into_iter().chain(runs).flat_map(move |run| {
-            let skipped = from.saturating_sub(run.index).max(0) as u32;
-            run.slot + skipped.min(run.count)..run.slot + run.count
+        let contiguous_row = self.rows.get(topic).filter(|row| !row.is_split());
+        let contiguous_run =
+            contiguous_row.map(|row| Run { index: 0, slot: row.first_slot, count: row.count });
+        let runs = self.split_runs.get(&topic).into_iter().flat_map(|runs| runs.iter().copied());
+        contiguous_run.into_iter().chain(runs).flat_map(move |run| {
+            let skip_count = from.saturating_sub(run.index).max(0) as u32;
+            run.slot + skip_count.min(run.count)..run.slot + run.count
         })
     }
 
     /// The highest partition index plus one, at most `i32::MAX`.
     pub(super) fn next_index(&self, topic: u32) -> PartitionIndex {
-        match self.split.get(&topic).and_then(|runs| runs.last()) {
+        match self.split_runs.get(&topic).and_then(|runs| runs.last()) {
             Some(run) => run.index.saturating_add(run.count as i32),
             None => self.rows.get(topic).map_or(0, |row| row.count as i32),
         }
@@ -255,23 +270,23 @@ impl TopicsImage {
         let Some(row) = self.rows.edit(topic, Offset::MIN) else {
             return;
         };
-        let before = *row;
+        let row_before = *row;
         row.count += 1;
-        let is_contiguous = !before.is_split()
-            && index as u32 == before.count
-            && (before.count == 0 || before.first + before.count == slot);
+        let is_contiguous = !row_before.is_split()
+            && index as u32 == row_before.count
+            && (row_before.count == 0 || row_before.first_slot + row_before.count == slot);
         if is_contiguous {
-            row.first = slot - before.count;
+            row.first_slot = slot - row_before.count;
             return;
         }
-        row.first = TopicRow::SPLIT;
-        let runs = Arc::make_mut(self.split.entry(topic).or_default());
-        if !before.is_split() && before.count > 0 {
-            runs.push(Run { index: 0, slot: before.first, count: before.count });
+        row.first_slot = TopicRow::SPLIT;
+        let runs = Arc::make_mut(self.split_runs.entry(topic).or_default());
+        if !row_before.is_split() && row_before.count > 0 {
+            runs.push(Run { index: 0, slot: row_before.first_slot, count: row_before.count });
         }
         let position = runs.partition_point(|run| run.index < index);
         match position.checked_sub(1).map(|position| &mut runs[position]) {
-            Some(run) if run.is_continued_by(index, slot) => run.count += 1,
+            Some(run) if run.is_next_partition(index, slot) => run.count += 1,
             _ => runs.insert(position, Run { index, slot, count: 1 }),
         }
     }

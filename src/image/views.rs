@@ -48,19 +48,22 @@ impl<'a> TopicView<'a> {
     }
     /// The partition with this index.
     pub fn partition(self, index: PartitionIndex) -> Option<PartitionView<'a>> {
-        PartitionView::from_slot(self.image, self.image.topics.slot(self.slot, index)?)
+        PartitionView::from_slot(self.image, self.image.topics.partition_slot(self.slot, index)?)
     }
     /// All partitions, in the order of their indexes.
     pub fn partitions(self) -> impl Iterator<Item = PartitionView<'a>> + use<'a> {
         let image = self.image;
-        image.topics.slots(self.slot).filter_map(move |slot| PartitionView::from_slot(image, slot))
+        image
+            .topics
+            .partition_slots(self.slot)
+            .filter_map(move |slot| PartitionView::from_slot(image, slot))
     }
     /// The same from this index on, without reading the earlier ones.
     pub fn partitions_from(
         self,
         index: PartitionIndex,
     ) -> impl Iterator<Item = PartitionView<'a>> + use<'a> {
-        let slots = self.image.topics.slots_from(self.slot, index);
+        let slots = self.image.topics.slots_from_index(self.slot, index);
         slots.filter_map(move |slot| PartitionView::from_slot(self.image, slot))
     }
 }
@@ -82,7 +85,7 @@ pub struct PartitionView<'a> {
 impl<'a> PartitionView<'a> {
     pub(super) fn from_slot(image: &'a Image, slot: u32) -> Option<Self> {
         let row = image.topics.partitions.get(slot)?;
-        let wide = if row.is_wide() { image.topics.partitions.wide(slot) } else { None };
+        let wide = if row.is_wide() { image.topics.partitions.wide_partition(slot) } else { None };
         Some(Self { image, slot, row, wide })
     }
     /// The image that it is part of.
@@ -121,34 +124,36 @@ impl<'a> PartitionView<'a> {
     pub fn replicas(self) -> Brokers<'a> {
         match self.wide {
             Some(wide) => IdList::Wide(&wide.replicas),
-            None => IdList::packed(self.table().replicas(self.row)),
+            None => IdList::from_packed_items(self.table().replicas(self.row)),
         }
     }
     /// The log directory of each replica, in the order of the replicas.
     pub fn directories(self) -> Directories<'a> {
         match self.wide {
             Some(wide) => IdList::Wide(&wide.directories),
-            None => IdList::packed(self.table().directories(self.row)),
+            None => IdList::from_packed_items(self.table().directories(self.row)),
         }
     }
     /// The in-sync replicas.
     pub fn isr(self) -> Brokers<'a> {
-        self.list(self.row.isr, |wide| &wide.isr)
+        self.broker_list(self.row.isr, |wide| &wide.isr)
     }
     /// Whether this broker is in the ISR. Faster than unpacking the list.
     pub fn is_in_sync(self, broker: BrokerId) -> bool {
         match self.wide {
             Some(wide) => wide.isr.contains(&broker),
-            None => self.position(broker).is_some_and(|position| self.row.isr.contains(position)),
+            None => self
+                .replica_position(broker)
+                .is_some_and(|position| self.row.isr.contains(position)),
         }
     }
     /// The eligible leader replicas: outside the ISR, but may be elected without data loss.
     pub fn elr(self) -> Brokers<'a> {
-        self.list(self.row.elr, |wide| &wide.elr)
+        self.broker_list(self.row.elr, |wide| &wide.elr)
     }
     /// Former eligible leader replicas whose data may be incomplete, for example after an unclean shutdown.
     pub fn last_known_elr(self) -> Brokers<'a> {
-        self.list(self.row.last_known_elr, |wide| &wide.last_known_elr)
+        self.broker_list(self.row.last_known_elr, |wide| &wide.last_known_elr)
     }
     /// Replicas that a reassignment adds.
     pub fn adding(self) -> &'a [BrokerId] {
@@ -206,28 +211,30 @@ impl<'a> PartitionView<'a> {
 
     /// [`to_owned`](Self::to_owned) into an existing value, whose lists keep their memory.
     pub fn copy_to(self, target: &mut Partition) {
-        let copied = self.table().unpack_into(target, self.slot, self.topic_id());
-        copied.expect("the view was made from a row that is there");
+        let unpack_result = self.table().unpack_into(target, self.slot, self.topic_id());
+        unpack_result.expect("the view was made from a row that is there");
     }
 
-    fn position(self, broker: BrokerId) -> Option<u8> {
-        self.row.position(self.table().number(broker)?)
+    fn replica_position(self, broker: BrokerId) -> Option<u8> {
+        self.row.replica_position(self.table().broker_number(broker)?)
     }
 
     fn table(self) -> &'a PartitionTable {
         &self.image.topics.partitions
     }
 
-    fn list(
+    fn broker_list(
         self,
-        packed: ReplicaPositions,
+        packed_positions: ReplicaPositions,
         wide: impl Fn(&'a Partition) -> &'a Vec<BrokerId>,
     ) -> Brokers<'a> {
         match self.wide {
             Some(partition) => IdList::Wide(wide(partition)),
             None => {
                 let replicas = self.replicas();
-                IdList::packed(packed.iter().map(|position| replicas[usize::from(position)]))
+                IdList::from_packed_items(
+                    packed_positions.iter().map(|position| replicas[usize::from(position)]),
+                )
             }
         }
     }
@@ -260,7 +267,7 @@ pub enum IdList<'a, T> {
 }
 
 impl<T: Copy + Default> IdList<'_, T> {
-    fn packed(items: impl Iterator<Item = T>) -> Self {
+    fn from_packed_items(items: impl Iterator<Item = T>) -> Self {
         let mut list = [T::default(); PACKED_MAX];
         let mut count = 0;
         for (element, item) in list.iter_mut().zip(items) {

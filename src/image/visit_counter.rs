@@ -11,8 +11,8 @@ pub(super) fn count_visit() {
 }
 
 /// How often `work` reads the stamp of a topic, of a partition, or of an object in an index, on this thread.
-pub(crate) fn visits_of(work: impl FnOnce()) -> usize {
-    let before = VISITS.get();
+pub(crate) fn measure_visits(work: impl FnOnce()) -> usize {
+    let visits_before = VISITS.get();
     work();
-    VISITS.get() - before
+    VISITS.get() - visits_before
 }

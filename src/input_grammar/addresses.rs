@@ -31,19 +31,20 @@ pub enum AddressScheme {
 pub fn parse_addresses(text: &str) -> Result<Vec<TypedAddress>, String> {
     // The query and the fragment of a URL can contain commas.
     let text = trim(text).split(['?', '#']).next().unwrap_or_default();
-    let invalid = |entry: &str| {
+    let invalid_address_error = |entry: &str| {
         format!(
             "{entry:?} is not an address: write host:port, http://host:port, NAME://host:port or id@host:port"
         )
     };
-    let parsed = list(text).map(|entry| parse_address(entry).ok_or_else(|| invalid(entry)));
-    let addresses = parsed.collect::<Result<Vec<_>, _>>()?;
-    if addresses.is_empty() { Err(invalid(text)) } else { Ok(addresses) }
+    let parsed_addresses =
+        list(text).map(|entry| parse_address(entry).ok_or_else(|| invalid_address_error(entry)));
+    let addresses = parsed_addresses.collect::<Result<Vec<_>, _>>()?;
+    if addresses.is_empty() { Err(invalid_address_error(text)) } else { Ok(addresses) }
 }
 
 fn parse_address(entry: &str) -> Option<TypedAddress> {
-    let (scheme, (host, port)) = if let Some((name, rest)) = entry.split_once("://") {
-        let authority = rest.split('/').next()?;
+    let (scheme, (host, port)) = if let Some((name, after_scheme)) = entry.split_once("://") {
+        let authority = after_scheme.split('/').next()?;
         let with_default_port =
             |port: u16| host_port(authority).or_else(|| host_port(&format!("{authority}:{port}")));
         match &*name.to_ascii_lowercase() {
@@ -51,9 +52,12 @@ fn parse_address(entry: &str) -> Option<TypedAddress> {
             "https" => (AddressScheme::Https, with_default_port(443)?),
             _ => (AddressScheme::Kafka, host_port(authority)?),
         }
-    } else if let Some((id, rest)) = entry.split_once('@') {
+    } else if let Some((id, host_and_port)) = entry.split_once('@') {
         id.parse::<u32>().ok()?;
-        (AddressScheme::Kafka, host_port(rest).or_else(|| host_port(rest.rsplit_once(':')?.0))?)
+        (
+            AddressScheme::Kafka,
+            host_port(host_and_port).or_else(|| host_port(host_and_port.rsplit_once(':')?.0))?,
+        )
     } else {
         (AddressScheme::Unspecified, host_port(entry)?)
     };

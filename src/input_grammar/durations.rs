@@ -20,12 +20,12 @@ pub fn parse_duration_ms(text: &str) -> Result<Millis, String> {
 }
 
 /// `None`: the text is not a duration. An error: it is an ambiguous one.
-pub(super) fn read_duration(mut rest: &str) -> Result<Option<Millis>, String> {
+pub(super) fn read_duration(mut remaining_text: &str) -> Result<Option<Millis>, String> {
     let mut sum = None;
-    while !rest.is_empty() {
-        let Some((count, after)) = split_number(rest)? else { return Ok(None) };
-        let end = after.find(|c: char| !c.is_alphabetic()).unwrap_or(after.len());
-        let (unit, after) = after.split_at(end);
+    while !remaining_text.is_empty() {
+        let Some((count, after_number)) = split_number(remaining_text)? else { return Ok(None) };
+        let end = after_number.find(|c: char| !c.is_alphabetic()).unwrap_or(after_number.len());
+        let (unit, after_unit) = after_number.split_at(end);
         if unit == "M" {
             return Err("M is ambiguous: write m for minutes, or 30d for a month".to_owned());
         }
@@ -37,7 +37,7 @@ pub(super) fn read_duration(mut rest: &str) -> Result<Option<Millis>, String> {
             return Ok(None);
         };
         *sum.get_or_insert(0.0) += count * *unit_ms as f64;
-        rest = after.trim_start();
+        remaining_text = after_unit.trim_start();
     }
     Ok(sum.map(|ms: f64| ms.round() as Millis))
 }
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_name_the_cause() {
+    fn duration_errors_name_the_cause() {
         for (text, cause) in [
             ("", "must be a duration"),
             ("10", "must be a duration"),

@@ -16,13 +16,13 @@ pub fn parse_rate(text: &str) -> Result<u64, String> {
     let lowercase = unit.to_ascii_lowercase();
     let has_prefix = |prefix: &&str| !prefix.is_empty() && lowercase.starts_with(prefix);
     let power = PREFIXES.iter().position(has_prefix).unwrap_or(0);
-    let (prefix, rest) = unit.split_at(power.min(1));
-    let (base, rest) = match rest.strip_prefix(['i', 'I']).filter(|_| power > 0) {
-        Some(rest) => (1024_f64, rest),
-        None => (1000_f64, rest),
+    let (prefix, unit_suffix) = unit.split_at(power.min(1));
+    let (base, unit_suffix) = match unit_suffix.strip_prefix(['i', 'I']).filter(|_| power > 0) {
+        Some(unit_suffix) => (1024_f64, unit_suffix),
+        None => (1000_f64, unit_suffix),
     };
     let upper_prefix = prefix.to_ascii_uppercase();
-    let bits = match (rest, &*rest.to_ascii_lowercase()) {
+    let bits = match (unit_suffix, &*unit_suffix.to_ascii_lowercase()) {
         // `Mi`, as in Kubernetes, has only one meaning.
         ("", _) if power > 0 && base < 1024.0 => {
             return Err(format!(
@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_name_the_cause() {
+    fn rate_errors_name_the_cause() {
         for text in ["50Mb/s", "50M", "50k", "1,5GB", "50Mib"] {
             assert!(parse_rate(text).unwrap_err().contains("ambiguous"), "{text}");
         }

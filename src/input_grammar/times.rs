@@ -76,7 +76,7 @@ pub fn parse_time(text: &str, now: Millis, zone_minutes: i32) -> Result<TypedTim
     if lowercase == "now" {
         return Ok(relative(0));
     }
-    if let Some(time) = unix_time(&text) {
+    if let Some(time) = parse_unix_time(&text) {
         return time.map(absolute);
     }
     let begin =
@@ -88,8 +88,8 @@ pub fn parse_time(text: &str, now: Millis, zone_minutes: i32) -> Result<TypedTim
     if let Ok(datetime) = OffsetDateTime::parse(&text, &Rfc3339) {
         return Ok(absolute(datetime.unix_timestamp_nanos().div_euclid(1_000_000) as Millis));
     }
-    let extended = COMPACT.replace(&lowercase, "$1-$2-$3 $4:$5:$6");
-    calendar_time(&LOST_PLUS.replace(&extended, "${1}${3}+${2}${4}"), now, zone_minutes)
+    let extended_text = COMPACT.replace(&lowercase, "$1-$2-$3 $4:$5:$6");
+    parse_calendar_time(&LOST_PLUS.replace(&extended_text, "${1}${3}+${2}${4}"), now, zone_minutes)
 }
 
 /// Parses a zone such as `Z`, `UTC`, `+01:00` or `UTC-5`, and returns its minutes east of UTC.
@@ -116,7 +116,7 @@ fn invalid_time_error() -> String {
 }
 
 /// Seconds or milliseconds since 1970; `None`: the text is not a number.
-fn unix_time(text: &str) -> Option<Result<Millis, String>> {
+fn parse_unix_time(text: &str) -> Option<Result<Millis, String>> {
     let digits = text.strip_prefix('@').unwrap_or(text);
     if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
@@ -130,15 +130,15 @@ fn unix_time(text: &str) -> Option<Result<Millis, String>> {
 }
 
 /// A date, a time of day, or both, in lowercase.
-fn calendar_time(text: &str, now: Millis, default_zone: i32) -> Result<TypedTime, String> {
+fn parse_calendar_time(text: &str, now: Millis, default_zone: i32) -> Result<TypedTime, String> {
     let (day, clock_ms, zone) = match CLOCK.captures(text) {
         Some(captures) => {
-            let before = captures["before"].trim_end_matches('t');
+            let text_before = captures["before"].trim_end_matches('t');
             let zone = captures
                 .name("zone")
                 .map(|capture| parse_zone(capture.as_str()).ok_or_else(invalid_time_error));
-            let clock_ms = time_of_day(&captures).ok_or_else(invalid_time_error)?;
-            (format!("{before}{}", &captures["after"]), clock_ms, zone.transpose()?)
+            let clock_ms = parse_time_of_day(&captures).ok_or_else(invalid_time_error)?;
+            (format!("{text_before}{}", &captures["after"]), clock_ms, zone.transpose()?)
         }
         None if text.is_empty() => return Err(invalid_time_error()),
         None => (text.to_owned(), 0, None),
@@ -150,21 +150,21 @@ fn calendar_time(text: &str, now: Millis, default_zone: i32) -> Result<TypedTime
         |date: Date| date.midnight().assume_utc().unix_timestamp() * 1_000 + clock_ms - zone_ms;
     let words = day
         .split([' ', ','])
-        .filter(|word| !word.is_empty() && position(&WEEKDAYS, word).is_none());
+        .filter(|word| !word.is_empty() && find_name_by_prefix(&WEEKDAYS, word).is_none());
     let time = match words.collect::<Vec<_>>()[..] {
         // A weekday alone is not a date.
         [] if !day.trim().is_empty() => return Err(invalid_time_error()),
         [] if timestamp_on(today) > now => timestamp_on(today) - DAY_MS,
         [] | ["today"] => timestamp_on(today),
         ["yesterday"] => timestamp_on(today) - DAY_MS,
-        [date] => timestamp_on(numeric_date(date)?),
-        ref words => timestamp_on(named_date(words, today)?),
+        [date] => timestamp_on(parse_numeric_date(date)?),
+        ref words => timestamp_on(parse_named_date(words, today)?),
     };
     Ok(TypedTime { time, is_relative: false, uses_default_zone: zone.is_none() })
 }
 
 /// Milliseconds since midnight.
-fn time_of_day(captures: &Captures<'_>) -> Option<Millis> {
+fn parse_time_of_day(captures: &Captures<'_>) -> Option<Millis> {
     let number =
         |name| captures.name(name).map_or(Some(0), |capture| capture.as_str().parse::<u8>().ok());
     let hour = match (number("hour")?, captures.name("half").map(|capture| capture.as_str())) {
@@ -179,8 +179,8 @@ fn time_of_day(captures: &Captures<'_>) -> Option<Millis> {
 }
 
 /// `2026-12-26`, `26.12.2026`, and `12/26/2026` or `26/12/2026` if only one number can be the month.
-fn numeric_date(text: &str) -> Result<Date, String> {
-    let ambiguous =
+fn parse_numeric_date(text: &str) -> Result<Date, String> {
+    let ambiguous_date_error =
         || format!("{text} is ambiguous: write a date as 2026-12-26, and a time as 06:14");
     let parts: Vec<_> = text.split(['-', '/', '.']).collect();
     let numbers: Option<Vec<u16>> = parts.iter().map(|part| part.parse().ok()).collect();
@@ -191,21 +191,21 @@ fn numeric_date(text: &str) -> Result<Date, String> {
             (year, month, day)
         }
         [month, day, year] if is_year(2) && day > 12 => (year, month, day),
-        [_, _] | [_, _, _] => return Err(ambiguous()),
+        [_, _] | [_, _, _] => return Err(ambiguous_date_error()),
         _ => return Err(invalid_time_error()),
     };
-    date(year.into(), month.into(), day)
+    calendar_date(year.into(), month.into(), day)
         .ok_or_else(|| format!("{text} is not a day of the calendar"))
 }
 
 /// `26 dec` or `dec 26`, with or without a year.
-fn named_date(words: &[&str], today: Date) -> Result<Date, String> {
+fn parse_named_date(words: &[&str], today: Date) -> Result<Date, String> {
     let is_zone = |word: &&&str| {
         let is_name = word.bytes().all(|c| c.is_ascii_lowercase());
         is_name
             && (3..=4).contains(&word.len())
             && word.ends_with('t')
-            && position(&MONTHS, word).is_none()
+            && find_name_by_prefix(&MONTHS, word).is_none()
     };
     if let Some(zone) = words.iter().find(is_zone) {
         let zone = zone.to_uppercase();
@@ -213,34 +213,35 @@ fn named_date(words: &[&str], today: Date) -> Result<Date, String> {
             "names of zones such as {zone} are ambiguous: write UTC, or an offset such as +01:00"
         ));
     }
-    let (first, second, year) = match *words {
-        [first, second] => (first, second, None),
-        [first, second, year] if year.len() == 4 => (first, second, Some(year)),
+    let (first_word, second_word, year) = match *words {
+        [first_word, second_word] => (first_word, second_word, None),
+        [first_word, second_word, year] if year.len() == 4 => (first_word, second_word, Some(year)),
         _ => return Err(invalid_time_error()),
     };
     let day_and_month = |day: &str, month| {
         let day = Some(day.trim_end_matches('.')).filter(|day| day.len() <= 2)?;
-        Some((day.parse().ok()?, position(&MONTHS, month)? + 1))
+        Some((day.parse().ok()?, find_name_by_prefix(&MONTHS, month)? + 1))
     };
-    let parsed = day_and_month(first, second).or_else(|| day_and_month(second, first));
-    let (day, month) = parsed.ok_or_else(invalid_time_error)?;
-    let parsed = match year {
-        Some(year) => date(year.parse().map_err(|_| invalid_time_error())?, month, day),
+    let parsed_day_month =
+        day_and_month(first_word, second_word).or_else(|| day_and_month(second_word, first_word));
+    let (day, month) = parsed_day_month.ok_or_else(invalid_time_error)?;
+    let parsed_date = match year {
+        Some(year) => calendar_date(year.parse().map_err(|_| invalid_time_error())?, month, day),
         None => {
             let dates = (0..=LEAP_YEARS_APART_MAX)
-                .filter_map(|years_back| date(today.year() - years_back, month, day));
+                .filter_map(|years_back| calendar_date(today.year() - years_back, month, day));
             { dates }.find(|date| *date <= today)
         }
     };
-    parsed.ok_or_else(|| format!("{} is not a day of the calendar", words.join(" ")))
+    parsed_date.ok_or_else(|| format!("{} is not a day of the calendar", words.join(" ")))
 }
 
 /// The name that begins with this word of at least three letters.
-fn position(names: &[&str], word: &str) -> Option<usize> {
+fn find_name_by_prefix(names: &[&str], word: &str) -> Option<usize> {
     names.iter().position(|name| word.len() >= 3 && name.starts_with(word))
 }
 
-fn date(year: i32, month: usize, day: u16) -> Option<Date> {
+fn calendar_date(year: i32, month: usize, day: u16) -> Option<Date> {
     let month = Month::try_from(u8::try_from(month).ok()?).ok()?;
     Date::from_calendar_date(year, month, day.try_into().ok()?).ok()
 }
@@ -257,10 +258,11 @@ mod tests {
     const NOW: Millis = 1_798_266_240_000;
 
     #[track_caller]
-    fn check(zone_minutes: i32, expected: &str, texts: &[&str]) {
+    fn assert_parses_to(zone_minutes: i32, expected: &str, texts: &[&str]) {
         for text in texts {
-            let parsed = parse_time(text, NOW, zone_minutes).map(|parsed| utc(parsed.time));
-            assert_eq!(parsed.as_deref(), Ok(expected), "{text}");
+            let parsed_time =
+                parse_time(text, NOW, zone_minutes).map(|parsed_time| utc(parsed_time.time));
+            assert_eq!(parsed_time.as_deref(), Ok(expected), "{text}");
         }
     }
 
@@ -277,11 +279,11 @@ mod tests {
             "- 10m",
             "now-10m",
         ];
-        check(0, "2026-12-26T06:14:00Z", &texts);
-        check(0, "2026-12-26T04:54:00Z", &["-1h30m", "-1.5h"]);
-        check(0, "2026-12-19T06:24:00Z", &["-1w"]);
-        check(0, "2026-12-26T06:24:00Z", &["now", "-0s"]);
-        check(0, "1970-01-01T00:00:00Z", &["-4000000000d"]);
+        assert_parses_to(0, "2026-12-26T06:14:00Z", &texts);
+        assert_parses_to(0, "2026-12-26T04:54:00Z", &["-1h30m", "-1.5h"]);
+        assert_parses_to(0, "2026-12-19T06:24:00Z", &["-1w"]);
+        assert_parses_to(0, "2026-12-26T06:24:00Z", &["now", "-0s"]);
+        assert_parses_to(0, "1970-01-01T00:00:00Z", &["-4000000000d"]);
     }
 
     #[test]
@@ -303,11 +305,11 @@ mod tests {
             "@1798265640",
             "1798265640000",
         ];
-        check(-300, "2026-12-26T06:14:00Z", &texts);
+        assert_parses_to(-300, "2026-12-26T06:14:00Z", &texts);
     }
 
     #[test]
-    fn other_times_are_in_the_default_zone() {
+    fn times_without_zone_use_default_zone() {
         let texts = [
             "07:14",
             "7:14 am",
@@ -322,27 +324,27 @@ mod tests {
             "26 Dec 07:14",
             "December 26, 2026 7:14 AM",
         ];
-        check(60, "2026-12-26T06:14:00Z", &texts);
-        check(
+        assert_parses_to(60, "2026-12-26T06:14:00Z", &texts);
+        assert_parses_to(
             60,
             "2026-12-25T23:00:00Z",
             &["today", "2026-12-26", "26.12.2026", "26 Dec", "12:00 am"],
         );
-        check(0, "2026-12-25T00:00:00Z", &["yesterday"]);
-        check(-480, "2026-12-25T08:00:00Z", &["today"]);
+        assert_parses_to(0, "2026-12-25T00:00:00Z", &["yesterday"]);
+        assert_parses_to(-480, "2026-12-25T08:00:00Z", &["today"]);
         assert!(parse_time("07:14", NOW, 0).unwrap().uses_default_zone);
         assert!(!parse_time("07:14 UTC", NOW, 0).unwrap().uses_default_zone);
     }
 
     #[test]
     fn incomplete_time_resolves_to_latest_past_match() {
-        check(0, "2026-12-25T18:00:00Z", &["18:00", "6:00 pm", "yesterday 18:00"]);
-        check(0, "2025-12-31T10:00:00Z", &["31 Dec 10:00"]);
-        check(0, "2024-02-29T00:00:00Z", &["29 Feb"]);
+        assert_parses_to(0, "2026-12-25T18:00:00Z", &["18:00", "6:00 pm", "yesterday 18:00"]);
+        assert_parses_to(0, "2025-12-31T10:00:00Z", &["31 Dec 10:00"]);
+        assert_parses_to(0, "2024-02-29T00:00:00Z", &["29 Feb"]);
     }
 
     #[test]
-    fn errors_name_the_cause() {
+    fn time_errors_name_the_cause() {
         for (texts, cause) in [
             (
                 &[
@@ -368,10 +370,10 @@ mod tests {
             ),
         ] {
             for text in texts {
-                let parsed = parse_time(text, NOW, 0);
+                let parsed_time = parse_time(text, NOW, 0);
                 assert!(
-                    parsed.as_ref().is_err_and(|error| error.contains(cause)),
-                    "{text}: {parsed:?}"
+                    parsed_time.as_ref().is_err_and(|error| error.contains(cause)),
+                    "{text}: {parsed_time:?}"
                 );
             }
         }
@@ -379,10 +381,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn printed_times_are_read(seconds in UNIX_SECONDS_MIN..4 * UNIX_SECONDS_MIN) {
+        fn printed_times_parse_back(seconds in UNIX_SECONDS_MIN..4 * UNIX_SECONDS_MIN) {
             let time = seconds * 1_000;
             for text in [utc(time), meta_properties::date(time), meta_properties::compact(time), time.to_string()] {
-                prop_assert_eq!(parse_time(&text, NOW, 60).map(|parsed| parsed.time), Ok(time), "{}", text);
+                prop_assert_eq!(parse_time(&text, NOW, 60).map(|parsed_time| parsed_time.time), Ok(time), "{}", text);
             }
         }
 

@@ -41,7 +41,7 @@ impl SizeSource for LogDirsClient {
 
 impl LogDirsClient {
     /// `None` if `yakt.moves.sizes` is false.
-    pub(super) fn source(settings: &Arc<Settings>) -> Option<Box<dyn SizeSource>> {
+    pub(super) fn size_source(settings: &Arc<Settings>) -> Option<Box<dyn SizeSource>> {
         Some(Box::new(Self(BrokerConnector::from_settings(settings)?)))
     }
 
@@ -58,7 +58,7 @@ impl LogDirsClient {
             async move {
                 let request = async {
                     let security = security.map_err(anyhow::Error::msg)?;
-                    describe(connector.connect(&listeners, &security).await?).await
+                    describe_log_dirs(connector.connect(&listeners, &security).await?).await
                 };
                 let response = timeout_at(deadline, request).await;
                 (id, response.context("it did not respond in time").and_then(|result| result))
@@ -84,7 +84,7 @@ impl LogDirsClient {
     }
 }
 
-async fn describe(mut client: KafkaClient) -> Result<DescribeLogDirsResponse> {
+async fn describe_log_dirs(mut client: KafkaClient) -> Result<DescribeLogDirsResponse> {
     let request = DescribeLogDirsRequest::default().with_topics(None);
     let mut body = client.send_for_body(VERSION, &request).await?;
     let task = spawn_blocking(move || {

@@ -23,16 +23,16 @@ const DAY_MS: Millis = 24 * 3_600_000;
 pub(crate) const EXPIRY_WARNING_MS: Millis = 30 * DAY_MS;
 
 /// Runs until the node stops.
-pub(super) async fn watch(
+pub(super) async fn watch_certificates(
     security: ConnectionSecurity,
     reload_now: Arc<Notify>,
     settings: Arc<Settings>,
-    published: watch::Receiver<Arc<PublishedState>>,
+    state_receiver: watch::Receiver<Arc<PublishedState>>,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
 ) {
-    let mut warned_at = None;
-    let mut applied = BTreeMap::new();
+    let mut last_warning_time = None;
+    let mut applied_config = BTreeMap::new();
     let mut last_events = Vec::new();
     if let Some(reason) = security.needs_super_user(&settings) {
         tracing::warn!("{reason}");
@@ -48,26 +48,27 @@ pub(super) async fn watch(
         }
         if let Some((expires_at, listener)) = security.ends_at() {
             metrics.certificate_ends_ms.set(expires_at);
-            let is_due = warned_at.is_none_or(|warned_at| now - warned_at >= DAY_MS);
+            let is_due =
+                last_warning_time.is_none_or(|last_warning_time| now - last_warning_time >= DAY_MS);
             if is_due && expires_at - now <= EXPIRY_WARNING_MS {
-                warned_at = Some(now);
+                last_warning_time = Some(now);
                 tracing::warn!("{}", expiry_warning(listener, expires_at - now));
             }
         }
         tokio::time::timeout(CHECK_INTERVAL, reload_now.notified()).await.ok();
-        let dynamic_config = dynamic_tls_config(&published.borrow().image, settings.node_id);
-        let changed = (dynamic_config != applied)
+        let dynamic_config = dynamic_tls_config(&state_receiver.borrow().image, settings.node_id);
+        let changed_config = (dynamic_config != applied_config)
             .then(|| settings.given.clone().into_iter().chain(dynamic_config.clone()).collect());
         let reloader = security.clone();
         // If the task panics, there are no events.
-        let events = tokio::task::spawn_blocking(move || match changed {
+        let events = tokio::task::spawn_blocking(move || match changed_config {
             Some(properties) => reloader.replace(&properties),
             None => reloader.refresh(),
         });
         let events = events.await.unwrap_or_default();
         // A store that cannot be loaded is tried again each time, and logged once.
         if !events.iter().any(|event| matches!(event, StoreEvent::Kept(_))) {
-            applied = dynamic_config;
+            applied_config = dynamic_config;
         }
         if events == last_events {
             continue;
@@ -76,7 +77,7 @@ pub(super) async fn watch(
         for event in events {
             match event {
                 StoreEvent::Loaded(message) => {
-                    (warned_at, is_new) = (None, true);
+                    (last_warning_time, is_new) = (None, true);
                     tracing::info!("{message}");
                 }
                 StoreEvent::Kept(reason) => tracing::error!("{reason}"),

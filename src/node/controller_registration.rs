@@ -32,8 +32,8 @@ const BACKOFF_INITIAL: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
 
 /// Keeps this controller registered for as long as the node runs.
-pub(super) async fn run(leader: LeaderRouter, end_points: Vec<Endpoint>) {
-    let request = request(&leader.settings, &end_points);
+pub(super) async fn run_registration_loop(leader: LeaderRouter, end_points: Vec<Endpoint>) {
+    let request = registration_request(&leader.settings, &end_points);
     let leader = &leader;
     let request = &request;
     keep_registered(leader.published.clone(), leader.settings.node_id, || {
@@ -45,7 +45,7 @@ pub(super) async fn run(leader: LeaderRouter, end_points: Vec<Endpoint>) {
 /// Registers whenever the registration is missing, and retries until it is committed. Waits while
 /// metadata.version does not have such a record.
 async fn keep_registered<F: Future<Output = Result<()>>>(
-    mut published: watch::Receiver<Arc<PublishedState>>,
+    mut state_receiver: watch::Receiver<Arc<PublishedState>>,
     id: BrokerId,
     register: impl Fn() -> F,
 ) {
@@ -55,8 +55,8 @@ async fn keep_registered<F: Future<Output = Result<()>>>(
     let mut backoff = BACKOFF_INITIAL;
     // A registration that exists at the start is that of the previous process.
     let mut has_registered = false;
-    while published
-        .wait_for(|state| may_register(state) && !(has_registered && is_registered(state)))
+    while state_receiver
+        .wait_for(|state| can_register(state) && !(has_registered && is_registered(state)))
         .await
         .is_ok()
     {
@@ -65,8 +65,8 @@ async fn keep_registered<F: Future<Output = Result<()>>>(
                 has_registered = true;
                 backoff = BACKOFF_INITIAL;
                 // This node may apply the record after the leader has answered.
-                let applied = published.wait_for(is_registered);
-                let _ = tokio::time::timeout(BACKOFF_MAX, applied).await;
+                let registration_applied = state_receiver.wait_for(is_registered);
+                let _ = tokio::time::timeout(BACKOFF_MAX, registration_applied).await;
             }
             Err(error) => {
                 tracing::debug!("this controller is not registered yet: {error:#}");
@@ -77,11 +77,14 @@ async fn keep_registered<F: Future<Output = Result<()>>>(
     }
 }
 
-fn may_register(state: &PublishedState) -> bool {
+fn can_register(state: &PublishedState) -> bool {
     state.quorum.leader.is_some() && metadata_version(&state.image) >= gate::CONTROLLER_REGISTRATION
 }
 
-fn request(settings: &Settings, end_points: &[Endpoint]) -> ControllerRegistrationRequest {
+fn registration_request(
+    settings: &Settings,
+    end_points: &[Endpoint],
+) -> ControllerRegistrationRequest {
     let listeners = end_points.iter().map(|end_point| {
         Listener::default()
             .with_name(end_point.name.clone().into())
@@ -127,8 +130,9 @@ async fn send_registration(
         body: body.split().freeze(),
         caller: Arc::new(Caller::internal()),
     };
-    let reply = leader.write(kafka_request, erase(request.clone())).await;
-    let response = reply.context("the node is stopping")?.result.map_err(|(refusal, _)| refusal)?;
+    let write_result = leader.write(kafka_request, erase(request.clone())).await;
+    let response =
+        write_result.context("the node is stopping")?.result.map_err(|(refusal, _)| refusal)?;
     response.append_to(&mut body, VERSION)?;
     let response = ControllerRegistrationResponse::decode(&mut body.freeze(), VERSION)?;
     let text = response.error_message.unwrap_or_default();
@@ -149,7 +153,7 @@ mod tests {
         let settings =
             Settings { listener_security_protocol_map: Some(map), ..Settings::default() };
         let end_points = listeners::parse_advertised("CONTROLLER://a:1,SECURE://b:2").unwrap();
-        let request = request(&settings, &end_points);
+        let request = registration_request(&settings, &end_points);
         assert_eq!(request.controller_id, settings.node_id.0);
         let listeners = request.listeners.iter();
         let listeners =
@@ -166,8 +170,9 @@ mod tests {
         let quorum = QuorumView { leader: Some(BrokerId(3000)), ..QuorumView::default() };
         let mut fixture =
             crate::rules::test_cluster::TestCluster::at_version(gate::CONTROLLER_UNREGISTRATION);
-        let unregistered = fixture.image.clone();
-        fixture.write([RegisterControllerRecord { controller_id: id, ..Default::default() }]);
+        let unregistered_image = fixture.image.clone();
+        fixture
+            .write_records([RegisterControllerRecord { controller_id: id, ..Default::default() }]);
         let state = |image: &Image| {
             Arc::new(PublishedState {
                 image: image.clone(),
@@ -176,16 +181,16 @@ mod tests {
             })
         };
         // The registration of the previous process, which does not count.
-        let (state_tx, published) = watch::channel(state(&fixture.image));
+        let (state_tx, state_receiver) = watch::channel(state(&fixture.image));
         let (attempts_tx, mut attempts_rx) = tokio::sync::mpsc::channel(1);
-        let registration = keep_registered(published, id, || async {
+        let registration = keep_registered(state_receiver, id, || async {
             attempts_tx.send(()).await.expect("the test listens");
             state_tx.send_replace(state(&fixture.image));
             Ok(())
         });
         let unregister = async {
             attempts_rx.recv().await.expect("it registers at its start");
-            state_tx.send_replace(state(&unregistered));
+            state_tx.send_replace(state(&unregistered_image));
             attempts_rx.recv().await.expect("it registers again");
         };
         tokio::select! {
@@ -199,7 +204,7 @@ mod tests {
         let may_register_at = |leader, level| {
             let quorum = QuorumView { leader, ..QuorumView::default() };
             let image = crate::rules::test_cluster::TestCluster::at_version(level).image;
-            may_register(&PublishedState { image, quorum, ..PublishedState::default() })
+            can_register(&PublishedState { image, quorum, ..PublishedState::default() })
         };
         let leader = Some(BrokerId(1));
         assert!(may_register_at(leader, gate::CONTROLLER_REGISTRATION));

@@ -18,40 +18,40 @@ const FULL_BYTES: u64 = 1 << 20;
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Refuses to start on a full disk.
-pub(crate) fn check(directory: &Path) -> anyhow::Result<()> {
-    if let Some(DiskSpace { free, .. }) = DiskSpace::from_directory(directory) {
+pub(crate) fn check_free_space(directory: &Path) -> anyhow::Result<()> {
+    if let Some(DiskSpace { free_bytes, .. }) = DiskSpace::from_directory(directory) {
         ensure!(
-            free >= FULL_BYTES,
+            free_bytes >= FULL_BYTES,
             "the disk of {} is full: {} KiB are left. Free space on it, and start the node again",
             directory.display(),
-            free >> 10
+            free_bytes >> 10
         );
     }
     Ok(())
 }
 
 /// The free bytes on the disk of this directory, if it is nearly full.
-pub(crate) fn free_if_low(directory: &Path) -> Option<u64> {
-    let DiskSpace { free, size } = DiskSpace::from_directory(directory)?;
-    (free < low_disk_bytes(Some(size))).then_some(free)
+pub(crate) fn free_bytes_if_low(directory: &Path) -> Option<u64> {
+    let DiskSpace { free_bytes, size } = DiskSpace::from_directory(directory)?;
+    (free_bytes < low_disk_bytes(Some(size))).then_some(free_bytes)
 }
 
 /// Runs until the node stops. Warns once when space is low, and again each time it has halved.
-pub(super) async fn watch(directory: PathBuf, metrics: Arc<Metrics>) {
-    let mut last_warned = None;
+pub(super) async fn watch_disk_space(directory: PathBuf, metrics: Arc<Metrics>) {
+    let mut last_warned_bytes = None;
     loop {
         let space = DiskSpace::from_directory(&directory);
         let gauge =
             |bytes: Option<u64>| bytes.map_or(0, |bytes| bytes.try_into().unwrap_or(i64::MAX));
-        metrics.disk_free_bytes.set(gauge(space.map(|space| space.free)));
+        metrics.disk_free_bytes.set(gauge(space.map(|space| space.free_bytes)));
         metrics.disk_size_bytes.set(gauge(space.map(|space| space.size)));
-        if let Some(DiskSpace { free, size }) = space
-            && should_warn(&mut last_warned, free, low_disk_bytes(Some(size)))
+        if let Some(DiskSpace { free_bytes, size }) = space
+            && should_warn(&mut last_warned_bytes, free_bytes, low_disk_bytes(Some(size)))
         {
             tracing::warn!(
                 "{} has {} MiB of disk left; this node stops when the disk is full",
                 directory.display(),
-                free >> 20
+                free_bytes >> 20
             );
         }
         sleep(CHECK_INTERVAL).await;
@@ -59,15 +59,16 @@ pub(super) async fn watch(directory: PathBuf, metrics: Arc<Metrics>) {
 }
 
 /// Whether this much free space needs a warning, after the last one. Less than `threshold` is little.
-fn should_warn(last_warned: &mut Option<u64>, free: u64, threshold: u64) -> bool {
-    if free >= threshold {
-        *last_warned = None;
+fn should_warn(last_warned_bytes: &mut Option<u64>, free_bytes: u64, threshold: u64) -> bool {
+    if free_bytes >= threshold {
+        *last_warned_bytes = None;
         return false;
     }
-    let should_warn =
-        last_warned.is_none_or(|last_warned| free < last_warned && free <= last_warned / 2);
+    let should_warn = last_warned_bytes.is_none_or(|last_warned_bytes| {
+        free_bytes < last_warned_bytes && free_bytes <= last_warned_bytes / 2
+    });
     if should_warn {
-        *last_warned = Some(free);
+        *last_warned_bytes = Some(free_bytes);
     }
     should_warn
 }
@@ -75,7 +76,7 @@ fn should_warn(last_warned: &mut Option<u64>, free: u64, threshold: u64) -> bool
 #[derive(Clone, Copy)]
 struct DiskSpace {
     /// Bytes that this user can still write.
-    free: u64,
+    free_bytes: u64,
     size: u64,
 }
 
@@ -83,9 +84,9 @@ impl DiskSpace {
     /// Of the disk with this directory; `None`: unknown.
     fn from_directory(directory: &Path) -> Option<Self> {
         let disk = statvfs(directory).ok()?;
-        let free = if geteuid().is_root() { disk.f_bfree } else { disk.f_bavail };
+        let free_bytes = if geteuid().is_root() { disk.f_bfree } else { disk.f_bavail };
         let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
-        Some(Self { free: bytes(free), size: bytes(disk.f_blocks) })
+        Some(Self { free_bytes: bytes(free_bytes), size: bytes(disk.f_blocks) })
     }
 }
 
@@ -95,8 +96,8 @@ mod tests {
 
     #[test]
     fn low_space_warning_repeats_after_halving() {
-        let mut last_warned = None;
-        let mut warns = |mib: u64| should_warn(&mut last_warned, mib << 20, 1 << 30);
+        let mut last_warned_bytes = None;
+        let mut warns = |mib: u64| should_warn(&mut last_warned_bytes, mib << 20, 1 << 30);
         assert!(!warns(2_000));
         assert!(warns(1_000) && !warns(900) && !warns(501));
         assert!(warns(500) && warns(0) && !warns(2_000) && warns(1_000));

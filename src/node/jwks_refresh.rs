@@ -24,13 +24,17 @@ pub(super) fn refresh_tasks(
 ) -> Result<Vec<impl Future<Output = ()> + Send + use<>>> {
     let task = |issuer: TokenIssuer| {
         let provider = IdentityProviderClient::load(issuer.rule.tls.as_ref())?;
-        Ok(refresh(issuer, provider, EARLY_REFRESH_INTERVAL_MIN))
+        Ok(refresh_keys(issuer, provider, EARLY_REFRESH_INTERVAL_MIN))
     };
     security.issuers().map(task).collect()
 }
 
 /// Keeps these keys up to date for as long as it is polled.
-async fn refresh(issuer: TokenIssuer, provider: IdentityProviderClient, early_interval: Duration) {
+async fn refresh_keys(
+    issuer: TokenIssuer,
+    provider: IdentityProviderClient,
+    early_interval: Duration,
+) {
     let TokenIssuer { rule, keys, own: login_token } = issuer;
     if let Some(login_token) = login_token {
         // This node's own token comes first: logins wait for the keys, and by then the token must show which
@@ -42,29 +46,29 @@ async fn refresh(issuer: TokenIssuer, provider: IdentityProviderClient, early_in
     let initial_backoff = millis(rule.jwks_endpoint_retry_backoff_ms);
     let mut backoff = initial_backoff;
     // Each change is logged once.
-    let mut last_succeeded = None;
+    let mut has_last_fetch_succeeded = None;
     loop {
         let document = provider.fetch(endpoint, None).await;
-        let replaced =
+        let replace_result =
             document.and_then(|document| keys.replace(&document).map_err(anyhow::Error::msg));
         keys.refresh_done();
         let fetched_at = Instant::now();
-        let delay = match replaced {
+        let delay = match replace_result {
             Ok(count) => {
-                if last_succeeded != Some(true) {
+                if has_last_fetch_succeeded != Some(true) {
                     tracing::info!("loaded {count} token signing keys from {endpoint}");
                 }
-                last_succeeded = Some(true);
+                has_last_fetch_succeeded = Some(true);
                 backoff = initial_backoff;
                 millis(rule.jwks_endpoint_refresh_ms)
             }
             Err(error) => {
-                if last_succeeded != Some(false) {
+                if has_last_fetch_succeeded != Some(false) {
                     tracing::warn!(
                         "cannot load token signing keys from {endpoint}: {error:#}; retrying"
                     );
                 }
-                last_succeeded = Some(false);
+                has_last_fetch_succeeded = Some(false);
                 let delay = backoff;
                 backoff = (backoff * 2).min(millis(rule.jwks_endpoint_retry_backoff_max_ms));
                 delay
@@ -109,14 +113,14 @@ mod tests {
         let issuer = TokenIssuer { rule: oauth, keys: Arc::clone(&keys), own: None };
         let provider = IdentityProviderClient::load(None).unwrap();
         let early_interval = Duration::from_millis(100);
-        let task = refresh(issuer, provider, early_interval);
+        let task = refresh_keys(issuer, provider, early_interval);
         let task = tokio::spawn(task);
         let write = |count: usize| {
             let key = r#"{"kty": "RSA", "n": "AQAB", "e": "AQAB"}"#;
-            let new = directory.path().join("new");
-            std::fs::write(&new, format!("{{\"keys\": [{}]}}", vec![key; count].join(",")))
+            let temp_path = directory.path().join("new");
+            std::fs::write(&temp_path, format!("{{\"keys\": [{}]}}", vec![key; count].join(",")))
                 .unwrap();
-            std::fs::rename(&new, &path).unwrap();
+            std::fs::rename(&temp_path, &path).unwrap();
         };
         let wait_for_keys = async |count| {
             while keys.count() != count {

@@ -29,7 +29,7 @@ use crate::wire::context::{PeerRequest, PeerRequestHandler};
 pub(super) struct QuorumApi {
     pub(super) quorum: Quorum,
     pub(super) fetch_server: FetchServer,
-    pub(super) published: watch::Receiver<Arc<PublishedState>>,
+    pub(super) state_receiver: watch::Receiver<Arc<PublishedState>>,
     pub(super) settings: Arc<Settings>,
     pub(super) health: Arc<HealthMonitor>,
 }
@@ -37,43 +37,48 @@ pub(super) struct QuorumApi {
 impl AsyncApiHandler for QuorumApi {
     fn serve(&self, call: KafkaRequest) -> BoxedFuture<Option<ApiResult>> {
         let api = self.clone();
-        Box::pin(async move { api.handle(call).await })
+        Box::pin(async move { api.handle_request(call).await })
     }
 }
 
 impl QuorumApi {
-    async fn handle(&self, call: KafkaRequest) -> Option<ApiResult> {
-        let published = Arc::clone(&self.published.borrow());
+    async fn handle_request(&self, call: KafkaRequest) -> Option<ApiResult> {
+        let published_state = Arc::clone(&self.state_receiver.borrow());
         let raft_client: &dyn RaftClient = &self.quorum;
-        let voters =
-            VoterRequests { published: &published, settings: &self.settings, propose: raft_client };
+        let voters = VoterRequests {
+            published: &published_state,
+            settings: &self.settings,
+            propose: raft_client,
+        };
         let response: Box<dyn AnyResponse> = match call.api {
-            ApiKey::DescribeQuorum => Box::new(self.describe(&call, &published).await?),
+            ApiKey::DescribeQuorum => {
+                Box::new(self.describe_quorum(&call, &published_state).await?)
+            }
             ApiKey::AddRaftVoter => Box::new(voters.add(&call.request()?).await),
             ApiKey::RemoveRaftVoter => Box::new(voters.remove(&call.request()?).await),
             ApiKey::UpdateRaftVoter => Box::new(voters.update(&call.request()?).await),
             _ => return None,
         };
-        Some(if published.quorum.leads() {
+        Some(if published_state.quorum.leads() {
             Ok(response)
         } else {
-            Err((refusal::not_controller(published.quorum.leader), response))
+            Err((refusal::not_controller(published_state.quorum.leader), response))
         })
     }
 
     /// Raft knows the positions of the voters. Those of the observers come from their Fetch requests.
-    async fn describe(
+    async fn describe_quorum(
         &self,
         call: &KafkaRequest,
-        published: &PublishedState,
+        published_state: &PublishedState,
     ) -> Option<DescribeQuorumResponse> {
         let request: DescribeQuorumRequest = call.request()?;
         let mut replicas = self.quorum.replicas();
-        replicas.extend(self.fetch_server.observer_rows(published.quorum.epoch));
-        let quorum = QuorumView { replicas: Arc::new(replicas), ..published.quorum.clone() };
+        replicas.extend(self.fetch_server.observer_rows(published_state.quorum.epoch));
+        let quorum = QuorumView { replicas: Arc::new(replicas), ..published_state.quorum.clone() };
         let mut response = request.answer(&ReadContext {
             quorum: &quorum,
-            ..view(published, &self.settings, &call.caller, call.version)
+            ..view(published_state, &self.settings, &call.caller, call.version)
         });
         if let Some(report) = request.unknown_tagged_fields.get(&HEALTH_TAG).cloned() {
             let caller = Arc::clone(&call.caller);

@@ -23,18 +23,18 @@ const LEADER_RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Redirects brokers while the quorum is transferred. This ends only if the node reads a log that was
 /// migrated back.
-pub(super) async fn run(
+pub(super) async fn redirect_brokers(
     quorum: Quorum,
-    mut published: watch::Receiver<Arc<PublishedState>>,
+    mut state_receiver: watch::Receiver<Arc<PublishedState>>,
     security: ConnectionSecurity,
     settings: Arc<Settings>,
 ) {
     let mut last_quorum: Option<SuccessorQuorum> = None;
-    while published.wait_for(|state| state.is_transferred()).await.is_ok() {
+    while state_receiver.wait_for(|state| state.is_transferred()).await.is_ok() {
         if last_quorum.is_none() {
             sleep(FOLLOWER_FETCH_WAIT).await;
         }
-        let state = Arc::clone(&published.borrow());
+        let state = Arc::clone(&state_receiver.borrow());
         if !state.is_transferred() {
             last_quorum = None;
             continue;
@@ -42,9 +42,15 @@ pub(super) async fn run(
         if last_quorum.is_none()
             && let Some(last_leader) = state.quorum.leader_voter()
         {
-            let last = (last_leader, state.quorum.epoch);
+            let leader_and_epoch = (last_leader, state.quorum.epoch);
             let successors = state.image.features().voters();
-            end_quorum_epoch::end_epoch(&security, &settings.cluster_id, last, successors).await;
+            end_quorum_epoch::end_epoch(
+                &security,
+                &settings.cluster_id,
+                leader_and_epoch,
+                successors,
+            )
+            .await;
         }
         // Their voters may have changed since.
         let voters: &[Voter] = match &last_quorum {

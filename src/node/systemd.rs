@@ -89,7 +89,7 @@ impl ServiceManager {
     /// Sends notifications until the node stops.
     pub(super) async fn run_notifications(
         self: Arc<Self>,
-        published: watch::Receiver<Arc<PublishedState>>,
+        state_receiver: watch::Receiver<Arc<PublishedState>>,
         context: http::HttpContext,
     ) {
         if self.socket.is_none() {
@@ -97,10 +97,10 @@ impl ServiceManager {
         }
         let start = Instant::now();
         let mut last_status = String::new();
-        let mut ready = false;
+        let mut has_notified_ready = false;
         let mut last_watchdog = start;
         loop {
-            let state = Arc::clone(&*published.borrow());
+            let state = Arc::clone(&*state_receiver.borrow());
             let status = match state {
                 state if state.is_transferred() => {
                     format!(
@@ -109,18 +109,18 @@ impl ServiceManager {
                     )
                 }
                 state => {
-                    status(&state.quorum)
-                        + &problems(&context.health.latest_without_blocking().await)
+                    status_text(&state.quorum)
+                        + &problems_text(&context.health.latest_health_async().await)
                 }
             };
             if status != last_status {
                 self.notify(&format!("STATUS={status}"));
                 last_status = status;
             }
-            if !ready {
+            if !has_notified_ready {
                 let readiness = timeout(READINESS_CHECK_TIMEOUT, is_ready(&context)).await;
-                ready = readiness == Ok(true) || start.elapsed() >= READY_TIMEOUT;
-                if ready {
+                has_notified_ready = readiness == Ok(true) || start.elapsed() >= READY_TIMEOUT;
+                if has_notified_ready {
                     self.is_ready.store(true, Relaxed);
                     self.notify("READY=1");
                 }
@@ -138,7 +138,7 @@ impl ServiceManager {
 }
 
 /// The text that `systemctl status` shows.
-fn status(quorum: &QuorumView) -> String {
+fn status_text(quorum: &QuorumView) -> String {
     let QuorumView { node_id, epoch, leader, .. } = quorum;
     match leader {
         Some(_) if quorum.leads() => format!("Node {node_id} leads in epoch {epoch}"),
@@ -147,18 +147,18 @@ fn status(quorum: &QuorumView) -> String {
             format!("Node {node_id} is looking for the quorum to join")
         }
         None => {
-            let others = quorum.voters.iter().filter(|voter| voter.id != *node_id);
-            let others: Vec<_> = others.map(|voter| voter.id.0.to_string()).collect();
+            let other_voters = quorum.voters.iter().filter(|voter| voter.id != *node_id);
+            let other_voters: Vec<_> = other_voters.map(|voter| voter.id.0.to_string()).collect();
             format!(
                 "Node {node_id} waits for a majority of the voters; the others are {}",
-                others.join(", ")
+                other_voters.join(", ")
             )
         }
     }
 }
 
 /// What follows in the status if the cluster has problems.
-fn problems(health: &ClusterHealth) -> String {
+fn problems_text(health: &ClusterHealth) -> String {
     let names: Vec<_> = health.problems.iter().map(|problem| &*problem.name).collect();
     if names.is_empty() {
         return String::new();
@@ -176,14 +176,14 @@ mod tests {
         let voter =
             |id| Voter { id: BrokerId(id), directory_id: Uuid::nil(), endpoints: Vec::new() };
         let mut quorum = QuorumView { node_id: 1, epoch: 4, ..QuorumView::default() };
-        assert_eq!(status(&quorum), "Node 1 is looking for the quorum to join");
+        assert_eq!(status_text(&quorum), "Node 1 is looking for the quorum to join");
         quorum.voters = Arc::new(vec![voter(1), voter(2), voter(3)]);
         let expected = "Node 1 waits for a majority of the voters; the others are 2, 3";
-        assert_eq!(status(&quorum), expected);
+        assert_eq!(status_text(&quorum), expected);
         quorum.leader = Some(BrokerId(2));
-        assert_eq!(status(&quorum), "Node 1 follows node 2 in epoch 4");
+        assert_eq!(status_text(&quorum), "Node 1 follows node 2 in epoch 4");
         quorum.leader = Some(BrokerId(1));
-        assert_eq!(status(&quorum), "Node 1 leads in epoch 4");
+        assert_eq!(status_text(&quorum), "Node 1 leads in epoch 4");
     }
 
     #[test]

@@ -32,7 +32,7 @@ const PEER_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Waits, within a limit, until no broker needs this node for its own shutdown.
 pub(super) async fn wait_for_broker_shutdown(
-    published: watch::Receiver<Arc<PublishedState>>,
+    state_receiver: watch::Receiver<Arc<PublishedState>>,
     quorum: &Quorum,
 ) {
     let is_quorum_stopping = AtomicBool::new(false);
@@ -44,21 +44,24 @@ pub(super) async fn wait_for_broker_shutdown(
     };
     tokio::select! {
         biased;
-        () = wait(published, &is_quorum_stopping) => {}
+        () = poll_broker_shutdown(state_receiver, &is_quorum_stopping) => {}
         () = poll_peers => {}
     }
 }
 
-async fn wait(published: watch::Receiver<Arc<PublishedState>>, is_quorum_stopping: &AtomicBool) {
+async fn poll_broker_shutdown(
+    state_receiver: watch::Receiver<Arc<PublishedState>>,
+    is_quorum_stopping: &AtomicBool,
+) {
     let start = Instant::now();
     let mut wait = BrokerShutdownWait::default();
     let mut is_logged = false;
     while !wait.is_over(
-        &published.borrow(),
+        &state_receiver.borrow(),
         is_quorum_stopping.load(Ordering::Relaxed),
         start.elapsed(),
     ) {
-        if !is_logged && !wait.shutting_down.is_empty() {
+        if !is_logged && !wait.stopping_brokers.is_empty() {
             is_logged = true;
             let timeout_secs = WAIT_TIMEOUT.as_secs();
             tracing::info!(
@@ -67,10 +70,10 @@ async fn wait(published: watch::Receiver<Arc<PublishedState>>, is_quorum_stoppin
         }
         sleep(POLL_INTERVAL).await;
     }
-    if !wait.shutting_down.is_empty() {
+    if !wait.stopping_brokers.is_empty() {
         tracing::warn!(
             "brokers that did not finish their controlled shutdown in time: {}",
-            listed(wait.shutting_down)
+            listed(wait.stopping_brokers)
         );
     }
 }
@@ -79,11 +82,11 @@ async fn wait(published: watch::Receiver<Arc<PublishedState>>, is_quorum_stoppin
 #[derive(Debug, Default)]
 struct BrokerShutdownWait {
     /// Number of unfenced brokers, including those in controlled shutdown.
-    running: usize,
+    running_count: usize,
     /// Brokers in controlled shutdown that may not stop yet.
-    shutting_down: Vec<BrokerId>,
+    stopping_brokers: Vec<BrokerId>,
     /// Since when no broker has needed this node.
-    quiet_since: Duration,
+    idle_start: Duration,
 }
 
 impl BrokerShutdownWait {
@@ -93,24 +96,25 @@ impl BrokerShutdownWait {
         &mut self,
         state: &PublishedState,
         is_quorum_stopping: bool,
-        elapsed: Duration,
+        elapsed_time: Duration,
     ) -> bool {
         // A fenced broker may stop without a request, or has stopped already.
-        let running =
+        let is_running =
             |broker: &&BrokerRegistration| !broker.fenced && !state.image.is_sessionless(broker.id);
-        let running: Vec<_> = state.image.brokers().filter(running).collect();
-        let shutting_down = running.iter().filter(|broker| broker.in_controlled_shutdown);
-        self.shutting_down = shutting_down.map(|broker| broker.id).collect();
+        let running_brokers: Vec<_> = state.image.brokers().filter(is_running).collect();
+        let stopping_brokers =
+            running_brokers.iter().filter(|broker| broker.in_controlled_shutdown);
+        self.stopping_brokers = stopping_brokers.map(|broker| broker.id).collect();
         // Without a leader no leadership can move, and the other controllers may never come back.
-        let is_needed = !self.shutting_down.is_empty() && state.quorum.leader.is_some();
-        if is_needed || running.len() != self.running {
-            self.quiet_since = elapsed;
+        let is_needed = !self.stopping_brokers.is_empty() && state.quorum.leader.is_some();
+        if is_needed || running_brokers.len() != self.running_count {
+            self.idle_start = elapsed_time;
         }
-        self.running = running.len();
-        self.running == 0
+        self.running_count = running_brokers.len();
+        self.running_count == 0
             || !state.quorum.votes()
-            || elapsed >= WAIT_TIMEOUT
-            || (elapsed >= self.quiet_since + QUIET_PERIOD
+            || elapsed_time >= WAIT_TIMEOUT
+            || (elapsed_time >= self.idle_start + QUIET_PERIOD
                 && !(is_quorum_stopping && state.quorum.leader.is_some()))
     }
 }
@@ -125,13 +129,13 @@ mod tests {
 
     /// `events`: what the brokers do; `expected_stop_ms`: when this node stops. Times are in milliseconds.
     #[track_caller]
-    fn check(
+    fn assert_stop_time(
         brokers: i32,
         (leader, is_quorum_stopping): (bool, bool),
         events: &[(u64, BrokerAction, i32)],
         expected_stop_ms: u64,
     ) {
-        let mut fixture = TestCluster::new().brokers(brokers);
+        let mut fixture = TestCluster::new().with_brokers(brokers);
         let mut wait = BrokerShutdownWait::default();
         let mut events = events.iter().peekable();
         for ms in 0.. {
@@ -144,7 +148,7 @@ mod tests {
                     },
                     Stop => BrokerRegistrationChangeRecord { fenced: 1, ..change_of(broker) },
                 };
-                fixture.write([change]);
+                fixture.write_records([change]);
             }
             let quorum = QuorumView {
                 leader: fixture.quorum.leader.filter(|_| leader),
@@ -177,36 +181,36 @@ mod tests {
 
     #[test]
     fn wait_ends_when_no_broker_is_stopping() {
-        check(0, NODE_STOPS, &[], 0);
+        assert_stop_time(0, NODE_STOPS, &[], 0);
         // A restart: the brokers stay.
-        check(3, NODE_STOPS, &[], 1_500);
+        assert_stop_time(3, NODE_STOPS, &[], 1_500);
         // Everything stops.
-        check(1, NODE_STOPS, &[(300, RequestShutdown, 1), (2_400, Stop, 1)], 2_400);
+        assert_stop_time(1, NODE_STOPS, &[(300, RequestShutdown, 1), (2_400, Stop, 1)], 2_400);
         let events = [
             (100, RequestShutdown, 1),
             (200, RequestShutdown, 2),
             (2_200, Stop, 1),
             (2_300, Stop, 2),
         ];
-        check(2, NODE_STOPS, &events, 2_300);
+        assert_stop_time(2, NODE_STOPS, &events, 2_300);
         // A broker that leads nothing stops before a check sees its request. Others may follow.
-        check(2, NODE_STOPS, &[(900, Stop, 1)], 2_400);
-        check(2, NODE_STOPS, &[(900, Stop, 1), (1_800, Stop, 2)], 1_800);
+        assert_stop_time(2, NODE_STOPS, &[(900, Stop, 1)], 2_400);
+        assert_stop_time(2, NODE_STOPS, &[(900, Stop, 1), (1_800, Stop, 2)], 1_800);
     }
 
     #[test]
     fn quorum_shutdown_waits_for_late_brokers() {
-        check(0, QUORUM_STOPS, &[], 0);
-        check(1, QUORUM_STOPS, &[(4_000, RequestShutdown, 1), (6_100, Stop, 1)], 6_100);
-        check(2, QUORUM_STOPS, &[(900, Stop, 1), (5_000, Stop, 2)], 5_000);
-        check(3, QUORUM_STOPS, &[], 7_000);
+        assert_stop_time(0, QUORUM_STOPS, &[], 0);
+        assert_stop_time(1, QUORUM_STOPS, &[(4_000, RequestShutdown, 1), (6_100, Stop, 1)], 6_100);
+        assert_stop_time(2, QUORUM_STOPS, &[(900, Stop, 1), (5_000, Stop, 2)], 5_000);
+        assert_stop_time(3, QUORUM_STOPS, &[], 7_000);
     }
 
     #[test]
     fn wait_ends_on_timeout_or_without_leader() {
-        check(2, NODE_STOPS, &[(300, RequestShutdown, 1)], 7_000);
+        assert_stop_time(2, NODE_STOPS, &[(300, RequestShutdown, 1)], 7_000);
         for is_quorum_stopping in [false, true] {
-            check(2, (false, is_quorum_stopping), &[(300, RequestShutdown, 1)], 1_500);
+            assert_stop_time(2, (false, is_quorum_stopping), &[(300, RequestShutdown, 1)], 1_500);
         }
     }
 }

@@ -21,15 +21,15 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const LOG_REPEAT_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Runs until the node stops.
-pub(super) async fn watch(
+pub(super) async fn watch_old_controllers(
     settings: Arc<Settings>,
     security: ConnectionSecurity,
-    published: watch::Receiver<Arc<PublishedState>>,
+    state_receiver: watch::Receiver<Arc<PublishedState>>,
     metrics: Arc<Metrics>,
 ) {
-    let mut logged_at: Option<Instant> = None;
+    let mut last_log_time: Option<Instant> = None;
     loop {
-        let epoch = published.borrow().quorum.epoch;
+        let epoch = state_receiver.borrow().quorum.epoch;
         let security = &security;
         let settings = &*settings;
         let probes = settings.earlier_controllers.iter().map(|server| async move {
@@ -37,16 +37,17 @@ pub(super) async fn watch(
             let leader = leader_at(security, settings, server, epoch).await.ok()??;
             Some((server, leader))
         });
-        let active = join_all(probes).await.into_iter().flatten().next();
-        metrics.old_controllers_active.set(i64::from(active.is_some()));
-        match active {
-            None if logged_at.take().is_some() => {
+        let active_controller = join_all(probes).await.into_iter().flatten().next();
+        metrics.old_controllers_active.set(i64::from(active_controller.is_some()));
+        match active_controller {
+            None if last_log_time.take().is_some() => {
                 tracing::info!("the old Kafka controllers are inactive again");
             }
             Some(((host, port), (leader, old_epoch)))
-                if logged_at.is_none_or(|logged_at| logged_at.elapsed() >= LOG_REPEAT_INTERVAL) =>
+                if last_log_time
+                    .is_none_or(|last_log_time| last_log_time.elapsed() >= LOG_REPEAT_INTERVAL) =>
             {
-                logged_at = Some(Instant::now());
+                last_log_time = Some(Instant::now());
                 tracing::error!(
                     "split control plane: old Kafka controller {} at {} is active again in epoch {old_epoch}, but \
                      YAKt controls this cluster in epoch {epoch}. Stop the old controllers at once, and prevent them \

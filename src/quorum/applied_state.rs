@@ -9,7 +9,7 @@ use crate::quorum::openraft_types::{LogId, StoredMembership};
 /// The state after one entry. A clone is O(1).
 #[derive(Clone, Default)]
 pub(crate) struct AppliedState {
-    pub(crate) last_applied: Option<LogId>,
+    pub(crate) last_applied_id: Option<LogId>,
     pub(crate) membership: StoredMembership,
     pub(crate) image: Image,
     pub(crate) fence: StaleBatchFence,

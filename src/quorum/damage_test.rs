@@ -27,7 +27,7 @@ use crate::time_and_random::ManualClock;
 
 const ENTRIES: u64 = 60;
 
-fn entry(term: u64, index: u64) -> LogEntry {
+fn log_entry(term: u64, index: u64) -> LogEntry {
     let change = BatchEntry {
         format: log_format_version::OLDEST,
         run: 1,
@@ -38,20 +38,24 @@ fn entry(term: u64, index: u64) -> LogEntry {
     LogEntry { log_id: log_id(term, index), payload: EntryPayload::Normal(change) }
 }
 
-/// `purged`: what is gone is in a snapshot.
-fn open_store(directory: &Path, cache_bytes_max: usize, purged: Option<LogId>) -> Result<LogStore> {
+/// `purged_id`: what is gone is in a snapshot.
+fn open_store(
+    directory: &Path,
+    cache_bytes_max: usize,
+    purged_id: Option<LogId>,
+) -> Result<LogStore> {
     LogStore::open(
         directory,
-        purged,
+        purged_id,
         log_format_version::OLDEST,
         cache_bytes_max,
         FaultHandler::new(),
     )
 }
 
-async fn append(log: &mut raft_log_storage::RaftLog, entries: Vec<LogEntry>) {
-    let (done, durable) = TypeConfig::oneshot();
-    log.append(entries, IOFlushed::signal(done)).await.unwrap();
+async fn append_entries(log: &mut raft_log_storage::RaftLog, entries: Vec<LogEntry>) {
+    let (flush_sender, durable) = TypeConfig::oneshot();
+    log.append(entries, IOFlushed::signal(flush_sender)).await.unwrap();
     durable.await.unwrap().unwrap();
 }
 
@@ -62,7 +66,7 @@ async fn intact_store() -> tempfile::TempDir {
     let mut log = store.log.clone();
     log.save_vote(&Vote::new_committed(3, 1)).await.unwrap();
     for index in 0..ENTRIES {
-        append(&mut log, vec![entry(3, index)]).await;
+        append_entries(&mut log, vec![log_entry(3, index)]).await;
         log.save_committed(Some(log_id(3, index))).await.unwrap();
     }
     drop(log);
@@ -70,27 +74,29 @@ async fn intact_store() -> tempfile::TempDir {
     directory
 }
 
-fn journal(directory: &Path) -> PathBuf {
+fn journal_path(directory: &Path) -> PathBuf {
     let files = fs::read_dir(directory.join(store_layout::STORE_DIR)).unwrap();
     let is_journal = |path: &PathBuf| path.extension().is_some_and(|name| name == "jnl");
     files.map(|file| file.unwrap().path()).find(is_journal).unwrap()
 }
 
 /// Where the bytes of an entry's batch begin in the journal.
-fn position_of(journal: &[u8], index: u64) -> usize {
+fn entry_position(journal: &[u8], index: u64) -> usize {
     let pattern = vec![index as u8 ^ 0x5a; 3_000];
     journal.windows(pattern.len()).position(|window| window == pattern).unwrap()
 }
 
 /// Damages a sound store, and expects a refusal that says what is lost, also when it is tried again.
-async fn check(case: &str, damage: impl FnOnce(&Path, &[u8])) {
+async fn assert_damage_rejected(case: &str, damage: impl FnOnce(&Path, &[u8])) {
     let directory = intact_store().await;
-    let journal = journal(directory.path());
+    let journal = journal_path(directory.path());
     let bytes = fs::read(&journal).unwrap();
     damage(&journal, &bytes);
     for _ in 0..2 {
-        let reopened = open_store(directory.path(), raft_log_storage::CACHE_BYTES_MAX, None);
-        let Err(error) = reopened else { panic!("{case}: the store opens as if nothing were") };
+        let reopen_result = open_store(directory.path(), raft_log_storage::CACHE_BYTES_MAX, None);
+        let Err(error) = reopen_result else {
+            panic!("{case}: the store opens as if nothing were")
+        };
         let message = format!("{error:#}");
         assert!(message.contains(directory.path().to_str().unwrap()), "{case}: {message}");
         assert!(message.contains("To let this node rejoin"), "{case}: {message}");
@@ -102,7 +108,7 @@ fn zero_range(journal: &Path, from: usize, length: usize) {
     file.write_all_at(&vec![0; length], from as u64).unwrap();
 }
 
-fn truncate(journal: &Path, position: usize) {
+fn truncate_journal(journal: &Path, position: usize) {
     File::options().write(true).open(journal).unwrap().set_len(position as u64).unwrap();
 }
 
@@ -110,7 +116,7 @@ fn truncate(journal: &Path, position: usize) {
 async fn intact_store_opens() {
     let directory = intact_store().await;
     let store = open_store(directory.path(), raft_log_storage::CACHE_BYTES_MAX, None).unwrap();
-    assert_eq!(store.log.last(), Some(log_id(3, ENTRIES - 1)));
+    assert_eq!(store.log.last_log_id(), Some(log_id(3, ENTRIES - 1)));
     tokio::task::spawn_blocking(|| store.close()).await.unwrap();
 }
 
@@ -141,48 +147,51 @@ fn store_without_format_is_rejected() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_loss_of_synced_entries_is_refused() {
-    let last = ENTRIES - 1;
-    check("the end of the last batch is cut off", |journal, bytes| {
-        truncate(journal, position_of(bytes, last) + 3_000);
+    let last_index = ENTRIES - 1;
+    assert_damage_rejected("the end of the last batch is cut off", |journal, bytes| {
+        truncate_journal(journal, entry_position(bytes, last_index) + 3_000);
     })
     .await;
-    check("the last batch is torn", |journal, bytes| {
-        truncate(journal, position_of(bytes, last) + 100)
+    assert_damage_rejected("the last batch is torn", |journal, bytes| {
+        truncate_journal(journal, entry_position(bytes, last_index) + 100)
     })
     .await;
-    check("a hole in the last batch", |journal, bytes| {
-        zero_range(journal, position_of(bytes, last) + 100, 512);
+    assert_damage_rejected("a hole in the last batch", |journal, bytes| {
+        zero_range(journal, entry_position(bytes, last_index) + 100, 512);
     })
     .await;
-    check("the last batch but one is zeroed", |journal, bytes| {
-        let (from, to) = (position_of(bytes, last - 1), position_of(bytes, last));
+    assert_damage_rejected("the last batch but one is zeroed", |journal, bytes| {
+        let (from, to) = (entry_position(bytes, last_index - 1), entry_position(bytes, last_index));
         zero_range(journal, from - 60, to - from - 20);
     })
     .await;
-    check("one bit in the middle", |journal, bytes| {
-        let position = position_of(bytes, ENTRIES / 2) + 1_000;
+    assert_damage_rejected("one bit in the middle", |journal, bytes| {
+        let position = entry_position(bytes, ENTRIES / 2) + 1_000;
         let file = File::options().write(true).open(journal).unwrap();
         file.write_all_at(&[bytes[position] ^ 1], position as u64).unwrap();
     })
     .await;
-    check("a page in the middle is zeroed", |journal, bytes| {
-        zero_range(journal, position_of(bytes, ENTRIES / 2) / 4096 * 4096, 4096);
+    assert_damage_rejected("a page in the middle is zeroed", |journal, bytes| {
+        zero_range(journal, entry_position(bytes, ENTRIES / 2) / 4096 * 4096, 4096);
     })
     .await;
-    check("the head of a batch in the middle is zeroed", |journal, bytes| {
-        zero_range(journal, position_of(bytes, ENTRIES / 2) - 40, 30);
+    assert_damage_rejected("the head of a batch in the middle is zeroed", |journal, bytes| {
+        zero_range(journal, entry_position(bytes, ENTRIES / 2) - 40, 30);
     })
     .await;
-    check("the journal is cut in the middle", |journal, bytes| {
-        truncate(journal, position_of(bytes, ENTRIES / 2));
+    assert_damage_rejected("the journal is cut in the middle", |journal, bytes| {
+        truncate_journal(journal, entry_position(bytes, ENTRIES / 2));
     })
     .await;
-    check("the journal is missing", |journal, _| fs::remove_file(journal).unwrap()).await;
-    check("the whole database is missing", |journal, _| {
+    assert_damage_rejected("the journal is missing", |journal, _| {
+        fs::remove_file(journal).unwrap()
+    })
+    .await;
+    assert_damage_rejected("the whole database is missing", |journal, _| {
         fs::remove_dir_all(journal.parent().unwrap()).unwrap();
     })
     .await;
-    check("a given vote is missing", |journal, _| {
+    assert_damage_rejected("a given vote is missing", |journal, _| {
         let directory = journal.parent().and_then(Path::parent).unwrap();
         fs::remove_file(directory.join(quorum_state::FILE)).unwrap();
     })
@@ -207,7 +216,8 @@ async fn only_single_member_may_accept_loss() {
         let store = open_store(directory.path(), raft_log_storage::CACHE_BYTES_MAX, None).unwrap();
         let mut log = store.log.clone();
         log.save_vote(&Vote::new_committed(3, 1)).await.unwrap();
-        append(&mut log, vec![LogEntry { log_id: log_id(3, 0), payload }, entry(3, 1)]).await;
+        append_entries(&mut log, vec![LogEntry { log_id: log_id(3, 0), payload }, log_entry(3, 1)])
+            .await;
         drop(log);
         tokio::task::spawn_blocking(|| store.close()).await.unwrap();
         let mut hard_state = QuorumState::open(directory.path()).unwrap();
@@ -276,26 +286,26 @@ async fn torn_unsynced_batch_is_truncated() {
     let mut log = store.log.clone();
     log.save_vote(&Vote::new_committed(3, 1)).await.unwrap();
     for index in 0..ENTRIES {
-        append(&mut log, vec![entry(3, index)]).await;
+        append_entries(&mut log, vec![log_entry(3, index)]).await;
         // The last one is not known to be committed.
-        let committed = log_id(3, index.min(ENTRIES - 2));
-        log.save_committed(Some(committed)).await.unwrap();
+        let committed_id = log_id(3, index.min(ENTRIES - 2));
+        log.save_committed(Some(committed_id)).await.unwrap();
     }
     drop(log);
     tokio::task::spawn_blocking(|| store.close()).await.unwrap();
-    let journal = journal(directory.path());
+    let journal = journal_path(directory.path());
     let bytes = fs::read(&journal).unwrap();
-    zero_range(&journal, position_of(&bytes, ENTRIES - 1) + 1_000, 512);
+    zero_range(&journal, entry_position(&bytes, ENTRIES - 1) + 1_000, 512);
 
     let store = open_store(directory.path(), raft_log_storage::CACHE_BYTES_MAX, None).unwrap();
-    assert_eq!(store.log.last(), Some(log_id(3, ENTRIES - 2)));
+    assert_eq!(store.log.last_log_id(), Some(log_id(3, ENTRIES - 2)));
     // What comes behind it stays.
     let mut log = store.log.clone();
-    append(&mut log, vec![entry(4, ENTRIES - 1)]).await;
+    append_entries(&mut log, vec![log_entry(4, ENTRIES - 1)]).await;
     drop(log);
     tokio::task::spawn_blocking(|| store.close()).await.unwrap();
     let store = open_store(directory.path(), raft_log_storage::CACHE_BYTES_MAX, None).unwrap();
-    assert_eq!(store.log.last(), Some(log_id(4, ENTRIES - 1)));
+    assert_eq!(store.log.last_log_id(), Some(log_id(4, ENTRIES - 1)));
     tokio::task::spawn_blocking(|| store.close()).await.unwrap();
 }
 
@@ -307,7 +317,7 @@ async fn history_floor_never_decreases() {
     let clock = Arc::new(ManualClock::default());
     let snapshots = SnapshotStore::open(directory.path(), clock, FaultHandler::new()).unwrap();
     let publisher = Publisher::new(PublishedState::default());
-    snapshots.attach(store.log.clone(), store.history_floor, publisher).unwrap();
+    snapshots.attach_log(store.log.clone(), store.history_floor, publisher).unwrap();
     for floor in [10, 5] {
         snapshots.raise_history_floor(floor).await.unwrap();
         assert_eq!(snapshots.history_floor(), 10);
@@ -328,18 +338,24 @@ async fn snapshot_before_log_gap_is_not_served() {
         let clock = Arc::new(ManualClock::default());
         let snapshots = SnapshotStore::open(directory.path(), clock, FaultHandler::new()).unwrap();
         let publisher = Publisher::new(PublishedState::default());
-        snapshots.attach(store.log.clone(), history_floor, publisher.clone()).unwrap();
-        let published = publisher.current();
-        let ends =
-            published.snapshots.iter().map(|snapshot| snapshot.id().end_offset).collect::<Vec<_>>();
+        snapshots.attach_log(store.log.clone(), history_floor, publisher.clone()).unwrap();
+        let published_state = publisher.current();
+        let ends = published_state
+            .snapshots
+            .iter()
+            .map(|snapshot| snapshot.id().end_offset)
+            .collect::<Vec<_>>();
         (snapshots, ends)
     };
     let (snapshots, _) = open_snapshots(0);
-    let images = [1, 2].map(|brokers| TestCluster::new().brokers(brokers).image);
+    let images = [1, 2].map(|brokers| TestCluster::new().with_brokers(brokers).image);
     let [old_end, new_end] = images.each_ref().map(Image::end_offset);
     for (index, image) in [9, 99].into_iter().zip(images) {
-        let state =
-            AppliedState { last_applied: Some(log_id(1, index)), image, ..AppliedState::default() };
+        let state = AppliedState {
+            last_applied_id: Some(log_id(1, index)),
+            image,
+            ..AppliedState::default()
+        };
         snapshots.builder(state).build_snapshot().await.unwrap();
     }
     assert_eq!(open_snapshots(10).1, [old_end, new_end]);
@@ -357,26 +373,29 @@ async fn snapshot_waits_for_log_sync() {
     let clock = Arc::new(ManualClock::default());
     let snapshots = SnapshotStore::open(directory.path(), clock, FaultHandler::new()).unwrap();
     let publisher = Publisher::new(PublishedState::default());
-    snapshots.attach(store.log.clone(), store.history_floor, publisher).unwrap();
+    snapshots.attach_log(store.log.clone(), store.history_floor, publisher).unwrap();
     let take_snapshot = |index| {
-        let image = TestCluster::new().brokers(1).image;
-        let state =
-            AppliedState { last_applied: Some(log_id(1, index)), image, ..AppliedState::default() };
+        let image = TestCluster::new().with_brokers(1).image;
+        let state = AppliedState {
+            last_applied_id: Some(log_id(1, index)),
+            image,
+            ..AppliedState::default()
+        };
         let mut builder = snapshots.builder(state);
         async move { builder.build_snapshot().await.is_ok() }
     };
     assert!(take_snapshot(1).await);
     tokio::task::spawn_blocking(|| store.close()).await.unwrap();
     assert!(!take_snapshot(2).await, "nothing is written to the log any more");
-    assert_eq!(snapshots.last(), Some(log_id(1, 1)));
+    assert_eq!(snapshots.last_log_id(), Some(log_id(1, 1)));
 }
 
 /// A node that took a snapshot and died before the entries below it were synced.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn history_starts_after_log_gap() {
     let directory = intact_store().await;
-    let [in_log, after_gap, newer] = [ENTRIES - 1, ENTRIES + 5, ENTRIES + 6];
-    for (snapshot, floor) in [(in_log, 0), (after_gap, newer), (newer, newer)] {
+    let [in_log, after_gap, newer_index] = [ENTRIES - 1, ENTRIES + 5, ENTRIES + 6];
+    for (snapshot, floor) in [(in_log, 0), (after_gap, newer_index), (newer_index, newer_index)] {
         let snapshot = log_id(3, snapshot);
         let store = open_store(directory.path(), raft_log_storage::CACHE_BYTES_MAX, Some(snapshot))
             .unwrap();
@@ -384,7 +403,7 @@ async fn history_starts_after_log_gap() {
         if snapshot.index == after_gap {
             let mut log = store.log.clone();
             log.purge(snapshot).await.unwrap();
-            append(&mut log, vec![entry(3, newer)]).await;
+            append_entries(&mut log, vec![log_entry(3, newer_index)]).await;
         }
         tokio::task::spawn_blocking(|| store.close()).await.unwrap();
     }
@@ -394,17 +413,17 @@ async fn history_starts_after_log_gap() {
 #[derive(Default)]
 struct Model {
     entries: Vec<(u64, u64)>,
-    purged: Option<LogId>,
-    committed: Option<LogId>,
+    purged_id: Option<LogId>,
+    committed_id: Option<LogId>,
     vote: Option<Vote>,
 }
 
 impl Model {
-    fn last(&self) -> Option<LogId> {
-        self.entries.last().map(|(term, index)| log_id(*term, *index)).or(self.purged)
+    fn last_log_id(&self) -> Option<LogId> {
+        self.entries.last().map(|(term, index)| log_id(*term, *index)).or(self.purged_id)
     }
-    fn next(&self) -> u64 {
-        self.last().map_or(0, |last| last.index + 1)
+    fn next_index(&self) -> u64 {
+        self.last_log_id().map_or(0, |last_id| last_id.index + 1)
     }
 }
 
@@ -428,27 +447,29 @@ async fn run_random_operations(seed: u64, cache_bytes_max: usize) {
         match random.random_range(0..10) {
             0..5 => {
                 let count = random.random_range(1..5);
-                let entries: Vec<_> =
-                    (model.next()..).take(count).map(|index| entry(term, index)).collect();
+                let entries: Vec<_> = (model.next_index()..)
+                    .take(count)
+                    .map(|index| log_entry(term, index))
+                    .collect();
                 model.entries.extend(entries.iter().map(|entry| (term, entry.log_id.index)));
-                append(&mut log, entries).await;
+                append_entries(&mut log, entries).await;
             }
             5 => {
                 // Only what is not committed may be cut.
-                let floor = model.committed.max(model.purged).map_or(0, |id| id.index + 1);
-                let keep = random.random_range(floor..=model.next().max(floor));
+                let floor = model.committed_id.max(model.purged_id).map_or(0, |id| id.index + 1);
+                let keep = random.random_range(floor..=model.next_index().max(floor));
                 model.entries.retain(|(_, index)| *index < keep);
-                log.truncate_after(model.last()).await.unwrap();
+                log.truncate_after(model.last_log_id()).await.unwrap();
                 term += 1;
             }
             6 => {
-                model.committed = model.last().max(model.committed);
-                log.save_committed(model.committed).await.unwrap();
+                model.committed_id = model.last_log_id().max(model.committed_id);
+                log.save_committed(model.committed_id).await.unwrap();
             }
             7 => {
-                if let Some(upto) = model.committed {
+                if let Some(upto) = model.committed_id {
                     model.entries.retain(|(_, index)| *index > upto.index);
-                    model.purged = model.purged.max(Some(upto));
+                    model.purged_id = model.purged_id.max(Some(upto));
                     log.purge(upto).await.unwrap();
                 }
             }
@@ -460,7 +481,7 @@ async fn run_random_operations(seed: u64, cache_bytes_max: usize) {
             _ => {
                 drop(log);
                 tokio::task::spawn_blocking(|| store.close()).await.unwrap();
-                store = open_store(directory.path(), cache_bytes_max, model.purged).unwrap();
+                store = open_store(directory.path(), cache_bytes_max, model.purged_id).unwrap();
             }
         }
         assert_matches_model(&mut store.log.clone(), &model, &format!("seed {seed}, step {step}"))
@@ -471,17 +492,16 @@ async fn run_random_operations(seed: u64, cache_bytes_max: usize) {
 
 async fn assert_matches_model(log: &mut raft_log_storage::RaftLog, model: &Model, context: &str) {
     let state = log.get_log_state().await.unwrap();
-    assert_eq!(state.last_log_id, model.last(), "{context}");
-    assert_eq!(state.last_purged_log_id, model.purged, "{context}");
+    assert_eq!(state.last_log_id, model.last_log_id(), "{context}");
+    assert_eq!(state.last_purged_log_id, model.purged_id, "{context}");
     assert_eq!(log.read_vote().await.unwrap(), model.vote, "{context}");
-    assert_eq!(log.read_committed().await.unwrap(), model.committed, "{context}");
+    assert_eq!(log.read_committed().await.unwrap(), model.committed_id, "{context}");
     let entries = log.try_get_log_entries(..).await.unwrap();
     let actual: Vec<_> = entries
         .iter()
-        .map(|entry| (openraft_types::term_of(&entry.log_id), entry.log_id.index))
+        .map(|entry| (openraft_types::log_term(&entry.log_id), entry.log_id.index))
         .collect();
     assert_eq!(actual, model.entries, "{context}");
-    assert!(entries.iter().all(
-        |stored| *stored == entry(openraft_types::term_of(&stored.log_id), stored.log_id.index)
-    ));
+    assert!(entries.iter().all(|stored_entry| *stored_entry
+        == log_entry(openraft_types::log_term(&stored_entry.log_id), stored_entry.log_id.index)));
 }

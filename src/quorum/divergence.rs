@@ -9,8 +9,8 @@
 //! | contact | check |
 //! |---|---|
 //! | start; every two seconds from the leader; request to join | both report where their committed records end ([`LogReport`]) |
-//! | append, first part of a snapshot, from any release | the leader's entries must match those committed here (`RaftLog::contradicts`) |
-//! | last part of a snapshot, from any release | its epochs must match ([`Divergence::contradicts`]) |
+//! | append, first part of a snapshot, from any release | the leader's entries must match those committed here (`RaftLog::contradicts_snapshot`) |
+//! | last part of a snapshot, from any release | its epochs must match ([`Divergence::contradicts_snapshot`]) |
 //! | vote, leadership transfer, all others | the result of the checks above |
 //!
 //! A diverged controller gets no requests and no answers, until its log is another one or it does not respond any more.
@@ -78,7 +78,7 @@ pub(super) struct LogReport {
 }
 
 impl LogReport {
-    pub(super) fn put(&self, out: &mut Vec<u8>) {
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
         out.put_i64(self.position.end_offset);
         out.put_i32(self.position.epoch);
         out.put_u8(self.relation as u8);
@@ -86,16 +86,17 @@ impl LogReport {
         out.put_u8(u8::from(self.cannot_reach_leader));
     }
 
-    /// The inverse of [`LogReport::put`]. Newer releases may add fields, and releases up to a25a17f send no
+    /// The inverse of [`LogReport::encode`]. Newer releases may add fields, and releases up to a25a17f send no
     /// report.
-    pub(super) fn take(input: &mut ByteReader) -> Result<Option<Self>> {
+    pub(super) fn decode(input: &mut ByteReader) -> Result<Option<Self>> {
         if input.0.is_empty() {
             return Ok(None);
         }
-        let position = LogPosition { end_offset: input.i64()?, epoch: input.u32()? as Epoch };
-        let relation = Relation::from_code(input.u8()?)?;
-        let is_formatted = input.flag()?;
-        let cannot_reach_leader = input.flag()?;
+        let position =
+            LogPosition { end_offset: input.read_i64()?, epoch: input.read_u32()? as Epoch };
+        let relation = Relation::from_code(input.read_u8()?)?;
+        let is_formatted = input.read_bool()?;
+        let cannot_reach_leader = input.read_bool()?;
         Ok(Some(Self { position, relation, is_formatted, cannot_reach_leader }))
     }
 }
@@ -106,7 +107,7 @@ pub(super) struct Divergence(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    local: OnceLock<LocalLog>,
+    local_log: OnceLock<LocalLog>,
     /// The leader to which this node cannot connect.
     unreachable_leader: Mutex<Option<u64>>,
     peers: Mutex<BTreeMap<u64, PeerLog>>,
@@ -133,25 +134,25 @@ struct PeerLog {
 impl Divergence {
     /// Sets the publisher and the id of this node, whose log the others are compared with.
     pub(super) fn set_local_log(&self, publisher: Publisher, node: u64, is_formatted: bool) {
-        self.0.local.get_or_init(|| LocalLog { node, is_formatted, publisher });
+        self.0.local_log.get_or_init(|| LocalLog { node, is_formatted, publisher });
     }
 
     fn local_log(&self) -> LogOutline {
-        let Some(local) = self.0.local.get() else { return LogOutline::default() };
-        let published = local.publisher.current();
-        let image = &published.image;
+        let Some(local_log) = self.0.local_log.get() else { return LogOutline::default() };
+        let published_state = local_log.publisher.current();
+        let image = &published_state.image;
         let position = LogPosition { end_offset: image.end_offset(), epoch: image.last_epoch() };
-        LogOutline { position, epochs: published.log.clone() }
+        LogOutline { position, epochs: published_state.log.clone() }
     }
 
     /// The report to this controller.
-    pub(super) fn report_to(&self, to: ReplicaKey) -> LogReport {
+    pub(super) fn report_for_peer(&self, to: ReplicaKey) -> LogReport {
         let peers = lock(&self.0.peers);
         let peer = peers.get(&to.node).filter(|peer| peer.directory == to.directory);
         LogReport {
             position: self.local_log().position,
             relation: peer.map(|peer| peer.relation).unwrap_or_default(),
-            is_formatted: self.0.local.get().is_some_and(|local| local.is_formatted),
+            is_formatted: self.0.local_log.get().is_some_and(|local_log| local_log.is_formatted),
             cannot_reach_leader: *lock(&self.0.unreachable_leader) == Some(to.node),
         }
     }
@@ -208,10 +209,10 @@ impl Divergence {
         report: Option<&LogReport>,
     ) -> Relation {
         let mut peers = lock(&self.0.peers);
-        let before = peers.get(&from.node).filter(|peer| peer.directory == from.directory);
-        let relation_before = before.map(|before| before.relation);
+        let previous_peer = peers.get(&from.node).filter(|peer| peer.directory == from.directory);
+        let relation_before = previous_peer.map(|previous_peer| previous_peer.relation);
         let relation = new_relation.or(relation_before).unwrap_or_default();
-        let position = report.map(|report| report.position).or_else(|| before?.position);
+        let position = report.map(|report| report.position).or_else(|| previous_peer?.position);
         let is_formatted = report.is_some_and(|report| report.is_formatted);
         let cannot_reach_leader = report.is_some_and(|report| report.cannot_reach_leader);
         let has_changed = relation_before != Some(relation);
@@ -237,7 +238,7 @@ impl Divergence {
             {
                 tracing::error!("{message}");
             }
-            self.publish(&peers);
+            self.publish_divergence(&peers);
         }
         relation
     }
@@ -273,48 +274,48 @@ impl Divergence {
         for node in stopped_nodes {
             peers.remove(&node);
             tracing::info!("controller {node}, which has a diverged metadata log, has stopped");
-            self.publish(&peers);
+            self.publish_divergence(&peers);
         }
     }
 
     /// Whether the log of this snapshot lacks records that are committed here.
-    pub(super) fn contradicts(&self, snapshot: &LogOutline) -> bool {
-        let local = self.local_log();
-        let by_snapshot = snapshot.compare(local.position, Relation::Unknown);
-        local.compare(snapshot.position, by_snapshot) == Relation::Diverged
+    pub(super) fn contradicts_snapshot(&self, snapshot: &LogOutline) -> bool {
+        let local_outline = self.local_log();
+        let by_snapshot = snapshot.compare(local_outline.position, Relation::Unknown);
+        local_outline.compare(snapshot.position, by_snapshot) == Relation::Diverged
     }
 
     /// Publishes the findings.
-    fn publish(&self, peers: &BTreeMap<u64, PeerLog>) {
-        let Some(local) = self.0.local.get() else { return };
+    fn publish_divergence(&self, peers: &BTreeMap<u64, PeerLog>) {
+        let Some(local_log) = self.0.local_log.get() else { return };
         let message = self.divergence_message(peers).map(Arc::from);
-        if local.publisher.current().divergence != message {
-            local.publisher.edit(|published| published.divergence = message);
+        if local_log.publisher.current().divergence != message {
+            local_log.publisher.edit(|published_state| published_state.divergence = message);
         }
     }
 
     /// The message about diverged controllers with the remedy; `None` if there are none.
     fn divergence_message(&self, peers: &BTreeMap<u64, PeerLog>) -> Option<String> {
-        let local = self.0.local.get()?;
+        let local_log = self.0.local_log.get()?;
         let position_text = |position: &LogPosition| {
             format!(" (up to offset {}, epoch {})", position.end_offset, position.epoch)
         };
-        let others = peers.iter().filter(|(_, peer)| peer.relation == Relation::Diverged);
-        let others = others.map(|(node, peer)| {
+        let diverged_peers = peers.iter().filter(|(_, peer)| peer.relation == Relation::Diverged);
+        let diverged_peers = diverged_peers.map(|(node, peer)| {
             format!(
                 "controller {node}{}",
                 peer.position.as_ref().map(position_text).unwrap_or_default()
             )
         });
-        let others: Vec<_> = others.collect();
-        (!others.is_empty()).then(|| {
+        let diverged_peers: Vec<_> = diverged_peers.collect();
+        (!diverged_peers.is_empty()).then(|| {
             format!(
                 "Controller {}{} and {} have different metadata logs of the same cluster. They do not replicate to each \
                  other or vote for each other. Keep the data directories of all. To choose the log to continue with, stop the \
                  controllers and compare their directories with yakt recover, which changes nothing until it is confirmed",
-                local.node,
+                local_log.node,
                 position_text(&self.local_log().position),
-                others.join(" and ")
+                diverged_peers.join(" and ")
             )
         })
     }
@@ -333,17 +334,17 @@ pub(super) struct LogOutline {
 }
 
 impl LogOutline {
-    /// The relation of this log to one that ends at this position. Only the longer log can decide it; `reported`
+    /// The relation of this log to one that ends at this position. Only the longer log can decide it; `reported_relation`
     /// is what the other controller found.
     fn compare(
         &self,
         LogPosition { end_offset, epoch }: LogPosition,
-        reported: Relation,
+        reported_relation: Relation,
     ) -> Relation {
         if end_offset == 0 || self.position.end_offset == 0 {
             Relation::Unknown
         } else if end_offset > self.position.end_offset {
-            reported
+            reported_relation
         } else if self.epochs.holds(end_offset, epoch) {
             Relation::Same
         } else {
@@ -361,11 +362,11 @@ mod tests {
     use crate::records::{FeatureLevelRecord, Record};
 
     /// A log with these numbers of records in these epochs.
-    fn log(epochs: &[(Epoch, Offset)]) -> PublishedState {
-        let mut published = PublishedState::default();
+    fn state_with_epochs(epochs: &[(Epoch, Offset)]) -> PublishedState {
+        let mut published_state = PublishedState::default();
         let mut starts = Vec::new();
         for (epoch, records) in epochs {
-            let offset = published.image.end_offset();
+            let offset = published_state.image.end_offset();
             starts.push(EpochStart { epoch: *epoch, offset });
             let record = |_| -> Record {
                 let name = "metadata.version".to_owned();
@@ -373,76 +374,96 @@ mod tests {
             };
             let records: Vec<_> = (0..*records).map(record).collect();
             let batch = Batch::build(offset, *epoch, 1_000, 30, &records).unwrap();
-            published.image.apply_batch(&batch, &[]).unwrap();
+            published_state.image.apply_batch(&batch, &[]).unwrap();
         }
-        published.log = MetadataLog::without_records(published.image.end_offset(), starts);
-        published
+        published_state.log =
+            MetadataLog::without_records(published_state.image.end_offset(), starts);
+        published_state
     }
 
-    fn node(id: u64, epochs: &[(Epoch, Offset)]) -> (Divergence, ReplicaKey, Publisher) {
+    fn node_with_log(id: u64, epochs: &[(Epoch, Offset)]) -> (Divergence, ReplicaKey, Publisher) {
         let divergence = Divergence::default();
-        let publisher = Publisher::new(log(epochs));
+        let publisher = Publisher::new(state_with_epochs(epochs));
         divergence.set_local_log(publisher.clone(), id, false);
         (divergence, ReplicaKey { node: id, directory: Uuid::from_u128(id.into()) }, publisher)
     }
 
     /// Lets two controllers exchange reports until both know the relation.
     #[track_caller]
-    fn check(one: &[(Epoch, Offset)], other: &[(Epoch, Offset)], expected: Relation) {
-        for (one, other) in [(one, other), (other, one)] {
-            let (a, a_id, a_publisher) = node(1, one);
-            let (b, b_id, b_publisher) = node(3, other);
+    fn assert_log_relation(
+        first_epochs: &[(Epoch, Offset)],
+        second_epochs: &[(Epoch, Offset)],
+        expected: Relation,
+    ) {
+        for (first_epochs, second_epochs) in
+            [(first_epochs, second_epochs), (second_epochs, first_epochs)]
+        {
+            let (first_node, a_id, a_publisher) = node_with_log(1, first_epochs);
+            let (second_node, b_id, b_publisher) = node_with_log(3, second_epochs);
             for _ in 0..2 {
-                b.on_log_report(a_id, Some(&a.report_to(b_id)), None);
-                a.on_log_report(b_id, Some(&b.report_to(a_id)), None);
+                second_node.on_log_report(a_id, Some(&first_node.report_for_peer(b_id)), None);
+                first_node.on_log_report(b_id, Some(&second_node.report_for_peer(a_id)), None);
             }
-            let actual = [a.report_to(b_id).relation, b.report_to(a_id).relation];
-            assert_eq!(actual, [expected; 2], "{one:?} {other:?}");
-            let diverged = expected == Relation::Diverged;
-            assert_eq!([a.has_diverged(b_id), b.has_diverged(a_id)], [diverged; 2]);
-            for (publisher, other) in [(a_publisher, "controller 3"), (b_publisher, "controller 1")]
+            let actual = [
+                first_node.report_for_peer(b_id).relation,
+                second_node.report_for_peer(a_id).relation,
+            ];
+            assert_eq!(actual, [expected; 2], "{first_epochs:?} {second_epochs:?}");
+            let is_diverged = expected == Relation::Diverged;
+            assert_eq!(
+                [first_node.has_diverged(b_id), second_node.has_diverged(a_id)],
+                [is_diverged; 2]
+            );
+            for (publisher, peer_name) in
+                [(a_publisher, "controller 3"), (b_publisher, "controller 1")]
             {
                 let message = publisher.current().divergence.clone();
-                assert_eq!(message.is_some_and(|message| message.contains(other)), diverged);
+                assert_eq!(message.is_some_and(|message| message.contains(peer_name)), is_diverged);
             }
         }
     }
 
     #[test]
     fn both_controllers_agree_on_log_relation() {
-        check(&[(100, 5)], &[(100, 5)], Relation::Same);
-        check(&[(100, 5)], &[(100, 3)], Relation::Same);
-        check(&[(100, 5), (120, 5)], &[(100, 5), (120, 1)], Relation::Same);
+        assert_log_relation(&[(100, 5)], &[(100, 5)], Relation::Same);
+        assert_log_relation(&[(100, 5)], &[(100, 3)], Relation::Same);
+        assert_log_relation(&[(100, 5), (120, 5)], &[(100, 5), (120, 1)], Relation::Same);
         // Two of three voters created a new log.
-        check(&[(100, 50)], &[(900, 5)], Relation::Diverged);
-        check(&[(100, 5)], &[(900, 50)], Relation::Diverged);
+        assert_log_relation(&[(100, 50)], &[(900, 5)], Relation::Diverged);
+        assert_log_relation(&[(100, 5)], &[(900, 50)], Relation::Diverged);
         // One continued from an older copy.
-        check(&[(100, 50)], &[(100, 20), (900, 5)], Relation::Diverged);
-        check(&[(100, 20)], &[(100, 20), (900, 5)], Relation::Same);
-        check(&[], &[(900, 5)], Relation::Unknown);
+        assert_log_relation(&[(100, 50)], &[(100, 20), (900, 5)], Relation::Diverged);
+        assert_log_relation(&[(100, 20)], &[(100, 20), (900, 5)], Relation::Same);
+        assert_log_relation(&[], &[(900, 5)], Relation::Unknown);
     }
 
     #[test]
     fn new_directory_resets_divergence() {
-        let (divergence, _, publisher) = node(1, &[(100, 50)]);
-        let (other, other_id, _) = node(3, &[(900, 5)]);
-        divergence.on_log_report(other_id, Some(&other.report_to(other_id)), None);
+        let (divergence, _, publisher) = node_with_log(1, &[(100, 50)]);
+        let (other_node, other_id, _) = node_with_log(3, &[(900, 5)]);
+        divergence.on_log_report(other_id, Some(&other_node.report_for_peer(other_id)), None);
         assert!(divergence.is_node_diverged(3) && publisher.current().divergence.is_some());
-        let wiped = ReplicaKey { directory: Uuid::from_u128(9), ..other_id };
-        assert!(!divergence.has_diverged(wiped));
-        divergence.on_log_report(wiped, Some(&LogReport::default()), None);
+        let wiped_replica = ReplicaKey { directory: Uuid::from_u128(9), ..other_id };
+        assert!(!divergence.has_diverged(wiped_replica));
+        divergence.on_log_report(wiped_replica, Some(&LogReport::default()), None);
         assert!(!divergence.is_node_diverged(3) && publisher.current().divergence.is_none());
     }
 
     #[test]
     fn snapshot_of_diverged_log_is_detected() {
-        let outline = |epochs: &[(Epoch, Offset)]| node(2, epochs).0.local_log();
-        let (divergence, ..) = node(1, &[(100, 50)]);
-        for other in [&[(900, 5)][..], &[(900, 500)], &[(100, 20), (900, 500)]] {
-            assert!(divergence.contradicts(&outline(other)), "{other:?}");
+        let outline = |epochs: &[(Epoch, Offset)]| node_with_log(2, epochs).0.local_log();
+        let (divergence, ..) = node_with_log(1, &[(100, 50)]);
+        for diverged_epochs in [&[(900, 5)][..], &[(900, 500)], &[(100, 20), (900, 500)]] {
+            assert!(
+                divergence.contradicts_snapshot(&outline(diverged_epochs)),
+                "{diverged_epochs:?}"
+            );
         }
-        for same in [&[(100, 20)][..], &[(100, 500)], &[(100, 50), (900, 1)]] {
-            assert!(!divergence.contradicts(&outline(same)), "{same:?}");
+        for matching_epochs in [&[(100, 20)][..], &[(100, 500)], &[(100, 50), (900, 1)]] {
+            assert!(
+                !divergence.contradicts_snapshot(&outline(matching_epochs)),
+                "{matching_epochs:?}"
+            );
         }
     }
 
@@ -453,10 +474,10 @@ mod tests {
         let report =
             LogReport { position, relation, is_formatted: true, cannot_reach_leader: true };
         let mut bytes = Vec::new();
-        report.put(&mut bytes);
+        report.encode(&mut bytes);
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(hex, "000000000000000700000005020101");
-        let take = |bytes: &[u8]| LogReport::take(&mut ByteReader(bytes.to_vec().into()));
+        let take = |bytes: &[u8]| LogReport::decode(&mut ByteReader(bytes.to_vec().into()));
         assert_eq!(take(&bytes).unwrap(), Some(report));
         assert_eq!(take(&[]).unwrap(), None);
         assert!((1..bytes.len()).all(|length| take(&bytes[..length]).is_err()));

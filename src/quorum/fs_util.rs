@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use bytes::Bytes;
 
 /// Reads a whole file from its beginning.
-pub(super) fn read_all(mut file: &File) -> Result<Bytes> {
+pub(super) fn read_whole_file(mut file: &File) -> Result<Bytes> {
     let mut bytes = Vec::new();
     file.seek(SeekFrom::Start(0))?;
     file.read_to_end(&mut bytes)?;
@@ -16,7 +16,7 @@ pub(super) fn read_all(mut file: &File) -> Result<Bytes> {
 }
 
 /// Copies an open file to `path` and syncs it.
-pub(super) fn copy_from(mut file: &File, path: &Path) -> Result<()> {
+pub(super) fn copy_open_file(mut file: &File, path: &Path) -> Result<()> {
     let mut copy = || -> io::Result<()> {
         file.seek(SeekFrom::Start(0))?;
         let mut out = File::create(path)?;
@@ -27,15 +27,15 @@ pub(super) fn copy_from(mut file: &File, path: &Path) -> Result<()> {
 }
 
 /// CRC-32C of a whole file.
-pub(super) fn crc_of(mut file: &File) -> io::Result<u32> {
+pub(super) fn file_crc(mut file: &File) -> io::Result<u32> {
     file.seek(SeekFrom::Start(0))?;
     let mut buffer = vec![0; 256 * 1024];
     let mut crc = 0;
     loop {
-        let read = file.read(&mut buffer)?;
-        if read == 0 {
+        let bytes_read = file.read(&mut buffer)?;
+        if bytes_read == 0 {
             return Ok(crc);
         }
-        crc = crc32c::crc32c_append(crc, &buffer[..read]);
+        crc = crc32c::crc32c_append(crc, &buffer[..bytes_read]);
     }
 }

@@ -15,23 +15,23 @@ use crate::records::batch::Batch;
 /// Decodes the bytes as each of these. None may panic, or use more memory than a small multiple of the input.
 pub fn read(bytes: &[u8]) {
     let input = || ByteReader(Bytes::copy_from_slice(bytes));
-    drop(peer_messages::take_header(&mut input()));
-    drop(peer_messages::take_response_header(&mut input()));
-    drop(peer_messages::take_append(&mut input(), u8::MAX));
-    drop(peer_messages::take_append_response(&mut input()));
-    drop(peer_messages::take_vote_request(&mut input()));
-    drop(peer_messages::take_vote_response(&mut input()));
-    drop(peer_messages::take_transfer_request(&mut input()));
-    drop(peer_messages::take_transfer_response(&mut input()));
-    drop(peer_messages::take_snapshot_step(&mut input()));
-    drop(peer_messages::take_hello(&mut input()));
-    drop(peer_messages::take_formats(&mut input()));
-    drop(HardStateMessage::take(&mut input()));
-    drop(LogReport::take(&mut input()));
-    drop(peer_messages::take_shutting_down(&mut input()));
+    drop(peer_messages::read_request_header(&mut input()));
+    drop(peer_messages::read_response_header(&mut input()));
+    drop(peer_messages::read_append_request(&mut input(), u8::MAX));
+    drop(peer_messages::read_append_response(&mut input()));
+    drop(peer_messages::read_vote_request(&mut input()));
+    drop(peer_messages::read_vote_response(&mut input()));
+    drop(peer_messages::read_transfer_request(&mut input()));
+    drop(peer_messages::read_transfer_response(&mut input()));
+    drop(peer_messages::read_snapshot_request(&mut input()));
+    drop(peer_messages::read_hello_response(&mut input()));
+    drop(peer_messages::read_formats(&mut input()));
+    drop(HardStateMessage::decode(&mut input()));
+    drop(LogReport::decode(&mut input()));
+    drop(peer_messages::read_shutdown_flag(&mut input()));
     drop(raft_values::decode_vote(bytes));
     drop(raft_values::decode_log_id(bytes));
-    drop(raft_values::decode_sessionless(&Bytes::copy_from_slice(bytes)));
+    drop(raft_values::decode_sessionless_brokers(&Bytes::copy_from_slice(bytes)));
     // The checksum is corrected, because a checksum detects damage, not malice.
     read_entry(with_crc(bytes, crc32c::crc32c(&ENTRY_INDEX.to_be_bytes())));
     drop(RaftStateFile::decode(with_crc(bytes, 0)));

@@ -42,14 +42,15 @@ impl StoreBuilder<TypeConfig, raft_log_storage::RaftLog, StateMachine, Cleanup> 
             SnapshotStore::open(directory.path(), Arc::new(ManualClock::default()), fault.clone())
                 .unwrap();
         let cache = self.cache_bytes_max;
-        let newest = log_format_version::OLDEST;
-        let store = LogStore::open(directory.path(), None, newest, cache, fault.clone()).unwrap();
+        let newest_format = log_format_version::OLDEST;
+        let store =
+            LogStore::open(directory.path(), None, newest_format, cache, fault.clone()).unwrap();
         let publisher = Publisher::new(PublishedState::default());
-        snapshots.attach(store.log.clone(), store.history_floor, publisher.clone()).unwrap();
+        snapshots.attach_log(store.log.clone(), store.history_floor, publisher.clone()).unwrap();
         let (events, _) = mpsc::unbounded_channel();
         let clock = Arc::new(ManualClock::default());
         let leadership = Leadership::new(1, clock, publisher.clone(), events);
-        let history = StoredLogHistory::new(store.entries.clone(), snapshots.states());
+        let history = StoredLogHistory::new(store.entries.clone(), snapshots.retained_states());
         let machine = StateMachine::new(
             ProposedImages::default(),
             publisher,

@@ -48,7 +48,7 @@ pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
 pub(crate) type CommittedLeaderId = alias::CommittedLeaderIdOf<TypeConfig>;
 
 /// The term of a log id.
-pub(crate) fn term_of(id: &LogId) -> u64 {
+pub(crate) fn log_term(id: &LogId) -> u64 {
     **id.committed_leader_id()
 }
 
@@ -59,17 +59,17 @@ pub(crate) fn log_id(term: u64, index: u64) -> LogId {
 
 /// A term as Kafka's leader epoch. Terms that do not fit are refused when they arrive
 /// (`peers/identity_check.rs`), so this never fails for a term that raft accepted.
-pub(crate) fn epoch_of(term: u64) -> Epoch {
+pub(crate) fn term_to_epoch(term: u64) -> Epoch {
     Epoch::try_from(term).unwrap_or(Epoch::MAX)
 }
 
 /// A node id as openraft counts it. Kafka's ids are never negative.
-pub(crate) fn raft_id(id: BrokerId) -> u64 {
+pub(crate) fn raft_node_id(id: BrokerId) -> u64 {
     u64::try_from(id.0).unwrap_or(u64::MAX)
 }
 
 /// A raft node id as Kafka's.
-pub(crate) fn kafka_id(id: u64) -> BrokerId {
+pub(crate) fn kafka_node_id(id: u64) -> BrokerId {
     BrokerId(i32::try_from(id).unwrap_or(-1))
 }
 
@@ -84,7 +84,7 @@ pub(crate) struct BatchEntry {
     pub run: u32,
     /// The origins of the records ([`super::encoding::raft_values::encode_origins`]).
     pub origins: Bytes,
-    /// Brokers that became sessionless ([`super::encoding::raft_values::decode_sessionless`]).
+    /// Brokers that became sessionless ([`super::encoding::raft_values::decode_sessionless_brokers`]).
     pub sessionless: Bytes,
     /// The Kafka record batch, byte for byte as brokers get it.
     pub batch: Bytes,
@@ -146,9 +146,9 @@ impl Member {
     }
 
     /// The member as the other modules see it.
-    pub(crate) fn voter(&self, id: u64) -> Voter {
+    pub(crate) fn to_voter(&self, id: u64) -> Voter {
         Voter {
-            id: kafka_id(id),
+            id: kafka_node_id(id),
             directory_id: self.directory_id,
             endpoints: self.endpoints.clone(),
         }
@@ -167,7 +167,7 @@ pub(crate) fn uniform_voters(membership: &Membership) -> Option<Vec<Voter>> {
         return None;
     }
     let ids = membership.voter_ids();
-    Some(ids.filter_map(|id| Some(membership.get_node(&id)?.voter(id))).collect())
+    Some(ids.filter_map(|id| Some(membership.get_node(&id)?.to_voter(id))).collect())
 }
 
 /// Reports the end of one write. Called exactly once: with the result, or with `None` if openraft dropped the

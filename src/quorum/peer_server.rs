@@ -22,7 +22,7 @@ use super::log::raft_log_storage::RaftLog;
 use super::membership::add_remove_voters::VoterManager;
 use super::membership::detect_quorum_shutdown::QuorumShutdown;
 use super::membership::peer_status_exchange;
-use super::openraft_types::{LogEntry, StoredMembership, TypeConfig, Vote, term_of};
+use super::openraft_types::{LogEntry, StoredMembership, TypeConfig, Vote, log_term};
 use super::peers::hard_states::HardStateMessage;
 use super::peers::identity_check::PeerIdentities;
 use super::peers::replication_receiver::ReplicationReceiver;
@@ -79,9 +79,9 @@ impl PeerServer {
     /// The body of the response; `None` closes the connection.
     pub(super) async fn serve(&self, key: i16, version: i16, body: Bytes) -> Option<Bytes> {
         let mut input = ByteReader(body);
-        let header = peer_messages::take_header(&mut input);
+        let header = peer_messages::read_request_header(&mut input);
         let result = match header {
-            Ok(header) if version != peer_messages::version_of(key) => {
+            Ok(header) if version != peer_messages::request_version(key) => {
                 let subject = format!("request {key} of version {version}");
                 Ok(self.refuse_as_too_old(&header, &subject))
             }
@@ -103,15 +103,15 @@ impl PeerServer {
         header: &PeerRequestHeader,
         mut input: ByteReader,
     ) -> Result<Bytes> {
-        let shared = &*self.0;
-        let status = shared.identities.admit(header);
+        let server = &*self.0;
+        let status = server.identities.admit_request(header);
         if status != PeerStatus::Accepted {
-            return Ok(self.refuse(status, header));
+            return Ok(self.refuse_request(status, header));
         }
         // With these two requests a diverged controller learns about it, and learns when it is over.
         let is_status_request = matches!(key, peer_messages::HELLO | peer_messages::FORMATS);
-        if !is_status_request && shared.identities.divergence().has_diverged(header.from) {
-            return Ok(self.refuse(PeerStatus::Refused, header));
+        if !is_status_request && server.identities.divergence().has_diverged(header.from) {
+            return Ok(self.refuse_request(PeerStatus::Refused, header));
         }
         match key {
             peer_messages::APPEND => self.handle_append(header, &mut input).await,
@@ -120,27 +120,28 @@ impl PeerServer {
             }
             peer_messages::SNAPSHOT => self.handle_snapshot(header, &mut input).await,
             peer_messages::TRANSFER_LEADER => {
-                let request = peer_messages::take_transfer_request(&mut input)?;
-                let Ok(response) = shared.raft.handle_transfer_leader(request).await else {
-                    return Ok(self.refuse(PeerStatus::Stopping, header));
+                let request = peer_messages::read_transfer_request(&mut input)?;
+                let Ok(response) = server.raft.handle_transfer_leader(request).await else {
+                    return Ok(self.refuse_request(PeerStatus::Stopping, header));
                 };
-                Ok(self.accept(|out| peer_messages::put_transfer_response(out, &response)))
+                Ok(self
+                    .accept_request(|out| peer_messages::write_transfer_response(out, &response)))
             }
             peer_messages::HELLO => self.handle_hello(&mut input).await,
             peer_messages::UPDATE_ENDPOINTS => {
-                let member = input.member()?;
+                let member = input.read_member()?;
                 input.expect_end()?;
-                match shared.voter_manager.on_announcement(header.from, member.endpoints).await {
-                    PeerStatus::Accepted => Ok(self.accept(|_| {})),
-                    status => Ok(self.refuse(status, header)),
+                match server.voter_manager.on_announcement(header.from, member.endpoints).await {
+                    PeerStatus::Accepted => Ok(self.accept_request(|_| {})),
+                    status => Ok(self.refuse_request(status, header)),
                 }
             }
             peer_messages::FORMATS => self.handle_formats(header, &mut input),
             peer_messages::SHUTDOWN_NOTICE => {
                 let from = header.from.node;
-                ensure!(shared.identities.member(from).is_some(), "node {from} is not a member");
-                let is_stopping = shared.shutdown.on_shutdown_of(from);
-                Ok(self.accept(|out| peer_messages::put_shutting_down(out, is_stopping)))
+                ensure!(server.identities.member(from).is_some(), "node {from} is not a member");
+                let is_stopping = server.shutdown.on_member_shutdown(from);
+                Ok(self.accept_request(|out| peer_messages::write_shutdown_flag(out, is_stopping)))
             }
             _ => Ok(self.refuse_as_too_old(header, &format!("request {key}"))),
         }
@@ -151,27 +152,29 @@ impl PeerServer {
         header: &PeerRequestHeader,
         input: &mut ByteReader,
     ) -> Result<Bytes> {
-        let shared = &*self.0;
-        shared.identities.note_leader_contact();
-        let request = match peer_messages::take_append(input, shared.log_format.supported().newest)
-        {
+        let server = &*self.0;
+        server.identities.note_leader_contact();
+        let request = match peer_messages::read_append_request(
+            input,
+            server.log_format.supported_formats().newest_format,
+        ) {
             Err(error) if error.is::<NewerFormatError>() => {
                 return Ok(self.refuse_as_too_old(header, "entries of a newer format"));
             }
             request => request?,
         };
         let term = request.vote.leader_id.term;
-        let has_valid_term = |entry: &LogEntry| term_of(&entry.log_id) <= term;
-        if !self.is_plausible(&request.vote) || !request.entries.iter().all(has_valid_term) {
-            return Ok(self.refuse(PeerStatus::Refused, header));
+        let has_valid_term = |entry: &LogEntry| log_term(&entry.log_id) <= term;
+        if !self.is_plausible_vote(&request.vote) || !request.entries.iter().all(has_valid_term) {
+            return Ok(self.refuse_request(PeerStatus::Refused, header));
         }
-        if shared.log.contradicts(&request) {
+        if server.log.contradicts_committed(&request) {
             return Ok(self.refuse_as_diverged(header));
         }
-        let Ok(response) = shared.replication.append(request).await else {
-            return Ok(self.refuse(PeerStatus::Stopping, header));
+        let Ok(response) = server.replication.append(request).await else {
+            return Ok(self.refuse_request(PeerStatus::Stopping, header));
         };
-        Ok(self.accept(|out| peer_messages::put_append_response(out, &response)))
+        Ok(self.accept_request(|out| peer_messages::write_append_response(out, &response)))
     }
 
     async fn handle_vote(
@@ -180,24 +183,25 @@ impl PeerServer {
         header: &PeerRequestHeader,
         input: &mut ByteReader,
     ) -> Result<Bytes> {
-        let shared = &*self.0;
-        let request = peer_messages::take_vote_request(input)?;
-        if !self.is_plausible(&request.vote) {
-            return Ok(self.refuse(PeerStatus::Refused, header));
+        let server = &*self.0;
+        let request = peer_messages::read_vote_request(input)?;
+        if !self.is_plausible_vote(&request.vote) {
+            return Ok(self.refuse_request(PeerStatus::Refused, header));
         }
-        let status = shared.identities.admit_vote(header, request.last_log_id, shared.log.last());
+        let status =
+            server.identities.admit_vote(header, request.last_log_id, server.log.last_log_id());
         if status != PeerStatus::Accepted {
-            return Ok(self.refuse(status, header));
+            return Ok(self.refuse_request(status, header));
         }
         let response = if key == peer_messages::VOTE {
-            shared.raft.vote(request).await
+            server.raft.vote(request).await
         } else {
-            shared.raft.pre_vote(request).await
+            server.raft.pre_vote(request).await
         };
         let Ok(response) = response else {
-            return Ok(self.refuse(PeerStatus::Stopping, header));
+            return Ok(self.refuse_request(PeerStatus::Stopping, header));
         };
-        Ok(self.accept(|out| peer_messages::put_vote_response(out, &response)))
+        Ok(self.accept_request(|out| peer_messages::write_vote_response(out, &response)))
     }
 
     async fn handle_snapshot(
@@ -205,19 +209,20 @@ impl PeerServer {
         header: &PeerRequestHeader,
         input: &mut ByteReader,
     ) -> Result<Bytes> {
-        let shared = &*self.0;
-        let step = peer_messages::take_snapshot_step(input)?;
+        let server = &*self.0;
+        let step = peer_messages::read_snapshot_request(input)?;
         if let SnapshotStep::Begin { vote, meta, .. } = &step {
-            if !self.is_plausible(vote) {
-                return Ok(self.refuse(PeerStatus::Refused, header));
+            if !self.is_plausible_vote(vote) {
+                return Ok(self.refuse_request(PeerStatus::Refused, header));
             }
-            let last = meta.last_log_id;
-            if last.is_some_and(|last| shared.log.contains_committed(&last) == Some(false)) {
+            let last_id = meta.last_log_id;
+            if last_id.is_some_and(|last_id| server.log.contains_committed(&last_id) == Some(false))
+            {
                 return Ok(self.refuse_as_diverged(header));
             }
         }
-        match shared.replication.receive(header.from.node, step).await {
-            Ok(vote) => Ok(self.accept(|out| raft_values::put_vote(out, &vote))),
+        match server.replication.receive_snapshot_step(header.from.node, step).await {
+            Ok(vote) => Ok(self.accept_request(|out| raft_values::write_vote(out, &vote))),
             Err(error) => Ok(self.refuse_snapshot(header, &error)),
         }
     }
@@ -237,54 +242,55 @@ impl PeerServer {
         } else {
             tracing::warn!("{message}");
         }
-        self.refuse(PeerStatus::Refused, header)
+        self.refuse_request(PeerStatus::Refused, header)
     }
 
     async fn handle_hello(&self, input: &mut ByteReader) -> Result<Bytes> {
-        let shared = &*self.0;
-        let voters = input.string()?;
+        let server = &*self.0;
+        let voters = input.read_string()?;
         input.expect_end()?;
-        let initialized = shared.raft.is_initialized().await.unwrap_or(true);
+        let is_initialized = server.raft.is_initialized().await.unwrap_or(true);
         let membership = self.membership();
         let is_only_voter =
-            membership.membership().voter_ids().eq([shared.identities.local().node]);
-        let same_voters = voters == shared.voters;
-        let hello = HelloResponse { empty: !initialized, same_voters, is_only_voter };
-        Ok(self.accept(|out| peer_messages::put_hello(out, hello)))
+            membership.membership().voter_ids().eq([server.identities.local_key().node]);
+        let same_voters = voters == server.voters;
+        let hello = HelloResponse { is_empty: !is_initialized, same_voters, is_only_voter };
+        Ok(self.accept_request(|out| peer_messages::write_hello_response(out, hello)))
     }
 
     fn handle_formats(&self, header: &PeerRequestHeader, input: &mut ByteReader) -> Result<Bytes> {
-        let shared = &*self.0;
+        let server = &*self.0;
         let from = header.from.node;
-        let local_id = shared.identities.local().node;
+        let local_id = server.identities.local_key().node;
         let (peer_formats, local_formats) =
-            (peer_messages::take_formats(input)?, shared.log_format.supported());
+            (peer_messages::read_formats(input)?, server.log_format.supported_formats());
         let problem = log_format_version::describe_incompatibility(
             (from, peer_formats),
             (local_id, local_formats),
         );
-        shared.log_format.log_incompatibility(from, problem.as_deref());
-        let hard_states = HardStateMessage::take(input)?;
-        let report = LogReport::take(input)?;
+        server.log_format.log_incompatibility(from, problem.as_deref());
+        let hard_states = HardStateMessage::decode(input)?;
+        let report = LogReport::decode(input)?;
         peer_status_exchange::on_peer_hard_state(
-            &shared.identities,
-            &shared.log,
+            &server.identities,
+            &server.log,
             header.from,
             &hard_states,
             report.as_ref(),
         );
-        let hard_states = shared.identities.hard_states().message_to(&shared.log, header.from);
-        let report = shared.identities.divergence().report_to(header.from);
-        Ok(self.accept(|out| {
-            peer_messages::put_formats(out, local_formats);
-            hard_states.put(out);
-            report.put(out);
+        let hard_states =
+            server.identities.hard_states().message_for_peer(&server.log, header.from);
+        let report = server.identities.divergence().report_for_peer(header.from);
+        Ok(self.accept_request(|out| {
+            peer_messages::write_formats(out, local_formats);
+            hard_states.encode(out);
+            report.encode(out);
         }))
     }
 
-    fn is_plausible(&self, vote: &Vote) -> bool {
+    fn is_plausible_vote(&self, vote: &Vote) -> bool {
         let plausible =
-            PeerIdentities::is_plausible(vote, self.0.replication.vote().leader_id.term);
+            PeerIdentities::is_plausible_term(vote, self.0.replication.vote().leader_id.term);
         if !plausible {
             tracing::error!("refused a request with the implausible term {}", vote.leader_id.term);
         }
@@ -295,30 +301,30 @@ impl PeerServer {
         Arc::clone(&self.0.raft.server_metrics().borrow_watched().membership_config)
     }
 
-    fn accept(&self, body: impl FnOnce(&mut Vec<u8>)) -> Bytes {
-        peer_messages::encode_response(PeerStatus::Accepted, self.0.identities.local(), body)
+    fn accept_request(&self, body: impl FnOnce(&mut Vec<u8>)) -> Bytes {
+        peer_messages::encode_response(PeerStatus::Accepted, self.0.identities.local_key(), body)
     }
 
-    fn refuse(&self, status: PeerStatus, header: &PeerRequestHeader) -> Bytes {
+    fn refuse_request(&self, status: PeerStatus, header: &PeerRequestHeader) -> Bytes {
         tracing::debug!("node {} is refused: {status:?}", header.from.node);
-        peer_messages::encode_response(status, self.0.identities.local(), |_| {})
+        peer_messages::encode_response(status, self.0.identities.local_key(), |_| {})
     }
 
     /// Notes that the sender has another log, and refuses its request.
     fn refuse_as_diverged(&self, header: &PeerRequestHeader) -> Bytes {
         self.0.identities.divergence().set_diverged(header.from);
-        self.refuse(PeerStatus::Refused, header)
+        self.refuse_request(PeerStatus::Refused, header)
     }
 
     /// The response to a request of a newer release.
     fn refuse_as_too_old(&self, header: &PeerRequestHeader, subject: &str) -> Bytes {
         let from = header.from.node;
-        let local_id = self.0.identities.local().node;
+        let local_id = self.0.identities.local_key().node;
         let problem = format!(
             "node {from} runs a newer release, whose data this node cannot read ({subject}). Start \
              node {local_id} with the release that node {from} runs"
         );
         self.0.log_format.log_incompatibility(from, Some(&problem));
-        self.refuse(PeerStatus::TooOld, header)
+        self.refuse_request(PeerStatus::TooOld, header)
     }
 }

@@ -23,20 +23,20 @@ struct PublisherInner {
 }
 
 impl Publisher {
-    pub(super) fn new(initial: PublishedState) -> Self {
+    pub(super) fn new(initial_state: PublishedState) -> Self {
         Self(Arc::new(PublisherInner {
-            sender: watch::Sender::new(Arc::new(initial)),
+            sender: watch::Sender::new(Arc::new(initial_state)),
             transaction_image: Mutex::default(),
         }))
     }
 
     /// Applies an edit. Readers see all of it or nothing.
     pub(super) fn edit(&self, edit: impl FnOnce(&mut PublishedState)) {
-        self.0.sender.send_modify(|published| {
-            let mut next = PublishedState::clone(published);
-            edit(&mut next);
-            next.show_transferred_leader();
-            *published = Arc::new(next);
+        self.0.sender.send_modify(|published_state| {
+            let mut next_state = PublishedState::clone(published_state);
+            edit(&mut next_state);
+            next_state.show_transferred_leader();
+            *published_state = Arc::new(next_state);
         });
     }
 
@@ -45,14 +45,14 @@ impl Publisher {
     pub(super) fn commit(&self, image: &Image, log: &MetadataLog) {
         let transaction_image = image.open_transaction().map(|_| image.clone());
         *lock(&self.0.transaction_image) = transaction_image;
-        self.edit(|published| {
-            published.image.clone_from(image.visible());
-            published.log.clone_from(log);
+        self.edit(|published_state| {
+            published_state.image.clone_from(image.visible());
+            published_state.log.clone_from(log);
         });
     }
 
     /// The committed image for decisions.
-    pub(super) fn committed(&self) -> Image {
+    pub(super) fn committed_image(&self) -> Image {
         let transaction_image = lock(&self.0.transaction_image).clone();
         transaction_image.unwrap_or_else(|| self.current().image.clone())
     }

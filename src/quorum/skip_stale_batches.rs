@@ -23,7 +23,7 @@ use crate::quorum::encoding::byte_reader::ByteReader;
 pub struct StaleBatchFence {
     term: u64,
     run: u32,
-    broken: bool,
+    is_broken: bool,
 }
 
 /// The position at which a batch was decided.
@@ -47,11 +47,11 @@ impl StaleBatchFence {
         }
         let is_newer = (base.term, base.run) > (self.term, self.run);
         let is_same = (base.term, base.run) == (self.term, self.run);
-        if !is_newer && (!is_same || self.broken) {
+        if !is_newer && (!is_same || self.is_broken) {
             return false;
         }
         let offset_matches = base.base_offset == next_offset;
-        *self = Self { term: base.term, run: base.run, broken: !offset_matches };
+        *self = Self { term: base.term, run: base.run, is_broken: !offset_matches };
         offset_matches
     }
 
@@ -59,12 +59,12 @@ impl StaleBatchFence {
     pub(crate) fn encode(&self, out: &mut impl BufMut) {
         out.put_u64(self.term);
         out.put_u32(self.run);
-        out.put_u8(u8::from(self.broken));
+        out.put_u8(u8::from(self.is_broken));
     }
 
     /// The inverse of [`StaleBatchFence::encode`].
     pub(crate) fn decode(input: &mut ByteReader) -> Result<Self> {
-        Ok(Self { term: input.u64()?, run: input.u32()?, broken: input.flag()? })
+        Ok(Self { term: input.read_u64()?, run: input.read_u32()?, is_broken: input.read_bool()? })
     }
 }
 
@@ -75,10 +75,10 @@ mod tests {
     /// Batches as (term of the batch, run, base offset, term of the entry), with one record each, and which
     /// of them pass.
     #[track_caller]
-    fn check(batches: &[(u64, u32, Offset, u64)], expected: &str) {
+    fn assert_passing_batches(batches: &[(u64, u32, Offset, u64)], expected: &str) {
         let mut fence = StaleBatchFence::default();
         let mut next_offset = 0;
-        let passed: String = batches
+        let pass_marks: String = batches
             .iter()
             .map(|&(term, run, base_offset, entry_term)| {
                 let passes =
@@ -87,34 +87,34 @@ mod tests {
                 if passes { 'y' } else { 'n' }
             })
             .collect();
-        assert_eq!(passed, expected, "{batches:?}");
+        assert_eq!(pass_marks, expected, "{batches:?}");
     }
 
     #[test]
     fn batches_in_order_pass() {
-        check(&[(1, 1, 0, 1), (1, 1, 1, 1), (1, 2, 2, 1), (2, 1, 3, 2)], "yyyy");
+        assert_passing_batches(&[(1, 1, 0, 1), (1, 1, 1, 1), (1, 2, 2, 1), (2, 1, 3, 2)], "yyyy");
     }
 
     #[test]
     fn gap_invalidates_only_its_run() {
-        check(&[(1, 1, 0, 1), (1, 1, 2, 1), (1, 1, 1, 1), (1, 2, 1, 1)], "ynny");
+        assert_passing_batches(&[(1, 1, 0, 1), (1, 1, 2, 1), (1, 1, 1, 1), (1, 2, 1, 1)], "ynny");
     }
 
     #[test]
     fn matching_offset_in_broken_run_is_skipped() {
         // The second batch was lost. The third one has its offset again, but belongs to a new run.
-        check(&[(1, 1, 0, 1), (1, 1, 9, 1), (1, 1, 1, 1), (1, 1, 2, 1)], "ynnn");
+        assert_passing_batches(&[(1, 1, 0, 1), (1, 1, 9, 1), (1, 1, 1, 1), (1, 1, 2, 1)], "ynnn");
     }
 
     #[test]
     fn older_run_or_other_term_is_skipped() {
-        check(&[(1, 2, 0, 1), (1, 1, 1, 1), (1, 2, 1, 1)], "yny");
-        check(&[(1, 1, 0, 2), (2, 1, 0, 2), (1, 9, 1, 2), (2, 1, 1, 2)], "nyny");
+        assert_passing_batches(&[(1, 2, 0, 1), (1, 1, 1, 1), (1, 2, 1, 1)], "yny");
+        assert_passing_batches(&[(1, 1, 0, 2), (2, 1, 0, 2), (1, 9, 1, 2), (2, 1, 1, 2)], "nyny");
     }
 
     #[test]
     fn fence_encoding_round_trips() {
-        let fence = StaleBatchFence { term: 7, run: 3, broken: true };
+        let fence = StaleBatchFence { term: 7, run: 3, is_broken: true };
         let mut bytes = Vec::new();
         fence.encode(&mut bytes);
         assert_eq!(bytes.len(), 13);
@@ -129,9 +129,12 @@ mod tests {
     /// * after a void batch no other batch of its run passes.
     #[test]
     fn accepted_batch_always_matches_applied_state() {
-        let mut visited = 0;
-        Model::default().explore(10, &mut visited);
-        assert!(visited > 100_000, "the model is too small to mean anything: {visited}");
+        let mut visited_count = 0;
+        Model::default().explore_states(10, &mut visited_count);
+        assert!(
+            visited_count > 100_000,
+            "the model is too small to mean anything: {visited_count}"
+        );
     }
 
     #[derive(Clone)]
@@ -139,14 +142,14 @@ mod tests {
         base: BatchBase,
         entry_term: u64,
         batch: u32,
-        decided_on: Vec<u32>,
+        base_batches: Vec<u32>,
     }
 
     #[derive(Clone, Default)]
     struct Model {
         fence: StaleBatchFence,
         /// The applied batches, in order.
-        applied: Vec<u32>,
+        applied_batches: Vec<u32>,
         /// What the leader assumes: the applied batches and all that it has decided since.
         ahead: Vec<u32>,
         term: u64,
@@ -155,49 +158,49 @@ mod tests {
         /// In the log, not applied yet.
         log: Vec<ProposedBatch>,
         /// Delayed on its way into the log.
-        delayed: Option<ProposedBatch>,
+        delayed_batch: Option<ProposedBatch>,
         /// Terms and runs with a void batch.
-        broken: Vec<(u64, u32)>,
+        broken_runs: Vec<(u64, u32)>,
     }
 
     impl Model {
         const STEPS: [fn(&mut Self) -> bool; 7] = [
-            Self::elect,
+            Self::elect_leader,
             Self::decide,
             Self::lose_proposal,
             Self::delay_proposal,
             Self::append_delayed,
-            Self::apply,
+            Self::apply_next_batch,
             Self::restart_run,
         ];
 
-        fn explore(&self, depth: u32, visited: &mut u64) {
-            *visited += 1;
+        fn explore_states(&self, depth: u32, visited_count: &mut u64) {
+            *visited_count += 1;
             if depth == 0 {
                 return;
             }
             for step in Self::STEPS {
                 let mut model = self.clone();
                 if step(&mut model) {
-                    model.explore(depth - 1, visited);
+                    model.explore_states(depth - 1, visited_count);
                 }
             }
         }
 
         /// A new leader that has applied the whole log (the leader barrier).
-        fn elect(&mut self) -> bool {
-            while self.apply() {}
+        fn elect_leader(&mut self) -> bool {
+            while self.apply_next_batch() {}
             (self.term, self.run) = (self.term + 1, 1);
-            self.ahead.clone_from(&self.applied);
+            self.ahead.clone_from(&self.applied_batches);
             true
         }
 
         fn decide(&mut self) -> bool {
             let base_offset = self.ahead.len() as Offset;
             let base = BatchBase { term: self.term, run: self.run, base_offset };
-            let decided_on = self.ahead.clone();
+            let base_batches = self.ahead.clone();
             let batch = self.next_batch;
-            self.log.push(ProposedBatch { base, entry_term: self.term, batch, decided_on });
+            self.log.push(ProposedBatch { base, entry_term: self.term, batch, base_batches });
             self.ahead.push(batch);
             self.next_batch += 1;
             self.term > 0
@@ -210,36 +213,36 @@ mod tests {
 
         /// The newest proposal is delayed.
         fn delay_proposal(&mut self) -> bool {
-            if self.delayed.is_none() {
-                self.delayed = self.log.pop();
-                return self.delayed.is_some();
+            if self.delayed_batch.is_none() {
+                self.delayed_batch = self.log.pop();
+                return self.delayed_batch.is_some();
             }
             false
         }
 
         /// The delayed proposal is appended, in the current term.
         fn append_delayed(&mut self) -> bool {
-            let Some(mut delayed) = self.delayed.take() else {
+            let Some(mut delayed_batch) = self.delayed_batch.take() else {
                 return false;
             };
-            delayed.entry_term = self.term;
-            self.log.push(delayed);
+            delayed_batch.entry_term = self.term;
+            self.log.push(delayed_batch);
             true
         }
 
-        fn apply(&mut self) -> bool {
+        fn apply_next_batch(&mut self) -> bool {
             if self.log.is_empty() {
                 return false;
             }
-            let ProposedBatch { base, entry_term, batch, decided_on } = self.log.remove(0);
+            let ProposedBatch { base, entry_term, batch, base_batches } = self.log.remove(0);
             let run = (base.term, base.run);
-            if self.fence.pass(base, entry_term, self.applied.len() as Offset) {
-                assert_eq!(self.applied, decided_on, "{base:?} met another state");
+            if self.fence.pass(base, entry_term, self.applied_batches.len() as Offset) {
+                assert_eq!(self.applied_batches, base_batches, "{base:?} met another state");
                 assert_eq!(base.term, entry_term, "{base:?} passed in another term");
-                assert!(!self.broken.contains(&run), "{base:?} passed in a broken run");
-                self.applied.push(batch);
+                assert!(!self.broken_runs.contains(&run), "{base:?} passed in a broken run");
+                self.applied_batches.push(batch);
             } else if base.term == entry_term {
-                self.broken.push(run);
+                self.broken_runs.push(run);
             }
             true
         }
@@ -248,12 +251,16 @@ mod tests {
         /// this wait the fence would not be sufficient: a batch of the old run could take the place of a lost
         /// one of the new run.
         fn restart_run(&mut self) -> bool {
-            if self.delayed.as_ref().is_some_and(|delayed| delayed.base.term == self.term) {
+            if self
+                .delayed_batch
+                .as_ref()
+                .is_some_and(|delayed_batch| delayed_batch.base.term == self.term)
+            {
                 return false;
             }
-            while self.apply() {}
+            while self.apply_next_batch() {}
             self.run += 1;
-            self.ahead.clone_from(&self.applied);
+            self.ahead.clone_from(&self.applied_batches);
             self.term > 0
         }
     }

@@ -39,7 +39,7 @@ use file_pair::SnapshotFilePair;
 pub(crate) use raft_state_file::RaftStateFile;
 use retention::RetainedSnapshots;
 pub(crate) use retention::RetainedStates;
-use startup_check::{SnapshotScan, clean_up_files, inspect};
+use startup_check::{SnapshotScan, clean_up_files, scan_snapshots};
 pub(crate) use transfer::{IncomingSnapshot, RaftSnapshot, SnapshotFiles};
 
 /// Minimum number of snapshots that are kept.
@@ -52,7 +52,7 @@ pub(crate) struct SnapshotStore(Arc<SnapshotStoreInner>);
 struct SnapshotStoreInner {
     directory: PathBuf,
     clock: Arc<dyn Clock>,
-    retained: Arc<Mutex<RetainedSnapshots>>,
+    retained_snapshots: Arc<Mutex<RetainedSnapshots>>,
     /// The snapshots that were found at start.
     startup_scan: SnapshotScan,
     log: Mutex<Option<RaftLog>>,
@@ -77,22 +77,22 @@ impl SnapshotStore {
     ) -> Result<Self> {
         fs::create_dir_all(directory)
             .with_context(|| format!("cannot create {}", directory.display()))?;
-        let startup_scan = inspect(directory)?;
-        for message in &startup_scan.damaged {
+        let startup_scan = scan_snapshots(directory)?;
+        for message in &startup_scan.damage_messages {
             tracing::error!("{message}");
         }
         let pairs = startup_scan
-            .valid
+            .valid_snapshots
             .iter()
             .map(|summary| SnapshotFilePair::open(directory, summary.clone()));
-        let retained = pairs.collect::<Result<Vec<_>>>()?;
+        let retained_snapshots = pairs.collect::<Result<Vec<_>>>()?;
         Ok(Self(Arc::new(SnapshotStoreInner {
             directory: directory.to_owned(),
             last_started_at: Mutex::new(clock.ticks()),
             clock,
-            retained: Arc::new(Mutex::new(RetainedSnapshots {
+            retained_snapshots: Arc::new(Mutex::new(RetainedSnapshots {
                 bases: Vec::new(),
-                newest: retained,
+                newest_snapshots: retained_snapshots,
             })),
             startup_scan,
             log: Mutex::default(),
@@ -106,7 +106,7 @@ impl SnapshotStore {
 
     /// Connects the log, which begins at or before the newest snapshot, and the publisher of the snapshots
     /// for brokers.
-    pub(crate) fn attach(
+    pub(crate) fn attach_log(
         &self,
         log: RaftLog,
         history_floor: u64,
@@ -118,7 +118,7 @@ impl SnapshotStore {
         self.0.history_floor.store(history_floor, Ordering::Release);
         let obsolete = self.remove_unreachable(history_floor);
         self.publish();
-        self.remove(&obsolete);
+        self.delete_snapshots(&obsolete);
         Ok(())
     }
 
@@ -129,67 +129,76 @@ impl SnapshotStore {
 
     /// The oldest snapshot that the log continues; `None` if the log begins at offset 0. Blocks.
     pub(crate) fn first_state(&self) -> Result<Option<Image>> {
-        let retained: Vec<_> = lock(&self.0.retained).iter().cloned().collect();
+        let retained_snapshots: Vec<_> = lock(&self.0.retained_snapshots).iter().cloned().collect();
         let is_reachable = |pair: &&SnapshotFilePair| self.history_floor() <= pair.next_index();
-        let Some(oldest) = retained.iter().find(is_reachable).or_else(|| retained.last()) else {
+        let Some(oldest_snapshot) =
+            retained_snapshots.iter().find(is_reachable).or_else(|| retained_snapshots.last())
+        else {
             return Ok(None);
         };
-        let files = SnapshotFiles::open(&self.0.directory, &oldest.summary)?;
-        Ok(Some(file_pair::load(&files, &files.read_raft_state()?)?.image))
+        let files = SnapshotFiles::open(&self.0.directory, &oldest_snapshot.summary)?;
+        Ok(Some(file_pair::load_state(&files, &files.read_raft_state()?)?.image))
     }
 
     /// Removes snapshots that the log does not reach back to, except the newest one: this node stopped when
     /// it had just installed that one, and never had the entries before it.
     fn remove_unreachable(&self, history_floor: u64) -> Vec<SnapshotFilePair> {
-        let RetainedSnapshots { bases, newest } = &mut *lock(&self.0.retained);
-        let older_count = newest.len().saturating_sub(1);
+        let RetainedSnapshots { bases, newest_snapshots } = &mut *lock(&self.0.retained_snapshots);
+        let older_count = newest_snapshots.len().saturating_sub(1);
         let is_unreachable = |pair: &&SnapshotFilePair| pair.next_index() < history_floor;
-        let unreachable = newest.iter().take(older_count).take_while(is_unreachable).count();
-        let unreachable = newest.drain(..unreachable).collect();
-        bases.extend(newest.drain(..newest.len().saturating_sub(RETAINED_MIN)));
-        unreachable
+        let unreachable_count =
+            newest_snapshots.iter().take(older_count).take_while(is_unreachable).count();
+        let unreachable_snapshots = newest_snapshots.drain(..unreachable_count).collect();
+        bases.extend(newest_snapshots.drain(..newest_snapshots.len().saturating_sub(RETAINED_MIN)));
+        unreachable_snapshots
     }
 
     /// The last entry up to which history can be deleted so that the rest still begins at a snapshot; `None`
     /// if no snapshot is old enough.
     pub(crate) fn floor_at_base(&self, floor_max: u64, index: &OffsetIndex) -> Option<u64> {
-        let retained = lock(&self.0.retained);
-        let base = retained.iter().rfind(|pair| pair.next_index() <= floor_max)?;
-        Some(index.floor_at(base.next_index(), base.summary.id.end_offset))
+        let retained_snapshots = lock(&self.0.retained_snapshots);
+        let base = retained_snapshots.iter().rfind(|pair| pair.next_index() <= floor_max)?;
+        Some(index.floor_for_reader(base.next_index(), base.summary.id.end_offset))
     }
 
     /// Deletes base snapshots that are no longer needed since the history floor was raised. Blocks.
     pub(crate) fn delete_old_bases(&self) {
-        let obsolete = lock(&self.0.retained).remove_bases_below(self.history_floor());
-        self.remove(&obsolete);
+        let obsolete = lock(&self.0.retained_snapshots).remove_bases_below(self.history_floor());
+        self.delete_snapshots(&obsolete);
     }
 
     /// Disk space of the snapshots that are kept for the past alone.
     pub(crate) fn base_bytes(&self) -> u64 {
-        lock(&self.0.retained).bases.iter().map(SnapshotFilePair::bytes).sum()
+        lock(&self.0.retained_snapshots).bases.iter().map(SnapshotFilePair::size_bytes).sum()
     }
 
     /// The kept states, for requests about the past.
-    pub(crate) fn states(&self) -> RetainedStates {
+    pub(crate) fn retained_states(&self) -> RetainedStates {
         RetainedStates {
             directory: self.0.directory.clone(),
-            retained: Arc::clone(&self.0.retained),
+            retained_snapshots: Arc::clone(&self.0.retained_snapshots),
         }
     }
 
     /// The last entry in the newest snapshot.
-    pub(crate) fn last(&self) -> Option<LogId> {
-        lock(&self.0.retained).newest.last().and_then(|pair| pair.summary.last)
+    pub(crate) fn last_log_id(&self) -> Option<LogId> {
+        lock(&self.0.retained_snapshots)
+            .newest_snapshots
+            .last()
+            .and_then(|pair| pair.summary.last_id)
     }
 
     /// A message for each snapshot that was damaged when the node started.
-    pub(crate) fn damaged(&self) -> &[String] {
-        &self.0.startup_scan.damaged
+    pub(crate) fn damage_messages(&self) -> &[String] {
+        &self.0.startup_scan.damage_messages
     }
 
     /// Index of the last entry in the oldest snapshot for raft and brokers.
-    pub(crate) fn oldest(&self) -> Option<u64> {
-        lock(&self.0.retained).newest.first().map(|pair| pair.summary.index())
+    pub(crate) fn oldest_snapshot_index(&self) -> Option<u64> {
+        lock(&self.0.retained_snapshots)
+            .newest_snapshots
+            .first()
+            .map(|pair| pair.summary.last_index())
     }
 
     /// First index of the history.
@@ -201,15 +210,19 @@ impl SnapshotStore {
     /// concurrent calls the later one publishes the newer list.
     fn publish(&self) {
         if let Some(publisher) = &*lock(&self.0.publisher) {
-            let retained = lock(&self.0.retained);
-            let files = retained.newest.iter().map(|pair| Arc::clone(&pair.checkpoint)).collect();
-            drop(retained);
-            publisher.edit(|published| published.snapshots = Arc::new(files));
+            let retained_snapshots = lock(&self.0.retained_snapshots);
+            let files = retained_snapshots
+                .newest_snapshots
+                .iter()
+                .map(|pair| Arc::clone(&pair.checkpoint))
+                .collect();
+            drop(retained_snapshots);
+            publisher.edit(|published_state| published_state.snapshots = Arc::new(files));
         }
     }
 
     /// Adds the size of applied batches.
-    pub(crate) fn note_applied(&self, bytes: u64) {
+    pub(crate) fn add_applied_bytes(&self, bytes: u64) {
         self.0.new_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
@@ -217,8 +230,10 @@ impl SnapshotStore {
     /// snapshot if that is larger, or after the configured time if anything was applied.
     pub(crate) fn is_due(&self, settings: &Settings) -> bool {
         let new_bytes = self.0.new_bytes.load(Ordering::Relaxed);
-        let last_bytes =
-            lock(&self.0.retained).newest.last().map_or(0, |pair| pair.summary.checkpoint.bytes);
+        let last_bytes = lock(&self.0.retained_snapshots)
+            .newest_snapshots
+            .last()
+            .map_or(0, |pair| pair.summary.checkpoint.bytes);
         let threshold_bytes =
             settings.metadata_log_max_record_bytes_between_snapshots.max(last_bytes);
         let interval_ms = settings.metadata_log_max_snapshot_interval_ms;
@@ -229,8 +244,8 @@ impl SnapshotStore {
 
     /// Whether a broker waits for a newer snapshot than there is.
     pub(crate) fn is_awaited(&self) -> bool {
-        let published = lock(&self.0.publisher).as_ref().map(Publisher::current);
-        published.is_some_and(|state| {
+        let published_state = lock(&self.0.publisher).as_ref().map(Publisher::current);
+        published_state.is_some_and(|state| {
             state
                 .awaited_snapshots
                 .is_any_beyond(state.latest_snapshot().map_or(0, |id| id.end_offset))
@@ -246,13 +261,13 @@ impl SnapshotStore {
 
     /// Opens the newest snapshot. Files are deleted only after the list is updated, so they exist as long as
     /// the lock is held.
-    pub(crate) fn current(&self) -> Result<Option<RaftSnapshot>> {
-        let retained = lock(&self.0.retained);
-        let open = |newest: &SnapshotFilePair| {
-            let snapshot = SnapshotFiles::open(&self.0.directory, &newest.summary)?;
-            Ok(Snapshot { meta: newest.summary.meta(), snapshot })
+    pub(crate) fn open_newest(&self) -> Result<Option<RaftSnapshot>> {
+        let retained_snapshots = lock(&self.0.retained_snapshots);
+        let open_snapshot = |newest_pair: &SnapshotFilePair| {
+            let snapshot = SnapshotFiles::open(&self.0.directory, &newest_pair.summary)?;
+            Ok(Snapshot { meta: newest_pair.summary.meta(), snapshot })
         };
-        retained.newest.last().map(open).transpose()
+        retained_snapshots.newest_snapshots.last().map(open_snapshot).transpose()
     }
 
     /// Loads the state from a snapshot: the newest one at start, or a received one.
@@ -261,14 +276,17 @@ impl SnapshotStore {
         meta: &SnapshotMeta,
         files: SnapshotFiles,
     ) -> Result<AppliedState> {
-        let last = meta.last_log_id;
-        let newest = lock(&self.0.retained).newest.last().map(|pair| pair.summary.last);
-        let is_local = newest == Some(last);
+        let last_id = meta.last_log_id;
+        let newest_id = lock(&self.0.retained_snapshots)
+            .newest_snapshots
+            .last()
+            .map(|pair| pair.summary.last_id);
+        let is_local = newest_id == Some(last_id);
         if !is_local {
-            self.raise_history_floor(last.map_or(0, |last| last.index + 1)).await?;
+            self.raise_history_floor(last_id.map_or(0, |last_id| last_id.index + 1)).await?;
         }
         let snapshots = self.clone();
-        let work = tokio::task::spawn_blocking(move || snapshots.load(last, &files, is_local));
+        let work = tokio::task::spawn_blocking(move || snapshots.load(last_id, &files, is_local));
         work.await.context("the task that installs a snapshot panicked")?
     }
 
@@ -281,7 +299,12 @@ impl SnapshotStore {
         }
         let log = lock(&self.0.log).clone();
         if let Some(log) = log {
-            log.writer().send_and_sync(|done| StoreOperation::HistoryFloor { floor, done }).await?;
+            log.writer()
+                .send_and_sync(|done_sender| StoreOperation::HistoryFloor {
+                    floor,
+                    done: done_sender,
+                })
+                .await?;
         }
         self.0.history_floor.store(floor, Ordering::Release);
         Ok(())
@@ -292,34 +315,44 @@ impl SnapshotStore {
     async fn sync_log(&self) -> io::Result<()> {
         let log = lock(&self.0.log).clone();
         match log {
-            Some(log) => log.writer().send_and_sync(|done| StoreOperation::Sync { done }).await,
+            Some(log) => {
+                log.writer()
+                    .send_and_sync(|done_sender| StoreOperation::Sync { done: done_sender })
+                    .await
+            }
             None => Ok(()),
         }
     }
 
     fn load(
         &self,
-        last: Option<LogId>,
+        last_id: Option<LogId>,
         files: &SnapshotFiles,
         is_local: bool,
     ) -> Result<AppliedState> {
         let raft_state = files.read_raft_state()?;
         ensure!(
-            raft_state.summary.last == last,
-            "the Raft state file belongs to {:?}, not to {last:?}",
-            raft_state.summary.last
+            raft_state.summary.last_id == last_id,
+            "the Raft state file belongs to {:?}, not to {last_id:?}",
+            raft_state.summary.last_id
         );
-        let mut state = file_pair::load(files, &raft_state)?;
+        let mut state = file_pair::load_state(files, &raft_state)?;
         if !is_local {
             // This node lacks the entries between the older snapshots and this one.
-            let existing: Vec<_> = lock(&self.0.retained).iter().cloned().collect();
-            let new =
-                SnapshotFilePair::from_received(&self.0.directory, files, raft_state, &existing)?;
-            let new = RetainedSnapshots { bases: Vec::new(), newest: vec![new] };
-            let obsolete = std::mem::replace(&mut *lock(&self.0.retained), new);
+            let existing_snapshots: Vec<_> =
+                lock(&self.0.retained_snapshots).iter().cloned().collect();
+            let new_snapshot = SnapshotFilePair::from_received(
+                &self.0.directory,
+                files,
+                raft_state,
+                &existing_snapshots,
+            )?;
+            let new_snapshots =
+                RetainedSnapshots { bases: Vec::new(), newest_snapshots: vec![new_snapshot] };
+            let obsolete = std::mem::replace(&mut *lock(&self.0.retained_snapshots), new_snapshots);
             let obsolete: Vec<_> = obsolete.iter().cloned().collect();
             self.publish();
-            self.remove(&obsolete);
+            self.delete_snapshots(&obsolete);
         }
         state.index.remove_below(self.history_floor());
         Ok(state)
@@ -327,40 +360,46 @@ impl SnapshotStore {
 
     /// Writes a snapshot of this state, unless there is a newer one by then. Blocks.
     fn build(&self, state: &AppliedState) -> Result<()> {
-        let existing: Vec<_> = lock(&self.0.retained).iter().cloned().collect();
-        if existing.iter().any(|pair| pair.summary.last == state.last_applied) {
+        let existing_snapshots: Vec<_> = lock(&self.0.retained_snapshots).iter().cloned().collect();
+        if existing_snapshots.iter().any(|pair| pair.summary.last_id == state.last_applied_id) {
             return Ok(());
         }
         let obsolete = self.add_and_trim(
-            SnapshotFilePair::write(&self.0.directory, state, &existing)?,
+            SnapshotFilePair::write(&self.0.directory, state, &existing_snapshots)?,
             &state.index,
         );
         self.publish();
-        self.remove(&obsolete);
+        self.delete_snapshots(&obsolete);
         Ok(())
     }
 
     /// Adds a snapshot that this node wrote, unless a leader sent a newer one meanwhile. Returns the
     /// snapshots that are no longer needed, except those that a broker is downloading.
-    fn add_and_trim(&self, new: SnapshotFilePair, index: &OffsetIndex) -> Vec<SnapshotFilePair> {
+    fn add_and_trim(
+        &self,
+        new_snapshot: SnapshotFilePair,
+        index: &OffsetIndex,
+    ) -> Vec<SnapshotFilePair> {
         let now = self.0.clock.ticks();
-        let retained = &mut *lock(&self.0.retained);
-        let newest = &mut retained.newest;
-        if newest.last().is_some_and(|last| last.summary.index() > new.summary.index()) {
-            return vec![new];
+        let retained_snapshots = &mut *lock(&self.0.retained_snapshots);
+        let newest_snapshots = &mut retained_snapshots.newest_snapshots;
+        if newest_snapshots.last().is_some_and(|last_pair| {
+            last_pair.summary.last_index() > new_snapshot.summary.last_index()
+        }) {
+            return vec![new_snapshot];
         }
-        newest.push(new);
-        let surplus = newest.len().saturating_sub(RETAINED_MIN);
+        newest_snapshots.push(new_snapshot);
+        let surplus = newest_snapshots.len().saturating_sub(RETAINED_MIN);
         let is_unused = |pair: &&SnapshotFilePair| !pair.checkpoint.is_being_downloaded(now);
-        let count = newest.iter().take(surplus).take_while(is_unused).count();
-        retained.bases.extend(newest.drain(..count));
-        retained.remove_unneeded_bases(index)
+        let count = newest_snapshots.iter().take(surplus).take_while(is_unused).count();
+        retained_snapshots.bases.extend(newest_snapshots.drain(..count));
+        retained_snapshots.remove_unneeded_bases(index)
     }
 
     /// Deletes snapshots that are neither kept nor published.
-    fn remove(&self, obsolete: &[SnapshotFilePair]) {
-        let retained: Vec<_> = lock(&self.0.retained).iter().cloned().collect();
-        obsolete.iter().for_each(|pair| pair.delete(&self.0.directory, &retained));
+    fn delete_snapshots(&self, obsolete: &[SnapshotFilePair]) {
+        let retained_snapshots: Vec<_> = lock(&self.0.retained_snapshots).iter().cloned().collect();
+        obsolete.iter().for_each(|pair| pair.delete(&self.0.directory, &retained_snapshots));
     }
 }
 
@@ -375,8 +414,11 @@ pub(crate) fn is_snapshot_file(name: &str) -> bool {
 }
 
 /// The summary of the newest complete snapshot in this directory. Blocks.
-pub(crate) fn newest_in(directory: &Path) -> Result<Option<SnapshotMeta>> {
-    Ok(inspect(directory)?.valid.last().map(raft_state_file::SnapshotSummary::meta))
+pub(crate) fn newest_snapshot_meta(directory: &Path) -> Result<Option<SnapshotMeta>> {
+    Ok(scan_snapshots(directory)?
+        .valid_snapshots
+        .last()
+        .map(raft_state_file::SnapshotSummary::meta))
 }
 
 /// Writes one snapshot, outside of raft's tasks.
@@ -394,7 +436,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         let state = self.state.clone();
         let build = move || {
             snapshots.build(&state)?;
-            snapshots.current()?.context("none is kept")
+            snapshots.open_newest()?.context("none is kept")
         };
         let result = tokio::task::spawn_blocking(build).await;
         let result = result.context("the task that takes a snapshot panicked");

@@ -25,7 +25,7 @@ use super::log::open_store::LogStore;
 use super::log::{deleted_directory_check, raft_log_storage};
 use super::membership::add_remove_voters::VoterManager;
 use super::membership::{join, peer_status_exchange, quorum_bootstrap, skip_used_terms};
-use super::openraft_types::{Member, TypeConfig, raft_id};
+use super::openraft_types::{Member, TypeConfig, raft_node_id};
 use super::peer_server::PeerServer;
 use super::peers::configured_addresses;
 use super::peers::connection_pool::ConnectionPool;
@@ -56,12 +56,12 @@ impl Quorum {
         clock: Arc<dyn Clock>,
         voters: Vec<Voter>,
     ) -> Result<(Self, QuorumEvents, watch::Receiver<Arc<PublishedState>>)> {
-        let (raft_environment, event_receiver, published) =
+        let (raft_environment, event_receiver, state_receiver) =
             RaftEnvironment::open(settings, security, clock).await?;
         let raft = raft_environment.start_raft().await?;
         skip_used_terms::raise_term_of_single_voter(
             &raft,
-            raft_environment.identities.local().node,
+            raft_environment.identities.local_key().node,
             raft_environment.clock.now(),
         )
         .await?;
@@ -125,13 +125,13 @@ impl Quorum {
             events: raft_environment.events,
             fault: raft_environment.fault,
             settings: raft_environment.settings,
-            running: Mutex::new(Some(RunningState {
+            running_state: Mutex::new(Some(RunningState {
                 store: raft_environment.store,
                 hard_states_file: raft_environment.hard_states_file,
                 tasks,
             })),
         };
-        Ok((Self(Arc::new(inner)), event_receiver, published))
+        Ok((Self(Arc::new(inner)), event_receiver, state_receiver))
     }
 }
 
@@ -160,24 +160,28 @@ impl RaftEnvironment {
         let fault = FaultHandler::new();
         let (events, event_receiver) = mpsc::unbounded_channel();
         let publisher = Publisher::new(initial_state(&settings));
-        let published = publisher.subscribe();
-        let local =
-            ReplicaKey { node: raft_id(settings.node_id), directory: settings.directory_id };
+        let state_receiver = publisher.subscribe();
+        let local_key =
+            ReplicaKey { node: raft_node_id(settings.node_id), directory: settings.directory_id };
         let leadership =
-            Leadership::new(local.node, Arc::clone(&clock), publisher.clone(), events.clone());
+            Leadership::new(local_key.node, Arc::clone(&clock), publisher.clone(), events.clone());
         let (store, snapshots) = open_store(&settings, &clock, &publisher, &fault).await?;
-        store.log.watch_votes(Arc::clone(&clock), settings.raft_election_min_ms as i64 / 3);
+        store.log.set_slow_vote_limit(Arc::clone(&clock), settings.raft_election_min_ms as i64 / 3);
         let excluded_directories = settings.left_behind.clone();
-        let configured = configured_addresses::configured_members(&settings);
-        let identities =
-            PeerIdentities::new(settings.cluster_id.clone(), local, security, configured);
+        let configured_voters = configured_addresses::configured_members(&settings);
+        let identities = PeerIdentities::new(
+            settings.cluster_id.clone(),
+            local_key,
+            security,
+            configured_voters,
+        );
         let raft_environment = Self {
             hard_states_file: PeerHardStatesFile::load(
                 &settings.metadata_log_dir,
                 identities.clone(),
             ),
             identities,
-            history: StoredLogHistory::new(store.entries.clone(), snapshots.states()),
+            history: StoredLogHistory::new(store.entries.clone(), snapshots.retained_states()),
             proposed_images: ProposedImages::default(),
             settings,
             clock,
@@ -190,11 +194,15 @@ impl RaftEnvironment {
         };
         let publisher = raft_environment.publisher.clone();
         let is_formatted = raft_environment.settings.is_formatted_by_administrator;
-        raft_environment.identities.divergence().set_local_log(publisher, local.node, is_formatted);
+        raft_environment.identities.divergence().set_local_log(
+            publisher,
+            local_key.node,
+            is_formatted,
+        );
         let excluded_directories =
-            excluded_directories.iter().map(|(id, directory)| (raft_id(*id), *directory));
+            excluded_directories.iter().map(|(id, directory)| (raft_node_id(*id), *directory));
         raft_environment.identities.set_excluded_directories(excluded_directories);
-        Ok((raft_environment, event_receiver, published))
+        Ok((raft_environment, event_receiver, state_receiver))
     }
 
     pub(super) async fn start_raft(&self) -> Result<Raft<TypeConfig, StateMachine>> {
@@ -212,7 +220,7 @@ impl RaftEnvironment {
             PeerReachability::default(),
             ConnectionPool::default(),
         );
-        let id = self.identities.local().node;
+        let id = self.identities.local_key().node;
         let log = self.store.log.clone();
         let raft = Raft::new(id, config, network, log, state_machine).await;
         raft.map_err(|error| match self.fault.sentence() {
@@ -228,9 +236,9 @@ impl RaftEnvironment {
         };
         let members = raft.with_raft_state(members).await.context("raft has stopped")?;
         self.identities.set_membership(&members);
-        let ReplicaKey { node, directory } = self.identities.local();
-        let is_member = self.identities.directory_of(node).is_some();
-        if let Some(owner) = self.identities.owner_of(directory).filter(|_| !is_member) {
+        let ReplicaKey { node, directory } = self.identities.local_key();
+        let is_member = self.identities.member_directory(node).is_some();
+        if let Some(owner) = self.identities.directory_owner(directory).filter(|_| !is_member) {
             bail!(
                 "{} is a copy of controller {owner}'s directory. Keep it until that controller \
                  runs and has a leader, and start node {node} with an empty one",
@@ -284,7 +292,7 @@ impl RaftEnvironment {
         voter_manager: &VoterManager,
         quorum_check: &QuorumCheck,
     ) -> [JoinHandle<()>; 8] {
-        let role_task = raft_role::watch(
+        let role_task = raft_role::watch_raft_role(
             raft.clone(),
             self.leadership.clone(),
             self.identities.clone(),
@@ -302,7 +310,8 @@ impl RaftEnvironment {
         };
         let repair_task = voter_manager.clone().run_repair_loop();
         let directory = self.settings.metadata_log_dir.clone();
-        let directory_task = deleted_directory_check::watch(directory, self.fault.clone());
+        let directory_task =
+            deleted_directory_check::watch_directory(directory, self.fault.clone());
         let leadership_transfer = Arc::clone(&quorum_check.leadership_transfer);
         let resign = move || {
             let leadership_transfer = Arc::clone(&leadership_transfer);
@@ -343,23 +352,27 @@ impl RaftEnvironment {
         let fault = self.fault.clone();
         let settings = Arc::clone(&self.settings);
         let clock = Arc::clone(&self.clock);
-        let is_initial = members.contains_key(&identities.local().node);
-        let join_task = join::run(
+        let is_initial = members.contains_key(&identities.local_key().node);
+        let join_task = join::run_join_loop(
             raft.clone(),
             identities.clone(),
             Arc::clone(&settings),
             is_initial,
-            self.store.log.last().is_none(),
+            self.store.log.last_log_id().is_none(),
         );
         let join_task = self.fault.spawn_vital("joining the quorum", join_task);
         let log = self.store.log.clone();
         let bootstrap_task = is_initial.then(|| {
             let bootstrap_task = async move {
-                let result =
-                    quorum_bootstrap::bootstrap(raft, identities, members, settings, log, || {
-                        clock.now()
-                    })
-                    .await;
+                let result = quorum_bootstrap::bootstrap_quorum(
+                    raft,
+                    identities,
+                    members,
+                    settings,
+                    log,
+                    || clock.now(),
+                )
+                .await;
                 if let Err(error) = result {
                     fault.raise(format!("{error:#}"));
                 }
@@ -392,19 +405,19 @@ pub(super) async fn open_store(
     let publisher = publisher.clone();
     let task = tokio::task::spawn_blocking(move || {
         let snapshots = SnapshotStore::open(&directory, clock, fault.clone())?;
-        let last = snapshots.last();
+        let last_id = snapshots.last_log_id();
         let store = LogStore::open(
             &directory,
-            last,
+            last_id,
             newest_format,
             raft_log_storage::CACHE_BYTES_MAX,
             fault,
         );
-        let store = store.map_err(|error| match snapshots.damaged() {
+        let store = store.map_err(|error| match snapshots.damage_messages() {
             [] => error,
             damaged => error.context(damaged.join("; ")),
         })?;
-        snapshots.attach(store.log.clone(), store.history_floor, publisher)?;
+        snapshots.attach_log(store.log.clone(), store.history_floor, publisher)?;
         Ok((store, snapshots))
     });
     task.await.context("opening the store panicked")?

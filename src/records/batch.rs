@@ -68,7 +68,7 @@ pub struct RawRecord<'a> {
 impl RawRecord<'_> {
     fn decode(&self) -> Result<Record, DecodeError> {
         Record::decode(self.value)
-            .map_err(|error| error.inside(format_args!("offset {}", self.offset)))
+            .map_err(|error| error.with_field_context(format_args!("offset {}", self.offset)))
     }
 }
 
@@ -97,7 +97,7 @@ impl Batch {
         time: Millis,
         records: &[ControlRecord],
     ) -> Result<Self, EncodeError> {
-        let mut builder = BatchBuilder::control(base_offset, epoch, time);
+        let mut builder = BatchBuilder::new_control_batch(base_offset, epoch, time);
         for record in records {
             builder.push_control(record)?;
         }
@@ -126,11 +126,12 @@ impl Batch {
         let Some(header) = bytes.first_chunk::<HEADER_BYTES>() else {
             return Ok(None);
         };
-        let size = i64::from(i32::from_be_bytes(array_at(header, 8))) + LENGTH_PREFIX_BYTES as i64;
+        let size =
+            i64::from(i32::from_be_bytes(read_array(header, 8))) + LENGTH_PREFIX_BYTES as i64;
         if size < HEADER_BYTES as i64 || size > BATCH_BYTES_MAX as i64 {
             return Err(DecodeError::new(format!("a batch of {size} bytes")));
         }
-        let [magic] = array_at(header, 16);
+        let [magic] = read_array(header, 16);
         if magic != MAGIC {
             return Err(DecodeError::new(format!("a batch of magic {magic}")));
         }
@@ -139,7 +140,7 @@ impl Batch {
 
     /// Offset of the first record.
     pub fn base_offset(&self) -> Offset {
-        i64::from_be_bytes(array_at(&self.0, 0))
+        i64::from_be_bytes(read_array(&self.0, 0))
     }
     /// Offset after the last record.
     pub fn next_offset(&self) -> Offset {
@@ -147,15 +148,15 @@ impl Batch {
     }
     /// Epoch of the leader that wrote it.
     pub fn epoch(&self) -> Epoch {
-        i32::from_be_bytes(array_at(&self.0, EPOCH_OFFSET))
+        i32::from_be_bytes(read_array(&self.0, EPOCH_OFFSET))
     }
     /// Log time of all its records.
     pub fn time(&self) -> Millis {
-        i64::from_be_bytes(array_at(&self.0, 27))
+        i64::from_be_bytes(read_array(&self.0, 27))
     }
     /// The number of records that the header claims.
     pub fn record_count(&self) -> i32 {
-        i32::from_be_bytes(array_at(&self.0, 57))
+        i32::from_be_bytes(read_array(&self.0, 57))
     }
     /// Whether its records are control records.
     pub fn is_control(&self) -> bool {
@@ -179,7 +180,7 @@ impl Batch {
                 return Err(DecodeError::new(format!("{} bytes are no batch", self.len())));
             }
         }
-        let stored_crc = u32::from_be_bytes(array_at(&self.0, CRC_OFFSET));
+        let stored_crc = u32::from_be_bytes(read_array(&self.0, CRC_OFFSET));
         let computed_crc = crc32c::crc32c(self.0.get(ATTRIBUTES_OFFSET..).unwrap_or_default());
         if stored_crc != computed_crc {
             return Err(DecodeError::new(format!(
@@ -202,7 +203,7 @@ impl Batch {
         RawRecords {
             input: RecordReader::new(self.0.get(HEADER_BYTES..).unwrap_or_default()),
             offset: self.base_offset(),
-            remaining: self.record_count(),
+            remaining_count: self.record_count(),
             control: self.is_control(),
         }
     }
@@ -226,19 +227,22 @@ impl Batch {
         if !self.is_control() {
             return Ok(Vec::new());
         }
-        let decoded = |raw: Result<RawRecord<'_>, DecodeError>| {
-            let raw = raw?;
-            let record = ControlRecord::decode(raw.key.unwrap_or_default(), raw.value);
-            record.map_err(|error| error.inside(format_args!("offset {}", raw.offset)))
+        let decode_record = |raw_record: Result<RawRecord<'_>, DecodeError>| {
+            let raw_record = raw_record?;
+            let record =
+                ControlRecord::decode(raw_record.key.unwrap_or_default(), raw_record.value);
+            record.map_err(|error| {
+                error.with_field_context(format_args!("offset {}", raw_record.offset))
+            })
         };
-        self.raw_records().map(decoded).collect()
+        self.raw_records().map(decode_record).collect()
     }
 
     fn attributes(&self) -> i16 {
-        i16::from_be_bytes(array_at(&self.0, ATTRIBUTES_OFFSET))
+        i16::from_be_bytes(read_array(&self.0, ATTRIBUTES_OFFSET))
     }
     fn last_offset_delta(&self) -> i32 {
-        i32::from_be_bytes(array_at(&self.0, 23))
+        i32::from_be_bytes(read_array(&self.0, 23))
     }
 }
 
@@ -247,7 +251,7 @@ impl Batch {
 pub struct RawRecords<'a> {
     input: RecordReader<'a>,
     offset: Offset,
-    remaining: i32,
+    remaining_count: i32,
     control: bool,
 }
 
@@ -255,15 +259,15 @@ impl<'a> Iterator for RawRecords<'a> {
     type Item = Result<RawRecord<'a>, DecodeError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.remaining <= 0 {
-            let trailing = self.input.end();
+        if self.remaining_count <= 0 {
+            let end_check = self.input.expect_end();
             self.input = RecordReader::new(&[]);
-            return trailing.err().map(Err);
+            return end_check.err().map(Err);
         }
-        self.remaining -= 1;
-        let record = self.read();
+        self.remaining_count -= 1;
+        let record = self.read_record();
         if record.is_err() {
-            self.remaining = 0;
+            self.remaining_count = 0;
             self.input = RecordReader::new(&[]);
         }
         Some(record)
@@ -273,30 +277,30 @@ impl<'a> Iterator for RawRecords<'a> {
 impl<'a> RawRecords<'a> {
     /// The decoded data records.
     pub fn decoded(self) -> impl Iterator<Item = Result<Record, DecodeError>> {
-        self.map(|raw| raw?.decode())
+        self.map(|raw_record| raw_record?.decode())
     }
 
     /// Offsets must be consecutive and times equal to the batch's, as in Kafka's Raft reader
     /// (`RecordsIterator`, 4.3.1).
-    fn read(&mut self) -> Result<RawRecord<'a>, DecodeError> {
+    fn read_record(&mut self) -> Result<RawRecord<'a>, DecodeError> {
         let offset = self.offset;
         self.offset = offset.saturating_add(1);
         let refuse = |text: &str| DecodeError::new(format!("offset {offset}: {text}"));
-        let size = self.input.zigzag()?;
+        let size = self.input.read_zigzag()?;
         let size = usize::try_from(size).map_err(|_| refuse("negative record size"))?;
         let mut input = RecordReader::new(self.input.take(size)?);
         let [_attributes] = input.fixed()?;
-        if input.zigzag_long()? != 0 {
+        if input.read_zigzag_long()? != 0 {
             return Err(refuse("a record with a time of its own"));
         }
-        let _offset_delta = input.zigzag()?;
-        let key = nullable_bytes(&mut input)?;
-        let value = nullable_bytes(&mut input)?.filter(|value| !value.is_empty());
+        let _offset_delta = input.read_zigzag()?;
+        let key = read_nullable_bytes(&mut input)?;
+        let value = read_nullable_bytes(&mut input)?.filter(|value| !value.is_empty());
         let value = value.ok_or_else(|| refuse("a record without a value"))?;
-        if input.zigzag()? != 0 {
+        if input.read_zigzag()? != 0 {
             return Err(refuse("a record with headers"));
         }
-        input.end()?;
+        input.expect_end()?;
         if key.is_some_and(|key| !key.is_empty()) != self.control
             || (key.is_some() && !self.control)
         {
@@ -306,8 +310,8 @@ impl<'a> RawRecords<'a> {
     }
 }
 
-fn nullable_bytes<'a>(input: &mut RecordReader<'a>) -> Result<Option<&'a [u8]>, DecodeError> {
-    match input.zigzag()? {
+fn read_nullable_bytes<'a>(input: &mut RecordReader<'a>) -> Result<Option<&'a [u8]>, DecodeError> {
+    match input.read_zigzag()? {
         -1 => Ok(None),
         size => {
             let size = usize::try_from(size).map_err(|_| DecodeError::new("negative length"))?;
@@ -317,13 +321,13 @@ fn nullable_bytes<'a>(input: &mut RecordReader<'a>) -> Result<Option<&'a [u8]>, 
 }
 
 /// The bytes at this position; zeros if there are too few.
-fn array_at<const N: usize>(bytes: &[u8], position: usize) -> [u8; N] {
-    bytes.get(position..).and_then(|rest| rest.first_chunk::<N>()).copied().unwrap_or([0; N])
+fn read_array<const N: usize>(bytes: &[u8], position: usize) -> [u8; N] {
+    bytes.get(position..).and_then(|tail| tail.first_chunk::<N>()).copied().unwrap_or([0; N])
 }
 
 /// Overwrites the bytes at an existing position.
-fn put_at<const N: usize>(bytes: &mut BytesMut, position: usize, value: [u8; N]) {
-    if let Some(target) = bytes.get_mut(position..).and_then(|rest| rest.first_chunk_mut::<N>()) {
+fn overwrite_bytes<const N: usize>(bytes: &mut BytesMut, position: usize, value: [u8; N]) {
+    if let Some(target) = bytes.get_mut(position..).and_then(|tail| tail.first_chunk_mut::<N>()) {
         *target = value;
     }
 }

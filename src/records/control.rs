@@ -87,12 +87,12 @@ impl ControlRecord {
                 return Err(DecodeError::new(format!("no control record has the type {kind}")));
             }
         };
-        input.end()?;
+        input.expect_end()?;
         Ok(record)
     }
 
     /// The encoded value; an error if a string is longer than [`crate::ids::STRING_BYTES_MAX`].
-    pub(super) fn value(&self) -> Result<BytesMut, EncodeError> {
+    pub(super) fn encode_value(&self) -> Result<BytesMut, EncodeError> {
         let ids =
             |voters: &[BrokerId]| voters.iter().map(|id| LeaderVoter { voter_id: *id }).collect();
         match self {
@@ -129,7 +129,7 @@ impl ControlRecord {
 }
 
 fn encode_message<M: MessageCodec>(message: &M) -> Result<BytesMut, EncodeError> {
-    message.check(0).map_err(|error| error.inside(M::SCHEMA.name))?;
+    message.check(0).map_err(|error| error.with_field_context(M::SCHEMA.name))?;
     let mut out = BytesMut::with_capacity(message.size(0));
     message.write(0, &mut out);
     Ok(out)
@@ -138,7 +138,7 @@ fn encode_message<M: MessageCodec>(message: &M) -> Result<BytesMut, EncodeError>
 /// Decodes a message as Kafka does for control records: as version 0, whatever version it names.
 trait ReadRecord: MessageCodec {
     fn read_record(input: &mut RecordReader<'_>) -> Result<Self, DecodeError> {
-        MessageCodec::read(input, 0).map_err(|error| error.inside(Self::SCHEMA.name))
+        MessageCodec::read(input, 0).map_err(|error| error.with_field_context(Self::SCHEMA.name))
     }
 }
 impl<M: MessageCodec> ReadRecord for M {}

@@ -26,7 +26,7 @@ impl DecodeError {
         Self(text.into())
     }
     /// The same error with the name of the outer field in front.
-    pub(super) fn inside(self, context: impl fmt::Display) -> Self {
+    pub(super) fn with_field_context(self, context: impl fmt::Display) -> Self {
         Self(format!("{context}: {}", self.0))
     }
 }
@@ -41,7 +41,7 @@ impl EncodeError {
         Self(text.into())
     }
     /// The same error with the name of the outer field in front.
-    pub(super) fn inside(self, context: impl fmt::Display) -> Self {
+    pub(super) fn with_field_context(self, context: impl fmt::Display) -> Self {
         Self(format!("{context}: {}", self.0))
     }
 }
@@ -91,7 +91,7 @@ impl<M: MessageCodec> FieldCodec for M {
         M::SCHEMA.name.to_owned()
     }
     fn check(&self, version: i16) -> Result<(), EncodeError> {
-        MessageCodec::check(self, version).map_err(|error| error.inside(M::SCHEMA.name))
+        MessageCodec::check(self, version).map_err(|error| error.with_field_context(M::SCHEMA.name))
     }
     fn size(&self, version: i16) -> usize {
         MessageCodec::size(self, version)
@@ -108,7 +108,7 @@ impl<M: MessageCodec> FieldCodec for M {
                 M::SCHEMA.name
             )));
         }
-        MessageCodec::read(input, version).map_err(|error| error.inside(M::SCHEMA.name))
+        MessageCodec::read(input, version).map_err(|error| error.with_field_context(M::SCHEMA.name))
     }
     fn show(&self, version: i16) -> FieldValue {
         FieldValue::Fields(MessageCodec::show(self, version))
@@ -182,7 +182,7 @@ impl FieldCodec for String {
         out.put_slice(self.as_bytes());
     }
     fn read(input: &mut RecordReader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let length = input.compact_length()?;
+        let length = input.read_compact_length()?;
         if length > STRING_BYTES_MAX {
             return Err(DecodeError::new(format!("a string of {length} bytes")));
         }
@@ -213,7 +213,7 @@ impl FieldCodec for Vec<u8> {
         out.put_slice(self);
     }
     fn read(input: &mut RecordReader<'_>, _: i16) -> Result<Self, DecodeError> {
-        let length = input.compact_length()?;
+        let length = input.read_compact_length()?;
         Ok(input.take(length)?.to_vec())
     }
     /// Bytes in records are always secrets.
@@ -271,11 +271,11 @@ impl<T: FieldCodec> FieldCodec for Vec<T> {
         }
     }
     fn read(input: &mut RecordReader<'_>, version: i16) -> Result<Self, DecodeError> {
-        let count = input.compact_length()?;
-        if count > input.remaining() / T::SIZE_MIN {
-            let remaining = input.remaining();
+        let count = input.read_compact_length()?;
+        if count > input.remaining_len() / T::SIZE_MIN {
+            let remaining_bytes = input.remaining_len();
             return Err(DecodeError::new(format!(
-                "{count} elements, but {remaining} bytes are left"
+                "{count} elements, but {remaining_bytes} bytes are left"
             )));
         }
         let mut elements = Self::with_capacity(count);
@@ -316,16 +316,21 @@ impl<T: LengthPrefixed> FieldCodec for Option<T> {
 }
 
 /// Appends one tagged field: tag, size, value.
-pub(super) fn put_tagged<T: FieldCodec>(out: &mut BytesMut, tag: u32, value: &T, version: i16) {
-    put_unsigned(out, tag);
-    put_unsigned(out, value.size(version) as u32);
+pub(super) fn put_tagged_field<T: FieldCodec>(
+    out: &mut BytesMut,
+    tag: u32,
+    value: &T,
+    version: i16,
+) {
+    put_unsigned_varint(out, tag);
+    put_unsigned_varint(out, value.size(version) as u32);
     value.write(version, out);
 }
 
-/// How many bytes [`put_tagged`] appends.
-pub(super) fn tagged_size<T: FieldCodec>(tag: u32, value: &T, version: i16) -> usize {
+/// How many bytes [`put_tagged_field`] appends.
+pub(super) fn tagged_field_size<T: FieldCodec>(tag: u32, value: &T, version: i16) -> usize {
     let size = value.size(version);
-    unsigned_size(tag) + unsigned_size(size as u32) + size
+    unsigned_varint_size(tag) + unsigned_varint_size(size as u32) + size
 }
 
 /// The bytes to be decoded. Every method checks the remaining length first.
@@ -338,27 +343,28 @@ impl<'a> RecordReader<'a> {
     pub(super) fn new(bytes: &'a [u8]) -> Self {
         Self { bytes }
     }
-    pub(super) fn remaining(&self) -> usize {
+    pub(super) fn remaining_len(&self) -> usize {
         self.bytes.len()
     }
     pub(super) fn take(&mut self, count: usize) -> Result<&'a [u8], DecodeError> {
-        let Some((chunk, rest)) = self.bytes.split_at_checked(count) else {
-            return Err(self.too_short(count));
+        let Some((chunk, tail)) = self.bytes.split_at_checked(count) else {
+            return Err(self.too_short_error(count));
         };
-        self.bytes = rest;
+        self.bytes = tail;
         Ok(chunk)
     }
     pub(super) fn fixed<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
-        let Some((chunk, rest)) = self.bytes.split_first_chunk::<N>() else {
-            return Err(self.too_short(N));
+        let Some((chunk, tail)) = self.bytes.split_first_chunk::<N>() else {
+            return Err(self.too_short_error(N));
         };
-        self.bytes = rest;
+        self.bytes = tail;
         Ok(*chunk)
     }
     /// A length or count, which is stored plus one; null is refused.
-    pub(super) fn compact_length(&mut self) -> Result<usize, DecodeError> {
-        let stored = self.unsigned()?;
-        let count = stored.checked_sub(1).ok_or_else(|| DecodeError::new("must not be null"))?;
+    pub(super) fn read_compact_length(&mut self) -> Result<usize, DecodeError> {
+        let stored_length = self.read_unsigned_varint()?;
+        let count =
+            stored_length.checked_sub(1).ok_or_else(|| DecodeError::new("must not be null"))?;
         Ok(count as usize)
     }
     /// Skips a zero length, which means null, if it comes next.
@@ -370,81 +376,81 @@ impl<'a> RecordReader<'a> {
         null
     }
     /// Fails if any bytes are left.
-    pub(super) fn end(&self) -> Result<(), DecodeError> {
-        match self.remaining() {
+    pub(super) fn expect_end(&self) -> Result<(), DecodeError> {
+        match self.remaining_len() {
             0 => Ok(()),
             remaining => Err(DecodeError::new(format!("{remaining} bytes too many"))),
         }
     }
     /// An unsigned varint: seven bits per byte, the lowest first.
-    pub(super) fn unsigned(&mut self) -> Result<u32, DecodeError> {
-        let value = self.varint(5)?;
+    pub(super) fn read_unsigned_varint(&mut self) -> Result<u32, DecodeError> {
+        let value = self.read_varint(5)?;
         u32::try_from(value).map_err(|_| DecodeError::new("a varint over 32 bits"))
     }
     /// A zig-zag varint, as used for lengths and deltas of records in a batch.
-    pub(super) fn zigzag(&mut self) -> Result<i32, DecodeError> {
-        let value = self.unsigned()?;
+    pub(super) fn read_zigzag(&mut self) -> Result<i32, DecodeError> {
+        let value = self.read_unsigned_varint()?;
         Ok((value >> 1) as i32 ^ -((value & 1) as i32))
     }
     /// A zig-zag varint of 64 bits.
-    pub(super) fn zigzag_long(&mut self) -> Result<i64, DecodeError> {
-        let value = self.varint(10)?;
+    pub(super) fn read_zigzag_long(&mut self) -> Result<i64, DecodeError> {
+        let value = self.read_varint(10)?;
         Ok((value >> 1) as i64 ^ -((value & 1) as i64))
     }
     #[inline]
-    fn varint(&mut self, bytes_max: u32) -> Result<u64, DecodeError> {
+    fn read_varint(&mut self, bytes_max: u32) -> Result<u64, DecodeError> {
         // Fast path: nearly every varint is a single byte.
-        if let [byte @ ..0x80, rest @ ..] = self.bytes {
-            self.bytes = rest;
+        if let [byte @ ..0x80, tail @ ..] = self.bytes {
+            self.bytes = tail;
             return Ok(u64::from(*byte));
         }
-        self.multi_byte_varint(bytes_max)
+        self.read_multi_byte_varint(bytes_max)
     }
     #[cold]
-    fn multi_byte_varint(&mut self, bytes_max: u32) -> Result<u64, DecodeError> {
+    fn read_multi_byte_varint(&mut self, bytes_max: u32) -> Result<u64, DecodeError> {
         varint::take(&mut self.bytes, bytes_max).map_err(|error| match error {
-            VarintError::CutShort => self.too_short(1),
+            VarintError::CutShort => self.too_short_error(1),
             VarintError::TooLong => {
                 DecodeError::new(format!("a varint of more than {bytes_max} bytes"))
             }
         })
     }
-    fn too_short(&self, needed: usize) -> DecodeError {
-        DecodeError::new(format!("{needed} bytes wanted, but {} are left", self.bytes.len()))
+    fn too_short_error(&self, needed_bytes: usize) -> DecodeError {
+        DecodeError::new(format!("{needed_bytes} bytes wanted, but {} are left", self.bytes.len()))
     }
 }
 
 /// Appends an unsigned varint.
-pub(super) fn put_unsigned(out: &mut BytesMut, value: u32) {
+pub(super) fn put_unsigned_varint(out: &mut BytesMut, value: u32) {
     varint::put(out, value.into());
 }
 
-/// How many bytes [`put_unsigned`] appends.
-pub(super) fn unsigned_size(value: u32) -> usize {
+/// How many bytes [`put_unsigned_varint`] appends.
+pub(super) fn unsigned_varint_size(value: u32) -> usize {
     let bits = 32 - (value | 1).leading_zeros();
     bits.div_ceil(7) as usize
 }
 
 /// Appends a zig-zag varint.
 pub(super) fn put_zigzag(out: &mut BytesMut, value: i32) {
-    put_unsigned(out, zigzag(value));
+    put_unsigned_varint(out, zigzag_encode(value));
 }
 
 /// How many bytes [`put_zigzag`] appends.
 pub(super) fn zigzag_size(value: i32) -> usize {
-    unsigned_size(zigzag(value))
+    unsigned_varint_size(zigzag_encode(value))
 }
 
-fn zigzag(value: i32) -> u32 {
+fn zigzag_encode(value: i32) -> u32 {
     (value << 1 ^ value >> 31) as u32
 }
 
 fn put_compact_length(out: &mut BytesMut, count: usize) {
-    put_unsigned(out, count as u32 + 1);
+    put_unsigned_varint(out, count as u32 + 1);
 }
 
 fn compact_length_size(count: usize) -> usize {
-    unsigned_size(count as u32 + 1)
+    unsigned_varint_size(count as u32 + 1)
 }
 
 #[cfg(test)]
@@ -455,15 +461,15 @@ mod tests {
     fn varints_round_trip_with_predicted_size() {
         for value in [0, 1, 0x7f, 0x80, 0x3fff, 0x4000, 0x1f_ffff, 0x20_0000, u32::MAX] {
             let mut out = BytesMut::new();
-            put_unsigned(&mut out, value);
-            assert_eq!(out.len(), unsigned_size(value), "{value}");
-            assert_eq!(RecordReader::new(&out).unsigned(), Ok(value));
+            put_unsigned_varint(&mut out, value);
+            assert_eq!(out.len(), unsigned_varint_size(value), "{value}");
+            assert_eq!(RecordReader::new(&out).read_unsigned_varint(), Ok(value));
         }
         for value in [0, -1, 1, 63, -64, 64, i32::MAX, i32::MIN] {
             let mut out = BytesMut::new();
             put_zigzag(&mut out, value);
             assert_eq!(out.len(), zigzag_size(value), "{value}");
-            assert_eq!(RecordReader::new(&out).zigzag(), Ok(value));
+            assert_eq!(RecordReader::new(&out).read_zigzag(), Ok(value));
         }
     }
 
@@ -474,6 +480,6 @@ mod tests {
         assert!(Vec::<u8>::read(&mut RecordReader::new(&four_billion), 0).is_err());
         assert!(String::read(&mut RecordReader::new(&four_billion), 0).is_err());
         let six_bytes_for_one_varint = [0x80, 0x80, 0x80, 0x80, 0x80, 0x00];
-        assert!(RecordReader::new(&six_bytes_for_one_varint).unsigned().is_err());
+        assert!(RecordReader::new(&six_bytes_for_one_varint).read_unsigned_varint().is_err());
     }
 }

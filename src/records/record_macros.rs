@@ -155,7 +155,7 @@ macro_rules! message {
                 $(
                     if version >= $since {
                         let checked = FieldCodec::check(&self.$field, version);
-                        checked.map_err(|error| error.inside(stringify!($field)))?;
+                        checked.map_err(|error| error.with_field_context(stringify!($field)))?;
                     } else if self.$field != default.$field {
                         let text = concat!(stringify!($field), " is set, but needs version ", $since);
                         return Err(EncodeError::new(text));
@@ -175,11 +175,11 @@ macro_rules! message {
                         Some(_) if self.$field == default.$field => {}
                         Some(tag) => {
                             tags += 1;
-                            size += field_codec::tagged_size(tag, &self.$field, version);
+                            size += field_codec::tagged_field_size(tag, &self.$field, version);
                         }
                     }
                 )*
-                size + field_codec::unsigned_size(tags)
+                size + field_codec::unsigned_varint_size(tags)
             }
 
             fn write(&self, version: i16, out: &mut bytes::BytesMut) {
@@ -192,10 +192,10 @@ macro_rules! message {
                         Some(_) => tags += u32::from(self.$field != default.$field),
                     }
                 )*
-                field_codec::put_unsigned(out, tags);
+                field_codec::put_unsigned_varint(out, tags);
                 $($(
                     if version >= $since && self.$field != default.$field {
-                        field_codec::put_tagged(out, $tag, &self.$field, version);
+                        field_codec::put_tagged_field(out, $tag, &self.$field, version);
                     }
                 )?)*
             }
@@ -204,12 +204,12 @@ macro_rules! message {
                 $(
                     if tag_of!($($tag)?).is_none() && version >= $since {
                         let value = FieldCodec::read(input, version);
-                        self.$field = value.map_err(|error| error.inside(stringify!($field)))?;
+                        self.$field = value.map_err(|error| error.with_field_context(stringify!($field)))?;
                     }
                 )*
-                for _ in 0..input.unsigned()? {
-                    let tag = input.unsigned()?;
-                    let size = input.unsigned()?;
+                for _ in 0..input.read_unsigned_varint()? {
+                    let tag = input.read_unsigned_varint()?;
+                    let size = input.read_unsigned_varint()?;
                     let payload = input.take(size as usize)?;
                     match tag {
                         $($(
@@ -220,8 +220,8 @@ macro_rules! message {
                             $tag => {
                                 let mut payload = RecordReader::new(payload);
                                 let value = FieldCodec::read(&mut payload, version);
-                                let value = value.and_then(|value| payload.end().map(|()| value));
-                                self.$field = value.map_err(|error| error.inside(stringify!($field)))?;
+                                let value = value.and_then(|value| payload.expect_end().map(|()| value));
+                                self.$field = value.map_err(|error| error.with_field_context(stringify!($field)))?;
                             }
                         )?)*
                         _unknown => {}
@@ -299,7 +299,7 @@ macro_rules! records {
                         let mut record = <$record>::default();
                         let place = concat!(stringify!($record), " v");
                         let filled = record.fill(input, version);
-                        filled.map_err(|error| error.inside(format_args!("{place}{version}")))?;
+                        filled.map_err(|error| error.with_field_context(format_args!("{place}{version}")))?;
                         Ok(Self::$variant(record))
                     } )*
                     _ => Err(DecodeError::new(format!("no metadata record has the number {key}"))),

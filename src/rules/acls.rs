@@ -94,7 +94,7 @@ pub fn check(entry: &AccessControlEntryRecord, metadata_version: i16) -> Result<
         ("permissionType", entry.permission_type, &PERMISSION_TYPES),
     ];
     for (field, code, names) in codes {
-        let name = name(code, names);
+        let name = name_for_code(code, names);
         if ["UNKNOWN", "ANY", "MATCH"].contains(&name) {
             return Err(refusal::invalid_request(format!("Invalid {field} {name}")));
         }
@@ -106,7 +106,7 @@ pub fn check(entry: &AccessControlEntryRecord, metadata_version: i16) -> Result<
             entry.principal
         )));
     }
-    host::check(&entry.host, metadata_version)
+    host::check_host(&entry.host, metadata_version)
 }
 
 /// An entry in Kafka's format (`StandardAcl.toString`, 4.3.1).
@@ -119,13 +119,13 @@ impl fmt::Display for StandardAclText<'_> {
             f,
             "StandardAcl[resourceType={}, resourceName={}, patternType={}, principal={}, host={}, \
              operation={}, permissionType={}]",
-            name(entry.resource_type, &RESOURCE_TYPES),
+            name_for_code(entry.resource_type, &RESOURCE_TYPES),
             entry.resource_name,
-            name(entry.pattern_type, &PATTERN_TYPES),
+            name_for_code(entry.pattern_type, &PATTERN_TYPES),
             entry.principal,
             entry.host,
             operation_name(entry.operation),
-            name(entry.permission_type, &PERMISSION_TYPES),
+            name_for_code(entry.permission_type, &PERMISSION_TYPES),
         )
     }
 }
@@ -136,10 +136,10 @@ pub struct ReadableAcl<'a>(pub &'a AccessControlEntryRecord);
 impl fmt::Display for ReadableAcl<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let entry = self.0;
-        let is_denied = name(entry.permission_type, &PERMISSION_TYPES) == "DENY";
+        let is_denied = name_for_code(entry.permission_type, &PERMISSION_TYPES) == "DENY";
         let permission = if is_denied { "Deny" } else { "Allow" };
         let resource_type =
-            name(entry.resource_type, &RESOURCE_TYPES).to_lowercase().replace('_', " ");
+            name_for_code(entry.resource_type, &RESOURCE_TYPES).to_lowercase().replace('_', " ");
         write!(
             f,
             "{permission} {} {} on {resource_type}",
@@ -158,19 +158,19 @@ impl fmt::Display for ReadableAcl<'_> {
 /// The names of an entry's numbers: resource type, pattern type, operation, permission.
 pub fn names(entry: &AccessControlEntryRecord) -> [&'static str; 4] {
     [
-        name(entry.resource_type, &RESOURCE_TYPES),
-        name(entry.pattern_type, &PATTERN_TYPES),
-        name(entry.operation, &OPERATIONS),
-        name(entry.permission_type, &PERMISSION_TYPES),
+        name_for_code(entry.resource_type, &RESOURCE_TYPES),
+        name_for_code(entry.pattern_type, &PATTERN_TYPES),
+        name_for_code(entry.operation, &OPERATIONS),
+        name_for_code(entry.permission_type, &PERMISSION_TYPES),
     ]
 }
 
 /// Kafka's name of an operation.
 pub(super) fn operation_name(code: i8) -> &'static str {
-    name(code, &OPERATIONS)
+    name_for_code(code, &OPERATIONS)
 }
 
-fn name(code: i8, names: &[&'static str]) -> &'static str {
+fn name_for_code(code: i8, names: &[&'static str]) -> &'static str {
     let index = usize::try_from(code).ok();
     index.and_then(|index| names.get(index)).copied().unwrap_or("UNKNOWN")
 }
@@ -200,15 +200,15 @@ pub const ALL_USERS: &str = "User:*";
 impl<'a> AclFilter<'a> {
     /// The entries that apply to the topic of this name, for any principal.
     pub fn applying_to_topic(name: &'a str) -> Self {
-        Self::applying_to(TOPIC, name)
+        Self::for_resource(TOPIC, name)
     }
 
     /// The same for a group.
     pub fn applying_to_group(name: &'a str) -> Self {
-        Self::applying_to(GROUP, name)
+        Self::for_resource(GROUP, name)
     }
 
-    fn applying_to(resource_type: i8, name: &'a str) -> Self {
+    fn for_resource(resource_type: i8, name: &'a str) -> Self {
         Self {
             resource_type,
             resource_name: Some(name),
@@ -230,7 +230,7 @@ impl<'a> AclFilter<'a> {
 
     /// Refuses unknown numbers (`AclControlManager.validateFilter`, 4.3.1).
     pub fn check(&self) -> Result<(), Refusal> {
-        let is_unknown = |code, names| name(code, names) == "UNKNOWN";
+        let is_unknown = |code, names| name_for_code(code, names) == "UNKNOWN";
         if is_unknown(self.resource_type, &RESOURCE_TYPES)
             || is_unknown(self.pattern_type, &PATTERN_TYPES)
         {
@@ -297,43 +297,43 @@ mod tests {
     use crate::rules::test_cluster::TestCluster;
 
     /// An entry from text: `TOPIC LITERAL orders User:alice * READ ALLOW`.
-    fn entry(spec: &str) -> AccessControlEntryRecord {
+    fn parse_entry(spec: &str) -> AccessControlEntryRecord {
         let parts: Vec<&str> = spec.split(' ').collect();
         let [resource, pattern, name, principal, host, operation, permission] = parts[..] else {
             panic!("seven words make an entry");
         };
         AccessControlEntryRecord {
-            resource_type: code(resource, &RESOURCE_TYPES),
-            pattern_type: code(pattern, &PATTERN_TYPES),
+            resource_type: code_for_name(resource, &RESOURCE_TYPES),
+            pattern_type: code_for_name(pattern, &PATTERN_TYPES),
             resource_name: name.to_owned(),
             principal: principal.to_owned(),
             host: host.to_owned(),
-            operation: code(operation, &OPERATIONS),
-            permission_type: code(permission, &PERMISSION_TYPES),
+            operation: code_for_name(operation, &OPERATIONS),
+            permission_type: code_for_name(permission, &PERMISSION_TYPES),
             ..AccessControlEntryRecord::default()
         }
     }
 
-    fn code(word: &str, names: &[&str]) -> i8 {
+    fn code_for_name(word: &str, names: &[&str]) -> i8 {
         let index = names.iter().position(|name| *name == word);
         index.map_or_else(|| word.parse().unwrap(), |index| index as i8)
     }
 
     #[track_caller]
     fn assert_refused(spec: &str, text: &str) {
-        let refusal = check(&entry(spec), 30).unwrap_err();
+        let refusal = check(&parse_entry(spec), 30).unwrap_err();
         assert_eq!((refusal.code, &*refusal.text), (ResponseError::InvalidRequest, text));
     }
 
     #[test]
     fn entries_are_checked_in_kafkas_order() {
-        for valid in [
+        for valid_spec in [
             "TOPIC LITERAL orders User:alice * READ ALLOW",
             "GROUP PREFIXED g User:* 10.0.0.1 ALL DENY",
             "CLUSTER LITERAL kafka-cluster Group:a:b h CREATE ALLOW",
             "USER LITERAL User:a : * TWO_PHASE_COMMIT ALLOW",
         ] {
-            assert_eq!(check(&entry(valid), 30), Ok(()), "{valid}");
+            assert_eq!(check(&parse_entry(valid_spec), 30), Ok(()), "{valid_spec}");
         }
         assert_refused(
             "CLUSTER ANY other noone * ANY ANY",
@@ -358,12 +358,12 @@ mod tests {
     /// Which of five entries match a filter from this text; `-` is null.
     #[track_caller]
     fn assert_matches(spec: &str, expected: &str) {
-        let filter = entry(spec);
-        let optional =
+        let filter = parse_entry(spec);
+        let parse_nullable =
             |null: &'static str, actual: &str| (actual != null).then(|| actual.to_owned());
-        let name = optional("-", &filter.resource_name);
-        let principal = optional("-", &filter.principal);
-        let host = optional("-", &filter.host);
+        let name = parse_nullable("-", &filter.resource_name);
+        let principal = parse_nullable("-", &filter.principal);
+        let host = parse_nullable("-", &filter.host);
         let filter = AclFilter {
             resource_type: filter.resource_type,
             resource_name: name.as_deref(),
@@ -381,12 +381,10 @@ mod tests {
             "GROUP LITERAL orders User:a * READ ALLOW",
         ];
         let mut fixture = TestCluster::new();
-        fixture.write(
-            (1..).zip(entries).map(|(id, spec)| AccessControlEntryRecord {
-                id: Uuid::from_u128(id),
-                ..entry(spec)
-            }),
-        );
+        fixture.write_records((1..).zip(entries).map(|(id, spec)| AccessControlEntryRecord {
+            id: Uuid::from_u128(id),
+            ..parse_entry(spec)
+        }));
         let ids = filter.candidates(&fixture.image).filter(|entry| filter.matches(entry));
         let mut ids: Vec<String> = ids.map(|entry| entry.id.as_u128().to_string()).collect();
         ids.sort();
@@ -414,7 +412,7 @@ mod tests {
 
     #[test]
     fn filters_of_unknown_kinds_are_refused() {
-        let any = AclFilter {
+        let match_all_filter = AclFilter {
             resource_type: ANY,
             resource_name: None,
             pattern_type: ANY,
@@ -423,11 +421,17 @@ mod tests {
             operation: ANY,
             permission_type: ANY,
         };
-        assert_eq!(any.check(), Ok(()));
+        assert_eq!(match_all_filter.check(), Ok(()));
         let error_text = |filter: AclFilter<'_>| filter.check().unwrap_err().text;
         let resource_type = 99;
-        assert_eq!(error_text(AclFilter { resource_type, ..any }), "Unknown patternFilter.");
+        assert_eq!(
+            error_text(AclFilter { resource_type, ..match_all_filter }),
+            "Unknown patternFilter."
+        );
         let permission_type = 0;
-        assert_eq!(error_text(AclFilter { permission_type, ..any }), "Unknown entryFilter.");
+        assert_eq!(
+            error_text(AclFilter { permission_type, ..match_all_filter }),
+            "Unknown entryFilter."
+        );
     }
 }

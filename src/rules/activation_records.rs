@@ -34,7 +34,7 @@ const TRANSACTION: &str = "Bootstrap records";
 
 fn first_records(bootstrap: &[Record], settings: &Settings) -> Vec<Record> {
     let mut records = bootstrap.to_vec();
-    if level(bootstrap, features::ELR_VERSION) > 0 {
+    if bootstrap_feature_level(bootstrap, features::ELR_VERSION) > 0 {
         // ELR needs a `min.insync.replicas` that all controllers agree on.
         let config = ConfigRecord {
             resource_type: ConfigKind::Broker as i8,
@@ -44,7 +44,7 @@ fn first_records(bootstrap: &[Record], settings: &Settings) -> Vec<Record> {
         };
         records.push(config.into());
     }
-    if level(bootstrap, features::METADATA_VERSION) >= gate::TRANSACTIONS {
+    if bootstrap_feature_level(bootstrap, features::METADATA_VERSION) >= gate::TRANSACTIONS {
         let name = Some(TRANSACTION.to_owned());
         records.insert(0, BeginTransactionRecord { name }.into());
         records.push(EndTransactionRecord {}.into());
@@ -56,27 +56,27 @@ fn first_records(bootstrap: &[Record], settings: &Settings) -> Vec<Record> {
 /// metadata.version first, then the other features by name.
 #[cfg(test)]
 pub fn default_seeds(metadata_version: i16) -> Vec<Record> {
-    let mut others: Vec<_> = features::user_features()
+    let mut other_features: Vec<_> = features::user_features()
         .map(|feature| (feature.name, feature.default_level(metadata_version)))
         .filter(|(_, level)| *level > 0)
         .collect();
-    others.sort_unstable();
-    seeds(metadata_version, others)
+    other_features.sort_unstable();
+    seeds(metadata_version, other_features)
 }
 
 /// The bootstrap records of a cluster that was formatted with these levels, with metadata.version first.
 pub fn seeds<'a>(
     metadata_version: i16,
-    others: impl IntoIterator<Item = (&'a str, i16)>,
+    other_features: impl IntoIterator<Item = (&'a str, i16)>,
 ) -> Vec<Record> {
-    let first = (features::METADATA_VERSION, metadata_version);
+    let first_feature = (features::METADATA_VERSION, metadata_version);
     let level = |(name, feature_level): (&str, i16)| {
         FeatureLevelRecord { name: name.to_owned(), feature_level }.into()
     };
-    std::iter::once(first).chain(others).map(level).collect()
+    std::iter::once(first_feature).chain(other_features).map(level).collect()
 }
 
-fn level(bootstrap: &[Record], name: &str) -> i16 {
+fn bootstrap_feature_level(bootstrap: &[Record], name: &str) -> i16 {
     let mut levels = bootstrap.iter().rev().filter_map(|record| match record {
         Record::FeatureLevel(level) if level.name == name => Some(level.feature_level),
         _ => None,
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
     use crate::ids::Stamp;
 
-    fn names(records: &[Record]) -> Vec<String> {
+    fn record_names(records: &[Record]) -> Vec<String> {
         let format_record = |record: &Record| match record {
             Record::FeatureLevel(level) => format!("{}={}", level.name, level.feature_level),
             Record::Config(config) => {
@@ -100,7 +100,7 @@ mod tests {
         records.iter().map(format_record).collect()
     }
 
-    fn image(records: &[Record]) -> Image {
+    fn image_from_records(records: &[Record]) -> Image {
         let mut image = Image::default();
         for (offset, record) in (0..).zip(records) {
             image.apply(record, Stamp { offset, time: 0 }).unwrap();
@@ -122,26 +122,34 @@ mod tests {
             "min.insync.replicas=1",
             "EndTransactionRecord",
         ];
-        assert_eq!(names(&records), expected);
-        assert_eq!(activation(&image(&records), &default_seeds(30), &Settings::default()), []);
+        assert_eq!(record_names(&records), expected);
+        assert_eq!(
+            activation(&image_from_records(&records), &default_seeds(30), &Settings::default()),
+            []
+        );
     }
 
     #[test]
     fn older_versions_bootstrap_without_transaction() {
         let records = activation(&Image::default(), &default_seeds(12), &Settings::default());
-        assert_eq!(names(&records), ["metadata.version=12"]);
+        assert_eq!(record_names(&records), ["metadata.version=12"]);
     }
 
     #[test]
     fn open_transaction_of_previous_leader_is_aborted() {
         let bootstrap = activation(&Image::default(), &default_seeds(30), &Settings::default());
-        let records = activation(&image(&bootstrap[..3]), &default_seeds(30), &Settings::default());
-        assert_eq!(names(&records[..1]), ["AbortTransactionRecord"]);
-        assert_eq!(names(&records[1..]), names(&bootstrap));
+        let records = activation(
+            &image_from_records(&bootstrap[..3]),
+            &default_seeds(30),
+            &Settings::default(),
+        );
+        assert_eq!(record_names(&records[..1]), ["AbortTransactionRecord"]);
+        assert_eq!(record_names(&records[1..]), record_names(&bootstrap));
 
         let mut log = bootstrap;
         log.push(BeginTransactionRecord { name: None }.into());
-        let records = activation(&image(&log), &default_seeds(30), &Settings::default());
-        assert_eq!(names(&records), ["AbortTransactionRecord"]);
+        let records =
+            activation(&image_from_records(&log), &default_seeds(30), &Settings::default());
+        assert_eq!(record_names(&records), ["AbortTransactionRecord"]);
     }
 }

@@ -69,12 +69,12 @@ const WILDCARD_PRINCIPAL: &str = "User:*";
 
 impl AclOperation {
     /// Whether permission for this operation includes the other one.
-    fn implies(self, other: i8) -> bool {
+    fn implies(self, other_operation: i8) -> bool {
         match self {
             Self::Describe => [Self::Read, Self::Write, Self::Delete, Self::Alter]
                 .map(|operation| operation as i8)
-                .contains(&other),
-            Self::DescribeConfigs => other == Self::AlterConfigs as i8,
+                .contains(&other_operation),
+            Self::DescribeConfigs => other_operation == Self::AlterConfigs as i8,
             _ => false,
         }
     }
@@ -88,7 +88,7 @@ impl AclOperation {
 
 impl<'a> AclResource<'a> {
     /// Kafka's number of its type.
-    fn kind(self) -> i8 {
+    fn resource_type(self) -> i8 {
         match self {
             Self::Topic(_) => acls::TOPIC,
             Self::Group(_) => acls::GROUP,
@@ -161,7 +161,7 @@ enum MatchingRule<'a> {
 }
 
 impl MatchingRule<'_> {
-    fn allows(self) -> bool {
+    fn is_allowed(self) -> bool {
         match self {
             Self::SuperUser | Self::DefaultAllow => true,
             Self::Entry(entry) => entry.permission_type == ALLOW,
@@ -187,8 +187,8 @@ impl Drop for RequestAuthorizer<'_> {
     fn drop(&mut self) {
         if self.mode != AuthorizerMode::Disabled {
             let metrics = &self.settings.authorizations;
-            metrics.allowed.add(self.counts.allowed.get());
-            metrics.denied.add(self.counts.denied.get());
+            metrics.allowed.add(self.counts.allowed_count.get());
+            metrics.denied.add(self.counts.denied_count.get());
             self.log_omitted_count();
         }
     }
@@ -249,21 +249,21 @@ impl<'a> RequestAuthorizer<'a> {
         if self.may(operation, AclResource::Cluster) {
             return Ok(());
         }
-        Err(denial_message::refusal(self.settings, self.caller, operation))
+        Err(denial_message::authorization_refusal(self.settings, self.caller, operation))
     }
 
     /// The allowed operations on a resource as the bits in responses: the number of a bit is that of the
     /// operation (`AuthHelper.authorizedOperations`, 4.3.1).
     pub fn operations(&self, resource: AclResource<'_>) -> i32 {
-        let all = resource.operations().iter();
-        let allowed = all.filter(|operation| {
+        let all_operations = resource.operations().iter();
+        let allowed_operations = all_operations.filter(|operation| {
             self.is_authorized_with_effect(
                 **operation,
                 resource,
                 authorizer_log::ResultEffect::Informational,
             )
         });
-        allowed.fold(0, |bits, operation| bits | 1 << *operation as i32)
+        allowed_operations.fold(0, |bits, operation| bits | 1 << *operation as i32)
     }
 
     /// Whether the caller may do this with any topic at all. Included operations do not count
@@ -275,22 +275,22 @@ impl<'a> RequestAuthorizer<'a> {
         if self.may_also(operation, any_topic) {
             return true;
         }
-        let topic = any_topic.kind();
+        let topic = any_topic.resource_type();
         let entries =
             self.principals().flat_map(|principal| self.image.all_acls_about(topic, principal));
         let applies = |entry: &&AccessControlEntryRecord| {
             [ALL, operation as i8].contains(&entry.operation) && self.matches_host(entry)
         };
-        let (denied, allowed): (Vec<_>, Vec<_>) =
+        let (deny_entries, allow_entries): (Vec<_>, Vec<_>) =
             entries.filter(applies).partition(|entry| entry.permission_type == DENY);
-        let (literal, prefixed): (Vec<_>, Vec<_>) =
-            denied.into_iter().partition(|entry| entry.pattern_type == LITERAL);
+        let (literal, prefixed_entries): (Vec<_>, Vec<_>) =
+            deny_entries.into_iter().partition(|entry| entry.pattern_type == LITERAL);
         let names = |entries: Vec<&'a AccessControlEntryRecord>| {
             let names = entries.into_iter().map(|entry| &*entry.resource_name);
             names.collect::<std::collections::BTreeSet<&str>>()
         };
         let literal = names(literal);
-        let prefixed = names(prefixed);
+        let denied_prefixes = names(prefixed_entries);
         if literal.contains(WILDCARD) {
             return false;
         }
@@ -299,10 +299,10 @@ impl<'a> RequestAuthorizer<'a> {
             let is_literal = entry.pattern_type == LITERAL;
             let mut ends = name.char_indices().map(|(index, c)| index + c.len_utf8());
             let is_denied = is_literal && literal.contains(name)
-                || ends.any(|end| prefixed.contains(&name[..end]));
+                || ends.any(|end| denied_prefixes.contains(&name[..end]));
             is_literal && name == WILDCARD || !is_denied
         };
-        allowed.into_iter().any(is_not_denied)
+        allow_entries.into_iter().any(is_not_denied)
     }
 
     fn is_authorized_with_effect(
@@ -317,7 +317,7 @@ impl<'a> RequestAuthorizer<'a> {
             AuthorizerMode::ByAcls => self.find_rule(operation, resource),
         };
         self.log_result(operation, resource, rule, effect);
-        rule.allows()
+        rule.is_allowed()
     }
 
     /// The rule for callers that are no super users.
@@ -325,10 +325,10 @@ impl<'a> RequestAuthorizer<'a> {
     where
         'a: 'b,
     {
-        let kind = resource.kind();
+        let kind = resource.resource_type();
         let name = resource.name();
         let image: &'b Image = self.image;
-        let mut allowed = None;
+        let mut allow_entry = None;
         for principal in self.principals() {
             for entry in image.acls_about(kind, name, principal) {
                 if !operation.is_covered_by(entry) || !self.matches_host(entry) {
@@ -336,12 +336,12 @@ impl<'a> RequestAuthorizer<'a> {
                 }
                 match entry.permission_type {
                     DENY => return MatchingRule::Entry(entry),
-                    ALLOW => allowed = allowed.or(Some(entry)),
+                    ALLOW => allow_entry = allow_entry.or(Some(entry)),
                     _ => {}
                 }
             }
         }
-        if let Some(entry) = allowed {
+        if let Some(entry) = allow_entry {
             return MatchingRule::Entry(entry);
         }
         if self.settings.allow_everyone_if_no_acl_found && !image.has_acl_on(kind, name) {
@@ -359,7 +359,7 @@ impl<'a> RequestAuthorizer<'a> {
 
     fn matches_host(&self, entry: &AccessControlEntryRecord) -> bool {
         match self.address {
-            Some(address) => host::matches(&entry.host, address),
+            Some(address) => host::matches_host(&entry.host, address),
             None => entry.host == "*" || entry.host == self.caller.host,
         }
     }

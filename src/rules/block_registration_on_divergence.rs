@@ -29,14 +29,14 @@ impl BrokerLogPositions {
         broker: BrokerId,
         log_dirs: &[Uuid],
     ) -> Option<&DivergedBroker> {
-        let is_same_broker = |diverged: &&DivergedBroker| {
-            diverged.broker == broker && log_dirs.contains(&diverged.directory_id)
+        let is_same_broker = |candidate_broker: &&DivergedBroker| {
+            candidate_broker.broker == broker && log_dirs.contains(&candidate_broker.directory_id)
         };
         self.diverged.iter().find(is_same_broker).or_else(|| {
             let diverged_broker = self.unresolved_divergence(image)?;
-            let mut agreeing = self.agreeing.iter();
-            let follows =
-                agreeing.any(|(id, end)| *id == broker && *end > diverged_broker.divergence_offset);
+            let mut agreeing_brokers = self.agreeing.iter();
+            let follows = agreeing_brokers
+                .any(|(id, end)| *id == broker && *end > diverged_broker.divergence_offset);
             (!follows).then_some(diverged_broker)
         })
     }
@@ -46,8 +46,9 @@ impl BrokerLogPositions {
     pub fn unresolved_divergence(&self, image: &Image) -> Option<&DivergedBroker> {
         let is_unfenced = |id: BrokerId| image.broker(id).is_some_and(|broker| !broker.fenced);
         let unfenced_count = self.agreeing.iter().filter(|(id, _)| is_unfenced(*id)).count();
-        let latest = self.diverged.iter().max_by_key(|diverged| diverged.divergence_offset);
-        latest.filter(|_| unfenced_count <= self.diverged.len())
+        let latest_divergence =
+            self.diverged.iter().max_by_key(|candidate_broker| candidate_broker.divergence_offset);
+        latest_divergence.filter(|_| unfenced_count <= self.diverged.len())
     }
 }
 
@@ -63,21 +64,21 @@ mod tests {
 
     #[test]
     fn registration_requires_fetching_past_divergence() {
-        let fixture = TestCluster::new().brokers(2).clear_records();
+        let fixture = TestCluster::new().with_brokers(2).clear_records();
         let blocker = |positions: &BrokerLogPositions, broker: i32| {
             let blocker = positions.registration_blocker(
                 &fixture.image,
                 BrokerId(broker),
                 &[Uuid::from_u128(broker as u128)],
             );
-            blocker.map(|diverged| diverged.broker.0)
+            blocker.map(|blocking_broker| blocking_broker.broker.0)
         };
-        let empty = BrokerLogPositions::default();
-        assert_eq!(blocker(&empty, 3), None);
-        let agreeing = vec![(BrokerId(1), 40), (BrokerId(4), 30), (BrokerId(5), 31)];
+        let empty_positions = BrokerLogPositions::default();
+        assert_eq!(blocker(&empty_positions, 3), None);
+        let agreeing_brokers = vec![(BrokerId(1), 40), (BrokerId(4), 30), (BrokerId(5), 31)];
         let positions = BrokerLogPositions {
             diverged: vec![diverged_broker(3, 30)],
-            agreeing,
+            agreeing: agreeing_brokers,
             ..BrokerLogPositions::default()
         };
         assert_eq!(blocker(&positions, 3), Some(3));
@@ -89,16 +90,16 @@ mod tests {
 
     #[test]
     fn diverged_minority_does_not_block_registrations() {
-        let fixture = TestCluster::new().brokers(2).clear_records();
-        let agreeing = vec![(BrokerId(1), 40), (BrokerId(2), 40), (BrokerId(7), 40)];
+        let fixture = TestCluster::new().with_brokers(2).clear_records();
+        let agreeing_brokers = vec![(BrokerId(1), 40), (BrokerId(2), 40), (BrokerId(7), 40)];
         let positions = |strays: &[i32]| BrokerLogPositions {
             diverged: strays.iter().map(|id| diverged_broker(*id, 0)).collect(),
-            agreeing: agreeing.clone(),
+            agreeing: agreeing_brokers.clone(),
             ..BrokerLogPositions::default()
         };
-        let unresolved =
+        let is_unresolved =
             |strays: &[i32]| positions(strays).unresolved_divergence(&fixture.image).is_some();
-        assert_eq!([&[][..], &[8], &[8, 9]].map(unresolved), [false, false, true]);
+        assert_eq!([&[][..], &[8], &[8, 9]].map(is_unresolved), [false, false, true]);
         let stray = positions(&[8]);
         let log_dirs = [Uuid::from_u128(8)];
         assert!(stray.registration_blocker(&fixture.image, BrokerId(8), &log_dirs).is_some());

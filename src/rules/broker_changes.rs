@@ -34,7 +34,7 @@ pub const PARTITIONS_PER_SLICE_MAX: usize = 50_000;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PlanCursor {
     /// The partitions where the broker is in the ELR follow those where it is in the ISR.
-    eligible: bool,
+    is_elr_phase: bool,
     position: image::PartitionCursor,
 }
 
@@ -64,8 +64,8 @@ pub fn add_plan<R>(
     decision.records.extend(slice.records);
     match slice.next {
         None => decision.soft_state_changes.extend(slice.live),
-        Some(next) => {
-            plan.from = next;
+        Some(next_cursor) => {
+            plan.from = next_cursor;
             let broker = plan.broker;
             let kind = plan.kind;
             let directories = plan.directories.clone();
@@ -90,38 +90,39 @@ pub fn slice(
 ) -> PlanSlice {
     let eligibility = plan.eligibility(ctx);
     let mut records = Vec::with_capacity(records_max.min(ctx.image.replica_count(plan.broker)));
-    let mut scanned = 0;
+    let mut scanned_count = 0;
     let mut cursor = from;
     let mut partition = Partition::default();
     loop {
         for view in ctx.image.partitions_on_broker(plan.broker, cursor.position) {
-            if records.len() >= records_max || scanned >= PARTITIONS_PER_SLICE_MAX {
+            if records.len() >= records_max || scanned_count >= PARTITIONS_PER_SLICE_MAX {
                 return PlanSlice { records, live: Vec::new(), next: Some(cursor) };
             }
-            scanned += 1;
+            scanned_count += 1;
             cursor.position = view.next();
-            if plan.affects(view, cursor.eligible) {
+            if plan.affects_partition(view, cursor.is_elr_phase) {
                 view.copy_to(&mut partition);
-                if let Some(change) = plan.change(&eligibility, view.topic(), &partition) {
+                if let Some(change) = plan.partition_change(&eligibility, view.topic(), &partition)
+                {
                     records.push(change.into());
                 }
             }
         }
-        if cursor.eligible || !plan.kind.leaves_elr() {
+        if cursor.is_elr_phase || !plan.kind.leaves_elr() {
             break;
         }
-        cursor = PlanCursor { eligible: true, position: image::PartitionCursor::default() };
+        cursor = PlanCursor { is_elr_phase: true, position: image::PartitionCursor::default() };
     }
-    plan.finish(ctx, records)
+    plan.last_slice(ctx, records)
 }
 
 impl BrokerChangePlan {
-    fn new(broker: BrokerId, kind: PlanKind, last: impl Into<Record>) -> Self {
+    fn new(broker: BrokerId, kind: PlanKind, last_record: impl Into<Record>) -> Self {
         Self {
             broker,
             kind,
             directories: Vec::new(),
-            last: vec![last.into()],
+            last: vec![last_record.into()],
             live: Vec::new(),
             from: PlanCursor::default(),
         }
@@ -161,11 +162,15 @@ impl BrokerChangePlan {
         plan
     }
 
-    /// Registers a restarted broker. `clean`: its shutdown was clean, so it lost no records.
-    pub fn restart(ctx: &DecisionContext<'_>, record: RegisterBrokerRecord, clean: bool) -> Self {
+    /// Registers a restarted broker. `is_clean`: its shutdown was clean, so it lost no records.
+    pub fn restart(
+        ctx: &DecisionContext<'_>,
+        record: RegisterBrokerRecord,
+        is_clean: bool,
+    ) -> Self {
         let (broker, epoch) = (record.broker_id, record.broker_epoch);
-        let unclean = ctx.image.features().elr_enabled() && !clean;
-        let kind = if unclean { PlanKind::UncleanRestart } else { PlanKind::Fence };
+        let is_unclean = ctx.image.features().elr_enabled() && !is_clean;
+        let kind = if is_unclean { PlanKind::UncleanRestart } else { PlanKind::Fence };
         let mut plan = Self::new(broker, kind, record);
         plan.live.push(SoftStateChange::Registered { broker, epoch });
         plan
@@ -173,15 +178,16 @@ impl BrokerChangePlan {
 
     /// Handles failed directories of a broker; `None` if none of them was online. If no directory remains
     /// online, the record changes nothing, because such a broker shuts itself down.
-    pub fn directories_offline(broker: &BrokerRegistration, offline: &[Uuid]) -> Option<Self> {
-        let (failed, remaining): (Vec<Uuid>, Vec<Uuid>) =
-            broker.log_dirs.iter().partition(|id| offline.contains(id));
-        if failed.is_empty() {
+    pub fn directories_offline(broker: &BrokerRegistration, offline_dirs: &[Uuid]) -> Option<Self> {
+        let (failed_dirs, remaining_dirs): (Vec<Uuid>, Vec<Uuid>) =
+            broker.log_dirs.iter().partition(|id| offline_dirs.contains(id));
+        if failed_dirs.is_empty() {
             return None;
         }
-        let record = BrokerRegistrationChangeRecord { log_dirs: remaining, ..change_of(broker) };
+        let record =
+            BrokerRegistrationChangeRecord { log_dirs: remaining_dirs, ..change_of(broker) };
         let mut plan = Self::new(broker.id, PlanKind::DirectoriesOffline, record);
-        plan.directories = failed;
+        plan.directories = failed_dirs;
         Some(plan)
     }
 
@@ -204,7 +210,7 @@ impl BrokerChangePlan {
 
     /// Whether this plan may change this partition. It reads only the packed row, because a broker can have
     /// very many partitions.
-    fn affects(&self, partition: PartitionView<'_>, eligible: bool) -> bool {
+    fn affects_partition(&self, partition: PartitionView<'_>, is_elr_phase: bool) -> bool {
         match self.kind {
             PlanKind::Unfence => partition.leader().is_none(),
             PlanKind::DirectoriesOffline => {
@@ -215,12 +221,12 @@ impl BrokerChangePlan {
                     *id == self.broker && self.directories.contains(directory)
                 })
             }
-            _ if eligible => partition.elr().contains(&self.broker),
+            _ if is_elr_phase => partition.elr().contains(&self.broker),
             _ => partition.is_in_sync(self.broker),
         }
     }
 
-    fn change(
+    fn partition_change(
         &self,
         eligibility: &LeaderEligibility<'_>,
         topic: TopicView<'_>,
@@ -237,13 +243,13 @@ impl BrokerChangePlan {
     }
 
     /// The last slice, with the completing record at the position where Kafka writes it.
-    fn finish(&self, ctx: &DecisionContext<'_>, changes: Vec<Record>) -> PlanSlice {
+    fn last_slice(&self, ctx: &DecisionContext<'_>, changes: Vec<Record>) -> PlanSlice {
         let record_first = matches!(self.kind, PlanKind::Unfence | PlanKind::Shutdown);
-        let (before, after) =
+        let (records_before, records_after) =
             if record_first { (&self.last[..], &[][..]) } else { (&[][..], &self.last[..]) };
-        let mut records = before.to_vec();
+        let mut records = records_before.to_vec();
         records.extend(changes);
-        records.extend_from_slice(after);
+        records.extend_from_slice(records_after);
         if self.kind == PlanKind::Unregister {
             records.extend(Demotions::of(ctx.image).remove(self.broker));
         }
@@ -278,8 +284,8 @@ pub fn registered<'a>(
     let registration =
         ctx.view.image.broker(broker).ok_or_else(|| refusal::no_registration(broker))?;
     if registration.epoch != epoch {
-        let current = registration.epoch;
-        let text = format!("Expected broker epoch {current}, but got broker epoch {epoch}");
+        let current_epoch = registration.epoch;
+        let text = format!("Expected broker epoch {current_epoch}, but got broker epoch {epoch}");
         return Err(Refusal::new(ResponseError::StaleBrokerEpoch, text));
     }
     Ok(registration)
@@ -305,13 +311,13 @@ mod tests {
         plan: fn(&BrokerRegistration) -> BrokerChangePlan,
     ) -> Vec<String> {
         let broker = fixture.image.broker(BrokerId(1)).expect("the fixture has it");
-        let decision = add_plan(Decision::answer(()), &fixture.ctx(0), plan(broker));
-        fixture.apply(decision);
+        let decision = add_plan(Decision::answer(()), &fixture.decision_context(0), plan(broker));
+        fixture.apply_decision(decision);
         fixture.take_records()
     }
 
     #[track_caller]
-    fn check(
+    fn assert_plan_records(
         mut fixture: TestCluster,
         plan: fn(&BrokerRegistration) -> BrokerChangePlan,
         expected: &[&str],
@@ -320,31 +326,31 @@ mod tests {
     }
 
     fn three_brokers() -> TestCluster {
-        TestCluster::new().brokers(3).topic("a", &[&[1, 2, 3], &[2, 3], &[2, 1]])
+        TestCluster::new().with_brokers(3).with_topic("a", &[&[1, 2, 3], &[2, 3], &[2, 1]])
     }
 
     #[test]
     fn registration_record_order_matches_kafka() {
-        check(
+        assert_plan_records(
             three_brokers().clear_records(),
             BrokerChangePlan::fence,
             &["a-0 isr=[2, 3] leader=2", "a-2 isr=[2]", "broker 1 fenced=1"],
         );
-        check(
+        assert_plan_records(
             three_brokers().clear_records(),
             BrokerChangePlan::shut_down,
             &["broker 1 stopping", "a-0 isr=[2, 3] leader=2", "a-2 isr=[2]"],
         );
-        check(
+        assert_plan_records(
             three_brokers().clear_records(),
             BrokerChangePlan::unregister,
             &["a-0 isr=[2, 3] leader=2", "a-2 isr=[2]", "unregister 1"],
         );
         let cluster = three_brokers()
-            .fenced(&[1, 2])
-            .partition("a", 0, &[], -1, &[1, 2])
-            .partition("a", 2, &[], -1, &[2]);
-        check(
+            .with_fenced_brokers(&[1, 2])
+            .with_partition_state("a", 0, &[], -1, &[1, 2])
+            .with_partition_state("a", 2, &[], -1, &[2]);
+        assert_plan_records(
             cluster.clear_records(),
             BrokerChangePlan::unfence,
             &["broker 1 fenced=-1", "a-0 isr=[1] leader=1 elr=[2]"],
@@ -353,10 +359,11 @@ mod tests {
 
     #[test]
     fn unregistered_broker_is_removed_from_elr() {
-        let eligible = three_brokers().fenced(&[1]).partition("a", 0, &[2], 2, &[1]);
-        check(
-            eligible
-                .config(crate::ids::ConfigResource::cluster(), "min.insync.replicas", "2")
+        let elr_cluster =
+            three_brokers().with_fenced_brokers(&[1]).with_partition_state("a", 0, &[2], 2, &[1]);
+        assert_plan_records(
+            elr_cluster
+                .with_config(crate::ids::ConfigResource::cluster(), "min.insync.replicas", "2")
                 .clear_records(),
             BrokerChangePlan::unregister,
             &["a-2 isr=[2]", "a-0 elr=[]", "unregister 1"],
@@ -372,7 +379,7 @@ mod tests {
             )
             .expect("it was online")
         }
-        check(
+        assert_plan_records(
             three_brokers().clear_records(),
             plan,
             &["a-0 isr=[2, 3] leader=2", "a-2 isr=[2]", "broker 1"],
@@ -388,23 +395,27 @@ mod tests {
     #[test]
     fn long_plan_is_split_into_slices() {
         let replicas: Vec<&[i32]> = vec![&[1, 2]; 2 * RECORDS_PER_SLICE_MAX + 5];
-        let mut fixture = TestCluster::new().brokers(2).topic("a", &replicas).clear_records();
+        let mut fixture =
+            TestCluster::new().with_brokers(2).with_topic("a", &replicas).clear_records();
         let broker = fixture.image.broker(BrokerId(1)).expect("the fixture has it");
-        let decision =
-            add_plan(Decision::answer(()), &fixture.ctx(0), BrokerChangePlan::fence(broker));
+        let decision = add_plan(
+            Decision::answer(()),
+            &fixture.decision_context(0),
+            BrokerChangePlan::fence(broker),
+        );
         assert_eq!(decision.records.len(), RECORDS_PER_SLICE_MAX);
         assert_eq!(decision.soft_state_changes, [plan_started(1, PlanKind::Fence, &[])]);
-        fixture.apply(decision);
-        let written = fixture.take_records();
-        assert_eq!(written.len(), replicas.len() + 1);
-        assert_eq!(written.last().map(String::as_str), Some("broker 1 fenced=1"));
+        fixture.apply_decision(decision);
+        let written_records = fixture.take_records();
+        assert_eq!(written_records.len(), replicas.len() + 1);
+        assert_eq!(written_records.last().map(String::as_str), Some("broker 1 fenced=1"));
         assert_eq!(fixture.image.leader_count(BrokerId(1)), 0);
         assert!(!fixture.soft_state.is_busy(BrokerId(1)));
     }
 
     /// The leader of `a-0` after a decision that is no plan has removed broker 1 from its ISR.
     fn next_leader(fixture: &TestCluster) -> i32 {
-        let ctx = fixture.ctx(0);
+        let ctx = fixture.decision_context(0);
         let topic = fixture.image.topic_by_name("a").unwrap();
         let partition = topic.partition(0).unwrap().to_owned();
         let record = LeaderEligibility::of(&ctx)
@@ -422,16 +433,19 @@ mod tests {
     /// The slices that are already written may have skipped the partition.
     #[test]
     fn unfencing_broker_is_electable_by_other_decisions() {
-        let mut fixture =
-            three_brokers().fenced(&[2, 3]).partition("a", 0, &[1], 1, &[2, 3]).clear_records();
+        let mut fixture = three_brokers()
+            .with_fenced_brokers(&[2, 3])
+            .with_partition_state("a", 0, &[1], 1, &[2, 3])
+            .clear_records();
         fixture.soft_state.apply(plan_started(2, PlanKind::Unfence, &[]));
-        let written = run_plan(&mut fixture, BrokerChangePlan::fence);
-        assert_eq!(written[0], "a-0 isr=[2] leader=2 elr=[1, 3]");
+        let written_records = run_plan(&mut fixture, BrokerChangePlan::fence);
+        assert_eq!(written_records[0], "a-0 isr=[2] leader=2 elr=[1, 3]");
     }
 
     #[test]
     fn leadership_does_not_move_into_a_failing_directory() {
-        let mut fixture = three_brokers().partition("a", 0, &[1, 2, 3], 1, &[]).clear_records();
+        let mut fixture =
+            three_brokers().with_partition_state("a", 0, &[1, 2, 3], 1, &[]).clear_records();
         let directory = crate::rules::test_cluster::directory_id(2);
         fixture.soft_state.apply(plan_started(2, PlanKind::DirectoriesOffline, &[directory]));
         assert_eq!(next_leader(&fixture), 3);
@@ -440,16 +454,16 @@ mod tests {
     #[test]
     fn slices_begin_where_the_last_one_ended() {
         let replicas: Vec<&[i32]> = vec![&[1, 2, 3]; 20_000];
-        let fixture = TestCluster::new().brokers(3).topic("a", &replicas);
+        let fixture = TestCluster::new().with_brokers(3).with_topic("a", &replicas);
         let plan =
             BrokerChangePlan::fence(fixture.image.broker(BrokerId(1)).expect("the fixture has it"));
-        let mut next = Some(PlanCursor::default());
+        let mut next_cursor = Some(PlanCursor::default());
         let mut slices = 0;
         let mut records = 0;
-        while let Some(from) = next {
-            let slice = slice(&fixture.ctx(0), &plan, from, RECORDS_PER_SLICE_MAX);
+        while let Some(from) = next_cursor {
+            let slice = slice(&fixture.decision_context(0), &plan, from, RECORDS_PER_SLICE_MAX);
             (slices, records) = (slices + 1, records + slice.records.len());
-            next = slice.next;
+            next_cursor = slice.next;
         }
         assert_eq!((slices, records), (20, 20_001));
     }

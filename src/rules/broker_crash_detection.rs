@@ -63,12 +63,12 @@ struct ConnectedBroker {
 impl BrokerConnections {
     /// Notes the first heartbeat on a connection. The epoch must be the registered one.
     pub fn open(&mut self, broker: BrokerId, epoch: BrokerEpoch) {
-        let connected = self.0.entry(broker).or_insert_with(|| ConnectedBroker::new(epoch));
-        if connected.epoch != epoch {
-            *connected = ConnectedBroker::new(epoch);
+        let connected_broker = self.0.entry(broker).or_insert_with(|| ConnectedBroker::new(epoch));
+        if connected_broker.epoch != epoch {
+            *connected_broker = ConnectedBroker::new(epoch);
         }
-        connected.open_count += 1;
-        connected.closed_at = None;
+        connected_broker.open_count += 1;
+        connected_broker.closed_at = None;
     }
 
     /// Notes a heartbeat on an open connection.
@@ -79,12 +79,12 @@ impl BrokerConnections {
         from: IpAddr,
         now: Ticks,
     ) {
-        if let Some(connected) = self.get_mut(broker, epoch) {
-            connected.heartbeat = Some((from, now));
+        if let Some(connected_broker) = self.get_mut(broker, epoch) {
+            connected_broker.heartbeat = Some((from, now));
         }
     }
 
-    /// The epoch of the process that fetches with this id, on a connection whose first Fetch arrived at `since`.
+    /// The epoch of the process that fetches with this id, on a connection whose first Fetch arrived at `fetch_start`.
     ///
     /// A Fetch names no broker epoch, and a new process fetches while it waits for the session of its predecessor. So
     /// the registered process must have sent a heartbeat from the same address after the connection was opened.
@@ -92,26 +92,27 @@ impl BrokerConnections {
         &self,
         broker: BrokerId,
         from: IpAddr,
-        since: Ticks,
+        fetch_start: Ticks,
     ) -> Option<BrokerEpoch> {
-        let connected = self.0.get(&broker).filter(|connected| connected.open_count > 0)?;
-        let (address, heartbeat_time) = connected.heartbeat?;
-        (address == from && since < heartbeat_time).then_some(connected.epoch)
+        let connected_broker =
+            self.0.get(&broker).filter(|connected_broker| connected_broker.open_count > 0)?;
+        let (address, heartbeat_time) = connected_broker.heartbeat?;
+        (address == from && fetch_start < heartbeat_time).then_some(connected_broker.epoch)
     }
 
     /// Notes that the broker has closed the idle connection to its listener with FIN.
     pub fn close_idle(&mut self, broker: BrokerId, epoch: BrokerEpoch, now: Ticks) {
-        if let Some(connected) = self.get_mut(broker, epoch) {
-            connected.idle_closed_at = Some(now);
+        if let Some(connected_broker) = self.get_mut(broker, epoch) {
+            connected_broker.idle_closed_at = Some(now);
         }
     }
 
     /// Whether to search now for listeners of this broker that accept connections.
     pub fn begin_search(&mut self, broker: BrokerId, epoch: BrokerEpoch, now: Ticks) -> bool {
-        let Some(connected) = self.get_mut(broker, epoch) else { return false };
-        let is_due = connected.search_at <= now;
+        let Some(connected_broker) = self.get_mut(broker, epoch) else { return false };
+        let is_due = connected_broker.search_at <= now;
         if is_due {
-            connected.search_at = now.plus_ms(SEARCH_INTERVAL_MS);
+            connected_broker.search_at = now.plus_ms(SEARCH_INTERVAL_MS);
         }
         is_due
     }
@@ -123,8 +124,8 @@ impl BrokerConnections {
         epoch: BrokerEpoch,
         listeners: Vec<SocketAddr>,
     ) {
-        if let Some(connected) = self.get_mut(broker, epoch) {
-            connected.listeners = listeners;
+        if let Some(connected_broker) = self.get_mut(broker, epoch) {
+            connected_broker.listeners = listeners;
         }
     }
 
@@ -136,12 +137,14 @@ impl BrokerConnections {
         by_broker: bool,
         now: Ticks,
     ) -> bool {
-        self.0.retain(|_, connected| connected.open_count > 0 || connected.is_recently_closed(now));
-        let Some(connected) = self.get_mut(broker, epoch) else { return false };
-        connected.open_count = connected.open_count.saturating_sub(1);
-        let is_last = connected.open_count == 0;
+        self.0.retain(|_, connected_broker| {
+            connected_broker.open_count > 0 || connected_broker.is_recently_closed(now)
+        });
+        let Some(connected_broker) = self.get_mut(broker, epoch) else { return false };
+        connected_broker.open_count = connected_broker.open_count.saturating_sub(1);
+        let is_last = connected_broker.open_count == 0;
         if is_last && by_broker {
-            connected.closed_at = Some(now);
+            connected_broker.closed_at = Some(now);
         } else if is_last {
             self.0.remove(&broker);
         }
@@ -156,14 +159,14 @@ impl BrokerConnections {
         epoch: BrokerEpoch,
         closed_at: Ticks,
     ) -> &[SocketAddr] {
-        let suspect = self
-            .0
-            .get(&broker)
-            .filter(|connected| connected.epoch == epoch && connected.closed_at == Some(closed_at));
+        let suspect = self.0.get(&broker).filter(|connected_broker| {
+            connected_broker.epoch == epoch && connected_broker.closed_at == Some(closed_at)
+        });
         let listeners = suspect.map_or(&[][..], |suspect| &suspect.listeners);
-        let mut others = self.0.iter().filter(|(id, _)| **id != broker);
-        let is_shared = others
-            .any(|(_, other)| other.listeners.iter().any(|listener| listeners.contains(listener)));
+        let mut other_brokers = self.0.iter().filter(|(id, _)| **id != broker);
+        let is_shared = other_brokers.any(|(_, other_broker)| {
+            other_broker.listeners.iter().any(|listener| listeners.contains(listener))
+        });
         if is_shared { &[] } else { listeners }
     }
 
@@ -175,11 +178,11 @@ impl BrokerConnections {
         closed_at: Ticks,
         now: Ticks,
     ) -> bool {
-        let mut others = self.0.iter().filter(|(id, _)| **id != broker);
+        let mut other_brokers = self.0.iter().filter(|(id, _)| **id != broker);
         let idle_closed_at = self.0.get(&broker).and_then(|suspect| suspect.idle_closed_at);
         !self.listeners_to_probe(broker, epoch, closed_at).is_empty()
             && idle_closed_at.is_some_and(|time| closed_at.ms_since(time) <= CLOSE_SPREAD_MS)
-            && !others.any(|(_, other)| other.is_recently_closed(now))
+            && !other_brokers.any(|(_, other_broker)| other_broker.is_recently_closed(now))
     }
 
     /// Notes that a suspect accepts connections, so that its process has not ended.
@@ -190,7 +193,7 @@ impl BrokerConnections {
     }
 
     fn get_mut(&mut self, broker: BrokerId, epoch: BrokerEpoch) -> Option<&mut ConnectedBroker> {
-        self.0.get_mut(&broker).filter(|connected| connected.epoch == epoch)
+        self.0.get_mut(&broker).filter(|connected_broker| connected_broker.epoch == epoch)
     }
 }
 
@@ -220,7 +223,7 @@ mod tests {
     const B: BrokerId = BrokerId(2);
     const EPOCH: BrokerEpoch = 10;
 
-    fn ms(ms: i64) -> Ticks {
+    fn ticks_from_ms(ms: i64) -> Ticks {
         Ticks(ms * 1000)
     }
 
@@ -239,9 +242,9 @@ mod tests {
     }
 
     /// Closes both connections of a broker, as the end of its process does.
-    fn crash(connections: &mut BrokerConnections, broker: BrokerId, time_ms: i64) -> bool {
-        connections.close_idle(broker, EPOCH, ms(time_ms));
-        connections.close(broker, EPOCH, true, ms(time_ms))
+    fn crash_broker(connections: &mut BrokerConnections, broker: BrokerId, time_ms: i64) -> bool {
+        connections.close_idle(broker, EPOCH, ticks_from_ms(time_ms));
+        connections.close(broker, EPOCH, true, ticks_from_ms(time_ms))
     }
 
     #[test]
@@ -250,11 +253,12 @@ mod tests {
             [(None, false), (Some(900), false), (Some(990), true), (Some(1_100), true)]
         {
             let mut connections = two_brokers();
-            connections.close(A, EPOCH, true, ms(1_000));
+            connections.close(A, EPOCH, true, ticks_from_ms(1_000));
             idle_closed_at
                 .into_iter()
-                .for_each(|time_ms| connections.close_idle(A, EPOCH, ms(time_ms)));
-            let actual = connections.has_ended(A, EPOCH, ms(1_000), ms(1_150));
+                .for_each(|time_ms| connections.close_idle(A, EPOCH, ticks_from_ms(time_ms)));
+            let actual =
+                connections.has_ended(A, EPOCH, ticks_from_ms(1_000), ticks_from_ms(1_150));
             assert_eq!(actual, has_ended, "{idle_closed_at:?}");
         }
     }
@@ -263,63 +267,78 @@ mod tests {
     fn fetch_of_new_process_has_no_broker_epoch() {
         let mut connections = two_brokers();
         let address = listener(0).ip();
-        connections.note_heartbeat(A, EPOCH, address, ms(100));
-        assert_eq!(connections.epoch_of_fetcher(A, address, ms(99)), Some(EPOCH));
-        assert_eq!(connections.epoch_of_fetcher(A, address, ms(101)), None);
-        assert_eq!(connections.epoch_of_fetcher(A, IpAddr::from([127, 0, 0, 2]), ms(99)), None);
-        crash(&mut connections, A, 200);
-        assert_eq!(connections.epoch_of_fetcher(A, address, ms(99)), None);
+        connections.note_heartbeat(A, EPOCH, address, ticks_from_ms(100));
+        assert_eq!(connections.epoch_of_fetcher(A, address, ticks_from_ms(99)), Some(EPOCH));
+        assert_eq!(connections.epoch_of_fetcher(A, address, ticks_from_ms(101)), None);
+        assert_eq!(
+            connections.epoch_of_fetcher(A, IpAddr::from([127, 0, 0, 2]), ticks_from_ms(99)),
+            None
+        );
+        crash_broker(&mut connections, A, 200);
+        assert_eq!(connections.epoch_of_fetcher(A, address, ticks_from_ms(99)), None);
     }
 
     #[test]
     fn closed_and_refused_connections_indicate_crash() {
         let mut connections = two_brokers();
-        assert!(crash(&mut connections, A, 0));
-        assert_eq!(connections.listeners_to_probe(A, EPOCH, ms(0)), [listener(9092)]);
-        assert!(connections.has_ended(A, EPOCH, ms(0), ms(300)));
-        assert!(!connections.has_ended(B, EPOCH, ms(0), ms(300)), "it is connected");
+        assert!(crash_broker(&mut connections, A, 0));
+        assert_eq!(connections.listeners_to_probe(A, EPOCH, ticks_from_ms(0)), [listener(9092)]);
+        assert!(connections.has_ended(A, EPOCH, ticks_from_ms(0), ticks_from_ms(300)));
+        assert!(
+            !connections.has_ended(B, EPOCH, ticks_from_ms(0), ticks_from_ms(300)),
+            "it is connected"
+        );
     }
 
     #[test]
     fn only_last_connection_closed_by_broker_counts() {
         let mut connections = two_brokers();
         connections.open(A, EPOCH);
-        assert!(!connections.close(A, EPOCH, true, ms(0)), "it has another one");
-        assert!(!connections.close(A, EPOCH, false, ms(1)), "this controller closed it");
-        assert!(!connections.close(A, EPOCH, true, ms(2)), "it has none");
-        assert!(!connections.close(B, EPOCH - 1, true, ms(3)), "an earlier process closed it");
-        assert!(connections.close(B, EPOCH, true, ms(4)));
+        assert!(!connections.close(A, EPOCH, true, ticks_from_ms(0)), "it has another one");
+        assert!(!connections.close(A, EPOCH, false, ticks_from_ms(1)), "this controller closed it");
+        assert!(!connections.close(A, EPOCH, true, ticks_from_ms(2)), "it has none");
+        assert!(
+            !connections.close(B, EPOCH - 1, true, ticks_from_ms(3)),
+            "an earlier process closed it"
+        );
+        assert!(connections.close(B, EPOCH, true, ticks_from_ms(4)));
     }
 
     #[test]
     fn reconnecting_or_listening_broker_is_alive() {
         let mut connections = two_brokers();
-        crash(&mut connections, A, 0);
+        crash_broker(&mut connections, A, 0);
         connections.open(A, EPOCH);
-        assert_eq!(connections.listeners_to_probe(A, EPOCH, ms(0)), []);
-        crash(&mut connections, A, 5);
-        assert!(!connections.has_ended(A, EPOCH, ms(0), ms(300)), "it has connected since");
-        connections.forget_live_broker(A, EPOCH, ms(5));
-        assert!(!connections.has_ended(A, EPOCH, ms(5), ms(300)));
-        crash(&mut connections, B, 100);
-        assert!(connections.has_ended(B, EPOCH, ms(100), ms(400)), "the other one lives");
+        assert_eq!(connections.listeners_to_probe(A, EPOCH, ticks_from_ms(0)), []);
+        crash_broker(&mut connections, A, 5);
+        assert!(
+            !connections.has_ended(A, EPOCH, ticks_from_ms(0), ticks_from_ms(300)),
+            "it has connected since"
+        );
+        connections.forget_live_broker(A, EPOCH, ticks_from_ms(5));
+        assert!(!connections.has_ended(A, EPOCH, ticks_from_ms(5), ticks_from_ms(300)));
+        crash_broker(&mut connections, B, 100);
+        assert!(
+            connections.has_ended(B, EPOCH, ticks_from_ms(100), ticks_from_ms(400)),
+            "the other one lives"
+        );
     }
 
     #[test]
     fn simultaneous_disconnects_are_not_crashes() {
         let mut connections = two_brokers();
-        crash(&mut connections, A, 0);
-        crash(&mut connections, B, 250);
-        assert!(!connections.has_ended(A, EPOCH, ms(0), ms(300)));
-        assert!(!connections.has_ended(B, EPOCH, ms(250), ms(550)));
+        crash_broker(&mut connections, A, 0);
+        crash_broker(&mut connections, B, 250);
+        assert!(!connections.has_ended(A, EPOCH, ticks_from_ms(0), ticks_from_ms(300)));
+        assert!(!connections.has_ended(B, EPOCH, ticks_from_ms(250), ticks_from_ms(550)));
         let mut connections = two_brokers();
-        crash(&mut connections, A, 0);
-        crash(&mut connections, B, SIMULTANEOUS_DISCONNECT_MS);
+        crash_broker(&mut connections, A, 0);
+        crash_broker(&mut connections, B, SIMULTANEOUS_DISCONNECT_MS);
         assert!(connections.has_ended(
             B,
             EPOCH,
-            ms(SIMULTANEOUS_DISCONNECT_MS),
-            ms(SIMULTANEOUS_DISCONNECT_MS + 300)
+            ticks_from_ms(SIMULTANEOUS_DISCONNECT_MS),
+            ticks_from_ms(SIMULTANEOUS_DISCONNECT_MS + 300)
         ));
     }
 
@@ -327,26 +346,32 @@ mod tests {
     fn unverified_or_shared_listener_is_ignored() {
         let mut connections = BrokerConnections::default();
         connections.open(A, EPOCH);
-        crash(&mut connections, A, 0);
-        assert!(!connections.has_ended(A, EPOCH, ms(0), ms(300)));
+        crash_broker(&mut connections, A, 0);
+        assert!(!connections.has_ended(A, EPOCH, ticks_from_ms(0), ticks_from_ms(300)));
         let mut connections = two_brokers();
         connections.set_listeners(B, EPOCH, vec![listener(9093), listener(9092)]);
-        crash(&mut connections, A, 0);
-        assert!(!connections.has_ended(A, EPOCH, ms(0), ms(300)));
+        crash_broker(&mut connections, A, 0);
+        assert!(!connections.has_ended(A, EPOCH, ticks_from_ms(0), ticks_from_ms(300)));
     }
 
     #[test]
     fn listener_search_is_rate_limited_per_epoch() {
         let mut connections = BrokerConnections::default();
-        assert!(!connections.begin_search(A, EPOCH, ms(0)), "it is not connected");
+        assert!(!connections.begin_search(A, EPOCH, ticks_from_ms(0)), "it is not connected");
         connections.open(A, EPOCH);
         let searches = [0, 2_000, SEARCH_INTERVAL_MS]
-            .map(|time_ms| connections.begin_search(A, EPOCH, ms(time_ms)));
+            .map(|time_ms| connections.begin_search(A, EPOCH, ticks_from_ms(time_ms)));
         assert_eq!(searches, [true, false, true]);
         connections.set_listeners(A, EPOCH, vec![listener(9092)]);
-        assert!(connections.begin_search(A, EPOCH, ms(1_000_000)), "evidence is renewed");
+        assert!(
+            connections.begin_search(A, EPOCH, ticks_from_ms(1_000_000)),
+            "evidence is renewed"
+        );
         connections.open(A, EPOCH + 1);
-        assert!(connections.begin_search(A, EPOCH + 1, ms(1_000_000)));
-        assert!(!connections.close(A, EPOCH, true, ms(1_000_000)), "the earlier process");
+        assert!(connections.begin_search(A, EPOCH + 1, ticks_from_ms(1_000_000)));
+        assert!(
+            !connections.close(A, EPOCH, true, ticks_from_ms(1_000_000)),
+            "the earlier process"
+        );
     }
 }

@@ -48,8 +48,9 @@ mod tests {
     #[test]
     fn value_is_computed_once_per_key() {
         let cache = CachedValue::default();
-        for (key, computed, expected) in [(1, 10, 10), (1, 20, 10), (2, 30, 30), (1, 40, 40)] {
-            assert_eq!(*cache.get(key, || computed), expected);
+        for (key, computed_value, expected) in [(1, 10, 10), (1, 20, 10), (2, 30, 30), (1, 40, 40)]
+        {
+            assert_eq!(*cache.get(key, || computed_value), expected);
         }
         assert_eq!(*cache.clone().get(1, || 50), 50);
     }

@@ -124,7 +124,7 @@ mod tests {
     use crate::settings::listeners::parse_listeners;
 
     /// The name in every combination of upper and lower case.
-    fn spellings(name: &str) -> impl Iterator<Item = String> {
+    fn case_variants(name: &str) -> impl Iterator<Item = String> {
         (0..1_u32 << name.len()).map(move |upper| {
             let spell = |(index, c): (usize, char)| {
                 if upper >> index & 1 == 1 { c.to_ascii_uppercase() } else { c }
@@ -135,13 +135,18 @@ mod tests {
 
     #[test]
     fn no_configured_listener_is_trusted() {
-        let reserved = [Caller::HTTP, Caller::WEB, Caller::NODE].into_iter().flat_map(spellings);
-        let others = ["CONTROLLER", "http proven", "node token", "nöde"].map(str::to_owned);
-        for name in reserved.chain(others) {
-            let configured = parse_listeners(&format!("{name}://:9093")).unwrap().remove(0).name;
-            assert_eq!(CallerKind::decode(&configured), CallerKind::KafkaClient(&configured));
-            let caller = Caller::new(CallerKind::KafkaClient(&configured), "127.0.0.1");
-            assert_eq!(caller.listener, configured);
+        let reserved_names =
+            [Caller::HTTP, Caller::WEB, Caller::NODE].into_iter().flat_map(case_variants);
+        let other_names = ["CONTROLLER", "http proven", "node token", "nöde"].map(str::to_owned);
+        for name in reserved_names.chain(other_names) {
+            let configured_name =
+                parse_listeners(&format!("{name}://:9093")).unwrap().remove(0).name;
+            assert_eq!(
+                CallerKind::decode(&configured_name),
+                CallerKind::KafkaClient(&configured_name)
+            );
+            let caller = Caller::new(CallerKind::KafkaClient(&configured_name), "127.0.0.1");
+            assert_eq!(caller.listener, configured_name);
             assert!(!caller.is_trusted(), "{name}");
             // Trust does not depend on the conversion to upper case in the settings.
             assert!(

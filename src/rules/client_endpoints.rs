@@ -40,9 +40,9 @@ pub struct AdvertisedNode {
 
 /// This broker with its address for the caller; `None` if it has no endpoint for the caller's listener.
 pub fn broker_node(view: &ReadContext<'_>, broker: &BrokerRegistration) -> Option<AdvertisedNode> {
-    let reachable = |host: &str, port: u16| !host.is_empty() && port != 0;
+    let is_reachable = |host: &str, port: u16| !host.is_empty() && port != 0;
     let mut end_points =
-        broker.end_points.iter().filter(|endpoint| reachable(&endpoint.host, endpoint.port));
+        broker.end_points.iter().filter(|endpoint| is_reachable(&endpoint.host, endpoint.port));
     let protocol = callers_protocol(view);
     let end_point = end_points
         .clone()
@@ -80,8 +80,8 @@ pub struct ReachableBrokers(BTreeMap<BrokerId, AdvertisedNode>);
 impl ReachableBrokers {
     /// All brokers that this caller can reach.
     pub fn of(view: &ReadContext<'_>) -> Self {
-        let reachable = view.image.brokers().filter_map(|broker| broker_node(view, broker));
-        Self(reachable.map(|node| (node.id, node)).collect())
+        let reachable_nodes = view.image.brokers().filter_map(|broker| broker_node(view, broker));
+        Self(reachable_nodes.map(|node| (node.id, node)).collect())
     }
     /// The broker of this id, fenced or not.
     pub fn get(&self, id: BrokerId) -> Option<&AdvertisedNode> {
@@ -114,11 +114,11 @@ pub fn controller_for_clients(
             && !view.image.is_sessionless(node.id)
             && view.image.broker(node.id).is_some_and(has_protocol)
     };
-    let running: Vec<_> = brokers.nodes().filter(is_running).collect();
-    match running.len() {
+    let running_nodes: Vec<_> = brokers.nodes().filter(is_running).collect();
+    match running_nodes.len() {
         0 => controller_node(view),
-        1 => Some(running[0].clone()),
-        count => Some(running[(view.random)().below(count)].clone()),
+        1 => Some(running_nodes[0].clone()),
+        count => Some(running_nodes[(view.random)().below(count)].clone()),
     }
 }
 
@@ -135,13 +135,14 @@ pub fn controller_node(view: &ReadContext<'_>) -> Option<AdvertisedNode> {
 
 /// The address of this node: the advertised one, or the one that the caller connected to.
 pub fn own_address(view: &ReadContext<'_>) -> Option<(String, u16)> {
-    let advertised = select_endpoint(&view.settings.advertised_listeners, &view.caller.listener);
-    let local = || {
-        let local = view.caller.local_addr.filter(|address| !address.ip().is_unspecified())?;
-        Some((local.ip().to_canonical().to_string(), local.port()))
+    let advertised_address =
+        select_endpoint(&view.settings.advertised_listeners, &view.caller.listener);
+    let connection_address = || {
+        let local_addr = view.caller.local_addr.filter(|address| !address.ip().is_unspecified())?;
+        Some((local_addr.ip().to_canonical().to_string(), local_addr.port()))
     };
-    let bound = || select_endpoint(&view.settings.listeners, &view.caller.listener);
-    advertised.or_else(local).or_else(bound)
+    let bound_address = || select_endpoint(&view.settings.listeners, &view.caller.listener);
+    advertised_address.or_else(connection_address).or_else(bound_address)
 }
 
 /// The address of this voter in the voter set.

@@ -148,151 +148,159 @@ const LONG_MAX: &str = "9223372036854775807";
 /// Keys of topics, by name.
 pub const TOPIC: &[ConfigKey] = &[
     list("cleanup.policy", "delete")
-        .check(ConfigValidator::EachOf(&["compact", "delete"]))
-        .synonyms(&[synonym("log.cleanup.policy")]),
+        .with_validator(ConfigValidator::EachOf(&["compact", "delete"]))
+        .with_synonyms(&[synonym("log.cleanup.policy")]),
     int("compression.gzip.level", "-1")
-        .check(ConfigValidator::GzipLevel)
-        .synonyms(&[synonym("compression.gzip.level")]),
-    int("compression.lz4.level", "9").between(1, 17).synonyms(&[synonym("compression.lz4.level")]),
+        .with_validator(ConfigValidator::GzipLevel)
+        .with_synonyms(&[synonym("compression.gzip.level")]),
+    int("compression.lz4.level", "9")
+        .between(1, 17)
+        .with_synonyms(&[synonym("compression.lz4.level")]),
     string("compression.type", "producer")
-        .check(ConfigValidator::OneOf(COMPRESSION))
-        .synonyms(&[synonym("compression.type")]),
+        .with_validator(ConfigValidator::OneOf(COMPRESSION))
+        .with_synonyms(&[synonym("compression.type")]),
     int("compression.zstd.level", "3")
         .between(-131_072, 22)
-        .synonyms(&[synonym("compression.zstd.level")]),
+        .with_synonyms(&[synonym("compression.zstd.level")]),
     long("delete.retention.ms", "86400000")
         .at_least(0)
-        .synonyms(&[synonym("log.cleaner.delete.retention.ms")]),
+        .with_synonyms(&[synonym("log.cleaner.delete.retention.ms")]),
     boolean("errors.deadletterqueue.group.enable", "false"),
     long("file.delete.delay.ms", "60000")
         .at_least(0)
-        .synonyms(&[synonym("log.segment.delete.delay.ms")]),
+        .with_synonyms(&[synonym("log.segment.delete.delay.ms")]),
     long("flush.messages", LONG_MAX)
         .at_least(1)
-        .synonyms(&[synonym("log.flush.interval.messages")]),
-    long("flush.ms", LONG_MAX)
-        .at_least(0)
-        .synonyms(&[synonym("log.flush.interval.ms"), synonym("log.flush.scheduler.interval.ms")]),
-    list("follower.replication.throttled.replicas", "").check(ConfigValidator::Replicas),
+        .with_synonyms(&[synonym("log.flush.interval.messages")]),
+    long("flush.ms", LONG_MAX).at_least(0).with_synonyms(&[
+        synonym("log.flush.interval.ms"),
+        synonym("log.flush.scheduler.interval.ms"),
+    ]),
+    list("follower.replication.throttled.replicas", "").with_validator(ConfigValidator::Replicas),
     int("index.interval.bytes", "4096")
         .at_least(0)
-        .synonyms(&[synonym("log.index.interval.bytes")]),
-    unset(ConfigType::Int, "internal.segment.bytes").internal(),
-    list("leader.replication.throttled.replicas", "").check(ConfigValidator::Replicas),
+        .with_synonyms(&[synonym("log.index.interval.bytes")]),
+    key_without_default(ConfigType::Int, "internal.segment.bytes").mark_internal(),
+    list("leader.replication.throttled.replicas", "").with_validator(ConfigValidator::Replicas),
     long("local.retention.bytes", "-2")
         .at_least(-2)
-        .synonyms(&[synonym("log.local.retention.bytes")]),
-    long("local.retention.ms", "-2").at_least(-2).synonyms(&[synonym("log.local.retention.ms")]),
+        .with_synonyms(&[synonym("log.local.retention.bytes")]),
+    long("local.retention.ms", "-2")
+        .at_least(-2)
+        .with_synonyms(&[synonym("log.local.retention.ms")]),
     long("max.compaction.lag.ms", LONG_MAX)
         .at_least(1)
-        .synonyms(&[synonym("log.cleaner.max.compaction.lag.ms")]),
+        .with_synonyms(&[synonym("log.cleaner.max.compaction.lag.ms")]),
     int("max.decompressed.message.bytes", "2147483639")
         .between(1, 2_147_483_639)
-        .synonyms(&[synonym("max.decompressed.message.bytes")]),
-    int("max.message.bytes", "1048588").at_least(0).synonyms(&[synonym("message.max.bytes")]),
+        .with_synonyms(&[synonym("max.decompressed.message.bytes")]),
+    int("max.message.bytes", "1048588").at_least(0).with_synonyms(&[synonym("message.max.bytes")]),
     long("message.timestamp.after.max.ms", "3600000")
         .at_least(0)
-        .synonyms(&[synonym("log.message.timestamp.after.max.ms")]),
+        .with_synonyms(&[synonym("log.message.timestamp.after.max.ms")]),
     long("message.timestamp.before.max.ms", LONG_MAX)
         .at_least(0)
-        .synonyms(&[synonym("log.message.timestamp.before.max.ms")]),
+        .with_synonyms(&[synonym("log.message.timestamp.before.max.ms")]),
     string("message.timestamp.type", "CreateTime")
-        .check(ConfigValidator::OneOf(&["CreateTime", "LogAppendTime"]))
-        .synonyms(&[synonym("log.message.timestamp.type")]),
+        .with_validator(ConfigValidator::OneOf(&["CreateTime", "LogAppendTime"]))
+        .with_synonyms(&[synonym("log.message.timestamp.type")]),
     double("min.cleanable.dirty.ratio", "0.5")
         .between(0, 1)
-        .synonyms(&[synonym("log.cleaner.min.cleanable.ratio")]),
+        .with_synonyms(&[synonym("log.cleaner.min.cleanable.ratio")]),
     long("min.compaction.lag.ms", "0")
         .at_least(0)
-        .synonyms(&[synonym("log.cleaner.min.compaction.lag.ms")]),
-    int("min.insync.replicas", "1").at_least(1).synonyms(&[synonym("min.insync.replicas")]),
-    boolean("preallocate", "false").synonyms(&[synonym("log.preallocate")]),
+        .with_synonyms(&[synonym("log.cleaner.min.compaction.lag.ms")]),
+    int("min.insync.replicas", "1").at_least(1).with_synonyms(&[synonym("min.insync.replicas")]),
+    boolean("preallocate", "false").with_synonyms(&[synonym("log.preallocate")]),
     long("remote.copy.lag.bytes", "-1")
         .at_least(-1)
-        .synonyms(&[synonym("log.remote.copy.lag.bytes")]),
-    long("remote.copy.lag.ms", "0").at_least(-1).synonyms(&[synonym("log.remote.copy.lag.ms")]),
+        .with_synonyms(&[synonym("log.remote.copy.lag.bytes")]),
+    long("remote.copy.lag.ms", "0")
+        .at_least(-1)
+        .with_synonyms(&[synonym("log.remote.copy.lag.ms")]),
     boolean("remote.log.copy.disable", "false"),
     boolean("remote.log.delete.on.disable", "false"),
     boolean("remote.storage.enable", "false"),
-    long("retention.bytes", "-1").synonyms(&[synonym("log.retention.bytes")]),
-    long("retention.ms", "604800000").at_least(-1).synonyms(&[
+    long("retention.bytes", "-1").with_synonyms(&[synonym("log.retention.bytes")]),
+    long("retention.ms", "604800000").at_least(-1).with_synonyms(&[
         synonym("log.retention.ms"),
-        minutes("log.retention.minutes"),
-        hours("log.retention.hours"),
+        minutes_synonym("log.retention.minutes"),
+        hours_synonym("log.retention.hours"),
     ]),
     int("segment.bytes", "1073741824")
         .at_least(1_048_576)
-        .synonyms(&[synonym("log.segment.bytes")]),
+        .with_synonyms(&[synonym("log.segment.bytes")]),
     int("segment.index.bytes", "10485760")
         .at_least(4)
-        .synonyms(&[synonym("log.index.size.max.bytes")]),
+        .with_synonyms(&[synonym("log.index.size.max.bytes")]),
     long("segment.jitter.ms", "0")
         .at_least(0)
-        .synonyms(&[synonym("log.roll.jitter.ms"), hours("log.roll.jitter.hours")]),
+        .with_synonyms(&[synonym("log.roll.jitter.ms"), hours_synonym("log.roll.jitter.hours")]),
     long("segment.ms", "604800000")
         .at_least(1)
-        .synonyms(&[synonym("log.roll.ms"), hours("log.roll.hours")]),
+        .with_synonyms(&[synonym("log.roll.ms"), hours_synonym("log.roll.hours")]),
     boolean("unclean.leader.election.enable", "false")
-        .synonyms(&[synonym("unclean.leader.election.enable")]),
+        .with_synonyms(&[synonym("unclean.leader.election.enable")]),
 ];
 
 /// Keys of client-metrics subscriptions, by name.
 pub const CLIENT_METRICS: &[ConfigKey] = &[
     int("interval.ms", "300000"),
-    list("match", "").check(ConfigValidator::Distinct),
-    list("metrics", "").check(ConfigValidator::Distinct),
+    list("match", "").with_validator(ConfigValidator::Distinct),
+    list("metrics", "").with_validator(ConfigValidator::Distinct),
 ];
 
 /// A group key whose default is the broker key with `group.` before its name.
 macro_rules! with_brokers {
     ($kind:ident, $name:literal, $default:literal) => {
-        $kind($name, $default).synonyms(&[synonym(concat!("group.", $name))])
+        $kind($name, $default).with_synonyms(&[synonym(concat!("group.", $name))])
     };
 }
 
 /// Keys of groups, by name.
 pub const GROUP: &[ConfigKey] = &[
     with_brokers!(int, "consumer.assignment.interval.ms", "1000").at_least(0),
-    with_brokers!(boolean, "consumer.assignor.offload.enable", "true").internal(),
+    with_brokers!(boolean, "consumer.assignor.offload.enable", "true").mark_internal(),
     with_brokers!(int, "consumer.heartbeat.interval.ms", "5000").at_least(1),
     with_brokers!(int, "consumer.session.timeout.ms", "45000").at_least(1),
     boolean("errors.deadletterqueue.copy.record.enable", "false"),
     string("errors.deadletterqueue.topic.name", ""),
     with_brokers!(int, "share.assignment.interval.ms", "1000").at_least(0),
-    with_brokers!(boolean, "share.assignor.offload.enable", "true").internal(),
-    string("share.auto.offset.reset", "latest").check(ConfigValidator::OffsetReset),
+    with_brokers!(boolean, "share.assignor.offload.enable", "true").mark_internal(),
+    string("share.auto.offset.reset", "latest").with_validator(ConfigValidator::OffsetReset),
     with_brokers!(int, "share.delivery.count.limit", "5").at_least(2),
     with_brokers!(int, "share.heartbeat.interval.ms", "5000").at_least(1),
     string("share.isolation.level", "read_uncommitted")
-        .check(ConfigValidator::OneOf(&["read_committed", "read_uncommitted"])),
+        .with_validator(ConfigValidator::OneOf(&["read_committed", "read_uncommitted"])),
     with_brokers!(int, "share.partition.max.record.locks", "2000").at_least(100),
     with_brokers!(int, "share.record.lock.duration.ms", "30000").at_least(1000),
     boolean("share.renew.acknowledge.enable", "true"),
     with_brokers!(int, "share.session.timeout.ms", "45000").at_least(1),
-    with_brokers!(long, "streams.acceptable.recovery.lag", "10000").at_least(0).internal(),
+    with_brokers!(long, "streams.acceptable.recovery.lag", "10000").at_least(0).mark_internal(),
     with_brokers!(int, "streams.assignment.interval.ms", "1000").at_least(0),
-    string("streams.assignor.name", "sticky").synonyms(&[synonym("group.streams.assignors")]),
-    with_brokers!(boolean, "streams.assignor.offload.enable", "true").internal(),
+    string("streams.assignor.name", "sticky").with_synonyms(&[synonym("group.streams.assignors")]),
+    with_brokers!(boolean, "streams.assignor.offload.enable", "true").mark_internal(),
     with_brokers!(int, "streams.heartbeat.interval.ms", "5000").at_least(1),
     with_brokers!(int, "streams.initial.rebalance.delay.ms", "3000").at_least(0),
     with_brokers!(int, "streams.num.standby.replicas", "0").at_least(0),
-    with_brokers!(int, "streams.num.warmup.replicas", "2").at_least(0).internal(),
-    with_brokers!(list, "streams.rack.aware.assignment.tags", "").check(ConfigValidator::Distinct),
+    with_brokers!(int, "streams.num.warmup.replicas", "2").at_least(0).mark_internal(),
+    with_brokers!(list, "streams.rack.aware.assignment.tags", "")
+        .with_validator(ConfigValidator::Distinct),
     with_brokers!(int, "streams.session.timeout.ms", "45000").at_least(1),
-    with_brokers!(int, "streams.task.offset.interval.ms", "60000").at_least(1).internal(),
+    with_brokers!(int, "streams.task.offset.interval.ms", "60000").at_least(1).mark_internal(),
 ];
 
 // Functions that create rows.
 
 /// A key without a default.
-const fn unset(kind: ConfigType, name: &'static str) -> ConfigKey {
+const fn key_without_default(kind: ConfigType, name: &'static str) -> ConfigKey {
     let check = ConfigValidator::Any;
     let update = UpdateMode::ReadOnly;
     ConfigKey { name, kind, default: None, check, internal: false, update, behind: &[] }
 }
 
 const fn key(name: &'static str, kind: ConfigType, default: &'static str) -> ConfigKey {
-    ConfigKey { default: Some(default), ..unset(kind, name) }
+    ConfigKey { default: Some(default), ..key_without_default(kind, name) }
 }
 
 macro_rules! written_as {
@@ -306,42 +314,42 @@ macro_rules! written_as {
 written_as!(boolean: Boolean, string: String, short: Short, int: Int, long: Long, double: Double, list: List,
     class: Class);
 
-const fn password(name: &'static str) -> ConfigKey {
-    unset(ConfigType::Password, name)
+const fn password_key(name: &'static str) -> ConfigKey {
+    key_without_default(ConfigType::Password, name)
 }
 
 const fn synonym(name: &'static str) -> ConfigSynonym {
     ConfigSynonym { name, factor: 1 }
 }
 
-const fn minutes(name: &'static str) -> ConfigSynonym {
+const fn minutes_synonym(name: &'static str) -> ConfigSynonym {
     ConfigSynonym { name, factor: 60_000 }
 }
 
-const fn hours(name: &'static str) -> ConfigSynonym {
+const fn hours_synonym(name: &'static str) -> ConfigSynonym {
     ConfigSynonym { name, factor: 3_600_000 }
 }
 
 impl ConfigKey {
-    const fn check(self, check: ConfigValidator) -> Self {
+    const fn with_validator(self, check: ConfigValidator) -> Self {
         Self { check, ..self }
     }
-    const fn at_least(self, min: i64) -> Self {
-        self.check(ConfigValidator::AtLeast(min))
+    const fn at_least(self, min_value: i64) -> Self {
+        self.with_validator(ConfigValidator::AtLeast(min_value))
     }
-    const fn between(self, min: i64, max: i64) -> Self {
-        self.check(ConfigValidator::Between(min, max))
+    const fn between(self, min_value: i64, max_value: i64) -> Self {
+        self.with_validator(ConfigValidator::Between(min_value, max_value))
     }
-    const fn synonyms(self, behind: &'static [ConfigSynonym]) -> Self {
-        Self { behind, ..self }
+    const fn with_synonyms(self, synonyms: &'static [ConfigSynonym]) -> Self {
+        Self { behind: synonyms, ..self }
     }
-    const fn internal(self) -> Self {
+    const fn mark_internal(self) -> Self {
         Self { internal: true, ..self }
     }
-    const fn per_broker(self) -> Self {
+    const fn updatable_per_broker(self) -> Self {
         Self { update: UpdateMode::PerBroker, ..self }
     }
-    const fn cluster_wide(self) -> Self {
+    const fn updatable_cluster_wide(self) -> Self {
         Self { update: UpdateMode::ClusterWide, ..self }
     }
 }
@@ -353,7 +361,7 @@ mod tests {
     #[test]
     fn key_tables_are_sorted_by_name() {
         for table in [TOPIC, TOPIC_3_9.as_slice(), BROKER, GROUP, CLIENT_METRICS] {
-            assert!(table.is_sorted_by(|previous, next| previous.name < next.name));
+            assert!(table.is_sorted_by(|previous_key, next_key| previous_key.name < next_key.name));
             for row in table {
                 assert_eq!(find(table, row.name), Some(row));
             }
@@ -377,10 +385,11 @@ mod tests {
 
     #[test]
     fn key_counts_match_kafka_4_4_0() {
-        let public = |table: &[ConfigKey]| table.iter().filter(|key| !key.internal).count();
-        assert_eq!(public(TOPIC), 37);
-        assert_eq!(public(BROKER), 350);
-        assert_eq!(public(GROUP), 21);
-        assert_eq!(public(CLIENT_METRICS), 3);
+        let count_public_keys =
+            |table: &[ConfigKey]| table.iter().filter(|key| !key.internal).count();
+        assert_eq!(count_public_keys(TOPIC), 37);
+        assert_eq!(count_public_keys(BROKER), 350);
+        assert_eq!(count_public_keys(GROUP), 21);
+        assert_eq!(count_public_keys(CLIENT_METRICS), 3);
     }
 }

@@ -55,7 +55,7 @@ pub fn overrides<'a>(image: &'a Image, resource: &ConfigResource) -> Overrides<'
 /// thousands.
 pub fn cluster_defaults(image: &Image) -> Overrides<'_> {
     let config = image.config(&ConfigResource::cluster());
-    config.into_iter().flat_map(|config| config.without_prefix("yakt.")).collect()
+    config.into_iter().flat_map(|config| config.entries_without_prefix("yakt.")).collect()
 }
 
 /// A value and its source. `None` if there is no value.
@@ -87,7 +87,7 @@ impl<'a> ConfigLayers<'a> {
             node: overrides(view.image, &ConfigResource::broker(view.settings.node_id)),
             cluster: cluster_defaults(view.image),
             given: view.settings.given.iter().map(|(key, text)| (&**key, &**text)).collect(),
-            is_kafka_3_9: kafka_3_9::is_every_broker(view.image),
+            is_kafka_3_9: kafka_3_9::has_only_3_9_brokers(view.image),
         }
     }
 
@@ -110,24 +110,25 @@ impl<'a> ConfigLayers<'a> {
         for (layer, source) in self.layers() {
             for synonym in key.behind {
                 if let Some(text) = layer.get(synonym.name) {
-                    return ResolvedConfig { value: Some(convert(*synonym, text)), source };
+                    return ResolvedConfig { value: Some(convert_to_ms(*synonym, text)), source };
                 }
             }
         }
-        let value = self.default_of(key).map(Cow::Borrowed);
+        let value = self.default_value(key).map(Cow::Borrowed);
         ResolvedConfig { value, source: ConfigSource::Default }
     }
 
     /// The default of a key in the release of the brokers.
-    pub fn default_of(&self, key: &ConfigKey) -> Option<&'static str> {
-        let old = self.is_kafka_3_9.then(|| config_keys::find(self.topic_keys(), key.name));
-        old.flatten().map_or(key.default, |old| old.default)
+    pub fn default_value(&self, key: &ConfigKey) -> Option<&'static str> {
+        let old_key = self.is_kafka_3_9.then(|| config_keys::find(self.topic_keys(), key.name));
+        old_key.flatten().map_or(key.default, |old_key| old_key.default)
     }
 
     /// The value of a broker key.
     pub fn broker(&self, name: &str) -> Option<Cow<'a, str>> {
-        let configured = self.layers().into_iter().find_map(|(layer, _)| layer.get(name).copied());
-        configured
+        let configured_value =
+            self.layers().into_iter().find_map(|(layer, _)| layer.get(name).copied());
+        configured_value
             .or_else(|| config_keys::find(config_keys::BROKER, name)?.default)
             .map(Cow::Borrowed)
     }
@@ -161,7 +162,7 @@ impl<'a> ConfigLayers<'a> {
 }
 
 /// Converts hours and minutes to milliseconds. Text that is not a number is returned unchanged.
-fn convert(synonym: ConfigSynonym, text: &str) -> Cow<'_, str> {
+fn convert_to_ms(synonym: ConfigSynonym, text: &str) -> Cow<'_, str> {
     match (synonym.factor, text.trim().parse::<i64>()) {
         (1, _) | (_, Err(_)) => Cow::Borrowed(text),
         (factor, Ok(number)) => Cow::Owned(number.saturating_mul(factor).to_string()),
@@ -179,7 +180,7 @@ pub const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
 mod tests {
     use super::*;
 
-    fn layers() -> ConfigLayers<'static> {
+    fn sample_layers() -> ConfigLayers<'static> {
         ConfigLayers {
             node: [("log.retention.ms", "1")].into(),
             cluster: [("message.max.bytes", "2"), ("min.insync.replicas", "3")].into(),
@@ -209,16 +210,16 @@ mod tests {
         ] {
             let key = config_keys::find(TOPIC, name).unwrap();
             let expected = ResolvedConfig { value: value.map(Cow::Borrowed), source };
-            assert_eq!(layers().topic(key, &overrides), expected, "{name}");
+            assert_eq!(sample_layers().topic(key, &overrides), expected, "{name}");
         }
     }
 
     #[test]
     fn min_isr_and_unclean_election_are_resolved() {
-        let check = |overrides: &[(&'static str, &'static str)], min_isr: i32, unclean: bool| {
+        let check = |overrides: &[(&'static str, &'static str)], min_isr: i32, is_unclean: bool| {
             let overrides = overrides.iter().copied().collect();
-            assert_eq!(layers().min_insync_replicas(&overrides), min_isr);
-            assert_eq!(layers().unclean_leader_election_enable(&overrides), unclean);
+            assert_eq!(sample_layers().min_insync_replicas(&overrides), min_isr);
+            assert_eq!(sample_layers().unclean_leader_election_enable(&overrides), is_unclean);
         };
         check(&[], 3, false);
         check(

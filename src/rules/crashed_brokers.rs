@@ -15,7 +15,7 @@ use super::{BrokerChangePlan, Decision, DecisionContext, LeaderSoftState, broker
 use crate::image::{BrokerRegistration, Image};
 
 /// The unfenced broker that crashed first among those that can be fenced now.
-pub fn next_to_fence<'a>(
+pub fn next_broker_to_fence<'a>(
     image: &'a Image,
     soft_state: &LeaderSoftState,
 ) -> Option<&'a BrokerRegistration> {
@@ -24,18 +24,22 @@ pub fn next_to_fence<'a>(
         (!soft_state.is_busy(*id)).then_some((broker, *offset))
     });
     // A broker that has not received the records after the first crash has not received later ones either.
-    let (crashed, offset) = crashes.min_by_key(|(_, offset)| *offset)?;
+    let (crashed_broker, offset) = crashes.min_by_key(|(_, offset)| *offset)?;
     let after_crash = offset..image.end_offset();
     // A broker that was registered over HTTP is never fenced, so it has no place in the order.
-    let mut others = image
-        .brokers()
-        .filter(|other| other.id != crashed.id && !other.fenced && !image.is_sessionless(other.id));
-    others.all(|other| soft_state.has_received(other.id, &after_crash)).then_some(crashed)
+    let mut other_brokers = image.brokers().filter(|other_broker| {
+        other_broker.id != crashed_broker.id
+            && !other_broker.fenced
+            && !image.is_sessionless(other_broker.id)
+    });
+    other_brokers
+        .all(|other_broker| soft_state.has_received(other_broker.id, &after_crash))
+        .then_some(crashed_broker)
 }
 
-/// Fences the broker of [`next_to_fence`]. Its session remains, and keeps out a process with other directories.
+/// Fences the broker of [`next_broker_to_fence`]. Its session remains, and keeps out a process with other directories.
 pub fn fence(ctx: &DecisionContext<'_>) -> Option<Decision<()>> {
-    let plan = BrokerChangePlan::fence(next_to_fence(ctx.image, ctx.soft_state)?);
+    let plan = BrokerChangePlan::fence(next_broker_to_fence(ctx.image, ctx.soft_state)?);
     Some(broker_changes::add_plan(Decision::answer(()), ctx, plan))
 }
 
@@ -48,7 +52,7 @@ mod tests {
     use crate::rules::test_cluster::TestCluster;
 
     /// Notes a crash, writes a record, and returns the offset of that record.
-    fn crash(cluster: &mut TestCluster, id: i32) -> Offset {
+    fn crash_broker(cluster: &mut TestCluster, id: i32) -> Offset {
         let offset = cluster.image.end_offset();
         cluster.soft_state.set_crash_offset(BrokerId(id), offset);
         let stamp = crate::ids::Stamp { offset, time: 0 };
@@ -56,50 +60,52 @@ mod tests {
         offset
     }
 
-    fn fetch(cluster: &mut TestCluster, id: i32, offset: Offset) {
+    fn record_fetch(cluster: &mut TestCluster, id: i32, offset: Offset) {
         let epoch = cluster.image.broker(BrokerId(id)).unwrap().epoch;
         cluster.soft_state.note_fetch(&BrokerFetch { broker: BrokerId(id), epoch, offset });
     }
 
-    fn next(cluster: &TestCluster) -> Option<i32> {
-        next_to_fence(&cluster.image, &cluster.soft_state).map(|broker| broker.id.0)
+    fn next_fenced_id(cluster: &TestCluster) -> Option<i32> {
+        next_broker_to_fence(&cluster.image, &cluster.soft_state).map(|broker| broker.id.0)
     }
 
     #[test]
     fn every_unfenced_broker_must_receive_a_record_after_the_crash() {
-        let mut cluster = TestCluster::new().brokers(4).fenced(&[4]).clear_records();
-        let offset = crash(&mut cluster, 1);
-        fetch(&mut cluster, 2, offset + 1);
-        assert_eq!(next(&cluster), None, "broker 3 is silent");
-        fetch(&mut cluster, 3, offset);
-        assert_eq!(next(&cluster), None, "it may have sent this Fetch before the crash");
-        fetch(&mut cluster, 3, offset + 2);
-        assert_eq!(next(&cluster), None, "it has another log");
+        let mut cluster =
+            TestCluster::new().with_brokers(4).with_fenced_brokers(&[4]).clear_records();
+        let offset = crash_broker(&mut cluster, 1);
+        record_fetch(&mut cluster, 2, offset + 1);
+        assert_eq!(next_fenced_id(&cluster), None, "broker 3 is silent");
+        record_fetch(&mut cluster, 3, offset);
+        assert_eq!(next_fenced_id(&cluster), None, "it may have sent this Fetch before the crash");
+        record_fetch(&mut cluster, 3, offset + 2);
+        assert_eq!(next_fenced_id(&cluster), None, "it has another log");
         cluster.soft_state.note_fetch(&BrokerFetch {
             broker: BrokerId(3),
             epoch: -7,
             offset: offset + 1,
         });
-        assert_eq!(next(&cluster), None, "another process has sent it");
-        fetch(&mut cluster, 3, offset + 1);
-        assert_eq!(next(&cluster), Some(1));
+        assert_eq!(next_fenced_id(&cluster), None, "another process has sent it");
+        record_fetch(&mut cluster, 3, offset + 1);
+        assert_eq!(next_fenced_id(&cluster), Some(1));
     }
 
     #[test]
     fn crashed_brokers_are_fenced_only_in_a_known_order() {
-        let mut cluster = TestCluster::new().brokers(3).clear_records();
-        let first = crash(&mut cluster, 2);
-        let second = crash(&mut cluster, 1);
-        fetch(&mut cluster, 3, second + 1);
-        assert_eq!(next(&cluster), None, "either may have ended first");
-        fetch(&mut cluster, 1, first + 1);
-        assert_eq!(next(&cluster), Some(2));
+        let mut cluster = TestCluster::new().with_brokers(3).clear_records();
+        let first_offset = crash_broker(&mut cluster, 2);
+        let second_offset = crash_broker(&mut cluster, 1);
+        record_fetch(&mut cluster, 3, second_offset + 1);
+        assert_eq!(next_fenced_id(&cluster), None, "either may have ended first");
+        record_fetch(&mut cluster, 1, first_offset + 1);
+        assert_eq!(next_fenced_id(&cluster), Some(2));
     }
 
     #[test]
     fn only_unfenced_broker_is_fenced_immediately() {
-        let mut cluster = TestCluster::new().brokers(2).fenced(&[2]).clear_records();
+        let mut cluster =
+            TestCluster::new().with_brokers(2).with_fenced_brokers(&[2]).clear_records();
         cluster.soft_state.set_crash_offset(BrokerId(1), cluster.image.end_offset());
-        assert_eq!(next(&cluster), Some(1));
+        assert_eq!(next_fenced_id(&cluster), Some(1));
     }
 }

@@ -112,8 +112,8 @@ pub fn remove(token: &DelegationTokenRecord) -> Record {
 }
 
 /// The shorter of the configured and the requested lifetime; 0 and less mean that none was requested.
-pub fn lifetime(configured: Millis, requested: Millis) -> Millis {
-    if requested > 0 { configured.min(requested) } else { configured }
+pub fn lifetime(configured_ms: Millis, requested_ms: Millis) -> Millis {
+    if requested_ms > 0 { configured_ms.min(requested_ms) } else { configured_ms }
 }
 
 #[cfg(test)]
@@ -135,14 +135,18 @@ mod tests {
 
     #[test]
     fn token_requests_need_non_token_authentication() {
-        let allowed = |forwarded, authenticated, token_authenticated| {
-            let caller =
-                Caller { forwarded, authenticated, token_authenticated, ..Caller::internal() };
+        let is_allowed = |is_forwarded, is_authenticated, token_authenticated| {
+            let caller = Caller {
+                forwarded: is_forwarded,
+                authenticated: is_authenticated,
+                token_authenticated,
+                ..Caller::internal()
+            };
             check_caller(&caller).is_ok()
         };
-        assert!(allowed(true, false, false) && allowed(false, true, false));
-        assert!(!allowed(false, false, false) && !allowed(false, false, true));
-        assert!(!allowed(true, false, true) && !allowed(false, true, true));
+        assert!(is_allowed(true, false, false) && is_allowed(false, true, false));
+        assert!(!is_allowed(false, false, false) && !is_allowed(false, false, true));
+        assert!(!is_allowed(true, false, true) && !is_allowed(false, true, true));
     }
 
     #[test]

@@ -58,9 +58,15 @@ impl ScramHash {
             Self::Sha256 => (PBKDF2_HMAC_SHA256, 32),
             Self::Sha512 => (PBKDF2_HMAC_SHA512, 64),
         };
-        let mut salted = vec![0; bytes];
-        pbkdf2::derive(algorithm, rounds.unwrap_or(NonZeroU32::MIN), salt, password, &mut salted);
-        salted
+        let mut salted_password = vec![0; bytes];
+        pbkdf2::derive(
+            algorithm,
+            rounds.unwrap_or(NonZeroU32::MIN),
+            salt,
+            password,
+            &mut salted_password,
+        );
+        salted_password
     }
 
     /// The mechanism's HMAC.

@@ -23,8 +23,8 @@ pub fn epoch_jump_records(image: &Image) -> impl Iterator<Item = Record> + '_ {
         partition.partition_epoch = partition.partition_epoch.saturating_add(EPOCH_INCREMENT);
         Some(Record::Partition(partition))
     });
-    let next = image.next_producer_id().unwrap_or(0);
-    let next_producer_id = next.saturating_add(PRODUCER_ID_INCREMENT);
+    let current_next_id = image.next_producer_id().unwrap_or(0);
+    let next_producer_id = current_next_id.saturating_add(PRODUCER_ID_INCREMENT);
     // As in a snapshot: without a broker.
     let ids = ProducerIdsRecord { broker_id: BrokerId(-1), broker_epoch: -1, next_producer_id };
     partitions.chain([ids.into()])
@@ -37,21 +37,21 @@ mod tests {
 
     #[test]
     fn jump_changes_only_epochs_and_producer_ids() {
-        let mut fixture = TestCluster::new().brokers(2).topic("a", &[&[1, 2], &[2]]);
+        let mut fixture = TestCluster::new().with_brokers(2).with_topic("a", &[&[1, 2], &[2]]);
         let state = |fixture: &TestCluster, index| {
             let partition = fixture.image.partition(topic_id("a"), index).expect("it is there");
             partition.to_owned()
         };
-        let before = [0, 1].map(|index| state(&fixture, index));
+        let states_before = [0, 1].map(|index| state(&fixture, index));
         let records: Vec<_> = epoch_jump_records(&fixture.image).collect();
-        fixture.write(records);
-        for (index, before) in (0..).zip(before) {
-            let mut after = state(&fixture, index);
-            assert_eq!(after.leader_epoch, before.leader_epoch + 1_000);
-            assert_eq!(after.partition_epoch, before.partition_epoch + 1_000);
-            (after.leader_epoch, after.partition_epoch) =
-                (before.leader_epoch, before.partition_epoch);
-            assert_eq!(after, before);
+        fixture.write_records(records);
+        for (index, state_before) in (0..).zip(states_before) {
+            let mut state_after = state(&fixture, index);
+            assert_eq!(state_after.leader_epoch, state_before.leader_epoch + 1_000);
+            assert_eq!(state_after.partition_epoch, state_before.partition_epoch + 1_000);
+            (state_after.leader_epoch, state_after.partition_epoch) =
+                (state_before.leader_epoch, state_before.partition_epoch);
+            assert_eq!(state_after, state_before);
         }
         assert_eq!(fixture.image.next_producer_id(), Some(1_000_000_000));
     }

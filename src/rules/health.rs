@@ -114,8 +114,8 @@ impl HealthProblem {
 impl ClusterHealth {
     /// `healthy`, or the severity of the worst problem: `warning` or `critical`.
     pub fn status(&self) -> &'static str {
-        let worst = self.problems.iter().map(|problem| problem.severity).max();
-        worst.map_or("healthy", ProblemSeverity::name)
+        let worst_severity = self.problems.iter().map(|problem| problem.severity).max();
+        worst_severity.map_or("healthy", ProblemSeverity::name)
     }
 
     /// Adds the problem that this node cannot reach the leader.
@@ -125,7 +125,7 @@ impl ClusterHealth {
     }
 
     /// Names failed log directories by these paths.
-    pub fn add_paths(&mut self, paths: &BTreeMap<BrokerId, Vec<String>>) {
+    pub fn add_log_dir_paths(&mut self, paths: &BTreeMap<BrokerId, Vec<String>>) {
         for problem in self.problems.iter_mut().filter(|problem| problem.name == "failed_log_dirs")
         {
             problem.hint = failed_dirs_hint(&self.failed_dirs, paths).into();
@@ -133,9 +133,9 @@ impl ClusterHealth {
     }
 
     /// Adds the state of the controller's moves. It names no topic, because not every caller may see them.
-    pub fn add_moves(&mut self, report: &MovesReport, operations: &[OperationKind]) {
+    pub fn add_move_problems(&mut self, report: &MovesReport, operations: &[OperationKind]) {
         let names: Vec<_> =
-            operations.iter().map(|operation| operation.noun().to_owned()).collect();
+            operations.iter().map(|operation| operation.generic_name().to_owned()).collect();
         self.moves = match report.state {
             MoveState::Empty => {
                 Some("the decommissioned brokers are empty, and can be stopped".to_owned())
@@ -168,7 +168,7 @@ impl ClusterHealth {
         ];
         let is_migrated = view.image.features().handed_over_by().is_some();
         for problem in problems.into_iter().flatten().filter(|_| !is_migrated) {
-            if self.problems.iter().all(|existing| existing.name != problem.name) {
+            if self.problems.iter().all(|existing_problem| existing_problem.name != problem.name) {
                 self.problems.push(problem);
             }
         }

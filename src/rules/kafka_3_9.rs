@@ -17,12 +17,12 @@ const SEGMENT_BYTES: &str = "segment.bytes";
 const NAMED_MAX: usize = 10;
 
 /// Whether a registered broker runs Kafka 3.9. Fenced brokers count, because they can start again.
-pub fn is_any_broker(image: &Image) -> bool {
+pub fn has_any_3_9_broker(image: &Image) -> bool {
     allows_3_9(image) && image.brokers().any(runs_3_9)
 }
 
 /// Whether brokers are registered, and all of them run Kafka 3.9.
-pub fn is_every_broker(image: &Image) -> bool {
+pub fn has_only_3_9_brokers(image: &Image) -> bool {
     allows_3_9(image) && image.brokers().len() > 0 && image.brokers().all(runs_3_9)
 }
 
@@ -31,7 +31,7 @@ fn allows_3_9(image: &Image) -> bool {
 }
 
 fn runs_3_9(broker: &BrokerRegistration) -> bool {
-    broker.supports(METADATA_VERSION).is_some_and(|(_, max)| max <= gate::KAFKA_3_9)
+    broker.supports(METADATA_VERSION).is_some_and(|(_, max_level)| max_level <= gate::KAFKA_3_9)
 }
 
 /// The topics whose `segment.bytes` keeps a broker of Kafka 4.1 or later from starting, by name. A cluster at a level
@@ -41,11 +41,11 @@ pub fn topics_blocking_upgrade(image: &Image) -> Vec<&str> {
         return Vec::new();
     }
     let key = find(TOPIC, SEGMENT_BYTES).expect("every release has this key");
-    let blocking = image.configs().filter(|(resource, config)| {
+    let blocking_topics = image.configs().filter(|(resource, config)| {
         resource.kind == ConfigKind::Topic
             && config.get(SEGMENT_BYTES).is_some_and(|text| parse(key, text).is_err())
     });
-    blocking.map(|(resource, _)| resource.name.as_str()).collect()
+    blocking_topics.map(|(resource, _)| resource.name.as_str()).collect()
 }
 
 /// Whether the cluster can still have [`topics_blocking_upgrade`].

@@ -19,8 +19,8 @@ pub struct LeaderEligibility<'a> {
     metadata_version: i16,
     elr: bool,
     demotions: Demotions<'a>,
-    leaving: Option<BrokerId>,
-    unfencing: Option<BrokerId>,
+    leaving_broker: Option<BrokerId>,
+    unfencing_broker: Option<BrokerId>,
     /// Whether brokers and directories that wait for their removal from ISRs can still lead.
     ignores_plans: bool,
     /// The configuration layers below the topics, read when a first partition needs them.
@@ -47,8 +47,8 @@ impl<'a> LeaderEligibility<'a> {
             metadata_version: metadata_version(ctx.image),
             elr: features.elr_enabled(),
             demotions: Demotions::of(ctx.view.image),
-            leaving: None,
-            unfencing: None,
+            leaving_broker: None,
+            unfencing_broker: None,
             ignores_plans: false,
             layers: OnceCell::new(),
             last_topic: Cell::new(None),
@@ -57,7 +57,7 @@ impl<'a> LeaderEligibility<'a> {
 
     /// Excludes this broker, although it is not fenced yet.
     pub fn without(mut self, broker: BrokerId) -> Self {
-        self.leaving = Some(broker);
+        self.leaving_broker = Some(broker);
         self
     }
 
@@ -70,7 +70,7 @@ impl<'a> LeaderEligibility<'a> {
 
     /// Includes this broker, although it is still fenced.
     pub fn with(mut self, broker: BrokerId) -> Self {
-        self.unfencing = Some(broker);
+        self.unfencing_broker = Some(broker);
         self
     }
 
@@ -117,7 +117,7 @@ impl<'a> LeaderEligibility<'a> {
     pub fn topic(&self, topic: TopicView<'_>) -> TopicElectionConfig {
         let id = topic.id();
         match self.last_topic.get() {
-            Some((last, config)) if last == id => config,
+            Some((last_topic_id, config)) if last_topic_id == id => config,
             _ => {
                 let layers = self.layers.get_or_init(|| ConfigLayers::of(&self.ctx.view));
                 let config = TopicElectionConfig::from_topic(topic, self.ctx.image, layers);
@@ -128,7 +128,7 @@ impl<'a> LeaderEligibility<'a> {
     }
 
     fn can_lead(&self, broker: BrokerId, partition: &Partition) -> bool {
-        if self.leaving == Some(broker) {
+        if self.leaving_broker == Some(broker) {
             return false;
         }
         let Some(registration) = self.ctx.image.broker(broker) else {
@@ -142,7 +142,8 @@ impl<'a> LeaderEligibility<'a> {
         } else {
             is_registration_active(self.ctx, registration)
         };
-        let is_being_unfenced = self.unfencing == Some(broker) || soft_state.is_unfencing(broker);
+        let is_being_unfenced =
+            self.unfencing_broker == Some(broker) || soft_state.is_unfencing(broker);
         partition.directory(broker).is_none_or(is_online) && (is_being_unfenced || is_active)
     }
 }
@@ -222,54 +223,61 @@ mod tests {
 
     #[test]
     fn most_specific_election_config_applies() {
-        let fixture =
-            |layers: usize| {
-                let resources = [
-                    ConfigResource::cluster(),
-                    ConfigResource::broker(NODE),
-                    ConfigResource::topic("a"),
-                ];
-                let mut fixture = TestCluster::new().brokers(3).topic("a", &[&[1, 2, 3], &[1]]);
-                let properties = [(MIN_INSYNC_REPLICAS.to_owned(), "2".to_owned())];
-                fixture.settings.given = properties.into();
-                for (resource, (min_isr, unclean)) in resources
-                    .into_iter()
-                    .zip([("1", "true"), ("3", "false"), ("9", "true")])
-                    .take(layers)
-                {
-                    fixture = fixture
-                        .config(resource.clone(), MIN_INSYNC_REPLICAS, min_isr)
-                        .config(resource, UNCLEAN_LEADER_ELECTION_ENABLE, unclean);
-                }
-                fixture
-            };
+        let fixture = |layers: usize| {
+            let resources = [
+                ConfigResource::cluster(),
+                ConfigResource::broker(NODE),
+                ConfigResource::topic("a"),
+            ];
+            let mut fixture =
+                TestCluster::new().with_brokers(3).with_topic("a", &[&[1, 2, 3], &[1]]);
+            let properties = [(MIN_INSYNC_REPLICAS.to_owned(), "2".to_owned())];
+            fixture.settings.given = properties.into();
+            for (resource, (min_isr, is_unclean)) in resources
+                .into_iter()
+                .zip([("1", "true"), ("3", "false"), ("9", "true")])
+                .take(layers)
+            {
+                fixture = fixture
+                    .with_config(resource.clone(), MIN_INSYNC_REPLICAS, min_isr)
+                    .with_config(resource, UNCLEAN_LEADER_ELECTION_ENABLE, is_unclean);
+            }
+            fixture
+        };
         // The cluster-wide setting of a new cluster takes precedence over the file. The file's 9 is limited
         // by the three replicas.
         let expected = [(1, false), (1, true), (3, false), (3, true)];
-        for (layers, (min_isr, unclean)) in expected.into_iter().enumerate() {
+        for (layers, (min_isr, is_unclean)) in expected.into_iter().enumerate() {
             let fixture = fixture(layers);
-            let ctx = fixture.ctx(0);
+            let ctx = fixture.decision_context(0);
             let topic = fixture.image.topic(topic_id("a")).expect("the fixture has it");
             let config = LeaderEligibility::of(&ctx).topic(topic);
-            assert_eq!(config, TopicElectionConfig { unclean, min_isr }, "{layers} layers");
+            assert_eq!(
+                config,
+                TopicElectionConfig { unclean: is_unclean, min_isr },
+                "{layers} layers"
+            );
         }
     }
 
     #[test]
     fn only_active_brokers_with_online_directory_can_lead() {
-        let fixture = TestCluster::new().brokers(4).topic("a", &[&[1, 2, 3]]).fenced(&[2]);
+        let fixture = TestCluster::new()
+            .with_brokers(4)
+            .with_topic("a", &[&[1, 2, 3]])
+            .with_fenced_brokers(&[2]);
         let mut partition =
             fixture.image.partition(topic_id("a"), 0).expect("the fixture has it").to_owned();
         partition.directories[2] = Uuid::from_u128(777);
-        let ctx = fixture.ctx(0);
-        let accepted = |eligibility: &LeaderEligibility<'_>| {
+        let ctx = fixture.decision_context(0);
+        let eligible_flags = |eligibility: &LeaderEligibility<'_>| {
             [1, 2, 3, 4, 9].map(|id| eligibility.can_lead(BrokerId(id), &partition))
         };
-        let unchanged = accepted(&LeaderEligibility::of(&ctx));
-        assert_eq!(unchanged, [true, false, false, true, false]);
-        let unfencing = accepted(&LeaderEligibility::of(&ctx).with(BrokerId(2)));
-        assert_eq!(unfencing, [true, true, false, true, false]);
-        let leaving = accepted(&LeaderEligibility::of(&ctx).without(BrokerId(1)));
-        assert_eq!(leaving, [false, false, false, true, false]);
+        let default_flags = eligible_flags(&LeaderEligibility::of(&ctx));
+        assert_eq!(default_flags, [true, false, false, true, false]);
+        let unfencing_flags = eligible_flags(&LeaderEligibility::of(&ctx).with(BrokerId(2)));
+        assert_eq!(unfencing_flags, [true, true, false, true, false]);
+        let leaving_flags = eligible_flags(&LeaderEligibility::of(&ctx).without(BrokerId(1)));
+        assert_eq!(leaving_flags, [false, false, false, true, false]);
     }
 }

@@ -84,7 +84,7 @@ impl LeaderSoftState {
     pub fn begin(image: &Image, now: Ticks) -> Self {
         let mut state = Self::default();
         for broker in image.brokers().filter(|broker| !image.is_sessionless(broker.id)) {
-            state.register(broker.id, broker.epoch);
+            state.register_broker(broker.id, broker.epoch);
             if !broker.fenced || image.leader_count(broker.id) > 0 {
                 state.touch(broker.id, broker.epoch, now);
             }
@@ -116,15 +116,15 @@ impl LeaderSoftState {
     /// Applies one change.
     pub fn apply(&mut self, change: SoftStateChange) {
         match change {
-            SoftStateChange::Registered { broker, epoch } => self.register(broker, epoch),
+            SoftStateChange::Registered { broker, epoch } => self.register_broker(broker, epoch),
             SoftStateChange::Forgotten { broker } => self.remove_session(broker),
-            SoftStateChange::Heartbeat { broker, epoch, at, metadata_offset } => {
+            SoftStateChange::Heartbeat { broker, epoch, at: received_at, metadata_offset } => {
                 // The decision saw the registration, so an unknown broker is added.
                 if self.brokers.get(&broker).is_none_or(|session| session.epoch != epoch) {
-                    self.register(broker, epoch);
+                    self.register_broker(broker, epoch);
                 }
                 self.update_session(broker, |session| session.metadata_offset = metadata_offset);
-                self.touch(broker, epoch, at);
+                self.touch(broker, epoch, received_at);
             }
             SoftStateChange::SessionOver { broker } => self.set_contact(broker, None),
             SoftStateChange::MayStop { broker } => {
@@ -174,15 +174,15 @@ impl LeaderSoftState {
 
     /// Notes that a broker has closed its connections: after it was allowed to stop, or because its process has
     /// ended. Its session remains. Ignored if the broker has sent a heartbeat since.
-    pub fn disconnect(&mut self, disconnected: &DisconnectedBroker) {
-        let time = Ticks(disconnected.at.0.saturating_sub(self.paused_us));
-        let session = self.brokers.get_mut(&disconnected.broker).filter(|session| {
-            session.epoch == disconnected.epoch
+    pub fn disconnect(&mut self, disconnected_broker: &DisconnectedBroker) {
+        let time = Ticks(disconnected_broker.at.0.saturating_sub(self.paused_us));
+        let session = self.brokers.get_mut(&disconnected_broker.broker).filter(|session| {
+            session.epoch == disconnected_broker.epoch
                 && session.contact.is_some_and(|contact| contact <= time)
         });
         if let Some(session) = session {
             session.is_stopping = session.may_stop;
-            session.has_crashed |= disconnected.refuses && !session.may_stop;
+            session.has_crashed |= disconnected_broker.refuses && !session.may_stop;
         }
     }
 
@@ -192,7 +192,7 @@ impl LeaderSoftState {
     }
 
     /// Whether the process of this broker has crashed or is completing its shutdown.
-    pub fn is_ending(&self, broker: BrokerId) -> bool {
+    pub fn is_crashed_or_stopping(&self, broker: BrokerId) -> bool {
         self.brokers.get(&broker).is_some_and(|session| session.has_crashed || session.is_stopping)
     }
 
@@ -323,15 +323,16 @@ impl LeaderSoftState {
 
     /// Whether this directory of the broker has failed, although the registration still contains it.
     pub fn is_failing(&self, broker: BrokerId, directory: Uuid) -> bool {
-        self.plans.get(&broker).is_some_and(|(_, failed)| failed.contains(&directory))
+        self.plans.get(&broker).is_some_and(|(_, failed_dirs)| failed_dirs.contains(&directory))
     }
 
     /// All brokers that are leaving, or in a controlled shutdown that this leader granted.
     pub fn leaving_brokers(&self) -> BTreeSet<BrokerId> {
-        let leaving =
+        let leaving_brokers =
             self.plans.iter().filter(|(_, (kind, _))| kind.is_leaving()).map(|(id, _)| *id);
-        let stopping = self.brokers.iter().filter(|(_, session)| session.shutdown_offset.is_some());
-        leaving.chain(stopping.map(|(id, _)| *id)).collect()
+        let stopping_brokers =
+            self.brokers.iter().filter(|(_, session)| session.shutdown_offset.is_some());
+        leaving_brokers.chain(stopping_brokers.map(|(id, _)| *id)).collect()
     }
 
     /// The remaining producer ids of this node.
@@ -344,7 +345,7 @@ impl LeaderSoftState {
         &self.mutations
     }
 
-    fn register(&mut self, broker: BrokerId, epoch: BrokerEpoch) {
+    fn register_broker(&mut self, broker: BrokerId, epoch: BrokerEpoch) {
         let same_epoch = self.brokers.get(&broker).is_some_and(|session| session.epoch == epoch);
         let contact = self.brokers.get(&broker).and_then(|session| session.contact);
         self.remove_session(broker);
@@ -363,13 +364,13 @@ impl LeaderSoftState {
         let Some(session) = self.brokers.get_mut(&broker) else {
             return;
         };
-        if let Some(old) = std::mem::replace(&mut session.contact, contact) {
-            self.contacts.remove(&(old, broker));
+        if let Some(old_contact) = std::mem::replace(&mut session.contact, contact) {
+            self.contacts.remove(&(old_contact, broker));
         }
         self.crash_offsets.remove(&broker);
-        if let Some(new) = contact {
-            session.last_contact = new;
-            self.contacts.insert((new, broker));
+        if let Some(new_contact) = contact {
+            session.last_contact = new_contact;
+            self.contacts.insert((new_contact, broker));
         }
     }
 
@@ -404,7 +405,7 @@ mod tests {
     const A: BrokerId = BrokerId(1);
     const B: BrokerId = BrokerId(2);
 
-    fn ms(ms: i64) -> Ticks {
+    fn ticks_from_ms(ms: i64) -> Ticks {
         Ticks(ms * 1000)
     }
 
@@ -413,61 +414,65 @@ mod tests {
         let mut state = LeaderSoftState::default();
         state.apply(SoftStateChange::Registered { broker: A, epoch: 10 });
         state.apply(SoftStateChange::Registered { broker: B, epoch: 20 });
-        state.touch(A, 10, ms(0));
-        state.touch(B, 20, ms(0));
+        state.touch(A, 10, ticks_from_ms(0));
+        state.touch(B, 20, ticks_from_ms(0));
         state
     }
 
     #[test]
     fn session_expires_just_after_timeout() {
         let mut state = two_brokers();
-        state.touch(B, 20, ms(500));
-        let expiry = Ticks(ms(9_000).0 + 1);
+        state.touch(B, 20, ticks_from_ms(500));
+        let expiry = Ticks(ticks_from_ms(9_000).0 + 1);
         assert_eq!(state.next_expiry(TIMEOUT_MS), Some(expiry));
-        assert_eq!(state.expired(ms(9_000), TIMEOUT_MS), None);
-        assert!(state.has_session(A, 10, ms(9_000), TIMEOUT_MS));
+        assert_eq!(state.expired(ticks_from_ms(9_000), TIMEOUT_MS), None);
+        assert!(state.has_session(A, 10, ticks_from_ms(9_000), TIMEOUT_MS));
         assert_eq!(state.expired(expiry, TIMEOUT_MS), Some((A, 10)));
         assert!(!state.has_session(A, 10, expiry, TIMEOUT_MS));
         state.apply(SoftStateChange::SessionOver { broker: A });
         assert_eq!(state.expired(expiry, TIMEOUT_MS), None);
-        assert_eq!(state.expired(ms(9_501), TIMEOUT_MS), Some((B, 20)));
+        assert_eq!(state.expired(ticks_from_ms(9_501), TIMEOUT_MS), Some((B, 20)));
     }
 
     #[test]
     fn only_newest_heartbeat_in_current_epoch_counts() {
         let mut state = two_brokers();
-        state.touch(A, 11, ms(8_000));
-        state.touch(BrokerId(9), 1, ms(8_000));
-        assert_eq!(state.expired(ms(9_001), TIMEOUT_MS), Some((A, 10)));
-        state.touch(A, 10, ms(7_000));
-        state.touch(A, 10, ms(6_000));
-        assert!(state.has_session(A, 10, ms(16_000), TIMEOUT_MS));
+        state.touch(A, 11, ticks_from_ms(8_000));
+        state.touch(BrokerId(9), 1, ticks_from_ms(8_000));
+        assert_eq!(state.expired(ticks_from_ms(9_001), TIMEOUT_MS), Some((A, 10)));
+        state.touch(A, 10, ticks_from_ms(7_000));
+        state.touch(A, 10, ticks_from_ms(6_000));
+        assert!(state.has_session(A, 10, ticks_from_ms(16_000), TIMEOUT_MS));
         assert!(!state.is_tracked(BrokerId(9)));
     }
 
     #[test]
     fn crash_keeps_session_and_heartbeat_clears_it() {
-        let disconnected = |time_ms, refuses| DisconnectedBroker {
+        let disconnected_broker = |time_ms, refuses| DisconnectedBroker {
             broker: A,
             epoch: 10,
-            at: ms(time_ms),
+            at: ticks_from_ms(time_ms),
             refuses,
         };
         let mut state = two_brokers();
-        state.disconnect(&disconnected(1_000, false));
-        state.disconnect(&DisconnectedBroker { epoch: 9, ..disconnected(1_000, true) });
-        assert!(!state.is_ending(A), "its listener may accept connections");
-        state.touch(A, 10, ms(1_500));
-        state.disconnect(&disconnected(1_000, true));
+        state.disconnect(&disconnected_broker(1_000, false));
+        state.disconnect(&DisconnectedBroker { epoch: 9, ..disconnected_broker(1_000, true) });
+        assert!(!state.is_crashed_or_stopping(A), "its listener may accept connections");
+        state.touch(A, 10, ticks_from_ms(1_500));
+        state.disconnect(&disconnected_broker(1_000, true));
         assert!(!state.has_crashed(A), "it has sent a heartbeat since");
-        state.disconnect(&disconnected(1_600, true));
+        state.disconnect(&disconnected_broker(1_600, true));
         state.set_crash_offset(A, 7);
-        assert!(state.has_crashed(A) && state.has_session(A, 10, ms(2_000), TIMEOUT_MS));
-        assert_eq!(state.expired(ms(60_000), TIMEOUT_MS), Some((B, 20)), "B was silent first");
-        state.touch(A, 10, ms(1_700));
+        assert!(state.has_crashed(A) && state.has_session(A, 10, ticks_from_ms(2_000), TIMEOUT_MS));
+        assert_eq!(
+            state.expired(ticks_from_ms(60_000), TIMEOUT_MS),
+            Some((B, 20)),
+            "B was silent first"
+        );
+        state.touch(A, 10, ticks_from_ms(1_700));
         assert!(!state.has_crashed(A) && state.crash_offsets().is_empty(), "it is alive");
         state.extend_sessions(50_000);
-        state.disconnect(&disconnected(51_700, true));
+        state.disconnect(&disconnected_broker(51_700, true));
         state.set_crash_offset(A, 8);
         assert!(state.has_crashed(A));
         state.apply(SoftStateChange::SessionOver { broker: A });
@@ -477,26 +482,26 @@ mod tests {
     /// A broker closes its heartbeat connection before it stops its listeners and flushes its logs.
     #[test]
     fn stopping_broker_keeps_session_after_disconnect() {
-        let disconnected =
-            DisconnectedBroker { broker: A, epoch: 10, at: ms(1_000), refuses: false };
+        let disconnected_broker =
+            DisconnectedBroker { broker: A, epoch: 10, at: ticks_from_ms(1_000), refuses: false };
         let mut state = two_brokers();
         state.apply(SoftStateChange::MayStop { broker: A });
-        assert!(!state.is_ending(A));
-        state.disconnect(&disconnected);
-        state.disconnect(&DisconnectedBroker { refuses: true, ..disconnected });
-        assert!(state.is_ending(A) && !state.has_crashed(A));
-        assert!(state.has_session(A, 10, ms(1_000), TIMEOUT_MS));
+        assert!(!state.is_crashed_or_stopping(A));
+        state.disconnect(&disconnected_broker);
+        state.disconnect(&DisconnectedBroker { refuses: true, ..disconnected_broker });
+        assert!(state.is_crashed_or_stopping(A) && !state.has_crashed(A));
+        assert!(state.has_session(A, 10, ticks_from_ms(1_000), TIMEOUT_MS));
     }
 
     #[test]
     fn controller_pause_extends_all_sessions() {
         let mut state = two_brokers();
         state.extend_sessions(5_000);
-        assert_eq!(state.expired(ms(14_000), TIMEOUT_MS), None);
-        state.touch(B, 20, ms(6_000));
-        assert_eq!(state.expired(ms(14_001), TIMEOUT_MS), Some((A, 10)));
+        assert_eq!(state.expired(ticks_from_ms(14_000), TIMEOUT_MS), None);
+        state.touch(B, 20, ticks_from_ms(6_000));
+        assert_eq!(state.expired(ticks_from_ms(14_001), TIMEOUT_MS), Some((A, 10)));
         state.apply(SoftStateChange::SessionOver { broker: A });
-        assert_eq!(state.next_expiry(TIMEOUT_MS), Some(Ticks(ms(15_000).0 + 1)));
+        assert_eq!(state.next_expiry(TIMEOUT_MS), Some(Ticks(ticks_from_ms(15_000).0 + 1)));
     }
 
     #[test]
@@ -504,8 +509,8 @@ mod tests {
         let mut state = two_brokers();
         state.apply(SoftStateChange::Registered { broker: A, epoch: 10 });
         state.apply(SoftStateChange::Registered { broker: B, epoch: 21 });
-        assert!(state.has_session(A, 10, ms(1), TIMEOUT_MS));
-        assert!(!state.has_session(B, 21, ms(1), TIMEOUT_MS));
+        assert!(state.has_session(A, 10, ticks_from_ms(1), TIMEOUT_MS));
+        assert!(!state.has_session(B, 21, ticks_from_ms(1), TIMEOUT_MS));
         state.apply(SoftStateChange::Forgotten { broker: A });
         assert_eq!(state.next_expiry(TIMEOUT_MS), None);
     }
@@ -513,16 +518,16 @@ mod tests {
     #[test]
     fn session_does_not_expire_during_plan() {
         let mut state = two_brokers();
-        state.touch(B, 20, ms(1_000));
+        state.touch(B, 20, ticks_from_ms(1_000));
         state.apply(SoftStateChange::PlanBegun {
             broker: A,
             kind: PlanKind::Fence,
             directories: vec![],
         });
         assert!(state.is_busy(A) && state.is_leaving(A) && !state.is_leaving(B));
-        assert_eq!(state.expired(ms(60_000), TIMEOUT_MS), Some((B, 20)));
+        assert_eq!(state.expired(ticks_from_ms(60_000), TIMEOUT_MS), Some((B, 20)));
         state.apply(SoftStateChange::PlanOver { broker: A });
-        assert_eq!(state.expired(ms(60_000), TIMEOUT_MS), Some((A, 10)));
+        assert_eq!(state.expired(ticks_from_ms(60_000), TIMEOUT_MS), Some((A, 10)));
         state.apply(SoftStateChange::PlanBegun {
             broker: A,
             kind: PlanKind::Unfence,
@@ -537,7 +542,7 @@ mod tests {
         let heartbeat = |broker: BrokerId, metadata_offset| SoftStateChange::Heartbeat {
             broker,
             epoch: i64::from(broker.0) * 10,
-            at: ms(1),
+            at: ticks_from_ms(1),
             metadata_offset,
         };
         state.apply(heartbeat(A, 100));
@@ -556,24 +561,26 @@ mod tests {
 
     #[test]
     fn uncommitted_fences_repeat_in_same_order() {
-        let fixture = crate::rules::test_cluster::TestCluster::new().brokers(2);
+        let fixture = crate::rules::test_cluster::TestCluster::new().with_brokers(2);
         let epoch = |id| fixture.image.broker(id).expect("the fixture has it").epoch;
-        let mut state = LeaderSoftState::begin(&fixture.image, ms(0));
-        state.touch(A, epoch(A), ms(3_000));
+        let mut state = LeaderSoftState::begin(&fixture.image, ticks_from_ms(0));
+        state.touch(A, epoch(A), ticks_from_ms(3_000));
         state.apply(SoftStateChange::SessionOver { broker: B });
         state.apply(SoftStateChange::SessionOver { broker: A });
-        let state = state.resync(&fixture.image, ms(12_001));
-        assert_eq!(state.expired(ms(12_001), TIMEOUT_MS), Some((B, epoch(B))));
+        let state = state.resync(&fixture.image, ticks_from_ms(12_001));
+        assert_eq!(state.expired(ticks_from_ms(12_001), TIMEOUT_MS), Some((B, epoch(B))));
     }
 
     /// After a failover every unfenced broker has a full session, and fenced ones have none.
     #[test]
     fn new_leader_fences_no_broker() {
-        let fixture = crate::rules::test_cluster::TestCluster::new().brokers(3).fenced(&[2]);
-        let state = LeaderSoftState::begin(&fixture.image, ms(100_000));
+        let fixture = crate::rules::test_cluster::TestCluster::new()
+            .with_brokers(3)
+            .with_fenced_brokers(&[2]);
+        let state = LeaderSoftState::begin(&fixture.image, ticks_from_ms(100_000));
         let sessions = [1, 2, 3].map(|id| {
             let broker = fixture.image.broker(BrokerId(id)).expect("the fixture has it");
-            state.has_session(broker.id, broker.epoch, ms(109_000), TIMEOUT_MS)
+            state.has_session(broker.id, broker.epoch, ticks_from_ms(109_000), TIMEOUT_MS)
         });
         assert_eq!(sessions, [true, false, true]);
         assert!(state.is_tracked(BrokerId(2)), "its next heartbeat gives it one");

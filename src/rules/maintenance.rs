@@ -45,7 +45,7 @@ pub(super) fn is_responsive(
     let sessions = ctx.soft_state;
     let sends_heartbeats = sessions.has_session(id, broker.epoch, ctx.ticks, timeout_ms)
         && sessions.metadata_offset(id) >= Some(required_offset)
-        && !sessions.is_ending(id);
+        && !sessions.is_crashed_or_stopping(id);
     sends_heartbeats || ctx.image.is_sessionless(id)
 }
 

@@ -140,8 +140,11 @@ impl<'a> ConfigsWithoutMoves<'a> {
 
     /// The keys and values of this resource.
     pub fn get(&self, resource: &ConfigResource) -> BTreeMap<String, String> {
-        let stored = self.image.config(resource).into_iter().flat_map(|config| config.iter());
-        let mut keys: BTreeMap<_, _> = stored.map(|(k, v)| (k.to_owned(), v.to_owned())).collect();
+        let stored_configs =
+            self.image.config(resource).into_iter().flat_map(|config| config.iter());
+        let mut keys: BTreeMap<_, _> = stored_configs
+            .map(|(key, stored_value)| (key.to_owned(), stored_value.to_owned()))
+            .collect();
         let changes = self.changes.get(&(resource.kind as i8, resource.name.clone()));
         for ConfigRecord { name, value, .. } in changes.into_iter().flatten() {
             match value {

@@ -58,12 +58,12 @@ pub struct QuotaBalance {
 }
 
 impl QuotaBucket {
-    fn full(rate: f64, capacity: f64, now: Ticks) -> Self {
+    fn new_full(rate: f64, capacity: f64, now: Ticks) -> Self {
         Self { tokens: capacity, updated_at: now, rate, capacity, recent_mutations: 0.0 }
     }
 
     /// The bucket at a later time, with a quota that may have changed.
-    fn refilled(self, rate: f64, capacity: f64, now: Ticks) -> Self {
+    fn after_refill(self, rate: f64, capacity: f64, now: Ticks) -> Self {
         let seconds = now.ms_since(self.updated_at).max(0) as f64 / 1000.0;
         let recent_mutations = self.recent_mutations * (-seconds / self.window_s()).exp();
         Self {
@@ -75,7 +75,7 @@ impl QuotaBucket {
         }
     }
 
-    fn take(&mut self, partitions: usize) {
+    fn take_tokens(&mut self, partitions: usize) {
         self.tokens = (self.tokens - partitions as f64).min(self.capacity);
         self.recent_mutations += partitions as f64;
     }
@@ -100,7 +100,7 @@ impl QuotaBuckets {
     /// The remaining quotas at this time.
     pub fn balances(&self, now: Ticks) -> Vec<QuotaBalance> {
         let balances = self.0.iter().map(|(owner, bucket)| {
-            let bucket = bucket.refilled(bucket.rate, bucket.capacity, now);
+            let bucket = bucket.after_refill(bucket.rate, bucket.capacity, now);
             QuotaBalance {
                 user: owner.user.clone(),
                 client_id: owner.client_id.clone(),
@@ -118,7 +118,7 @@ impl QuotaBuckets {
         if buckets.len() >= BUCKETS_MAX && !buckets.contains_key(&owner) {
             let now = bucket.updated_at;
             buckets.retain(|_, bucket| {
-                bucket.refilled(bucket.rate, bucket.capacity, now).tokens < bucket.capacity
+                bucket.after_refill(bucket.rate, bucket.capacity, now).tokens < bucket.capacity
             });
         }
         buckets.insert(owner, bucket);
@@ -135,7 +135,7 @@ impl QuotaBuckets {
 pub struct MutationQuota {
     strict: bool,
     bucket: Option<(QuotaOwner, QuotaBucket)>,
-    changed: bool,
+    has_changed: bool,
     wait_ms: i32,
 }
 
@@ -148,12 +148,12 @@ impl MutationQuota {
                 * settings.controller_quota_window_size_seconds;
             let capacity = rate * seconds as f64;
             let bucket = match ctx.soft_state.mutations().0.get(&owner) {
-                Some(stored) => stored.refilled(rate, capacity, ctx.ticks),
-                None => QuotaBucket::full(rate, capacity, ctx.ticks),
+                Some(stored_bucket) => stored_bucket.after_refill(rate, capacity, ctx.ticks),
+                None => QuotaBucket::new_full(rate, capacity, ctx.ticks),
             };
             (owner, bucket)
         });
-        Self { strict: ctx.version >= strict_since, bucket, changed: false, wait_ms: 0 }
+        Self { strict: ctx.version >= strict_since, bucket, has_changed: false, wait_ms: 0 }
     }
 
     /// Takes tokens for this number of partitions, or returns THROTTLING_QUOTA_EXCEEDED.
@@ -169,8 +169,8 @@ impl MutationQuota {
             );
             return Err(Refusal::new(ResponseError::ThrottlingQuotaExceeded, text));
         }
-        bucket.take(partitions);
-        self.changed = true;
+        bucket.take_tokens(partitions);
+        self.has_changed = true;
         if !self.strict {
             self.wait_ms = bucket.wait_ms();
         }
@@ -184,7 +184,7 @@ impl MutationQuota {
 
     /// Adds the used tokens to the decision.
     pub fn save_in<R>(self, decision: Decision<R>) -> Decision<R> {
-        match self.bucket.filter(|_| self.changed) {
+        match self.bucket.filter(|_| self.has_changed) {
             Some((owner, bucket)) => {
                 decision.with_live(SoftStateChange::Mutations { owner, bucket })
             }
@@ -207,7 +207,7 @@ fn find_quota(ctx: &DecisionContext<'_>) -> Option<(QuotaOwner, f64)> {
     let clients = [Some(Some(client_id)), Some(None), None];
     users.iter().find_map(|by_user| {
         clients.iter().find_map(|by_client| {
-            let rate = rate(ctx.image, *by_user, *by_client)?;
+            let rate = quota_rate(ctx.image, *by_user, *by_client)?;
             let owner = QuotaOwner {
                 user: by_user.map(|_| user.to_owned()),
                 client_id: by_client.map(|_| client_id.to_owned()),
@@ -217,7 +217,11 @@ fn find_quota(ctx: &DecisionContext<'_>) -> Option<(QuotaOwner, f64)> {
     })
 }
 
-fn rate(image: &Image, user: Option<Option<&str>>, client_id: Option<Option<&str>>) -> Option<f64> {
+fn quota_rate(
+    image: &Image,
+    user: Option<Option<&str>>,
+    client_id: Option<Option<&str>>,
+) -> Option<f64> {
     let part = |kind: &str, name: Option<&str>| (kind.to_owned(), name.map(str::to_owned));
     let parts = [
         client_id.map(|name| part(QuotaEntity::CLIENT_ID, name)),
@@ -236,13 +240,13 @@ mod tests {
     const STRICT_SINCE: i16 = 6;
 
     /// A quota of `rate` for these parts; `*` is the default.
-    fn quota(fixture: TestCluster, parts: &[(&str, &str)], rate: f64) -> TestCluster {
+    fn add_quota(fixture: TestCluster, parts: &[(&str, &str)], rate: f64) -> TestCluster {
         let mut fixture = fixture;
         let entity = parts.iter().map(|(kind, name)| EntityData {
             entity_type: (*kind).to_owned(),
             entity_name: (*name != "*").then(|| (*name).to_owned()),
         });
-        fixture.write([ClientQuotaRecord {
+        fixture.write_records([ClientQuotaRecord {
             entity: entity.collect(),
             key: CONTROLLER_MUTATION_RATE.to_owned(),
             value: rate,
@@ -257,17 +261,17 @@ mod tests {
         version: i16,
         partitions: usize,
     ) -> (i16, i32) {
-        let mut quota = MutationQuota::of(&fixture.ctx(version), STRICT_SINCE);
+        let mut quota = MutationQuota::of(&fixture.decision_context(version), STRICT_SINCE);
         let code = quota.charge(partitions).err().map_or(0, |refusal| refusal.code());
         let wait = quota.throttle_time_ms();
         let decision = quota.save_in(Decision::answer(()));
-        fixture.apply(decision);
+        fixture.apply_decision(decision);
         (code, wait)
     }
 
     #[test]
     fn strict_request_is_refused_while_balance_negative() {
-        let mut fixture = quota(TestCluster::new(), &[("user", "ANONYMOUS")], 2.0);
+        let mut fixture = add_quota(TestCluster::new(), &[("user", "ANONYMOUS")], 2.0);
         // The bucket begins with 22 tokens. One request may take all of them, and more.
         assert_eq!(request_partitions(&mut fixture, 6, 22), (0, 0));
         assert_eq!(request_partitions(&mut fixture, 6, 100), (0, 0));
@@ -281,7 +285,7 @@ mod tests {
 
     #[test]
     fn remaining_quota_is_reported() {
-        let mut fixture = quota(TestCluster::new(), &[("user", "ANONYMOUS")], 2.0);
+        let mut fixture = add_quota(TestCluster::new(), &[("user", "ANONYMOUS")], 2.0);
         assert_eq!(request_partitions(&mut fixture, 6, 33), (0, 0));
         let current_balance = |fixture: &TestCluster| {
             fixture.soft_state.mutations().balances(fixture.ticks)[0].clone()
@@ -298,7 +302,7 @@ mod tests {
 
     #[test]
     fn permissive_request_succeeds_and_is_throttled() {
-        let mut fixture = quota(TestCluster::new(), &[("client-id", "*")], 2.0);
+        let mut fixture = add_quota(TestCluster::new(), &[("client-id", "*")], 2.0);
         assert_eq!(request_partitions(&mut fixture, 5, 22), (0, 0));
         assert_eq!(request_partitions(&mut fixture, 5, 4), (0, 2_000));
         assert_eq!(request_partitions(&mut fixture, 5, 1), (0, 2_500));
@@ -319,32 +323,33 @@ mod tests {
             }
         }
         limits.push(vec![("client-id", "other"), ("user", "ANONYMOUS")]);
-        assert!(find_quota(&fixture.ctx(6)).is_none());
+        assert!(find_quota(&fixture.decision_context(6)).is_none());
         // Each quota is more specific than the one before, except the last one, which is for another user.
         for (rate, parts) in (1..).zip(&limits) {
-            fixture = quota(fixture, parts, f64::from(rate));
-            let (owner, actual) = find_quota(&fixture.ctx(6)).expect("one counts");
+            fixture = add_quota(fixture, parts, f64::from(rate));
+            let (owner, actual) = find_quota(&fixture.decision_context(6)).expect("one counts");
             assert_eq!(actual, f64::from(rate.min(8)), "{parts:?}");
-            let has = |kind: &str| parts.iter().any(|(entity_type, _)| *entity_type == kind);
-            assert_eq!(owner.user.is_some(), has("user"), "{parts:?}");
-            assert_eq!(owner.client_id.is_some(), has("client-id"), "{parts:?}");
+            let has_entity_type =
+                |kind: &str| parts.iter().any(|(entity_type, _)| *entity_type == kind);
+            assert_eq!(owner.user.is_some(), has_entity_type("user"), "{parts:?}");
+            assert_eq!(owner.client_id.is_some(), has_entity_type("client-id"), "{parts:?}");
         }
     }
 
     #[test]
-    fn buckets_are_bounded() {
+    fn quota_bucket_count_is_bounded() {
         let mut buckets = QuotaBuckets::default();
         let owner = |id: usize| QuotaOwner { user: Some(id.to_string()), client_id: None };
         for id in 0..=BUCKETS_MAX {
-            let mut bucket = QuotaBucket::full(1.0, 20_000.0, Ticks(0));
-            bucket.take(1 + id);
+            let mut bucket = QuotaBucket::new_full(1.0, 20_000.0, Ticks(0));
+            bucket.take_tokens(1 + id);
             buckets.put(owner(id), bucket);
         }
         assert_eq!(buckets.0.len(), BUCKETS_MAX);
         assert!(!buckets.0.contains_key(&owner(0)), "it had most");
         // Later most buckets are full again, and are removed.
-        let later = Ticks(0).plus_ms(9_000 * 1000);
-        buckets.put(owner(BUCKETS_MAX + 1), QuotaBucket::full(1.0, 1.0, later));
+        let later_time = Ticks(0).plus_ms(9_000 * 1000);
+        buckets.put(owner(BUCKETS_MAX + 1), QuotaBucket::new_full(1.0, 1.0, later_time));
         assert_eq!(buckets.0.len(), 1 + BUCKETS_MAX + 1 - 9_000);
     }
 }

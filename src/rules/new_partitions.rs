@@ -40,20 +40,20 @@ pub fn racks(ctx: &DecisionContext<'_>) -> Arc<Racks> {
     };
     ctx.soft_state
         .racks
-        .get(cache_key, || racks_of(ctx.image, |broker| !leaving_ids.contains(&broker.id)))
+        .get(cache_key, || brokers_by_rack(ctx.image, |broker| !leaving_ids.contains(&broker.id)))
 }
 
 /// The brokers whose new replicas are in sync at once: [`racks`] without fenced brokers.
 pub fn unfenced_racks(image: &Image) -> Racks {
-    racks_of(image, |broker| !broker.fenced)
+    brokers_by_rack(image, |broker| !broker.fenced)
 }
 
 /// The number of brokers with a session that can get new replicas, including fenced ones.
-pub(crate) fn count_usable_with_session(image: &Image) -> usize {
-    racks_of(image, |broker| !image.is_sessionless(broker.id)).brokers()
+pub(crate) fn count_usable_session_brokers(image: &Image) -> usize {
+    brokers_by_rack(image, |broker| !image.is_sessionless(broker.id)).broker_count()
 }
 
-fn racks_of(image: &Image, is_included: impl Fn(&BrokerRegistration) -> bool) -> Racks {
+fn brokers_by_rack(image: &Image, is_included: impl Fn(&BrokerRegistration) -> bool) -> Racks {
     let intent = MoveIntent::of(image);
     let brokers = image
         .brokers()
@@ -75,10 +75,10 @@ fn is_usable(broker: &BrokerRegistration) -> bool {
 
 /// Whether a directory of this broker takes new replicas.
 pub(super) fn has_uncordoned_dirs(broker: &BrokerRegistration) -> bool {
-    let Some(cordoned) = &broker.cordoned_log_dirs else {
+    let Some(cordoned_dirs) = &broker.cordoned_log_dirs else {
         return true;
     };
-    broker.log_dirs.is_empty() || broker.log_dirs.iter().any(|dir| !cordoned.contains(dir))
+    broker.log_dirs.is_empty() || broker.log_dirs.iter().any(|dir| !cordoned_dirs.contains(dir))
 }
 
 /// Checks a manual assignment for one partition; INVALID_REPLICA_ASSIGNMENT. Fenced brokers are allowed
@@ -91,7 +91,7 @@ pub fn check_assignment(
     if replicas.is_empty() {
         return Err(assignment("The manual partition assignment includes an empty replica list."));
     }
-    let mut seen = BTreeSet::new();
+    let mut seen_brokers = BTreeSet::new();
     for id in replicas {
         let Some(broker) = ctx.image.broker(*id) else {
             return Err(assignment(format!(
@@ -107,7 +107,7 @@ pub fn check_assignment(
                 id.0
             )));
         }
-        if !seen.insert(*id) {
+        if !seen_brokers.insert(*id) {
             return Err(assignment(format!(
                 "The manual partition assignment includes the broker {} more than once.",
                 id.0
@@ -158,9 +158,9 @@ pub fn record(
 ) -> Option<PartitionRecord> {
     let isr: Vec<BrokerId> =
         replicas.iter().copied().filter(|replica| is_active(ctx, *replica)).collect();
-    let leader = Demotions::of(ctx.image).first_choice(&isr)?;
-    let placed = placed(ctx, topic_id, partition_id, replicas);
-    Some(PartitionRecord { isr, leader, leader_epoch: 0, partition_epoch: 0, ..placed })
+    let leader = Demotions::of(ctx.image).preferred_replica(&isr)?;
+    let placed_partition = placed(ctx, topic_id, partition_id, replicas);
+    Some(PartitionRecord { isr, leader, leader_epoch: 0, partition_epoch: 0, ..placed_partition })
 }
 
 /// A partition with these replicas, each in its broker's default directory, without ISR, leader and epochs.
@@ -189,22 +189,23 @@ mod tests {
 
     #[test]
     fn manual_assignment_to_cordoned_broker_is_refused() {
-        let mut fixture = TestCluster::new().brokers(2);
+        let mut fixture = TestCluster::new().with_brokers(2);
         let broker = fixture.image.broker(BrokerId(2)).expect("it is there").clone();
-        let cordoned = |cordoned_log_dirs| BrokerRegistrationChangeRecord {
+        let cordon_record = |cordoned_log_dirs| BrokerRegistrationChangeRecord {
             broker_id: BrokerId(2),
             broker_epoch: broker.epoch,
             cordoned_log_dirs,
             ..BrokerRegistrationChangeRecord::default()
         };
         let error_text = |fixture: &TestCluster, replicas: [i32; 2]| {
-            let checked = check_assignment(&fixture.ctx(0), &replicas.map(BrokerId), None);
-            checked.err().map(|refusal| refusal.text.into_owned())
+            let check_result =
+                check_assignment(&fixture.decision_context(0), &replicas.map(BrokerId), None);
+            check_result.err().map(|refusal| refusal.text.into_owned())
         };
-        fixture.write([cordoned(Some(vec![]))]);
+        fixture.write_records([cordon_record(Some(vec![]))]);
         assert_eq!(error_text(&fixture, [1, 2]), None);
         assert!(!broker.log_dirs.is_empty());
-        fixture.write([cordoned(Some(broker.log_dirs.clone()))]);
+        fixture.write_records([cordon_record(Some(broker.log_dirs.clone()))]);
         let text = "The manual partition assignment includes broker 2, but all its log directories are \
                     cordoned.";
         assert_eq!(error_text(&fixture, [1, 2]).as_deref(), Some(text));
@@ -213,26 +214,27 @@ mod tests {
 
     #[test]
     fn stopping_broker_gets_no_replicas_until_fenced() {
-        let mut fixture = TestCluster::new().brokers(3);
-        let stopping = BrokerRegistrationChangeRecord {
+        let mut fixture = TestCluster::new().with_brokers(3);
+        let shutdown_record = BrokerRegistrationChangeRecord {
             broker_id: BrokerId(2),
             broker_epoch: fixture.image.broker(BrokerId(2)).expect("it is there").epoch,
             ..BrokerRegistrationChangeRecord::default()
         };
-        let stopped = BrokerRegistrationChangeRecord { fenced: 1, ..stopping.clone() };
-        let stopping = BrokerRegistrationChangeRecord { in_controlled_shutdown: 1, ..stopping };
-        let can_place_three = |fixture: &TestCluster| {
-            let ctx = fixture.ctx(0);
+        let fence_record = BrokerRegistrationChangeRecord { fenced: 1, ..shutdown_record.clone() };
+        let shutdown_record =
+            BrokerRegistrationChangeRecord { in_controlled_shutdown: 1, ..shutdown_record };
+        let can_place_three_replicas = |fixture: &TestCluster| {
+            let ctx = fixture.decision_context(0);
             racks(&ctx).place(1, 3, ctx.random).is_ok()
         };
-        assert!(can_place_three(&fixture));
-        fixture.write([stopping]);
-        assert!(!can_place_three(&fixture));
-        fixture.write([stopped]);
-        assert!(can_place_three(&fixture));
+        assert!(can_place_three_replicas(&fixture));
+        fixture.write_records([shutdown_record]);
+        assert!(!can_place_three_replicas(&fixture));
+        fixture.write_records([fence_record]);
+        assert!(can_place_three_replicas(&fixture));
         fixture.soft_state.apply(SoftStateChange::ShuttingDown { broker: BrokerId(1), offset: 0 });
-        assert!(!can_place_three(&fixture));
+        assert!(!can_place_three_replicas(&fixture));
         fixture.soft_state.apply(SoftStateChange::Fenced { broker: BrokerId(1) });
-        assert!(can_place_three(&fixture));
+        assert!(can_place_three_replicas(&fixture));
     }
 }

@@ -18,7 +18,7 @@
 
 use std::borrow::Cow;
 
-use super::reassignment::{self, without};
+use super::reassignment::{self, list_difference};
 use crate::features::gate;
 use crate::ids::{BrokerId, NO_BROKER, Uuid};
 use crate::image::Partition;
@@ -104,65 +104,67 @@ impl<'a> PartitionChange<'a> {
 
     /// The record for this target; `None` if nothing changes.
     pub fn record(mut self, ctx: &ElectionContext<'_>) -> Option<PartitionChangeRecord> {
-        let current = self.partition;
-        let mut record = no_change(current);
+        let current_partition = self.partition;
+        let mut record = empty_change_record(current_partition);
 
         self.complete_reassignment();
         let mut elr = self.target_elr(ctx);
 
-        let elected = self.elect(&elr, ctx);
-        if elected.leader != current.leader {
-            let isr_of_one = elected.leader.as_slice();
-            if contains_all(&elr, isr_of_one) && elected.leader.is_some() {
-                elr = without(&elr, isr_of_one);
+        let election_result = self.elect_leader(&elr, ctx);
+        if election_result.leader != current_partition.leader {
+            let isr_of_one = election_result.leader.as_slice();
+            if contains_all(&elr, isr_of_one) && election_result.leader.is_some() {
+                elr = list_difference(&elr, isr_of_one);
                 self.isr = Cow::Owned(isr_of_one.to_vec());
             }
-            record.leader = leader_code(elected.leader);
-            if elected.unclean {
+            record.leader = leader_code(election_result.leader);
+            if election_result.is_unclean {
                 record.isr = Some(isr_of_one.to_vec());
-                if !current.recovering {
+                if !current_partition.recovering {
                     record.leader_recovery_state = i8::from(true);
                 }
             }
         }
         // Removed replicas must learn about it, even if the leader stays.
-        if record.leader == NO_LEADER_CHANGE && !contains_all(&self.replicas, &current.replicas) {
-            record.leader = leader_code(current.leader);
+        if record.leader == NO_LEADER_CHANGE
+            && !contains_all(&self.replicas, &current_partition.replicas)
+        {
+            record.leader = leader_code(current_partition.leader);
         }
-        let unclean = record.isr.is_some();
-        if unclean || !ctx.elr {
+        let is_unclean = record.isr.is_some();
+        if is_unclean || !ctx.elr {
             elr.clear();
         }
-        if elr != current.elr {
+        if elr != current_partition.elr {
             record.eligible_leader_replicas = Some(elr);
         }
         // Without ELR the last replica stays in the ISR, so that only it can lead again.
         let may_write_isr = !self.isr.is_empty() || ctx.elr;
-        if record.isr.is_none() && may_write_isr && *self.isr != *current.isr {
+        if record.isr.is_none() && may_write_isr && *self.isr != *current_partition.isr {
             record.isr = Some(self.isr.to_vec());
         }
         if ctx.metadata_version < gate::NO_EPOCH_BUMP_ON_SHRINK
             && record.leader == NO_LEADER_CHANGE
-            && record.isr.as_ref().is_some_and(|isr| !contains_all(isr, &current.isr))
+            && record.isr.as_ref().is_some_and(|isr| !contains_all(isr, &current_partition.isr))
         {
-            record.leader = leader_code(current.leader);
+            record.leader = leader_code(current_partition.leader);
         }
         if ctx.elr {
             self.update_last_known_elr(&mut record);
         }
         self.write_assignment(&mut record, ctx);
-        if self.recovering != current.recovering {
+        if self.recovering != current_partition.recovering {
             record.leader_recovery_state = i8::from(self.recovering);
         }
-        (record != no_change(current)).then_some(record)
+        (record != empty_change_record(current_partition)).then_some(record)
     }
 
     fn complete_reassignment(&mut self) {
-        let completed =
+        let completed_reassignment =
             reassignment::complete(&self.replicas, &self.adding, &self.removing, &self.isr);
-        if let Some(completed) = completed {
-            self.isr = Cow::Owned(completed.isr);
-            self.replicas = Cow::Owned(completed.replicas);
+        if let Some(completed_reassignment) = completed_reassignment {
+            self.isr = Cow::Owned(completed_reassignment.isr);
+            self.replicas = Cow::Owned(completed_reassignment.replicas);
             self.removing = Cow::Borrowed(&[]);
             self.adding = Cow::Borrowed(&[]);
         }
@@ -179,109 +181,111 @@ impl<'a> PartitionChange<'a> {
         if self.isr.len() >= ctx.min_isr {
             return Vec::new();
         }
-        let before = self.partition.elr.iter().chain(&self.partition.isr);
-        let mut eligible: Vec<BrokerId> = before
+        let previous_members = self.partition.elr.iter().chain(&self.partition.isr);
+        let mut eligible_replicas: Vec<BrokerId> = previous_members
             .copied()
             .filter(|replica| !self.isr.contains(replica))
-            .filter(|replica| self.is_kept(*replica))
+            .filter(|replica| self.is_replica_kept(*replica))
             .filter(|replica| self.unclean_shutdown != Some(*replica))
             .collect();
-        eligible.sort_unstable();
-        eligible.dedup();
-        eligible
+        eligible_replicas.sort_unstable();
+        eligible_replicas.dedup();
+        eligible_replicas
     }
 
     /// Whether this is a replica before and after the change. An added one has no log yet, and a removed one
     /// deletes it.
-    fn is_kept(&self, replica: BrokerId) -> bool {
+    fn is_replica_kept(&self, replica: BrokerId) -> bool {
         self.partition.replicas.contains(&replica) && self.replicas.contains(&replica)
     }
 
-    fn elect(&self, elr: &[BrokerId], ctx: &ElectionContext<'_>) -> ElectionResult {
+    fn elect_leader(&self, elr: &[BrokerId], ctx: &ElectionContext<'_>) -> ElectionResult {
         let in_sync = |replica: &BrokerId| {
             let candidates: &[BrokerId] = if self.isr.is_empty() { elr } else { &self.isr };
             candidates.contains(replica) && (ctx.acceptable)(*replica)
         };
-        let clean = |leader: BrokerId| ElectionResult { leader: Some(leader), unclean: false };
-        let unclean = |leader: BrokerId| ElectionResult { leader: Some(leader), unclean: true };
+        let clean_result =
+            |leader: BrokerId| ElectionResult { leader: Some(leader), is_unclean: false };
+        let unclean_result =
+            |leader: BrokerId| ElectionResult { leader: Some(leader), is_unclean: true };
 
-        let preferred = match self.election {
+        let preferred_leader = match self.election {
             Election::Preferred => self.replicas.first().copied(),
             Election::Replica(replica) => Some(replica),
             Election::Online | Election::Unclean => None,
         };
         if let Some(leader) =
-            preferred.filter(|replica| in_sync(replica) && !(ctx.is_demoted)(*replica))
+            preferred_leader.filter(|replica| in_sync(replica) && !(ctx.is_demoted)(*replica))
         {
-            return clean(leader);
+            return clean_result(leader);
         }
         if let Some(leader) = self.partition.leader.filter(|leader| in_sync(leader)) {
-            return clean(leader);
+            return clean_result(leader);
         }
         let candidates = || self.replicas.iter().filter(|replica| in_sync(replica));
-        let not_demoted = candidates().find(|replica| !(ctx.is_demoted)(**replica));
-        if let Some(leader) = not_demoted.or_else(|| candidates().next()) {
-            return clean(*leader);
+        let non_demoted_replica = candidates().find(|replica| !(ctx.is_demoted)(**replica));
+        if let Some(leader) = non_demoted_replica.or_else(|| candidates().next()) {
+            return clean_result(*leader);
         }
         // No remaining replica certainly has all records. The last leader has the most, so it can lead again
         // even if unclean elections are not allowed.
         if ctx.elr
             && self.isr.is_empty()
             && elr.is_empty()
-            && let [last] = self.partition.last_known_elr[..]
-            && self.is_kept(last)
-            && (ctx.acceptable)(last)
+            && let [last_leader] = self.partition.last_known_elr[..]
+            && self.is_replica_kept(last_leader)
+            && (ctx.acceptable)(last_leader)
         {
-            return unclean(last);
+            return unclean_result(last_leader);
         }
         if self.election == Election::Unclean {
-            let alive = self.replicas.iter().find(|replica| (ctx.acceptable)(**replica));
-            if let Some(leader) = alive {
-                return unclean(*leader);
+            let alive_replica = self.replicas.iter().find(|replica| (ctx.acceptable)(**replica));
+            if let Some(leader) = alive_replica {
+                return unclean_result(*leader);
             }
         }
-        ElectionResult { leader: None, unclean: false }
+        ElectionResult { leader: None, is_unclean: false }
     }
 
     fn update_last_known_elr(&self, record: &mut PartitionChangeRecord) {
-        let current = self.partition;
-        let last = &current.last_known_elr;
-        if record.leader == NO_BROKER.0 && last.is_empty() {
+        let current_partition = self.partition;
+        let last_known_elr = &current_partition.last_known_elr;
+        if record.leader == NO_BROKER.0 && last_known_elr.is_empty() {
             // Kafka would store "no leader" as the last leader if there was none before, and also a broker
             // that is no longer a replica.
-            let leader = current.leader.filter(|leader| self.is_kept(*leader));
+            let leader = current_partition.leader.filter(|leader| self.is_replica_kept(*leader));
             record.last_known_elr = leader.map(|leader| vec![leader]);
-        } else if record.leader >= 0 && !last.is_empty()
-            || last.iter().any(|leader| !self.is_kept(*leader))
+        } else if record.leader >= 0 && !last_known_elr.is_empty()
+            || last_known_elr.iter().any(|leader| !self.is_replica_kept(*leader))
         {
             record.last_known_elr = Some(Vec::new());
         }
     }
 
     fn write_assignment(&self, record: &mut PartitionChangeRecord, ctx: &ElectionContext<'_>) {
-        let current = self.partition;
-        let replicas_change = *self.replicas != *current.replicas;
+        let current_partition = self.partition;
+        let replicas_change = *self.replicas != *current_partition.replicas;
         if ctx.metadata_version >= gate::DIRECTORIES
             && (replicas_change || self.directory.is_some())
         {
             let directories: Vec<Uuid> =
-                self.replicas.iter().map(|replica| self.directory(*replica, ctx)).collect();
-            if directories != current.directories {
+                self.replicas.iter().map(|replica| self.replica_directory(*replica, ctx)).collect();
+            if directories != current_partition.directories {
                 record.directories = Some(directories);
             }
         }
         if replicas_change {
             record.replicas = Some(self.replicas.to_vec());
         }
-        if *self.removing != *current.removing {
+        if *self.removing != *current_partition.removing {
             record.removing_replicas = Some(self.removing.to_vec());
         }
-        if *self.adding != *current.adding {
+        if *self.adding != *current_partition.adding {
             record.adding_replicas = Some(self.adding.to_vec());
         }
     }
 
-    fn directory(&self, replica: BrokerId, ctx: &ElectionContext<'_>) -> Uuid {
+    fn replica_directory(&self, replica: BrokerId, ctx: &ElectionContext<'_>) -> Uuid {
         match self.directory {
             Some((reporter, directory)) if reporter == replica => directory,
             _ => self
@@ -295,7 +299,7 @@ impl<'a> PartitionChange<'a> {
 /// The result of an election.
 struct ElectionResult {
     leader: Option<BrokerId>,
-    unclean: bool,
+    is_unclean: bool,
 }
 
 fn leader_code(leader: Option<BrokerId>) -> i32 {
@@ -303,7 +307,7 @@ fn leader_code(leader: Option<BrokerId>) -> i32 {
 }
 
 /// A record that changes nothing.
-fn no_change(partition: &Partition) -> PartitionChangeRecord {
+fn empty_change_record(partition: &Partition) -> PartitionChangeRecord {
     PartitionChangeRecord {
         topic_id: partition.topic_id,
         partition_id: partition.index,
@@ -311,8 +315,8 @@ fn no_change(partition: &Partition) -> PartitionChangeRecord {
     }
 }
 
-fn contains_all(list: &[BrokerId], others: &[BrokerId]) -> bool {
-    others.iter().all(|other| list.contains(other))
+fn contains_all(list: &[BrokerId], required_brokers: &[BrokerId]) -> bool {
+    required_brokers.iter().all(|broker| list.contains(broker))
 }
 
 #[cfg(test)]

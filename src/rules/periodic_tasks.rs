@@ -67,9 +67,10 @@ pub fn elect_leaderless(
     }
     let needs_election = |eligibility: &LeaderEligibility<'_>, partition: PartitionView<'_>| {
         partition.leader().is_none()
-            && (could_lead(ctx, partition) || could_lead_unclean(ctx, eligibility, partition))
+            && (can_elect_clean_leader(ctx, partition)
+                || can_elect_unclean_leader(ctx, eligibility, partition))
     };
-    elect(ctx, from, None, needs_election)
+    elect_leaders(ctx, from, None, needs_election)
 }
 
 /// Elects the preferred leaders that are in sync. The response is where to continue, or `None` at the end.
@@ -80,7 +81,9 @@ pub fn elect_preferred(
     if ctx.image.counts().not_preferred == 0 {
         return Decision::answer(None);
     }
-    elect(ctx, from, Some(Election::Preferred), |_, partition| may_change_leader(ctx, partition))
+    elect_leaders(ctx, from, Some(Election::Preferred), |_, partition| {
+        can_change_leader(ctx, partition)
+    })
 }
 
 /// Holds unclean elections for partitions without a leader where the topic allows it. The response is where
@@ -92,15 +95,15 @@ pub fn elect_unclean(
     if ctx.image.counts().leaderless == 0 {
         return Decision::answer(None);
     }
-    elect(ctx, from, None, |eligibility, partition| {
-        partition.leader().is_none() && could_lead_unclean(ctx, eligibility, partition)
+    elect_leaders(ctx, from, None, |eligibility, partition| {
+        partition.leader().is_none() && can_elect_unclean_leader(ctx, eligibility, partition)
     })
 }
 
 /// Holds an election in each partition for which `needs_election` is true. `needs_election` reads only the packed row, because
 /// hundreds of thousands of partitions may wait for a failed broker. Without an `election`, the topic
 /// determines whether it can be unclean. Stops at the limits of one run, and returns where to continue.
-fn elect(
+fn elect_leaders(
     ctx: &DecisionContext<'_>,
     from: PartitionCursor,
     election: Option<Election>,
@@ -109,8 +112,8 @@ fn elect(
     let eligibility = LeaderEligibility::of(ctx);
     let mut records: Vec<Record> = Vec::new();
     let mut cursor = from;
-    for (scanned, view) in ctx.image.partitions_from(from).enumerate() {
-        if records.len() >= ELECTIONS_PER_RUN_MAX || scanned >= PARTITIONS_PER_SLICE_MAX {
+    for (scanned_count, view) in ctx.image.partitions_from(from).enumerate() {
+        if records.len() >= ELECTIONS_PER_RUN_MAX || scanned_count >= PARTITIONS_PER_SLICE_MAX {
             return Decision::write(records, Some(cursor));
         }
         cursor = view.next();
@@ -126,44 +129,48 @@ fn elect(
 }
 
 /// Whether a preferred election could change this partition.
-fn may_change_leader(ctx: &DecisionContext<'_>, partition: PartitionView<'_>) -> bool {
-    let preferred = partition.preferred_leader();
+fn can_change_leader(ctx: &DecisionContext<'_>, partition: PartitionView<'_>) -> bool {
+    let preferred_leader = partition.preferred_leader();
     match partition.leader() {
-        None => could_lead(ctx, partition),
-        leader if leader == preferred => false,
-        Some(_) => preferred.is_some_and(|id| partition.is_in_sync(id) && is_active(ctx, id)),
+        None => can_elect_clean_leader(ctx, partition),
+        leader if leader == preferred_leader => false,
+        Some(_) => {
+            preferred_leader.is_some_and(|id| partition.is_in_sync(id) && is_active(ctx, id))
+        }
     }
 }
 
 /// Whether this partition can have a leader without an unclean election, or through its last leader.
-fn could_lead(ctx: &DecisionContext<'_>, partition: PartitionView<'_>) -> bool {
-    is_any_active(ctx, &partition.isr())
-        || is_any_active(ctx, &partition.elr())
-        || is_any_active(ctx, &partition.last_known_elr())
+fn can_elect_clean_leader(ctx: &DecisionContext<'_>, partition: PartitionView<'_>) -> bool {
+    has_active_broker(ctx, &partition.isr())
+        || has_active_broker(ctx, &partition.elr())
+        || has_active_broker(ctx, &partition.last_known_elr())
 }
 
 /// Whether this partition can have a leader through an unclean election that its topic allows.
-fn could_lead_unclean(
+fn can_elect_unclean_leader(
     ctx: &DecisionContext<'_>,
     eligibility: &LeaderEligibility<'_>,
     partition: PartitionView<'_>,
 ) -> bool {
-    is_any_active(ctx, &partition.replicas()) && eligibility.topic(partition.topic()).unclean
+    has_active_broker(ctx, &partition.replicas()) && eligibility.topic(partition.topic()).unclean
 }
 
-fn is_any_active(ctx: &DecisionContext<'_>, brokers: &[BrokerId]) -> bool {
+fn has_active_broker(ctx: &DecisionContext<'_>, brokers: &[BrokerId]) -> bool {
     brokers.iter().any(|broker| is_active(ctx, *broker))
 }
 
 /// Removes expired delegation tokens. The response is whether the run reached its limit, so that there may be
 /// more (`DelegationTokenControlManager.sweepExpiredDelegationTokens`, 4.3.1).
 pub fn expire_tokens(ctx: &DecisionContext<'_>) -> Decision<bool> {
-    let expired =
+    let expired_tokens =
         ctx.image.delegation_tokens().filter(|token| delegation_tokens::is_expired(token, ctx.now));
-    let records: Vec<Record> =
-        expired.take(EXPIRIES_PER_RUN_MAX).map(|token| delegation_tokens::remove(token)).collect();
-    let full = records.len() == EXPIRIES_PER_RUN_MAX;
-    Decision::write(records, full)
+    let records: Vec<Record> = expired_tokens
+        .take(EXPIRIES_PER_RUN_MAX)
+        .map(|token| delegation_tokens::remove(token))
+        .collect();
+    let is_full = records.len() == EXPIRIES_PER_RUN_MAX;
+    Decision::write(records, is_full)
 }
 
 /// A NoOp record, so that observers see that the log is active.
@@ -183,43 +190,56 @@ mod tests {
         fn(&DecisionContext<'_>, PartitionCursor) -> Decision<Option<PartitionCursor>>;
 
     #[track_caller]
-    fn check(fixture: &mut TestCluster, task: BackgroundTask, expected: &[&str]) {
-        let decision = task(&fixture.ctx(0), PartitionCursor::default());
-        assert_eq!(fixture.apply(decision), None, "few partitions are looked at in one go");
+    fn assert_task_records(fixture: &mut TestCluster, task: BackgroundTask, expected: &[&str]) {
+        let decision = task(&fixture.decision_context(0), PartitionCursor::default());
+        assert_eq!(
+            fixture.apply_decision(decision),
+            None,
+            "few partitions are looked at in one go"
+        );
         assert_eq!(fixture.take_records(), expected);
     }
 
     #[test]
     fn oldest_expired_session_is_fenced_first() {
-        let mut fixture =
-            TestCluster::new().brokers(3).topic("a", &[&[1, 2, 3], &[2, 1]]).clear_records();
+        let mut fixture = TestCluster::new()
+            .with_brokers(3)
+            .with_topic("a", &[&[1, 2, 3], &[2, 1]])
+            .clear_records();
         fixture.advance_ms(1);
         fixture.receive_heartbeat(1);
         fixture.advance_ms(8_999);
         fixture.receive_heartbeat(3);
-        assert!(fence_silent(&fixture.ctx(0)).is_none(), "a session lasts nine seconds");
+        assert!(
+            fence_silent(&fixture.decision_context(0)).is_none(),
+            "a session lasts nine seconds"
+        );
         fixture.advance_ms(10);
-        let decision = fence_silent(&fixture.ctx(0)).expect("broker 2 is silent");
-        fixture.apply(decision);
+        let decision = fence_silent(&fixture.decision_context(0)).expect("broker 2 is silent");
+        fixture.apply_decision(decision);
         let expected = ["a-0 isr=[1, 3]", "a-1 isr=[1] leader=1", "broker 2 fenced=1"];
         assert_eq!(fixture.take_records(), expected);
-        let decision = fence_silent(&fixture.ctx(0)).expect("broker 1 is silent");
-        fixture.apply(decision);
+        let decision = fence_silent(&fixture.decision_context(0)).expect("broker 1 is silent");
+        fixture.apply_decision(decision);
         let expected =
             ["a-0 isr=[3] leader=3", "a-1 isr=[] leader=-1 elr=[1] last=[1]", "broker 1 fenced=1"];
         assert_eq!(fixture.take_records(), expected);
-        assert!(fence_silent(&fixture.ctx(0)).is_none());
+        assert!(fence_silent(&fixture.decision_context(0)).is_none());
     }
 
     #[test]
     fn fenced_broker_session_expires_without_records() {
-        let mut fixture = TestCluster::new().brokers(2).fenced(&[1]).clear_records();
+        let mut fixture =
+            TestCluster::new().with_brokers(2).with_fenced_brokers(&[1]).clear_records();
         fixture.advance_ms(9_001);
-        let decision = fence_silent(&fixture.ctx(0)).expect("its session is over");
-        fixture.apply(decision);
+        let decision = fence_silent(&fixture.decision_context(0)).expect("its session is over");
+        fixture.apply_decision(decision);
         assert_eq!(fixture.take_records(), [""; 0]);
         assert_eq!(
-            fixture.soft_state.expired(fixture.ticks, 9_000).map(|expired| expired.0),
+            fixture
+                .soft_state
+                .expired(fixture.ticks, 9_000)
+                .map(|expired_session| expired_session.0),
             Some(BrokerId(2))
         );
     }
@@ -227,12 +247,15 @@ mod tests {
     /// The previous controller had already made the broker a leader while unfencing it, and then both failed.
     #[test]
     fn session_of_fenced_partition_leader_expires() {
-        let fixture = TestCluster::new().brokers(2).topic("a", &[&[1, 2]]);
-        let mut fixture = fixture.partition("a", 0, &[1], 1, &[2]).fenced(&[1]).clear_records();
+        let fixture = TestCluster::new().with_brokers(2).with_topic("a", &[&[1, 2]]);
+        let mut fixture = fixture
+            .with_partition_state("a", 0, &[1], 1, &[2])
+            .with_fenced_brokers(&[1])
+            .clear_records();
         fixture.soft_state = crate::rules::LeaderSoftState::begin(&fixture.image, fixture.ticks);
         fixture.advance_ms(9_001);
-        let decision = fence_silent(&fixture.ctx(0)).expect("its session is over");
-        fixture.apply(decision);
+        let decision = fence_silent(&fixture.decision_context(0)).expect("its session is over");
+        fixture.apply_decision(decision);
         assert_eq!(fixture.take_records(), ["a-0 isr=[2] leader=2 elr=[1]", "broker 1 fenced=1"]);
     }
 
@@ -246,90 +269,98 @@ mod tests {
             token_id,
             ..DelegationTokenRecord::default()
         };
-        fixture.write([
+        fixture.write_records([
             token("now".to_owned(), now, now),
             token("expired".to_owned(), now - 1, now),
             token("over".to_owned(), now, now - 1),
         ]);
-        let decision = expire_tokens(&fixture.ctx(0));
-        assert!(!fixture.apply(decision), "few are not a full run");
-        let remaining: Vec<_> =
+        let decision = expire_tokens(&fixture.decision_context(0));
+        assert!(!fixture.apply_decision(decision), "few are not a full run");
+        let remaining_tokens: Vec<_> =
             fixture.image.delegation_tokens().map(|token| &*token.token_id).collect();
-        assert_eq!(remaining, ["now"]);
+        assert_eq!(remaining_tokens, ["now"]);
 
-        fixture.write((0..1_001).map(|i| token(format!("t{i}"), 0, 0)));
-        let decision = expire_tokens(&fixture.ctx(0));
-        assert!(fixture.apply(decision), "there are more");
+        fixture.write_records((0..1_001).map(|i| token(format!("t{i}"), 0, 0)));
+        let decision = expire_tokens(&fixture.decision_context(0));
+        assert!(fixture.apply_decision(decision), "there are more");
         assert_eq!(fixture.image.delegation_tokens().count(), 2);
     }
 
     #[test]
     fn leaderless_partition_elects_eligible_replica() {
         let mut fixture = TestCluster::new()
-            .brokers(3)
-            .topic("a", &[&[1, 2], &[2, 3], &[1, 3]])
-            .partition("a", 0, &[], -1, &[1, 2])
-            .partition("a", 1, &[], -1, &[2])
-            .partition("a", 2, &[3], 3, &[])
-            .fenced(&[2])
+            .with_brokers(3)
+            .with_topic("a", &[&[1, 2], &[2, 3], &[1, 3]])
+            .with_partition_state("a", 0, &[], -1, &[1, 2])
+            .with_partition_state("a", 1, &[], -1, &[2])
+            .with_partition_state("a", 2, &[3], 3, &[])
+            .with_fenced_brokers(&[2])
             .clear_records();
-        check(&mut fixture, elect_leaderless, &["a-0 isr=[1] leader=1 elr=[2]"]);
-        check(&mut fixture, elect_leaderless, &[]);
+        assert_task_records(&mut fixture, elect_leaderless, &["a-0 isr=[1] leader=1 elr=[2]"]);
+        assert_task_records(&mut fixture, elect_leaderless, &[]);
     }
 
     /// The leader must remain responsive with any number of partitions.
     #[test]
     fn election_scans_partitions_in_slices() {
         let replicas: Vec<&[i32]> = vec![&[1]; PARTITIONS_PER_SLICE_MAX + 1];
-        let last = PARTITIONS_PER_SLICE_MAX as i32;
+        let last_index = PARTITIONS_PER_SLICE_MAX as i32;
         let mut fixture = TestCluster::new()
-            .brokers(1)
-            .topic("a", &replicas)
-            .partition("a", 0, &[1], -1, &[])
-            .partition("a", last, &[1], -1, &[])
+            .with_brokers(1)
+            .with_topic("a", &replicas)
+            .with_partition_state("a", 0, &[1], -1, &[])
+            .with_partition_state("a", last_index, &[1], -1, &[])
             .clear_records();
-        let decision = elect_leaderless(&fixture.ctx(0), PartitionCursor::default());
-        let next = fixture.apply(decision).expect("one is left to look at");
+        let decision = elect_leaderless(&fixture.decision_context(0), PartitionCursor::default());
+        let next_cursor = fixture.apply_decision(decision).expect("one is left to look at");
         assert_eq!(fixture.take_records(), ["a-0 leader=1"]);
-        let decision = elect_leaderless(&fixture.ctx(0), next);
-        assert_eq!(fixture.apply(decision), None);
-        assert_eq!(fixture.take_records(), [format!("a-{last} leader=1")]);
+        let decision = elect_leaderless(&fixture.decision_context(0), next_cursor);
+        assert_eq!(fixture.apply_decision(decision), None);
+        assert_eq!(fixture.take_records(), [format!("a-{last_index} leader=1")]);
     }
 
     #[test]
     fn preferred_election_restores_first_replica() {
         let mut fixture = TestCluster::new()
-            .brokers(3)
-            .topic("a", &[&[1, 2], &[2, 3], &[3, 1], &[1, 3]])
-            .partition("a", 0, &[2, 1], 2, &[])
-            .partition("a", 2, &[1], 1, &[])
-            .partition("a", 3, &[], -1, &[1])
+            .with_brokers(3)
+            .with_topic("a", &[&[1, 2], &[2, 3], &[3, 1], &[1, 3]])
+            .with_partition_state("a", 0, &[2, 1], 2, &[])
+            .with_partition_state("a", 2, &[1], 1, &[])
+            .with_partition_state("a", 3, &[], -1, &[1])
             .clear_records();
-        check(&mut fixture, elect_preferred, &["a-0 leader=1", "a-3 isr=[1] leader=1 elr=[]"]);
-        check(&mut fixture, elect_preferred, &[]);
+        assert_task_records(
+            &mut fixture,
+            elect_preferred,
+            &["a-0 leader=1", "a-3 isr=[1] leader=1 elr=[]"],
+        );
+        assert_task_records(&mut fixture, elect_preferred, &[]);
     }
 
     #[test]
     fn unclean_election_runs_only_where_enabled() {
         let fixture = || {
             TestCluster::new()
-                .feature(crate::features::ELR_VERSION, 0)
-                .brokers(2)
-                .topic("a", &[&[1, 2]])
-                .topic("b", &[&[1, 2]])
-                .partition("a", 0, &[1], -1, &[])
-                .partition("b", 0, &[1], -1, &[])
-                .fenced(&[1])
+                .with_feature(crate::features::ELR_VERSION, 0)
+                .with_brokers(2)
+                .with_topic("a", &[&[1, 2]])
+                .with_topic("b", &[&[1, 2]])
+                .with_partition_state("a", 0, &[1], -1, &[])
+                .with_partition_state("b", 0, &[1], -1, &[])
+                .with_fenced_brokers(&[1])
         };
-        check(&mut fixture().clear_records(), elect_unclean, &[]);
-        let mut allowed = fixture()
-            .config(ConfigResource::topic("b"), UNCLEAN_LEADER_ELECTION_ENABLE, "true")
+        assert_task_records(&mut fixture().clear_records(), elect_unclean, &[]);
+        let mut unclean_fixture = fixture()
+            .with_config(ConfigResource::topic("b"), UNCLEAN_LEADER_ELECTION_ENABLE, "true")
             .clear_records();
-        check(&mut allowed, elect_unclean, &["b-0 isr=[2] leader=2 recovery=1"]);
+        assert_task_records(
+            &mut unclean_fixture,
+            elect_unclean,
+            &["b-0 isr=[2] leader=2 recovery=1"],
+        );
         let mut cluster_wide = fixture()
-            .config(ConfigResource::cluster(), UNCLEAN_LEADER_ELECTION_ENABLE, "true")
-            .config(ConfigResource::topic("b"), UNCLEAN_LEADER_ELECTION_ENABLE, "false")
+            .with_config(ConfigResource::cluster(), UNCLEAN_LEADER_ELECTION_ENABLE, "true")
+            .with_config(ConfigResource::topic("b"), UNCLEAN_LEADER_ELECTION_ENABLE, "false")
             .clear_records();
-        check(&mut cluster_wide, elect_unclean, &["a-0 isr=[2] leader=2 recovery=1"]);
+        assert_task_records(&mut cluster_wide, elect_unclean, &["a-0 isr=[2] leader=2 recovery=1"]);
     }
 }

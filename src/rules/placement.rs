@@ -65,7 +65,7 @@ pub struct Racks {
     /// Ordered by name. The one for brokers without a rack is first.
     racks: Vec<Rack>,
     brokers: usize,
-    unfenced: usize,
+    unfenced_count: usize,
 }
 
 impl Racks {
@@ -78,20 +78,20 @@ impl Racks {
         }
         candidates.sort_unstable_by_key(|broker| (broker.rack, broker.id));
         let brokers = candidates.len();
-        let unfenced = candidates.iter().filter(|broker| !broker.fenced).count();
+        let unfenced_count = candidates.iter().filter(|broker| !broker.fenced).count();
         let same_rack = |a: &UsableBroker<'a>, b: &UsableBroker<'a>| a.rack == b.rack;
         let racks = candidates.chunk_by(same_rack).map(Rack::new).collect();
-        Self { racks, brokers, unfenced }
+        Self { racks, brokers, unfenced_count }
     }
 
     /// The number of brokers, including fenced ones.
-    pub(super) fn brokers(&self) -> usize {
+    pub(super) fn broker_count(&self) -> usize {
         self.brokers
     }
 
     /// The number of brokers that can lead.
     pub fn unfenced(&self) -> usize {
-        self.unfenced
+        self.unfenced_count
     }
 
     /// The replicas of this number of partitions of one topic, with the preferred leader of each first.
@@ -102,26 +102,26 @@ impl Racks {
         replication_factor: i16,
         random: &RandomSource,
     ) -> Result<Vec<Vec<BrokerId>>, Refusal> {
-        let replicas = self.check(replication_factor)?;
+        let replicas = self.check_replication_factor(replication_factor)?;
         let mut stripes = StripedPlacer::new(self, random);
-        Ok((0..partitions).map(|_| stripes.next(replicas, random)).collect())
+        Ok((0..partitions).map(|_| stripes.next_replicas(replicas, random)).collect())
     }
 
-    fn check(&self, replication_factor: i16) -> Result<usize, Refusal> {
+    fn check_replication_factor(&self, replication_factor: i16) -> Result<usize, Refusal> {
         let message = match usize::try_from(replication_factor) {
             Err(_) | Ok(0) => {
                 format!("Invalid replication factor {replication_factor}: it must be positive.")
             }
-            Ok(_) if self.unfenced == 0 => {
+            Ok(_) if self.unfenced_count == 0 => {
                 "All brokers are currently fenced, or have all their log directories cordoned."
                     .to_owned()
             }
-            Ok(requested) if requested > self.brokers => format!(
-                "The target replication factor of {requested} cannot be reached because only {} \
+            Ok(replica_count) if replica_count > self.brokers => format!(
+                "The target replication factor of {replica_count} cannot be reached because only {} \
                  broker(s) are registered or some brokers have all their log directories cordoned.",
                 self.brokers
             ),
-            Ok(requested) => return Ok(requested),
+            Ok(replica_count) => return Ok(replica_count),
         };
         Err(Refusal::new(ResponseError::InvalidReplicationFactor, message))
     }
@@ -129,26 +129,26 @@ impl Racks {
 
 #[derive(Clone, Debug)]
 struct Rack {
-    unfenced: Ring,
-    fenced: Ring,
+    unfenced_ring: Ring,
+    fenced_ring: Ring,
 }
 
 impl Rack {
     fn new(candidates: &[UsableBroker<'_>]) -> Self {
-        let ring = |fenced| {
-            let matching = candidates.iter().filter(|broker| broker.fenced == fenced);
+        let ring = |is_fenced| {
+            let matching_brokers = candidates.iter().filter(|broker| broker.fenced == is_fenced);
             Ring {
-                brokers: matching.map(|broker| broker.id).collect(),
+                brokers: matching_brokers.map(|broker| broker.id).collect(),
                 start: 0,
-                used: 0,
+                used_count: 0,
                 round: 0,
             }
         };
-        Self { unfenced: ring(false), fenced: ring(true) }
+        Self { unfenced_ring: ring(false), fenced_ring: ring(true) }
     }
 
-    fn next(&mut self, round: usize) -> Option<BrokerId> {
-        self.unfenced.next(round).or_else(|| self.fenced.next(round))
+    fn next_broker(&mut self, round: usize) -> Option<BrokerId> {
+        self.unfenced_ring.next_broker(round).or_else(|| self.fenced_ring.next_broker(round))
     }
 }
 
@@ -158,25 +158,25 @@ impl Rack {
 struct Ring {
     brokers: Vec<BrokerId>,
     start: usize,
-    used: usize,
+    used_count: usize,
     round: usize,
 }
 
 impl Ring {
-    fn next(&mut self, round: usize) -> Option<BrokerId> {
+    fn next_broker(&mut self, round: usize) -> Option<BrokerId> {
         if self.brokers.is_empty() {
             return None;
         }
         if self.round != round {
             self.round = round;
-            self.used = 0;
+            self.used_count = 0;
             self.start = (self.start + 1) % self.brokers.len();
         }
-        if self.used == self.brokers.len() {
+        if self.used_count == self.brokers.len() {
             return None;
         }
-        let broker = self.brokers[(self.start + self.used) % self.brokers.len()];
-        self.used += 1;
+        let broker = self.brokers[(self.start + self.used_count) % self.brokers.len()];
+        self.used_count += 1;
         Some(broker)
     }
 }
@@ -184,7 +184,7 @@ impl Ring {
 /// The state of the placement of one topic.
 struct StripedPlacer {
     racks: Vec<Rack>,
-    unfenced: usize,
+    unfenced_count: usize,
     /// The number of partitions since the last shuffle.
     round: usize,
     /// The rack at which the next partition starts.
@@ -193,65 +193,65 @@ struct StripedPlacer {
 
 impl StripedPlacer {
     fn new(racks: &Racks, random: &RandomSource) -> Self {
-        let unfenced = racks.unfenced;
+        let unfenced_count = racks.unfenced_count;
         let mut racks = racks.racks.clone();
         for rack in &mut racks {
-            rack.fenced.start = random.below(rack.fenced.brokers.len());
-            rack.unfenced.start = random.below(rack.unfenced.brokers.len());
+            rack.fenced_ring.start = random.below(rack.fenced_ring.brokers.len());
+            rack.unfenced_ring.start = random.below(rack.unfenced_ring.brokers.len());
         }
         let start = random.below(racks.len());
-        Self { racks, unfenced, round: 0, start }
+        Self { racks, unfenced_count, round: 0, start }
     }
 
     /// The replicas of the next partition. The caller has checked that there are enough brokers and an
     /// unfenced one; otherwise the loops would not end.
-    fn next(&mut self, replicas: usize, random: &RandomSource) -> Vec<BrokerId> {
+    fn next_replicas(&mut self, replicas: usize, random: &RandomSource) -> Vec<BrokerId> {
         // With a single unfenced broker a shuffle changes nothing, but it would reset the round to 0 each
         // time, and in that round the ring is already used up.
-        if self.round == self.unfenced && self.unfenced > 1 {
-            self.shuffle(random);
+        if self.round == self.unfenced_count && self.unfenced_count > 1 {
+            self.shuffle_brokers(random);
             self.round = 0;
         }
         if self.start == self.racks.len() {
             self.start = 0;
         }
-        let mut placed = Vec::with_capacity(replicas);
+        let mut placed_replicas = Vec::with_capacity(replicas);
         let mut leaders_rack = self.start;
         loop {
-            if let Some(leader) = self.racks[leaders_rack].unfenced.next(self.round) {
-                placed.push(leader);
+            if let Some(leader) = self.racks[leaders_rack].unfenced_ring.next_broker(self.round) {
+                placed_replicas.push(leader);
                 break;
             }
             leaders_rack = (leaders_rack + 1) % self.racks.len();
         }
         let mut skip_rack = Some(leaders_rack);
         let mut rack = self.start;
-        while placed.len() < replicas {
+        while placed_replicas.len() < replicas {
             if skip_rack == Some(rack) {
                 skip_rack = None;
-            } else if let Some(broker) = self.racks[rack].next(self.round) {
-                placed.push(broker);
+            } else if let Some(broker) = self.racks[rack].next_broker(self.round) {
+                placed_replicas.push(broker);
             }
             rack = (rack + 1) % self.racks.len();
         }
         self.round += 1;
         self.start += 1;
-        placed
+        placed_replicas
     }
 
-    fn shuffle(&mut self, random: &RandomSource) {
+    fn shuffle_brokers(&mut self, random: &RandomSource) {
         shuffle(&mut self.racks, random);
         for rack in &mut self.racks {
-            shuffle(&mut rack.fenced.brokers, random);
-            shuffle(&mut rack.unfenced.brokers, random);
+            shuffle(&mut rack.fenced_ring.brokers, random);
+            shuffle(&mut rack.unfenced_ring.brokers, random);
         }
     }
 }
 
 /// Shuffles the items.
 pub fn shuffle<T>(items: &mut [T], random: &RandomSource) {
-    for last in (1..items.len()).rev() {
-        items.swap(last, random.below(last + 1));
+    for last_index in (1..items.len()).rev() {
+        items.swap(last_index, random.below(last_index + 1));
     }
 }
 
@@ -276,7 +276,7 @@ mod tests {
     use super::*;
 
     /// Brokers as `id` or `id@rack`, followed by `!` if fenced and `~` if sessionless.
-    fn racks(brokers: &str) -> Racks {
+    fn parse_racks(brokers: &str) -> Racks {
         Racks::of(brokers.split_whitespace().map(|text| {
             let name = text.trim_end_matches(['!', '~']);
             let (id, rack) =
@@ -290,21 +290,29 @@ mod tests {
         }))
     }
 
-    fn place(brokers: &str, partitions: usize, rf: i16, seed: u64) -> Vec<Vec<i32>> {
-        let placed = racks(brokers).place(partitions, rf, &RandomSource::seeded(seed)).unwrap();
-        placed.into_iter().map(|replicas| replicas.into_iter().map(|id| id.0).collect()).collect()
+    fn place_partitions(brokers: &str, partitions: usize, rf: i16, seed: u64) -> Vec<Vec<i32>> {
+        let assignments =
+            parse_racks(brokers).place(partitions, rf, &RandomSource::seeded(seed)).unwrap();
+        assignments
+            .into_iter()
+            .map(|replicas| replicas.into_iter().map(|id| id.0).collect())
+            .collect()
     }
 
     #[test]
     fn replicas_are_striped_across_racks() {
         let brokers = "0@a 1@a 2@a 10@b 11@b 12@b 20@c 21@c 22@c";
         for seed in 0..50 {
-            for (partition, replicas) in place(brokers, 9, 3, seed).iter().enumerate() {
+            for (partition, replicas) in place_partitions(brokers, 9, 3, seed).iter().enumerate() {
                 let racks: Vec<i32> = replicas.iter().map(|id| id / 10).collect();
                 assert_eq!(racks.iter().collect::<BTreeSet<_>>().len(), 3, "{replicas:?}");
                 assert_eq!(racks[1], (racks[0] + 1) % 3, "the walk keeps its order");
-                let first = place(brokers, 1, 3, seed)[0][0] / 10;
-                assert_eq!(racks[0], (first + partition as i32) % 3, "one rack further each time");
+                let first_rack = place_partitions(brokers, 1, 3, seed)[0][0] / 10;
+                assert_eq!(
+                    racks[0],
+                    (first_rack + partition as i32) % 3,
+                    "one rack further each time"
+                );
             }
         }
     }
@@ -312,10 +320,10 @@ mod tests {
     #[test]
     fn one_rack_steps_by_one_broker() {
         for seed in 0..20 {
-            let placed = place("1 2 3", 3, 2, seed);
-            let leaders: BTreeSet<i32> = placed.iter().map(|replicas| replicas[0]).collect();
-            assert_eq!(leaders.len(), 3, "every broker leads once in a round: {placed:?}");
-            for replicas in placed {
+            let assignments = place_partitions("1 2 3", 3, 2, seed);
+            let leaders: BTreeSet<i32> = assignments.iter().map(|replicas| replicas[0]).collect();
+            assert_eq!(leaders.len(), 3, "every broker leads once in a round: {assignments:?}");
+            for replicas in assignments {
                 assert_eq!(replicas[1], replicas[0] % 3 + 1, "neighbours before the first shuffle");
             }
         }
@@ -324,13 +332,13 @@ mod tests {
     #[test]
     fn fenced_brokers_come_last_and_never_lead() {
         for seed in 0..20 {
-            for replicas in place("1@a 2@a! 3@b! 4@b!", 40, 3, seed) {
+            for replicas in place_partitions("1@a 2@a! 3@b! 4@b!", 40, 3, seed) {
                 assert_eq!(replicas[0], 1, "the only unfenced one leads: {replicas:?}");
             }
-            for replicas in place("1 2 3 4! 5!", 40, 3, seed) {
+            for replicas in place_partitions("1 2 3 4! 5!", 40, 3, seed) {
                 assert!(replicas.iter().all(|id| *id <= 3), "enough living: {replicas:?}");
             }
-            for replicas in place("1 2 3 4! 5!", 40, 4, seed) {
+            for replicas in place_partitions("1 2 3 4! 5!", 40, 4, seed) {
                 assert!(replicas[..3].iter().all(|id| *id <= 3), "fenced last: {replicas:?}");
             }
         }
@@ -338,15 +346,17 @@ mod tests {
 
     #[test]
     fn sessionless_brokers_are_last_resort() {
-        assert!(place("1 2~ 3~", 10, 1, 7).iter().all(|replicas| replicas == &[1]));
-        assert!(place("1! 2~ 3~", 10, 2, 7).iter().all(|replicas| !replicas.contains(&1)));
-        assert_eq!(place("2~ 3~", 1, 2, 7)[0].len(), 2);
+        assert!(place_partitions("1 2~ 3~", 10, 1, 7).iter().all(|replicas| replicas == &[1]));
+        assert!(
+            place_partitions("1! 2~ 3~", 10, 2, 7).iter().all(|replicas| !replicas.contains(&1))
+        );
+        assert_eq!(place_partitions("2~ 3~", 1, 2, 7)[0].len(), 2);
     }
 
     #[test]
     fn invalid_replication_factor_is_refused() {
         let check = |brokers: &str, rf: i16, text: &str| {
-            let refusal = racks(brokers).place(1, rf, &RandomSource::seeded(1)).unwrap_err();
+            let refusal = parse_racks(brokers).place(1, rf, &RandomSource::seeded(1)).unwrap_err();
             assert_eq!(refusal.code, ResponseError::InvalidReplicationFactor);
             assert!(refusal.text.contains(text), "{}", refusal.text);
         };
@@ -361,14 +371,14 @@ mod tests {
 
     #[test]
     fn new_replicas_get_default_directory() {
-        let (one, two) = (Uuid::from_u128(1000), Uuid::from_u128(2000));
+        let (first_directory, second_directory) = (Uuid::from_u128(1000), Uuid::from_u128(2000));
         for (log_dirs, metadata_version, expected) in [
-            (Some(&[one][..]), 30, one),
-            (Some(&[one, two]), 30, directory::UNASSIGNED),
+            (Some(&[first_directory][..]), 30, first_directory),
+            (Some(&[first_directory, second_directory]), 30, directory::UNASSIGNED),
             (Some(&[]), 30, directory::MIGRATING),
             (None, 30, directory::UNASSIGNED),
-            (Some(&[one]), 16, directory::MIGRATING),
-            (Some(&[one]), 17, one),
+            (Some(&[first_directory]), 16, directory::MIGRATING),
+            (Some(&[first_directory]), 17, first_directory),
         ] {
             assert_eq!(directory_of(log_dirs, metadata_version), expected);
         }
@@ -384,29 +394,29 @@ mod tests {
             seed: u64,
         ) {
             const NAMES: [Option<&str>; 4] = [None, Some("a"), Some("b"), Some("c")];
-            let candidates = cluster.iter().map(|(id, (rack, fenced))| UsableBroker {
+            let candidates = cluster.iter().map(|(id, (rack, is_fenced))| UsableBroker {
                 id: BrokerId(*id),
                 rack: NAMES[usize::from(*rack)],
-                fenced: *fenced,
+                fenced: *is_fenced,
                 sessionless: false,
             });
-            let unfenced = cluster.values().filter(|(_, fenced)| !fenced).count();
-            let placed = Racks::of(candidates).place(partitions, rf, &RandomSource::seeded(seed));
-            let Ok(placed) = placed else {
-                prop_assert!(unfenced == 0 || cluster.len() < rf as usize);
+            let unfenced_count = cluster.values().filter(|(_, is_fenced)| !is_fenced).count();
+            let assignments = Racks::of(candidates).place(partitions, rf, &RandomSource::seeded(seed));
+            let Ok(assignments) = assignments else {
+                prop_assert!(unfenced_count == 0 || cluster.len() < rf as usize);
                 return Ok(());
             };
             let mut sizes = BTreeMap::new();
             for (rack, _) in cluster.values() {
                 *sizes.entry(*rack).or_insert(0) += 1;
             }
-            prop_assert_eq!(placed.len(), partitions);
-            for replicas in placed {
+            prop_assert_eq!(assignments.len(), partitions);
+            for replicas in assignments {
                 prop_assert_eq!(replicas.len(), rf as usize);
                 prop_assert_eq!(replicas.iter().collect::<BTreeSet<_>>().len(), rf as usize);
                 prop_assert!(!cluster[&replicas[0].0].1, "an unfenced leader");
-                let used: BTreeSet<u8> = replicas.iter().map(|id| cluster[&id.0].0).collect();
-                prop_assert_eq!(used.len(), sizes.len().min(rf as usize), "all racks are used");
+                let used_racks: BTreeSet<u8> = replicas.iter().map(|id| cluster[&id.0].0).collect();
+                prop_assert_eq!(used_racks.len(), sizes.len().min(rf as usize), "all racks are used");
             }
         }
     }

@@ -77,7 +77,7 @@ impl TopicPolicy {
     /// Compiles the rules of this image.
     pub fn of(view: &ReadContext<'_>) -> Self {
         let entries = stored_entries(view.image);
-        let rule::CompiledRules { rules, patterns, errors } = rule::compile(&entries);
+        let rule::CompiledRules { rules, patterns, errors } = rule::compile_rules(&entries);
         Self {
             rules,
             patterns,
@@ -92,9 +92,11 @@ impl TopicPolicy {
     }
 
     /// The same from a cache. `None` if there is neither a rule nor a protected topic.
-    pub fn cached(view: &ReadContext<'_>, cache: &PolicyCache) -> Option<Arc<Self>> {
-        let cluster_config =
-            view.image.config(&ConfigResource::cluster()).filter(|config| has_keys(config))?;
+    pub fn from_cache(view: &ReadContext<'_>, cache: &PolicyCache) -> Option<Arc<Self>> {
+        let cluster_config = view
+            .image
+            .config(&ConfigResource::cluster())
+            .filter(|config| has_policy_keys(config))?;
         Some(cache.get(cluster_config.clone(), || Self::of(view)))
     }
 
@@ -106,17 +108,17 @@ impl TopicPolicy {
     /// The names of the enforced rules that protect this topic.
     pub fn protecting_rules<'a>(&'a self, topic: &str) -> impl Iterator<Item = &'a str> + use<'a> {
         let matches = self.patterns.matches(topic.as_bytes());
-        let protecting =
+        let enforced_rules =
             self.rules.iter().filter(|rule| rule.protects && rule.mode == PolicyMode::Enforce);
-        protecting.filter(move |rule| rule.applies(&matches)).map(|rule| &*rule.name)
+        enforced_rules.filter(move |rule| rule.applies_to_topic(&matches)).map(|rule| &*rule.name)
     }
 
     /// Whether a rule in the mode `warn` has `protect` for this topic.
     fn warns_of_deletion(&self, topic: &str) -> bool {
         let matches = self.patterns.matches(topic.as_bytes());
-        self.rules
-            .iter()
-            .any(|rule| rule.protects && rule.mode == PolicyMode::Warn && rule.applies(&matches))
+        self.rules.iter().any(|rule| {
+            rule.protects && rule.mode == PolicyMode::Warn && rule.applies_to_topic(&matches)
+        })
     }
 
     /// Whether this topic is protected by name.
@@ -129,11 +131,15 @@ impl TopicPolicy {
 
 /// Whether the image has a rule or a protected topic.
 pub fn is_in_use(image: &Image) -> bool {
-    image.config(&ConfigResource::cluster()).is_some_and(has_keys)
+    image.config(&ConfigResource::cluster()).is_some_and(has_policy_keys)
 }
 
-fn has_keys(config: &ConfigurationImage) -> bool {
-    config.with_prefix(RULE_PREFIX).chain(config.with_prefix(PROTECTED_PREFIX)).next().is_some()
+fn has_policy_keys(config: &ConfigurationImage) -> bool {
+    config
+        .entries_with_prefix(RULE_PREFIX)
+        .chain(config.entries_with_prefix(PROTECTED_PREFIX))
+        .next()
+        .is_some()
 }
 
 /// The key that protects this topic by name.
@@ -149,7 +155,7 @@ pub fn stored_entries(image: &Image) -> PolicyEntries {
 }
 
 /// The topics that are protected by name, in order.
-pub fn protected_by_name(image: &Image) -> impl Iterator<Item = &str> {
+pub fn topics_protected_by_name(image: &Image) -> impl Iterator<Item = &str> {
     entries_with_prefix(image, PROTECTED_PREFIX).map(|(topic, _)| topic)
 }
 
@@ -169,11 +175,11 @@ pub fn stored_modes(image: &Image) -> BTreeMap<&str, PolicyMode> {
 /// The voters whose release does not enforce rules. `None` if the metadata.version has no registrations of controllers,
 /// so that their releases are unknown.
 pub fn outdated_voters(view: &ReadContext<'_>) -> Option<Vec<BrokerId>> {
-    voters_without(view, SUPPORT_FEATURE)
+    voters_without_feature(view, SUPPORT_FEATURE)
 }
 
 /// The same for any of the features that only YAKt's controllers list.
-pub fn voters_without(view: &ReadContext<'_>, feature: &str) -> Option<Vec<BrokerId>> {
+pub fn voters_without_feature(view: &ReadContext<'_>, feature: &str) -> Option<Vec<BrokerId>> {
     let has_registrations =
         view.image.features().metadata_version() >= Some(gate::CONTROLLER_REGISTRATION);
     let enforces = |id: &BrokerId| {
@@ -193,7 +199,7 @@ fn entries_with_prefix<'a>(
     prefix: &'static str,
 ) -> impl Iterator<Item = (&'a str, &'a str)> {
     let config = image.config(&ConfigResource::cluster());
-    let entries = config.into_iter().flat_map(move |config| config.with_prefix(prefix));
+    let entries = config.into_iter().flat_map(move |config| config.entries_with_prefix(prefix));
     entries.map(move |(key, value)| (&key[prefix.len()..], value))
 }
 

@@ -37,24 +37,28 @@ pub struct ReassignmentEnd {
     pub unclean: bool,
 }
 
-/// The lists for a reassignment from `current` to `target`. `current` includes replicas that an unfinished
+/// The lists for a reassignment from `current_replicas` to `target`. `current_replicas` includes replicas that an unfinished
 /// reassignment is `adding`.
-pub fn start(current: &[BrokerId], adding: &[BrokerId], target: &[BrokerId]) -> ReassignmentStart {
-    let original = without(current, adding);
-    let removing = sorted_difference(current, target);
+pub fn start(
+    current_replicas: &[BrokerId],
+    adding: &[BrokerId],
+    target: &[BrokerId],
+) -> ReassignmentStart {
+    let original = list_difference(current_replicas, adding);
+    let removing = sorted_difference(current_replicas, target);
     let replicas: Vec<BrokerId> = target.iter().chain(&removing).copied().collect();
     ReassignmentStart { adding: sorted_difference(&replicas, &original), replicas, removing }
 }
 
 /// The replicas after the current reassignment, if any, has ended.
-pub(crate) fn target_of(partition: PartitionView<'_>) -> Vec<BrokerId> {
-    without(&partition.replicas(), partition.removing())
+pub(crate) fn target_replicas(partition: PartitionView<'_>) -> Vec<BrokerId> {
+    list_difference(&partition.replicas(), partition.removing())
 }
 
 /// The number of replicas after the current reassignment, if any, has ended
 /// (`ReplicationControlManager.validatePartitionReplicationFactorUnchanged`, 4.3.1).
 pub fn target_size(partition: &Partition) -> usize {
-    without(&partition.replicas, &partition.removing).len()
+    list_difference(&partition.replicas, &partition.removing).len()
 }
 
 /// The end of a reassignment with these lists, if the ISR allows it: all new replicas are in the ISR, and at
@@ -68,14 +72,15 @@ pub fn complete(
     if adding.is_empty() && removing.is_empty() {
         return None;
     }
-    let isr = without(isr, removing);
-    let replicas = without(replicas, removing);
+    let isr = list_difference(isr, removing);
+    let replicas = list_difference(replicas, removing);
     if !removing.is_empty() && (isr.is_empty() || replicas.is_empty()) {
         return None;
     }
     let in_isr = |list: &[BrokerId]| list.iter().all(|replica| isr.contains(replica));
     // Replicas that an earlier target added and the last one does not contain are removed too.
-    if !in_isr(&without(adding, removing)) || (adding.len() < removing.len() && !in_isr(&replicas))
+    if !in_isr(&list_difference(adding, removing))
+        || (adding.len() < removing.len() && !in_isr(&replicas))
     {
         return None;
     }
@@ -85,22 +90,22 @@ pub fn complete(
 /// The result of cancelling a reassignment: the replicas without those that it was adding. `None` if it was
 /// adding all of them, which no valid log contains.
 pub fn cancel(partition: &Partition) -> Option<ReassignmentEnd> {
-    let replicas = without(&partition.replicas, &partition.adding);
-    let isr = without(&partition.isr, &partition.adding);
+    let replicas = list_difference(&partition.replicas, &partition.adding);
+    let isr = list_difference(&partition.isr, &partition.adding);
     if isr.is_empty() {
-        let first = *replicas.first()?;
-        return Some(ReassignmentEnd { replicas, isr: vec![first], unclean: true });
+        let first_replica = *replicas.first()?;
+        return Some(ReassignmentEnd { replicas, isr: vec![first_replica], unclean: true });
     }
     Some(ReassignmentEnd { replicas, isr, unclean: false })
 }
 
-/// `list` without the elements of `others`, in its own order.
-pub(crate) fn without(list: &[BrokerId], others: &[BrokerId]) -> Vec<BrokerId> {
-    list.iter().filter(|replica| !others.contains(replica)).copied().collect()
+/// `list` without the elements of `excluded_brokers`, in its own order.
+pub(crate) fn list_difference(list: &[BrokerId], excluded_brokers: &[BrokerId]) -> Vec<BrokerId> {
+    list.iter().filter(|replica| !excluded_brokers.contains(replica)).copied().collect()
 }
 
-fn sorted_difference(list: &[BrokerId], others: &[BrokerId]) -> Vec<BrokerId> {
-    let mut difference = without(list, others);
+fn sorted_difference(list: &[BrokerId], excluded_brokers: &[BrokerId]) -> Vec<BrokerId> {
+    let mut difference = list_difference(list, excluded_brokers);
     difference.sort_unstable();
     difference.dedup();
     difference
@@ -111,14 +116,14 @@ mod tests {
     use super::*;
     use crate::records::PartitionRecord;
 
-    fn ids(list: &[i32]) -> Vec<BrokerId> {
+    fn broker_ids(list: &[i32]) -> Vec<BrokerId> {
         list.iter().copied().map(BrokerId).collect()
     }
 
     #[test]
     fn start_matches_kafka_replica_lists() {
         #[track_caller]
-        fn check(
+        fn assert_start(
             (current, adding): (&[i32], &[i32]),
             target: &[i32],
             replicas: &[i32],
@@ -126,69 +131,99 @@ mod tests {
             remove: &[i32],
         ) {
             let expected = ReassignmentStart {
-                replicas: ids(replicas),
-                adding: ids(add),
-                removing: ids(remove),
+                replicas: broker_ids(replicas),
+                adding: broker_ids(add),
+                removing: broker_ids(remove),
             };
-            assert_eq!(start(&ids(current), &ids(adding), &ids(target)), expected);
+            assert_eq!(
+                start(&broker_ids(current), &broker_ids(adding), &broker_ids(target)),
+                expected
+            );
         }
-        let idle: (&[i32], &[i32]) = (&[14, 12], &[]);
-        check(idle, &[13, 11], &[13, 11, 12, 14], &[11, 13], &[12, 14]);
-        check(idle, &[12, 14], &[12, 14], &[], &[]);
+        let idle_partition: (&[i32], &[i32]) = (&[14, 12], &[]);
+        assert_start(idle_partition, &[13, 11], &[13, 11, 12, 14], &[11, 13], &[12, 14]);
+        assert_start(idle_partition, &[12, 14], &[12, 14], &[], &[]);
         // Replacing an unfinished reassignment from [24, 22]: to one old and one new replica, to the same
         // target again, back, and to other replicas.
-        let moving: (&[i32], &[i32]) = (&[23, 21, 22, 24], &[21, 23]);
-        check(moving, &[21, 24], &[21, 24, 22, 23], &[21, 23], &[22, 23]);
-        check(moving, &[23, 21], &[23, 21, 22, 24], &[21, 23], &[22, 24]);
-        check(moving, &[24, 22], &[24, 22, 21, 23], &[21, 23], &[21, 23]);
-        check(moving, &[25, 26], &[25, 26, 21, 22, 23, 24], &[21, 23, 25, 26], &[21, 22, 23, 24]);
+        let moving_partition: (&[i32], &[i32]) = (&[23, 21, 22, 24], &[21, 23]);
+        assert_start(moving_partition, &[21, 24], &[21, 24, 22, 23], &[21, 23], &[22, 23]);
+        assert_start(moving_partition, &[23, 21], &[23, 21, 22, 24], &[21, 23], &[22, 24]);
+        assert_start(moving_partition, &[24, 22], &[24, 22, 21, 23], &[21, 23], &[21, 23]);
+        assert_start(
+            moving_partition,
+            &[25, 26],
+            &[25, 26, 21, 22, 23, 24],
+            &[21, 23, 25, 26],
+            &[21, 22, 23, 24],
+        );
     }
 
     #[test]
-    fn completes_when_the_new_replicas_are_in_sync() {
+    fn reassignment_completes_when_new_replicas_are_in_sync() {
         #[track_caller]
-        fn check(replicas: &[i32], add: &[i32], remove: &[i32], isr: &[i32], end: Option<&[i32]>) {
-            let actual = complete(&ids(replicas), &ids(add), &ids(remove), &ids(isr));
-            assert_eq!(actual.map(|end| end.replicas), end.map(ids));
+        fn assert_completion(
+            replicas: &[i32],
+            add: &[i32],
+            remove: &[i32],
+            isr: &[i32],
+            end: Option<&[i32]>,
+        ) {
+            let actual = complete(
+                &broker_ids(replicas),
+                &broker_ids(add),
+                &broker_ids(remove),
+                &broker_ids(isr),
+            );
+            assert_eq!(actual.map(|end| end.replicas), end.map(broker_ids));
         }
-        check(&[1, 2], &[], &[], &[1, 2], None);
-        check(&[3, 4, 1, 2], &[3, 4], &[1, 2], &[1, 2, 3], None);
-        check(&[3, 4, 1, 2], &[3, 4], &[1, 2], &[1, 2, 3, 4], Some(&[3, 4]));
-        check(&[3, 1, 2], &[3], &[1], &[1], None);
-        check(&[1, 2, 3], &[3], &[], &[1, 3], Some(&[1, 2, 3]));
+        assert_completion(&[1, 2], &[], &[], &[1, 2], None);
+        assert_completion(&[3, 4, 1, 2], &[3, 4], &[1, 2], &[1, 2, 3], None);
+        assert_completion(&[3, 4, 1, 2], &[3, 4], &[1, 2], &[1, 2, 3, 4], Some(&[3, 4]));
+        assert_completion(&[3, 1, 2], &[3], &[1], &[1], None);
+        assert_completion(&[1, 2, 3], &[3], &[], &[1, 3], Some(&[1, 2, 3]));
         // The number of replicas decreases, so all that stay must be in sync.
-        check(&[1, 2, 3], &[], &[3], &[1, 3], None);
-        check(&[1, 2, 3], &[], &[3], &[1, 2], Some(&[1, 2]));
-        check(&[1, 2], &[], &[1, 2], &[1], None);
+        assert_completion(&[1, 2, 3], &[], &[3], &[1, 3], None);
+        assert_completion(&[1, 2, 3], &[], &[3], &[1, 2], Some(&[1, 2]));
+        assert_completion(&[1, 2], &[], &[1, 2], &[1], None);
         // An earlier target added 23, so the reassignment does not wait for it.
         let replicas = &[21, 24, 22, 23];
         let add = &[21, 23];
         let remove = &[22, 23];
-        check(replicas, add, remove, &[24, 22], None);
-        check(replicas, add, remove, &[24, 22, 21], Some(&[21, 24]));
+        assert_completion(replicas, add, remove, &[24, 22], None);
+        assert_completion(replicas, add, remove, &[24, 22, 21], Some(&[21, 24]));
     }
 
     #[test]
     fn cancel_drops_adding_replicas() {
         #[track_caller]
-        fn check(replicas: &[i32], add: &[i32], isr: &[i32], end: Option<(&[i32], &[i32], bool)>) {
+        fn assert_cancellation(
+            replicas: &[i32],
+            add: &[i32],
+            isr: &[i32],
+            end: Option<(&[i32], &[i32], bool)>,
+        ) {
             let record = PartitionRecord {
                 partition_id: 0,
-                replicas: ids(replicas),
-                adding_replicas: ids(add),
-                isr: ids(isr),
+                replicas: broker_ids(replicas),
+                adding_replicas: broker_ids(add),
+                isr: broker_ids(isr),
                 ..PartitionRecord::default()
             };
             let partition = Partition::from_record(&record).unwrap();
-            let expected = end.map(|(replicas, isr, unclean)| ReassignmentEnd {
-                replicas: ids(replicas),
-                isr: ids(isr),
-                unclean,
+            let expected = end.map(|(replicas, isr, is_unclean)| ReassignmentEnd {
+                replicas: broker_ids(replicas),
+                isr: broker_ids(isr),
+                unclean: is_unclean,
             });
             assert_eq!(cancel(&partition), expected);
         }
-        check(&[13, 11, 12, 14], &[11, 13], &[14, 12], Some((&[12, 14], &[14, 12], false)));
-        check(&[3, 1], &[3], &[3], Some((&[1], &[1], true)));
-        check(&[3], &[3], &[3], None);
+        assert_cancellation(
+            &[13, 11, 12, 14],
+            &[11, 13],
+            &[14, 12],
+            Some((&[12, 14], &[14, 12], false)),
+        );
+        assert_cancellation(&[3, 1], &[3], &[3], Some((&[1], &[1], true)));
+        assert_cancellation(&[3], &[3], &[3], None);
     }
 }

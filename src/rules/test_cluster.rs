@@ -76,7 +76,7 @@ impl TestCluster {
         let control = [ControlRecord::KRaftVersion(1), ControlRecord::KRaftVoters(voters)];
         fixture.image.apply_control(0, 1, fixture.now, &control).expect("valid");
         let bootstrap = activation_records::default_seeds(metadata_version);
-        fixture.write(activation_records::activation(
+        fixture.write_records(activation_records::activation(
             &fixture.image,
             &bootstrap,
             &fixture.settings,
@@ -85,13 +85,13 @@ impl TestCluster {
     }
 
     /// Sets a feature to another level.
-    pub(crate) fn feature(mut self, name: &str, level: i16) -> Self {
-        self.write([FeatureLevelRecord { name: name.to_owned(), feature_level: level }]);
+    pub(crate) fn with_feature(mut self, name: &str, level: i16) -> Self {
+        self.write_records([FeatureLevelRecord { name: name.to_owned(), feature_level: level }]);
         self
     }
 
     /// Adds brokers 1 to `count`.
-    pub(crate) fn brokers(mut self, count: i32) -> Self {
+    pub(crate) fn with_brokers(mut self, count: i32) -> Self {
         for id in 1..=count {
             self.add_broker(id, None);
         }
@@ -99,7 +99,7 @@ impl TestCluster {
     }
 
     /// Adds one broker for each rack, beginning with broker 1.
-    pub(crate) fn racks(mut self, racks: &[&str]) -> Self {
+    pub(crate) fn with_racks(mut self, racks: &[&str]) -> Self {
         for (id, rack) in (1..).zip(racks) {
             self.add_broker(id, Some((*rack).to_owned()));
         }
@@ -107,13 +107,13 @@ impl TestCluster {
     }
 
     /// Adds a topic with these replicas for each partition. All are in sync, and the first one leads.
-    pub(crate) fn topic(mut self, name: &str, partitions: &[&[i32]]) -> Self {
+    pub(crate) fn with_topic(mut self, name: &str, partitions: &[&[i32]]) -> Self {
         let topic_id = topic_id(name);
-        self.write([TopicRecord { name: name.to_owned(), topic_id }]);
+        self.write_records([TopicRecord { name: name.to_owned(), topic_id }]);
         for (index, replicas) in (0..).zip(partitions) {
-            let replicas: Vec<BrokerId> = ids(replicas);
+            let replicas: Vec<BrokerId> = broker_ids(replicas);
             let directory = |broker: &BrokerId| directory_id(broker.0);
-            self.write([PartitionRecord {
+            self.write_records([PartitionRecord {
                 partition_id: index,
                 topic_id,
                 isr: replicas.clone(),
@@ -129,8 +129,8 @@ impl TestCluster {
     }
 
     /// Sets a configuration key of a resource.
-    pub(crate) fn config(mut self, resource: ConfigResource, key: &str, value: &str) -> Self {
-        self.write([ConfigRecord {
+    pub(crate) fn with_config(mut self, resource: ConfigResource, key: &str, value: &str) -> Self {
+        self.write_records([ConfigRecord {
             resource_type: resource.kind as i8,
             resource_name: resource.name,
             name: key.to_owned(),
@@ -140,8 +140,8 @@ impl TestCluster {
     }
 
     /// Sets the mutation quota of all users to this number of partitions per second.
-    pub(crate) fn mutation_rate(mut self, rate: f64) -> Self {
-        self.write([ClientQuotaRecord {
+    pub(crate) fn with_mutation_rate(mut self, rate: f64) -> Self {
+        self.write_records([ClientQuotaRecord {
             entity: vec![EntityData { entity_type: "user".to_owned(), entity_name: None }],
             key: CONTROLLER_MUTATION_RATE.to_owned(),
             value: rate,
@@ -151,18 +151,18 @@ impl TestCluster {
     }
 
     /// Fences these brokers with a record only, so they keep their leaderships.
-    pub(crate) fn fenced(mut self, brokers: &[i32]) -> Self {
+    pub(crate) fn with_fenced_brokers(mut self, brokers: &[i32]) -> Self {
         for id in brokers {
             let broker = self.image.broker(BrokerId(*id)).expect("the fixture has it");
             let record =
                 BrokerRegistrationChangeRecord { fenced: 1, ..broker_changes::change_of(broker) };
-            self.write([record]);
+            self.write_records([record]);
         }
         self
     }
 
     /// Sets the ISR, the leader (-1: none) and the ELR of a partition.
-    pub(crate) fn partition(
+    pub(crate) fn with_partition_state(
         mut self,
         name: &str,
         index: i32,
@@ -172,17 +172,17 @@ impl TestCluster {
     ) -> Self {
         let partition = self.image.partition(topic_id(name), index).expect("the fixture has it");
         let mut record = partition.to_owned().to_record();
-        record.isr = ids(isr);
+        record.isr = broker_ids(isr);
         record.leader = BrokerId(leader);
-        record.eligible_leader_replicas = Some(ids(elr));
-        self.write([record]);
+        record.eligible_leader_replicas = Some(broker_ids(elr));
+        self.write_records([record]);
         self
     }
 
     /// Registers an unfenced broker that has read the whole log and has just sent a heartbeat.
     pub(crate) fn add_broker(&mut self, id: i32, rack: Option<String>) {
         let (broker, epoch) = (BrokerId(id), self.image.end_offset());
-        self.write([RegisterBrokerRecord {
+        self.write_records([RegisterBrokerRecord {
             broker_id: broker,
             incarnation_id: Uuid::from_u128(9_000 + id as u128),
             broker_epoch: epoch,
@@ -223,13 +223,13 @@ impl TestCluster {
     }
 
     /// Applies these records.
-    pub(crate) fn write<R: Into<Record>>(&mut self, records: impl IntoIterator<Item = R>) {
+    pub(crate) fn write_records<R: Into<Record>>(&mut self, records: impl IntoIterator<Item = R>) {
         let records = records.into_iter().map(Into::into).collect();
-        self.commit(records, &[]);
+        self.commit_records(records, &[]);
     }
 
     /// The context of a decision in this request version.
-    pub(crate) fn ctx(&self, version: i16) -> DecisionContext<'_> {
+    pub(crate) fn decision_context(&self, version: i16) -> DecisionContext<'_> {
         let Self { image, soft_state, settings, quorum, caller, now, ticks, random, .. } = self;
         let view = ReadContext {
             image,
@@ -243,21 +243,21 @@ impl TestCluster {
     }
 
     /// Applies a decision, including its whole plan, and returns the response.
-    pub(crate) fn apply<R>(&mut self, decision: Decision<R>) -> R {
+    pub(crate) fn apply_decision<R>(&mut self, decision: Decision<R>) -> R {
         decision.soft_state_changes.into_iter().for_each(|change| self.soft_state.apply(change));
-        self.commit(decision.records, &decision.sessionless);
+        self.commit_records(decision.records, &decision.sessionless);
         if let Some(plan) = decision.plan {
-            let mut next = Some(plan.from);
-            while let Some(from) = next {
+            let mut next_position = Some(plan.from);
+            while let Some(from) = next_position {
                 let slice = broker_changes::slice(
-                    &self.ctx(0),
+                    &self.decision_context(0),
                     &plan,
                     from,
                     broker_changes::RECORDS_PER_SLICE_MAX,
                 );
                 slice.live.into_iter().for_each(|change| self.soft_state.apply(change));
-                self.commit(slice.records, &[]);
-                next = slice.next;
+                self.commit_records(slice.records, &[]);
+                next_position = slice.next;
             }
         }
         decision.response
@@ -333,18 +333,19 @@ impl TestCluster {
         }
     }
 
-    fn commit(&mut self, records: Vec<Record>, sessionless: &[BrokerId]) {
+    fn commit_records(&mut self, records: Vec<Record>, sessionless_brokers: &[BrokerId]) {
         let base = self.image.end_offset();
         let epoch = self.quorum.epoch;
         let now = self.now;
-        let applied = self.image.apply_records(base, epoch, now, &records, sessionless);
-        applied.expect("what is decided can be applied");
+        let apply_result =
+            self.image.apply_records(base, epoch, now, &records, sessionless_brokers);
+        apply_result.expect("what is decided can be applied");
         self.records.extend(records);
     }
 }
 
 /// Plain numbers as broker ids.
-pub(crate) fn ids(list: &[i32]) -> Vec<BrokerId> {
+pub(crate) fn broker_ids(list: &[i32]) -> Vec<BrokerId> {
     list.iter().copied().map(BrokerId).collect()
 }
 

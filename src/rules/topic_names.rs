@@ -20,7 +20,7 @@ pub fn check_topic_name(name: &str) -> Result<(), Refusal> {
         format!(
             "the length of '{name}' is longer than the max allowed length {TOPIC_NAME_CHARS_MAX}"
         )
-    } else if !name.bytes().all(is_legal) {
+    } else if !name.bytes().all(is_legal_byte) {
         format!(
             "'{name}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'"
         )
@@ -33,7 +33,7 @@ pub fn check_topic_name(name: &str) -> Result<(), Refusal> {
     ))
 }
 
-fn is_legal(byte: u8) -> bool {
+fn is_legal_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-')
 }
 
@@ -44,21 +44,21 @@ pub fn is_internal(name: &str) -> bool {
 
 /// Whether the name contains `.` or `_`, which are the same in metric names.
 pub fn has_collision_chars(name: &str) -> bool {
-    name.bytes().any(is_ambiguous)
+    name.bytes().any(is_ambiguous_byte)
 }
 
 /// Whether both names are the same in metrics.
-pub fn collide(name: &str, other: &str) -> bool {
-    name.len() == other.len()
-        && name.bytes().zip(other.bytes()).all(|(a, b)| is_same_in_metrics(a, b))
+pub fn collide(name: &str, other_name: &str) -> bool {
+    name.len() == other_name.len()
+        && name.bytes().zip(other_name.bytes()).all(|(a, b)| is_same_in_metrics(a, b))
 }
 
-fn is_ambiguous(byte: u8) -> bool {
+fn is_ambiguous_byte(byte: u8) -> bool {
     matches!(byte, b'.' | b'_')
 }
 
-fn is_same_in_metrics(a: u8, b: u8) -> bool {
-    a == b || is_ambiguous(a) && is_ambiguous(b)
+fn is_same_in_metrics(left_byte: u8, right_byte: u8) -> bool {
+    left_byte == right_byte || is_ambiguous_byte(left_byte) && is_ambiguous_byte(right_byte)
 }
 
 /// The first existing topic that collides with `name`, including the topic with that very name. `from`
@@ -69,42 +69,42 @@ fn is_same_in_metrics(a: u8, b: u8) -> bool {
 /// the next spelling after it. Each jump skips all names with the same prefix, so a real cluster needs two or
 /// three.
 pub fn find_collision<'a>(name: &str, from: impl Fn(&str) -> Option<&'a str>) -> Option<&'a str> {
-    let mut spelling: Vec<u8> = name.bytes().map(normalize).collect();
+    let mut spelling: Vec<u8> = name.bytes().map(normalize_byte).collect();
     loop {
-        let existing = from(std::str::from_utf8(&spelling).ok()?)?;
-        if collide(existing, name) {
-            return Some(existing);
+        let existing_name = from(std::str::from_utf8(&spelling).ok()?)?;
+        if collide(existing_name, name) {
+            return Some(existing_name);
         }
-        if !skip_to_next_spelling(&mut spelling, existing.as_bytes()) {
+        if !skip_to_next_spelling(&mut spelling, existing_name.as_bytes()) {
             return None;
         }
     }
 }
 
-fn normalize(byte: u8) -> u8 {
+fn normalize_byte(byte: u8) -> u8 {
     if byte == b'_' { b'.' } else { byte }
 }
 
-/// Changes `spelling` into the next spelling of the same name after `existing`, which is greater than `spelling`
+/// Changes `spelling` into the next spelling of the same name after `existing_name`, which is greater than `spelling`
 /// and is not a spelling of it. False if there is none.
-fn skip_to_next_spelling(spelling: &mut [u8], existing: &[u8]) -> bool {
+fn skip_to_next_spelling(spelling: &mut [u8], existing_name: &[u8]) -> bool {
     let prefix_len = spelling
         .iter()
-        .zip(existing)
-        .take_while(|(byte, other)| is_same_in_metrics(**byte, **other))
+        .zip(existing_name)
+        .take_while(|(byte, existing_byte)| is_same_in_metrics(**byte, **existing_byte))
         .count();
-    spelling[..prefix_len].copy_from_slice(&existing[..prefix_len]);
+    spelling[..prefix_len].copy_from_slice(&existing_name[..prefix_len]);
     // At the first difference a greater character is sufficient. Otherwise some `.` before it must become
     // `_`.
-    let can_increase = match (spelling.get(prefix_len), existing.get(prefix_len)) {
+    let can_increase = match (spelling.get(prefix_len), existing_name.get(prefix_len)) {
         (None, _) => false,
         (Some(_), None) => true,
-        (Some(b'.' | b'_'), Some(other)) => *other < b'_',
-        (Some(byte), Some(other)) => byte > other,
+        (Some(b'.' | b'_'), Some(existing_byte)) => *existing_byte < b'_',
+        (Some(byte), Some(existing_byte)) => byte > existing_byte,
     };
-    let rest = if can_increase {
+    let suffix_start = if can_increase {
         if spelling[prefix_len] == b'.'
-            && existing.get(prefix_len).is_some_and(|other| *other > b'.')
+            && existing_name.get(prefix_len).is_some_and(|existing_byte| *existing_byte > b'.')
         {
             spelling[prefix_len] = b'_';
             prefix_len + 1
@@ -118,7 +118,7 @@ fn skip_to_next_spelling(spelling: &mut [u8], existing: &[u8]) -> bool {
         spelling[dot] = b'_';
         dot + 1
     };
-    spelling[rest..].iter_mut().for_each(|byte| *byte = normalize(*byte));
+    spelling[suffix_start..].iter_mut().for_each(|byte| *byte = normalize_byte(*byte));
     true
 }
 
@@ -134,21 +134,21 @@ mod tests {
 
     #[test]
     fn legal_names_are_accepted() {
-        let longest = "x".repeat(TOPIC_NAME_CHARS_MAX);
-        for name in ["a", "A.b_c-9", "...", "_", "-", "__consumer_offsets", &longest] {
+        let longest_name = "x".repeat(TOPIC_NAME_CHARS_MAX);
+        for name in ["a", "A.b_c-9", "...", "_", "-", "__consumer_offsets", &longest_name] {
             assert_eq!(check_topic_name(name), Ok(()), "{name}");
         }
     }
 
     #[test]
     fn illegal_names_are_rejected() {
-        let too_long = "x".repeat(TOPIC_NAME_CHARS_MAX + 1);
+        let too_long_name = "x".repeat(TOPIC_NAME_CHARS_MAX + 1);
         let huge = "é".repeat(16_000);
         for (name, reason) in [
             ("", "the empty string"),
             (".", "'.' is not allowed"),
             ("..", "'..' is not allowed"),
-            (&too_long, "longer than the max allowed length 249"),
+            (&too_long_name, "longer than the max allowed length 249"),
             (&huge, "longer than the max allowed length 249"),
             ("a b", "other than ASCII alphanumerics"),
             ("topic/1", "other than ASCII alphanumerics"),
@@ -163,7 +163,7 @@ mod tests {
     }
 
     /// The collision among these names, and the number of jumps.
-    fn search<'a>(names: &'a BTreeSet<String>, name: &str) -> (Option<&'a str>, usize) {
+    fn search_collision<'a>(names: &'a BTreeSet<String>, name: &str) -> (Option<&'a str>, usize) {
         let lookups = Cell::new(0);
         let collision = find_collision(name, |start| {
             lookups.set(lookups.get() + 1);
@@ -188,18 +188,19 @@ mod tests {
             ("x_y", None),
             ("z.z", None),
         ] {
-            assert_eq!(search(&names, name).0, expected, "{name}");
+            assert_eq!(search_collision(&names, name).0, expected, "{name}");
         }
     }
 
     #[test]
     fn collision_search_needs_few_lookups() {
-        let names: BTreeSet<String> =
-            (0..100_000).map(|n| format!("tenant_{:03}.events_{n:06}", n % 1000)).collect();
-        let (collision, lookups) = search(&names, "tenant.500_events_200000");
+        let names: BTreeSet<String> = (0..100_000)
+            .map(|index| format!("tenant_{:03}.events_{index:06}", index % 1000))
+            .collect();
+        let (collision, lookups) = search_collision(&names, "tenant.500_events_200000");
         assert_eq!(collision, None);
         assert!(lookups <= 6, "{lookups} leaps");
-        let (collision, lookups) = search(&names, "tenant.500_events.099500");
+        let (collision, lookups) = search_collision(&names, "tenant.500_events.099500");
         assert_eq!(collision, Some("tenant_500.events_099500"));
         assert!(lookups <= 6, "{lookups} leaps");
     }
@@ -210,8 +211,8 @@ mod tests {
             names in proptest::collection::btree_set("[-0a._]{1,6}", 0..60),
             name in "[-0a._]{1,6}",
         ) {
-            let scanned = names.iter().find(|other| collide(other, &name)).map(String::as_str);
-            prop_assert_eq!(search(&names, &name).0, scanned);
+            let scan_result = names.iter().find(|other_name| collide(other_name, &name)).map(String::as_str);
+            prop_assert_eq!(search_collision(&names, &name).0, scan_result);
         }
     }
 }

@@ -40,9 +40,13 @@ mod tests {
     #[test]
     fn credentials_come_from_the_committed_image() {
         let mut fixture = TestCluster::new();
-        let salted = b"salted".to_vec();
-        let credential =
-            derive_scram_keys::ScramHash::Sha512.credential("a", b"s".to_vec(), &salted, 4096);
+        let salted_password = b"salted".to_vec();
+        let credential = derive_scram_keys::ScramHash::Sha512.credential(
+            "a",
+            b"s".to_vec(),
+            &salted_password,
+            4096,
+        );
         let token = DelegationTokenRecord {
             owner: "User:o".to_owned(),
             token_id: "id".to_owned(),
@@ -50,7 +54,7 @@ mod tests {
             expiration_timestamp: 7_000,
             ..DelegationTokenRecord::default()
         };
-        fixture.write([Record::from(credential.clone()), token.into()]);
+        fixture.write_records([Record::from(credential.clone()), token.into()]);
         let key = b"secret".to_vec().into();
         let store = ImageCredentials { image: &fixture.image, secret_key: Some(&key) };
         assert_eq!(store.scram("a", derive_scram_keys::ScramHash::Sha512), Some(credential));

@@ -35,10 +35,10 @@ struct OauthBearerMessage<'a> {
 impl<'a> OauthBearerMessage<'a> {
     fn parse(message: &'a [u8]) -> Option<Self> {
         let text = std::str::from_utf8(message).ok()?;
-        let (header, rest) = text.split_once(SEPARATOR)?;
+        let (header, remaining_text) = text.split_once(SEPARATOR)?;
         let authzid = header.strip_prefix("n,")?.strip_suffix(',')?;
         let authzid = if authzid.is_empty() { "" } else { authzid.strip_prefix("a=")? };
-        let fields = rest.strip_suffix("\u{1}\u{1}")?;
+        let fields = remaining_text.strip_suffix("\u{1}\u{1}")?;
         let mut fields = fields.split(SEPARATOR).filter_map(|field| field.split_once('='));
         let (_, value) = fields.find(|(name, _)| *name == "auth")?;
         let (scheme, token) = value.split_once(' ')?;
@@ -74,13 +74,13 @@ pub fn verify_token(
     keys: &SigningKeys,
     now: Millis,
 ) -> Result<(String, Millis), TokenRejection> {
-    let claims =
-        Claims::check(&verify_signature(token, keys)?, config, now).map_err(TokenRejection::For)?;
+    let claims = Claims::from_claims(&verify_signature(token, keys)?, config, now)
+        .map_err(TokenRejection::For)?;
     Ok((claims.user, claims.expiry_ms))
 }
 
 /// Checks a client's message.
-pub(super) fn check(
+pub(super) fn verify_message(
     message: &[u8],
     oauth: Option<&OauthKeys>,
     signing_keys: Option<&SigningKeys>,
@@ -112,7 +112,7 @@ pub(super) fn check(
         .own_token()
         .is_some_and(|own_token| token_has_user(&own_token, &user, oauth, signing_keys));
     let role = if is_same_user { LoginRole::SameUser } else { LoginRole::User };
-    Ok(VerifiedProof { expiry_ms: Some(expiry_ms), ..VerifiedProof::user(&user, role) })
+    Ok(VerifiedProof { expiry_ms: Some(expiry_ms), ..VerifiedProof::for_user(&user, role) })
 }
 
 /// Whether this node's own token has this user. Its expiry does not matter, because a new one may be on its
@@ -121,7 +121,7 @@ fn token_has_user(own_token: &Secret, user: &str, config: &OauthKeys, keys: &Sig
     let claims = std::str::from_utf8(&own_token.0)
         .ok()
         .and_then(|own_token| verify_signature(own_token, keys).ok());
-    claims.is_some_and(|claims| config.user(&claims) == Some(user))
+    claims.is_some_and(|claims| config.user_name(&claims) == Some(user))
 }
 
 /// The claims of a token that one of the keys signed.
@@ -136,7 +136,7 @@ fn verify_signature(
         let reason = format!("is signed with {:?}, which is unsafe with a public key", header.alg);
         return Err(TokenRejection::For(reason));
     }
-    let keys = signing_keys.find(header.kid.as_deref(), header.alg);
+    let keys = signing_keys.find_keys(header.kid.as_deref(), header.alg);
     if keys.is_empty() {
         return Err(TokenRejection::UnknownKey);
     }
@@ -158,8 +158,12 @@ struct Claims {
 }
 
 impl Claims {
-    fn check(claims: &Map<String, Value>, config: &OauthKeys, now: Millis) -> Result<Self, String> {
-        let time = |name: &str| match claim(claims, name) {
+    fn from_claims(
+        claims: &Map<String, Value>,
+        config: &OauthKeys,
+        now: Millis,
+    ) -> Result<Self, String> {
+        let time = |name: &str| match non_null_claim(claims, name) {
             None => Ok(None),
             // Fractions of a second are ignored.
             Some(value) => match value.as_f64().filter(|seconds| (0.0..1e12).contains(seconds)) {
@@ -185,13 +189,13 @@ impl Claims {
         }
         // Kafka checks the type of these claims, even if it does not use them.
         for name in ["iss", "sub", "jti"] {
-            if claim(claims, name).is_some_and(|value| !value.is_string()) {
+            if non_null_claim(claims, name).is_some_and(|value| !value.is_string()) {
                 return Err(format!("has no text in {name}"));
             }
         }
         config.check_issuer_and_audience(claims)?;
         config.check_scope(claims)?;
-        let user = config.user(claims);
+        let user = config.user_name(claims);
         let user =
             user.ok_or_else(|| format!("has no user in its claim {}", config.sub_claim_name))?;
         Ok(Self { user: user.to_owned(), expiry_ms })
@@ -199,19 +203,19 @@ impl Claims {
 }
 
 /// A claim that exists and is not null.
-fn claim<'a>(claims: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
+fn non_null_claim<'a>(claims: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
     claims.get(name).filter(|value| !value.is_null())
 }
 
 /// As Java's `String.trim`: other white space is part of the name.
-fn trim(text: &str) -> &str {
+fn trim_like_java(text: &str) -> &str {
     text.trim_matches(|ch| ch <= ' ')
 }
 
 impl OauthKeys {
     /// The user of the token.
-    fn user<'a>(&self, claims: &'a Map<String, Value>) -> Option<&'a str> {
-        let user = claims.get(&self.sub_claim_name).and_then(Value::as_str).map(trim);
+    fn user_name<'a>(&self, claims: &'a Map<String, Value>) -> Option<&'a str> {
+        let user = claims.get(&self.sub_claim_name).and_then(Value::as_str).map(trim_like_java);
         user.filter(|user| !user.is_empty())
     }
 
@@ -227,7 +231,7 @@ impl OauthKeys {
         if self.expected_audience.is_empty() {
             return Ok(());
         }
-        let audience = match claim(claims, "aud") {
+        let audience = match non_null_claim(claims, "aud") {
             None => Some(Vec::new()),
             Some(Value::String(value)) => Some(vec![value.as_str()]),
             Some(Value::Array(values)) => values.iter().map(Value::as_str).collect(),
@@ -252,9 +256,11 @@ impl OauthKeys {
             Some(Value::Array(values)) => values.iter().map(Value::as_str).collect(),
             _ => Vec::new(),
         };
-        let mut seen = BTreeSet::new();
+        let mut seen_scopes = BTreeSet::new();
         let is_new = |scope: Option<&str>| {
-            scope.map(trim).is_some_and(|scope| !scope.is_empty() && seen.insert(scope.to_owned()))
+            scope
+                .map(trim_like_java)
+                .is_some_and(|scope| !scope.is_empty() && seen_scopes.insert(scope.to_owned()))
         };
         if scopes.into_iter().all(is_new) {
             Ok(())

@@ -11,9 +11,9 @@ pub(super) fn encode_message(login: &LoginCredentials) -> Vec<u8> {
 }
 
 /// Checks the message `[authzid] NUL user NUL password`.
-pub(super) fn check(
+pub(super) fn verify_message(
     token: &[u8],
-    enabled: &EnabledMechanism,
+    enabled_mechanism: &EnabledMechanism,
     is_controller_client: bool,
 ) -> Result<VerifiedProof, LoginRejection> {
     let parts: Vec<&[u8]> = token.split(|byte| *byte == 0).collect();
@@ -25,24 +25,24 @@ pub(super) fn check(
         )
         .with_reason(LoginFailure::Malformed));
     };
-    let missing = |field: &str| {
+    let missing_field_error = |field: &str| {
         let text = format!("Authentication failed: {field} not specified");
         LoginRejection::with_text(text, format!("it sent no {field}"))
     };
     if user.is_empty() {
-        return Err(missing("username"));
+        return Err(missing_field_error("username"));
     }
     if password.is_empty() {
-        return Err(missing("password"));
+        return Err(missing_field_error("password"));
     }
     let user = String::from_utf8_lossy(user);
-    let expected = enabled.users.get(&*user);
+    let expected = enabled_mechanism.users.get(&*user);
     // The time must not reveal whether the user exists.
     let is_user_password = constant_time_eq(expected.map_or(&[], |secret| &secret.0), password);
-    let node_login = enabled.own.as_ref();
+    let node_login = enabled_mechanism.own.as_ref();
     let is_node_password =
         constant_time_eq(node_login.map_or(&[], |node_login| &node_login.password.0), password);
-    let secondary = enabled.secondary_password.as_ref();
+    let secondary = enabled_mechanism.secondary_password.as_ref();
     let is_secondary = constant_time_eq(secondary.map_or(&[], |secret| &secret.0), password);
     let is_node_user = node_login.is_some_and(|node_login| node_login.username == *user);
     let role = if is_user_password && is_node_user && (is_node_password || is_secondary) {
@@ -62,5 +62,5 @@ pub(super) fn check(
     if !authzid.is_empty() && authzid != user.as_bytes() {
         return Err(LoginRejection::authzid_mismatch(&user));
     }
-    Ok(VerifiedProof::user(&user, role))
+    Ok(VerifiedProof::for_user(&user, role))
 }

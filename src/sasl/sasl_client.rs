@@ -130,7 +130,7 @@ impl SaslClient {
                 Ok(SaslClientStep::Send(self.authenticate_request(token)))
             }
             SaslClientState::AwaitingResult => match self.decode_response(frame)? {
-                (token, next) if token.is_empty() => Ok(next),
+                (token, next_step) if token.is_empty() => Ok(next_step),
                 // The server refuses with a text, waits for one byte, and logs the reason.
                 _ => {
                     self.state = SaslClientState::AwaitingError;
@@ -149,9 +149,9 @@ impl SaslClient {
                 Ok(SaslClientStep::Send(self.authenticate_request(token)))
             }
             SaslClientState::AwaitingServerFinal(expected) => {
-                let (token, next) = self.decode_response(frame)?;
-                if expected.matches(&token) {
-                    Ok(next)
+                let (token, next_step) = self.decode_response(frame)?;
+                if expected.matches_response(&token) {
+                    Ok(next_step)
                 } else {
                     Err(format!(
                         "it accepted authentication with {mechanism} but does not know the password \

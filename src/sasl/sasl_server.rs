@@ -47,7 +47,7 @@ pub enum ExpectedFrame {
 /// The login of one connection, with its re-authentications.
 pub struct SaslServer {
     keys: Arc<SaslKeys>,
-    shared: Arc<SaslSharedState>,
+    shared_state: Arc<SaslSharedState>,
     signing_keys: Option<Arc<SigningKeys>>,
     state: SaslServerState,
     identity: Option<AuthenticatedPrincipal>,
@@ -82,11 +82,11 @@ enum TokenOutcome {
 
 impl SaslServer {
     /// For a new connection.
-    pub fn new(keys: Arc<SaslKeys>, shared: Arc<SaslSharedState>) -> Self {
+    pub fn new(keys: Arc<SaslKeys>, shared_state: Arc<SaslSharedState>) -> Self {
         let state = SaslServerState::New;
         Self {
             keys,
-            shared,
+            shared_state,
             signing_keys: None,
             state,
             identity: None,
@@ -113,8 +113,9 @@ impl SaslServer {
         if key >= PEER_KEY_MIN && identity.role != LoginRole::User {
             return ExpectedFrame::Request;
         }
-        let is_early =
-            self.last_reauth.is_some_and(|last| now.ms_since(last) < REAUTH_INTERVAL_MS_MIN);
+        let is_early = self
+            .last_reauth
+            .is_some_and(|last_reauth| now.ms_since(last_reauth) < REAUTH_INTERVAL_MS_MIN);
         if key == ApiKey::SaslHandshake as i16 && !is_early {
             ExpectedFrame::Login
         } else if now > session_end {
@@ -215,7 +216,7 @@ impl SaslServer {
 
     /// ApiVersions. After an error in it the client may repeat it.
     fn handle_api_versions(&mut self, header: &RequestFrameHeader, body: Bytes) -> SaslServerStep {
-        let Some(response) = self.shared.pre_auth_handler.api_versions(header, body) else {
+        let Some(response) = self.shared_state.pre_auth_handler.api_versions(header, body) else {
             return close_immediately(LoginFailure::Malformed, "its ApiVersions is invalid");
         };
         // In every version the error code follows the correlation id.
@@ -238,15 +239,17 @@ impl SaslServer {
         let Some(request) = request.flatten() else {
             return close_immediately(LoginFailure::Malformed, "its SaslHandshake is invalid");
         };
-        let names = self.keys.enabled.iter().map(|enabled| enabled.mechanism.name());
+        let names =
+            self.keys.enabled.iter().map(|enabled_mechanism| enabled_mechanism.mechanism.name());
         let encode = |code: i16| {
             let response = SaslHandshakeResponse::default()
                 .with_error_code(code)
                 .with_mechanisms(names.map(StrBytes::from_static_str).collect());
             request_codec::encode_response(header, ApiKey::SaslHandshake, header.version, &response)
         };
-        let requested = Mechanism::of_name(&request.mechanism);
-        let Some(mechanism) = requested.filter(|requested| self.keys.of(*requested).is_some())
+        let requested_mechanism = Mechanism::of_name(&request.mechanism);
+        let Some(mechanism) = requested_mechanism
+            .filter(|requested_mechanism| self.keys.of(*requested_mechanism).is_some())
         else {
             let detail = format!(
                 "it requested the mechanism {}, which is not enabled",
@@ -299,7 +302,7 @@ impl SaslServer {
             )
         };
         let mechanism = exchange.mechanism;
-        let (token, session) = match self.verify(exchange, &request.auth_bytes, users, now) {
+        let (token, session) = match self.verify_token(exchange, &request.auth_bytes, users, now) {
             Ok(TokenOutcome::Challenge(token, exchange)) => {
                 self.state = SaslServerState::Authenticating { exchange, is_raw: false };
                 (token, None)
@@ -347,7 +350,7 @@ impl SaslServer {
         users: &dyn CredentialStore,
         now: ClockReading,
     ) -> SaslServerStep {
-        match self.verify(exchange, token, users, now) {
+        match self.verify_token(exchange, token, users, now) {
             Ok(TokenOutcome::Challenge(token, exchange)) => {
                 self.state = SaslServerState::Authenticating { exchange, is_raw: true };
                 SaslServerStep::Send(token.into())
@@ -363,7 +366,7 @@ impl SaslServer {
         }
     }
 
-    fn verify(
+    fn verify_token(
         &self,
         exchange: MechanismExchange,
         token: &[u8],
@@ -371,13 +374,19 @@ impl SaslServer {
         now: ClockReading,
     ) -> Result<TokenOutcome, LoginRejection> {
         let keys = &self.keys;
-        let shared = &self.shared;
+        let shared_state = &self.shared_state;
         let signing_keys = self.signing_keys.as_deref();
         let mechanism = exchange.mechanism;
         let is_controller_client = self.is_controller_client;
-        let verification =
-            VerificationContext { keys, shared, signing_keys, users, now, is_controller_client };
-        match exchange.evaluate(token, &verification)? {
+        let verification = VerificationContext {
+            keys,
+            shared_state,
+            signing_keys,
+            users,
+            now,
+            is_controller_client,
+        };
+        match exchange.evaluate_message(token, &verification)? {
             MechanismStep::Challenge(response, exchange) => {
                 Ok(TokenOutcome::Challenge(response, exchange))
             }
@@ -396,19 +405,22 @@ impl SaslServer {
         proof: VerifiedProof,
         now: ClockReading,
     ) -> Result<(AuthenticatedPrincipal, i64), LoginRejection> {
-        if let Some(previous) = &self.identity
-            && previous.principal != proof.principal
+        if let Some(previous_identity) = &self.identity
+            && previous_identity.principal != proof.principal
         {
             let text =
                 "Authentication failed: the principal must not change in a re-authentication";
             let (previous_name, current_name) =
-                (name_for_log(&previous.principal), name_for_log(&proof.principal));
+                (name_for_log(&previous_identity.principal), name_for_log(&proof.principal));
             let detail = format!("{previous_name} re-authenticated as {current_name}");
             return Err(LoginRejection::with_text(text, detail).with_reason(LoginFailure::Changed));
         }
         let credential_lifetime =
             proof.expiry_ms.map(|expiry_ms| expiry_ms.saturating_sub(now.wall).max(0));
-        let reauth_ms = self.keys.of(mechanism).map(|enabled| enabled.connections_max_reauth_ms);
+        let reauth_ms = self
+            .keys
+            .of(mechanism)
+            .map(|enabled_mechanism| enabled_mechanism.connections_max_reauth_ms);
         let limits = credential_lifetime.into_iter().chain(reauth_ms.filter(|ms| *ms > 0));
         let lifetime = limits.min();
         let identity = AuthenticatedPrincipal {
@@ -459,7 +471,7 @@ impl SaslServer {
                 let response = SaslHandshakeResponse::default().with_error_code(code);
                 request_codec::encode_response(header, api, header.version, &response)
             }
-            _ => self.shared.pre_auth_handler.illegal_sasl_state(header, body),
+            _ => self.shared_state.pre_auth_handler.illegal_sasl_state(header, body),
         }
     }
 

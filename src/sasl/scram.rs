@@ -31,10 +31,10 @@ impl<'a> ClientFirst<'a> {
         let (authzid, bare) = text.strip_prefix("n,")?.split_once(',')?;
         let authzid = match authzid {
             "" => None,
-            field => Some(unescape(field.strip_prefix("a=")?)?),
+            field => Some(unescape_name(field.strip_prefix("a=")?)?),
         };
         let mut fields = bare.split(',');
-        let user = unescape(fields.next()?.strip_prefix("n=")?)?;
+        let user = unescape_name(fields.next()?.strip_prefix("n=")?)?;
         let nonce = fields.next()?.strip_prefix("r=").filter(|nonce| is_printable(nonce))?;
         let mut is_token = false;
         for field in fields {
@@ -96,7 +96,7 @@ fn auth_message(bare: &str, server_first: &str, without_proof: &str) -> Vec<u8> 
 }
 
 /// Combines a client key with its signature; the same operation reverses it.
-fn xor(a: &[u8], b: &[u8]) -> Vec<u8> {
+fn xor_bytes(a: &[u8], b: &[u8]) -> Vec<u8> {
     a.iter().zip(b).map(|(a, b)| a ^ b).collect()
 }
 
@@ -108,27 +108,27 @@ fn recover_client_key(
     proof: &[u8],
 ) -> Option<Vec<u8>> {
     let signature = mechanism.hmac(stored_key, auth_message);
-    (proof.len() == signature.len()).then(|| xor(proof, &signature))
+    (proof.len() == signature.len()).then(|| xor_bytes(proof, &signature))
 }
 
 /// Escapes commas and equals signs in a name.
-fn escape(name: &str) -> String {
+fn escape_name(name: &str) -> String {
     name.replace('=', "=3D").replace(',', "=2C")
 }
 
-fn unescape(name: &str) -> Option<String> {
+fn unescape_name(name: &str) -> Option<String> {
     let mut parts = name.split('=');
-    let mut unescaped = parts.next()?.to_owned();
+    let mut unescaped_name = parts.next()?.to_owned();
     for part in parts {
-        let (ch, rest) = match (part.strip_prefix("2C"), part.strip_prefix("3D")) {
-            (Some(rest), _) => (',', rest),
-            (_, Some(rest)) => ('=', rest),
+        let (ch, remaining_text) = match (part.strip_prefix("2C"), part.strip_prefix("3D")) {
+            (Some(remaining_text), _) => (',', remaining_text),
+            (_, Some(remaining_text)) => ('=', remaining_text),
             _ => return None,
         };
-        unescaped.push(ch);
-        unescaped.push_str(rest);
+        unescaped_name.push(ch);
+        unescaped_name.push_str(remaining_text);
     }
-    Some(unescaped).filter(|name| !name.is_empty() && !name.contains('\0'))
+    Some(unescaped_name).filter(|name| !name.is_empty() && !name.contains('\0'))
 }
 
 /// `name=value`; extensions other than Kafka's are read and ignored.

@@ -64,7 +64,7 @@ impl SaslSharedState {
     }
 
     /// A new, unpredictable nonce.
-    pub(super) fn nonce(&self) -> String {
+    pub(super) fn generate_nonce(&self) -> String {
         let count = self.nonce_count.fetch_add(1, Ordering::Relaxed);
         let bytes = ScramHash::Sha256.hmac(&self.seed, &count.to_be_bytes());
         STANDARD_NO_PAD.encode(&bytes[..NONCE_CHARS / 4 * 3])
@@ -102,16 +102,18 @@ impl SaslSharedState {
         iterations: i32,
     ) -> ScramCredential {
         let key = (mechanism, user.to_owned());
-        let cached = lock(&self.credential_cache).get(&key).and_then(|cached| {
-            let credential = &cached.credential;
-            let is_match = credential.salt.0 == salt
-                && credential.iterations == iterations
-                && constant_time_eq(&cached.password.0, &password.0);
-            is_match.then(|| credential.clone())
-        });
-        cached.unwrap_or_else(|| {
-            let salted = mechanism.salted_password(&password.0, salt, iterations);
-            let credential = mechanism.credential(user, salt.to_vec(), &salted, iterations);
+        let cached_credential =
+            lock(&self.credential_cache).get(&key).and_then(|cached_credential| {
+                let credential = &cached_credential.credential;
+                let is_match = credential.salt.0 == salt
+                    && credential.iterations == iterations
+                    && constant_time_eq(&cached_credential.password.0, &password.0);
+                is_match.then(|| credential.clone())
+            });
+        cached_credential.unwrap_or_else(|| {
+            let salted_password = mechanism.salted_password(&password.0, salt, iterations);
+            let credential =
+                mechanism.credential(user, salt.to_vec(), &salted_password, iterations);
             let mut credential_cache = lock(&self.credential_cache);
             if credential_cache.len() >= CACHED_CREDENTIALS_MAX {
                 credential_cache.clear();
@@ -138,41 +140,43 @@ mod tests {
 
     #[test]
     fn fake_salts_are_stable_and_in_kafka_format() {
-        let shared = |cluster_secret, seed| {
+        let new_state = |cluster_secret, seed| {
             SaslSharedState::new(Box::new(NoopHandler), cluster_secret, [seed; 32])
         };
-        let (node, peer, other) = (shared("q", 1), shared("q", 2), shared("r", 1));
+        let (node, peer, other_cluster_node) =
+            (new_state("q", 1), new_state("q", 2), new_state("r", 1));
         for user in 0..100 {
             let user = user.to_string();
             let salt = node.fake_salt(&user);
             assert!((20..=26).contains(&salt.len()), "{}", salt.escape_ascii());
             assert!(salt.iter().all(|byte| byte.is_ascii_digit() || byte.is_ascii_lowercase()));
             assert_eq!(salt, peer.fake_salt(&user));
-            assert_ne!(salt, other.fake_salt(&user));
+            assert_ne!(salt, other_cluster_node.fake_salt(&user));
         }
         assert_ne!(node.fake_salt("a"), node.fake_salt("b"));
     }
 
     #[test]
     fn nonces_are_unique() {
-        let shared = SaslSharedState::new(Box::new(NoopHandler), "q", [1; 32]);
-        let nonces: std::collections::BTreeSet<_> = (0..100).map(|_| shared.nonce()).collect();
+        let shared_state = SaslSharedState::new(Box::new(NoopHandler), "q", [1; 32]);
+        let nonces: std::collections::BTreeSet<_> =
+            (0..100).map(|_| shared_state.generate_nonce()).collect();
         assert_eq!(nonces.len(), 100);
         assert!(nonces.iter().all(|nonce| nonce.len() == NONCE_CHARS && !nonce.contains(',')));
     }
 
     #[test]
     fn cached_credential_requires_same_password_and_salt() {
-        let shared = SaslSharedState::new(Box::new(NoopHandler), "q", [1; 32]);
+        let shared_state = SaslSharedState::new(Box::new(NoopHandler), "q", [1; 32]);
         let derive = |password: &str, salt: &[u8]| {
             let password = password.as_bytes().to_vec().into();
-            shared.derive_credential(ScramHash::Sha256, "a", &password, salt, 2).stored_key
+            shared_state.derive_credential(ScramHash::Sha256, "a", &password, salt, 2).stored_key
         };
-        let first = derive("p", b"s");
-        assert_eq!(derive("p", b"s"), first);
-        assert!(derive("q", b"s") != first && derive("p", b"t") != first);
+        let first_credential = derive("p", b"s");
+        assert_eq!(derive("p", b"s"), first_credential);
+        assert!(derive("q", b"s") != first_credential && derive("p", b"t") != first_credential);
         for user in 0..CACHED_CREDENTIALS_MAX + 10 {
-            shared.derive_credential(
+            shared_state.derive_credential(
                 ScramHash::Sha256,
                 &user.to_string(),
                 &Secret::default(),
@@ -180,6 +184,6 @@ mod tests {
                 1,
             );
         }
-        assert!(lock(&shared.credential_cache).len() <= CACHED_CREDENTIALS_MAX);
+        assert!(lock(&shared_state.credential_cache).len() <= CACHED_CREDENTIALS_MAX);
     }
 }

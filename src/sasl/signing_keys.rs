@@ -123,7 +123,7 @@ impl SigningKeys {
     }
 
     /// The keys that may have signed a token with this header; none if its key is unknown.
-    pub(super) fn find(&self, id: Option<&str>, algorithm: Algorithm) -> Vec<DecodingKey> {
+    pub(super) fn find_keys(&self, id: Option<&str>, algorithm: Algorithm) -> Vec<DecodingKey> {
         let keys = Arc::clone(&lock(&self.keys));
         let is_candidate = |key: &&SigningKey| {
             key.key.family() == algorithm.family()
@@ -137,13 +137,16 @@ impl SigningKeys {
 impl SigningKey {
     fn from_jwk(value: Value) -> Option<Self> {
         let key: Jwk = serde_json::from_value(value).ok()?;
-        let common = &key.common;
-        if common.public_key_use.as_ref().is_some_and(|key_use| *key_use != PublicKeyUse::Signature)
+        let common_parameters = &key.common;
+        if common_parameters
+            .public_key_use
+            .as_ref()
+            .is_some_and(|key_use| *key_use != PublicKeyUse::Signature)
         {
             return None;
         }
-        let id = common.key_id.clone();
-        let algorithm = common.key_algorithm;
+        let id = common_parameters.key_id.clone();
+        let algorithm = common_parameters.key_algorithm;
         let key = DecodingKey::from_jwk(&key).ok()?;
         Some(Self { id, algorithm, key })
     }

@@ -45,8 +45,8 @@ struct TestCredentials {
 
 impl TestCredentials {
     fn with_user(mut self, user: &str, hash: ScramHash, password: &str) -> Self {
-        let salted = hash.salted_password(password.as_bytes(), b"salt", 4096);
-        let credential = hash.credential(user, b"salt".to_vec(), &salted, 4096);
+        let salted_password = hash.salted_password(password.as_bytes(), b"salt", 4096);
+        let credential = hash.credential(user, b"salt".to_vec(), &salted_password, 4096);
         self.scram.insert((user.to_owned(), hash), credential);
         self
     }
@@ -66,14 +66,14 @@ const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule req
 
 /// A listener with all mechanisms: PLAIN lets `c` in with `p`, `b` with `q`, and controllers log in as `c`, by
 /// SCRAM with the password `s`.
-fn keys(outbound: Mechanism, overrides: &[(&str, &str)]) -> Arc<SaslKeys> {
+fn sasl_keys(outbound: Mechanism, overrides: &[(&str, &str)]) -> Arc<SaslKeys> {
     let scram = format!("{SCRAM} username=c password=s;");
-    let plain = format!("{PLAIN} username=c password=p user_c=p user_b=q;");
+    let plain_entry = format!("{PLAIN} username=c password=p user_c=p user_b=q;");
     let mut properties: BTreeMap<String, String> = BTreeMap::new();
     let defaults = [
         ("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512"),
         ("sasl.mechanism.controller.protocol", outbound.name()),
-        ("listener.name.c.plain.sasl.jaas.config", &plain),
+        ("listener.name.c.plain.sasl.jaas.config", &plain_entry),
         ("listener.name.c.scram-sha-256.sasl.jaas.config", &scram),
         ("listener.name.c.scram-sha-512.sasl.jaas.config", &scram),
     ];
@@ -83,9 +83,9 @@ fn keys(outbound: Mechanism, overrides: &[(&str, &str)]) -> Arc<SaslKeys> {
     Arc::new(SaslKeys::read(&PerListenerKeys::new(&properties, "C"), true).expect("valid"))
 }
 
-pub(super) fn server(overrides: &[(&str, &str)]) -> SaslServer {
-    let shared = SaslSharedState::new(Box::new(TestPreAuthHandler), "cluster", [7; 32]);
-    SaslServer::new(keys(Mechanism::Plain, overrides), Arc::new(shared))
+pub(super) fn sasl_server(overrides: &[(&str, &str)]) -> SaslServer {
+    let shared_state = SaslSharedState::new(Box::new(TestPreAuthHandler), "cluster", [7; 32]);
+    SaslServer::new(sasl_keys(Mechanism::Plain, overrides), Arc::new(shared_state))
 }
 
 pub(super) fn clock_at(ms: i64) -> ClockReading {
@@ -115,7 +115,7 @@ impl TestConnection {
 
     /// `versions N`, `handshake N MECHANISM`, `login N TOKEN`, `metadata`, `raw TOKEN`, `bytes HEX`; a slash in a
     /// token is a zero byte. Gives `CODE`, `CODE in PRINCIPAL`, `CODE later`, `later` or `closed`.
-    pub(super) fn send(&mut self, command: &str) -> String {
+    pub(super) fn send_command(&mut self, command: &str) -> String {
         let (args, token) = match command.split_once(" /") {
             Some((args, token)) => (args, format!("/{token}").replace('/', "\0")),
             None => (command, String::new()),
@@ -138,21 +138,21 @@ impl TestConnection {
                 self.send_request(ApiKey::SaslHandshake, version, &request)
             }
             "metadata" => self.send_request(ApiKey::Metadata, 1, &MetadataRequest::default()),
-            "login" => self.login(version, token.as_bytes()),
-            "raw" => self.send_raw(token.as_bytes()),
+            "login" => self.send_authenticate(version, token.as_bytes()),
+            "raw" => self.send_raw_token(token.as_bytes()),
             "bytes" => self.handle_frame(Bytes::copy_from_slice(args[1].as_bytes()), None),
             other => panic!("{other} is no word of this"),
         }
     }
 
-    pub(super) fn login(&mut self, version: i16, token: &[u8]) -> String {
+    pub(super) fn send_authenticate(&mut self, version: i16, token: &[u8]) -> String {
         let token = Bytes::copy_from_slice(token);
         let request = SaslAuthenticateRequest::default().with_auth_bytes(token);
         self.send_request(ApiKey::SaslAuthenticate, version, &request)
     }
 
     /// A token without headers.
-    pub(super) fn send_raw(&mut self, token: &[u8]) -> String {
+    pub(super) fn send_raw_token(&mut self, token: &[u8]) -> String {
         self.handle_frame(Bytes::copy_from_slice(token), None)
     }
 

@@ -128,12 +128,12 @@ mod tests {
         let keys = SaslKeys::to_dial(&PerListenerKeys::new(&properties, "C")).expect("valid");
         let Some(OutboundLogin::Token(keys)) = keys.outbound else { panic!("a token") };
         let TokenRequest { authorization, body } = TokenRequest::new(&keys, "x.y.z");
-        let decoded = authorization.map(|header| {
+        let decoded_credentials = authorization.map(|header| {
             let credentials =
                 STANDARD.decode(header.strip_prefix("Basic ").expect("Basic")).expect("base64");
             String::from_utf8(credentials).expect("text")
         });
-        (decoded, body)
+        (decoded_credentials, body)
     }
 
     #[test]
@@ -179,9 +179,9 @@ mod tests {
         let valid_token = token(signed_header, r#"{"iat":10,"exp":40.5}"#);
         for key in ["access_token", "id_token"] {
             let response = format!("{{\"{key}\": \" {valid_token}\\n\"}}");
-            let parsed = OwnToken::of_answer(response.as_bytes()).expect("good");
+            let parsed_token = OwnToken::of_answer(response.as_bytes()).expect("good");
             assert_eq!(
-                (parsed.token.0, parsed.lasts_ms),
+                (parsed_token.token.0, parsed_token.lasts_ms),
                 (valid_token.clone().into_bytes(), 30_500)
             );
         }

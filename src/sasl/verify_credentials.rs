@@ -22,7 +22,7 @@ pub(super) struct VerifiedProof {
 }
 
 impl VerifiedProof {
-    pub(super) fn user(name: &str, role: LoginRole) -> Self {
+    pub(super) fn for_user(name: &str, role: LoginRole) -> Self {
         let principal = format!("User:{name}");
         Self { principal, token_authenticated: false, expiry_ms: None, role }
     }
@@ -91,7 +91,7 @@ pub(super) enum MechanismStep {
 /// Everything that is needed to check a message.
 pub(super) struct VerificationContext<'a> {
     pub(super) keys: &'a SaslKeys,
-    pub(super) shared: &'a SaslSharedState,
+    pub(super) shared_state: &'a SaslSharedState,
     pub(super) signing_keys: Option<&'a SigningKeys>,
     pub(super) users: &'a dyn CredentialStore,
     pub(super) now: ClockReading,
@@ -106,38 +106,39 @@ impl MechanismExchange {
     }
 
     /// Handles the client's next message.
-    pub(super) fn evaluate(
+    pub(super) fn evaluate_message(
         self,
         token: &[u8],
         verification: &VerificationContext<'_>,
     ) -> Result<MechanismStep, LoginRejection> {
         let mechanism = self.mechanism;
-        let enabled = verification.keys.of(mechanism);
-        let enabled =
-            enabled.ok_or_else(|| LoginRejection::without_text("it is not enabled".to_owned()))?;
+        let enabled_mechanism = verification.keys.of(mechanism);
+        let enabled_mechanism = enabled_mechanism
+            .ok_or_else(|| LoginRejection::without_text("it is not enabled".to_owned()))?;
         let next_step =
             |response, state| Ok(MechanismStep::Challenge(response, Self { mechanism, state }));
         let challenge = |hash| {
-            let (challenge, response) = ScramChallenge::begin(hash, token, enabled, verification)?;
+            let (challenge, response) =
+                ScramChallenge::handle_client_first(hash, token, enabled_mechanism, verification)?;
             next_step(response, MechanismState::AwaitingProof(Box::new(challenge)))
         };
         let is_first = matches!(self.state, MechanismState::Initial);
         match (self.state, mechanism) {
             (MechanismState::AwaitingErrorAck(rejection), _) => Err(rejection),
             (MechanismState::AwaitingProof(challenge), _) => {
-                let (response, proof) = challenge.finish(token, verification)?;
+                let (response, proof) = challenge.handle_client_final(token, verification)?;
                 Ok(MechanismStep::Done(response, proof))
             }
             (_, Mechanism::Plain) => {
-                plain::check(token, enabled, verification.is_controller_client)
+                plain::verify_message(token, enabled_mechanism, verification.is_controller_client)
                     .map(|proof| MechanismStep::Done(Vec::new(), proof))
             }
             (_, Mechanism::ScramSha256) => challenge(derive_scram_keys::ScramHash::Sha256),
             (_, Mechanism::ScramSha512) => challenge(derive_scram_keys::ScramHash::Sha512),
             (_, Mechanism::OauthBearer) => {
-                match oauth::check(
+                match oauth::verify_message(
                     token,
-                    enabled.oauth.as_ref(),
+                    enabled_mechanism.oauth.as_ref(),
                     verification.signing_keys,
                     verification.now,
                 ) {

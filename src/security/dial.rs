@@ -24,7 +24,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum length of a response during the login.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
-pub(super) async fn connect(
+pub(super) async fn connect_and_authenticate(
     security: &ListenerSecurity,
     endpoint: &Endpoint,
     address: Option<SocketAddr>,
@@ -54,13 +54,13 @@ pub(super) async fn connect(
         (None, keys) => keys.as_ref().and_then(|keys| SaslClient::new(keys, secure_random_bytes())),
     };
     let handshake_result =
-        timeout(HANDSHAKE_TIMEOUT, authenticate(security, host, socket, login)).await;
-    let authenticated = handshake_result
+        timeout(HANDSHAKE_TIMEOUT, authenticate_stream(security, host, socket, login)).await;
+    let authentication_result = handshake_result
         .unwrap_or_else(|_| Err(anyhow!("it accepts connections but does not answer")));
-    authenticated.with_context(|| format!("{} refuses this node", join(host, *port)))
+    authentication_result.with_context(|| format!("{} refuses this node", join(host, *port)))
 }
 
-async fn authenticate(
+async fn authenticate_stream(
     security: &ListenerSecurity,
     host: &str,
     socket: TcpStream,
@@ -72,9 +72,9 @@ async fn authenticate(
             let name = ServerName::try_from(host.to_owned());
             let name =
                 name.with_context(|| format!("{host} is not a valid host name for a certificate"))?;
-            let connected = TlsConnector::from(tls.client()).connect(name, socket).await;
+            let connect_result = TlsConnector::from(tls.client()).connect(name, socket).await;
             ConnectionStream::Tls(Box::new(
-                connected.map_err(|error| anyhow!(describe_tls_error(&error)))?.into(),
+                connect_result.map_err(|error| anyhow!(describe_tls_error(&error)))?.into(),
             ))
         }
     };
@@ -85,7 +85,7 @@ async fn authenticate(
                 bail!("{}", login.closed())
             };
             match login.next(response).map_err(anyhow::Error::msg)? {
-                SaslClientStep::Send(next) => frame = next,
+                SaslClientStep::Send(next_frame) => frame = next_frame,
                 SaslClientStep::Authenticated { .. } => break,
             }
         }
@@ -97,8 +97,8 @@ async fn authenticate(
 /// connection instead.
 async fn exchange_frame(stream: &mut ConnectionStream, frame: &[u8]) -> Result<Option<Bytes>> {
     let length = i32::try_from(frame.len()).context("the authentication request is too long")?;
-    let framed = [&length.to_be_bytes(), frame].concat();
-    stream.write_all(&framed).await?;
+    let framed_request = [&length.to_be_bytes(), frame].concat();
+    stream.write_all(&framed_request).await?;
     stream.flush().await?;
     let length = match stream.read_i32().await {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),

@@ -1,6 +1,6 @@
 //! One HTTP/1 request on a connection of its own, for the clients of nodes and of identity providers.
 //!
-//! Callers connect, and set their own limits of time and size. `http-body-util` would replace only [`chunk`]: its
+//! Callers connect, and set their own limits of time and size. `http-body-util` would replace only [`next_chunk`]: its
 //! functions for whole bodies have no timeout between chunks.
 
 use std::future::poll_fn;
@@ -27,7 +27,7 @@ pub(crate) async fn send_request(
 }
 
 /// The next chunk of a response; `None`: it is complete.
-pub(crate) async fn chunk(body: &mut Incoming) -> Option<Result<Bytes>> {
+pub(crate) async fn next_chunk(body: &mut Incoming) -> Option<Result<Bytes>> {
     let frame = poll_fn(|cx| Pin::new(&mut *body).poll_frame(cx)).await?;
     Some(frame.map(|frame| frame.into_data().unwrap_or_default()).map_err(Into::into))
 }

@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-use super::http_exchange::{chunk, send_request};
+use super::http_exchange::{next_chunk, send_request};
 use crate::sasl::{TokenRequest, error_in_response};
 use crate::settings::sasl::oauth::OauthEndpoint;
 use crate::settings::tls::TlsKeys;
@@ -46,10 +46,10 @@ impl IdentityProviderClient {
         token_request: Option<&TokenRequest>,
     ) -> Result<Vec<u8>> {
         match endpoint {
-            OauthEndpoint::File(path) => read(path).await,
+            OauthEndpoint::File(path) => read_document_file(path).await,
             OauthEndpoint::Http(uri) => {
                 let tls = self.0.as_ref().map(Tls::client);
-                timeout(FETCH_TIMEOUT, send(uri, tls, token_request))
+                timeout(FETCH_TIMEOUT, connect_and_send(uri, tls, token_request))
                     .await
                     .with_context(|| format!("it does not answer within {FETCH_TIMEOUT:?}"))?
             }
@@ -58,25 +58,25 @@ impl IdentityProviderClient {
 }
 
 /// Reads a file on a thread that may block.
-pub(super) async fn read(path: &Path) -> Result<Vec<u8>> {
+pub(super) async fn read_document_file(path: &Path) -> Result<Vec<u8>> {
     let path = path.to_owned();
     let read_file = move || {
         let mut document = Vec::new();
         let file = std::fs::File::open(&path);
         let file = file.with_context(|| format!("{} cannot be opened", path.display()))?;
         file.take(DOCUMENT_BYTES_MAX as u64 + 1).read_to_end(&mut document)?;
-        check_length(&document)?;
+        check_document_length(&document)?;
         Ok(document)
     };
     tokio::task::spawn_blocking(read_file).await?
 }
 
-fn check_length(document: &[u8]) -> Result<()> {
+fn check_document_length(document: &[u8]) -> Result<()> {
     ensure!(document.len() <= DOCUMENT_BYTES_MAX, "it is longer than {DOCUMENT_BYTES_MAX} bytes");
     Ok(())
 }
 
-async fn send(
+async fn connect_and_send(
     uri: &Uri,
     tls: Option<Arc<ClientConfig>>,
     token_request: Option<&TokenRequest>,
@@ -86,16 +86,16 @@ async fn send(
     let port = uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
     let stream = TcpStream::connect((host, port)).await.context("it cannot be reached")?;
     if !is_tls {
-        return exchange(uri, stream, token_request).await;
+        return exchange_request(uri, stream, token_request).await;
     }
     let tls = tls.map_or_else(trust_public_authorities, Ok)?;
     let name = ServerName::try_from(host.to_owned()).context("its host name is invalid")?;
     let stream = TlsConnector::from(tls).connect(name, stream).await;
-    exchange(uri, stream.context("its certificate is refused")?, token_request).await
+    exchange_request(uri, stream.context("its certificate is refused")?, token_request).await
 }
 
 /// Sends one request on a new connection.
-async fn exchange(
+async fn exchange_request(
     uri: &Uri,
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     token_request: Option<&TokenRequest>,
@@ -123,18 +123,18 @@ async fn exchange(
         let location = response.headers().get(header::LOCATION);
         bail!("it redirects ({status}); the key must contain the new address, {location:?}");
     }
-    let document = body(response.into_body()).await;
+    let document = read_body(response.into_body()).await;
     if !status.is_success() {
         bail!("its status is {status} {}", error_in_response(&document.unwrap_or_default()));
     }
     document
 }
 
-async fn body(mut incoming: Incoming) -> Result<Vec<u8>> {
+async fn read_body(mut incoming_body: Incoming) -> Result<Vec<u8>> {
     let mut document = Vec::new();
-    while let Some(chunk) = chunk(&mut incoming).await {
+    while let Some(chunk) = next_chunk(&mut incoming_body).await {
         document.extend_from_slice(&chunk?);
-        check_length(&document)?;
+        check_document_length(&document)?;
     }
     Ok(document)
 }
@@ -171,9 +171,9 @@ mod tests {
         let serve = async {
             let (stream, _) = listener.accept().await.unwrap();
             match tls {
-                None => respond(stream, response).await,
+                None => respond_to_request(stream, response).await,
                 Some(tls) => match tls.accept(stream).await {
-                    Ok(stream) => respond(stream, response).await,
+                    Ok(stream) => respond_to_request(stream, response).await,
                     Err(error) => error.to_string(),
                 },
             }
@@ -181,7 +181,10 @@ mod tests {
         tokio::join!(serve, client(port)).0
     }
 
-    async fn respond(mut stream: impl AsyncRead + AsyncWrite + Unpin, response: &[u8]) -> String {
+    async fn respond_to_request(
+        mut stream: impl AsyncRead + AsyncWrite + Unpin,
+        response: &[u8],
+    ) -> String {
         let mut request = Vec::new();
         while !request.ends_with(b"\r\n\r\n") {
             request.push(stream.read_u8().await.unwrap());
@@ -197,7 +200,7 @@ mod tests {
         let response = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n";
         let request = serve_once(response, None, async |port| {
             let uri = format!("http://127.0.0.1:{port}/keys?a=b").parse().unwrap();
-            assert_eq!(send(&uri, None, None).await.unwrap(), b"{}");
+            assert_eq!(connect_and_send(&uri, None, None).await.unwrap(), b"{}");
         });
         let request = request.await.to_lowercase();
         assert!(request.starts_with("get /keys?a=b http/1.1\r\n"), "{request}");
@@ -206,7 +209,8 @@ mod tests {
 
     #[tokio::test]
     async fn invalid_responses_are_errors() {
-        let long = [b"HTTP/1.1 200 OK\r\n\r\n", &vec![b' '; DOCUMENT_BYTES_MAX + 1][..]].concat();
+        let long_response =
+            [b"HTTP/1.1 200 OK\r\n\r\n", &vec![b' '; DOCUMENT_BYTES_MAX + 1][..]].concat();
         for (response, expected) in [
             (&b"HTTP/1.1 302 Found\r\nLocation: /there\r\n\r\n"[..], "\"/there\""),
             (b"HTTP/1.1 503 Away\r\n\r\n", "its status is 503"),
@@ -216,11 +220,12 @@ mod tests {
             ),
             (b"SSH-2.0", "invalid HTTP"),
             (b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n{}", "end of file before"),
-            (&long, "it is longer than 1048576 bytes"),
+            (&long_response, "it is longer than 1048576 bytes"),
         ] {
             let exchange_task = serve_once(response, None, async |port| {
                 let uri = format!("http://127.0.0.1:{port}").parse().unwrap();
-                let error = format!("{:#}", send(&uri, None, None).await.expect_err(expected));
+                let error =
+                    format!("{:#}", connect_and_send(&uri, None, None).await.expect_err(expected));
                 assert!(error.contains(expected), "{error}");
             });
             exchange_task.await;
@@ -229,8 +234,8 @@ mod tests {
 
     #[tokio::test]
     async fn https_verifies_server_host_name() {
-        let certified = generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
-        let CertifiedKey { cert, signing_key } = certified;
+        let certified_key = generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
+        let CertifiedKey { cert, signing_key } = certified_key;
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let key = PrivateKeyDer::Pkcs8(signing_key.serialize_der().into());
         let server = ServerConfig::builder_with_provider(Arc::clone(&provider))
@@ -251,13 +256,17 @@ mod tests {
         let response = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}";
         let exchange_task = serve_once(response, Some(server.clone()), async |port| {
             let uri = format!("https://localhost:{port}/").parse().unwrap();
-            assert_eq!(send(&uri, Some(client_config.clone()), None).await.unwrap(), b"{}");
+            assert_eq!(
+                connect_and_send(&uri, Some(client_config.clone()), None).await.unwrap(),
+                b"{}"
+            );
         });
         exchange_task.await;
         let exchange_task = serve_once(response, Some(server), async |port| {
             let uri = format!("https://127.0.0.1:{port}/").parse().unwrap();
-            let error =
-                send(&uri, Some(client_config.clone()), None).await.expect_err("another name");
+            let error = connect_and_send(&uri, Some(client_config.clone()), None)
+                .await
+                .expect_err("another name");
             assert!(format!("{error:#}").contains("certificate is refused"), "{error:#}");
         });
         exchange_task.await;

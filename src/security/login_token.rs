@@ -27,7 +27,7 @@ pub struct LoginTokenSource {
     provider: IdentityProviderClient,
     /// The signing keys of the same listener, which recognise tokens for the same user.
     signing_keys: Option<Arc<SigningKeys>>,
-    current: Mutex<Option<CachedToken>>,
+    current_token: Mutex<Option<CachedToken>>,
     /// Held while a token is requested.
     attempts: tokio::sync::Mutex<Attempts>,
 }
@@ -54,51 +54,56 @@ impl LoginTokenSource {
         signing_keys: Option<Arc<SigningKeys>>,
     ) -> Result<Self> {
         let provider = IdentityProviderClient::load(keys.tls.as_ref())?;
-        let current = Mutex::default();
+        let current_token = Mutex::default();
         let attempts = tokio::sync::Mutex::default();
-        Ok(Self { keys, provider, signing_keys, current, attempts })
+        Ok(Self { keys, provider, signing_keys, current_token, attempts })
     }
 
     /// A valid token.
     pub async fn get(self: &Arc<Self>) -> Result<Secret> {
         let now = Instant::now();
-        let current = lock(&self.current).clone().filter(|cached| now < cached.expires_at);
-        if let Some(current) = &current
-            && now < current.refresh_at
+        let current_token =
+            lock(&self.current_token).clone().filter(|cached_token| now < cached_token.expires_at);
+        if let Some(current_token) = &current_token
+            && now < current_token.refresh_at
         {
-            return Ok(current.token.clone());
+            return Ok(current_token.token.clone());
         }
         let tokens = Arc::clone(self);
         // The request continues if the caller is dropped.
-        let refresh_task = tokio::spawn(async move { tokens.replace().await });
-        match current {
-            Some(current) => Ok(current.token),
+        let refresh_task = tokio::spawn(async move { tokens.replace_token().await });
+        match current_token {
+            Some(current_token) => Ok(current_token.token),
             None => refresh_task.await?,
         }
     }
 
     /// Requests a new token, unless another task just did.
-    async fn replace(&self) -> Result<Secret> {
+    async fn replace_token(&self) -> Result<Secret> {
         let mut attempts = self.attempts.lock().await;
         let now = Instant::now();
-        if let Some(current) = lock(&self.current).as_ref().filter(|cached| now < cached.refresh_at)
+        if let Some(current_token) =
+            lock(&self.current_token).as_ref().filter(|cached_token| now < cached_token.refresh_at)
         {
-            return Ok(current.token.clone());
+            return Ok(current_token.token.clone());
         }
         let endpoint = &self.keys.token_endpoint_url;
-        if let Some((until, reason)) =
-            attempts.last_failure.as_ref().filter(|(until, _)| now < *until)
+        if let Some((retry_at, reason)) =
+            attempts.last_failure.as_ref().filter(|(retry_at, _)| now < *retry_at)
         {
-            let wait = until.duration_since(now);
+            let wait = retry_at.duration_since(now);
             bail!("cannot get a token from {endpoint}: {reason}; retrying in {wait:.1?}");
         }
-        let OwnToken { token, lasts_ms } = match self.fetch().await {
+        let OwnToken { token, lasts_ms } = match self.fetch_token().await {
             Ok(token) => token,
             Err(error) => {
                 let millis = |ms: i64| Duration::from_millis(ms.unsigned_abs()).max(BACKOFF_MIN);
-                let first = millis(self.keys.sasl_login_retry_backoff_ms);
-                let last = millis(self.keys.sasl_login_retry_backoff_max_ms);
-                attempts.backoff = attempts.backoff.saturating_mul(2).clamp(first, last.max(first));
+                let initial_backoff = millis(self.keys.sasl_login_retry_backoff_ms);
+                let max_backoff = millis(self.keys.sasl_login_retry_backoff_max_ms);
+                attempts.backoff = attempts
+                    .backoff
+                    .saturating_mul(2)
+                    .clamp(initial_backoff, max_backoff.max(initial_backoff));
                 attempts.last_failure =
                     Some((Instant::now() + attempts.backoff, format!("{error:#}")));
                 return Err(error.context(format!("cannot get a token from {endpoint}")));
@@ -117,15 +122,16 @@ impl LoginTokenSource {
         };
         let refresh_at = now + lifetime / 100 * REFRESH_WINDOW_PERCENT;
         let expires_at = now + lifetime;
-        *lock(&self.current) = Some(CachedToken { token: token.clone(), refresh_at, expires_at });
+        *lock(&self.current_token) =
+            Some(CachedToken { token: token.clone(), refresh_at, expires_at });
         Ok(token)
     }
 
-    async fn fetch(&self) -> Result<OwnToken> {
+    async fn fetch_token(&self) -> Result<OwnToken> {
         let OauthClientKeys { token_endpoint_url: endpoint, proof: auth, .. } = &self.keys;
         let assertion = match auth {
             OauthClientAuth::Assertion { file, .. } | OauthClientAuth::Exchange(file) => {
-                String::from_utf8(identity_provider::read(file).await?)
+                String::from_utf8(identity_provider::read_document_file(file).await?)
                     .with_context(|| format!("{} is no text", file.display()))?
             }
             OauthClientAuth::Secret { .. } => String::new(),
@@ -151,13 +157,13 @@ mod tests {
     use crate::settings::sasl::oauth::OauthEndpoint;
 
     /// Answers one request and returns it.
-    async fn respond(provider: &TcpListener, status: &str, body: &str) -> String {
+    async fn respond_to_request(provider: &TcpListener, status: &str, body: &str) -> String {
         let (mut stream, _) = provider.accept().await.unwrap();
         let mut request = Vec::new();
         let mut part = [0; 4096];
         while !request.ends_with(b"grant_type=client_credentials") {
-            let read = stream.read(&mut part).await.unwrap();
-            request.extend_from_slice(&part[..read]);
+            let bytes_read = stream.read(&mut part).await.unwrap();
+            request.extend_from_slice(&part[..bytes_read]);
         }
         let length = body.len();
         let response = format!("HTTP/1.1 {status}\r\nContent-Length: {length}\r\n\r\n{body}");
@@ -165,7 +171,7 @@ mod tests {
         String::from_utf8(request).unwrap()
     }
 
-    fn token(name: &str, seconds: i64) -> String {
+    fn test_token(name: &str, seconds: i64) -> String {
         let claims = format!("{{\"sub\":\"{name}\",\"iat\":0,\"exp\":{seconds}}}");
         let parts = ["{\"alg\":\"ES256\"}", &claims].map(|part| URL_SAFE_NO_PAD.encode(part));
         format!("{}.{}.c2lnbmVk", parts[0], parts[1])
@@ -191,7 +197,7 @@ mod tests {
             tls: None,
         };
         let tokens = Arc::new(LoginTokenSource::new(keys, Some(signing_keys)).unwrap());
-        let rejection = respond(&provider, "401 No", "{\"error\": \"invalid_client\"}");
+        let rejection = respond_to_request(&provider, "401 No", "{\"error\": \"invalid_client\"}");
         let (result, request) = tokio::join!(tokens.get(), rejection);
         let error = format!("{:#}", result.unwrap_err());
         assert!(error.contains(&format!("a token from 127.0.0.1:{port}/t")), "{error}");
@@ -203,19 +209,19 @@ mod tests {
 
         let token_response = |token: &str| format!("{{\"access_token\": \"{token}\"}}");
         let text = |result: Result<Secret>| String::from_utf8(result.unwrap().0).unwrap();
-        let (first, second) = (token("first", 600), token("second", 600));
-        let first_response = token_response(&first);
+        let (first_token, second_token) = (test_token("first", 600), test_token("second", 600));
+        let first_response = token_response(&first_token);
         let concurrent_gets = async { tokio::join!(tokens.get(), tokens.get()) };
         let (result, _) =
-            tokio::join!(concurrent_gets, respond(&provider, "200 OK", &first_response));
-        assert_eq!((text(result.0), text(result.1)), (first.clone(), first.clone()));
-        assert_eq!(text(tokens.get().await), first, "it is kept");
-        lock(&tokens.current).as_mut().unwrap().refresh_at = Instant::now();
-        let second_response = token_response(&second);
+            tokio::join!(concurrent_gets, respond_to_request(&provider, "200 OK", &first_response));
+        assert_eq!((text(result.0), text(result.1)), (first_token.clone(), first_token.clone()));
+        assert_eq!(text(tokens.get().await), first_token, "it is kept");
+        lock(&tokens.current_token).as_mut().unwrap().refresh_at = Instant::now();
+        let second_response = token_response(&second_token);
         let (result, _) =
-            tokio::join!(tokens.get(), respond(&provider, "200 OK", &second_response));
-        assert_eq!(text(result), first, "nobody waits for the next one");
-        while text(tokens.get().await) != second {
+            tokio::join!(tokens.get(), respond_to_request(&provider, "200 OK", &second_response));
+        assert_eq!(text(result), first_token, "nobody waits for the next one");
+        while text(tokens.get().await) != second_token {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }

@@ -87,9 +87,9 @@ fn has_peers(settings: &Settings) -> bool {
 /// The host name under which others know this node, if it is configured.
 fn advertised_host(settings: &Settings) -> Option<&str> {
     let mut voters = settings.controller_quorum_voters.iter();
-    let configured =
+    let configured_host =
         voters.find(|voter| voter.0 == settings.node_id).map(|(_, host, _)| host.as_str());
-    configured.or_else(|| {
+    configured_host.or_else(|| {
         let endpoint = settings.controller_endpoint();
         (!endpoint.is_wildcard()).then_some(endpoint.host.as_str())
     })

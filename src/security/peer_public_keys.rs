@@ -61,16 +61,16 @@ pub(super) struct PeerKeyCache {
 struct ProbeRounds {
     started_at: Option<Instant>,
     /// When the last finished round began, and whether all controllers answered.
-    finished: Option<(Instant, bool)>,
+    last_finished_round: Option<(Instant, bool)>,
 }
 
-fn address(endpoint: &Endpoint) -> Address {
+fn endpoint_address(endpoint: &Endpoint) -> Address {
     (endpoint.host.clone(), endpoint.port)
 }
 
 impl PeerKeyCache {
     /// Stores the key of a server whose certificate was verified.
-    pub(super) fn record(&self, endpoint: &Endpoint, stream: &ConnectionStream) {
+    pub(super) fn record_key(&self, endpoint: &Endpoint, stream: &ConnectionStream) {
         let leaf = stream.certificates().and_then(<[_]>::first);
         let Some(key) = leaf
             .and_then(|certificate| CertificateInfo::read(certificate))
@@ -79,7 +79,7 @@ impl PeerKeyCache {
             return;
         };
         self.by_address.send_if_modified(|keys| {
-            let address = address(endpoint);
+            let address = endpoint_address(endpoint);
             if keys.get(&address) == Some(&key) {
                 return false;
             }
@@ -92,13 +92,15 @@ impl PeerKeyCache {
     }
 }
 
-fn holder<'a>(
+fn find_key_holder<'a>(
     keys: &BTreeMap<Address, Vec<u8>>,
     key: &[u8],
     controllers: &'a [Vec<Endpoint>],
 ) -> Option<&'a Endpoint> {
     let mut endpoints = controllers.iter().flatten();
-    endpoints.find(|endpoint| keys.get(&address(endpoint)).is_some_and(|cached| cached == key))
+    endpoints.find(|endpoint| {
+        keys.get(&endpoint_address(endpoint)).is_some_and(|cached_key| cached_key == key)
+    })
 }
 
 impl ConnectionSecurity {
@@ -108,7 +110,7 @@ impl ConnectionSecurity {
         key: &ClientKey,
         controllers: &'a [Vec<Endpoint>],
     ) -> Option<&'a Endpoint> {
-        holder(&self.0.peer_keys.by_address.borrow(), &key.0, controllers)
+        find_key_holder(&self.0.peer_keys.by_address.borrow(), &key.0, controllers)
     }
 
     /// Connects to these controllers to find the one with this key. Ends as soon as it is found, when all
@@ -116,7 +118,8 @@ impl ConnectionSecurity {
     pub async fn look_for_holder(self, key: ClientKey, controllers: Vec<Vec<Endpoint>>) {
         let mut keys = self.0.peer_keys.by_address.subscribe();
         let key_found = async {
-            let key_found = keys.wait_for(|keys| holder(keys, &key.0, &controllers).is_some());
+            let key_found =
+                keys.wait_for(|keys| find_key_holder(keys, &key.0, &controllers).is_some());
             drop(key_found.await);
         };
         tokio::select! {
@@ -134,12 +137,16 @@ impl ConnectionSecurity {
 
     /// Whether all controllers answered in a round that began after this time. [`Self::connect`] stores each
     /// key.
-    async fn probe_controllers(&self, since: Instant, controllers: &[Vec<Endpoint>]) -> bool {
+    async fn probe_controllers(
+        &self,
+        earliest_start: Instant,
+        controllers: &[Vec<Endpoint>],
+    ) -> bool {
         let mut rounds = self.0.peer_keys.rounds.lock().await;
-        if let Some((_, all_responded)) =
-            rounds.finished.filter(|(started_at, _)| *started_at >= since)
+        if let Some((_, have_all_responded)) =
+            rounds.last_finished_round.filter(|(started_at, _)| *started_at >= earliest_start)
         {
-            return all_responded;
+            return have_all_responded;
         }
         if let Some(started_at) = rounds.started_at {
             sleep_until(started_at + PROBE_INTERVAL).await;
@@ -148,8 +155,8 @@ impl ConnectionSecurity {
         rounds.started_at = Some(started_at);
         let probes = controllers.iter().take(PROBED_CONTROLLERS_MAX);
         let probes = probes.map(|endpoints| self.connect(endpoints, CONNECT_TIMEOUT));
-        let all_responded = join_all(probes).await.iter().all(Result::is_ok);
-        rounds.finished = Some((started_at, all_responded));
-        all_responded
+        let have_all_responded = join_all(probes).await.iter().all(Result::is_ok);
+        rounds.last_finished_round = Some((started_at, have_all_responded));
+        have_all_responded
     }
 }

@@ -8,7 +8,7 @@ use crate::tls;
 
 /// Why the TLS handshake failed, as the rest of a sentence about the other side.
 pub fn describe_tls_error(error: &io::Error) -> String {
-    let tls_error = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
+    let tls_error = error.get_ref().and_then(|inner_error| inner_error.downcast_ref::<Error>());
     match tls_error {
         Some(Error::InvalidMessage(_)) => {
             "it does not use TLS: its security.protocol, or listener.security.protocol.map, must \
@@ -31,7 +31,7 @@ pub fn describe_tls_error(error: &io::Error) -> String {
         Some(error @ Error::InvalidCertificate(_)) => {
             format!("its certificate is refused: {}", tls::describe_error(error))
         }
-        Some(other) => other.to_string(),
+        Some(other_error) => other_error.to_string(),
         None if error.kind() == io::ErrorKind::UnexpectedEof => {
             "it closed the connection during the TLS handshake; its log may have the reason".to_owned()
         }

@@ -47,17 +47,17 @@ pub fn resolve(
         return Ok(());
     }
     let cache = ObjectCache::default();
-    let read_cached = |object: &ObjectReference| {
+    let read_cached_object = |object: &ObjectReference| {
         cache.borrow_mut().entry(object.clone()).or_insert_with(|| objects(object)).clone()
     };
     let mut failures = Vec::new();
     let mut replace = |properties: &mut UnresolvedKeys, key: String| {
-        let (resolved, failure) = substitute_variables(&properties[&key], |variable| {
+        let (resolved_value, failure) = substitute_variables(&properties[&key], |variable| {
             let provider = providers.get(variable.provider)?;
-            Some(provider.get(variable, environment, &read_cached))
+            Some(provider.lookup_value(variable, environment, &read_cached_object))
         });
         failures.extend(failure.map(|reason| (key.clone(), reason)));
-        properties.insert(key, resolved);
+        properties.insert(key, resolved_value);
     };
     let needs_kubernetes = |value: &str| {
         let uses_kubernetes = Cell::new(false);
@@ -70,11 +70,11 @@ pub fn resolve(
         });
         uses_kubernetes.get()
     };
-    let (remote, local): (Vec<String>, Vec<String>) =
+    let (kubernetes_keys, local_keys): (Vec<String>, Vec<String>) =
         properties.keys().cloned().partition(|key| needs_kubernetes(&properties[key]));
-    local.into_iter().for_each(|key| replace(properties, key));
+    local_keys.into_iter().for_each(|key| replace(properties, key));
     let is_used = used_key_filter(properties);
-    remote.into_iter().filter(|key| is_used(key)).for_each(|key| replace(properties, key));
+    kubernetes_keys.into_iter().filter(|key| is_used(key)).for_each(|key| replace(properties, key));
     match failures.into_iter().find(|(key, _)| is_used(key)) {
         None => Ok(()),
         Some((key, reason)) => Err(format!(
@@ -123,8 +123,8 @@ impl<'a> Variable<'a> {
     /// `text` begins with `${`; the variable ends at the next closing brace.
     fn parse(text: &'a str) -> Option<Self> {
         let text = &text[..=text.find('}')?];
-        let (provider, rest) = text[2..text.len() - 1].split_once(':')?;
-        let (path, key) = rest.split_once(':').unwrap_or(("", rest));
+        let (provider, remaining_text) = text[2..text.len() - 1].split_once(':')?;
+        let (path, key) = remaining_text.split_once(':').unwrap_or(("", remaining_text));
         Some(Self { text, provider, path, key })
     }
 }
@@ -135,29 +135,29 @@ fn substitute_variables(
     value: &str,
     lookup: impl Fn(Variable<'_>) -> Option<Result<String, String>>,
 ) -> (String, Option<String>) {
-    let mut resolved = String::new();
-    let mut rest = value;
+    let mut resolved_value = String::new();
+    let mut remaining_text = value;
     let mut failure = None;
-    while let Some(start) = rest.find("${") {
-        resolved.push_str(&rest[..start]);
-        rest = &rest[start..];
-        let Some(variable) = Variable::parse(rest) else {
+    while let Some(start) = remaining_text.find("${") {
+        resolved_value.push_str(&remaining_text[..start]);
+        remaining_text = &remaining_text[start..];
+        let Some(variable) = Variable::parse(remaining_text) else {
             break;
         };
         match lookup(variable) {
-            Some(Ok(replacement)) => resolved.push_str(&replacement),
+            Some(Ok(replacement)) => resolved_value.push_str(&replacement),
             Some(Err(reason)) => {
-                resolved.push_str(variable.text);
+                resolved_value.push_str(variable.text);
                 failure.get_or_insert_with(|| {
                     format!("{} cannot be resolved: {reason}", variable.text)
                 });
             }
-            None => resolved.push_str(variable.text),
+            None => resolved_value.push_str(variable.text),
         }
-        rest = &rest[variable.text.len()..];
+        remaining_text = &remaining_text[variable.text.len()..];
     }
-    resolved.push_str(rest);
-    (resolved, failure)
+    resolved_value.push_str(remaining_text);
+    (resolved_value, failure)
 }
 
 /// A config provider with its restrictions.
@@ -184,7 +184,7 @@ impl ConfigProvider {
             let value = properties.get(&format!("config.providers.{name}.param.{param}"));
             value.map(|value| value.trim()).filter(|value| !value.is_empty())
         };
-        let allowed = || {
+        let allowed_paths = || {
             let list = parameter("allowed.paths")
                 .map(|list| list.split(',').map(|path| normalize_path(path.trim())));
             AllowedPaths(list.map(Iterator::collect))
@@ -194,8 +194,8 @@ impl ConfigProvider {
             return Self::Kubernetes(provider);
         }
         match class.strip_prefix(PACKAGE) {
-            Some("FileConfigProvider") => Self::File(allowed()),
-            Some("DirectoryConfigProvider") => Self::Directory(allowed()),
+            Some("FileConfigProvider") => Self::File(allowed_paths()),
+            Some("DirectoryConfigProvider") => Self::Directory(allowed_paths()),
             Some("EnvVarConfigProvider") => {
                 match parameter("allowlist.pattern").map(JavaRegex::of_java).transpose() {
                     Ok(pattern) => Self::Environment(pattern),
@@ -212,7 +212,7 @@ impl ConfigProvider {
         }
     }
 
-    fn get(
+    fn lookup_value(
         &self,
         variable: Variable<'_>,
         environment: &BTreeMap<String, String>,
@@ -221,7 +221,9 @@ impl ConfigProvider {
         let Variable { path, key, .. } = variable;
         match self {
             Self::Invalid(reason) => Err(reason.clone()),
-            Self::Kubernetes(provider) => provider.value(&objects(&provider.object(path)?)?, key),
+            Self::Kubernetes(provider) => {
+                provider.matching_values(&objects(&provider.object_reference(path)?)?, key)
+            }
             Self::Environment(pattern) => {
                 if pattern.as_ref().is_some_and(|pattern| !pattern.whole.is_match(key)) {
                     return Err(format!("allowlist.pattern excludes {key}"));
@@ -231,41 +233,40 @@ impl ConfigProvider {
                     .cloned()
                     .ok_or_else(|| "there is no such variable in the environment".to_owned())
             }
-            Self::File(allowed) => {
-                let text = allowed.read(Path::new(path))?;
+            Self::File(allowed_paths) => {
+                let text = allowed_paths.read_file(Path::new(path))?;
                 let lines =
                     properties::lines(&text).map_err(|error| format!("{path}: {error:#}"))?;
                 let mut entries = lines.into_iter().filter_map(|line| line.entry);
                 let value = entries.rfind(|(name, _)| name == key);
                 value.map(|(_, value)| value).ok_or_else(|| format!("{path} has no key {key}"))
             }
-            Self::Directory(allowed) => {
+            Self::Directory(allowed_paths) => {
                 if key.is_empty()
                     || Path::new(key).components().count() != 1
                     || normalize_path(key).as_os_str().is_empty()
                 {
                     return Err("its last part must be the name of a file".to_owned());
                 }
-                allowed.read(&Path::new(path).join(key))
+                allowed_paths.read_file(&Path::new(path).join(key))
             }
         }
     }
 }
 
 impl AllowedPaths {
-    fn read(&self, path: &Path) -> Result<String, String> {
-        let normalized = normalize_path(path);
-        if self
-            .0
-            .as_ref()
-            .is_some_and(|allowed| !allowed.iter().any(|prefix| normalized.starts_with(prefix)))
-        {
+    fn read_file(&self, path: &Path) -> Result<String, String> {
+        let normalized_path = normalize_path(path);
+        if self.0.as_ref().is_some_and(|allowed_paths| {
+            !allowed_paths.iter().any(|prefix| normalized_path.starts_with(prefix))
+        }) {
             return Err(format!("allowed.paths excludes {}", path.display()));
         }
         let mut bytes = Vec::new();
-        let read =
+        let read_limited_bytes =
             |bytes: &mut Vec<u8>| File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(bytes);
-        read(&mut bytes).map_err(|error| format!("{} cannot be read: {error}", path.display()))?;
+        read_limited_bytes(&mut bytes)
+            .map_err(|error| format!("{} cannot be read: {error}", path.display()))?;
         if bytes.len() as u64 > FILE_BYTES_MAX {
             return Err(format!("{} has more than {FILE_BYTES_MAX} bytes", path.display()));
         }
@@ -279,17 +280,17 @@ impl AllowedPaths {
 
 /// Removes `.` and `..` without accessing the disk.
 fn normalize_path(path: impl AsRef<Path>) -> PathBuf {
-    let mut normalized = PathBuf::new();
+    let mut normalized_path = PathBuf::new();
     for part in path.as_ref().components() {
         match part {
             Component::CurDir => {}
             Component::ParentDir => {
-                normalized.pop();
+                normalized_path.pop();
             }
-            part => normalized.push(part),
+            part => normalized_path.push(part),
         }
     }
-    normalized
+    normalized_path
 }
 
 #[cfg(test)]
@@ -387,17 +388,19 @@ mod tests {
                     .is_ok()
             );
         }
-        let secure =
+        let ssl_config =
             "controller.listener.names=CONTROLLER\nlistener.security.protocol.map=CONTROLLER:SSL";
         for key in ["ssl.key.password", "listener.name.controller.ssl.key.password"] {
-            assert!(resolve_value(key, "${vault:a:b}", secure).unwrap_err().starts_with(key));
+            assert!(resolve_value(key, "${vault:a:b}", ssl_config).unwrap_err().starts_with(key));
         }
         assert!(
-            resolve_value("listener.name.external.ssl.key.password", "${vault:a:b}", secure)
+            resolve_value("listener.name.external.ssl.key.password", "${vault:a:b}", ssl_config)
                 .is_ok()
         );
-        let allowed = "config.providers.dir.param.allowed.paths=DIR/secrets";
-        assert!(resolve_value("log.dirs", "${dir:DIR/secrets:tls.key}", allowed).is_ok());
+        let allowed_paths_line = "config.providers.dir.param.allowed.paths=DIR/secrets";
+        assert!(
+            resolve_value("log.dirs", "${dir:DIR/secrets:tls.key}", allowed_paths_line).is_ok()
+        );
     }
 
     #[test]

@@ -73,8 +73,8 @@ pub(super) fn missing_controller_keys(
         return None;
     }
     let mut text = format!("{source} describes a controller without {}", missing_keys.join(", "));
-    for (misspelled, suggestion) in misspellings {
-        text.push_str(&format!("; it has {misspelled}, which is no key: {suggestion} is"));
+    for (misspelled_key, suggestion) in misspellings {
+        text.push_str(&format!("; it has {misspelled_key}, which is no key: {suggestion} is"));
     }
     if properties.contains_key("zookeeper.connect") {
         text.push_str("; with zookeeper.connect it is the file of a broker before Kafka 4.0");
@@ -111,25 +111,28 @@ pub(super) fn implausible_values(settings: &Settings) -> Vec<String> {
     }
     let voters = &settings.controller_quorum_voters;
     for (index, (id, host, port)) in voters.iter().enumerate() {
-        let duplicate = voters[..index].iter().find(|other| (&other.1, other.2) == (host, *port));
-        if let Some((other, ..)) = duplicate {
+        let duplicate = voters[..index]
+            .iter()
+            .find(|other_voter| (&other_voter.1, other_voter.2) == (host, *port));
+        if let Some((other_id, ..)) = duplicate {
             error_texts.push(format!(
                 "controller.quorum.voters: {} and {} have the same address, {host}:{port}",
-                other.0, id.0
+                other_id.0, id.0
             ));
         }
     }
     for key in DIRECTORY_KEYS {
         let directories = properties.get(key).into_iter().flat_map(|value| value.split(','));
-        let error_text =
-            |directory| Some(format!("{key}={directory}: {}", implausible_directory(directory)?));
+        let error_text = |directory| {
+            Some(format!("{key}={directory}: {}", implausible_directory_reason(directory)?))
+        };
         error_texts.extend(directories.map(str::trim).filter_map(error_text));
     }
     error_texts
 }
 
 /// Why this directory name is probably a mistake. As in Kafka, names are used literally.
-fn implausible_directory(directory: &str) -> Option<String> {
+fn implausible_directory_reason(directory: &str) -> Option<String> {
     let is_drive = directory.len() > 1
         && directory.as_bytes()[0].is_ascii_alphabetic()
         && directory.as_bytes()[1] == b':';
@@ -152,9 +155,9 @@ fn implausible_directory(directory: &str) -> Option<String> {
         }
         _ if directory.contains('\u{fffd}') => "its name is not in UTF-8".into(),
         _ => {
-            let decoded = redecode_as_utf_8(directory)?;
-            let escaped = super::properties::escape(&decoded);
-            format!("Java's properties files are no UTF-8; for {decoded} write {escaped}")
+            let decoded_name = redecode_as_utf_8(directory)?;
+            let escaped_name = super::properties::escape(&decoded_name);
+            format!("Java's properties files are no UTF-8; for {decoded_name} write {escaped_name}")
         }
     })
 }
@@ -166,13 +169,16 @@ pub(super) fn redecode_as_utf_8(text: &str) -> Option<String> {
 }
 
 /// Why a file is not the configuration of a controller: it has keys, but none of Kafka's.
-pub(super) fn not_a_kafka_config(file: &Properties, kafka_keys: KafkaKeys<'_>) -> Option<String> {
+pub(super) fn non_kafka_config_error(
+    file: &Properties,
+    kafka_keys: KafkaKeys<'_>,
+) -> Option<String> {
     let is_known_key = |key: &String| {
         is_yakt_key(key)
             || kafka_keys.contains(key)
             || closest_name(key, kafka_keys.all()).is_some()
     };
-    let first = file.keys().next()?;
+    let first_key = file.keys().next()?;
     if file.keys().all(|key| key.starts_with(['{', '}', '[', ']', '"'])) {
         return Some("it must have lines like node.id=1, not JSON".to_owned());
     }
@@ -182,19 +188,22 @@ pub(super) fn not_a_kafka_config(file: &Properties, kafka_keys: KafkaKeys<'_>) -
         return Some("with bootstrap.servers it is the file of a client".to_owned());
     }
     let has_no_known_key = !file.keys().any(is_known_key);
-    has_no_known_key.then(|| format!("it has no key of a controller; {first} is none"))
+    has_no_known_key.then(|| format!("it has no key of a controller; {first_key} is none"))
 }
 
 /// Unknown keys, with suggestions.
-pub(super) fn unknown_keys(properties: &Properties, kafka_keys: KafkaKeys<'_>) -> Option<String> {
+pub(super) fn unknown_keys_message(
+    properties: &Properties,
+    kafka_keys: KafkaKeys<'_>,
+) -> Option<String> {
     let describe = |key: &String| match closest_name(key, kafka_keys.all()) {
         Some(suggestion) => format!("{key} (is {suggestion} meant?)"),
         None => key.clone(),
     };
-    let unknown = properties
+    let unknown_names = properties
         .keys()
         .filter(|key| supported_keys::find(key).is_none() && !kafka_keys.contains(key));
-    let unknown: Vec<String> = unknown.map(describe).collect();
-    (!unknown.is_empty())
-        .then(|| format!("neither Kafka nor YAKt has these keys: {}", unknown.join(", ")))
+    let unknown_names: Vec<String> = unknown_names.map(describe).collect();
+    (!unknown_names.is_empty())
+        .then(|| format!("neither Kafka nor YAKt has these keys: {}", unknown_names.join(", ")))
 }

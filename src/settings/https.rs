@@ -17,31 +17,31 @@ const LOGIN_DELAY_KEY: &str = "connection.failed.authentication.delay.ms";
 const LOGIN_DELAY_MS: i64 = 100;
 
 /// The TLS configuration of all `https://` listeners, if there are any. The error is one sentence.
-pub(super) fn read(settings: &Settings) -> Result<Option<TlsKeys>, String> {
+pub(super) fn read_tls_keys(settings: &Settings) -> Result<Option<TlsKeys>, String> {
     let Some(listener) = settings.yakt_http_listeners.iter().find(|listener| listener.is_tls)
     else {
         return Ok(None);
     };
-    let scoped = PerListenerKeys::new(&settings.given, LISTENER);
-    let mut keys = TlsKeys::read(&scoped, false)?;
+    let listener_keys = PerListenerKeys::new(&settings.given, LISTENER);
+    let mut keys = TlsKeys::read(&listener_keys, false)?;
     let listeners = settings
         .controller_listener_names
         .iter()
         .filter_map(|name| settings.listener_security.get(name));
     if let Some(fallback) = listeners.filter_map(|security| security.tls.as_ref()).next() {
-        keys = with_fallback(keys, fallback, |key| {
-            scoped.get(key).is_some_and(|value| !value.is_empty())
+        keys = apply_fallback(keys, fallback, |key| {
+            listener_keys.get(key).is_some_and(|value| !value.is_empty())
         });
     }
     if keys.key_store.is_none() {
         return Err(format!(
             "yakt.http.listeners={listener}: {} must be set, since TLS needs a certificate",
-            scoped.name("ssl.keystore.location")
+            listener_keys.name("ssl.keystore.location")
         ));
     }
-    let client_auth = scoped.alone(CLIENT_AUTH).unwrap_or_default().to_ascii_lowercase();
+    let client_auth = listener_keys.alone(CLIENT_AUTH).unwrap_or_default().to_ascii_lowercase();
     if client_auth == "required" {
-        let key = scoped.name(CLIENT_AUTH);
+        let key = listener_keys.name(CLIENT_AUTH);
         keys.notes.push(format!(
             "{key}=required: HTTP clients may connect without a certificate, since they can also \
              log in with a password"
@@ -55,22 +55,22 @@ pub(super) fn read(settings: &Settings) -> Result<Option<TlsKeys>, String> {
 }
 
 /// Fills in unset keys from another listener.
-fn with_fallback(keys: TlsKeys, fallback: &TlsKeys, is_set: impl Fn(&str) -> bool) -> TlsKeys {
+fn apply_fallback(keys: TlsKeys, fallback: &TlsKeys, is_set: impl Fn(&str) -> bool) -> TlsKeys {
     let fallback = fallback.clone();
-    let mut merged = TlsKeys {
+    let mut merged_keys = TlsKeys {
         key_store: keys.key_store.or(fallback.key_store),
         trust_store: keys.trust_store.or(fallback.trust_store),
         ..keys
     };
     if !is_set("ssl.enabled.protocols") && !is_set("ssl.cipher.suites") {
-        merged.speaks_tls_12 = fallback.speaks_tls_12;
-        merged.speaks_tls_13 = fallback.speaks_tls_13;
-        merged.cipher_suites = fallback.cipher_suites;
+        merged_keys.speaks_tls_12 = fallback.speaks_tls_12;
+        merged_keys.speaks_tls_13 = fallback.speaks_tls_13;
+        merged_keys.cipher_suites = fallback.cipher_suites;
     }
     if !is_set("ssl.principal.mapping.rules") {
-        merged.rules = fallback.rules;
+        merged_keys.rules = fallback.rules;
     }
-    merged
+    merged_keys
 }
 
 impl Settings {
@@ -106,7 +106,7 @@ impl Settings {
 mod tests {
     use super::*;
 
-    fn settings(text: &str) -> anyhow::Result<Settings> {
+    fn parse_settings(text: &str) -> anyhow::Result<Settings> {
         let lines = text.lines().filter_map(|line| line.split_once('='));
         Settings::from_given(lines.map(|(key, value)| (key.to_owned(), value.to_owned())).collect())
     }
@@ -119,7 +119,7 @@ mod tests {
                  listener.security.protocol.map=C:SSL\nlistener.name.c.ssl.keystore.location=c\n\
                  listener.name.c.ssl.truststore.location=t\nlistener.name.c.ssl.client.auth=required\n{extra_lines}"
             );
-            let settings = settings(&text).expect("valid");
+            let settings = parse_settings(&text).expect("valid");
             assert!(
                 !settings.notes.iter().any(|note| note.contains("ignored")),
                 "{:?}",
@@ -129,32 +129,38 @@ mod tests {
             assert!(tls.trust_store.is_some());
             (tls.key_store.expect("a key store").key, tls.client_auth)
         };
-        let requested = ClientAuth::Requested;
+        let requested_auth = ClientAuth::Requested;
         let https_key = "listener.name.https.ssl.keystore.location";
-        assert_eq!(stores(""), ("listener.name.c.ssl.keystore.location".to_owned(), requested));
+        assert_eq!(
+            stores(""),
+            ("listener.name.c.ssl.keystore.location".to_owned(), requested_auth)
+        );
         assert_eq!(
             stores("ssl.keystore.location=b"),
-            ("ssl.keystore.location".to_owned(), requested)
+            ("ssl.keystore.location".to_owned(), requested_auth)
         );
-        let both = format!("ssl.keystore.location=b\n{https_key}=h");
-        assert_eq!(stores(&both), (https_key.to_owned(), requested));
-        let none = format!("{https_key}=h\nlistener.name.https.ssl.client.auth=none");
-        assert_eq!(stores(&none), (https_key.to_owned(), ClientAuth::None));
+        let both_stores_config = format!("ssl.keystore.location=b\n{https_key}=h");
+        assert_eq!(stores(&both_stores_config), (https_key.to_owned(), requested_auth));
+        let no_auth_config = format!("{https_key}=h\nlistener.name.https.ssl.client.auth=none");
+        assert_eq!(stores(&no_auth_config), (https_key.to_owned(), ClientAuth::None));
     }
 
     #[test]
     fn https_listener_requires_a_certificate() {
-        let error = settings("yakt.http.listeners=http://:1,https://:2").expect_err("no key store");
+        let error =
+            parse_settings("yakt.http.listeners=http://:1,https://:2").expect_err("no key store");
         let error = error.to_string();
         assert!(error.contains("listener.name.https.ssl.keystore.location must be set"), "{error}");
-        assert!(settings("yakt.http.listeners=http://:1").expect("valid").yakt_http_tls.is_none());
+        assert!(
+            parse_settings("yakt.http.listeners=http://:1").expect("valid").yakt_http_tls.is_none()
+        );
     }
 
     #[test]
     fn writes_default_to_authenticated_or_loopback_clients() {
         let writes = |has_logged_in: bool, listeners: &str| {
             let text = format!("yakt.http.listeners={listeners}\nssl.keystore.location=k");
-            let settings = settings(&text).expect("valid");
+            let settings = parse_settings(&text).expect("valid");
             settings
                 .yakt_http_listeners
                 .iter()
@@ -167,12 +173,12 @@ mod tests {
         assert_eq!(writes(false, "http://:1,https://localhost:3"), [false, false]);
         assert_eq!(writes(true, "http://:1,https://localhost:3"), [false, true]);
         for has_logged_in in [false, true] {
-            let writes_with = |value| {
+            let accepts_writes = |value| {
                 let lines = format!("http://127.0.0.1:1,https://:2\nyakt.http.writes={value}");
                 writes(has_logged_in, &lines)
             };
             assert_eq!(
-                (writes_with("true"), writes_with("false")),
+                (accepts_writes("true"), accepts_writes("false")),
                 (vec![true, true], vec![false, false])
             );
         }

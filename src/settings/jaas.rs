@@ -30,11 +30,11 @@ impl JaasEntry {
     /// Parses `Module flag key="value" ...;`. The error describes the problem without any value.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut tokens = JaasTokenizer::new(text);
-        let Some(JaasToken::Word(module)) = tokens.next()? else {
+        let Some(JaasToken::Word(module)) = tokens.next_token()? else {
             return Err("it must begin with a login module, a Java class".to_owned());
         };
         let entry = Self::parse_after_module(module, &mut tokens)?;
-        match tokens.next()? {
+        match tokens.next_token()? {
             None => Ok(entry),
             Some(_) => Err("it must have one login module, and nothing after its ;".to_owned()),
         }
@@ -42,19 +42,20 @@ impl JaasEntry {
 
     /// Reads the rest of an entry after its login module, up to the `;`.
     fn parse_after_module(module: String, tokens: &mut JaasTokenizer<'_>) -> Result<Self, String> {
-        match tokens.next()? {
+        match tokens.next_token()? {
             Some(JaasToken::Word(flag))
-                if FLAGS.iter().any(|known| flag.eq_ignore_ascii_case(known)) => {}
+                if FLAGS.iter().any(|known_flag| flag.eq_ignore_ascii_case(known_flag)) => {}
             _ => return Err(format!("one of {} must follow the module", FLAGS.join(", "))),
         }
         let mut options = BTreeMap::new();
         let mut option_count = 0;
         loop {
-            match tokens.next()? {
+            match tokens.next_token()? {
                 Some(JaasToken::Symbol(';')) => break,
                 Some(JaasToken::Word(key)) => {
-                    let has_value = tokens.next()? == Some(JaasToken::Symbol('='));
-                    let Some(JaasToken::Word(value)) = tokens.next()?.filter(|_| has_value) else {
+                    let has_value = tokens.next_token()? == Some(JaasToken::Symbol('='));
+                    let Some(JaasToken::Word(value)) = tokens.next_token()?.filter(|_| has_value)
+                    else {
                         return Err(invalid_option_error(option_count + 1));
                     };
                     option_count += 1;
@@ -70,13 +71,13 @@ impl JaasEntry {
     /// The text that [`Self::parse`] reads as this entry.
     pub fn text(&self) -> String {
         let quote = |text: &str| {
-            let escaped = text.chars().map(|ch| match ch {
+            let escaped_chars = text.chars().map(|ch| match ch {
                 '"' | '\\' => format!("\\{ch}"),
                 '\n' => "\\n".to_owned(),
                 '\r' => "\\r".to_owned(),
                 _ => ch.to_string(),
             });
-            format!("\"{}\"", escaped.collect::<String>())
+            format!("\"{}\"", escaped_chars.collect::<String>())
         };
         let options = self.options.iter();
         let options = options.map(|(name, value)| format!(" {}={}", quote(name), quote(value)));
@@ -99,17 +100,17 @@ pub fn sections(text: &str) -> Result<BTreeMap<String, Vec<JaasEntry>>, String> 
     let mut tokens = JaasTokenizer::new(text);
     tokens.allows_asterisk = true;
     let mut sections = BTreeMap::new();
-    while let Some(token) = tokens.next()? {
+    while let Some(token) = tokens.next_token()? {
         let JaasToken::Word(name) = token else {
             return Err("a section must begin with its name, as in KafkaServer { ... };".to_owned());
         };
         let section_error = |reason: String| format!("section {name}: {reason}");
-        if tokens.next()? != Some(JaasToken::Symbol('{')) {
+        if tokens.next_token()? != Some(JaasToken::Symbol('{')) {
             return Err(section_error("a { must follow its name".to_owned()));
         }
         let mut entries = Vec::new();
         loop {
-            match tokens.next()? {
+            match tokens.next_token()? {
                 Some(JaasToken::Word(module)) => {
                     entries.push(
                         JaasEntry::parse_after_module(module, &mut tokens)
@@ -124,7 +125,7 @@ pub fn sections(text: &str) -> Result<BTreeMap<String, Vec<JaasEntry>>, String> 
                 }
             }
         }
-        if tokens.next()? != Some(JaasToken::Symbol(';')) {
+        if tokens.next_token()? != Some(JaasToken::Symbol(';')) {
             return Err(section_error("a ; must follow its }".to_owned()));
         }
         if sections.insert(name.clone(), entries).is_some() {
@@ -155,12 +156,14 @@ impl<'a> JaasTokenizer<'a> {
         Self { chars: text.chars().peekable(), has_comment: false, allows_asterisk: false }
     }
 
-    fn next(&mut self) -> Result<Option<JaasToken>, String> {
+    fn next_token(&mut self) -> Result<Option<JaasToken>, String> {
         while let Some(ch) = self.chars.next() {
             match ch {
                 ch if ch <= ' ' => {}
                 '/' => self.skip_comment(),
-                '"' | '\'' => return self.read_quoted(ch).map(|word| Some(JaasToken::Word(word))),
+                '"' | '\'' => {
+                    return self.read_quoted_string(ch).map(|word| Some(JaasToken::Word(word)));
+                }
                 ch if begins_word(ch) || self.allows_asterisk && ch == '*' => {
                     let mut word = ch.to_string();
                     let allows_asterisk = self.allows_asterisk;
@@ -181,17 +184,19 @@ impl<'a> JaasTokenizer<'a> {
     /// the line.
     fn skip_comment(&mut self) {
         self.has_comment = true;
-        let mut previous = ' ';
+        let mut previous_char = ' ';
         let is_block_comment = self.chars.next_if_eq(&'*').is_some();
         for ch in self.chars.by_ref() {
-            if is_block_comment && previous == '*' && ch == '/' || !is_block_comment && ch == '\n' {
+            if is_block_comment && previous_char == '*' && ch == '/'
+                || !is_block_comment && ch == '\n'
+            {
                 return;
             }
-            previous = ch;
+            previous_char = ch;
         }
     }
 
-    fn read_quoted(&mut self, quote: char) -> Result<String, String> {
+    fn read_quoted_string(&mut self, quote: char) -> Result<String, String> {
         let mut word = String::new();
         while let Some(ch) = self.chars.next() {
             match ch {
@@ -258,7 +263,7 @@ mod tests {
     use super::*;
 
     /// The options of an entry with module and flag, as `key=value`.
-    fn options(text: &str) -> Result<String, String> {
+    fn parse_options(text: &str) -> Result<String, String> {
         let entry = JaasEntry::parse(&format!("a.B required {text}"))?;
         let options = entry.options().map(|(option, value)| format!("{option}={value}"));
         Ok(options.collect::<Vec<_>>().join(" "))
@@ -280,7 +285,7 @@ mod tests {
             (";", ""),
             ("a='';", "a="),
         ] {
-            assert_eq!(options(input).as_deref(), Ok(expected), "{input}");
+            assert_eq!(parse_options(input).as_deref(), Ok(expected), "{input}");
         }
         for flag in ["REQUIRED", "Optional", "requisite", "sufficient"] {
             let entry = JaasEntry::parse(&format!("\n a.B\t{flag} ;")).expect(flag);
@@ -305,12 +310,12 @@ mod tests {
             ("password=\"sec\nret\";", "a quote in it is not closed"),
             ("password=secret; a.B required;", "one login module"),
         ] {
-            let error = options(input).expect_err(input);
+            let error = parse_options(input).expect_err(input);
             assert!(error.contains(expected), "{input}: {error}");
             assert!(!error.contains("secret"), "{input}: {error}");
         }
-        for invalid in ["", ";", "a.B", "a.B needed a=b;", "a.B a=b;", "7.B required;"] {
-            JaasEntry::parse(invalid).expect_err(invalid);
+        for invalid_entry in ["", ";", "a.B", "a.B needed a=b;", "a.B a=b;", "7.B required;"] {
+            JaasEntry::parse(invalid_entry).expect_err(invalid_entry);
         }
     }
 
@@ -325,13 +330,13 @@ mod tests {
     fn file_is_parsed_into_sections() {
         let file = "// brokers\nKafkaServer {\n  a.Plain required\n  username=\"c\"\n  password=\"p*\";\n  a.Scram required;\n};\n\
                     controller.KafkaServer { a.Plain required password=a*b; };\n";
-        let parsed = sections(file).expect("valid");
-        let password = |section: &str| parsed[section][0].get("password");
-        assert_eq!(parsed["KafkaServer"].len(), 2);
+        let parsed_sections = sections(file).expect("valid");
+        let password = |section: &str| parsed_sections[section][0].get("password");
+        assert_eq!(parsed_sections["KafkaServer"].len(), 2);
         assert_eq!(password("KafkaServer"), Some("p*"));
         assert_eq!(password("controller.KafkaServer"), Some("a*b"));
         assert_eq!(sections(" /* nothing */ "), Ok(BTreeMap::new()));
-        for (invalid, expected) in [
+        for (invalid_file, expected) in [
             ("KafkaServer a.B required;", "section KafkaServer: a { must follow"),
             ("KafkaServer { a.B required password=secret }", "section KafkaServer: its option 2"),
             ("KafkaServer { a.B required; }", "a ; must follow its }"),
@@ -340,8 +345,11 @@ mod tests {
             ("{ a.B required; };", "must begin with its name"),
             ("A { a.B required; }; A { a.B required; };", "section A appears twice"),
         ] {
-            let error = sections(invalid).expect_err(invalid);
-            assert!(error.contains(expected) && !error.contains("secret"), "{invalid}: {error}");
+            let error = sections(invalid_file).expect_err(invalid_file);
+            assert!(
+                error.contains(expected) && !error.contains("secret"),
+                "{invalid_file}: {error}"
+            );
         }
     }
 

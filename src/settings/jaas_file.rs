@@ -21,8 +21,8 @@ pub fn resolve(properties: &mut Properties, environment: &Properties) -> Result<
     let path =
         options.split_whitespace().filter_map(|option| option.strip_prefix(OPTION)).next_back();
     let Some(path) = path.map(|path| path.trim_start_matches('=')) else { return Ok(()) };
-    let missing = missing_logins(properties);
-    if missing.is_empty() {
+    let needed_logins = missing_logins(properties);
+    if needed_logins.is_empty() {
         return Ok(());
     }
     let path = path.strip_prefix("file:").unwrap_or(path);
@@ -30,11 +30,11 @@ pub fn resolve(properties: &mut Properties, environment: &Properties) -> Result<
     let text = std::fs::read_to_string(path);
     let text = text.map_err(|error| file_error(format!("the file cannot be read: {error}")))?;
     let sections = jaas::sections(&text).map_err(file_error)?;
-    for MissingLogin { key, sections: names, mechanism } in missing {
+    for MissingLogin { key, sections: names, mechanism } in needed_logins {
         let Some(entries) = names.iter().find_map(|name| sections.get(name)) else {
             return Err(file_error(format!("the file must have a section {}", names.join(" or "))));
         };
-        let entry = entries.iter().find(|entry| entry.module == mechanism.module());
+        let entry = entries.iter().find(|entry| entry.module == mechanism.login_module());
         properties.extend(entry.map(JaasEntry::text).map(|text| (key, text)));
     }
     Ok(())
@@ -58,10 +58,13 @@ fn missing_logins(properties: &Properties) -> Vec<MissingLogin> {
         let needs_login =
             protocol.to_uppercase().starts_with("SASL_") && !properties.contains_key(JAAS);
         let sections = vec!["KafkaClient".to_owned()];
-        let missing = mechanism.filter(|_| needs_login);
-        let missing =
-            missing.map(|mechanism| MissingLogin { key: JAAS.to_owned(), sections, mechanism });
-        return missing.into_iter().collect();
+        let missing_mechanism = mechanism.filter(|_| needs_login);
+        let missing_login = missing_mechanism.map(|mechanism| MissingLogin {
+            key: JAAS.to_owned(),
+            sections,
+            mechanism,
+        });
+        return missing_login.into_iter().collect();
     }
     // Invalid values are reported when these keys are parsed.
     let names = parse_names(text("controller.listener.names").unwrap_or("CONTROLLER"));
@@ -72,20 +75,23 @@ fn missing_logins(properties: &Properties) -> Vec<MissingLogin> {
             .is_some_and(|protocol| protocol.starts_with("SASL_"))
     };
     let missing_for_listener = |name: &String| {
-        let scoped = PerListenerKeys::new(properties, name);
-        let enabled = list(scoped.get(sasl::ENABLED).unwrap_or_default());
-        let used: Vec<&str> = enabled.chain(scoped.get(sasl::OUTBOUND_MECHANISM)).collect();
-        let used = Mechanism::ALL.into_iter().filter(|mechanism| used.contains(&mechanism.name()));
-        let used = used.filter(|mechanism| scoped.of(mechanism.name(), JAAS).is_none());
-        let missing = used.map(|mechanism| MissingLogin {
-            key: scoped.name_of(mechanism.name(), JAAS),
+        let listener_keys = PerListenerKeys::new(properties, name);
+        let enabled_names = list(listener_keys.get(sasl::ENABLED).unwrap_or_default());
+        let used_names: Vec<&str> =
+            enabled_names.chain(listener_keys.get(sasl::OUTBOUND_MECHANISM)).collect();
+        let used_mechanisms =
+            Mechanism::ALL.into_iter().filter(|mechanism| used_names.contains(&mechanism.name()));
+        let used_mechanisms =
+            used_mechanisms.filter(|mechanism| listener_keys.of(mechanism.name(), JAAS).is_none());
+        let listener_logins = used_mechanisms.map(|mechanism| MissingLogin {
+            key: listener_keys.name_of(mechanism.name(), JAAS),
             sections: vec![
                 format!("{}.KafkaServer", name.to_lowercase()),
                 "KafkaServer".to_owned(),
             ],
             mechanism,
         });
-        missing.collect::<Vec<_>>()
+        listener_logins.collect::<Vec<_>>()
     };
     names.iter().filter(uses_sasl).flat_map(missing_for_listener).collect()
 }
@@ -103,7 +109,7 @@ mod tests {
         KafkaClient { org.apache.kafka.common.security.plain.PlainLoginModule required username=c password=client; };";
 
     /// The passwords that result from these lines and the file, by key.
-    fn passwords(lines: &[&str], file: &str) -> Result<Vec<(String, String)>, String> {
+    fn resolve_passwords(lines: &[&str], file: &str) -> Result<Vec<(String, String)>, String> {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("jaas.conf");
         std::fs::write(&path, file).expect("written");
@@ -130,30 +136,33 @@ mod tests {
             (format!("listener.name.{listener}.{mechanism}.{JAAS}"), password.to_owned())
         };
         let controller_login = login("controller", "plain", "own");
-        assert_eq!(passwords(&[SASL, PLAIN], FILE), Ok(vec![controller_login.clone()]));
+        assert_eq!(resolve_passwords(&[SASL, PLAIN], FILE), Ok(vec![controller_login.clone()]));
         let names = "controller.listener.names=CONTROLLER,C2,C3";
-        let both = vec![login("c2", "plain", "general"), controller_login.clone()];
-        assert_eq!(passwords(&[SASL, PLAIN, names], FILE), Ok(both));
+        let both_logins = vec![login("c2", "plain", "general"), controller_login.clone()];
+        assert_eq!(resolve_passwords(&[SASL, PLAIN, names], FILE), Ok(both_logins));
         let outbound_mechanism = "sasl.mechanism.controller.protocol=SCRAM-SHA-512";
         let scram = login("controller", "scram-sha-512", "other");
         assert_eq!(
-            passwords(&[SASL, PLAIN, outbound_mechanism], FILE),
+            resolve_passwords(&[SASL, PLAIN, outbound_mechanism], FILE),
             Ok(vec![controller_login, scram])
         );
         let key = "listener.name.controller.plain.sasl.jaas.config=a.B required password=key;";
         assert_eq!(
-            passwords(&[SASL, PLAIN, key], "no JAAS"),
+            resolve_passwords(&[SASL, PLAIN, key], "no JAAS"),
             Ok(vec![login("controller", "plain", "key")])
         );
         // No login is required.
-        assert_eq!(passwords(&[PLAIN], "no JAAS"), Ok(Vec::new()));
+        assert_eq!(resolve_passwords(&[PLAIN], "no JAAS"), Ok(Vec::new()));
         let client = ["security.protocol=SASL_SSL", "sasl.mechanism=PLAIN"];
-        assert_eq!(passwords(&client, FILE), Ok(vec![(JAAS.to_owned(), "client".to_owned())]));
+        assert_eq!(
+            resolve_passwords(&client, FILE),
+            Ok(vec![(JAAS.to_owned(), "client".to_owned())])
+        );
         for (file, expected) in [
             ("KafkaClient { };", "must have a section controller.KafkaServer or KafkaServer"),
             ("KafkaServer { a.B required secret };", "section KafkaServer: its option 1"),
         ] {
-            let error = passwords(&[SASL, PLAIN], file).expect_err(expected);
+            let error = resolve_passwords(&[SASL, PLAIN], file).expect_err(expected);
             assert!(error.contains(expected) && !error.contains("secret"), "{error}");
         }
     }

@@ -21,16 +21,16 @@ impl JavaRegex {
     pub fn of_java(pattern: &str) -> Result<Self, String> {
         let compile = |text: &str| {
             let regex = RegexBuilder::new(text).size_limit(PATTERN_BYTES_MAX).build();
-            regex.map_err(|error| reason(&error))
+            regex.map_err(|error| error_reason(&error))
         };
-        let translated = translate::translate(pattern)?;
-        let part = compile(&translated)?;
-        Ok(Self { part, whole: compile(&format!(r"\A(?:{translated})\z"))? })
+        let translated_pattern = translate::translate_java_pattern(pattern)?;
+        let part = compile(&translated_pattern)?;
+        Ok(Self { part, whole: compile(&format!(r"\A(?:{translated_pattern})\z"))? })
     }
 }
 
 /// The reason why a pattern is invalid, in one line.
-fn reason(error: &regex::Error) -> String {
+fn error_reason(error: &regex::Error) -> String {
     let text = error.to_string();
     let last_line = text.lines().next_back().unwrap_or_default();
     last_line.trim_start_matches("error: ").to_owned()

@@ -23,12 +23,13 @@ impl ListenerSecurityKeys {
     /// Reads the keys that this protocol needs; `read_sasl` reads those for SASL.
     fn read(
         protocol: &str,
-        scoped: &PerListenerKeys<'_>,
+        listener_keys: &PerListenerKeys<'_>,
         read_sasl: impl FnOnce(&PerListenerKeys<'_>) -> Result<SaslKeys, String>,
     ) -> Result<Self, String> {
         let is_sasl = protocol.starts_with("SASL_");
-        let tls = protocol.ends_with("SSL").then(|| TlsKeys::read(scoped, is_sasl)).transpose()?;
-        let sasl = is_sasl.then(|| read_sasl(scoped)).transpose()?;
+        let tls =
+            protocol.ends_with("SSL").then(|| TlsKeys::read(listener_keys, is_sasl)).transpose()?;
+        let sasl = is_sasl.then(|| read_sasl(listener_keys)).transpose()?;
         Ok(Self { tls, sasl })
     }
 
@@ -73,8 +74,8 @@ pub fn of_client(
         |key: &str| properties.get(key).map(|value| value.trim()).filter(|value| !value.is_empty());
     let protocol = text("security.protocol").unwrap_or("PLAINTEXT").to_uppercase();
     if !SECURITY_PROTOCOLS.contains(&protocol.as_str()) {
-        let known = SECURITY_PROTOCOLS.join(", ");
-        return Err(format!("security.protocol={protocol}: it must be one of {known}"));
+        let known_protocols = SECURITY_PROTOCOLS.join(", ");
+        return Err(format!("security.protocol={protocol}: it must be one of {known_protocols}"));
     }
     let mechanism = text("sasl.mechanism").unwrap_or("GSSAPI").to_owned();
     let prefix = format!("listener.name.client.{}.", mechanism.to_lowercase());
@@ -105,9 +106,11 @@ pub(super) fn is_key_used(
         return true;
     }
     let mut listeners = keys_by_listener.keys();
-    let is_for_listener = key.strip_prefix("listener.name.").map(|rest| {
+    let is_for_listener = key.strip_prefix("listener.name.").map(|key_suffix| {
         listeners.any(|name| {
-            rest.strip_prefix(&name.to_lowercase()).is_some_and(|suffix| suffix.starts_with('.'))
+            key_suffix
+                .strip_prefix(&name.to_lowercase())
+                .is_some_and(|suffix| suffix.starts_with('.'))
         })
     });
     is_for_listener.unwrap_or_else(|| {
@@ -119,11 +122,13 @@ pub(super) fn is_key_used(
 }
 
 /// Reads the keys of all listeners, by their names. An error is one sentence.
-pub(super) fn read(settings: &Settings) -> Result<BTreeMap<String, ListenerSecurityKeys>, String> {
+pub(super) fn read_all_listeners(
+    settings: &Settings,
+) -> Result<BTreeMap<String, ListenerSecurityKeys>, String> {
     let names = &settings.controller_listener_names;
     let map = settings.listener_security_protocol_map.as_ref();
     let listeners = settings.listeners.iter().map(|listener| &listener.name);
-    let read = |name: &String| {
+    let read_listener = |name: &String| {
         let protocol = protocol_of(name, map, names).ok_or_else(|| {
             format!(
                 "listener.security.protocol.map: it must contain the protocol of {name}, like \
@@ -131,14 +136,14 @@ pub(super) fn read(settings: &Settings) -> Result<BTreeMap<String, ListenerSecur
             )
         })?;
         // The first listener decides how this node connects to other controllers.
-        let scoped = PerListenerKeys::new(&settings.given, name);
+        let listener_keys = PerListenerKeys::new(&settings.given, name);
         let is_outbound = names.first() == Some(name);
         Ok((
             name.clone(),
-            ListenerSecurityKeys::read(protocol, &scoped, |keys| {
+            ListenerSecurityKeys::read(protocol, &listener_keys, |keys| {
                 SaslKeys::read(keys, is_outbound)
             })?,
         ))
     };
-    listeners.map(read).collect()
+    listeners.map(read_listener).collect()
 }

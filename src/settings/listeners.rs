@@ -28,11 +28,14 @@ pub fn parse_listeners(text: &str) -> Result<Vec<Endpoint>, String> {
         return Err(format!("it must name at most {ENDPOINTS_MAX} listeners"));
     }
     for (index, endpoint) in endpoints.iter().enumerate() {
-        let earlier = &endpoints[..index];
-        if earlier.iter().any(|other| other.name == endpoint.name) {
+        let earlier_endpoints = &endpoints[..index];
+        if earlier_endpoints.iter().any(|other_endpoint| other_endpoint.name == endpoint.name) {
             return Err(format!("listener names must be unique: {} appears twice", endpoint.name));
         }
-        if earlier.iter().any(|other| other.port == endpoint.port && endpoint.port != 0) {
+        if earlier_endpoints
+            .iter()
+            .any(|other_endpoint| other_endpoint.port == endpoint.port && endpoint.port != 0)
+        {
             return Err(format!("listener ports must be unique: {} appears twice", endpoint.port));
         }
     }
@@ -55,14 +58,15 @@ pub fn parse_advertised(text: &str) -> Result<Vec<Endpoint>, String> {
 pub fn parse_voters(text: &str) -> Result<Vec<(BrokerId, String, u16)>, String> {
     let mut voters: Vec<(BrokerId, String, u16)> = Vec::new();
     for entry in list(text) {
-        let invalid = || format!("it must be id@host:port,..., but {entry} is not");
-        let (id, address) = entry.split_once('@').ok_or_else(invalid)?;
-        let id = id.trim().parse().ok().filter(|id| *id >= 0).map(BrokerId).ok_or_else(invalid)?;
-        let (host, port) = host_port(address).ok_or_else(invalid)?;
+        let format_error = || format!("it must be id@host:port,..., but {entry} is not");
+        let (id, address) = entry.split_once('@').ok_or_else(format_error)?;
+        let id =
+            id.trim().parse().ok().filter(|id| *id >= 0).map(BrokerId).ok_or_else(format_error)?;
+        let (host, port) = host_port(address).ok_or_else(format_error)?;
         if host.is_empty() || port == 0 {
-            return Err(invalid());
+            return Err(format_error());
         }
-        if voters.iter().any(|(other, ..)| *other == id) {
+        if voters.iter().any(|(other_id, ..)| *other_id == id) {
             return Err(format!("voter ids must be unique: {} appears twice", id.0));
         }
         voters.push((id, host, port));
@@ -126,7 +130,10 @@ pub fn protocol_of<'a>(
 
 /// Kafka's number for a protocol (`SecurityProtocol.id`, 4.3.1).
 pub fn number_of(protocol: &str) -> Option<i16> {
-    (0..).zip(PROTOCOLS).find(|(_, known)| *known == protocol).map(|(number, _)| number)
+    (0..)
+        .zip(PROTOCOLS)
+        .find(|(_, known_protocol)| *known_protocol == protocol)
+        .map(|(number, _)| number)
 }
 
 /// One of `yakt.http.listeners`.
@@ -163,9 +170,10 @@ impl fmt::Display for HttpListener {
 /// interfaces.
 pub fn parse_http(text: &str) -> Result<Vec<HttpListener>, String> {
     let listener = |entry: &str| {
-        let listener = entry.split_once("://").and_then(|(scheme, rest)| {
-            let is_tls = ["http", "https"].iter().position(|known| *known == scheme)? == 1;
-            let (host, port) = host_port(rest.trim_end_matches('/'))?;
+        let listener = entry.split_once("://").and_then(|(scheme, after_scheme)| {
+            let is_tls =
+                ["http", "https"].iter().position(|known_scheme| *known_scheme == scheme)? == 1;
+            let (host, port) = host_port(after_scheme.trim_end_matches('/'))?;
             Some(HttpListener { is_tls, host, port })
         });
         listener.ok_or_else(|| {
@@ -190,12 +198,12 @@ pub fn join(host: &str, port: u16) -> String {
 }
 
 fn parse_endpoint(entry: &str) -> Result<Endpoint, String> {
-    let invalid = || format!("it must be NAME://host:port,..., but {entry} is not");
-    let (name, address) = entry.split_once("://").ok_or_else(invalid)?;
-    let (host, port) = host_port(address).ok_or_else(invalid)?;
+    let format_error = || format!("it must be NAME://host:port,..., but {entry} is not");
+    let (name, address) = entry.split_once("://").ok_or_else(format_error)?;
+    let (host, port) = host_port(address).ok_or_else(format_error)?;
     let name = name.to_uppercase();
     if name.is_empty() || name.len() > NAME_BYTES_MAX {
-        return Err(invalid());
+        return Err(format_error());
     }
     Ok(Endpoint { name, host, port })
 }
@@ -205,7 +213,7 @@ fn parse_endpoint(entry: &str) -> Result<Endpoint, String> {
 pub fn host_port(text: &str) -> Option<(String, u16)> {
     let (host, port) = text.rsplit_once(':')?;
     let host = match host.strip_prefix('[') {
-        Some(rest) => rest.strip_suffix(']').filter(|host| host.contains(':'))?,
+        Some(after_bracket) => after_bracket.strip_suffix(']').filter(|host| host.contains(':'))?,
         None if host.contains(':') => Some(host).filter(|host| is_ipv6(host))?,
         None => host,
     };
@@ -227,7 +235,10 @@ fn is_ipv6(host: &str) -> bool {
 /// because clients could not connect to one with a scheme or a port.
 pub fn host_alone(text: &str) -> Result<String, String> {
     let host = text_normalization::trim(text);
-    let host = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
+    let host = host
+        .strip_prefix('[')
+        .and_then(|after_bracket| after_bracket.strip_suffix(']'))
+        .unwrap_or(host);
     if is_host(host) && (!host.contains(':') || is_ipv6(host)) {
         return Ok(host.to_owned());
     }
@@ -286,8 +297,8 @@ mod tests {
         ] {
             assert_eq!(host_alone(input).as_deref(), Ok(host));
         }
-        for invalid in ["http://h", "127.0.0.1:9092", "h/", "a b", "Büro-PC", "[::1]:9092"] {
-            host_alone(invalid).expect_err(invalid);
+        for invalid_host in ["http://h", "127.0.0.1:9092", "h/", "a b", "Büro-PC", "[::1]:9092"] {
+            host_alone(invalid_host).expect_err(invalid_host);
         }
     }
 
@@ -299,12 +310,13 @@ mod tests {
             Endpoint { name: "CONTROLLER".into(), host: "::1".into(), port: 9093 }
         );
         assert_eq!(listeners[1].host, "");
-        let numbered_listeners =
-            |count| (0..count).map(|n| format!("N{n}://h:{}", 1 + n)).collect::<Vec<_>>();
+        let numbered_listeners = |count| {
+            (0..count).map(|index| format!("N{index}://h:{}", 1 + index)).collect::<Vec<_>>()
+        };
         let at_limit = numbered_listeners(ENDPOINTS_MAX).join(",");
-        let too_many = numbered_listeners(ENDPOINTS_MAX + 1).join(",");
+        let too_many_listeners = numbered_listeners(ENDPOINTS_MAX + 1).join(",");
         parse_listeners(&at_limit).expect("valid");
-        for invalid in [
+        for invalid_listeners in [
             "",
             "CONTROLLER",
             "://h:1",
@@ -312,17 +324,17 @@ mod tests {
             "A://h:1,B://h:1",
             "A://h",
             &format!("{}://h:1", "A".repeat(256)),
-            &too_many,
+            &too_many_listeners,
         ] {
-            parse_listeners(invalid).expect_err(invalid);
+            parse_listeners(invalid_listeners).expect_err(invalid_listeners);
         }
     }
 
     #[test]
     fn advertised_listeners_must_be_reachable() {
         parse_advertised("CONTROLLER://example.org:9093").expect("valid");
-        for invalid in ["A://0.0.0.0:1", "A://[::]:1", "A://:1", "A://h:0"] {
-            parse_advertised(invalid).expect_err(invalid);
+        for invalid_listeners in ["A://0.0.0.0:1", "A://[::]:1", "A://:1", "A://h:0"] {
+            parse_advertised(invalid_listeners).expect_err(invalid_listeners);
         }
     }
 
@@ -330,11 +342,18 @@ mod tests {
     fn voters_are_parsed_and_validated() {
         let voters = parse_voters("1@a:9093, 2@[::1]:9094").expect("valid");
         assert_eq!(voters[1], (BrokerId(2), "::1".to_owned(), 9094));
-        let too_many = (0..=VOTERS_MAX).map(|id| format!("{id}@h:1")).collect::<Vec<_>>();
-        let invalid =
-            ["a:9093", "1@a", "-1@a:1", "1@a:1,1@b:2", "1@:9093", "1@a:0", &too_many.join(",")];
-        for invalid in invalid {
-            parse_voters(invalid).expect_err(invalid);
+        let too_many_voters = (0..=VOTERS_MAX).map(|id| format!("{id}@h:1")).collect::<Vec<_>>();
+        let invalid_voter_lists = [
+            "a:9093",
+            "1@a",
+            "-1@a:1",
+            "1@a:1,1@b:2",
+            "1@:9093",
+            "1@a:0",
+            &too_many_voters.join(","),
+        ];
+        for invalid_voters in invalid_voter_lists {
+            parse_voters(invalid_voters).expect_err(invalid_voters);
         }
     }
 
@@ -363,8 +382,8 @@ mod tests {
         let listeners = parse_http("http://[::1]:1, https://a:2").expect("valid");
         let urls: Vec<String> = listeners.iter().map(HttpListener::to_string).collect();
         assert_eq!(urls, ["http://[::1]:1", "https://a:2"]);
-        for invalid in ["a:1", "ftp://a:1", "https://a", "https:/a:1"] {
-            parse_http(invalid).expect_err(invalid);
+        for invalid_listeners in ["a:1", "ftp://a:1", "https://a", "https:/a:1"] {
+            parse_http(invalid_listeners).expect_err(invalid_listeners);
         }
     }
 }

@@ -19,7 +19,7 @@ impl Settings {
     /// Parses and checks these keys, and derives further values.
     pub fn from_given(properties: BTreeMap<String, String>) -> anyhow::Result<Self> {
         let mut settings = Self::parse(properties)?;
-        settings.check(true)?;
+        settings.check_consistency(true)?;
         settings.add_startup_notes(KafkaKeys::default());
         Ok(settings)
     }
@@ -28,22 +28,25 @@ impl Settings {
     pub(super) fn parse(mut properties: BTreeMap<String, String>) -> anyhow::Result<Self> {
         // Java never reads YAKt's own keys, so their values can be UTF-8.
         for (_, value) in properties.iter_mut().filter(|(key, _)| is_yakt_key(key)) {
-            if let Some(decoded) = formation_checks::redecode_as_utf_8(value) {
-                *value = decoded;
+            if let Some(decoded_value) = formation_checks::redecode_as_utf_8(value) {
+                *value = decoded_value;
             }
         }
         let mut settings = Self { given: properties, ..Self::default() };
         let properties = settings.given.clone();
-        if let Some(unknown) =
+        if let Some(unknown_key) =
             properties.keys().find(|key| is_yakt_key(key) && supported_keys::find(key).is_none())
         {
-            let known: Vec<&str> = supported_keys::TABLE
+            let known_keys: Vec<&str> = supported_keys::TABLE
                 .iter()
                 .map(|key| key.name)
                 .filter(|key| is_yakt_key(key))
                 .collect();
-            let value = &properties[unknown];
-            bail!("{unknown}={value}: there is no such key; known are {}", known.join(", "));
+            let value = &properties[unknown_key];
+            bail!(
+                "{unknown_key}={value}: there is no such key; known are {}",
+                known_keys.join(", ")
+            );
         }
         if properties.contains_key("log.dirs") || properties.contains_key("log.dir") {
             settings.log_dirs.clear();
@@ -58,7 +61,7 @@ impl Settings {
     }
 
     /// Checks that the keys are consistent. Certificates and logins may be missing where the node does not connect.
-    pub(super) fn check(&mut self, needs_security: bool) -> anyhow::Result<()> {
+    pub(super) fn check_consistency(&mut self, needs_security: bool) -> anyhow::Result<()> {
         self.check_node_id()?;
         self.check_listeners()?;
         self.read_listener_security()
@@ -68,8 +71,9 @@ impl Settings {
 
     /// Reads the security configuration of each listener.
     pub(super) fn read_listener_security(&mut self) -> anyhow::Result<()> {
-        self.listener_security = listener_security::read(self).map_err(anyhow::Error::msg)?;
-        self.yakt_http_tls = https::read(self).map_err(anyhow::Error::msg)?;
+        self.listener_security =
+            listener_security::read_all_listeners(self).map_err(anyhow::Error::msg)?;
+        self.yakt_http_tls = https::read_tls_keys(self).map_err(anyhow::Error::msg)?;
         Ok(())
     }
 
@@ -94,16 +98,16 @@ impl Settings {
     /// `KafkaConfig.validateValues`, 4.3.1, for a node that is only a controller.
     fn check_listeners(&self) -> anyhow::Result<()> {
         let names = &self.controller_listener_names;
-        let first = &names[0];
+        let first_name = &names[0];
         ensure!(
-            self.listeners.iter().any(|listener| listener.name == *first),
+            self.listeners.iter().any(|listener| listener.name == *first_name),
             "controller.listener.names={}: its first name must be one of listeners",
             names.join(",")
         );
-        let bound = self.listeners.iter().map(|listener| ("listeners", listener));
-        let advertised = self.advertised_listeners.iter();
-        for (key, listener) in
-            bound.chain(advertised.map(|listener| ("advertised.listeners", listener)))
+        let bound_listeners = self.listeners.iter().map(|listener| ("listeners", listener));
+        let advertised_listeners = self.advertised_listeners.iter();
+        for (key, listener) in bound_listeners
+            .chain(advertised_listeners.map(|listener| ("advertised.listeners", listener)))
         {
             ensure!(
                 names.contains(&listener.name),

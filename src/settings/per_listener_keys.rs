@@ -70,14 +70,14 @@ mod tests {
         ];
         let properties = properties.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
         let plane = PerListenerKeys::new(&properties, "PLANE-1");
-        let other = PerListenerKeys::new(&properties, "OTHER");
+        let other_listener = PerListenerKeys::new(&properties, "OTHER");
         assert_eq!(plane.get("ssl.client.auth"), Some("required"));
         assert_eq!(plane.found_as("ssl.client.auth"), "listener.name.plane-1.ssl.client.auth");
         assert_eq!(
-            (other.get("ssl.client.auth"), other.alone("ssl.client.auth")),
+            (other_listener.get("ssl.client.auth"), other_listener.alone("ssl.client.auth")),
             (Some("none"), None)
         );
-        assert_eq!(other.found_as("ssl.client.auth"), "ssl.client.auth");
+        assert_eq!(other_listener.found_as("ssl.client.auth"), "ssl.client.auth");
         assert_eq!(plane.of("SCRAM-SHA-512", "sasl.jaas.config"), Some("x;"));
         assert_eq!(plane.of("PLAIN", "sasl.jaas.config"), None);
     }

@@ -9,7 +9,7 @@ const DEFAULT: &str = "org.apache.kafka.common.security.authenticator.DefaultKaf
 const STRIMZI_OAUTH: &str = "io.strimzi.kafka.oauth.server.OAuthKafkaPrincipalBuilder";
 
 /// Checks the class of a listener. `accepts_oauth_or_plain`: one of these SASL mechanisms is enabled on it.
-pub(super) fn check(
+pub(super) fn check_builder_class(
     keys: &PerListenerKeys<'_>,
     accepts_oauth_or_plain: bool,
 ) -> Result<(), String> {
@@ -47,7 +47,7 @@ mod tests {
             .map(|(key, value)| (key.to_owned(), value.to_owned()))
             .into()
         };
-        assert_eq!(check(&PerListenerKeys::new(&properties(""), "C"), false), Ok(()));
+        assert_eq!(check_builder_class(&PerListenerKeys::new(&properties(""), "C"), false), Ok(()));
         let read_error = |mechanisms| {
             SaslKeys::read(&PerListenerKeys::new(&properties(mechanisms), "C"), false).err()
         };

@@ -48,31 +48,31 @@ pub fn bytes(text: &str) -> Vec<u8> {
 /// All entries, comments and empty lines of a file.
 pub fn lines(text: &str) -> anyhow::Result<Vec<PropertiesLine<'_>>> {
     let mut lines = Vec::new();
-    let mut rest = text;
+    let mut remaining_text = text;
     let mut line_number = 1;
-    while !rest.is_empty() {
-        let mut joined = String::new();
+    while !remaining_text.is_empty() {
+        let mut joined_line = String::new();
         let mut length = 0;
         let entry_line = line_number;
-        while length < rest.len() {
-            let line = first_line(&rest[length..]);
+        while length < remaining_text.len() {
+            let line = first_line(&remaining_text[length..]);
             length += line.len();
             line_number += 1;
             let line = line.trim_end_matches(['\r', '\n']).trim_start_matches(BLANKS);
             // A continuation line is never a comment.
-            if joined.is_empty() && line.starts_with(['#', '!']) {
+            if joined_line.is_empty() && line.starts_with(['#', '!']) {
                 break;
             }
             let backslashes = line.len() - line.trim_end_matches('\\').len();
             let is_continued = backslashes % 2 == 1;
-            joined.push_str(&line[..line.len() - usize::from(is_continued)]);
+            joined_line.push_str(&line[..line.len() - usize::from(is_continued)]);
             if !is_continued {
                 break;
             }
         }
-        let (text, remainder) = rest.split_at(length);
-        rest = remainder;
-        let entry = (!joined.is_empty()).then(|| parse_entry(&joined)).transpose();
+        let (text, remainder) = remaining_text.split_at(length);
+        remaining_text = remainder;
+        let entry = (!joined_line.is_empty()).then(|| parse_entry(&joined_line)).transpose();
         lines.push(PropertiesLine {
             text,
             entry: entry.with_context(|| format!("line {entry_line}"))?,
@@ -91,19 +91,22 @@ fn first_line(text: &str) -> &str {
 }
 
 fn parse_entry(line: &str) -> anyhow::Result<(String, String)> {
-    let mut escaped = false;
+    let mut is_escaped = false;
     let ends_key = |ch: char| {
-        let is_end = !escaped && (BLANKS.contains(&ch) || matches!(ch, '=' | ':'));
-        escaped = ch == '\\' && !escaped;
+        let is_end = !is_escaped && (BLANKS.contains(&ch) || matches!(ch, '=' | ':'));
+        is_escaped = ch == '\\' && !is_escaped;
         is_end
     };
-    let (key, rest) = line.split_at(line.find(ends_key).unwrap_or(line.len()));
-    let rest = rest.trim_start_matches(BLANKS);
-    let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start_matches(BLANKS);
-    Ok((unescape(key)?, unescape(value)?))
+    let (key, remaining_text) = line.split_at(line.find(ends_key).unwrap_or(line.len()));
+    let remaining_text = remaining_text.trim_start_matches(BLANKS);
+    let value = remaining_text
+        .strip_prefix(['=', ':'])
+        .unwrap_or(remaining_text)
+        .trim_start_matches(BLANKS);
+    Ok((unescape_text(key)?, unescape_text(value)?))
 }
 
-fn unescape(text: &str) -> anyhow::Result<String> {
+fn unescape_text(text: &str) -> anyhow::Result<String> {
     let mut units: Vec<u16> = Vec::with_capacity(text.len());
     let mut chars = text.chars();
     while let Some(mut ch) = chars.next() {
@@ -125,7 +128,7 @@ fn unescape(text: &str) -> anyhow::Result<String> {
                     chars = chars.as_str()[4..].chars();
                     continue;
                 }
-                Some(other) => other,
+                Some(other_char) => other_char,
                 None => break,
             };
         }
@@ -137,20 +140,20 @@ fn unescape(text: &str) -> anyhow::Result<String> {
 
 /// Escapes a value like `java.util.Properties.store`.
 pub fn escape(value: &str) -> String {
-    let mut escaped = String::new();
+    let mut escaped_text = String::new();
     for (index, unit) in value.encode_utf16().enumerate() {
         match char::from_u32(u32::from(unit)) {
-            Some(' ') if index == 0 => escaped.push_str("\\ "),
-            Some('\t') => escaped.push_str("\\t"),
-            Some('\n') => escaped.push_str("\\n"),
-            Some('\r') => escaped.push_str("\\r"),
-            Some('\x0c') => escaped.push_str("\\f"),
-            Some(ch @ ('\\' | '=' | ':' | '#' | '!')) => escaped.extend(['\\', ch]),
-            Some(ch @ ' '..='~') => escaped.push(ch),
-            _ => write!(escaped, "\\u{unit:04X}").expect("a String takes everything"),
+            Some(' ') if index == 0 => escaped_text.push_str("\\ "),
+            Some('\t') => escaped_text.push_str("\\t"),
+            Some('\n') => escaped_text.push_str("\\n"),
+            Some('\r') => escaped_text.push_str("\\r"),
+            Some('\x0c') => escaped_text.push_str("\\f"),
+            Some(ch @ ('\\' | '=' | ':' | '#' | '!')) => escaped_text.extend(['\\', ch]),
+            Some(ch @ ' '..='~') => escaped_text.push(ch),
+            _ => write!(escaped_text, "\\u{unit:04X}").expect("a String takes everything"),
         }
     }
-    escaped
+    escaped_text
 }
 
 #[cfg(test)]
@@ -159,43 +162,53 @@ mod tests {
 
     use super::*;
 
-    fn read(text: &[u8]) -> BTreeMap<String, String> {
+    fn parse_bytes(text: &[u8]) -> BTreeMap<String, String> {
         parse_properties(text).expect("it can be read")
     }
 
     #[track_caller]
-    fn check(text: &str, expected: &[(&str, &str)]) {
-        let owned = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
-        assert_eq!(read(text.as_bytes()), expected.iter().map(owned).collect(), "{text:?}");
+    fn assert_parses_to(text: &str, expected: &[(&str, &str)]) {
+        let to_owned_entry = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
+        assert_eq!(
+            parse_bytes(text.as_bytes()),
+            expected.iter().map(to_owned_entry).collect(),
+            "{text:?}"
+        );
     }
 
     /// The expected values are those of Java 17.
     #[test]
     fn file_is_parsed_as_in_java() {
-        check("a=1\nb:2\nc 3\n d = 4 \n", &[("a", "1"), ("b", "2"), ("c", "3"), ("d", "4 ")]);
-        check("a = = 1\nb  :=2\nc", &[("a", "= 1"), ("b", "=2"), ("c", "")]);
-        check("a\\ b\\=c\\:d=1\n=2", &[("a b=c:d", "1"), ("", "2")]);
-        check("a=1,\\\n   2,\\\r\n\t3\rb=4", &[("a", "1,2,3"), ("b", "4")]);
-        check("a=1,\\ \n2=3", &[("a", "1, "), ("2", "3")]);
-        check("a=1\\\n\nb=2", &[("a", "1"), ("b", "2")]);
-        check("a=\\t\\n\\r\\f\\q\\\\\\u00e4\\ud83d\\ude00", &[("a", "\t\n\r\x0cq\\ä😀")]);
-        check("a=1\na=2", &[("a", "2")]);
-        check("a=ä", &[("a", "Ã¤")]);
-        assert_eq!(read(b"k=caf\xe9\x80")["k"], "caf\u{e9}\u{80}");
-        assert_eq!(read(b"\xff")["\u{ff}"], "");
+        assert_parses_to(
+            "a=1\nb:2\nc 3\n d = 4 \n",
+            &[("a", "1"), ("b", "2"), ("c", "3"), ("d", "4 ")],
+        );
+        assert_parses_to("a = = 1\nb  :=2\nc", &[("a", "= 1"), ("b", "=2"), ("c", "")]);
+        assert_parses_to("a\\ b\\=c\\:d=1\n=2", &[("a b=c:d", "1"), ("", "2")]);
+        assert_parses_to("a=1,\\\n   2,\\\r\n\t3\rb=4", &[("a", "1,2,3"), ("b", "4")]);
+        assert_parses_to("a=1,\\ \n2=3", &[("a", "1, "), ("2", "3")]);
+        assert_parses_to("a=1\\\n\nb=2", &[("a", "1"), ("b", "2")]);
+        assert_parses_to(
+            "a=\\t\\n\\r\\f\\q\\\\\\u00e4\\ud83d\\ude00",
+            &[("a", "\t\n\r\x0cq\\ä😀")],
+        );
+        assert_parses_to("a=1\na=2", &[("a", "2")]);
+        assert_parses_to("a=ä", &[("a", "Ã¤")]);
+        assert_eq!(parse_bytes(b"k=caf\xe9\x80")["k"], "caf\u{e9}\u{80}");
+        assert_eq!(parse_bytes(b"\xff")["\u{ff}"], "");
     }
 
     #[test]
     fn comments_are_skipped_without_unescaping() {
-        check("# runs as CORP\\user\nk=v", &[("k", "v")]);
-        check("  ! \\u\r\n\tk=v", &[("k", "v")]);
-        check("# ends in a backslash \\\nk=v", &[("k", "v")]);
-        check("#\rk=v", &[("k", "v")]);
-        check("k=a\\\n#b", &[("k", "a#b")]);
-        check("k=a\\\r\n  !b", &[("k", "a!b")]);
-        check("k=a\\\\\n#\\u", &[("k", "a\\")]);
-        check("\\\n# after nothing\nk=v", &[("k", "v")]);
-        check("k=v\\", &[("k", "v")]);
+        assert_parses_to("# runs as CORP\\user\nk=v", &[("k", "v")]);
+        assert_parses_to("  ! \\u\r\n\tk=v", &[("k", "v")]);
+        assert_parses_to("# ends in a backslash \\\nk=v", &[("k", "v")]);
+        assert_parses_to("#\rk=v", &[("k", "v")]);
+        assert_parses_to("k=a\\\n#b", &[("k", "a#b")]);
+        assert_parses_to("k=a\\\r\n  !b", &[("k", "a!b")]);
+        assert_parses_to("k=a\\\\\n#\\u", &[("k", "a\\")]);
+        assert_parses_to("\\\n# after nothing\nk=v", &[("k", "v")]);
+        assert_parses_to("k=v\\", &[("k", "v")]);
     }
 
     #[test]
@@ -220,11 +233,11 @@ mod tests {
             let text: String = entries.iter().map(line).collect();
             let with_bom = format!("\u{feff}{text}");
             let utf_16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
-            prop_assert_eq!(&read(text.as_bytes()), &entries);
-            prop_assert_eq!(&read(with_bom.as_bytes()), &entries);
-            prop_assert_eq!(&read(&utf_16(&with_bom)), &entries);
-            let rejoined: String = lines(&text).expect("it can be read").iter().map(|line| line.text).collect();
-            prop_assert_eq!(rejoined, text);
+            prop_assert_eq!(&parse_bytes(text.as_bytes()), &entries);
+            prop_assert_eq!(&parse_bytes(with_bom.as_bytes()), &entries);
+            prop_assert_eq!(&parse_bytes(&utf_16(&with_bom)), &entries);
+            let rejoined_text: String = lines(&text).expect("it can be read").iter().map(|line| line.text).collect();
+            prop_assert_eq!(rejoined_text, text);
         }
 
         #[test]

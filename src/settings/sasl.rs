@@ -59,7 +59,7 @@ impl Mechanism {
     }
 
     /// The login module of its JAAS entries.
-    pub(super) fn module(self) -> &'static str {
+    pub(super) fn login_module(self) -> &'static str {
         match self {
             Self::Plain => "org.apache.kafka.common.security.plain.PlainLoginModule",
             Self::ScramSha256 | Self::ScramSha512 => {
@@ -71,7 +71,7 @@ impl Mechanism {
         }
     }
 
-    fn names() -> String {
+    fn supported_names() -> String {
         Self::ALL.map(Self::name).join(", ")
     }
 }
@@ -146,32 +146,37 @@ impl SaslKeys {
 
     /// Reads the keys of a SASL listener. `is_outbound`: this node connects to other controllers through it. The
     /// error names the key and contains no password.
-    pub fn read(scoped: &PerListenerKeys<'_>, is_outbound: bool) -> Result<Self, String> {
-        let enabled = enabled_mechanisms(scoped)?;
+    pub fn read(listener_keys: &PerListenerKeys<'_>, is_outbound: bool) -> Result<Self, String> {
+        let mechanisms = enabled_mechanisms(listener_keys)?;
         let is_oauth_or_plain =
             |mechanism: &Mechanism| matches!(mechanism, Mechanism::OauthBearer | Mechanism::Plain);
-        super::principal_builder::check(scoped, enabled.iter().any(is_oauth_or_plain))?;
-        let enabled =
-            enabled.into_iter().map(|mechanism| EnabledMechanism::read(scoped, mechanism));
-        let enabled: Vec<EnabledMechanism> = enabled.collect::<Result<_, _>>()?;
-        let outbound = is_outbound.then(|| outbound_login(scoped)).transpose()?;
-        let idle_ms = read_number(scoped, "connections.max.idle.ms", -1..=i64::MAX, 600_000)?;
+        super::principal_builder::check_builder_class(
+            listener_keys,
+            mechanisms.iter().any(is_oauth_or_plain),
+        )?;
+        let mechanisms = mechanisms
+            .into_iter()
+            .map(|mechanism| EnabledMechanism::read(listener_keys, mechanism));
+        let mechanisms: Vec<EnabledMechanism> = mechanisms.collect::<Result<_, _>>()?;
+        let outbound = is_outbound.then(|| outbound_login(listener_keys)).transpose()?;
+        let idle_ms =
+            read_number(listener_keys, "connections.max.idle.ms", -1..=i64::MAX, 600_000)?;
         // A client that waits longer for a response than for an idle connection would never get one.
         let delay_ms_max = if idle_ms < 0 { i64::MAX } else { idle_ms.saturating_sub(1).max(0) };
         let notes = outbound
             .as_ref()
-            .and_then(|outbound| outbound_login_problem(scoped, &enabled, outbound));
+            .and_then(|outbound| outbound_login_problem(listener_keys, &mechanisms, outbound));
         Ok(Self {
-            enabled,
+            enabled: mechanisms,
             outbound,
             connection_failed_authentication_delay_ms: read_number(
-                scoped,
+                listener_keys,
                 "connection.failed.authentication.delay.ms",
                 0..=delay_ms_max,
                 100.min(delay_ms_max),
             )?,
             sasl_server_max_receive_size: read_number(
-                scoped,
+                listener_keys,
                 "sasl.server.max.receive.size",
                 1..=i64::from(i32::MAX),
                 524_288,
@@ -181,10 +186,10 @@ impl SaslKeys {
     }
 
     /// The same for a process that only connects to others.
-    pub fn to_dial(scoped: &PerListenerKeys<'_>) -> Result<Self, String> {
+    pub fn to_dial(listener_keys: &PerListenerKeys<'_>) -> Result<Self, String> {
         Ok(Self {
             enabled: Vec::new(),
-            outbound: Some(outbound_login(scoped)?),
+            outbound: Some(outbound_login(listener_keys)?),
             connection_failed_authentication_delay_ms: 0,
             sasl_server_max_receive_size: 0,
             notes: Vec::new(),
@@ -198,23 +203,27 @@ impl SaslKeys {
 
     /// The keys of this mechanism, if it is enabled.
     pub fn of(&self, mechanism: Mechanism) -> Option<&EnabledMechanism> {
-        self.enabled.iter().find(|enabled| enabled.mechanism == mechanism)
+        self.enabled.iter().find(|enabled_mechanism| enabled_mechanism.mechanism == mechanism)
     }
 }
 
 impl EnabledMechanism {
-    fn read(scoped: &PerListenerKeys<'_>, mechanism: Mechanism) -> Result<Self, String> {
+    fn read(listener_keys: &PerListenerKeys<'_>, mechanism: Mechanism) -> Result<Self, String> {
         let name = mechanism.name();
-        let entry = jaas_entry(scoped, mechanism, mechanism == Mechanism::Plain)?;
+        let entry = jaas_entry(listener_keys, mechanism, mechanism == Mechanism::Plain)?;
         let oauth = match mechanism {
-            Mechanism::OauthBearer => Some(OauthKeys::read(scoped, entry.as_ref())?),
+            Mechanism::OauthBearer => Some(OauthKeys::read(listener_keys, entry.as_ref())?),
             _ => {
-                reject_custom_class(scoped, mechanism, "sasl.server.callback.handler.class")?;
+                reject_custom_class(
+                    listener_keys,
+                    mechanism,
+                    "sasl.server.callback.handler.class",
+                )?;
                 None
             }
         };
         let connections_max_reauth_ms =
-            match mechanism_value(scoped, mechanism, "connections.max.reauth.ms") {
+            match mechanism_value(listener_keys, mechanism, "connections.max.reauth.ms") {
                 Some((key, value)) => parse_integer(&key, value, -1..=i64::MAX)?,
                 None => 0,
             };
@@ -226,13 +235,13 @@ impl EnabledMechanism {
                 if user.is_empty() || password.is_empty() {
                     return Err(format!(
                         "{}: user_NAME=\"password\" must have a name and a password",
-                        scoped.name_of(name, JAAS)
+                        listener_keys.name_of(name, JAAS)
                     ));
                 }
                 users.insert(user.to_owned(), password.as_bytes().to_vec().into());
             }
         }
-        let credentials = entry.as_ref().and_then(credentials_in);
+        let credentials = entry.as_ref().and_then(entry_credentials);
         let secondary_password = entry.as_ref().and_then(|entry| entry.get(SECONDARY_PASSWORD));
         let secondary_password = secondary_password.filter(|password| !password.is_empty());
         let secondary_password =
@@ -249,21 +258,21 @@ impl EnabledMechanism {
 }
 
 /// `sasl.enabled.mechanisms`, each once.
-fn enabled_mechanisms(scoped: &PerListenerKeys<'_>) -> Result<Vec<Mechanism>, String> {
+fn enabled_mechanisms(listener_keys: &PerListenerKeys<'_>) -> Result<Vec<Mechanism>, String> {
     let mut mechanisms = Vec::new();
-    let configured = scoped.get(ENABLED);
-    for name in list(configured.unwrap_or(KERBEROS)) {
-        let mechanism = parse_mechanism(name).map_err(|reason| match configured {
-            Some(value) => format!("{}={value}: {reason}", scoped.found_as(ENABLED)),
-            None => format!("{} is not set: {reason}", scoped.name(ENABLED)),
+    let configured_value = listener_keys.get(ENABLED);
+    for name in list(configured_value.unwrap_or(KERBEROS)) {
+        let mechanism = parse_mechanism(name).map_err(|reason| match configured_value {
+            Some(value) => format!("{}={value}: {reason}", listener_keys.found_as(ENABLED)),
+            None => format!("{} is not set: {reason}", listener_keys.name(ENABLED)),
         })?;
         if !mechanisms.contains(&mechanism) {
             mechanisms.push(mechanism);
         }
     }
     if mechanisms.is_empty() {
-        let key = scoped.found_as(ENABLED);
-        let names = Mechanism::names();
+        let key = listener_keys.found_as(ENABLED);
+        let names = Mechanism::supported_names();
         return Err(format!(
             "{key} is empty, so no client could log in; it must name some of {names}"
         ));
@@ -274,7 +283,7 @@ fn enabled_mechanisms(scoped: &PerListenerKeys<'_>) -> Result<Vec<Mechanism>, St
 /// The mechanism with this name; the error lists the supported ones.
 fn parse_mechanism(name: &str) -> Result<Mechanism, String> {
     Mechanism::of_name(name).ok_or_else(|| {
-        let names = Mechanism::names();
+        let names = Mechanism::supported_names();
         match Mechanism::ALL
             .into_iter()
             .find(|mechanism| mechanism.name().eq_ignore_ascii_case(name))
@@ -291,28 +300,32 @@ fn parse_mechanism(name: &str) -> Result<Mechanism, String> {
 }
 
 /// The mechanism and the user of this node's login to other controllers.
-fn outbound_login(scoped: &PerListenerKeys<'_>) -> Result<OutboundLogin, String> {
-    let configured = scoped.get(OUTBOUND_MECHANISM);
-    let mechanism =
-        parse_mechanism(configured.unwrap_or(KERBEROS)).map_err(|reason| match configured {
+fn outbound_login(listener_keys: &PerListenerKeys<'_>) -> Result<OutboundLogin, String> {
+    let configured_value = listener_keys.get(OUTBOUND_MECHANISM);
+    let mechanism = parse_mechanism(configured_value.unwrap_or(KERBEROS)).map_err(|reason| {
+        match configured_value {
             Some(value) => format!("{OUTBOUND_MECHANISM}={value}: {reason}"),
             None => format!("{OUTBOUND_MECHANISM} is not set: {reason}"),
-        })?;
-    reject_custom_class(scoped, mechanism, "sasl.login.class")?;
+        }
+    })?;
+    reject_custom_class(listener_keys, mechanism, "sasl.login.class")?;
     if mechanism == Mechanism::OauthBearer {
-        let entry = jaas_entry(scoped, mechanism, true)?;
-        return Ok(OutboundLogin::Token(Box::new(OauthClientKeys::read(scoped, entry.as_ref())?)));
+        let entry = jaas_entry(listener_keys, mechanism, true)?;
+        return Ok(OutboundLogin::Token(Box::new(OauthClientKeys::read(
+            listener_keys,
+            entry.as_ref(),
+        )?)));
     }
-    reject_custom_class(scoped, mechanism, "sasl.login.callback.handler.class")?;
-    let key = scoped.name_of(mechanism.name(), JAAS);
-    let entry = jaas_entry(scoped, mechanism, true)?;
+    reject_custom_class(listener_keys, mechanism, "sasl.login.callback.handler.class")?;
+    let key = listener_keys.name_of(mechanism.name(), JAAS);
+    let entry = jaas_entry(listener_keys, mechanism, true)?;
     if entry.as_ref().and_then(|entry| entry.get("tokenauth")) == Some("true") {
         return Err(format!(
             "{key}: tokenauth must not be set, since a delegation token expires and the \
              controllers could no longer connect"
         ));
     }
-    let login = entry.as_ref().and_then(credentials_in);
+    let login = entry.as_ref().and_then(entry_credentials);
     let login = login.ok_or_else(|| {
         format!(
             "{key}: it must have username=\"...\" and password=\"...\", with which this node logs \
@@ -322,7 +335,7 @@ fn outbound_login(scoped: &PerListenerKeys<'_>) -> Result<OutboundLogin, String>
     Ok(OutboundLogin::Password(mechanism, login))
 }
 
-fn credentials_in(entry: &JaasEntry) -> Option<LoginCredentials> {
+fn entry_credentials(entry: &JaasEntry) -> Option<LoginCredentials> {
     let option = |name| entry.get(name).filter(|value| !value.is_empty());
     let username = option("username")?;
     let password = option("password")?;
@@ -334,8 +347,8 @@ fn credentials_in(entry: &JaasEntry) -> Option<LoginCredentials> {
 
 /// Why another controller with the same configuration would refuse this login, if it would.
 fn outbound_login_problem(
-    scoped: &PerListenerKeys<'_>,
-    enabled: &[EnabledMechanism],
+    listener_keys: &PerListenerKeys<'_>,
+    mechanisms: &[EnabledMechanism],
     outbound: &OutboundLogin,
 ) -> Option<String> {
     let (mechanism, login) = match outbound {
@@ -343,20 +356,22 @@ fn outbound_login_problem(
         OutboundLogin::Token(_) => (Mechanism::OauthBearer, None),
     };
     let name = mechanism.name();
-    let Some(enabled) = enabled.iter().find(|candidate| candidate.mechanism == mechanism) else {
+    let Some(enabled_mechanism) =
+        mechanisms.iter().find(|candidate| candidate.mechanism == mechanism)
+    else {
         return Some(format!(
             "{OUTBOUND_MECHANISM}={name}, but {} does not contain it: controllers with this configuration \
              refuse each other",
-            scoped.found_as(ENABLED)
+            listener_keys.found_as(ENABLED)
         ));
     };
     let login = login.filter(|_| mechanism == Mechanism::Plain)?;
-    let is_accepted = enabled.users.get(&login.username) == Some(&login.password);
+    let is_accepted = enabled_mechanism.users.get(&login.username) == Some(&login.password);
     (!is_accepted).then(|| {
         format!(
             "{}: it has no user_{user} with the password of username=\"{user}\": controllers with this configuration \
              refuse each other",
-            scoped.name_of(name, JAAS),
+            listener_keys.name_of(name, JAAS),
             user = login.username
         )
     })
@@ -365,56 +380,56 @@ fn outbound_login_problem(
 /// The JAAS entry of a mechanism. It may be missing if none is needed, unless there is one under a similar
 /// name.
 fn jaas_entry(
-    scoped: &PerListenerKeys<'_>,
+    listener_keys: &PerListenerKeys<'_>,
     mechanism: Mechanism,
     is_needed: bool,
 ) -> Result<Option<JaasEntry>, String> {
-    let key = scoped.name_of(mechanism.name(), JAAS);
-    let Some(text) = scoped.of(mechanism.name(), JAAS) else {
-        let template = format!("{key}={} required ...;", mechanism.module());
-        return match find_misnamed_entry(scoped, mechanism, &key) {
-            Some(misnamed) => {
-                Err(format!("{misnamed} has no effect on this listener; its name must be {key}"))
-            }
+    let key = listener_keys.name_of(mechanism.name(), JAAS);
+    let Some(text) = listener_keys.of(mechanism.name(), JAAS) else {
+        let template = format!("{key}={} required ...;", mechanism.login_module());
+        return match find_misnamed_entry(listener_keys, mechanism, &key) {
+            Some(misnamed_key) => Err(format!(
+                "{misnamed_key} has no effect on this listener; its name must be {key}"
+            )),
             None if is_needed => Err(format!("{} needs a line {template}", mechanism.name())),
             None => Ok(None),
         };
     };
     let entry = JaasEntry::parse(text).map_err(|reason| format!("{key}: {reason}"))?;
-    if entry.module != mechanism.module() {
-        return Err(format!("{key}: its module must be {}", mechanism.module()));
+    if entry.module != mechanism.login_module() {
+        return Err(format!("{key}: its module must be {}", mechanism.login_module()));
     }
     Ok(Some(entry))
 }
 
 /// An entry that is probably meant for this mechanism but has a wrong name.
 fn find_misnamed_entry<'a>(
-    scoped: &PerListenerKeys<'a>,
+    listener_keys: &PerListenerKeys<'a>,
     mechanism: Mechanism,
     key: &str,
 ) -> Option<&'a str> {
-    let unprefixed = format!("{}.{JAAS}", mechanism.name().to_lowercase());
-    let listener_key = scoped.name(JAAS);
+    let unprefixed_key = format!("{}.{JAAS}", mechanism.name().to_lowercase());
+    let listener_key = listener_keys.name(JAAS);
     let normalize = |name: &str| -> String {
         name.chars().filter(char::is_ascii_alphanumeric).collect::<String>().to_lowercase()
     };
     let is_similar = |name: &&str| {
-        normalize(name) == normalize(key) || [JAAS, &unprefixed, &listener_key].contains(name)
+        normalize(name) == normalize(key) || [JAAS, &unprefixed_key, &listener_key].contains(name)
     };
     // The longest matching name is the likeliest.
-    scoped.given().filter(is_similar).max_by_key(|name| name.len())
+    listener_keys.given().filter(is_similar).max_by_key(|name| name.len())
 }
 
 /// A Java class cannot be run, and its decisions cannot be guessed.
 fn reject_custom_class(
-    scoped: &PerListenerKeys<'_>,
+    listener_keys: &PerListenerKeys<'_>,
     mechanism: Mechanism,
     key: &str,
 ) -> Result<(), String> {
-    match scoped.of(mechanism.name(), key) {
+    match listener_keys.of(mechanism.name(), key) {
         None | Some("") => Ok(()),
         Some(class) => {
-            let key = scoped.name_of(mechanism.name(), key);
+            let key = listener_keys.name_of(mechanism.name(), key);
             Err(format!("{key}={class}: it must be empty, since YAKt cannot run Java classes"))
         }
     }
@@ -422,29 +437,33 @@ fn reject_custom_class(
 
 /// The value of a key for one mechanism, and the name of the key.
 fn mechanism_value<'a>(
-    scoped: &PerListenerKeys<'a>,
+    listener_keys: &PerListenerKeys<'a>,
     mechanism: Mechanism,
     key: &str,
 ) -> Option<(String, &'a str)> {
     let name = mechanism.name();
-    let mechanism_entry = scoped.of(name, key).map(|value| (scoped.name_of(name, key), value));
-    mechanism_entry.or_else(|| scoped.get(key).map(|value| (scoped.found_as(key), value)))
+    let mechanism_entry =
+        listener_keys.of(name, key).map(|value| (listener_keys.name_of(name, key), value));
+    mechanism_entry
+        .or_else(|| listener_keys.get(key).map(|value| (listener_keys.found_as(key), value)))
 }
 
 fn read_number(
-    scoped: &PerListenerKeys<'_>,
+    listener_keys: &PerListenerKeys<'_>,
     key: &str,
     range: RangeInclusive<i64>,
     default: i64,
 ) -> Result<i64, String> {
-    let value = scoped.get(key).map(|value| parse_integer(&scoped.found_as(key), value, range));
+    let value = listener_keys
+        .get(key)
+        .map(|value| parse_integer(&listener_keys.found_as(key), value, range));
     value.unwrap_or(Ok(default))
 }
 
 fn parse_integer(key: &str, value: &str, range: RangeInclusive<i64>) -> Result<i64, String> {
     value.parse().ok().filter(|number| range.contains(number)).ok_or_else(|| {
-        let (min, max) = (range.start(), range.end());
-        format!("{key}={value}: it must be a whole number from {min} to {max}")
+        let (min_value, max_value) = (range.start(), range.end());
+        format!("{key}={value}: it must be a whole number from {min_value} to {max_value}")
     })
 }
 

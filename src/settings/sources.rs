@@ -26,7 +26,7 @@ impl Settings {
         kafka_keys: KafkaKeys<'_>,
         objects: ObjectReader<'_>,
     ) -> anyhow::Result<Self> {
-        Self::load_with(true, file, environment, overrides, kafka_keys, objects)
+        Self::load_from_sources(true, file, environment, overrides, kafka_keys, objects)
     }
 
     /// The same for a process that only works on directories: certificates and logins may be missing, as for
@@ -37,10 +37,10 @@ impl Settings {
         kafka_keys: KafkaKeys<'_>,
         objects: ObjectReader<'_>,
     ) -> anyhow::Result<Self> {
-        Self::load_with(false, file, environment, &[], kafka_keys, objects)
+        Self::load_from_sources(false, file, environment, &[], kafka_keys, objects)
     }
 
-    fn load_with(
+    fn load_from_sources(
         needs_security: bool,
         file: Option<&Path>,
         environment: impl IntoIterator<Item = (String, String)>,
@@ -51,13 +51,14 @@ impl Settings {
         let file_properties = file.map(read_file).transpose()?.unwrap_or_default();
         let source =
             file.map_or_else(|| "the environment".into(), |path| path.display().to_string());
-        if let Some(reason) = formation_checks::not_a_kafka_config(&file_properties, kafka_keys) {
+        if let Some(reason) = formation_checks::non_kafka_config_error(&file_properties, kafka_keys)
+        {
             bail!("{source} is not the configuration of a controller: {reason}");
         }
         let mut properties = file_properties.clone();
         let environment: BTreeMap<String, String> = environment.into_iter().collect();
         let misspellings = misspelled_variables(&environment, kafka_keys);
-        properties.extend(from_environment(environment.clone(), kafka_keys));
+        properties.extend(properties_from_environment(environment.clone(), kafka_keys));
         let base_properties = properties.clone();
         for text in overrides {
             let (key, value) = text
@@ -85,7 +86,7 @@ impl Settings {
         });
         let mut settings = Self::parse(properties)?;
         // Missing keys are the likely cause of the error, so they are reported first.
-        if let Err(error) = settings.check(needs_security) {
+        if let Err(error) = settings.check_consistency(needs_security) {
             return Err(missing_keys.map_or(error, anyhow::Error::msg));
         }
         settings.keep_directory_with_a_comma();
@@ -143,7 +144,7 @@ fn check_roles(file: Option<&Path>, properties: &BTreeMap<String, String>) -> an
         (true, true, Some(file)) => bail!(
             "process.roles={roles}: YAKt is only the controller. `yakt split {}` writes one file \
              for it and one for the broker, which needs another node.id",
-            crate::text_escaping::shell_word(file.display())
+            crate::text_escaping::quote_shell_argument(file.display())
         ),
         (true, true, None) => bail!(
             "process.roles={roles}: YAKt is only the controller. Set process.roles=controller, and \
@@ -177,7 +178,7 @@ fn misspelled_variables(
 /// The known keys in the environment, with the names of Apache's container image (`KAFKA_NODE_ID`) or
 /// Bitnami's (`KAFKA_CFG_NODE_ID`); the first takes precedence. Other variables are ignored, because
 /// Kubernetes, for example, sets `YAKT_PORT`.
-pub(super) fn from_environment(
+pub(super) fn properties_from_environment(
     environment: impl IntoIterator<Item = (String, String)>,
     kafka_keys: KafkaKeys<'_>,
 ) -> BTreeMap<String, String> {

@@ -79,8 +79,8 @@ pub fn split(text: &[u8], new_id: NewNodeId) -> anyhow::Result<SplitConfig> {
             (node_id, id)
         }
         NewNodeId::Broker(None) => {
-            let first = node_id.saturating_add(BROKER_ID_OFFSET);
-            let free_id = (first..i32::MAX).find(is_free);
+            let first_candidate_id = node_id.saturating_add(BROKER_ID_OFFSET);
+            let free_id = (first_candidate_id..i32::MAX).find(is_free);
             (node_id, free_id.context("set --broker-id")?)
         }
         NewNodeId::Controller => (yakt_node_id(node_id)?, node_id),
@@ -89,7 +89,8 @@ pub fn split(text: &[u8], new_id: NewNodeId) -> anyhow::Result<SplitConfig> {
         .map_err(|error| anyhow::anyhow!("controller.listener.names: {error}"))?;
     let (controller_listeners, broker_listeners) = split_listeners(require("listeners")?, &names);
     ensure!(controller_listeners.is_some(), "listeners has no {}", names[0]);
-    let advertised = split_listeners(get("advertised.listeners").unwrap_or_default(), &names);
+    let advertised_listeners =
+        split_listeners(get("advertised.listeners").unwrap_or_default(), &names);
     let log_dirs = get("log.dirs").or_else(|| get("log.dir")).unwrap_or(LOG_DIR);
     let metadata =
         get("metadata.log.dir").or_else(|| log_dirs.split(',').next()).unwrap_or(LOG_DIR);
@@ -102,7 +103,7 @@ pub fn split(text: &[u8], new_id: NewNodeId) -> anyhow::Result<SplitConfig> {
         ("node.id", id(controller_id)),
         ("broker.id", None),
         ("listeners", controller_listeners),
-        ("advertised.listeners", advertised.0),
+        ("advertised.listeners", advertised_listeners.0),
         ("log.dirs", Some(controllers_dir)),
         ("log.dir", None),
         ("metadata.log.dir", None),
@@ -133,7 +134,7 @@ pub fn split(text: &[u8], new_id: NewNodeId) -> anyhow::Result<SplitConfig> {
         ("node.id", id(broker_id)),
         ("broker.id", None),
         ("listeners", broker_listeners),
-        ("advertised.listeners", advertised.1),
+        ("advertised.listeners", advertised_listeners.1),
         ("controller.quorum.voters", None),
         ("controller.quorum.bootstrap.servers", Some(servers.clone())),
     ]);
@@ -170,7 +171,7 @@ fn split_listeners(listeners: &str, names: &[String]) -> (Option<String>, Option
 
 /// Applies these changes to a file. New keys are appended. Removing an entry removes its whole line.
 fn apply_changes(text: &str, changes: &KeyReplacements) -> anyhow::Result<Vec<u8>> {
-    let mut pending = changes.clone();
+    let mut pending_changes = changes.clone();
     let mut out = String::with_capacity(text.len());
     let line_end = if text.contains("\r\n") { "\r\n" } else { "\n" };
     let write = |out: &mut String, key: &str, value: &str| {
@@ -183,7 +184,7 @@ fn apply_changes(text: &str, changes: &KeyReplacements) -> anyhow::Result<Vec<u8
             None => out.push_str(line.text),
             // The key is already written, so a duplicate is removed.
             Some((key, _)) => {
-                if let Some(Some(value)) = pending.remove(key) {
+                if let Some(Some(value)) = pending_changes.remove(key) {
                     write(&mut out, key, &value);
                 }
             }
@@ -192,7 +193,7 @@ fn apply_changes(text: &str, changes: &KeyReplacements) -> anyhow::Result<Vec<u8
     if !out.is_empty() && !out.ends_with(['\r', '\n']) {
         out.push_str(line_end);
     }
-    for (key, value) in pending {
+    for (key, value) in pending_changes {
         if let Some(value) = value {
             write(&mut out, key, &value);
         }
@@ -220,7 +221,7 @@ controller.listener.names=CONTROLLER\r
 log.dirs=/srv/kafka,/srv/more\r
 num.partitions=3";
 
-    fn text(bytes: &[u8]) -> String {
+    fn bytes_to_text(bytes: &[u8]) -> String {
         String::from_utf8(bytes.to_vec()).expect("ASCII").replace("\r\n", "\n")
     }
 
@@ -239,7 +240,7 @@ num.partitions=3";
             log.dirs=/srv/kafka-controller
             num.partitions=3
         "#]]
-        .assert_eq(&text(&configs.controller));
+        .assert_eq(&bytes_to_text(&configs.controller));
         expect![[r#"
             # A server of the shop.
             process.roles=broker
@@ -253,7 +254,7 @@ num.partitions=3";
             log.dirs=/srv/kafka,/srv/more
             num.partitions=3
         "#]]
-        .assert_eq(&text(&configs.broker));
+        .assert_eq(&bytes_to_text(&configs.broker));
         assert_eq!(configs.log_dirs, ["/srv/kafka", "/srv/more"].map(PathBuf::from));
     }
 
@@ -262,8 +263,8 @@ num.partitions=3";
         let voters = "controller.quorum.voters=1@a:9093,101@b:9093";
         let file = COMBINED.replace("controller.quorum.bootstrap.servers=localhost:9093", voters);
         let configs = split(file.as_bytes(), NewNodeId::Broker(None)).expect("it can be split");
-        assert!(text(&configs.controller).contains(voters));
-        let broker = text(&configs.broker);
+        assert!(bytes_to_text(&configs.controller).contains(voters));
+        let broker = bytes_to_text(&configs.broker);
         assert!(broker.contains("node.id=102\n"), "{broker}");
         assert!(
             broker.ends_with("controller.quorum.bootstrap.servers=a:9093,b:9093\n"),
@@ -277,10 +278,10 @@ num.partitions=3";
 
     #[test]
     fn broker_with_data_keeps_its_id() {
-        let split = |file: &str| split(file.as_bytes(), NewNodeId::Controller).expect("split");
-        let configs = split(COMBINED);
-        let controller = text(&configs.controller);
-        let broker = text(&configs.broker);
+        let split_file = |file: &str| split(file.as_bytes(), NewNodeId::Controller).expect("split");
+        let configs = split_file(COMBINED);
+        let controller = bytes_to_text(&configs.controller);
+        let broker = bytes_to_text(&configs.broker);
         assert!(controller.contains("node.id=1001\n"), "{controller}");
         assert!(controller.contains("controller.quorum.auto.join.enable=true\n"), "{controller}");
         assert!(controller.contains("log.dirs=/srv/kafka-controller\n"), "{controller}");
@@ -291,8 +292,8 @@ num.partitions=3";
 
         let voters = "controller.quorum.voters=1@a:9093,2@b:9093";
         let file = COMBINED.replace("controller.quorum.bootstrap.servers=localhost:9093", voters);
-        let configs = split(&file);
-        let controller = text(&configs.controller);
+        let configs = split_file(&file);
+        let controller = bytes_to_text(&configs.controller);
         assert!(controller.contains("quorum.voters=1001@a:9093,1002@b:9093\n"), "{controller}");
         assert_eq!(configs.controllers, "a:9093,b:9093");
     }

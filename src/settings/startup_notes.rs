@@ -32,17 +32,18 @@ impl Settings {
         self.notes.extend(self.note_on_encoding());
         let uppercase_notes: Vec<String> = self.notes_on_uppercase_listeners().collect();
         self.notes.extend(uppercase_notes);
-        let unused = self.given.keys().map(String::as_str).filter(|key| kafka_keys.contains(key));
+        let unused_keys =
+            self.given.keys().map(String::as_str).filter(|key| kafka_keys.contains(key));
         let is_used = |key: &&str| {
             supported_keys::find(key).is_some()
                 || listener_security::is_key_used(&self.listener_security, key)
                 || self.is_https_key(key)
         };
-        let unused: Vec<&str> = unused.filter(|key| !is_used(key)).collect();
-        if !unused.is_empty() {
+        let unused_keys: Vec<&str> = unused_keys.filter(|key| !is_used(key)).collect();
+        if !unused_keys.is_empty() {
             self.notes.push(format!(
                 "ignored, except when configurations are described or checked: {}",
-                unused.join(", ")
+                unused_keys.join(", ")
             ));
         }
         self.notes
@@ -50,16 +51,16 @@ impl Settings {
         let https_notes = self.yakt_http_tls.iter().flat_map(|tls| &tls.notes);
         let new_notes = https_notes.filter(|note| !self.notes.contains(note)).cloned();
         self.notes.extend(new_notes.collect::<Vec<_>>());
-        self.notes.extend(formation_checks::unknown_keys(&self.given, kafka_keys));
+        self.notes.extend(formation_checks::unknown_keys_message(&self.given, kafka_keys));
     }
 
     /// Names the keys whose values look like UTF-8. The values may be secret.
     fn note_on_encoding(&self) -> Option<String> {
-        let misdecoded = self
+        let misdecoded_keys = self
             .given
             .iter()
             .filter(|(_, value)| formation_checks::redecode_as_utf_8(value).is_some());
-        let keys: Vec<&str> = misdecoded.map(|(key, _)| key.as_str()).collect();
+        let keys: Vec<&str> = misdecoded_keys.map(|(key, _)| key.as_str()).collect();
         (!keys.is_empty()).then(|| {
             format!(
                 "saved as UTF-8, but read as ISO-8859-1, as by Kafka: {}. Write a character such as ü as \\u00fc",
@@ -90,14 +91,15 @@ impl Settings {
             return Vec::new();
         }
         let mut notes: Vec<String> = self.refuses_all_brokers().into_iter().collect();
-        let unauthenticated = self.listener_security.iter().find(|(_, keys)| !keys.authenticates());
-        match unauthenticated {
-            Some((unauthenticated, _)) if self.super_users.contains(ANONYMOUS) => notes.push(format!(
-                "listener {unauthenticated} has no authentication, and {ANONYMOUS} is in super.users: anyone who reaches the port has full \
+        let unauthenticated_listener =
+            self.listener_security.iter().find(|(_, keys)| !keys.authenticates());
+        match unauthenticated_listener {
+            Some((unauthenticated_listener, _)) if self.super_users.contains(ANONYMOUS) => notes.push(format!(
+                "listener {unauthenticated_listener} has no authentication, and {ANONYMOUS} is in super.users: anyone who reaches the port has full \
                  access. Restrict it by a firewall, or authenticate brokers and controllers by SASL or client certificates"
             )),
-            Some((unauthenticated, _)) if notes.is_empty() => notes.push(format!(
-                "listener {unauthenticated} has no authentication, and {ANONYMOUS} is not in super.users: brokers and controllers that \
+            Some((unauthenticated_listener, _)) if notes.is_empty() => notes.push(format!(
+                "listener {unauthenticated_listener} has no authentication, and {ANONYMOUS} is not in super.users: brokers and controllers that \
                  still connect to it are refused. Add {ANONYMOUS} to super.users until none does"
             )),
             _ => {}
@@ -152,11 +154,11 @@ impl Settings {
     /// Keys for one listener that name it in capitals: Kafka ignores them.
     fn notes_on_uppercase_listeners(&self) -> impl Iterator<Item = String> {
         self.given.keys().filter_map(|key| {
-            let (name, rest) = key.strip_prefix("listener.name.")?.split_once('.')?;
-            let lower = name.to_lowercase();
-            let is_ignored = name != lower && self.listener_security.contains_key(&name.to_uppercase());
+            let (name, key_suffix) = key.strip_prefix("listener.name.")?.split_once('.')?;
+            let lowercase_name = name.to_lowercase();
+            let is_ignored = name != lowercase_name && self.listener_security.contains_key(&name.to_uppercase());
             is_ignored.then(|| {
-                format!("{key} has no effect: the listener must be in lower case, listener.name.{lower}.{rest}")
+                format!("{key} has no effect: the listener must be in lower case, listener.name.{lowercase_name}.{key_suffix}")
             })
         })
     }

@@ -5,26 +5,30 @@ use super::supported_keys;
 /// The name that was probably meant: equal except for one letter, upper and lower case, or the separators
 /// between the words.
 pub fn closest_name<'a>(input: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    let input = normalize(input);
-    names.into_iter().find(|name| differ_in_one_typo(&input, &normalize(name)))
+    let input = normalize_name(input);
+    names.into_iter().find(|name| differ_in_one_typo(&input, &normalize_name(name)))
 }
 
 /// The letters of a name, equal for `KAFKA_NODE_ID`, `Node-Id` and `node.id`.
-fn normalize(name: &str) -> Vec<u8> {
+fn normalize_name(name: &str) -> Vec<u8> {
     let bytes: Vec<u8> = name.bytes().filter(u8::is_ascii_alphanumeric).collect();
     let bytes = bytes.to_ascii_lowercase();
-    let unprefixed = bytes.strip_prefix(b"kafkacfg").or_else(|| bytes.strip_prefix(b"kafka"));
-    unprefixed.map_or_else(|| bytes.clone(), <[u8]>::to_vec)
+    let unprefixed_name = bytes.strip_prefix(b"kafkacfg").or_else(|| bytes.strip_prefix(b"kafka"));
+    unprefixed_name.map_or_else(|| bytes.clone(), <[u8]>::to_vec)
 }
 
 /// Whether one letter is added, missing or different, or two are swapped.
-fn differ_in_one_typo(a: &[u8], b: &[u8]) -> bool {
-    let prefix_len = a.iter().zip(b).take_while(|(a, b)| a == b).count();
-    let (a, b) = (&a[prefix_len..], &b[prefix_len..]);
-    let suffix_len = a.iter().rev().zip(b.iter().rev()).take_while(|(a, b)| a == b).count();
-    match (&a[..a.len() - suffix_len], &b[..b.len() - suffix_len]) {
+fn differ_in_one_typo(left_name: &[u8], right_name: &[u8]) -> bool {
+    let prefix_len = left_name.iter().zip(right_name).take_while(|(a, b)| a == b).count();
+    let (left_suffix, right_suffix) = (&left_name[prefix_len..], &right_name[prefix_len..]);
+    let suffix_len =
+        left_suffix.iter().rev().zip(right_suffix.iter().rev()).take_while(|(a, b)| a == b).count();
+    match (
+        &left_suffix[..left_suffix.len() - suffix_len],
+        &right_suffix[..right_suffix.len() - suffix_len],
+    ) {
         ([a, c], [b, d]) => a == d && b == c,
-        (a, b) => a.len() <= 1 && b.len() <= 1,
+        (left_middle, right_middle) => left_middle.len() <= 1 && right_middle.len() <= 1,
     }
 }
 
@@ -45,7 +49,7 @@ impl<'a> KafkaKeys<'a> {
     /// Whether this key exists, including keys for a single listener or a config provider.
     pub fn contains(self, name: &str) -> bool {
         OPEN_ENDED.iter().any(|prefix| name.starts_with(prefix))
-            || self.all().any(|known| known == name)
+            || self.all().any(|known_key| known_key == name)
     }
 }
 

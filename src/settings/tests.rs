@@ -5,24 +5,28 @@ use super::*;
 const KAFKA_KEYS: KafkaKeys<'static> =
     KafkaKeys(&["log.retention.hours", "num.io.threads", "ssl.key.password"]);
 
-fn load(file: &str, environment: &[(&str, &str)], overrides: &[&str]) -> anyhow::Result<Settings> {
+fn load_settings(
+    file: &str,
+    environment: &[(&str, &str)],
+    overrides: &[&str],
+) -> anyhow::Result<Settings> {
     let mut properties = parse_properties(file.as_bytes())?;
     let environment =
         environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-    properties.extend(sources::from_environment(environment, KAFKA_KEYS));
+    properties.extend(sources::properties_from_environment(environment, KAFKA_KEYS));
     for text in overrides {
         let (key, value) = text.split_once('=').expect("tests write key=value");
         properties.insert(key.to_owned(), value.to_owned());
     }
     let mut settings = Settings::parse(properties)?;
-    settings.check(true)?;
+    settings.check_consistency(true)?;
     settings.add_startup_notes(KAFKA_KEYS);
     Ok(settings)
 }
 
 #[track_caller]
 fn assert_rejected(file: &str, expected: &str) {
-    let error = load(file, &[], &[]).expect_err("must be refused");
+    let error = load_settings(file, &[], &[]).expect_err("must be refused");
     assert_eq!(format!("{error:#}"), expected);
 }
 
@@ -30,7 +34,8 @@ fn assert_rejected(file: &str, expected: &str) {
 fn later_sources_take_precedence() {
     let file = "node.id=1\nnum.partitions = 2\ndefault.replication.factor: 3\n";
     let environment = [("KAFKA_NUM_PARTITIONS", "4"), ("KAFKA_DEFAULT_REPLICATION_FACTOR", "5")];
-    let settings = load(file, &environment, &["default.replication.factor=6"]).expect("valid");
+    let settings =
+        load_settings(file, &environment, &["default.replication.factor=6"]).expect("valid");
     let actual = (settings.node_id.0, settings.num_partitions, settings.default_replication_factor);
     assert_eq!(actual, (1, 4, 6));
     assert_eq!(settings.given["default.replication.factor"], "6");
@@ -39,15 +44,15 @@ fn later_sources_take_precedence() {
 
 #[test]
 fn unknown_environment_variables_are_ignored() {
-    let unrelated =
+    let unrelated_variables =
         [("YAKT_PORT", "tcp://10.0.0.1:80"), ("KAFKA_HEAP_OPTS", "-Xmx1G"), ("NODE_ID", "5")];
-    let settings = load("", &unrelated, &[]).expect("valid");
+    let settings = load_settings("", &unrelated_variables, &[]).expect("valid");
     assert_eq!(settings.given, BTreeMap::new());
 }
 
 #[test]
 fn empty_configuration_equals_the_defaults() {
-    let settings = load("", &[], &[]).expect("valid");
+    let settings = load_settings("", &[], &[]).expect("valid");
     assert_eq!(format!("{settings:?}"), format!("{:?}", Settings::default()));
     assert_eq!(settings.bootstrap_server(), "127.0.0.1:9093");
 }
@@ -55,7 +60,7 @@ fn empty_configuration_equals_the_defaults() {
 #[test]
 fn broker_id_is_an_alias_of_node_id() {
     for text in ["broker.id=7", "broker.id=7\nnode.id=7"] {
-        let settings = load(text, &[], &[]).expect("valid");
+        let settings = load_settings(text, &[], &[]).expect("valid");
         assert_eq!((settings.node_id.0, settings.notes.len()), (7, 0), "{text}");
     }
 }
@@ -133,7 +138,7 @@ fn invalid_value_error_names_key_and_constraint() {
 #[test]
 fn election_timeout_determines_raft_timers() {
     let check = |file: &str, expected| {
-        let settings = load(file, &[], &[]).expect(file);
+        let settings = load_settings(file, &[], &[]).expect(file);
         assert_eq!(
             (
                 settings.raft_heartbeat_ms,
@@ -153,7 +158,8 @@ fn election_timeout_determines_raft_timers() {
 
 #[test]
 fn fetch_timeout_note_names_the_election_timeout() {
-    let settings = load("controller.quorum.fetch.timeout.ms=20000", &[], &[]).expect("valid");
+    let settings =
+        load_settings("controller.quorum.fetch.timeout.ms=20000", &[], &[]).expect("valid");
     let expected = "controller.quorum.fetch.timeout.ms=20000: unlike in Kafka it does not delay \
      elections, which begin after 200 to 350 ms without a heartbeat; see \
      controller.quorum.election.timeout.ms";
@@ -162,7 +168,7 @@ fn fetch_timeout_note_names_the_election_timeout() {
 
 #[test]
 fn http_writes_default_to_loopback_only() {
-    let writes = |file: &str| load(file, &[], &[]).expect("valid").yakt_http_writes;
+    let writes = |file: &str| load_settings(file, &[], &[]).expect("valid").yakt_http_writes;
     assert!(writes(""));
     assert!(writes("yakt.http.listeners="));
     assert!(writes("yakt.http.listeners=http://[::1]:80,http://localhost:81"));
@@ -175,7 +181,7 @@ fn http_writes_default_to_loopback_only() {
 #[test]
 fn metadata_dir_defaults_to_first_log_dir() {
     let dirs = |file: &str| {
-        let settings = load(file, &[], &[]).expect("valid");
+        let settings = load_settings(file, &[], &[]).expect("valid");
         (settings.metadata_log_dir, settings.log_dirs.len())
     };
     assert_eq!(dirs(""), ("yakt-data".into(), 1));
@@ -190,9 +196,9 @@ fn metadata_dir_defaults_to_first_log_dir() {
 fn only_standard_authorizer_is_accepted() {
     let authorizer =
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-    let settings = load(authorizer, &[], &[]).expect("valid");
+    let settings = load_settings(authorizer, &[], &[]).expect("valid");
     assert!(settings.authorizer_is_set);
-    let settings = load("authorizer.class.name=", &[], &[]).expect("valid");
+    let settings = load_settings("authorizer.class.name=", &[], &[]).expect("valid");
     assert!(!settings.authorizer_is_set && settings.notes.is_empty());
     assert_rejected(
         "authorizer.class.name=com.example.Mine",
@@ -220,7 +226,7 @@ fn super_users_come_only_from_configuration() {
             assert!(note.contains(expected), "{file}: {notes:?}");
         }
     };
-    let anonymous = "User:ANONYMOUS";
+    let anonymous_principal = "User:ANONYMOUS";
     check("", &[], true, &["Set super.users=User:ANONYMOUS, or authenticate them"]);
     check(
         "super.users= User:a ;;User:CN=b,O=c",
@@ -229,20 +235,20 @@ fn super_users_come_only_from_configuration() {
         &["Set super.users=User:CN=b,O=c;User:a;User:ANONYMOUS,"],
     );
     let open_note = "anyone who reaches the port has full access";
-    check("super.users=User:ANONYMOUS", &[anonymous], false, &[open_note]);
+    check("super.users=User:ANONYMOUS", &[anonymous_principal], false, &[open_note]);
     check(
         "super.users=a;User:ANONYMOUS",
-        &[anonymous, "a"],
+        &[anonymous_principal, "a"],
         false,
         &[open_note, "super.users has the invalid entry a"],
     );
     check("super.users=User:a,User:b", &["User:a,User:b"], true, &["Set", "has the invalid entry"]);
-    let protocol = |protocol: &str, more: &str| {
+    let protocol = |protocol: &str, extra_lines: &str| {
         format!(
             "listener.security.protocol.map=CONTROLLER:{protocol}\nsasl.enabled.mechanisms=PLAIN\n\
              sasl.mechanism.controller.protocol=PLAIN\n\
              listener.name.controller.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule \
-             required username=\"c\" password=\"p\" user_c=\"p\";\n{more}"
+             required username=\"c\" password=\"p\" user_c=\"p\";\n{extra_lines}"
         )
     };
     for sasl in ["SASL_SSL", "SASL_PLAINTEXT"] {
@@ -275,24 +281,28 @@ fn policy_class_is_rejected() {
                  replace it: see \"Replace a policy class\" in docs/policy.md"
             ),
         );
-        let settings = load(&format!("{key}="), &[], &[]).expect("valid");
+        let settings = load_settings(&format!("{key}="), &[], &[]).expect("valid");
         assert_eq!(settings.notes, Vec::<String>::new());
     }
 }
 
 #[test]
 fn only_strimzi_quota_callback_is_accepted() {
-    let error =
-        load("client.quota.callback.class=com.example.Mine", &[], &[]).expect_err("refused");
+    let error = load_settings("client.quota.callback.class=com.example.Mine", &[], &[])
+        .expect_err("refused");
     assert!(error.to_string().contains("com.example.Mine: it must be empty"), "{error}");
-    load("client.quota.callback.class=io.strimzi.kafka.quotas.StaticQuotaCallback", &[], &[])
-        .expect("valid");
+    load_settings(
+        "client.quota.callback.class=io.strimzi.kafka.quotas.StaticQuotaCallback",
+        &[],
+        &[],
+    )
+    .expect("valid");
 }
 
 #[test]
 fn utf_8_is_decoded_only_in_yakt_keys() {
     let settings =
-        load("yakt.cluster.name=Zürich\nsuper.users=User:jörg", &[], &[]).expect("valid");
+        load_settings("yakt.cluster.name=Zürich\nsuper.users=User:jörg", &[], &[]).expect("valid");
     assert_eq!(settings.given["yakt.cluster.name"], "Zürich");
     assert_eq!(settings.given["super.users"], "User:jÃ¶rg");
     let note = "saved as UTF-8, but read as ISO-8859-1, as by Kafka: super.users. ";
@@ -301,7 +311,8 @@ fn utf_8_is_decoded_only_in_yakt_keys() {
 
 #[test]
 fn debug_output_and_notes_hide_secrets() {
-    let settings = load("delegation.token.secret.key=hush\nssl.key.password=hush", &[], &[]);
+    let settings =
+        load_settings("delegation.token.secret.key=hush\nssl.key.password=hush", &[], &[]);
     let settings = settings.expect("valid");
     let secret_key = settings.delegation_token_secret_key.as_ref();
     assert_eq!(secret_key.map(|key| key.0.as_slice()), Some(&b"hush"[..]));
@@ -318,7 +329,7 @@ fn tiered_storage_is_enabled_by_file_or_environment() {
         ("remote.log.storage.system.enable=true", &[][..]),
         ("", &[("KAFKA_REMOTE_LOG_STORAGE_SYSTEM_ENABLE", "true")]),
     ] {
-        let settings = load(file, environment, &[]).expect("valid");
+        let settings = load_settings(file, environment, &[]).expect("valid");
         assert_eq!(settings.given["remote.log.storage.system.enable"], "true");
         assert_eq!(settings.notes, Vec::<String>::new());
     }
@@ -326,7 +337,7 @@ fn tiered_storage_is_enabled_by_file_or_environment() {
 
 #[test]
 fn unused_and_unknown_keys_are_reported_once() {
-    let settings = load(
+    let settings = load_settings(
         "log.retention.hours=2\nnum.io.threads=8\nnode.id=1\nnum.partition=3\nmine=4",
         &[],
         &[],
@@ -344,9 +355,9 @@ fn unused_and_unknown_keys_are_reported_once() {
 fn bootstrap_server_uses_the_advertised_listener() {
     let file =
         "listeners=CONTROLLER://0.0.0.0:9093\nadvertised.listeners=CONTROLLER://[fe80::1]:9193";
-    assert_eq!(load(file, &[], &[]).expect("valid").bootstrap_server(), "[fe80::1]:9193");
+    assert_eq!(load_settings(file, &[], &[]).expect("valid").bootstrap_server(), "[fe80::1]:9193");
     assert_eq!(
-        load("listeners=CONTROLLER://:9093", &[], &[]).expect("valid").bootstrap_server(),
+        load_settings("listeners=CONTROLLER://:9093", &[], &[]).expect("valid").bootstrap_server(),
         "localhost:9093"
     );
 }

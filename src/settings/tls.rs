@@ -100,12 +100,12 @@ pub enum ClientAuth {
 }
 
 impl TlsKeys {
-    /// Reads the keys for the listener of `scoped`. The error names the key, the value and what is allowed.
-    pub fn read(scoped: &PerListenerKeys<'_>, is_sasl: bool) -> Result<Self, String> {
-        let keys = TlsKeyReader(scoped);
-        keys.refuse_classes()?;
-        let mut notes = keys.notes(is_sasl);
-        let (has_tls_12, has_tls_13) = keys.protocols(&mut notes)?;
+    /// Reads the keys for the listener of `listener_keys`. The error names the key, the value and what is allowed.
+    pub fn read(listener_keys: &PerListenerKeys<'_>, is_sasl: bool) -> Result<Self, String> {
+        let keys = TlsKeyReader(listener_keys);
+        keys.reject_custom_classes()?;
+        let mut notes = keys.startup_notes(is_sasl);
+        let (has_tls_12, has_tls_13) = keys.read_protocols(&mut notes)?;
         Ok(Self {
             key_store: keys.key_store()?,
             trust_store: keys.trust_store()?,
@@ -114,9 +114,13 @@ impl TlsKeys {
             speaks_tls_12: has_tls_12,
             speaks_tls_13: has_tls_13,
             cipher_suites: keys.cipher_suites(has_tls_12, has_tls_13, &mut notes)?,
-            rules: if is_sasl { PrincipalMappingRules::default() } else { keys.rules()? },
-            allows_dn_changes: keys.flag("ssl.allow.dn.changes")?,
-            allows_san_changes: keys.flag("ssl.allow.san.changes")?,
+            rules: if is_sasl {
+                PrincipalMappingRules::default()
+            } else {
+                keys.principal_mapping_rules()?
+            },
+            allows_dn_changes: keys.read_flag("ssl.allow.dn.changes")?,
+            allows_san_changes: keys.read_flag("ssl.allow.san.changes")?,
             notes,
         })
     }
@@ -131,42 +135,42 @@ impl TlsKeyReader<'_> {
         self.0.get(key).filter(|value| !value.is_empty())
     }
 
-    fn secret(&self, key: &str) -> Option<Secret> {
+    fn read_secret(&self, key: &str) -> Option<Secret> {
         self.0.get(key).map(|value| Secret(value.as_bytes().to_vec()))
     }
 
     /// `KEY=value: why`.
-    fn invalid_value(&self, key: &str, reason: &str) -> String {
+    fn invalid_value_error(&self, key: &str, reason: &str) -> String {
         format!("{}={}: {reason}", self.0.found_as(key), self.0.get(key).unwrap_or_default())
     }
 
-    fn flag(&self, key: &str) -> Result<bool, String> {
+    fn read_flag(&self, key: &str) -> Result<bool, String> {
         match self.get(key).map(str::to_ascii_lowercase).as_deref() {
             None | Some("false") => Ok(false),
             Some("true") => Ok(true),
-            Some(_) => Err(self.invalid_value(key, "it must be true or false")),
+            Some(_) => Err(self.invalid_value_error(key, "it must be true or false")),
         }
     }
 
-    fn refuse_classes(&self) -> Result<(), String> {
+    fn reject_custom_classes(&self) -> Result<(), String> {
         if self.get("ssl.engine.factory.class").is_some() {
             let reason = "it must be empty, since YAKt cannot run Java classes";
-            return Err(self.invalid_value("ssl.engine.factory.class", reason));
+            return Err(self.invalid_value_error("ssl.engine.factory.class", reason));
         }
-        super::principal_builder::check(self.0, false)
+        super::principal_builder::check_builder_class(self.0, false)
     }
 
-    fn notes(&self, is_sasl: bool) -> Vec<String> {
+    fn startup_notes(&self, is_sasl: bool) -> Vec<String> {
         let set_keys = JAVA_ONLY_KEYS.iter().filter(|key| self.get(key).is_some());
         let java_keys: Vec<String> = set_keys.map(|key| self.0.found_as(key)).collect();
         let mut notes = Vec::new();
         if !java_keys.is_empty() {
             notes.push(format!("{} has an effect only in Java", java_keys.join(", ")));
         }
-        let ignored =
+        let ignored_value =
             self.get("ssl.client.auth").filter(|value| !value.eq_ignore_ascii_case("none"));
         if let Some(value) =
-            ignored.filter(|_| is_sasl && self.0.alone("ssl.client.auth").is_none())
+            ignored_value.filter(|_| is_sasl && self.0.alone("ssl.client.auth").is_none())
         {
             notes.push(format!(
                 "ssl.client.auth={value} has no effect on a listener with SASL; set {} instead",
@@ -182,26 +186,26 @@ impl TlsKeyReader<'_> {
         let text = match (self.get(key), self.get(chain)) {
             (Some(key), Some(chain)) => Some(format!("{key}\n{chain}")),
             (None, None) => None,
-            (Some(_), None) => return Err(self.missing_counterpart(key, chain)),
-            (None, Some(_)) => return Err(self.missing_counterpart(chain, key)),
+            (Some(_), None) => return Err(self.missing_counterpart_error(key, chain)),
+            (None, Some(_)) => return Err(self.missing_counterpart_error(chain, key)),
         };
-        let store = self.store("ssl.keystore", key, text)?;
-        let key_password = self.secret("ssl.key.password");
+        let store = self.read_store_keys("ssl.keystore", key, text)?;
+        let key_password = self.read_secret("ssl.key.password");
         let key_password_key = self.0.found_as("ssl.key.password");
         Ok(store.map(|store| StoreKeys { key_password, key_password_key, ..store }))
     }
 
     fn trust_store(&self) -> Result<Option<StoreKeys>, String> {
         let key = "ssl.truststore.certificates";
-        self.store("ssl.truststore", key, self.get(key).map(str::to_owned))
+        self.read_store_keys("ssl.truststore", key, self.get(key).map(str::to_owned))
     }
 
-    fn missing_counterpart(&self, key: &str, other: &str) -> String {
-        format!("{}: {} must be set as well", self.0.found_as(key), self.0.name(other))
+    fn missing_counterpart_error(&self, key: &str, other_key: &str) -> String {
+        format!("{}: {} must be set as well", self.0.found_as(key), self.0.name(other_key))
     }
 
     /// `prefix` begins the names of its keys, `text_key` is the one that `text` is from.
-    fn store(
+    fn read_store_keys(
         &self,
         prefix: &str,
         text_key: &str,
@@ -217,7 +221,7 @@ impl TlsKeyReader<'_> {
             (Some(_), Some(_)) => {
                 let reason =
                     format!("{} is set as well; leave one of them out", self.0.found_as(text_key));
-                return Err(self.invalid_value(&location, &reason));
+                return Err(self.invalid_value_error(&location, &reason));
             }
         };
         let type_key = format!("{prefix}.type");
@@ -227,13 +231,13 @@ impl TlsKeyReader<'_> {
         {
             let reason = "it must be PEM, PKCS12 or JKS; convert other stores with keytool \
              -importkeystore -deststoretype PKCS12";
-            return Err(self.invalid_value(&type_key, reason));
+            return Err(self.invalid_value_error(&type_key, reason));
         }
         let password = format!("{prefix}.password");
         Ok(Some(StoreKeys {
             key: self.0.found_as(&key),
             content,
-            password: self.secret(&password),
+            password: self.read_secret(&password),
             password_key: self.0.found_as(&password),
             key_password: None,
             key_password_key: String::new(),
@@ -247,7 +251,7 @@ impl TlsKeyReader<'_> {
             "none" => Ok(ClientAuth::None),
             "requested" => Ok(ClientAuth::Requested),
             "required" => Ok(ClientAuth::Required),
-            _ => Err(self.invalid_value(key, "it must be none, requested or required")),
+            _ => Err(self.invalid_value_error(key, "it must be none, requested or required")),
         }
     }
 
@@ -257,36 +261,34 @@ impl TlsKeyReader<'_> {
             Some("") => Ok(false),
             None => Ok(true),
             Some(value) if value.eq_ignore_ascii_case("https") => Ok(true),
-            Some(_) => {
-                Err(self
-                    .invalid_value(key, "it must be https, or empty for no check of host names"))
-            }
+            Some(_) => Err(self
+                .invalid_value_error(key, "it must be https, or empty for no check of host names")),
         }
     }
 
-    fn protocols(&self, notes: &mut Vec<String>) -> Result<(bool, bool), String> {
+    fn read_protocols(&self, notes: &mut Vec<String>) -> Result<(bool, bool), String> {
         let key = "ssl.enabled.protocols";
         let Some(value) = self.get(key) else {
             return Ok((true, true));
         };
         let is_listed = |name: &str| list(value).any(|protocol| protocol == name);
-        let enabled = (is_listed("TLSv1.2"), is_listed("TLSv1.3"));
-        if enabled == (false, false) {
-            return Err(self.invalid_value(
+        let enabled_versions = (is_listed("TLSv1.2"), is_listed("TLSv1.3"));
+        if enabled_versions == (false, false) {
+            return Err(self.invalid_value_error(
                 key,
                 "it must have TLSv1.2 or TLSv1.3, since YAKt supports no older version",
             ));
         }
-        let unsupported: Vec<&str> =
+        let unsupported_protocols: Vec<&str> =
             list(value).filter(|protocol| !["TLSv1.2", "TLSv1.3"].contains(protocol)).collect();
-        if !unsupported.is_empty() {
-            let unsupported = unsupported.join(", ");
-            notes.push(self.invalid_value(
+        if !unsupported_protocols.is_empty() {
+            let unsupported_protocols = unsupported_protocols.join(", ");
+            notes.push(self.invalid_value_error(
                 key,
-                &format!("{unsupported} is not supported, only TLSv1.2 and TLSv1.3"),
+                &format!("{unsupported_protocols} is not supported, only TLSv1.2 and TLSv1.3"),
             ));
         }
-        Ok(enabled)
+        Ok(enabled_versions)
     }
 
     fn cipher_suites(
@@ -296,37 +298,39 @@ impl TlsKeyReader<'_> {
         notes: &mut Vec<String>,
     ) -> Result<Vec<&'static str>, String> {
         let key = "ssl.cipher.suites";
-        let supported = SUITES.iter().filter(|(_, is_13)| if *is_13 { tls_13 } else { tls_12 });
-        let supported: Vec<&str> = supported.map(|(name, _)| *name).collect();
+        let supported_suites =
+            SUITES.iter().filter(|(_, is_tls_13)| if *is_tls_13 { tls_13 } else { tls_12 });
+        let supported_suites: Vec<&str> = supported_suites.map(|(name, _)| *name).collect();
         let Some(value) = self.get(key) else {
-            return Ok(supported);
+            return Ok(supported_suites);
         };
-        let selected: Vec<&str> = supported
+        let selected_suites: Vec<&str> = supported_suites
             .iter()
             .copied()
             .filter(|suite| list(value).any(|name| name == *suite))
             .collect();
-        if selected.is_empty() {
-            return Err(
-                self.invalid_value(key, &format!("it must have one of {}", supported.join(", ")))
-            );
+        if selected_suites.is_empty() {
+            return Err(self.invalid_value_error(
+                key,
+                &format!("it must have one of {}", supported_suites.join(", ")),
+            ));
         }
-        let unsupported: Vec<&str> =
-            list(value).filter(|suite| !selected.contains(suite)).collect();
-        if !unsupported.is_empty() {
+        let unsupported_suites: Vec<&str> =
+            list(value).filter(|suite| !selected_suites.contains(suite)).collect();
+        if !unsupported_suites.is_empty() {
             notes.push(format!(
                 "{}: not supported are {}",
                 self.0.found_as(key),
-                unsupported.join(", ")
+                unsupported_suites.join(", ")
             ));
         }
-        Ok(selected)
+        Ok(selected_suites)
     }
 
-    fn rules(&self) -> Result<PrincipalMappingRules, String> {
+    fn principal_mapping_rules(&self) -> Result<PrincipalMappingRules, String> {
         let key = "ssl.principal.mapping.rules";
         let rules = self.0.get(key).map(PrincipalMappingRules::parse).transpose();
-        Ok(rules.map_err(|reason| self.invalid_value(key, &reason))?.unwrap_or_default())
+        Ok(rules.map_err(|reason| self.invalid_value_error(key, &reason))?.unwrap_or_default())
     }
 }
 

@@ -3,7 +3,7 @@
 const LEVELS: [&str; 6] = ["error", "warn", "info", "debug", "trace", "off"];
 
 /// Refuses a filter with a misspelt level, which would otherwise be taken for the name of a module.
-pub(super) fn check(filter: &str) -> Result<(), String> {
+pub(super) fn check_log_filter(filter: &str) -> Result<(), String> {
     // Fields of spans can contain commas and equals signs.
     if filter.contains(['[', '{']) {
         return Ok(());
@@ -11,8 +11,8 @@ pub(super) fn check(filter: &str) -> Result<(), String> {
     let parts = filter.split(',').map(str::trim).filter(|part| !part.is_empty());
     match parts.into_iter().find(|part| !is_directive(part)) {
         None => Ok(()),
-        Some(invalid) => Err(format!(
-            "it must be one of {}, or a module and its level like yakt::wire=debug,...; {invalid} is neither",
+        Some(invalid_directive) => Err(format!(
+            "it must be one of {}, or a module and its level like yakt::wire=debug,...; {invalid_directive} is neither",
             LEVELS.join(", ")
         )),
     }
@@ -35,7 +35,7 @@ mod tests {
 
     #[test]
     fn misspelled_level_is_rejected() {
-        for valid in [
+        for valid_filter in [
             "info",
             "DEBUG",
             "warn,yakt=info, openraft=off",
@@ -44,10 +44,13 @@ mod tests {
             "3",
             "",
         ] {
-            assert_eq!(check(valid), Ok(()), "{valid}");
+            assert_eq!(check_log_filter(valid_filter), Ok(()), "{valid_filter}");
         }
-        for invalid in ["inof", "warn,yakt=inof", "=info", "yakt="] {
-            assert!(check(invalid).unwrap_err().contains("it must be one of error, "), "{invalid}");
+        for invalid_filter in ["inof", "warn,yakt=inof", "=info", "yakt="] {
+            assert!(
+                check_log_filter(invalid_filter).unwrap_err().contains("it must be one of error, "),
+                "{invalid_filter}"
+            );
         }
     }
 }

@@ -29,7 +29,7 @@ impl ActiveTlsConfig {
         key_store: Option<Arc<KeyStore>>,
         trust: Option<Arc<TrustStore>>,
     ) -> Result<Self, String> {
-        let provider = provider(keys);
+        let provider = crypto_provider(keys);
         let versions = [(keys.speaks_tls_13, &TLS13), (keys.speaks_tls_12, &TLS12)];
         let versions =
             versions.into_iter().filter_map(|(is_enabled, version)| is_enabled.then_some(version));
@@ -78,13 +78,15 @@ impl ActiveTlsConfig {
 }
 
 /// The algorithms that these keys allow.
-pub(super) fn provider(keys: &TlsKeys) -> Arc<CryptoProvider> {
+pub(super) fn crypto_provider(keys: &TlsKeys) -> Arc<CryptoProvider> {
     let mut provider = aws_lc_rs::default_provider();
-    provider.cipher_suites.retain(|suite| keys.cipher_suites.contains(&name_of(suite).as_str()));
+    provider
+        .cipher_suites
+        .retain(|suite| keys.cipher_suites.contains(&iana_suite_name(suite).as_str()));
     Arc::new(provider)
 }
 
 /// The name in the IANA registry; rustls uses another prefix for TLS 1.3.
-pub(super) fn name_of(suite: &SupportedCipherSuite) -> String {
+pub(super) fn iana_suite_name(suite: &SupportedCipherSuite) -> String {
     format!("{:?}", suite.suite()).replace("TLS13_", "TLS_")
 }

@@ -30,38 +30,40 @@ pub struct JksEntry {
 
 /// Reads a whole store. Without a password its integrity is not checked.
 pub fn read(bytes: &[u8], password: Option<&Secret>) -> Result<Vec<JksEntry>, &'static str> {
-    let signed = bytes.len().checked_sub(HASH_BYTES).ok_or("the file is incomplete")?;
-    let (signed, hash) = bytes.split_at(signed);
+    let signed_length = bytes.len().checked_sub(HASH_BYTES).ok_or("the file is incomplete")?;
+    let (signed_bytes, hash) = bytes.split_at(signed_length);
     if let Some(password) = password {
-        let expected = sha1(&[&utf_16(password).0, PEPPER, signed]);
+        let expected = sha1(&[&utf_16_password(password).0, PEPPER, signed_bytes]);
         verify_slices_are_equal(&expected, hash).map_err(|_| WRONG_PASSWORD)?;
     }
-    entries(&mut JksReader(signed)).ok_or("the file is damaged")
+    read_entries(&mut JksReader(signed_bytes)).ok_or("the file is damaged")
 }
 
 /// The password is wrong, or the file was changed.
 pub const WRONG_PASSWORD: &str = "the password is wrong";
 
-fn entries(reader: &mut JksReader<'_>) -> Option<Vec<JksEntry>> {
-    let is_magic = reader.take(4)? == MAGIC;
-    let version = reader.u32()?;
-    let count = reader.u32().filter(|count| is_magic && *count <= ENTRIES_MAX)?;
+fn read_entries(reader: &mut JksReader<'_>) -> Option<Vec<JksEntry>> {
+    let is_magic = reader.take_bytes(4)? == MAGIC;
+    let version = reader.read_u32()?;
+    let count = reader.read_u32().filter(|count| is_magic && *count <= ENTRIES_MAX)?;
     let mut entries = Vec::new();
     for _ in 0..count {
-        let tag = reader.u32()?;
-        let alias = reader.text()?;
-        reader.take(8)?; // When it was made.
+        let tag = reader.read_u32()?;
+        let alias = reader.read_string()?;
+        reader.take_bytes(8)?; // When it was made.
         let (key, certificates) = match tag {
-            1 => (Some(encrypted_key_bytes(reader.data()?)?.to_vec()), reader.u32()?),
+            1 => {
+                (Some(encrypted_key_bytes(reader.read_byte_array()?)?.to_vec()), reader.read_u32()?)
+            }
             2 => (None, 1),
             _ => return None,
         };
         let mut chain = Vec::new();
         for _ in 0..certificates {
             if version == 2 {
-                reader.text()?; // Its type, always X.509.
+                reader.read_string()?; // Its type, always X.509.
             }
-            chain.push(reader.data()?.to_vec());
+            chain.push(reader.read_byte_array()?.to_vec());
         }
         entries.push(JksEntry { alias, key, chain });
     }
@@ -71,18 +73,20 @@ fn entries(reader: &mut JksReader<'_>) -> Option<Vec<JksEntry>> {
 /// The octets of an `EncryptedPrivateKeyInfo`.
 fn encrypted_key_bytes(info: &[u8]) -> Option<&[u8]> {
     let (_, info) = Any::from_der(info).ok()?;
-    let (rest, algorithm) = Any::from_der(info.data).ok()?;
-    let (_, octets) = Any::from_der(rest).ok()?;
+    let (remaining_bytes, algorithm) = Any::from_der(info.data).ok()?;
+    let (_, octets) = Any::from_der(remaining_bytes).ok()?;
     let (_, identifier) = Any::from_der(algorithm.data).ok()?;
     (identifier.data == KEY_PROTECTOR).then_some(octets.data)
 }
 
 /// Decrypts a private key (salt, text and hash) to PKCS#8.
 pub fn unlock(key: &[u8], password: &Secret) -> Result<Vec<u8>, &'static str> {
-    let (salt, rest) = key.split_at_checked(HASH_BYTES).ok_or("its private key is incomplete")?;
-    let length = rest.len().checked_sub(HASH_BYTES).ok_or("its private key is incomplete")?;
-    let (text, hash) = rest.split_at(length);
-    let password = utf_16(password);
+    let (salt, remaining_bytes) =
+        key.split_at_checked(HASH_BYTES).ok_or("its private key is incomplete")?;
+    let length =
+        remaining_bytes.len().checked_sub(HASH_BYTES).ok_or("its private key is incomplete")?;
+    let (text, hash) = remaining_bytes.split_at(length);
+    let password = utf_16_password(password);
     let mut block = salt.to_vec();
     let mut plaintext = Vec::with_capacity(text.len());
     for part in text.chunks(HASH_BYTES) {
@@ -93,7 +97,7 @@ pub fn unlock(key: &[u8], password: &Secret) -> Result<Vec<u8>, &'static str> {
     Ok(plaintext)
 }
 
-fn utf_16(password: &Secret) -> Secret {
+fn utf_16_password(password: &Secret) -> Secret {
     let text = String::from_utf8_lossy(&password.0);
     Secret(text.encode_utf16().flat_map(u16::to_be_bytes).collect())
 }
@@ -107,23 +111,23 @@ fn sha1(parts: &[&[u8]]) -> Vec<u8> {
 struct JksReader<'a>(&'a [u8]);
 
 impl<'a> JksReader<'a> {
-    fn take(&mut self, length: usize) -> Option<&'a [u8]> {
-        let (bytes, rest) = self.0.split_at_checked(length)?;
-        self.0 = rest;
+    fn take_bytes(&mut self, length: usize) -> Option<&'a [u8]> {
+        let (bytes, remaining_bytes) = self.0.split_at_checked(length)?;
+        self.0 = remaining_bytes;
         Some(bytes)
     }
 
-    fn u32(&mut self) -> Option<u32> {
-        self.take(4)?.try_into().ok().map(u32::from_be_bytes)
+    fn read_u32(&mut self) -> Option<u32> {
+        self.take_bytes(4)?.try_into().ok().map(u32::from_be_bytes)
     }
 
-    fn data(&mut self) -> Option<&'a [u8]> {
-        let length = self.u32()?;
-        self.take(length as usize)
+    fn read_byte_array(&mut self) -> Option<&'a [u8]> {
+        let length = self.read_u32()?;
+        self.take_bytes(length as usize)
     }
 
-    fn text(&mut self) -> Option<String> {
-        let length = self.take(2)?.try_into().ok().map(u16::from_be_bytes)?;
-        self.take(length.into()).map(|text| String::from_utf8_lossy(text).into_owned())
+    fn read_string(&mut self) -> Option<String> {
+        let length = self.take_bytes(2)?.try_into().ok().map(u16::from_be_bytes)?;
+        self.take_bytes(length.into()).map(|text| String::from_utf8_lossy(text).into_owned())
     }
 }

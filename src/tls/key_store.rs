@@ -10,7 +10,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
-use super::active_config::provider;
+use super::active_config::crypto_provider;
 use super::store_reader;
 use super::store_reader::KeyStoreEntry;
 use super::store_reload::ReloadableStore;
@@ -45,21 +45,24 @@ pub(super) struct KeyStore {
 pub(super) struct KeyChoice(Vec<Arc<CertifiedKey>>);
 
 impl KeyChoice {
-    fn choose(&self, schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        self.0.iter().find(|certified| certified.key.choose_scheme(schemes).is_some()).cloned()
+    fn choose_key(&self, schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        self.0
+            .iter()
+            .find(|certified_key| certified_key.key.choose_scheme(schemes).is_some())
+            .cloned()
     }
 }
 
 impl ResolvesServerCert for KeyChoice {
     fn resolve(&self, client: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         // If none fits, rustls reports that.
-        self.choose(client.signature_schemes()).or_else(|| self.0.first().cloned())
+        self.choose_key(client.signature_schemes()).or_else(|| self.0.first().cloned())
     }
 }
 
 impl ResolvesClientCert for KeyChoice {
     fn resolve(&self, _: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        self.choose(schemes)
+        self.choose_key(schemes)
     }
 
     fn has_certs(&self) -> bool {
@@ -70,23 +73,25 @@ impl ResolvesClientCert for KeyChoice {
 impl KeyStore {
     /// Reads a key store. The error names the configuration key, the file and the remedy.
     pub(super) fn load(store: &StoreKeys, keys: &TlsKeys) -> Result<Self, String> {
-        let entries = store_reader::open(store)?.keys;
-        let loaded = entries.iter().map(|entry| load_entry(entry, store, &provider(keys)));
+        let entries = store_reader::read_store(store)?.keys;
+        let loaded_entries =
+            entries.iter().map(|entry| load_entry(entry, store, &crypto_provider(keys)));
         let mut usable = Vec::new();
         let mut last_error = "it has no private key".to_owned();
-        for key_store in loaded.rev() {
+        for key_store in loaded_entries.rev() {
             match key_store {
                 Ok(key_store) => usable.insert(0, key_store),
                 Err(reason) => last_error = reason,
             }
         }
         let mut usable = usable.into_iter();
-        let mut key_store = usable.next().ok_or_else(|| store_reader::error(store, &last_error))?;
+        let mut key_store =
+            usable.next().ok_or_else(|| store_reader::store_error(store, &last_error))?;
         let mut certified_keys = key_store.resolver.0.clone();
-        for other in usable {
-            certified_keys.extend(other.resolver.0.iter().cloned());
-            key_store.public_keys.extend(other.public_keys);
-            key_store.expires_at = key_store.expires_at.min(other.expires_at);
+        for other_store in usable {
+            certified_keys.extend(other_store.resolver.0.iter().cloned());
+            key_store.public_keys.extend(other_store.public_keys);
+            key_store.expires_at = key_store.expires_at.min(other_store.expires_at);
         }
         if entries.len() > 1 {
             let names =
@@ -104,30 +109,34 @@ impl KeyStore {
 
     /// Others may identify this node by its subject or host names, so a replacement must not change them by
     /// mistake (`SslFactory.CertificateEntries.ensureCompatible`, 4.3.1).
-    pub(super) fn check_successor_of(
+    pub(super) fn check_replacement(
         &self,
-        old: Option<&Self>,
+        old_store: Option<&Self>,
         store: &StoreKeys,
         keys: &TlsKeys,
     ) -> Result<(), String> {
-        let checked = old.map_or(Ok(()), |old| self.check(old, keys));
-        checked.map_err(|reason| store_reader::error(store, &reason))
+        let check_result =
+            old_store.map_or(Ok(()), |old_store| self.check_same_identity(old_store, keys));
+        check_result.map_err(|reason| store_reader::store_error(store, &reason))
     }
 
-    fn check(&self, old: &Self, keys: &TlsKeys) -> Result<(), String> {
-        if self.subject.to_lowercase() != old.subject.to_lowercase() && !keys.allows_dn_changes {
+    fn check_same_identity(&self, old_store: &Self, keys: &TlsKeys) -> Result<(), String> {
+        if self.subject.to_lowercase() != old_store.subject.to_lowercase()
+            && !keys.allows_dn_changes
+        {
             return Err(format!(
                 "its new certificate has the subject {}, the old one {}; restart the node, or set \
                  ssl.allow.dn.changes=true",
-                self.subject, old.subject
+                self.subject, old_store.subject
             ));
         }
-        let lost: Vec<&str> = old.names.difference(&self.names).map(String::as_str).collect();
-        if !lost.is_empty() && !keys.allows_san_changes {
+        let lost_names: Vec<&str> =
+            old_store.names.difference(&self.names).map(String::as_str).collect();
+        if !lost_names.is_empty() && !keys.allows_san_changes {
             return Err(format!(
                 "its new certificate lacks the host names {} of the old one; restart the node, or \
                  set ssl.allow.san.changes=true",
-                lost.join(", ")
+                lost_names.join(", ")
             ));
         }
         Ok(())
@@ -135,8 +144,9 @@ impl KeyStore {
 }
 
 impl ReloadableStore for KeyStore {
-    fn is_same(&self, other: &Self) -> bool {
-        self.chain.first() == other.chain.first() && self.public_keys == other.public_keys
+    fn is_same(&self, other_store: &Self) -> bool {
+        self.chain.first() == other_store.chain.first()
+            && self.public_keys == other_store.public_keys
     }
 
     fn load_message(&self) -> String {
@@ -153,16 +163,18 @@ fn load_entry(
     store: &StoreKeys,
     provider: &CryptoProvider,
 ) -> Result<KeyStore, String> {
-    let key = entry.unlock(store)?;
+    let key = entry.decrypt(store)?;
     let key = provider.key_provider.load_private_key(key).map_err(|error| {
         format!("its private key cannot be used ({error}); it must be RSA with 2048 to 8192 bits, EC or Ed25519")
     })?;
-    let read = |der: &_| CertificateInfo::read(der).ok_or("one of its certificates cannot be read");
+    let read_certificate =
+        |der: &_| CertificateInfo::read(der).ok_or("one of its certificates cannot be read");
     let mut chain = entry.chain.clone();
-    let mut certificates = chain.iter().map(|der| read(der)).collect::<Result<Vec<_>, _>>()?;
+    let mut certificates =
+        chain.iter().map(|der| read_certificate(der)).collect::<Result<Vec<_>, _>>()?;
     // The public key identifies this node's certificate, whatever its position.
-    let public = key.public_key().ok_or("its private key has no public key")?;
-    let leaf = certificates.iter().position(|info| info.public_key == public.as_ref());
+    let public_key = key.public_key().ok_or("its private key has no public key")?;
+    let leaf = certificates.iter().position(|info| info.public_key == public_key.as_ref());
     let leaf = match leaf {
         Some(leaf) => leaf,
         None if certificates.is_empty() => return Err("it has no certificate".to_owned()),

@@ -20,7 +20,7 @@ use x509_parser::public_key::PublicKey;
 use x509_parser::signature_algorithm::RsaSsaPssParams;
 use x509_parser::x509::{AlgorithmIdentifier, SubjectPublicKeyInfo};
 
-use super::x509::subject;
+use super::x509::format_subject;
 
 /// Maximum number of authorities between a certificate and the trust store.
 const INTERMEDIATES_MAX: usize = 8;
@@ -59,25 +59,25 @@ pub(super) struct Signer {
 impl Signer {
     /// `None` if it cannot be read.
     pub(super) fn new(der: &CertificateDer<'static>) -> Option<Self> {
-        let subject = name(parse(der).ok()?.subject());
+        let subject = canonical_name(parse_certificate(der).ok()?.subject());
         Some(Self { subject, der: der.clone() })
     }
 
     /// The certificate, if it belongs to an authority.
-    pub(super) fn authority(&self) -> Option<&CertificateDer<'static>> {
-        may_sign(&parse(&self.der).ok()?).ok()?;
+    pub(super) fn authority_certificate(&self) -> Option<&CertificateDer<'static>> {
+        check_can_sign(&parse_certificate(&self.der).ok()?).ok()?;
         Some(&self.der)
     }
 }
 
 /// The form in which issuer and subject are compared (`X500Name.canonicalize`). The signature shows whether
 /// it is the right issuer.
-fn name(name: &x509_parser::x509::X509Name<'_>) -> String {
-    let text = subject(name).to_lowercase();
+fn canonical_name(name: &x509_parser::x509::X509Name<'_>) -> String {
+    let text = format_subject(name).to_lowercase();
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-fn parse<'a>(der: &'a [u8]) -> Result<X509Certificate<'a>, Error> {
+fn parse_certificate<'a>(der: &'a [u8]) -> Result<X509Certificate<'a>, Error> {
     match X509Certificate::from_der(der) {
         Ok(([], certificate)) => Ok(certificate),
         _ => Err(CertificateError::BadEncoding.into()),
@@ -86,11 +86,11 @@ fn parse<'a>(der: &'a [u8]) -> Result<X509Certificate<'a>, Error> {
 
 /// Whether a certificate belongs to an authority. Version 1 cannot express that, so such a certificate counts
 /// if it is in the trust store.
-fn may_sign(certificate: &X509Certificate<'_>) -> Result<(), Error> {
+fn check_can_sign(certificate: &X509Certificate<'_>) -> Result<(), Error> {
     if certificate.version() != X509Version::V3 {
         return Ok(());
     }
-    let subject_name = subject(certificate.subject());
+    let subject_name = format_subject(certificate.subject());
     if !certificate.is_ca() {
         return Err(certificate_error(format!(
             "its issuer {subject_name} is not an authority (CA:TRUE)"
@@ -111,16 +111,16 @@ pub(super) struct Path {
 }
 
 /// Checks a certificate with the other certificates of the peer.
-pub(super) fn check(
+pub(super) fn check_chain(
     certificate: &CertificateDer<'_>,
     intermediates: &[CertificateDer<'_>],
     signers: &[Signer],
     purpose: Purpose,
     now: UnixTime,
 ) -> Result<Path, Error> {
-    let mut chain = vec![parse(certificate)?];
+    let mut chain = vec![parse_certificate(certificate)?];
     // Unreadable certificates are skipped, because the chain may be complete without them.
-    chain.extend(intermediates.iter().filter_map(|der| parse(der).ok()));
+    chain.extend(intermediates.iter().filter_map(|der| parse_certificate(der).ok()));
     let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
     check_certificate(&chain[0], now)?;
     let mut search = PathSearch { chain: &chain, signers, now, signatures_left: SIGNATURES_MAX };
@@ -141,12 +141,16 @@ impl PathSearch<'_> {
     fn extend_path(&mut self, path: &mut Vec<usize>) -> Result<Path, Error> {
         let chain = self.chain;
         let signers = self.signers;
-        let last = path.last().map_or(&chain[0], |last| &chain[*last]);
-        let issuer = name(last.issuer());
+        let last_certificate =
+            path.last().map_or(&chain[0], |last_certificate| &chain[*last_certificate]);
+        let issuer = canonical_name(last_certificate.issuer());
         let mut last_error = Error::from(CertificateError::UnknownIssuer);
         for signer in signers.iter().filter(|signer| signer.subject == issuer) {
-            let authority = parse(&signer.der)?;
-            match self.check_signature(last, &authority).and_then(|()| may_sign(&authority)) {
+            let authority = parse_certificate(&signer.der)?;
+            match self
+                .check_signature(last_certificate, &authority)
+                .and_then(|()| check_can_sign(&authority))
+            {
                 Ok(()) => {
                     let is_limited = |certificate: &X509Certificate<'_>| {
                         !matches!(certificate.name_constraints(), Ok(None))
@@ -161,14 +165,15 @@ impl PathSearch<'_> {
         if path.len() > INTERMEDIATES_MAX {
             return Err(last_error);
         }
-        for (index, next) in chain.iter().enumerate().skip(1) {
-            if path.contains(&index) || name(next.subject()) != issuer {
+        for (index, next_certificate) in chain.iter().enumerate().skip(1) {
+            if path.contains(&index) || canonical_name(next_certificate.subject()) != issuer {
                 continue;
             }
-            let checked = self.check_authority(next, path);
-            let checked = checked.and_then(|()| self.check_signature(last, next));
+            let check_result = self.check_authority(next_certificate, path);
+            let check_result = check_result
+                .and_then(|()| self.check_signature(last_certificate, next_certificate));
             path.push(index);
-            let result = checked.and_then(|()| self.extend_path(path));
+            let result = check_result.and_then(|()| self.extend_path(path));
             path.pop();
             match result {
                 Ok(path) => return Ok(path),
@@ -182,7 +187,7 @@ impl PathSearch<'_> {
     fn check_authority(
         &self,
         certificate: &X509Certificate<'_>,
-        below: &[usize],
+        issued_path: &[usize],
     ) -> Result<(), Error> {
         check_certificate(certificate, self.now)?;
         if certificate.version() != X509Version::V3 {
@@ -190,16 +195,17 @@ impl PathSearch<'_> {
                 "its issuer has an X.509 version 1 certificate and is not in the trust store",
             ));
         }
-        may_sign(certificate)?;
-        let between = below.iter().skip(1).map(|index| &self.chain[*index]);
-        let between =
-            between.filter(|certificate| certificate.subject() != certificate.issuer()).count();
+        check_can_sign(certificate)?;
+        let intermediates = issued_path.iter().skip(1).map(|index| &self.chain[*index]);
+        let intermediate_count = intermediates
+            .filter(|certificate| certificate.subject() != certificate.issuer())
+            .count();
         let path_len_max = certificate
             .basic_constraints()
             .ok()
             .flatten()
             .and_then(|constraints| constraints.value.path_len_constraint);
-        if path_len_max.is_some_and(|path_len_max| between > path_len_max as usize) {
+        if path_len_max.is_some_and(|path_len_max| intermediate_count > path_len_max as usize) {
             return Err(certificate_error(
                 "its chain is longer than an authority in it allows (pathlen)",
             ));
@@ -209,24 +215,27 @@ impl PathSearch<'_> {
 
     fn check_signature(
         &mut self,
-        signed: &X509Certificate<'_>,
+        signed_certificate: &X509Certificate<'_>,
         issuer: &X509Certificate<'_>,
     ) -> Result<(), Error> {
         self.signatures_left = self.signatures_left.checked_sub(1).ok_or_else(|| {
             certificate_error(format!("its chain has more than {SIGNATURES_MAX} signatures"))
         })?;
-        let algorithm = &signed.signature_algorithm;
-        if *algorithm != signed.tbs_certificate.signature {
+        let algorithm = &signed_certificate.signature_algorithm;
+        if *algorithm != signed_certificate.tbs_certificate.signature {
             return Err(CertificateError::BadEncoding.into());
         }
         let key = issuer.public_key();
-        let method = method(algorithm, key).ok_or_else(|| {
+        let method = verification_algorithm(algorithm, key).ok_or_else(|| {
             let algorithm = algorithm.algorithm.to_id_string();
             certificate_error(format!("its signature algorithm is not supported ({algorithm})"))
         })?;
         let key = UnparsedPublicKey::new(method, &*key.subject_public_key.data);
-        let verified = key.verify(signed.tbs_certificate.as_ref(), &signed.signature_value.data);
-        verified.map_err(|_| CertificateError::BadSignature.into())
+        let verify_result = key.verify(
+            signed_certificate.tbs_certificate.as_ref(),
+            &signed_certificate.signature_value.data,
+        );
+        verify_result.map_err(|_| CertificateError::BadSignature.into())
     }
 }
 
@@ -241,7 +250,8 @@ fn check_certificate(certificate: &X509Certificate<'_>, now: i64) -> Result<(), 
     }
     let extensions = certificate.extensions();
     for (index, extension) in extensions.iter().enumerate() {
-        let is_duplicate = extensions[..index].iter().any(|other| other.oid == extension.oid);
+        let is_duplicate =
+            extensions[..index].iter().any(|other_extension| other_extension.oid == extension.oid);
         let is_unparsable =
             matches!(extension.parsed_extension(), ParsedExtension::ParseError { .. });
         if is_duplicate || is_unparsable {
@@ -295,7 +305,7 @@ fn check_purpose(certificate: &X509Certificate<'_>, purpose: Purpose) -> Result<
 /// certificates.
 pub(super) fn check_key(certificate: &CertificateDer<'_>) -> Result<(), Error> {
     const BITS_MIN: usize = 2_048;
-    match parse(certificate)?.public_key().parsed() {
+    match parse_certificate(certificate)?.public_key().parsed() {
         Ok(PublicKey::RSA(key)) if key.key_size() < BITS_MIN => Err(certificate_error(format!(
             "its RSA key has {} bits; it needs at least {BITS_MIN}",
             key.key_size()
@@ -306,18 +316,20 @@ pub(super) fn check_key(certificate: &CertificateDer<'_>) -> Result<(), Error> {
 
 /// How this signature is checked, if Java 17 allows it (`jdk.certpath.disabledAlgorithms`: no MD5, RSA from
 /// 1024 bits on) and it is supported.
-fn method(
+fn verification_algorithm(
     algorithm: &AlgorithmIdentifier<'_>,
     key: &SubjectPublicKeyInfo<'_>,
 ) -> Option<&'static dyn VerificationAlgorithm> {
     let id = |identifier: &AlgorithmIdentifier<'_>| identifier.algorithm.to_id_string();
-    let signed = id(algorithm);
+    let signature_algorithm_id = id(algorithm);
     let rsa = |padding, hash| {
         let method = RsaParameters::get(padding, hash, KeySize::Rsa2048)?;
         Some(method as &dyn VerificationAlgorithm)
     };
     match id(&key.algorithm).as_str() {
-        "1.2.840.113549.1.1.1" => match signed.strip_prefix("1.2.840.113549.1.1.")? {
+        "1.2.840.113549.1.1.1" => match signature_algorithm_id
+            .strip_prefix("1.2.840.113549.1.1.")?
+        {
             "5" => Some(&signature::RSA_PKCS1_1024_8192_SHA1_FOR_LEGACY_USE_ONLY),
             "11" => Some(&signature::RSA_PKCS1_1024_8192_SHA256_FOR_LEGACY_USE_ONLY),
             "12" => rsa(RsaSignaturePadding::PKCS1, &SHA384),
@@ -344,7 +356,7 @@ fn method(
                 "1.3.132.0.35" => EcdsaCurve::P521,
                 _ => return None,
             };
-            let hash = match (signed.strip_prefix("1.2.840.10045.4.")?, curve) {
+            let hash = match (signature_algorithm_id.strip_prefix("1.2.840.10045.4.")?, curve) {
                 ("1", EcdsaCurve::P256) => return Some(&signature::ECDSA_P256_SHA1_ASN1),
                 ("1", EcdsaCurve::P521) => return Some(&signature::ECDSA_P521_SHA1_ASN1),
                 ("3.1", _) => &SHA224,
@@ -356,7 +368,7 @@ fn method(
             let method = EcdsaVerificationAlgorithm::get(curve, hash, EcdsaSignatureFormat::ASN1)?;
             Some(method)
         }
-        "1.3.101.112" if signed == "1.3.101.112" => Some(&signature::ED25519),
+        "1.3.101.112" if signature_algorithm_id == "1.3.101.112" => Some(&signature::ED25519),
         _ => None,
     }
 }

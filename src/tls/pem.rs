@@ -32,13 +32,13 @@ pub struct PemBlock {
 pub fn blocks(text: &str) -> Result<Vec<PemBlock>, String> {
     let text = text.replace("\\r", "\r").replace("\\n", "\n");
     let mut blocks = Vec::new();
-    let mut rest = text.as_str();
-    while let Some((_, block)) = rest.split_once(BEGIN) {
+    let mut remaining_text = text.as_str();
+    while let Some((_, block)) = remaining_text.split_once(BEGIN) {
         let (label, block) =
             block.split_once(DASHES).ok_or("a BEGIN line has no dashes at its end")?;
-        let (body, after) =
+        let (body, after_block) =
             block.split_once(END).ok_or_else(|| format!("BEGIN {label} has no END"))?;
-        rest = after;
+        remaining_text = after_block;
         let is_header = |line: &&str| line.contains(':');
         let lines = || body.lines();
         let data: String =
@@ -74,10 +74,10 @@ mod tests {
             text.replace("B-----\nY", "B-----\nName: value\n\nY"),
             blanks.clone(),
         ] {
-            let parsed = blocks(&text).unwrap();
-            assert_eq!(parsed.len(), 1, "{text}");
+            let parsed_blocks = blocks(&text).unwrap();
+            assert_eq!(parsed_blocks.len(), 1, "{text}");
             assert_eq!(
-                (parsed[0].label.as_str(), parsed[0].der.as_slice()),
+                (parsed_blocks[0].label.as_str(), parsed_blocks[0].der.as_slice()),
                 ("A B", &b"abcdef"[..]),
                 "{text}"
             );
@@ -88,11 +88,11 @@ mod tests {
 
     #[test]
     fn truncated_blocks_are_rejected() {
-        let error_of = |text| blocks(text).err().unwrap();
-        assert_eq!(error_of("-----BEGIN A"), "a BEGIN line has no dashes at its end");
-        assert_eq!(error_of("-----BEGIN A-----\nYWJj"), "BEGIN A has no END");
+        let parse_error = |text| blocks(text).err().unwrap();
+        assert_eq!(parse_error("-----BEGIN A"), "a BEGIN line has no dashes at its end");
+        assert_eq!(parse_error("-----BEGIN A-----\nYWJj"), "BEGIN A has no END");
         assert!(
-            error_of("-----BEGIN A-----\nY?Jj-----END A-----")
+            parse_error("-----BEGIN A-----\nY?Jj-----END A-----")
                 .starts_with("the content after BEGIN A is not base64: ")
         );
     }

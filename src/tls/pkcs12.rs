@@ -14,25 +14,26 @@ pub(super) struct Pkcs12Entry {
 }
 
 /// All keys of a store, and its trusted certificates.
-pub(super) fn read(
+pub(super) fn read_store(
     bytes: &[u8],
     password: Option<&Secret>,
 ) -> Result<(Vec<Pkcs12Entry>, Vec<CertificateDer<'static>>), &'static str> {
-    let archive = archive(bytes, password)?;
+    let archive = open_archive(bytes, password)?;
     let keys: Vec<Pkcs12Entry> =
-        archive.keys.iter().map(|key| entry(key, &archive.certs)).collect();
+        archive.keys.iter().map(|key| key_entry(key, &archive.certs)).collect();
     // As in Java: marked certificates and this node's own one are trusted. Only Java's tools mark
     // certificates.
-    let marked = archive.certs.iter().filter(|bag| bag.trusted).map(der);
+    let marked_certificates = archive.certs.iter().filter(|bag| bag.trusted).map(certificate_der);
     let leaves = keys.iter().filter_map(|entry| entry.chain.first().cloned());
-    let mut trusted: Vec<CertificateDer<'static>> = marked.chain(leaves).collect();
-    if trusted.is_empty() {
-        trusted = archive.certs.iter().map(der).collect();
+    let mut trusted_certificates: Vec<CertificateDer<'static>> =
+        marked_certificates.chain(leaves).collect();
+    if trusted_certificates.is_empty() {
+        trusted_certificates = archive.certs.iter().map(certificate_der).collect();
     }
-    Ok((keys, trusted))
+    Ok((keys, trusted_certificates))
 }
 
-fn archive(bytes: &[u8], password: Option<&Secret>) -> Result<Pkcs12Archive, &'static str> {
+fn open_archive(bytes: &[u8], password: Option<&Secret>) -> Result<Pkcs12Archive, &'static str> {
     let password = password.map(|secret| String::from_utf8_lossy(&secret.0)).unwrap_or_default();
     Pkcs12Archive::from_pkcs12(bytes, &password).map_err(|error| match error {
         Error::UnsupportedEncryptionScheme | Error::UnsupportedMacAlgorithm => {
@@ -46,25 +47,26 @@ fn archive(bytes: &[u8], password: Option<&Secret>) -> Result<Pkcs12Archive, &'s
     })
 }
 
-fn der(bag: &CertificateBag) -> CertificateDer<'static> {
+fn certificate_der(bag: &CertificateBag) -> CertificateDer<'static> {
     bag.cert.as_der().to_vec().into()
 }
 
 /// The key, its certificate, and the chain of issuers.
-fn entry(key: &PrivateKeyBag, bags: &[CertificateBag]) -> Pkcs12Entry {
+fn key_entry(key: &PrivateKeyBag, bags: &[CertificateBag]) -> Pkcs12Entry {
     let matches_key = |bag: &&CertificateBag| {
         let id = key.local_key_id.as_ref().map(AsRef::as_ref);
         id.is_some() && id == bag.local_key_id.as_deref()
     };
     let mut chain: Vec<&CertificateBag> = bags.iter().find(matches_key).into_iter().collect();
-    while let Some(last) = chain.last().map(|bag| &bag.cert) {
+    while let Some(last_certificate) = chain.last().map(|bag| &bag.cert) {
         let is_next = |bag: &&CertificateBag| {
-            bag.cert.subject() == last.issuer() && chain.iter().all(|link| link.cert != bag.cert)
+            bag.cert.subject() == last_certificate.issuer()
+                && chain.iter().all(|link| link.cert != bag.cert)
         };
-        let Some(next) = bags.iter().find(is_next) else {
+        let Some(issuer_bag) = bags.iter().find(is_next) else {
             break;
         };
-        chain.push(next);
+        chain.push(issuer_bag);
     }
     if chain.is_empty() {
         // If nothing marks the key's certificate, it is found by its public key.
@@ -73,7 +75,7 @@ fn entry(key: &PrivateKeyBag, bags: &[CertificateBag]) -> Pkcs12Entry {
     Pkcs12Entry {
         alias: key.friendly_name.clone().unwrap_or_default(),
         key: Secret(key.key.as_der().to_vec()),
-        chain: chain.into_iter().map(der).collect(),
+        chain: chain.into_iter().map(certificate_der).collect(),
     }
 }
 
@@ -81,7 +83,7 @@ fn entry(key: &PrivateKeyBag, bags: &[CertificateBag]) -> Pkcs12Entry {
 ///
 /// It is read as the only content of a store, because that supports both the old and the new kinds of
 /// encryption.
-pub(super) fn unlock(key: &[u8], password: &Secret) -> Result<Vec<u8>, &'static str> {
+pub(super) fn decrypt_key(key: &[u8], password: &Secret) -> Result<Vec<u8>, &'static str> {
     const SEQUENCE: u8 = 0x30;
     const OCTETS: u8 = 0x04;
     const EXPLICIT: u8 = 0xa0;
@@ -90,16 +92,18 @@ pub(super) fn unlock(key: &[u8], password: &Secret) -> Result<Vec<u8>, &'static 
     const DATA: &[u8] = &[0x06, 9, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 7, 1];
     /// 1.2.840.113549.1.12.10.1.2
     const ENCRYPTED_KEY: &[u8] = &[0x06, 11, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 12, 10, 1, 2];
-    let content = |data: &[u8]| tlv(SEQUENCE, &[DATA, &tlv(EXPLICIT, &[&tlv(OCTETS, &[data])])]);
-    let bag = tlv(SEQUENCE, &[ENCRYPTED_KEY, &tlv(EXPLICIT, &[key])]);
-    let store = content(&tlv(SEQUENCE, &[&content(&tlv(SEQUENCE, &[&bag]))]));
-    let archive = archive(&tlv(SEQUENCE, &[VERSION_3, &store]), Some(password))?;
+    let content = |data: &[u8]| {
+        encode_tlv(SEQUENCE, &[DATA, &encode_tlv(EXPLICIT, &[&encode_tlv(OCTETS, &[data])])])
+    };
+    let bag = encode_tlv(SEQUENCE, &[ENCRYPTED_KEY, &encode_tlv(EXPLICIT, &[key])]);
+    let store = content(&encode_tlv(SEQUENCE, &[&content(&encode_tlv(SEQUENCE, &[&bag]))]));
+    let archive = open_archive(&encode_tlv(SEQUENCE, &[VERSION_3, &store]), Some(password))?;
     let key = archive.keys.first().ok_or("it is damaged")?;
     Ok(key.key.as_der().to_vec())
 }
 
 /// A value in DER.
-fn tlv(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
+fn encode_tlv(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let length: usize = parts.iter().map(|part| part.len()).sum();
     let mut value = vec![tag];
     let digits = length.to_be_bytes();

@@ -24,7 +24,7 @@ pub(super) struct StoreContents {
     /// Private keys with their certificates.
     pub(super) keys: Vec<KeyStoreEntry>,
     /// Trusted certificates.
-    pub(super) trusted: Vec<CertificateDer<'static>>,
+    pub(super) trusted_certificates: Vec<CertificateDer<'static>>,
 }
 
 /// A private key.
@@ -46,16 +46,18 @@ enum StoredPrivateKey {
 }
 
 /// Reads a store. The error names the configuration key and the file.
-pub(super) fn open(store: &StoreKeys) -> Result<StoreContents, String> {
+pub(super) fn read_store(store: &StoreKeys) -> Result<StoreContents, String> {
     let contents = match &store.content {
-        StoreLocation::Text(text) => contents(&text.0, store),
-        StoreLocation::File(path) => read_file(path).and_then(|bytes| contents(&bytes, store)),
+        StoreLocation::Text(text) => parse_contents(&text.0, store),
+        StoreLocation::File(path) => {
+            read_file(path).and_then(|bytes| parse_contents(&bytes, store))
+        }
     };
-    contents.map_err(|reason| error(store, &reason))
+    contents.map_err(|reason| store_error(store, &reason))
 }
 
 /// `KEY=file: why`, or `KEY: why` if the configuration contains the store itself.
-pub(super) fn error(store: &StoreKeys, reason: &str) -> String {
+pub(super) fn store_error(store: &StoreKeys, reason: &str) -> String {
     match &store.content {
         StoreLocation::Text(_) => format!("{}: {reason}", store.key),
         StoreLocation::File(path) => format!("{}={}: {reason}", store.key, path.display()),
@@ -64,8 +66,9 @@ pub(super) fn error(store: &StoreKeys, reason: &str) -> String {
 
 fn read_file(path: &Path) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
-    let read = |bytes: &mut Vec<u8>| File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(bytes);
-    read(&mut bytes).map_err(|error| format!("it cannot be read: {error}"))?;
+    let read_limited_bytes =
+        |bytes: &mut Vec<u8>| File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(bytes);
+    read_limited_bytes(&mut bytes).map_err(|error| format!("it cannot be read: {error}"))?;
     match bytes.len() as u64 {
         0 => Err("the file is empty".to_owned()),
         1..=FILE_BYTES_MAX => Ok(bytes),
@@ -73,13 +76,13 @@ fn read_file(path: &Path) -> Result<Vec<u8>, String> {
     }
 }
 
-fn contents(bytes: &[u8], store: &StoreKeys) -> Result<StoreContents, String> {
+fn parse_contents(bytes: &[u8], store: &StoreKeys) -> Result<StoreContents, String> {
     let explain = |reason: &str| match reason {
-        jks::WRONG_PASSWORD => cannot_decrypt(store.password.as_ref(), &store.password_key),
+        jks::WRONG_PASSWORD => decryption_error(store.password.as_ref(), &store.password_key),
         _ => reason.to_owned(),
     };
     if bytes.starts_with(&jks::MAGIC) {
-        return jks::read(bytes, store.password.as_ref()).map(from_jks).map_err(explain);
+        return jks::read(bytes, store.password.as_ref()).map(contents_from_jks).map_err(explain);
     }
     if bytes.starts_with(&jks::MAGIC_OF_JCEKS) {
         return Err("its type JCEKS is not supported; convert it with keytool -importkeystore \
@@ -88,13 +91,15 @@ fn contents(bytes: &[u8], store: &StoreKeys) -> Result<StoreContents, String> {
     }
     if bytes.first() == Some(&DER) {
         if let Some(certificate) = CertificateInfo::cut(bytes) {
-            return Ok(StoreContents { keys: Vec::new(), trusted: vec![certificate] });
+            return Ok(StoreContents { keys: Vec::new(), trusted_certificates: vec![certificate] });
         }
-        return pkcs12::read(bytes, store.password.as_ref()).map(from_pkcs12).map_err(explain);
+        return pkcs12::read_store(bytes, store.password.as_ref())
+            .map(contents_from_pkcs12)
+            .map_err(explain);
     }
     match text_normalization::read(bytes) {
-        Ok(Text::Letters(text)) => from_pem(&text),
-        Ok(Text::Bytes(bytes)) => from_pem(&String::from_utf8_lossy(bytes)),
+        Ok(Text::Letters(text)) => contents_from_pem(&text),
+        Ok(Text::Bytes(bytes)) => contents_from_pem(&String::from_utf8_lossy(bytes)),
         Err(_) => Err("it is neither PEM nor PKCS12 nor JKS; convert it with keytool \
          -importkeystore -deststoretype PKCS12"
             .to_owned()),
@@ -102,19 +107,19 @@ fn contents(bytes: &[u8], store: &StoreKeys) -> Result<StoreContents, String> {
 }
 
 /// Why a private key cannot be decrypted.
-fn cannot_decrypt(password: Option<&Secret>, key: &str) -> String {
+fn decryption_error(password: Option<&Secret>, key: &str) -> String {
     match password {
         None => format!("it is encrypted, and {key} is not set"),
         Some(_) => format!("{key} is wrong, or the file is damaged"),
     }
 }
 
-fn from_jks(entries: Vec<jks::JksEntry>) -> StoreContents {
+fn contents_from_jks(entries: Vec<jks::JksEntry>) -> StoreContents {
     let mut contents = StoreContents::default();
     for entry in entries {
         let chain: Vec<_> = entry.chain.into_iter().map(CertificateDer::from).collect();
         // As in Java, this node's own certificate is trusted, too.
-        contents.trusted.extend(chain.first().cloned());
+        contents.trusted_certificates.extend(chain.first().cloned());
         if let Some(key) = entry.key {
             contents.keys.push(KeyStoreEntry {
                 alias: entry.alias,
@@ -126,29 +131,29 @@ fn from_jks(entries: Vec<jks::JksEntry>) -> StoreContents {
     contents
 }
 
-fn from_pkcs12(
+fn contents_from_pkcs12(
     (keys, trusted): (Vec<pkcs12::Pkcs12Entry>, Vec<CertificateDer<'static>>),
 ) -> StoreContents {
-    let unencrypted =
+    let unencrypted_key =
         |key: Secret| StoredPrivateKey::Unencrypted(PrivatePkcs8KeyDer::from(key.0).into());
     let keys = keys.into_iter().map(|entry| KeyStoreEntry {
         alias: entry.alias,
-        key: unencrypted(entry.key),
+        key: unencrypted_key(entry.key),
         chain: entry.chain,
     });
-    StoreContents { keys: keys.collect(), trusted }
+    StoreContents { keys: keys.collect(), trusted_certificates: trusted }
 }
 
-fn from_pem(text: &str) -> Result<StoreContents, String> {
+fn contents_from_pem(text: &str) -> Result<StoreContents, String> {
     let mut contents = StoreContents::default();
     for block in pem::blocks(text)? {
         let key = match block.label.as_str() {
             "CERTIFICATE" | "X509 CERTIFICATE" | "TRUSTED CERTIFICATE" => {
-                let number = contents.trusted.len() + 1;
+                let number = contents.trusted_certificates.len() + 1;
                 let certificate = CertificateInfo::cut(&block.der);
                 let certificate =
                     certificate.ok_or_else(|| format!("its certificate {number} is damaged"))?;
-                contents.trusted.push(certificate);
+                contents.trusted_certificates.push(certificate);
                 continue;
             }
             _ if block.is_encrypted_by_header => StoredPrivateKey::LegacyPemEncrypted,
@@ -167,14 +172,14 @@ fn from_pem(text: &str) -> Result<StoreContents, String> {
         contents.keys.push(KeyStoreEntry { alias: String::new(), key, chain: Vec::new() });
     }
     for entry in &mut contents.keys {
-        entry.chain.clone_from(&contents.trusted);
+        entry.chain.clone_from(&contents.trusted_certificates);
     }
     Ok(contents)
 }
 
 impl KeyStoreEntry {
     /// The decrypted key.
-    pub(super) fn unlock(&self, store: &StoreKeys) -> Result<PrivateKeyDer<'static>, String> {
+    pub(super) fn decrypt(&self, store: &StoreKeys) -> Result<PrivateKeyDer<'static>, String> {
         const UNSUPPORTED_ENCRYPTION: &str = "the encryption of its private key is not supported; convert it with \
          openssl pkcs8 -topk8";
         // In many files an empty password means that there is none.
@@ -184,13 +189,16 @@ impl KeyStoreEntry {
             None if store.password.is_some() => (store.password.as_ref(), &store.password_key),
             None => (None, &store.key_password_key),
         };
-        let missing = || format!("its private key is encrypted, and {key} is not set");
+        let missing_password_error =
+            || format!("its private key is encrypted, and {key} is not set");
         let plaintext = match &self.key {
             StoredPrivateKey::Unencrypted(key) => return Ok(key.clone_key()),
             StoredPrivateKey::LegacyPemEncrypted => return Err(UNSUPPORTED_ENCRYPTION.to_owned()),
-            StoredPrivateKey::JksEncrypted(key) => jks::unlock(key, password.ok_or_else(missing)?),
+            StoredPrivateKey::JksEncrypted(key) => {
+                jks::unlock(key, password.ok_or_else(missing_password_error)?)
+            }
             StoredPrivateKey::PemEncrypted(key) => {
-                pkcs12::unlock(key, password.ok_or_else(missing)?)
+                pkcs12::decrypt_key(key, password.ok_or_else(missing_password_error)?)
             }
         };
         let plaintext = plaintext.map_err(|reason| match reason {

@@ -16,7 +16,7 @@ pub(super) struct StoreWatch {
 
 impl StoreWatch {
     /// The events since the last call.
-    pub(super) fn events(&mut self) -> Vec<StoreEvent> {
+    pub(super) fn take_events(&mut self) -> Vec<StoreEvent> {
         [&mut self.trust, &mut self.key_store]
             .into_iter()
             .flat_map(|store| std::mem::take(&mut store.events))
@@ -27,7 +27,7 @@ impl StoreWatch {
 /// What is built from a store and can be rebuilt.
 pub(super) trait ReloadableStore {
     /// Whether both have the same effect.
-    fn is_same(&self, other: &Self) -> bool;
+    fn is_same(&self, other_store: &Self) -> bool;
     /// The message when it comes into use.
     fn load_message(&self) -> String;
 }
@@ -35,11 +35,12 @@ pub(super) trait ReloadableStore {
 /// The event if the new content differs.
 pub(super) fn reload_event<T: ReloadableStore>(
     store: Option<&StoreKeys>,
-    old: Option<&Arc<T>>,
-    new: Option<&Arc<T>>,
+    old_store: Option<&Arc<T>>,
+    new_store: Option<&Arc<T>>,
 ) -> Option<StoreEvent> {
-    let new = new.filter(|new| !old.is_some_and(|old| old.is_same(new)))?;
-    Some(StoreEvent::Loaded(store_reader::error(store?, &new.load_message())))
+    let new_store = new_store
+        .filter(|new_store| !old_store.is_some_and(|old_store| old_store.is_same(new_store)))?;
+    Some(StoreEvent::Loaded(store_reader::store_error(store?, &new_store.load_message())))
 }
 
 /// The last known state of one store.
@@ -56,7 +57,7 @@ struct FileStamp {
     device: u64,
     inode: u64,
     bytes: u64,
-    modified: (i64, i64),
+    modified_at: (i64, i64),
 }
 
 impl FileStamp {
@@ -65,8 +66,8 @@ impl FileStamp {
             return None;
         };
         let stat = metadata(path).ok()?;
-        let modified = (stat.mtime(), stat.mtime_nsec());
-        Some(Self { device: stat.dev(), inode: stat.ino(), bytes: stat.size(), modified })
+        let modified_at = (stat.mtime(), stat.mtime_nsec());
+        Some(Self { device: stat.dev(), inode: stat.ino(), bytes: stat.size(), modified_at })
     }
 }
 
@@ -82,12 +83,12 @@ impl WatchedStore {
         self.events.extend(event);
     }
 
-    /// Reads the store again if its file has changed, and returns the new content if it differs from `old`
+    /// Reads the store again if its file has changed, and returns the new content if it differs from `old_store`
     /// and is valid.
     pub(super) fn reload_if_changed<T: ReloadableStore>(
         &mut self,
         store: Option<&StoreKeys>,
-        old: Option<&Arc<T>>,
+        old_store: Option<&Arc<T>>,
         load: impl FnOnce(&StoreKeys) -> Result<T, String>,
     ) -> Option<Arc<T>> {
         let store = store?;
@@ -99,12 +100,12 @@ impl WatchedStore {
         }
         self.stamp = stamp;
         match load(store) {
-            Ok(new) => {
+            Ok(new_store) => {
                 self.failure = None;
-                let new = Arc::new(new);
-                let event = reload_event(Some(store), old, Some(&new))?;
+                let new_store = Arc::new(new_store);
+                let event = reload_event(Some(store), old_store, Some(&new_store))?;
                 self.events.push(event);
-                Some(new)
+                Some(new_store)
             }
             Err(reason) => {
                 // The same error is reported once.

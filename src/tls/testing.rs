@@ -5,12 +5,12 @@ use std::process::{Command, Stdio};
 
 /// What `openssl` answers to this input.
 #[track_caller]
-pub(super) fn openssl(arguments: &[&str], input: &[u8]) -> Vec<u8> {
-    run("openssl", arguments, input)
+pub(super) fn run_openssl(arguments: &[&str], input: &[u8]) -> Vec<u8> {
+    run_program("openssl", arguments, input)
 }
 
 #[track_caller]
-pub(super) fn run(program: &str, arguments: &[&str], input: &[u8]) -> Vec<u8> {
+pub(super) fn run_program(program: &str, arguments: &[&str], input: &[u8]) -> Vec<u8> {
     let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().unwrap_or_else(|error| panic!("{program}: {error}"));

@@ -8,7 +8,7 @@ use rustls::pki_types::{ServerName, UnixTime};
 use rustls::{ClientConnection, ServerConnection};
 use tempfile::TempDir;
 
-use super::active_config::name_of;
+use super::active_config::iana_suite_name;
 use super::*;
 use crate::settings::per_listener_keys::PerListenerKeys;
 
@@ -30,7 +30,7 @@ impl Signed {
     }
 }
 
-fn params(common_name: &str, names: &[&str]) -> CertificateParams {
+fn certificate_params(common_name: &str, names: &[&str]) -> CertificateParams {
     let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
     let mut params = CertificateParams::new(names).unwrap();
     params.distinguished_name = rcgen::DistinguishedName::new();
@@ -43,48 +43,53 @@ fn params(common_name: &str, names: &[&str]) -> CertificateParams {
 impl Authority {
     fn new(name: &str) -> Self {
         let key = KeyPair::generate().unwrap();
-        let mut params = params(name, &[]);
+        let mut params = certificate_params(name, &[]);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let pem = params.self_signed(&key).unwrap().pem();
         Self { issuer: Issuer::new(params, key), pem }
     }
 
-    fn sign(&self, common_name: &str, names: &[&str]) -> Signed {
+    fn issue_certificate(&self, common_name: &str, names: &[&str]) -> Signed {
         let key = KeyPair::generate().unwrap();
-        let certificate = params(common_name, names).signed_by(&key, &self.issuer).unwrap().pem();
+        let certificate =
+            certificate_params(common_name, names).signed_by(&key, &self.issuer).unwrap().pem();
         Signed { certificate, key: key.serialize_pem() }
     }
 }
 
-fn keys(entries: &[(&str, &str)]) -> TlsKeys {
+fn tls_keys(entries: &[(&str, &str)]) -> TlsKeys {
     let properties: BTreeMap<String, String> =
         entries.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
     TlsKeys::read(&PerListenerKeys::new(&properties, "CONTROLLER"), false).unwrap()
 }
 
-fn path(folder: &TempDir, name: &str) -> String {
+fn file_path(folder: &TempDir, name: &str) -> String {
     folder.path().join(name).to_str().unwrap().to_owned()
 }
 
-fn file(folder: &TempDir, name: &str, text: &str) -> String {
+fn write_file(folder: &TempDir, name: &str, text: &str) -> String {
     fs::write(folder.path().join(name), text).unwrap();
-    path(folder, name)
+    file_path(folder, name)
 }
 
 const ALL: TlsUse = TlsUse { serves: true, asks: true, dials: true };
 
 /// A node with these stores that asks for certificates and dials.
-fn node(key_store: &str, trusted: &str, extra: &[(&str, &str)]) -> anyhow::Result<Tls> {
+fn load_node_tls(
+    key_store: &str,
+    trust_store: &str,
+    extra_entries: &[(&str, &str)],
+) -> anyhow::Result<Tls> {
     let stores = [
         ("ssl.keystore.location", key_store),
-        ("ssl.truststore.location", trusted),
+        ("ssl.truststore.location", trust_store),
         ("ssl.client.auth", "required"),
     ];
-    Tls::load(&keys(&[&stores, extra].concat()), ALL)
+    Tls::load(&tls_keys(&[&stores, extra_entries].concat()), ALL)
 }
 
 /// What each side shows the other when `client` dials `server` by this name.
-fn handshake(
+fn run_handshake(
     server: &Tls,
     client: &Tls,
     name: &str,
@@ -112,9 +117,9 @@ fn handshake(
     client.write_tls(&mut wire).unwrap();
     server.read_tls(&mut wire.as_slice()).unwrap();
     server.process_new_packets().unwrap();
-    let mut received = [0];
-    server.reader().read_exact(&mut received).unwrap();
-    assert_eq!(received, *b"x");
+    let mut received_byte = [0];
+    server.reader().read_exact(&mut received_byte).unwrap();
+    assert_eq!(received_byte, *b"x");
     Ok(server.peer_certificates().unwrap_or_default().to_vec())
 }
 
@@ -122,24 +127,31 @@ fn handshake(
 fn nodes_with_same_authority_authenticate_mutually() {
     let folder = TempDir::new().unwrap();
     let authority = Authority::new("authority");
-    let trusted = file(&folder, "ca.pem", &authority.pem);
-    let first =
-        file(&folder, "1.pem", &authority.sign("kafka1", &["one", "127.0.0.1"]).combined_pem());
-    let second = file(&folder, "2.pem", &authority.sign("kafka2", &["two"]).combined_pem());
-    let first = node(&first, &trusted, &[]).unwrap();
+    let trust_store = write_file(&folder, "ca.pem", &authority.pem);
+    let first_key_store = write_file(
+        &folder,
+        "1.pem",
+        &authority.issue_certificate("kafka1", &["one", "127.0.0.1"]).combined_pem(),
+    );
+    let second_key_store = write_file(
+        &folder,
+        "2.pem",
+        &authority.issue_certificate("kafka2", &["two"]).combined_pem(),
+    );
+    let first_node = load_node_tls(&first_key_store, &trust_store, &[]).unwrap();
     let rule = ("ssl.principal.mapping.rules", "RULE:^CN=(.*)$/$1/U");
-    let second = node(&second, &trusted, &[rule]).unwrap();
+    let second_node = load_node_tls(&second_key_store, &trust_store, &[rule]).unwrap();
 
-    let peer_chain = handshake(&first, &second, "one").unwrap();
-    assert_eq!(first.principal(Some(&peer_chain)).unwrap(), "User:CN=kafka2");
+    let peer_chain = run_handshake(&first_node, &second_node, "one").unwrap();
+    assert_eq!(first_node.principal(Some(&peer_chain)).unwrap(), "User:CN=kafka2");
     let key = CertificateInfo::read(&peer_chain[0]).unwrap().public_key;
-    assert!(second.is_own_key(&key) && !first.is_own_key(&key));
-    let peer_chain = handshake(&second, &first, "two").unwrap();
-    assert_eq!(second.principal(Some(&peer_chain)).unwrap(), "User:KAFKA1");
-    assert!(handshake(&first, &second, "127.0.0.1").is_ok());
-    assert_eq!(first.principal(None).unwrap(), "User:ANONYMOUS");
+    assert!(second_node.is_own_key(&key) && !first_node.is_own_key(&key));
+    let peer_chain = run_handshake(&second_node, &first_node, "two").unwrap();
+    assert_eq!(second_node.principal(Some(&peer_chain)).unwrap(), "User:KAFKA1");
+    assert!(run_handshake(&first_node, &second_node, "127.0.0.1").is_ok());
+    assert_eq!(first_node.principal(None).unwrap(), "User:ANONYMOUS");
 
-    let error = handshake(&first, &second, "three").unwrap_err();
+    let error = run_handshake(&first_node, &second_node, "three").unwrap_err();
     assert!(error.contains("\"three\"") && error.contains("valid for one or 127.0.0.1"), "{error}");
 }
 
@@ -147,29 +159,38 @@ fn nodes_with_same_authority_authenticate_mutually() {
 fn certificate_of_unknown_authority_is_rejected() {
     let folder = TempDir::new().unwrap();
     let authority = Authority::new("authority");
-    let trusted_node = authority.sign("a", &["a"]);
+    let trusted_node = authority.issue_certificate("a", &["a"]);
     let other_authority = Authority::new("authority");
-    let trusted = file(&folder, "ca.pem", &authority.pem);
-    let trusted_node =
-        node(&file(&folder, "a.pem", &trusted_node.combined_pem()), &trusted, &[]).unwrap();
-    let unknown = file(&folder, "b.pem", &other_authority.sign("a", &["a"]).combined_pem());
-    let unknown = node(&unknown, &trusted, &[]).unwrap();
-    assert!(handshake(&trusted_node, &unknown, "a").unwrap_err().starts_with("server: "));
-    assert!(handshake(&unknown, &trusted_node, "a").unwrap_err().starts_with("client: "));
+    let trust_store = write_file(&folder, "ca.pem", &authority.pem);
+    let trusted_node = load_node_tls(
+        &write_file(&folder, "a.pem", &trusted_node.combined_pem()),
+        &trust_store,
+        &[],
+    )
+    .unwrap();
+    let unknown_key_store = write_file(
+        &folder,
+        "b.pem",
+        &other_authority.issue_certificate("a", &["a"]).combined_pem(),
+    );
+    let unknown_node = load_node_tls(&unknown_key_store, &trust_store, &[]).unwrap();
+    assert!(run_handshake(&trusted_node, &unknown_node, "a").unwrap_err().starts_with("server: "));
+    assert!(run_handshake(&unknown_node, &trusted_node, "a").unwrap_err().starts_with("client: "));
 }
 
 #[test]
 fn certificate_in_trust_store_is_always_trusted() {
     let folder = TempDir::new().unwrap();
     let key = KeyPair::generate().unwrap();
-    let mut params = params("a", &["a"]);
+    let mut params = certificate_params("a", &["a"]);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.not_after = rcgen::date_time_ymd(2001, 1, 1);
     let certificate = params.self_signed(&key).unwrap().pem();
-    let key_store = file(&folder, "a.pem", &format!("{}{certificate}", key.serialize_pem()));
-    let tls = node(&key_store, &file(&folder, "trusted.pem", &certificate), &[]).unwrap();
-    assert!(handshake(&tls, &tls, "a").is_ok());
-    assert!(handshake(&tls, &tls, "b").unwrap_err().contains("only valid for"));
+    let key_store = write_file(&folder, "a.pem", &format!("{}{certificate}", key.serialize_pem()));
+    let tls =
+        load_node_tls(&key_store, &write_file(&folder, "trusted.pem", &certificate), &[]).unwrap();
+    assert!(run_handshake(&tls, &tls, "a").is_ok());
+    assert!(run_handshake(&tls, &tls, "b").unwrap_err().contains("only valid for"));
     assert_eq!(tls.ends_at(), Some(978_307_200_000));
 }
 
@@ -177,16 +198,20 @@ fn certificate_in_trust_store_is_always_trusted() {
 fn common_name_is_used_without_dns_names() {
     let folder = TempDir::new().unwrap();
     let authority = Authority::new("authority");
-    let trusted = file(&folder, "ca.pem", &authority.pem);
+    let trust_store = write_file(&folder, "ca.pem", &authority.pem);
     let tls = |common_name: &str, names: &[&str]| {
-        node(
-            &file(&folder, "a.pem", &authority.sign(common_name, names).combined_pem()),
-            &trusted,
+        load_node_tls(
+            &write_file(
+                &folder,
+                "a.pem",
+                &authority.issue_certificate(common_name, names).combined_pem(),
+            ),
+            &trust_store,
             &[],
         )
         .unwrap()
     };
-    for (common_name, names, dialled, is_accepted) in [
+    for (common_name, names, dialled_host, is_accepted) in [
         ("kafka1.local", &[][..], "kafka1.local", true),
         ("Kafka1.local", &["127.0.0.1"], "kafka1.LOCAL", true),
         ("*.local.net", &[], "kafka1.local.net", true),
@@ -197,30 +222,30 @@ fn common_name_is_used_without_dns_names() {
     ] {
         let tls = tls(common_name, names);
         assert_eq!(
-            handshake(&tls, &tls, dialled).is_ok(),
+            run_handshake(&tls, &tls, dialled_host).is_ok(),
             is_accepted,
-            "{common_name} {names:?} as {dialled}"
+            "{common_name} {names:?} as {dialled_host}"
         );
     }
-    let unchecked = [("ssl.endpoint.identification.algorithm", "")];
-    let tls = node(&path(&folder, "a.pem"), &trusted, &unchecked).unwrap();
-    assert!(handshake(&tls, &tls, "anybody").is_ok());
+    let no_host_check = [("ssl.endpoint.identification.algorithm", "")];
+    let tls = load_node_tls(&file_path(&folder, "a.pem"), &trust_store, &no_host_check).unwrap();
+    assert!(run_handshake(&tls, &tls, "anybody").is_ok());
 }
 
 /// A key with a certificate for `a` that this authority has signed as `openssl x509 -req` does with these options.
-fn signed_by_openssl(folder: &TempDir, key: &[&str], sign: &[&str]) -> String {
-    let paths = ["key", "request", "ca.key", "ca.crt"].map(|name| path(folder, name));
+fn sign_with_openssl(folder: &TempDir, key: &[&str], sign: &[&str]) -> String {
+    let paths = ["key", "request", "ca.key", "ca.crt"].map(|name| file_path(folder, name));
     let [key_path, request, ca_key, ca] = &paths;
-    let new = ["req", "-nodes", "-newkey"];
+    let request_args = ["req", "-nodes", "-newkey"];
     let key_args = ["-new", "-subj", "/CN=a", "-keyout", key_path, "-out", request];
-    testing::openssl(&[&new, key, &key_args].concat(), b"");
+    testing::run_openssl(&[&request_args, key, &key_args].concat(), b"");
     if !Path::new(ca).exists() {
         let rsa = ["rsa:2048", "-x509", "-subj", "/CN=ca", "-keyout", ca_key, "-out", ca];
-        testing::openssl(&[&new[..], &rsa].concat(), b"");
+        testing::run_openssl(&[&request_args[..], &rsa].concat(), b"");
     }
     let sign_args =
         ["x509", "-req", "-in", request, "-CA", ca, "-CAkey", ca_key, "-set_serial", "1"];
-    let certificate = testing::openssl(&[&sign_args[..], sign].concat(), b"");
+    let certificate = testing::run_openssl(&[&sign_args[..], sign].concat(), b"");
     fs::read_to_string(key_path).unwrap() + &String::from_utf8(certificate).unwrap()
 }
 
@@ -231,40 +256,44 @@ const EC: &[&str] = &["ec", "-pkeyopt", "ec_paramgen_curve:P-256"];
 fn legacy_certificates_work_in_all_tls_versions() {
     let folder = TempDir::new().unwrap();
     for (key, sign) in [(RSA, &[][..]), (EC, &[]), (RSA, &["-sha1"])] {
-        let key_store = signed_by_openssl(&folder, key, sign);
-        let key_store = file(&folder, "both", &key_store);
+        let key_store = sign_with_openssl(&folder, key, sign);
+        let key_store = write_file(&folder, "both", &key_store);
         for version in ["TLSv1.2", "TLSv1.3"] {
-            let tls =
-                node(&key_store, &path(&folder, "ca.crt"), &[("ssl.enabled.protocols", version)]);
+            let tls = load_node_tls(
+                &key_store,
+                &file_path(&folder, "ca.crt"),
+                &[("ssl.enabled.protocols", version)],
+            );
             let tls = tls.unwrap();
             assert_eq!(
-                handshake(&tls, &tls, "a").map(|peer_chain| peer_chain.len()),
+                run_handshake(&tls, &tls, "a").map(|peer_chain| peer_chain.len()),
                 Ok(1),
                 "{key:?} {version}"
             );
         }
     }
-    let key_store = signed_by_openssl(&folder, &["rsa:1024"], &[]);
+    let key_store = sign_with_openssl(&folder, &["rsa:1024"], &[]);
     let error =
-        node(&file(&folder, "both", &key_store), &path(&folder, "ca.crt"), &[]).unwrap_err();
+        load_node_tls(&write_file(&folder, "both", &key_store), &file_path(&folder, "ca.crt"), &[])
+            .unwrap_err();
     assert!(error.to_string().contains("it must be RSA with 2048 to 8192 bits"), "{error}");
 }
 
 #[test]
 fn key_is_selected_by_peer_support() {
     let folder = TempDir::new().unwrap();
-    let two_keys = signed_by_openssl(&folder, RSA, &[]) + &signed_by_openssl(&folder, EC, &[]);
-    let two_keys = file(&folder, "two", &two_keys);
-    let ca = path(&folder, "ca.crt");
-    let dual_key_node = node(&two_keys, &ca, &[]).unwrap();
+    let two_keys = sign_with_openssl(&folder, RSA, &[]) + &sign_with_openssl(&folder, EC, &[]);
+    let two_keys = write_file(&folder, "two", &two_keys);
+    let ca = file_path(&folder, "ca.crt");
+    let dual_key_node = load_node_tls(&two_keys, &ca, &[]).unwrap();
     for suite in
         ["TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"]
     {
         let keys = [("ssl.cipher.suites", suite), ("ssl.enabled.protocols", "TLSv1.2")];
-        let client = node(&two_keys, &ca, &keys).unwrap();
+        let client = load_node_tls(&two_keys, &ca, &keys).unwrap();
         let peer_chain = [
-            handshake(&dual_key_node, &client, "a").unwrap(),
-            handshake(&client, &dual_key_node, "a").unwrap(),
+            run_handshake(&dual_key_node, &client, "a").unwrap(),
+            run_handshake(&client, &dual_key_node, "a").unwrap(),
         ];
         for peer_chain in peer_chain {
             assert!(
@@ -280,23 +309,25 @@ fn key_is_selected_by_peer_support() {
 fn own_certificate_problems_are_detected() {
     let folder = TempDir::new().unwrap();
     let authority = Authority::new("authority");
-    let trusted = file(&folder, "ca.pem", &authority.pem);
+    let trust_store = write_file(&folder, "ca.pem", &authority.pem);
     let now = UnixTime::since_unix_epoch(core::time::Duration::from_secs(2_000_000_000));
-    let key_store = file(&folder, "own", &authority.sign("a", &["a"]).combined_pem());
-    let good = node(&key_store, &trusted, &[]).unwrap();
-    assert_eq!(good.objections(Some("a"), true, now), Vec::<String>::new());
-    let reasons = good.objections(Some("b"), true, now);
+    let key_store =
+        write_file(&folder, "own", &authority.issue_certificate("a", &["a"]).combined_pem());
+    let valid_node = load_node_tls(&key_store, &trust_store, &[]).unwrap();
+    assert_eq!(valid_node.objections(Some("a"), true, now), Vec::<String>::new());
+    let reasons = valid_node.objections(Some("b"), true, now);
     assert_eq!(reasons, ["it is not valid for b, but for a"]);
-    let other = file(&folder, "other", &Authority::new("other").pem);
-    let reasons = node(&key_store, &other, &[]).unwrap().objections(None, true, now);
+    let other_trust_store = write_file(&folder, "other", &Authority::new("other").pem);
+    let reasons =
+        load_node_tls(&key_store, &other_trust_store, &[]).unwrap().objections(None, true, now);
     assert!(reasons.len() == 1 && reasons[0].contains("is in the trust store"), "{reasons:?}");
 
     let key = KeyPair::generate().unwrap();
-    let mut params = params("a", &["a"]);
+    let mut params = certificate_params("a", &["a"]);
     params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
     let pem = params.signed_by(&key, &authority.issuer).unwrap().pem();
-    let key_store = file(&folder, "own", &(key.serialize_pem() + &pem));
-    let for_servers = node(&key_store, &trusted, &[]).unwrap();
+    let key_store = write_file(&folder, "own", &(key.serialize_pem() + &pem));
+    let for_servers = load_node_tls(&key_store, &trust_store, &[]).unwrap();
     assert_eq!(for_servers.objections(Some("a"), false, now), Vec::<String>::new());
     let reasons = for_servers.objections(Some("a"), true, now);
     assert_eq!(reasons, ["its extendedKeyUsage does not allow it for clients (clientAuth)"]);
@@ -305,13 +336,16 @@ fn own_certificate_problems_are_detected() {
 #[test]
 fn load_errors_name_the_missing_item() {
     let folder = TempDir::new().unwrap();
-    let signed = Authority::new("a").sign("a", &["a"]);
-    let key_store = file(&folder, "own", &signed.combined_pem());
-    let key = file(&folder, "key", &signed.key);
-    let other =
-        file(&folder, "other", &(Authority::new("b").sign("b", &[]).certificate + &signed.key));
-    let empty = file(&folder, "empty", "");
-    let missing = path(&folder, "missing");
+    let signed_certificate = Authority::new("a").issue_certificate("a", &["a"]);
+    let key_store = write_file(&folder, "own", &signed_certificate.combined_pem());
+    let key = write_file(&folder, "key", &signed_certificate.key);
+    let mismatched_key_store = write_file(
+        &folder,
+        "other",
+        &(Authority::new("b").issue_certificate("b", &[]).certificate + &signed_certificate.key),
+    );
+    let empty_file = write_file(&folder, "empty", "");
+    let missing_file = file_path(&folder, "missing");
     let store = |key: &'static str, path: &str| vec![(key, path.to_owned())];
     let location_key = "ssl.keystore.location";
     for (properties, usage, expected) in [
@@ -331,12 +365,12 @@ fn load_errors_name_the_missing_item() {
             "ssl.truststore.location: it must be set, since the certificates",
         ),
         (
-            store(location_key, &missing),
+            store(location_key, &missing_file),
             TlsUse::default(),
             "ssl.keystore.location=DIR/missing: it cannot be read: No such file",
         ),
         (
-            store(location_key, &empty),
+            store(location_key, &empty_file),
             TlsUse::default(),
             "ssl.keystore.location=DIR/empty: the file is empty",
         ),
@@ -346,7 +380,7 @@ fn load_errors_name_the_missing_item() {
             "ssl.keystore.location=DIR/key: it has no certificate",
         ),
         (
-            store(location_key, &other),
+            store(location_key, &mismatched_key_store),
             TlsUse::default(),
             "ssl.keystore.location=DIR/other: its private key fits none",
         ),
@@ -358,13 +392,13 @@ fn load_errors_name_the_missing_item() {
     ] {
         let properties: Vec<(&str, &str)> =
             properties.iter().map(|(key, value)| (*key, value.as_str())).collect();
-        let error = Tls::load(&keys(&properties), usage).expect_err(expected).to_string();
+        let error = Tls::load(&tls_keys(&properties), usage).expect_err(expected).to_string();
         let error = error.replace(folder.path().to_str().unwrap(), "DIR");
         assert!(error.starts_with(expected), "{error}");
     }
     // Without what is not needed nobody gets in, and nothing breaks.
-    let empty_tls = Tls::load(&keys(&[]), TlsUse::default()).unwrap();
-    assert!(handshake(&empty_tls, &empty_tls, "a").is_err());
+    let empty_tls = Tls::load(&tls_keys(&[]), TlsUse::default()).unwrap();
+    assert!(run_handshake(&empty_tls, &empty_tls, "a").is_err());
     assert_eq!((empty_tls.ends_at(), empty_tls.refresh()), (None, Vec::new()));
 }
 
@@ -382,20 +416,23 @@ fn log_lines(tls: &Tls, folder: &TempDir) -> Vec<String> {
 fn changed_key_store_is_reloaded() {
     let folder = TempDir::new().unwrap();
     let authority = Authority::new("authority");
-    let key_store = path(&folder, "own");
-    let trusted = file(&folder, "ca", &authority.pem);
-    let write = |signed: &str| fs::write(&key_store, signed).unwrap();
-    write(&authority.sign("a", &["a"]).combined_pem());
-    let tls = node(&key_store, &trusted, &[]).unwrap();
-    let peer =
-        node(&file(&folder, "peer", &authority.sign("b", &["b"]).combined_pem()), &trusted, &[])
-            .unwrap();
-    let current_certificate = || handshake(&peer, &tls, "b").unwrap()[0].clone();
+    let key_store = file_path(&folder, "own");
+    let trust_store = write_file(&folder, "ca", &authority.pem);
+    let write = |pem_text: &str| fs::write(&key_store, pem_text).unwrap();
+    write(&authority.issue_certificate("a", &["a"]).combined_pem());
+    let tls = load_node_tls(&key_store, &trust_store, &[]).unwrap();
+    let peer = load_node_tls(
+        &write_file(&folder, "peer", &authority.issue_certificate("b", &["b"]).combined_pem()),
+        &trust_store,
+        &[],
+    )
+    .unwrap();
+    let current_certificate = || run_handshake(&peer, &tls, "b").unwrap()[0].clone();
     assert_eq!(log_lines(&tls, &folder), Vec::<String>::new());
 
-    let before = current_certificate();
-    let next = authority.sign("a", &["a", "c"]);
-    write(&next.combined_pem()[..next.combined_pem().len() - 100]);
+    let certificate_before = current_certificate();
+    let next_certificate = authority.issue_certificate("a", &["a", "c"]);
+    write(&next_certificate.combined_pem()[..next_certificate.combined_pem().len() - 100]);
     let partial = log_lines(&tls, &folder);
     assert!(
         partial[0].starts_with(
@@ -403,8 +440,11 @@ fn changed_key_store_is_reloaded() {
         ),
         "{partial:?}"
     );
-    assert_eq!((log_lines(&tls, &folder), current_certificate()), (Vec::new(), before.clone()));
-    write(&next.combined_pem());
+    assert_eq!(
+        (log_lines(&tls, &folder), current_certificate()),
+        (Vec::new(), certificate_before.clone())
+    );
+    write(&next_certificate.combined_pem());
     let lines = log_lines(&tls, &folder);
     assert!(
         lines[0].starts_with(
@@ -412,43 +452,48 @@ fn changed_key_store_is_reloaded() {
         ),
         "{lines:?}"
     );
-    assert!(lines.len() == 1 && current_certificate() != before);
-    assert!(handshake(&tls, &peer, "c").is_ok());
+    assert!(lines.len() == 1 && current_certificate() != certificate_before);
+    assert!(run_handshake(&tls, &peer, "c").is_ok());
 
     // Others may know it by what it loses.
     for (common_name, names, expected) in [
         ("a", &["a"], "lacks the host names c of"),
         ("x", &["a"], "has the subject CN=x, the old one CN=a"),
     ] {
-        write(&authority.sign(common_name, names).combined_pem());
+        write(&authority.issue_certificate(common_name, names).combined_pem());
         let lines = log_lines(&tls, &folder);
         assert!(lines[0].starts_with("kept ") && lines[0].contains(expected), "{lines:?}");
     }
-    assert!(handshake(&tls, &peer, "c").is_ok());
+    assert!(run_handshake(&tls, &peer, "c").is_ok());
 }
 
 #[test]
 fn stores_reload_after_symlink_swap() {
     let folder = TempDir::new().unwrap();
-    let old = Authority::new("old");
-    let new = Authority::new("new");
+    let old_authority = Authority::new("old");
+    let new_authority = Authority::new("new");
     let data = |name: &str, authority: &Authority| {
         fs::create_dir(folder.path().join(name)).unwrap();
-        file(&folder, &format!("{name}/ca"), &authority.pem);
-        file(&folder, &format!("{name}/own"), &authority.sign("a", &["a"]).combined_pem());
+        write_file(&folder, &format!("{name}/ca"), &authority.pem);
+        write_file(
+            &folder,
+            &format!("{name}/own"),
+            &authority.issue_certificate("a", &["a"]).combined_pem(),
+        );
     };
-    data("1", &old);
-    data("2", &new);
+    data("1", &old_authority);
+    data("2", &new_authority);
     let link = |to: &str| {
         std::os::unix::fs::symlink(to, folder.path().join("next")).unwrap();
         fs::rename(folder.path().join("next"), folder.path().join("data")).unwrap();
     };
     link("1");
-    let key_store = path(&folder, "data/own");
-    let trusted = path(&folder, "data/ca");
-    let tls = node(&key_store, &trusted, &[]).unwrap();
-    let peer = node(&path(&folder, "2/own"), &path(&folder, "2/ca"), &[]).unwrap();
-    assert!(handshake(&tls, &peer, "a").is_err() && handshake(&peer, &tls, "a").is_err());
+    let key_store = file_path(&folder, "data/own");
+    let trust_store = file_path(&folder, "data/ca");
+    let tls = load_node_tls(&key_store, &trust_store, &[]).unwrap();
+    let peer =
+        load_node_tls(&file_path(&folder, "2/own"), &file_path(&folder, "2/ca"), &[]).unwrap();
+    assert!(run_handshake(&tls, &peer, "a").is_err() && run_handshake(&peer, &tls, "a").is_err());
     link("2");
     let lines = log_lines(&tls, &folder);
     assert_eq!(
@@ -457,8 +502,8 @@ fn stores_reload_after_symlink_swap() {
     );
     assert!(
         lines.len() == 2
-            && handshake(&tls, &peer, "a").is_ok()
-            && handshake(&peer, &tls, "a").is_ok()
+            && run_handshake(&tls, &peer, "a").is_ok()
+            && run_handshake(&peer, &tls, "a").is_ok()
     );
     fs::remove_file(folder.path().join("data")).unwrap();
     let lines = log_lines(&tls, &folder);
@@ -471,35 +516,45 @@ fn stores_reload_after_symlink_swap() {
 fn keys_can_be_replaced_at_runtime() {
     let folder = TempDir::new().unwrap();
     let authority = Authority::new("authority");
-    let trusted = file(&folder, "ca", &authority.pem);
-    let first = file(&folder, "1", &authority.sign("a", &["a"]).combined_pem());
-    let second = file(&folder, "2", &authority.sign("a", &["a"]).combined_pem());
-    let other = file(&folder, "3", &authority.sign("b", &["a"]).combined_pem());
-    let tls = node(&first, &trusted, &[]).unwrap();
-    let keys_for = |key_store: &str| {
-        keys(&[("ssl.keystore.location", key_store), ("ssl.truststore.location", &trusted)])
+    let trust_store = write_file(&folder, "ca", &authority.pem);
+    let first_key_store =
+        write_file(&folder, "1", &authority.issue_certificate("a", &["a"]).combined_pem());
+    let second_key_store =
+        write_file(&folder, "2", &authority.issue_certificate("a", &["a"]).combined_pem());
+    let other_key_store =
+        write_file(&folder, "3", &authority.issue_certificate("b", &["a"]).combined_pem());
+    let tls = load_node_tls(&first_key_store, &trust_store, &[]).unwrap();
+    let keys_with_store = |key_store: &str| {
+        tls_keys(&[("ssl.keystore.location", key_store), ("ssl.truststore.location", &trust_store)])
     };
-    let current_certificate = || handshake(&tls, &tls, "a").unwrap();
-    let before = current_certificate();
-    assert!(tls.replace(&keys_for(&other)).unwrap_err().contains("set ssl.allow.dn.changes=true"));
+    let current_certificate = || run_handshake(&tls, &tls, "a").unwrap();
+    let certificate_before = current_certificate();
     assert!(
-        tls.replace(&keys(&[])).unwrap_err().starts_with("ssl.keystore.location: it must be set")
+        tls.replace(&keys_with_store(&other_key_store))
+            .unwrap_err()
+            .contains("set ssl.allow.dn.changes=true")
     );
-    assert_eq!(current_certificate(), before);
-    assert_eq!(tls.replace(&keys_for(&second)).unwrap().len(), 1);
-    fs::write(&second, fs::read(&first).unwrap()).unwrap();
+    assert!(
+        tls.replace(&tls_keys(&[]))
+            .unwrap_err()
+            .starts_with("ssl.keystore.location: it must be set")
+    );
+    assert_eq!(current_certificate(), certificate_before);
+    assert_eq!(tls.replace(&keys_with_store(&second_key_store)).unwrap().len(), 1);
+    fs::write(&second_key_store, fs::read(&first_key_store).unwrap()).unwrap();
     assert_eq!(log_lines(&tls, &folder).len(), 1);
 }
 
 #[test]
 fn cipher_suite_names_match_provider() {
-    let all = rustls::crypto::aws_lc_rs::default_provider().cipher_suites;
-    let mut names: Vec<String> = all.iter().map(name_of).collect();
-    let mut known: Vec<&str> = crate::settings::tls::SUITES.iter().map(|(name, _)| *name).collect();
+    let provider_suites = rustls::crypto::aws_lc_rs::default_provider().cipher_suites;
+    let mut names: Vec<String> = provider_suites.iter().map(iana_suite_name).collect();
+    let mut known_names: Vec<&str> =
+        crate::settings::tls::SUITES.iter().map(|(name, _)| *name).collect();
     names.sort();
-    known.sort_unstable();
-    assert_eq!(names, known);
+    known_names.sort_unstable();
+    assert_eq!(names, known_names);
 }
 
-mod judged;
+mod java_results;
 mod stores;

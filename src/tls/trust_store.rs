@@ -44,16 +44,16 @@ impl Default for TrustStore {
 impl TrustStore {
     /// Reads a trust store. The error names the configuration key and the file.
     pub(super) fn load(store: &StoreKeys) -> Result<Self, String> {
-        let trust = Self::new(store_reader::open(store)?.trusted);
+        let trust = Self::new(store_reader::read_store(store)?.trusted_certificates);
         if trust.hints.is_empty() {
-            return Err(store_reader::error(store, "it has no trusted certificate"));
+            return Err(store_reader::store_error(store, "it has no trusted certificate"));
         }
         Ok(trust)
     }
 
     /// A trust store with these certificates. One that belongs to no authority is accepted only itself.
     pub(super) fn new(members: Vec<CertificateDer<'static>>) -> Self {
-        let hints = anchors(members.iter()).subjects();
+        let hints = trust_anchors(members.iter()).subjects();
         let signers = members.iter().filter_map(Signer::new).collect();
         Self { members, signers, hints }
     }
@@ -65,7 +65,7 @@ impl TrustStore {
 
     /// Checks a certificate for this purpose, with the others that the peer sent. A certificate in the store
     /// is accepted in any case.
-    pub(super) fn check(
+    pub(super) fn check_certificate(
         &self,
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
@@ -77,12 +77,13 @@ impl TrustStore {
         if self.contains(certificate) {
             return Ok(());
         }
-        let path = path::check(certificate, intermediates, &self.signers, purpose, now)?;
+        let path = path::check_chain(certificate, intermediates, &self.signers, purpose, now)?;
         if !path.has_name_constraints {
             return Ok(());
         }
         // Name constraints are rare, and rustls checks them.
-        let authorities = anchors(self.signers.iter().filter_map(Signer::authority));
+        let authorities =
+            trust_anchors(self.signers.iter().filter_map(Signer::authority_certificate));
         match purpose {
             Purpose::Server => verify_server_cert_signed_by_trust_anchor(
                 &ParsedCertificate::try_from(certificate)?,
@@ -104,15 +105,15 @@ impl TrustStore {
     }
 }
 
-fn anchors<'a>(members: impl Iterator<Item = &'a CertificateDer<'static>>) -> RootCertStore {
+fn trust_anchors<'a>(members: impl Iterator<Item = &'a CertificateDer<'static>>) -> RootCertStore {
     let mut anchors = RootCertStore::empty();
     anchors.add_parsable_certificates(members.cloned());
     anchors
 }
 
 impl ReloadableStore for TrustStore {
-    fn is_same(&self, other: &Self) -> bool {
-        self.members == other.members
+    fn is_same(&self, other_store: &Self) -> bool {
+        self.members == other_store.members
     }
 
     fn load_message(&self) -> String {
@@ -173,7 +174,7 @@ impl ServerCertVerifier for ServerVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let Self { trust, provider, .. } = self;
-        trust.check(certificate, intermediates, Purpose::Server, now, provider)?;
+        trust.check_certificate(certificate, intermediates, Purpose::Server, now, provider)?;
         if self.checks_host_name {
             check_host_name(certificate, server_name)?;
         }
@@ -215,22 +216,23 @@ pub(super) fn check_host_name(
 
 /// A `*` stands for any characters of the first label, but not in the last two labels.
 fn matches_host(name: &str, host: &str) -> bool {
-    let Some((before, after)) = name.split_once('*') else {
+    let Some((before_wildcard, after_wildcard)) = name.split_once('*') else {
         return name.eq_ignore_ascii_case(host);
     };
-    let (Some((end, domain)), Some((first, rest))) = (after.split_once('.'), host.split_once('.'))
+    let (Some((end, domain)), Some((first_label, host_domain))) =
+        (after_wildcard.split_once('.'), host.split_once('.'))
     else {
         return false;
     };
-    let first = first.to_ascii_lowercase();
-    let before = before.to_ascii_lowercase();
+    let first_label = first_label.to_ascii_lowercase();
+    let before_wildcard = before_wildcard.to_ascii_lowercase();
     let end = end.to_ascii_lowercase();
     domain.contains('.')
-        && !before.contains('.')
-        && domain.eq_ignore_ascii_case(rest)
-        && first.len() >= before.len() + end.len()
-        && first.starts_with(&before)
-        && first.ends_with(&end)
+        && !before_wildcard.contains('.')
+        && domain.eq_ignore_ascii_case(host_domain)
+        && first_label.len() >= before_wildcard.len() + end.len()
+        && first_label.starts_with(&before_wildcard)
+        && first_label.ends_with(&end)
 }
 
 /// Checks client certificates.
@@ -258,7 +260,7 @@ impl ClientCertVerifier for ClientVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let Self { trust, provider, .. } = self;
-        trust.check(certificate, intermediates, Purpose::Client, now, provider)?;
+        trust.check_certificate(certificate, intermediates, Purpose::Client, now, provider)?;
         Ok(ClientCertVerified::assertion())
     }
 

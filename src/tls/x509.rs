@@ -52,37 +52,37 @@ pub struct CertificateInfo {
 impl CertificateInfo {
     /// Reads a certificate; `None` if it is invalid.
     pub fn read(der: &[u8]) -> Option<Self> {
-        let (_, parsed) = X509Certificate::from_der(der).ok()?;
-        let alternatives = parsed.subject_alternative_name().ok().flatten();
+        let (_, certificate) = X509Certificate::from_der(der).ok()?;
+        let alternatives = certificate.subject_alternative_name().ok().flatten();
         let alternatives = alternatives
             .map(|extension| extension.value.general_names.as_slice())
             .unwrap_or_default();
-        let common_name = parsed.subject().iter_common_name().last();
+        let common_name = certificate.subject().iter_common_name().last();
         Some(Self {
-            subject: subject(parsed.subject()),
+            subject: format_subject(certificate.subject()),
             common_name: common_name
                 .map(|attribute| String::from_utf8_lossy(attribute.as_slice()).into_owned()),
-            names: alternatives.iter().filter_map(name).collect(),
+            names: alternatives.iter().filter_map(format_general_name).collect(),
             has_host_name: alternatives
                 .iter()
                 .any(|general_name| matches!(general_name, GeneralName::DNSName(_))),
-            begins_at: parsed.validity().not_before.timestamp().saturating_mul(1_000),
-            ends_at: parsed.validity().not_after.timestamp().saturating_mul(1_000),
-            ends: parsed.validity().not_after.to_string(),
-            is_version_1: parsed.version() == X509Version::V1,
-            is_authority: parsed.is_ca(),
-            public_key: parsed.public_key().raw.to_vec(),
+            begins_at: certificate.validity().not_before.timestamp().saturating_mul(1_000),
+            ends_at: certificate.validity().not_after.timestamp().saturating_mul(1_000),
+            ends: certificate.validity().not_after.to_string(),
+            is_version_1: certificate.version() == X509Version::V1,
+            is_authority: certificate.is_ca(),
+            public_key: certificate.public_key().raw.to_vec(),
         })
     }
 
     /// The certificate at the beginning of these bytes, without the bytes after it.
     pub fn cut(der: &[u8]) -> Option<CertificateDer<'static>> {
-        let (rest, _) = X509Certificate::from_der(der).ok()?;
-        Some(der[..der.len() - rest.len()].to_vec().into())
+        let (trailing_bytes, _) = X509Certificate::from_der(der).ok()?;
+        Some(der[..der.len() - trailing_bytes.len()].to_vec().into())
     }
 }
 
-fn name(name: &GeneralName<'_>) -> Option<String> {
+fn format_general_name(name: &GeneralName<'_>) -> Option<String> {
     match name {
         GeneralName::DNSName(name) => Some((*name).to_owned()),
         GeneralName::IPAddress(bytes) => match bytes.len() {
@@ -98,15 +98,15 @@ fn name(name: &GeneralName<'_>) -> Option<String> {
 }
 
 /// RFC 2253 as in Java (`sun.security.x509.AVA`, 17): the last part first.
-pub(super) fn subject(name: &X509Name<'_>) -> String {
+pub(super) fn format_subject(name: &X509Name<'_>) -> String {
     let parts: Vec<String> = name
         .iter_rdn()
-        .map(|part| part.iter().map(attribute).collect::<Vec<_>>().join("+"))
+        .map(|part| part.iter().map(format_attribute).collect::<Vec<_>>().join("+"))
         .collect();
     parts.into_iter().rev().collect::<Vec<_>>().join(",")
 }
 
-fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
+fn format_attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
     let kind = attribute.attr_type().to_id_string();
     let value = attribute.attr_value();
     let is_text = matches!(
@@ -121,7 +121,7 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
     );
     match KEYWORDS.iter().find(|(number, _)| *number == kind) {
         Some((_, keyword)) if is_text => {
-            format!("{keyword}={}", escaped(&String::from_utf8_lossy(value.as_bytes())))
+            format!("{keyword}={}", escape_value(&String::from_utf8_lossy(value.as_bytes())))
         }
         known => {
             let mut text = format!("{}=#", known.map_or(kind.as_str(), |(_, keyword)| keyword));
@@ -134,20 +134,22 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
 }
 
 /// Adds backslashes where the name would otherwise be ambiguous.
-fn escaped(value: &str) -> String {
+fn escape_value(value: &str) -> String {
     let is_blank = |c: char| matches!(c, ' ' | '\r');
-    let first = value.find(|c| !is_blank(c)).unwrap_or(value.len());
-    let last = value.rfind(|c| !is_blank(c)).unwrap_or(0);
-    let mut escaped = String::with_capacity(value.len());
+    let first_non_blank = value.find(|c| !is_blank(c)).unwrap_or(value.len());
+    let last_non_blank = value.rfind(|c| !is_blank(c)).unwrap_or(0);
+    let mut escaped_value = String::with_capacity(value.len());
     for (index, c) in value.char_indices() {
         match c {
-            '\0' => escaped.push_str("\\00"),
-            ',' | '=' | '+' | '<' | '>' | '#' | ';' | '"' | '\\' => escaped.extend(['\\', c]),
-            _ if index < first || index > last => escaped.extend(['\\', c]),
-            _ => escaped.push(c),
+            '\0' => escaped_value.push_str("\\00"),
+            ',' | '=' | '+' | '<' | '>' | '#' | ';' | '"' | '\\' => escaped_value.extend(['\\', c]),
+            _ if index < first_non_blank || index > last_non_blank => {
+                escaped_value.extend(['\\', c])
+            }
+            _ => escaped_value.push(c),
         }
     }
-    escaped
+    escaped_value
 }
 
 #[cfg(test)]

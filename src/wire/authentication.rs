@@ -70,7 +70,7 @@ impl ConnectionAuthenticator {
 
     /// Passes received bytes to the login, and appends its responses to `out`. `is_idle`: all earlier
     /// requests have a response.
-    pub(super) fn next(
+    pub(super) fn process_input(
         &mut self,
         stream: &ConnectionStream,
         inbox: &mut FrameBuffer,
@@ -88,7 +88,7 @@ impl ConnectionAuthenticator {
         let Some(login) = &mut self.login else {
             let check = self.controller.as_mut();
             let key_lookup = check.and_then(|check| {
-                check.before_request(&self.security, inbox.key(), session, dispatcher)
+                check.identify_before_request(&self.security, inbox.key(), session, dispatcher)
             });
             return Ok(key_lookup.map_or(AuthStep::Request, AuthStep::Wait));
         };
@@ -116,9 +116,9 @@ impl ConnectionAuthenticator {
             };
             let Some(frame) = frame else { return Ok(AuthStep::Nothing) };
             session.memory.release_bytes(buffered_bytes.saturating_sub(inbox.len()));
-            let published = Arc::clone(&context.published.borrow());
+            let published_state = Arc::clone(&context.published.borrow());
             let secret_key = context.settings.delegation_token_secret_key.as_ref();
-            let credentials = ImageCredentials { image: &published.image, secret_key };
+            let credentials = ImageCredentials { image: &published_state.image, secret_key };
             match login.take(frame.clone(), &credentials, now) {
                 SaslServerStep::Send(response) => append_frame(&response, out),
                 SaslServerStep::Again => {
@@ -177,9 +177,9 @@ impl ConnectionAuthenticator {
 }
 
 pub(super) fn append_frame(frame: &[u8], out: &mut BytesMut) {
-    let written: Result<(), ()> = put_frame(out, |out| {
+    let write_result: Result<(), ()> = put_frame(out, |out| {
         out.extend_from_slice(frame);
         Ok(())
     });
-    debug_assert!(written.is_ok(), "nothing in it can fail");
+    debug_assert!(write_result.is_ok(), "nothing in it can fail");
 }

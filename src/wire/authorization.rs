@@ -6,7 +6,7 @@
 use std::future::ready;
 use std::sync::Arc;
 
-use super::context::{WireContext, view};
+use super::context::{WireContext, read_context};
 use super::outcome::RequestOutcome;
 use crate::api::{self, AnyResponse, ApiAccess, ApiResult, SupportedApi};
 use crate::controller::BoxedFuture;
@@ -30,7 +30,7 @@ pub(super) enum Authorization {
 
 impl Authorization {
     /// The outcome of the request, unless it is allowed.
-    pub(super) fn rejection(self) -> Option<RequestOutcome> {
+    pub(super) fn rejection_outcome(self) -> Option<RequestOutcome> {
         match self {
             Self::Allow => None,
             Self::Deny { refusal, response } => Some(RequestOutcome::Refused(refusal, response)),
@@ -47,7 +47,7 @@ struct AuthorizedHandler {
 
 impl AsyncApiHandler for AuthorizedHandler {
     fn serve(&self, call: KafkaRequest) -> BoxedFuture<Option<ApiResult>> {
-        match authorize(&self.context, &call) {
+        match authorize_request(&self.context, &call) {
             Authorization::Allow => self.handler.serve(call),
             Authorization::Deny { refusal, response } => {
                 Box::pin(ready(Some(Err((refusal, response)))))
@@ -69,7 +69,7 @@ pub(super) fn with_authorization(context: WireContext) -> WireContext {
 }
 
 /// Checks whether the caller may send this request, if `is_checked_here` is true for the published state.
-pub(super) fn check(
+pub(super) fn check_authorization(
     context: &WireContext,
     row: &SupportedApi,
     call: &KafkaRequest,
@@ -78,39 +78,44 @@ pub(super) fn check(
     if !context.settings.authorizer_is_set {
         return Ok(());
     }
-    let published = Arc::clone(&context.published.borrow());
-    if is_checked_here(&published) { row.check(&view(context, &published, call)) } else { Ok(()) }
+    let published_state = Arc::clone(&context.published.borrow());
+    if is_checked_here(&published_state) {
+        row.check(&read_context(context, &published_state, call))
+    } else {
+        Ok(())
+    }
 }
 
 /// Whether the ACLs are known: before any metadata is loaded, they are not.
 pub(super) fn are_acls_known(context: &WireContext, call: &KafkaRequest) -> bool {
-    let published = Arc::clone(&context.published.borrow());
-    published.image.end_offset() > 0
-        || RequestAuthorizer::of(&view(context, &published, call), call.api).allows_everything()
+    let published_state = Arc::clone(&context.published.borrow());
+    published_state.image.end_offset() > 0
+        || RequestAuthorizer::of(&read_context(context, &published_state, call), call.api)
+            .allows_everything()
 }
 
 /// Authorizes a request that is no write. It is called when the earlier requests of the connection are answered,
 /// so a request that waited behind them is checked against the newest ACLs.
-pub(super) fn authorize(context: &WireContext, call: &KafkaRequest) -> Authorization {
+pub(super) fn authorize_request(context: &WireContext, call: &KafkaRequest) -> Authorization {
     if !context.settings.authorizer_is_set {
         return Authorization::Allow;
     }
     let Some(row) = api::find(call.api as i16).filter(|row| row.needs != ApiAccess::Nothing) else {
         return Authorization::Allow;
     };
-    let published = Arc::clone(&context.published.borrow());
+    let published_state = Arc::clone(&context.published.borrow());
     // Without known ACLs, the caller can neither be allowed nor be denied permanently.
     if !are_acls_known(context, call) {
         return Authorization::Close;
     }
-    let Err(refusal) = row.check(&view(context, &published, call)) else {
+    let Err(refusal) = row.check(&read_context(context, &published_state, call)) else {
         return Authorization::Allow;
     };
     // A broker ends its process if its Fetch is refused (`KafkaRaftClient`, 4.4.0). A missing line in one
     // controller's file must not do that, so the request gets no response, and the broker tries another
     // controller.
     let is_fetch = matches!(call.api, ApiKey::Fetch | ApiKey::FetchSnapshot);
-    let has_brokers = published.image.brokers().len() > 0;
+    let has_brokers = published_state.image.brokers().len() > 0;
     if is_fetch && has_brokers && context.settings.refuses_all_brokers().is_some() {
         return Authorization::Close;
     }

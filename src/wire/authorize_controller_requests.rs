@@ -74,13 +74,13 @@ enum Admission {
 
 impl ControllerAccess {
     /// An error closes the connection.
-    pub(super) fn check(
+    pub(super) fn check_request(
         &self,
         context: &WireContext,
         rejection_logger: &RejectionLog,
         session: &mut ClientSession,
     ) -> Result<(), CloseReason> {
-        match self.admission(context, session) {
+        match self.decide_admission(context, session) {
             Admission::Granted => return Ok(()),
             // The peer tries again at once.
             Admission::Resolving => return Err(CloseReason::NotNow),
@@ -90,7 +90,7 @@ impl ControllerAccess {
         let call =
             KafkaRequest { api, version: 0, body: Bytes::new(), caller: session.caller(None) };
         let row = api::find(api as i16).ok_or(CloseReason::Peer)?;
-        let Err(refusal) = authorization::check(context, row, &call, |_| true) else {
+        let Err(refusal) = authorization::check_authorization(context, row, &call, |_| true) else {
             return Ok(());
         };
         rejection_logger.log_unauthorized_controller(session, &refusal);
@@ -111,12 +111,12 @@ impl ControllerAccess {
         session: &mut ClientSession,
     ) -> Result<Caller, CloseReason> {
         let caller = Caller::clone(&session.caller(Some(&COMMAND_CLIENT_ID.into())));
-        let is_trusted = self.admission(context, session) == Admission::Granted || {
+        let is_trusted = self.decide_admission(context, session) == Admission::Granted || {
             check_login(rejection_logger, session)?;
-            let published = Arc::clone(&context.published.borrow());
-            let view = read_context::view(&published, &context.settings, &caller, 0);
+            let published_state = Arc::clone(&context.published.borrow());
+            let view = read_context::view(&published_state, &context.settings, &caller, 0);
             // Before any metadata is loaded the ACLs are unknown.
-            published.image.end_offset() > 0
+            published_state.image.end_offset() > 0
                 && RequestAuthorizer::of(&view, ApiKey::Envelope)
                     .may_also(AclOperation::ClusterAction, AclResource::Cluster)
         };
@@ -124,7 +124,7 @@ impl ControllerAccess {
     }
 
     /// [`Admission::Granted`] if the client may send the requests of controllers without an ACL.
-    fn admission(&self, context: &WireContext, session: &mut ClientSession) -> Admission {
+    fn decide_admission(&self, context: &WireContext, session: &mut ClientSession) -> Admission {
         let settings = &context.settings;
         let is_super_user = !session.is_controller_only()
             && settings.super_users.contains(&*session.identity().principal);
@@ -171,18 +171,22 @@ impl ControllerAccess {
         if !cache.is_resolving {
             cache.is_resolving = true;
             let hosts = voters.hosts().map(str::to_owned).collect();
-            tokio::spawn(self.clone().resolve(hosts, Arc::clone(&context.clock)));
+            tokio::spawn(self.clone().resolve_hosts(hosts, Arc::clone(&context.clock)));
         }
         Admission::Resolving
     }
 
     /// Resolves these hosts. A host that cannot be resolved keeps its old addresses.
-    async fn resolve(self, hosts: Vec<String>, clock: Arc<dyn crate::time_and_random::Clock>) {
+    async fn resolve_hosts(
+        self,
+        hosts: Vec<String>,
+        clock: Arc<dyn crate::time_and_random::Clock>,
+    ) {
         let mut by_host = BTreeMap::new();
         for host in hosts {
             let lookup = timeout(RESOLVE_TIMEOUT, lookup_host((host.as_str(), 0))).await;
-            let addresses = lookup.ok().and_then(Result::ok).map(|resolved| {
-                resolved.map(|address| address.ip().to_canonical()).collect::<Vec<_>>()
+            let addresses = lookup.ok().and_then(Result::ok).map(|resolved_addresses| {
+                resolved_addresses.map(|address| address.ip().to_canonical()).collect::<Vec<_>>()
             });
             by_host.extend(addresses.map(|addresses| (host, addresses)));
         }

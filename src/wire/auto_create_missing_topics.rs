@@ -22,7 +22,7 @@ use crate::ids::ApiKey;
 use crate::locks::lock;
 use crate::rules::{Caller, CallerKind, topic_names};
 
-use super::context::{WireContext, view};
+use super::context::{WireContext, read_context};
 
 /// Most topics that this node creates at a time for its clients.
 const PENDING_TOPICS_MAX: usize = 1_000;
@@ -37,42 +37,42 @@ pub struct PendingTopicCreations(Mutex<BTreeSet<TopicName>>);
 /// Names that no other request creates until this is dropped.
 struct TopicCreationGuard {
     names: Vec<TopicName>,
-    pending: Arc<PendingTopicCreations>,
+    pending_creations: Arc<PendingTopicCreations>,
 }
 
 impl PendingTopicCreations {
     /// Removes topics that are being created already, or that exceed the limit.
-    fn begin(self: &Arc<Self>, topics: &mut Vec<CreatableTopic>) -> TopicCreationGuard {
+    fn begin_creation(self: &Arc<Self>, topics: &mut Vec<CreatableTopic>) -> TopicCreationGuard {
         let mut names = lock(&self.0);
         topics.retain(|topic| names.len() < PENDING_TOPICS_MAX && names.insert(topic.name.clone()));
         let names = topics.iter().map(|topic| topic.name.clone()).collect();
-        TopicCreationGuard { names, pending: Arc::clone(self) }
+        TopicCreationGuard { names, pending_creations: Arc::clone(self) }
     }
 }
 
 impl Drop for TopicCreationGuard {
     fn drop(&mut self) {
-        let mut pending = lock(&self.pending.0);
+        let mut pending_names = lock(&self.pending_creations.0);
         self.names.iter().for_each(|name| {
-            pending.remove(name);
+            pending_names.remove(name);
         });
     }
 }
 
 impl PendingTopicCreations {
     /// Creates the topics that this read misses. `None` if there is nothing to wait for.
-    pub(super) fn create_missing(
+    pub(super) fn create_missing_topics(
         self: &Arc<Self>,
         request: &dyn AnyReadRequest,
         context: &WireContext,
-        published: &PublishedState,
+        published_state: &PublishedState,
         call: &KafkaRequest,
     ) -> Option<BoxedFuture<()>> {
-        let mut topics = request.topics_to_create(&view(context, published, call));
+        let mut topics = request.topics_to_create(&read_context(context, published_state, call));
         if topics.is_empty() {
             return None;
         }
-        let guard = self.begin(&mut topics);
+        let guard = self.begin_creation(&mut topics);
         if topics.is_empty() {
             return None;
         }
@@ -110,27 +110,27 @@ fn create_topics_request(
 mod tests {
     use super::*;
 
-    fn topics(names: impl Iterator<Item = usize>) -> Vec<CreatableTopic> {
+    fn creatable_topics(names: impl Iterator<Item = usize>) -> Vec<CreatableTopic> {
         let topic_name = |index: usize| TopicName(format!("t{index}").into());
         names.map(|index| CreatableTopic::default().with_name(topic_name(index))).collect()
     }
 
     #[test]
     fn pending_creations_are_deduplicated_and_limited() {
-        let pending = Arc::new(PendingTopicCreations::default());
-        let mut first = topics(0..2);
-        let guard = pending.begin(&mut first);
-        assert_eq!(first.len(), 2);
-        let mut second = topics(1..3);
-        let other = pending.begin(&mut second);
-        assert_eq!(second, topics(2..3), "t1 is under way");
+        let pending_creations = Arc::new(PendingTopicCreations::default());
+        let mut first_topics = creatable_topics(0..2);
+        let guard = pending_creations.begin_creation(&mut first_topics);
+        assert_eq!(first_topics.len(), 2);
+        let mut second_topics = creatable_topics(1..3);
+        let second_guard = pending_creations.begin_creation(&mut second_topics);
+        assert_eq!(second_topics, creatable_topics(2..3), "t1 is under way");
         drop(guard);
-        let mut many = topics(0..2 * PENDING_TOPICS_MAX);
-        let _many_guard = pending.begin(&mut many);
-        assert_eq!(many.len(), PENDING_TOPICS_MAX - 1, "t2 is under way");
-        drop(other);
-        let mut retried = topics(2..4);
-        let _retry_guard = pending.begin(&mut retried);
-        assert_eq!(retried, topics(2..3), "there is room for one");
+        let mut many_topics = creatable_topics(0..2 * PENDING_TOPICS_MAX);
+        let _many_guard = pending_creations.begin_creation(&mut many_topics);
+        assert_eq!(many_topics.len(), PENDING_TOPICS_MAX - 1, "t2 is under way");
+        drop(second_guard);
+        let mut retried_topics = creatable_topics(2..4);
+        let _retry_guard = pending_creations.begin_creation(&mut retried_topics);
+        assert_eq!(retried_topics, creatable_topics(2..3), "there is room for one");
     }
 }

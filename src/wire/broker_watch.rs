@@ -82,10 +82,13 @@ impl BrokerWatch {
         broker: BrokerId,
         epoch: BrokerEpoch,
     ) {
-        let published = Arc::clone(&self.context.published.borrow());
-        let registered =
-            published.image.broker(broker).filter(|registration| registration.epoch == epoch);
-        let Some(registration) = registered.filter(|_| published.quorum.active) else { return };
+        let published_state = Arc::clone(&self.context.published.borrow());
+        let current_registration =
+            published_state.image.broker(broker).filter(|registration| registration.epoch == epoch);
+        let Some(registration) = current_registration.filter(|_| published_state.quorum.active)
+        else {
+            return;
+        };
         let is_same_broker = |connection: &HeartbeatConnection| {
             (connection.broker, connection.epoch) == (broker, epoch)
         };
@@ -106,7 +109,7 @@ impl BrokerWatch {
 
     /// Reports an authorized Fetch from this address if a broker has just crashed. `first_fetch_at` is when the first
     /// Fetch arrived on its connection.
-    pub(super) fn note_fetch(&self, first_fetch_at: Ticks, from: IpAddr, call: &KafkaRequest) {
+    pub(super) fn report_fetch(&self, first_fetch_at: Ticks, from: IpAddr, call: &KafkaRequest) {
         if self.context.clock.ticks().0 > self.report_fetches_until.load(Ordering::Relaxed) {
             return;
         }
@@ -128,8 +131,8 @@ impl BrokerWatch {
         from: IpAddr,
         end_points: Vec<BrokerEndpoint>,
     ) {
-        let listeners = listeners_at(from, &end_points).await;
-        let Some(mut stream) = connect_to_all(&listeners).await else {
+        let listeners = listeners_at_address(from, &end_points).await;
+        let Some(mut stream) = connect_to_listeners(&listeners).await else {
             lock(&self.connections).set_listeners(broker, epoch, Vec::new());
             return tracing::debug!(
                 "the listeners of broker {} at {from} do not all accept connections of this controller: if its \
@@ -138,7 +141,7 @@ impl BrokerWatch {
             );
         };
         lock(&self.connections).set_listeners(broker, epoch, listeners);
-        let (sender, replaced) = oneshot::channel();
+        let (sender, replacement_signal) = oneshot::channel();
         lock(&self.idle_connections).insert(broker, sender);
         let mut byte = [0];
         tokio::select! {
@@ -146,7 +149,7 @@ impl BrokerWatch {
             read = timeout(IDLE_CONNECTION_TIMEOUT, stream.read(&mut byte)) => if let Ok(Ok(0)) = read {
                 lock(&self.connections).close_idle(broker, epoch, self.context.clock.ticks());
             },
-            _ = replaced => return,
+            _ = replacement_signal => return,
         }
         lock(&self.idle_connections).retain(|_, sender| !sender.is_closed());
     }
@@ -158,14 +161,15 @@ impl BrokerWatch {
         epoch: BrokerEpoch,
         closed_at: Ticks,
     ) {
-        let disconnected = DisconnectedBroker { broker, epoch, at: closed_at, refuses: false };
+        let disconnected_broker =
+            DisconnectedBroker { broker, epoch, at: closed_at, refuses: false };
         let mailbox = &self.context.leader.mailbox;
-        mailbox.disconnect(disconnected);
+        mailbox.disconnect(disconnected_broker);
         for delay in PROBE_DELAYS {
             sleep(delay).await;
             let listeners =
                 lock(&self.connections).listeners_to_probe(broker, epoch, closed_at).to_vec();
-            match probe_all(&listeners).await {
+            match probe_listeners(&listeners).await {
                 Some(ProbeResult::Refused) => {}
                 Some(ProbeResult::Accepted) => {
                     return lock(&self.connections).forget_live_broker(broker, epoch, closed_at);
@@ -176,7 +180,7 @@ impl BrokerWatch {
         let now = self.context.clock.ticks();
         if lock(&self.connections).has_ended(broker, epoch, closed_at, now) {
             self.report_fetches_until.fetch_max(now.plus_ms(FETCH_REPORT_MS).0, Ordering::Relaxed);
-            mailbox.disconnect(DisconnectedBroker { refuses: true, ..disconnected });
+            mailbox.disconnect(DisconnectedBroker { refuses: true, ..disconnected_broker });
         }
     }
 }
@@ -208,7 +212,7 @@ enum ProbeResult {
 }
 
 /// The listeners of a broker whose hosts have this address. Empty if the broker has too many.
-async fn listeners_at(address: IpAddr, end_points: &[BrokerEndpoint]) -> Vec<SocketAddr> {
+async fn listeners_at_address(address: IpAddr, end_points: &[BrokerEndpoint]) -> Vec<SocketAddr> {
     let mut listeners = Vec::new();
     if end_points.len() > LISTENERS_MAX {
         return listeners;
@@ -216,7 +220,7 @@ async fn listeners_at(address: IpAddr, end_points: &[BrokerEndpoint]) -> Vec<Soc
     for end_point in end_points {
         let lookup = lookup_host((end_point.host.as_str(), end_point.port));
         let Ok(Ok(mut addresses)) = timeout(LOOKUP_TIMEOUT, lookup).await else { continue };
-        if addresses.any(|resolved| resolved.ip().to_canonical() == address) {
+        if addresses.any(|resolved_address| resolved_address.ip().to_canonical() == address) {
             listeners.push(SocketAddr::new(address, end_point.port));
         }
     }
@@ -224,28 +228,30 @@ async fn listeners_at(address: IpAddr, end_points: &[BrokerEndpoint]) -> Vec<Soc
 }
 
 /// A connection to the last listener, if all of them accept one.
-async fn connect_to_all(listeners: &[SocketAddr]) -> Option<TcpStream> {
-    let (last, others) = listeners.split_last()?;
-    if !others.is_empty() && probe_all(others).await != Some(ProbeResult::Accepted) {
+async fn connect_to_listeners(listeners: &[SocketAddr]) -> Option<TcpStream> {
+    let (last_listener, other_listeners) = listeners.split_last()?;
+    if !other_listeners.is_empty()
+        && probe_listeners(other_listeners).await != Some(ProbeResult::Accepted)
+    {
         return None;
     }
-    timeout(PROBE_TIMEOUT, TcpStream::connect(last)).await.ok()?.ok()
+    timeout(PROBE_TIMEOUT, TcpStream::connect(last_listener)).await.ok()?.ok()
 }
 
 /// The result that all attempts have in common. `None` if they differ, or without listeners.
-async fn probe_all(listeners: &[SocketAddr]) -> Option<ProbeResult> {
-    let mut common = None;
+async fn probe_listeners(listeners: &[SocketAddr]) -> Option<ProbeResult> {
+    let mut common_result = None;
     for listener in listeners {
-        let result = probe(*listener).await;
-        if common.is_some_and(|common| common != result) {
+        let result = probe_listener(*listener).await;
+        if common_result.is_some_and(|common_result| common_result != result) {
             return None;
         }
-        common = Some(result);
+        common_result = Some(result);
     }
-    common
+    common_result
 }
 
-async fn probe(listener: SocketAddr) -> ProbeResult {
+async fn probe_listener(listener: SocketAddr) -> ProbeResult {
     match timeout(PROBE_TIMEOUT, TcpStream::connect(listener)).await {
         Ok(Ok(_)) => ProbeResult::Accepted,
         Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
@@ -263,14 +269,19 @@ mod tests {
 
     #[tokio::test]
     async fn probe_needs_same_result_from_all_listeners() {
-        let remaining = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let removed = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let both = [&remaining, &removed].map(|listener| listener.local_addr().unwrap());
-        assert_eq!(probe_all(&both).await, Some(ProbeResult::Accepted));
-        drop(removed);
-        assert_eq!(probe_all(&both).await, None, "the broker has closed one of its listeners");
-        drop(remaining);
-        assert_eq!(probe_all(&both).await, Some(ProbeResult::Refused));
-        assert_eq!(probe_all(&[]).await, None);
+        let remaining_listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let removed_listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let both_addresses =
+            [&remaining_listener, &removed_listener].map(|listener| listener.local_addr().unwrap());
+        assert_eq!(probe_listeners(&both_addresses).await, Some(ProbeResult::Accepted));
+        drop(removed_listener);
+        assert_eq!(
+            probe_listeners(&both_addresses).await,
+            None,
+            "the broker has closed one of its listeners"
+        );
+        drop(remaining_listener);
+        assert_eq!(probe_listeners(&both_addresses).await, Some(ProbeResult::Refused));
+        assert_eq!(probe_listeners(&[]).await, None);
     }
 }

@@ -70,22 +70,24 @@ pub(super) fn parse_frame(
     if (header.key, header.version) == (CHANGE_KEY, COMMAND_VERSION) {
         let caller = access.command_caller(context, rejection_logger, session)?;
         return Ok(ParsedRequest {
-            format: ResponseFormat::plain(peer_response_header(header), header.version),
+            format: ResponseFormat::without_wrapper(peer_response_header(header), header.version),
             decoded_size: body.len().saturating_mul(COMMAND_DECODED_FACTOR),
             target: RequestTarget::Command { body, caller },
         });
     }
     // A controller that adds this node to its quorum sends Raft requests only.
-    if !(session.may_invite() && header.key < forwarded_request_codec::CALL_KEY) {
-        access.check(context, rejection_logger, session)?;
+    if !(session.can_add_voter() && header.key < forwarded_request_codec::CALL_KEY) {
+        access.check_request(context, rejection_logger, session)?;
     }
     match header.key {
-        forwarded_request_codec::CALL_KEY => parse_forwarded(context, session, header, body),
+        forwarded_request_codec::CALL_KEY => {
+            parse_forwarded_request(context, session, header, body)
+        }
         _ => Ok(parse_peer_request(session, header, body)),
     }
 }
 
-fn parse_forwarded(
+fn parse_forwarded_request(
     context: &WireContext,
     session: &ClientSession,
     header: &RequestFrameHeader,
@@ -94,9 +96,9 @@ fn parse_forwarded(
     let call = forwarded_request_codec::take_call(body, &context.settings.cluster_id);
     let format = |version| ResponseFormat {
         wrapper: ResponseWrapper::Forwarded,
-        ..ResponseFormat::plain(peer_response_header(header), version)
+        ..ResponseFormat::without_wrapper(peer_response_header(header), version)
     };
-    let parsed = call.and_then(|call| {
+    let parse_result = call.and_then(|call| {
         let (row, decoded_size) = api::check_request(call.api, call.version, &call.body)?;
         session.permit.raise_class(ConnectionClass::Controller);
         Ok(ParsedRequest {
@@ -105,7 +107,7 @@ fn parse_forwarded(
             decoded_size,
         })
     });
-    match parsed {
+    match parse_result {
         // A newer follower can forward requests that this node does not know. The connection stays open,
         // because it also carries other requests.
         Err(reason @ (CloseReason::UnknownApi | CloseReason::UnsupportedVersion)) => {
@@ -127,8 +129,9 @@ fn parse_request(
 ) -> Result<ParsedRequest, CloseReason> {
     let api = ApiKey::try_from(header.key).map_err(|()| CloseReason::UnknownApi)?;
     let response_header = ResponseFrameHeader::request(header, api);
-    let converted = ConvertedRequest::new(context, api, header.version, body);
-    let ConvertedRequest { removed, version, body } = converted.ok_or(CloseReason::Malformed)?;
+    let converted_request = ConvertedRequest::new(context, api, header.version, body);
+    let ConvertedRequest { removed_version, version, body } =
+        converted_request.ok_or(CloseReason::Malformed)?;
     let (row, decoded_size) = match api::check_request(api, version, &body) {
         // Clients begin with their newest version. The response tells them the supported versions.
         Err(CloseReason::UnsupportedVersion) if api == ApiKey::ApiVersions => {
@@ -140,21 +143,24 @@ fn parse_request(
     let caller = session.caller(header.client_id.as_ref());
     let call = KafkaRequest { api, version, body, caller };
     let is_from_broker = matches!(api, ApiKey::BrokerRegistration | ApiKey::BrokerHeartbeat);
-    if is_from_broker && authorization::check(context, row, &call, |_| true).is_ok() {
+    if is_from_broker && authorization::check_authorization(context, row, &call, |_| true).is_ok() {
         session.permit.raise_class(ConnectionClass::Broker);
     }
     if api == ApiKey::Envelope {
         // A client that may send an Envelope can act as any principal.
-        let may_send = authorization::check(context, row, &call, |_| true);
-        let parsed =
+        let may_send = authorization::check_authorization(context, row, &call, |_| true);
+        let parse_result =
             may_send.and_then(|()| parse_envelope(context, response_header, &call, decoded_size));
-        return Ok(parsed.unwrap_or_else(|refusal| {
+        return Ok(parse_result.unwrap_or_else(|refusal| {
             let response = Box::new(envelope::refused(refusal.code));
             completed_request(response_header, RequestOutcome::Refused(refusal, response))
         }));
     }
     Ok(ParsedRequest {
-        format: ResponseFormat { removed, ..ResponseFormat::plain(response_header, version) },
+        format: ResponseFormat {
+            removed_version,
+            ..ResponseFormat::without_wrapper(response_header, version)
+        },
         target: RequestTarget::Row { row, call },
         decoded_size,
     })
@@ -162,7 +168,7 @@ fn parse_request(
 
 /// A request body in a version of the API table, if it came in one that Kafka 4.0 removed. Any other is unchanged.
 struct ConvertedRequest {
-    removed: Option<&'static RemovedVersion>,
+    removed_version: Option<&'static RemovedVersion>,
     version: i16,
     body: Bytes,
 }
@@ -170,13 +176,15 @@ struct ConvertedRequest {
 impl ConvertedRequest {
     /// `None` if the body is malformed.
     fn new(context: &WireContext, api: ApiKey, version: i16, body: Bytes) -> Option<Self> {
-        let removed = RemovedVersion::find(api, version)
-            .filter(|_| RemovedVersion::are_served(&context.published.borrow().image));
-        let (version, body) = match removed {
-            Some(removed) => (removed.converted_version(), removed.convert_request(&body)?),
+        let removed_version = RemovedVersion::find(api, version)
+            .filter(|_| RemovedVersion::serves_removed_versions(&context.published.borrow().image));
+        let (version, body) = match removed_version {
+            Some(removed_version) => {
+                (removed_version.converted_version(), removed_version.convert_request(&body)?)
+            }
             None => (version, body),
         };
-        Some(Self { removed, version, body })
+        Some(Self { removed_version, version, body })
     }
 }
 
@@ -186,10 +194,10 @@ fn parse_envelope(
     call: &KafkaRequest,
     envelope_size: usize,
 ) -> Result<ParsedRequest, Refusal> {
-    let inner = envelope::open(call)?;
-    let EmbeddedRequest { api, version, reply_to, .. } = inner;
-    let call = inner.into_call();
-    let ConvertedRequest { removed, version, body } =
+    let embedded_request = envelope::open(call)?;
+    let EmbeddedRequest { api, version, reply_to: inner_response_header, .. } = embedded_request;
+    let call = embedded_request.into_call();
+    let ConvertedRequest { removed_version, version, body } =
         ConvertedRequest::new(context, api, version, call.body).ok_or_else(|| {
             unreadable_inner_request(format!("{api:?} of version {version} ends too early"))
         })?;
@@ -203,8 +211,8 @@ fn parse_envelope(
     let format = ResponseFormat {
         header: response_header,
         version,
-        removed,
-        wrapper: ResponseWrapper::Envelope(reply_to),
+        removed_version,
+        wrapper: ResponseWrapper::Envelope(inner_response_header),
     };
     let target = RequestTarget::Row { row, call: KafkaRequest { version, body, ..call } };
     Ok(ParsedRequest { format, target, decoded_size: decoded_size.saturating_add(envelope_size) })
@@ -217,7 +225,7 @@ fn parse_peer_request(
 ) -> ParsedRequest {
     session.permit.raise_class(ConnectionClass::Controller);
     let call = PeerRequest { key: header.key, version: header.version, body };
-    let format = ResponseFormat::plain(peer_response_header(header), header.version);
+    let format = ResponseFormat::without_wrapper(peer_response_header(header), header.version);
     ParsedRequest { format, target: RequestTarget::Peer(call), decoded_size: 0 }
 }
 
@@ -231,7 +239,7 @@ fn completed_request(
     outcome: RequestOutcome,
 ) -> ParsedRequest {
     ParsedRequest {
-        format: ResponseFormat::plain(response_header, 0),
+        format: ResponseFormat::without_wrapper(response_header, 0),
         target: RequestTarget::Completed(outcome),
         decoded_size: 0,
     }

@@ -76,11 +76,11 @@ pub struct ConnectionTask {
     large_response: Option<Chain<Bytes, Bytes>>,
     out: BytesMut,
     /// Whether TLS has buffered bytes that the socket has not taken yet.
-    unflushed: bool,
+    has_unflushed_bytes: bool,
     /// Bytes of the memory budget for unsent responses.
     charged_bytes: usize,
     /// No further request is read until this completes.
-    muted: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    mute_future: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
     /// The connection closes after `muted`, with this last response if there is one.
     final_response: Option<Option<Bytes>>,
     /// Nothing more is read. When all responses are sent, the connection closes for this reason.
@@ -103,41 +103,41 @@ impl ConnectionTask {
             in_flight: VecDeque::new(),
             large_response: None,
             out: BytesMut::new(),
-            unflushed: false,
+            has_unflushed_bytes: false,
             charged_bytes: 0,
-            muted: None,
+            mute_future: None,
             final_response: None,
             close_reason: None,
         }
     }
 
     /// Makes all possible progress. An error is the reason why the connection closes now.
-    fn drive(&mut self, cx: &mut Context<'_>) -> Result<(), CloseReason> {
+    fn process_io(&mut self, cx: &mut Context<'_>) -> Result<(), CloseReason> {
         self.apply_command(cx)?;
-        self.muted.take_if(|muted| muted.as_mut().poll(cx).is_ready());
-        let mut sent = 0;
+        self.mute_future.take_if(|mute_future| mute_future.as_mut().poll(cx).is_ready());
+        let mut sent_bytes = 0;
         loop {
             self.begin_requests(cx);
-            let responded = self.finish_requests(cx);
-            let written = self.write(cx)?;
-            sent = written.saturating_add(sent);
+            let has_responded = self.finish_requests(cx);
+            let written_bytes = self.write_to_socket(cx)?;
+            sent_bytes = written_bytes.saturating_add(sent_bytes);
             if let Some(reason) = self.close_reason
                 && self.in_flight.is_empty()
                 && self.unsent_bytes() == 0
-                && !self.unflushed
+                && !self.has_unflushed_bytes
             {
                 return Err(reason);
             }
-            if sent >= BYTES_PER_POLL_MAX {
+            if sent_bytes >= BYTES_PER_POLL_MAX {
                 // Unlike a task that wakes itself, this one continues only after the runtime has polled the sockets.
                 let _ = pin!(yield_now()).poll(cx);
                 return Ok(());
             }
-            let read = self.read(cx)?;
-            if !(responded || written > 0 || read) {
+            let has_read = self.read_from_socket(cx)?;
+            if !(has_responded || written_bytes > 0 || has_read) {
                 // A client that does not read its responses does not count as waiting.
-                let waiting = !self.in_flight.is_empty() && self.unsent_bytes() == 0;
-                self.session.permit.set_waiting(waiting);
+                let is_waiting = !self.in_flight.is_empty() && self.unsent_bytes() == 0;
+                self.session.permit.set_waiting(is_waiting);
                 return Ok(());
             }
         }
@@ -170,19 +170,33 @@ impl ConnectionTask {
             return Err(CloseReason::Login);
         }
         let Self { stream, inbox, out, session, dispatcher, in_flight, .. } = self;
-        let next =
-            authenticator.next(stream, inbox, out, session, dispatcher, in_flight.is_empty())?;
-        match next {
+        let next_step = authenticator.process_input(
+            stream,
+            inbox,
+            out,
+            session,
+            dispatcher,
+            in_flight.is_empty(),
+        )?;
+        match next_step {
             AuthStep::Request => Ok(true),
             AuthStep::Nothing => Ok(false),
             AuthStep::Wait(future) => {
-                self.wait(future, cx);
-                if self.muted.is_some() { Ok(false) } else { self.continue_authentication(cx) }
+                self.mute_until_ready(future, cx);
+                if self.mute_future.is_some() {
+                    Ok(false)
+                } else {
+                    self.continue_authentication(cx)
+                }
             }
             AuthStep::Close { delay, final_response } => {
                 self.final_response = Some(final_response);
                 self.pause_reading(delay, cx);
-                if self.muted.is_some() { Ok(false) } else { self.continue_authentication(cx) }
+                if self.mute_future.is_some() {
+                    Ok(false)
+                } else {
+                    self.continue_authentication(cx)
+                }
             }
         }
     }
@@ -190,14 +204,14 @@ impl ConnectionTask {
     /// Begins all requests that have arrived completely.
     fn begin_requests(&mut self, cx: &mut Context<'_>) {
         while self.close_reason.is_none()
-            && self.muted.is_none()
+            && self.mute_future.is_none()
             && self.in_flight.len() < IN_FLIGHT_MAX
         {
             match self.continue_authentication(cx) {
                 Ok(true) => {}
                 Ok(false) => break,
                 Err(reason) => {
-                    self.fail(reason);
+                    self.stop_reading_with_error(reason);
                     break;
                 }
             }
@@ -214,13 +228,13 @@ impl ConnectionTask {
             match result {
                 Ok(Some(request)) => self.in_flight.push_back(request),
                 Ok(None) => break,
-                Err(reason) => self.fail(reason),
+                Err(reason) => self.stop_reading_with_error(reason),
             }
         }
     }
 
     /// Reads nothing more because of what has arrived.
-    fn fail(&mut self, reason: CloseReason) {
+    fn stop_reading_with_error(&mut self, reason: CloseReason) {
         if reason == CloseReason::FrameLength && self.inbox.is_tls() {
             self.dispatcher.rejections.log_failed_authentication(
                 &self.session,
@@ -233,19 +247,19 @@ impl ConnectionTask {
 
     /// Writes the responses that are ready, in order. Returns whether there was any.
     fn finish_requests(&mut self, cx: &mut Context<'_>) -> bool {
-        let mut responded = false;
+        let mut has_responded = false;
         while self.large_response.is_none()
             && self.out.len() < OUT_BYTES_MAX
-            && let Some(first) = self.in_flight.front_mut()
+            && let Some(first_request) = self.in_flight.front_mut()
         {
             let dispatcher = &self.dispatcher;
-            let read = |request, call| dispatcher.reads.begin(request, call);
-            let fetch = |queued| dispatcher.begin_fetch(&self.session, queued);
-            let Poll::Ready(mut outcome) = first.poll(read, fetch, cx) else {
+            let begin_read = |request, call| dispatcher.reads.begin_read(request, call);
+            let fetch = |queued_fetch| dispatcher.begin_fetch(&self.session, queued_fetch);
+            let Poll::Ready(mut outcome) = first_request.poll(begin_read, fetch, cx) else {
                 self.in_flight.iter_mut().skip(1).for_each(|request| request.poll_ahead(cx));
                 break;
             };
-            responded = true;
+            has_responded = true;
             let Some(request) = self.in_flight.pop_front() else {
                 break;
             };
@@ -256,19 +270,23 @@ impl ConnectionTask {
             let caller = self.session.identity();
             self.dispatcher.rejections.log_refusal(&request, &outcome, caller);
             let WireContext { metrics, clock, .. } = &self.dispatcher.context;
-            let before = self.out.len();
+            let response_start = self.out.len();
             let requester = RequesterKind::from_api_key(request.api);
             let large_body = request.take_large_body(&mut outcome, OUT_BYTES_MAX);
-            let finished = request.finish(&outcome, metrics, clock.ticks(), &mut self.out);
-            let queued = finished.and_then(|throttle_time| {
-                self.charge(before, large_body.as_ref().map_or(0, Bytes::len), requester)?;
+            let finish_result = request.finish(&outcome, metrics, clock.ticks(), &mut self.out);
+            let queue_result = finish_result.and_then(|throttle_time| {
+                self.charge_response_memory(
+                    response_start,
+                    large_body.as_ref().map_or(0, Bytes::len),
+                    requester,
+                )?;
                 if let Some(body) = large_body {
-                    set_frame_length(&mut self.out, before, body.len());
+                    set_frame_length(&mut self.out, response_start, body.len());
                     self.large_response = Some(self.out.split().freeze().chain(body));
                 }
                 Ok(throttle_time)
             });
-            match queued {
+            match queue_result {
                 Ok(Duration::ZERO) => {}
                 Ok(throttle_time) => self.pause_reading(throttle_time, cx),
                 Err(reason) => {
@@ -280,15 +298,15 @@ impl ConnectionTask {
         if self.in_flight.is_empty() {
             self.in_flight.shrink_to(IDLE_QUEUE_CAPACITY);
         }
-        responded
+        has_responded
     }
 
     /// Charges large unsent responses of a client to the memory budget. If there is not enough memory, the
-    /// response after `before` is dropped and the connection closes. Brokers and controllers are not charged:
+    /// response after `response_start` is dropped and the connection closes. Brokers and controllers are not charged:
     /// their responses are limited, and a thousand brokers that start together must all get one.
-    fn charge(
+    fn charge_response_memory(
         &mut self,
-        before: usize,
+        response_start: usize,
         large_body_bytes: usize,
         requester: RequesterKind,
     ) -> Result<(), CloseReason> {
@@ -298,7 +316,7 @@ impl ConnectionTask {
         let excess = self.out.len().saturating_add(large_body_bytes).saturating_sub(OUT_BYTES_MAX);
         let additional = excess.saturating_sub(self.charged_bytes);
         if additional > 0 && !self.session.memory.take(additional, requester) {
-            self.out.truncate(before);
+            self.out.truncate(response_start);
             // Releases the large buffer, because the client may never read the rest.
             self.out = BytesMut::from(&*self.out);
             return Err(CloseReason::Memory);
@@ -309,73 +327,79 @@ impl ConnectionTask {
 
     /// Reads no further request for this time.
     fn pause_reading(&mut self, duration: Duration, cx: &mut Context<'_>) {
-        self.wait(Box::pin(sleep(duration)), cx);
+        self.mute_until_ready(Box::pin(sleep(duration)), cx);
     }
 
     /// Reads no further request until this completes.
-    fn wait(&mut self, mut muted: Pin<Box<dyn Future<Output = ()> + Send>>, cx: &mut Context<'_>) {
-        if muted.as_mut().poll(cx).is_pending() {
-            self.muted = Some(muted);
+    fn mute_until_ready(
+        &mut self,
+        mut mute_future: Pin<Box<dyn Future<Output = ()> + Send>>,
+        cx: &mut Context<'_>,
+    ) {
+        if mute_future.as_mut().poll(cx).is_pending() {
+            self.mute_future = Some(mute_future);
         }
     }
 
     /// Writes as much as the socket takes, but of a large response about [`BYTES_PER_POLL_MAX`]. Returns the number
     /// of bytes.
-    fn write(&mut self, cx: &mut Context<'_>) -> Result<usize, CloseReason> {
-        let mut written = 0;
+    fn write_to_socket(&mut self, cx: &mut Context<'_>) -> Result<usize, CloseReason> {
+        let mut written_bytes = 0;
         while self.unsent_bytes() > 0 {
             let bytes = match self.large_response.as_ref().map(Buf::chunk) {
-                Some(_) if written >= BYTES_PER_POLL_MAX => return Ok(written),
+                Some(_) if written_bytes >= BYTES_PER_POLL_MAX => return Ok(written_bytes),
                 Some(chunk) => chunk.get(..BYTES_PER_POLL_MAX).unwrap_or(chunk),
                 None => &self.out,
             };
             match pin!(&mut self.stream).poll_write(cx, bytes) {
-                Poll::Ready(Ok(sent)) if sent > 0 => {
+                Poll::Ready(Ok(sent_bytes)) if sent_bytes > 0 => {
                     match &mut self.large_response {
-                        Some(response) => response.advance(sent),
-                        None => self.out.advance(sent),
+                        Some(response) => response.advance(sent_bytes),
+                        None => self.out.advance(sent_bytes),
                     }
                     self.large_response.take_if(|response| !response.has_remaining());
-                    written = sent.saturating_add(written);
+                    written_bytes = sent_bytes.saturating_add(written_bytes);
                 }
                 Poll::Ready(Err(error)) if is_closed_by_client(&error) => {
                     return Err(CloseReason::ByClient);
                 }
                 Poll::Ready(_) => return Err(CloseReason::Io),
-                Poll::Pending => return Ok(written),
+                Poll::Pending => return Ok(written_bytes),
             }
         }
-        if written > 0 || self.unflushed {
-            self.unflushed = match pin!(&mut self.stream).poll_flush(cx) {
+        if written_bytes > 0 || self.has_unflushed_bytes {
+            self.has_unflushed_bytes = match pin!(&mut self.stream).poll_flush(cx) {
                 Poll::Ready(Ok(())) => false,
                 Poll::Ready(Err(_)) => return Err(CloseReason::Io),
                 Poll::Pending => true,
             };
         }
-        if written > 0 {
+        if written_bytes > 0 {
             let now = self.dispatcher.context.clock.ticks();
             self.session.permit.note_request(now);
             recycle_buffer(std::mem::take(&mut self.out));
             self.session.memory.release_bytes(std::mem::take(&mut self.charged_bytes));
         }
-        Ok(written)
+        Ok(written_bytes)
     }
 
     /// Reads once if there is capacity. Returns whether anything was read.
-    fn read(&mut self, cx: &mut Context<'_>) -> Result<bool, CloseReason> {
+    fn read_from_socket(&mut self, cx: &mut Context<'_>) -> Result<bool, CloseReason> {
         if self.close_reason.is_some()
-            || self.muted.is_some()
+            || self.mute_future.is_some()
             || self.in_flight.len() >= IN_FLIGHT_MAX
             || self.unsent_bytes() >= OUT_BYTES_MAX
         {
             return Ok(false);
         }
         READ_BUFFER.with_borrow_mut(|read_buffer| {
-            let mut received = ReadBuf::new(read_buffer);
-            match pin!(&mut self.stream).poll_read(cx, &mut received) {
-                Poll::Ready(Ok(())) if received.filled().is_empty() => Err(CloseReason::ByClient),
+            let mut received_bytes = ReadBuf::new(read_buffer);
+            match pin!(&mut self.stream).poll_read(cx, &mut received_bytes) {
+                Poll::Ready(Ok(())) if received_bytes.filled().is_empty() => {
+                    Err(CloseReason::ByClient)
+                }
                 Poll::Ready(Ok(())) => {
-                    self.inbox.extend(received.filled());
+                    self.inbox.extend(received_bytes.filled());
                     // An unauthenticated client could claim to be a broker.
                     let is_authenticated = self
                         .authenticator
@@ -383,7 +407,7 @@ impl ConnectionTask {
                         .is_none_or(ConnectionAuthenticator::is_authenticated);
                     let key = self.inbox.key().filter(|_| is_authenticated);
                     let requester = key.map_or(RequesterKind::Client, RequesterKind::from_api_key);
-                    let fits = self.session.memory.take(received.filled().len(), requester);
+                    let fits = self.session.memory.take(received_bytes.filled().len(), requester);
                     fits.then_some(true).ok_or(CloseReason::Memory)
                 }
                 // A port check closes the connection without sending anything.
@@ -424,7 +448,7 @@ impl Future for ConnectionTask {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<CloseReason> {
         let connection = self.get_mut();
-        let Err(reason) = connection.drive(cx) else { return Poll::Pending };
+        let Err(reason) = connection.process_io(cx) else { return Poll::Pending };
         if let ConnectionStream::Tls(stream) = &mut connection.stream {
             // Sends TLS's close_notify if the socket takes it now.
             let _ = pin!(stream).poll_shutdown(cx);

@@ -56,8 +56,8 @@ impl ConnectionLimits {
         let Self { clients, brokers, controllers } = Self::MOST;
         let controllers = controllers.min((total / 16).max(1));
         let brokers = brokers.min((total / 3).max(1));
-        let rest = total.saturating_sub(controllers).saturating_sub(brokers);
-        Self { clients: clients.min(rest.max(1)), brokers, controllers }
+        let remaining_connections = total.saturating_sub(controllers).saturating_sub(brokers);
+        Self { clients: clients.min(remaining_connections.max(1)), brokers, controllers }
     }
 
     /// The limits that `max.connections` and this process's file descriptors allow. The soft limit of file
@@ -71,11 +71,12 @@ impl ConnectionLimits {
             rustix::process::Rlimit { current: limit.maximum, ..limit },
         );
         let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-        let free = descriptors.saturating_sub(RESERVED_DESCRIPTORS.min(descriptors / 2));
-        Self::within(max_connections.min(usize::try_from(free).unwrap_or(usize::MAX)))
+        let free_descriptors =
+            descriptors.saturating_sub(RESERVED_DESCRIPTORS.min(descriptors / 2));
+        Self::within(max_connections.min(usize::try_from(free_descriptors).unwrap_or(usize::MAX)))
     }
 
-    fn limit_for(&self, class: ConnectionClass) -> usize {
+    fn class_limit(&self, class: ConnectionClass) -> usize {
         match class {
             ConnectionClass::Client => self.clients,
             ConnectionClass::Broker => self.brokers,
@@ -98,7 +99,7 @@ struct ConnectionTable {
     entries: BTreeMap<u64, Arc<ConnectionEntry>>,
     count: [usize; 3],
     next_id: u64,
-    stopping: bool,
+    is_stopping: bool,
 }
 
 const COMMAND_CONTINUE: u8 = 0;
@@ -127,15 +128,15 @@ struct ConnectionEntry {
     origin: OnceLock<ConnectionOrigin>,
     class: AtomicU8,
     /// When the last complete request arrived, in ticks.
-    last_active: AtomicI64,
+    last_active_at: AtomicI64,
     /// Whether the client waits for a response, which does not count as idle time.
-    waiting: AtomicBool,
+    is_waiting: AtomicBool,
     /// Whether the client has authenticated, or the listener requires no authentication.
-    authenticated: AtomicBool,
+    is_authenticated: AtomicBool,
     /// When the connection was accepted.
     accepted_at: Ticks,
     /// Whether it still counts for its class. An evicted connection stops counting at once.
-    counted: AtomicBool,
+    is_counted: AtomicBool,
     /// [`COMMAND_CONTINUE`], [`COMMAND_FINISH`], or [`COMMAND_CLOSE`] and a [`CloseReason`].
     close_command: AtomicU8,
     waker: AtomicWaker,
@@ -151,10 +152,10 @@ impl ConnectionEntry {
     }
 
     fn request_close(&self, reason: CloseReason) {
-        self.command(COMMAND_CLOSE.saturating_add(reason as u8));
+        self.set_close_command(COMMAND_CLOSE.saturating_add(reason as u8));
     }
 
-    fn command(&self, close_command: u8) {
+    fn set_close_command(&self, close_command: u8) {
         self.close_command.store(close_command, Ordering::Release);
         self.waker.wake();
     }
@@ -176,21 +177,21 @@ impl ConnectionRegistry {
     }
 
     /// Registers a new connection. If the class of clients is full, its longest idle connection is closed,
-    /// unauthenticated ones first. `authenticated`: this one needs no authentication. `None` if the node stops.
-    pub fn admit(self: &Arc<Self>, authenticated: bool) -> Option<ConnectionPermit> {
+    /// unauthenticated ones first. `is_authenticated`: this one needs no authentication. `None` if the node stops.
+    pub fn admit(self: &Arc<Self>, is_authenticated: bool) -> Option<ConnectionPermit> {
         let entry = Arc::new(ConnectionEntry {
             origin: OnceLock::new(),
             class: AtomicU8::new(ConnectionClass::Client as u8),
-            last_active: AtomicI64::new(self.clock.ticks().0),
-            waiting: AtomicBool::new(false),
-            authenticated: AtomicBool::new(authenticated),
+            last_active_at: AtomicI64::new(self.clock.ticks().0),
+            is_waiting: AtomicBool::new(false),
+            is_authenticated: AtomicBool::new(is_authenticated),
             accepted_at: self.clock.ticks(),
             close_command: AtomicU8::new(COMMAND_CONTINUE),
-            counted: AtomicBool::new(true),
+            is_counted: AtomicBool::new(true),
             waker: AtomicWaker::new(),
         });
-        let mut connections = self.lock();
-        if connections.stopping {
+        let mut connections = self.lock_table();
+        if connections.is_stopping {
             return None;
         }
         connections.evict_if_full(ConnectionClass::Client, &self.class_limits);
@@ -203,7 +204,7 @@ impl ConnectionRegistry {
 
     /// Closes the longest idle client, because another resource than connections ran out.
     pub fn evict_one(&self) {
-        self.lock().evict(ConnectionClass::Client, |_| true);
+        self.lock_table().evict_connection(ConnectionClass::Client, |_| true);
     }
 
     /// The number of clients from these origins.
@@ -211,7 +212,7 @@ impl ConnectionRegistry {
         let is_client = |entry: &&Arc<ConnectionEntry>| {
             entry.class() == ConnectionClass::Client && !entry.is_closing()
         };
-        let connections = self.lock();
+        let connections = self.lock_table();
         connections
             .entries
             .values()
@@ -222,8 +223,9 @@ impl ConnectionRegistry {
 
     /// Closes the longest idle client from these origins.
     pub(super) fn evict_client(&self, is_candidate: impl Fn(&ConnectionOrigin) -> bool) {
-        self.lock()
-            .evict(ConnectionClass::Client, |entry| entry.origin.get().is_some_and(&is_candidate));
+        self.lock_table().evict_connection(ConnectionClass::Client, |entry| {
+            entry.origin.get().is_some_and(&is_candidate)
+        });
     }
 
     /// Closes connections that have been idle for this time (below 0: none), and those that exceed the time
@@ -231,13 +233,13 @@ impl ConnectionRegistry {
     pub fn close_idle(&self, idle_ms: i64) {
         let now = self.clock.ticks();
         let idle_ms = if idle_ms < 0 { i64::MAX } else { idle_ms };
-        for entry in self.lock().entries.values() {
-            let inactive_ms = now.ms_since(Ticks(entry.last_active.load(Ordering::Relaxed)));
-            let waiting = entry.waiting.load(Ordering::Relaxed);
+        for entry in self.lock_table().entries.values() {
+            let inactive_ms = now.ms_since(Ticks(entry.last_active_at.load(Ordering::Relaxed)));
+            let is_waiting = entry.is_waiting.load(Ordering::Relaxed);
             let age_ms = now.ms_since(entry.accepted_at);
-            let is_login_overdue =
-                !entry.authenticated.load(Ordering::Relaxed) && age_ms >= AUTHENTICATION_TIMEOUT_MS;
-            if (is_login_overdue || !waiting && inactive_ms >= idle_ms) && !entry.is_closing() {
+            let is_login_overdue = !entry.is_authenticated.load(Ordering::Relaxed)
+                && age_ms >= AUTHENTICATION_TIMEOUT_MS;
+            if (is_login_overdue || !is_waiting && inactive_ms >= idle_ms) && !entry.is_closing() {
                 entry.request_close(CloseReason::Idle);
             }
         }
@@ -245,34 +247,37 @@ impl ConnectionRegistry {
 
     /// Accepts no more connections, and lets those up to this class finish.
     pub fn stop(&self, max_class: ConnectionClass) {
-        let mut connections = self.lock();
-        connections.stopping = true;
+        let mut connections = self.lock_table();
+        connections.is_stopping = true;
         connections
             .entries
             .values()
             .filter(|entry| entry.class() <= max_class && !entry.is_closing())
-            .for_each(|entry| entry.command(COMMAND_FINISH));
+            .for_each(|entry| entry.set_close_command(COMMAND_FINISH));
     }
 
     /// Closes all connections.
     pub fn close_all(&self) {
-        self.lock().entries.values().for_each(|entry| entry.request_close(CloseReason::Stopping));
+        self.lock_table()
+            .entries
+            .values()
+            .for_each(|entry| entry.request_close(CloseReason::Stopping));
     }
 
     /// Waits, after [`Self::stop`], until all connections up to this class are closed.
     pub async fn wait_until_closed(&self, max_class: ConnectionClass) {
         loop {
-            let notified = self.connection_closed.notified();
-            if self.lock().entries.values().all(|entry| entry.class() > max_class) {
+            let close_notification = self.connection_closed.notified();
+            if self.lock_table().entries.values().all(|entry| entry.class() > max_class) {
                 return;
             }
-            notified.await;
+            close_notification.await;
         }
     }
 
     /// The number of connections.
     pub fn len(&self) -> usize {
-        self.lock().entries.len()
+        self.lock_table().entries.len()
     }
 
     /// Whether there are no connections.
@@ -280,7 +285,7 @@ impl ConnectionRegistry {
         self.len() == 0
     }
 
-    fn lock(&self) -> MutexGuard<'_, ConnectionTable> {
+    fn lock_table(&self) -> MutexGuard<'_, ConnectionTable> {
         lock(&self.connections)
     }
 }
@@ -290,31 +295,35 @@ impl ConnectionTable {
         if self
             .count
             .get(class as usize)
-            .is_some_and(|count| *count >= class_limits.limit_for(class))
+            .is_some_and(|count| *count >= class_limits.class_limit(class))
         {
-            self.evict(class, |_| true);
+            self.evict_connection(class, |_| true);
         }
     }
 
     /// The evicted connection stops counting at once, although its socket closes a moment later.
-    fn evict(&mut self, class: ConnectionClass, is_candidate: impl Fn(&ConnectionEntry) -> bool) {
+    fn evict_connection(
+        &mut self,
+        class: ConnectionClass,
+        is_candidate: impl Fn(&ConnectionEntry) -> bool,
+    ) {
         let is_same_class =
             |entry: &&Arc<ConnectionEntry>| entry.class() == class && !entry.is_closing();
         // If more than half of the connections are unauthenticated, those are closed first. If they are few,
         // they are probably new connections that are about to authenticate.
         let is_authenticated =
-            |entry: &Arc<ConnectionEntry>| entry.authenticated.load(Ordering::Relaxed);
-        let unauthenticated = self
+            |entry: &Arc<ConnectionEntry>| entry.is_authenticated.load(Ordering::Relaxed);
+        let unauthenticated_count = self
             .entries
             .values()
             .filter(|entry| is_same_class(entry) && !is_authenticated(entry))
             .count();
-        let mostly_unauthenticated =
-            self.count.get(class as usize).is_some_and(|total| unauthenticated > total / 2);
+        let is_mostly_unauthenticated =
+            self.count.get(class as usize).is_some_and(|total| unauthenticated_count > total / 2);
         let eviction_order = |entry: &&Arc<ConnectionEntry>| {
             (
-                mostly_unauthenticated && is_authenticated(entry),
-                entry.last_active.load(Ordering::Relaxed),
+                is_mostly_unauthenticated && is_authenticated(entry),
+                entry.last_active_at.load(Ordering::Relaxed),
             )
         };
         if let Some(entry) = self
@@ -324,7 +333,7 @@ impl ConnectionTable {
             .min_by_key(eviction_order)
         {
             entry.request_close(CloseReason::Evicted);
-            entry.counted.store(false, Ordering::Relaxed);
+            entry.is_counted.store(false, Ordering::Relaxed);
             self.adjust_count(class, -1);
         }
     }
@@ -351,32 +360,32 @@ impl ConnectionPermit {
 
     /// Notes that a complete request has arrived.
     pub fn note_request(&self, now: Ticks) {
-        self.entry.last_active.store(now.0, Ordering::Relaxed);
+        self.entry.last_active_at.store(now.0, Ordering::Relaxed);
     }
 
     /// Notes that the client has authenticated.
     pub fn set_authenticated(&self) {
-        self.entry.authenticated.store(true, Ordering::Relaxed);
+        self.entry.is_authenticated.store(true, Ordering::Relaxed);
     }
 
     /// Sets whether the client waits for a response.
-    pub fn set_waiting(&self, waiting: bool) {
-        self.entry.waiting.store(waiting, Ordering::Relaxed);
+    pub fn set_waiting(&self, is_waiting: bool) {
+        self.entry.is_waiting.store(is_waiting, Ordering::Relaxed);
     }
 
     /// Raises the class of the connection. It never decreases.
     pub fn raise_class(&self, class: ConnectionClass) {
-        let before = self.entry.class();
-        if class <= before {
+        let class_before = self.entry.class();
+        if class <= class_before {
             return;
         }
-        let mut connections = self.registry.lock();
-        if !self.entry.counted.load(Ordering::Relaxed) {
+        let mut connections = self.registry.lock_table();
+        if !self.entry.is_counted.load(Ordering::Relaxed) {
             return;
         }
         connections.evict_if_full(class, &self.registry.class_limits);
         self.entry.class.store(class as u8, Ordering::Relaxed);
-        connections.adjust_count(before, -1);
+        connections.adjust_count(class_before, -1);
         connections.adjust_count(class, 1);
     }
 
@@ -396,12 +405,12 @@ impl ConnectionPermit {
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        let mut connections = self.registry.lock();
+        let mut connections = self.registry.lock_table();
         connections.entries.remove(&self.id);
-        if self.entry.counted.load(Ordering::Relaxed) {
+        if self.entry.is_counted.load(Ordering::Relaxed) {
             connections.adjust_count(self.entry.class(), -1);
         }
-        if connections.stopping {
+        if connections.is_stopping {
             self.registry.connection_closed.notify_waiters();
         }
     }
@@ -417,7 +426,7 @@ mod tests {
 
     const EVICTED: ConnectionCommand = Close(CloseReason::Evicted);
 
-    fn commands(permits: &[ConnectionPermit]) -> Vec<ConnectionCommand> {
+    fn pending_commands(permits: &[ConnectionPermit]) -> Vec<ConnectionCommand> {
         let cx = Context::from_waker(std::task::Waker::noop());
         permits.iter().map(|permit| permit.command(&cx)).collect()
     }
@@ -433,34 +442,38 @@ mod tests {
         }
         permits[0].note_request(clock.ticks());
         permits.push(registry.admit(true).unwrap());
-        assert_eq!(commands(&permits), [Continue, EVICTED, Continue, Continue]);
+        assert_eq!(pending_commands(&permits), [Continue, EVICTED, Continue, Continue]);
         // The connection is still open, but a further one evicts another connection and not this one again.
         permits.push(registry.admit(true).unwrap());
-        assert_eq!(commands(&permits)[2], EVICTED);
+        assert_eq!(pending_commands(&permits)[2], EVICTED);
         permits.truncate(0);
         assert!(registry.is_empty());
-        assert_eq!(registry.lock().count, [0; 3]);
+        assert_eq!(registry.lock_table().count, [0; 3]);
     }
 
     #[test]
     fn unauthenticated_majority_is_evicted_first() {
         let clock = Arc::new(ManualClock::at(0));
         let registry = ConnectionRegistry::new(LIMITS, clock.clone());
-        let admit = |authenticated| {
+        let admit = |is_authenticated| {
             clock.advance_ms(1);
-            registry.admit(authenticated).unwrap()
+            registry.admit(is_authenticated).unwrap()
         };
         let permits = [admit(true), admit(true), admit(false), admit(true)];
         assert_eq!(
-            commands(&permits),
+            pending_commands(&permits),
             [EVICTED, Continue, Continue, Continue],
             "one is just coming in"
         );
-        let more = [admit(false), admit(false)];
-        assert_eq!(commands(&permits), [EVICTED, EVICTED, EVICTED, Continue], "they are many now");
+        let extra_permits = [admit(false), admit(false)];
+        assert_eq!(
+            pending_commands(&permits),
+            [EVICTED, EVICTED, EVICTED, Continue],
+            "they are many now"
+        );
         let _next = admit(true);
-        assert_eq!(commands(&more), [EVICTED, Continue]);
-        assert_eq!(commands(&permits[3..]), [Continue]);
+        assert_eq!(pending_commands(&extra_permits), [EVICTED, Continue]);
+        assert_eq!(pending_commands(&permits[3..]), [Continue]);
     }
 
     #[test]
@@ -476,10 +489,12 @@ mod tests {
         clock.advance_ms(10);
         let clients: Vec<ConnectionPermit> =
             (0..50).map(|_| registry.admit(true).unwrap()).collect();
-        assert_eq!(commands(&[broker, peer]), [Continue, Continue]);
-        let evicted =
-            commands(&clients).iter().filter(|close_command| **close_command == EVICTED).count();
-        assert_eq!(evicted, 47);
+        assert_eq!(pending_commands(&[broker, peer]), [Continue, Continue]);
+        let evicted_count = pending_commands(&clients)
+            .iter()
+            .filter(|close_command| **close_command == EVICTED)
+            .count();
+        assert_eq!(evicted_count, 47);
     }
 
     #[test]
@@ -487,18 +502,18 @@ mod tests {
         let clock = Arc::new(ManualClock::at(0));
         let registry = ConnectionRegistry::new(LIMITS, clock.clone());
         let permits =
-            [true, true, true].map(|authenticated| registry.admit(authenticated).unwrap());
+            [true, true, true].map(|is_authenticated| registry.admit(is_authenticated).unwrap());
         permits[1].set_waiting(true);
         clock.advance_ms(600);
         permits[2].note_request(clock.ticks());
         clock.advance_ms(400);
         registry.close_idle(1000);
-        assert_eq!(commands(&permits), [Close(CloseReason::Idle), Continue, Continue]);
+        assert_eq!(pending_commands(&permits), [Close(CloseReason::Idle), Continue, Continue]);
         registry.stop(ConnectionClass::Controller);
-        assert_eq!(commands(&permits), [Close(CloseReason::Idle), Finish, Finish]);
+        assert_eq!(pending_commands(&permits), [Close(CloseReason::Idle), Finish, Finish]);
         assert!(registry.admit(true).is_none());
         registry.close_all();
-        assert_eq!(commands(&permits), [Close(CloseReason::Stopping); 3]);
+        assert_eq!(pending_commands(&permits), [Close(CloseReason::Stopping); 3]);
     }
 
     #[test]

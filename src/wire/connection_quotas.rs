@@ -77,10 +77,14 @@ impl ConnectionQuotas {
     }
 
     /// Whether a new connection is accepted. If so, closes the clients that are in its way.
-    pub(super) fn admit(&self, origin: &ConnectionOrigin, registry: &ConnectionRegistry) -> bool {
+    pub(super) fn admit_connection(
+        &self,
+        origin: &ConnectionOrigin,
+        registry: &ConnectionRegistry,
+    ) -> bool {
         let per_address = self.overrides.get(&origin.address).copied().or(self.per_address);
         if per_address.is_some_and(|limit| {
-            registry.count_clients(|other| other.address == origin.address) >= limit
+            registry.count_clients(|other_origin| other_origin.address == origin.address) >= limit
         }) {
             return false;
         }
@@ -111,33 +115,33 @@ impl ConnectionQuotas {
 #[derive(Default)]
 pub(super) struct CreationRateLimiter {
     window_start: Option<Instant>,
-    accepted: usize,
+    accepted_count: usize,
 }
 
 impl CreationRateLimiter {
     /// Counts a connection. If it exceeds the rate, waits for the next window: at most a second, as in Kafka.
     pub(super) async fn acquire(&mut self, rate: Option<usize>) {
         let Some(rate) = rate else { return };
-        let remaining =
+        let remaining_time =
             self.window_start.and_then(|start| RATE_WINDOW.checked_sub(start.elapsed()));
-        if remaining.is_none() || self.accepted >= rate {
-            time::sleep(remaining.unwrap_or_default()).await;
-            *self = Self { window_start: Some(Instant::now()), accepted: 0 };
+        if remaining_time.is_none() || self.accepted_count >= rate {
+            time::sleep(remaining_time.unwrap_or_default()).await;
+            *self = Self { window_start: Some(Instant::now()), accepted_count: 0 };
         }
-        self.accepted = self.accepted.saturating_add(1);
+        self.accepted_count = self.accepted_count.saturating_add(1);
     }
 }
 
 /// Publishes the quotas until the node stops, and logs the dynamic keys of this node that have no effect.
-pub(super) async fn refresh(context: WireContext, sender: watch::Sender<ConnectionQuotas>) {
+pub(super) async fn refresh_quotas(context: WireContext, sender: watch::Sender<ConnectionQuotas>) {
     let settings = &context.settings;
     let caller = Caller::internal();
-    let mut resolved = (String::new(), BTreeMap::new());
-    let mut logged = String::new();
+    let mut resolved_overrides = (String::new(), BTreeMap::new());
+    let mut logged_keys = String::new();
     loop {
-        let (quotas, overrides, ignored) = {
-            let published = Arc::clone(&context.published.borrow());
-            let view = view(&published, settings, &caller, 0);
+        let (quotas, overrides, ignored_key_list) = {
+            let published_state = Arc::clone(&context.published.borrow());
+            let view = view(&published_state, settings, &caller, 0);
             let layers = effective_layers(&view);
             let listeners = settings.listeners.iter().map(|listener| listener.name.as_str());
             let overrides = layers.broker(OVERRIDES).unwrap_or_default().into_owned();
@@ -147,23 +151,23 @@ pub(super) async fn refresh(context: WireContext, sender: watch::Sender<Connecti
                 ignored_keys(&ConfigLayers::of(&view)),
             )
         };
-        if overrides != resolved.0 {
-            let addresses = resolve(&overrides).await;
-            resolved = (overrides, addresses);
+        if overrides != resolved_overrides.0 {
+            let addresses = resolve_overrides(&overrides).await;
+            resolved_overrides = (overrides, addresses);
         }
-        sender.send_replace(ConnectionQuotas { overrides: resolved.1.clone(), ..quotas });
-        if ignored != logged && !ignored.is_empty() {
+        sender.send_replace(ConnectionQuotas { overrides: resolved_overrides.1.clone(), ..quotas });
+        if ignored_key_list != logged_keys && !ignored_key_list.is_empty() {
             tracing::warn!(
-                "dynamic configuration that has no effect on this controller: {ignored}"
+                "dynamic configuration that has no effect on this controller: {ignored_key_list}"
             );
         }
-        logged = ignored;
+        logged_keys = ignored_key_list;
         time::sleep(REFRESH_INTERVAL).await;
     }
 }
 
 /// The limits of `max.connections.per.ip.overrides` by address. Names are resolved once, as in Kafka.
-async fn resolve(overrides: &str) -> BTreeMap<IpAddr, usize> {
+async fn resolve_overrides(overrides: &str) -> BTreeMap<IpAddr, usize> {
     let mut by_address = BTreeMap::new();
     let entries = parse_connection_overrides(overrides).unwrap_or_else(|reason| {
         tracing::warn!("{OVERRIDES} is ignored: {reason}");
@@ -184,7 +188,8 @@ async fn resolve(overrides: &str) -> BTreeMap<IpAddr, usize> {
 /// certificates, and defaults of topics.
 fn ignored_keys(layers: &ConfigLayers<'_>) -> String {
     let is_applied = |key: &str| {
-        let listener_key = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
+        let listener_key =
+            key.strip_prefix("listener.name.").and_then(|key_suffix| key_suffix.split_once('.'));
         match listener_key {
             Some((_, key)) => {
                 [MAX_CONNECTIONS, CREATION_RATE].contains(&key)

@@ -35,12 +35,12 @@ pub struct WireContext {
 }
 
 /// The context of a read for this request.
-pub(super) fn view<'a>(
+pub(super) fn read_context<'a>(
     context: &'a WireContext,
-    published: &'a PublishedState,
+    published_state: &'a PublishedState,
     call: &'a KafkaRequest,
 ) -> ReadContext<'a> {
-    read_context::view(published, &context.settings, &call.caller, call.version)
+    read_context::view(published_state, &context.settings, &call.caller, call.version)
 }
 
 /// A request of another YAKt node.

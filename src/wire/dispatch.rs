@@ -94,7 +94,7 @@ impl Dispatcher {
         let header = RequestFrameHeader::take(&mut frame)?;
         let rejections = &self.rejections;
         let access = &self.controller_access;
-        let parsed = classify_request::parse_frame(
+        let parsed_request = classify_request::parse_frame(
             &self.context,
             rejections,
             access,
@@ -102,15 +102,15 @@ impl Dispatcher {
             &header,
             frame,
         )?;
-        let ParsedRequest { format, target, decoded_size } = parsed;
+        let ParsedRequest { format, target, decoded_size } = parsed_request;
         let memory = size.saturating_add(decoded_size);
-        let (memory, started) =
+        let (memory, start_result) =
             if session.memory.take(memory, RequesterKind::from_api_key(header.key)) {
-                (memory, self.start(target, &format, session))
+                (memory, self.start_request(target, &format, session))
             } else {
                 (0, Err(CloseReason::Memory))
             };
-        let stage = match started {
+        let stage = match start_result {
             // Errors of an embedded request are reported on the outer one.
             Err(reason) if !matches!(format.wrapper, ResponseWrapper::Plain) => {
                 RequestStage::Done(RequestOutcome::Close(reason))
@@ -130,7 +130,7 @@ impl Dispatcher {
     }
 
     /// Passes a request to its handler.
-    fn start(
+    fn start_request(
         &self,
         target: RequestTarget,
         format: &ResponseFormat,
@@ -143,7 +143,8 @@ impl Dispatcher {
             }
             RequestTarget::Command { body, caller } => {
                 let leader = self.context.leader.clone();
-                let response = async move { leader.decide_encoded(&body, Some(caller)).await };
+                let response =
+                    async move { leader.decide_encoded_request(&body, Some(caller)).await };
                 return Ok(private_request(Box::pin(response)));
             }
             RequestTarget::Completed(outcome) => return Ok(RequestStage::Done(outcome)),
@@ -155,7 +156,9 @@ impl Dispatcher {
                 let request = decode(call.body.clone(), call.version);
                 RequestStage::Read { request: request.map_err(|_| CloseReason::Malformed)?, call }
             }
-            ApiHandler::Write(write) => self.write(row, write, call, may_forward, session)?,
+            ApiHandler::Write(write) => {
+                self.submit_write(row, write, call, may_forward, session)?
+            }
             ApiHandler::Feed => {
                 let is_watched =
                     self.broker_watch.is_some() && may_forward && call.api == ApiKey::Fetch;
@@ -180,19 +183,25 @@ impl Dispatcher {
     }
 
     /// Authorizes a Fetch or FetchSnapshot and passes it to `feed`.
-    pub(super) fn begin_fetch(&self, session: &ClientSession, queued: QueuedFetch) -> RequestStage {
-        let QueuedFetch { call, first_fetch_at } = queued;
-        if let Some(outcome) = authorization::authorize(&self.context, &call).rejection() {
+    pub(super) fn begin_fetch(
+        &self,
+        session: &ClientSession,
+        queued_fetch: QueuedFetch,
+    ) -> RequestStage {
+        let QueuedFetch { call, first_fetch_at } = queued_fetch;
+        if let Some(outcome) =
+            authorization::authorize_request(&self.context, &call).rejection_outcome()
+        {
             return RequestStage::Done(outcome);
         }
         session.permit.raise_class(ConnectionClass::Broker);
         if let (Some(watch), Some(first_fetch_at)) = (&self.broker_watch, first_fetch_at) {
-            watch.note_fetch(first_fetch_at, session.address, &call);
+            watch.report_fetch(first_fetch_at, session.address, &call);
         }
-        RequestStage::served_by(&*self.context.feed, call)
+        RequestStage::from_handler(&*self.context.feed, call)
     }
 
-    fn write(
+    fn submit_write(
         &self,
         row: &SupportedApi,
         decode: fn(Bytes, i16) -> anyhow::Result<Box<dyn AnyWriteRequest>>,
@@ -200,7 +209,7 @@ impl Dispatcher {
         may_forward: bool,
         session: &mut ClientSession,
     ) -> Result<RequestStage, CloseReason> {
-        if row.is(ApiFlag::ActiveLeaderOnly) && self.leads_without_quorum() {
+        if row.is(ApiFlag::ActiveLeaderOnly) && self.is_leader_without_quorum() {
             return Err(CloseReason::NotNow);
         }
         let write = decode(call.body.clone(), call.version).map_err(|_| CloseReason::Malformed)?;
@@ -211,10 +220,12 @@ impl Dispatcher {
         // The leader checks ACLs when it decides. They are checked here if this node does not lead, so that
         // an unauthorized client is not redirected, and for heartbeats, which extend the session before the
         // decision.
-        let is_authorized_first = |published: &PublishedState| {
-            !published.quorum.active || call.api == ApiKey::BrokerHeartbeat
+        let is_authorized_first = |published_state: &PublishedState| {
+            !published_state.quorum.active || call.api == ApiKey::BrokerHeartbeat
         };
-        if let Err(refusal) = authorization::check(&self.context, row, &call, is_authorized_first) {
+        if let Err(refusal) =
+            authorization::check_authorization(&self.context, row, &call, is_authorized_first)
+        {
             let response = write.refuse(&refusal);
             return Ok(RequestStage::Done(RequestOutcome::Refused(refusal, response)));
         }
@@ -228,11 +239,11 @@ impl Dispatcher {
 
     /// Whether this node considers itself the leader, but no majority has responded recently. Another node
     /// may lead by now.
-    fn leads_without_quorum(&self) -> bool {
-        let published = self.context.published.borrow();
+    fn is_leader_without_quorum(&self) -> bool {
+        let published_state = self.context.published.borrow();
         let fetch_timeout_ms = self.context.settings.controller_quorum_fetch_timeout_ms;
         let now = self.context.clock.ticks();
-        published.quorum.active && !published.leads_with_quorum(now, fetch_timeout_ms)
+        published_state.quorum.active && !published_state.leads_with_quorum(now, fetch_timeout_ms)
     }
 }
 

@@ -55,8 +55,8 @@ pub fn open(call: &KafkaRequest) -> Result<EmbeddedRequest, Refusal> {
     let mut body = call.body.clone();
     let envelope =
         EnvelopeRequest::decode(&mut body, call.version).map_err(unreadable_inner_request)?;
-    let principal = principal(envelope.request_principal)?;
-    let host = address(&envelope.client_host_address)?;
+    let principal = decode_principal(envelope.request_principal)?;
+    let host = decode_address(&envelope.client_host_address)?;
     let mut body = envelope.request_data;
     let unknown_api = || unreadable_inner_request("its API is unknown");
     let header = RequestFrameHeader::take(&mut body).map_err(|reason| match reason {
@@ -75,29 +75,35 @@ pub fn open(call: &KafkaRequest) -> Result<EmbeddedRequest, Refusal> {
         forwarded: true,
         ..call.caller.as_ref().clone()
     };
-    let reply_to = ResponseFrameHeader::request(&header, api);
-    Ok(EmbeddedRequest { api, version: header.version, body, reply_to, caller: Arc::new(caller) })
+    let response_header = ResponseFrameHeader::request(&header, api);
+    Ok(EmbeddedRequest {
+        api,
+        version: header.version,
+        body,
+        reply_to: response_header,
+        caller: Arc::new(caller),
+    })
 }
 
 /// Reads the output of `DefaultKafkaPrincipalBuilder.serialize`: a version and the struct.
-fn principal(bytes: Option<Bytes>) -> Result<DefaultPrincipalData, Refusal> {
-    let mut bytes = bytes.ok_or_else(|| unreadable_principal("there is none"))?;
+fn decode_principal(bytes: Option<Bytes>) -> Result<DefaultPrincipalData, Refusal> {
+    let mut bytes = bytes.ok_or_else(|| unreadable_principal_error("there is none"))?;
     if bytes.len() > PRINCIPAL_BYTES_MAX {
-        return Err(unreadable_principal("it is too long"));
+        return Err(unreadable_principal_error("it is too long"));
     }
-    let version = bytes.try_get_i16().map_err(unreadable_principal)?;
-    DefaultPrincipalData::decode(&mut bytes, version).map_err(unreadable_principal)
+    let version = bytes.try_get_i16().map_err(unreadable_principal_error)?;
+    DefaultPrincipalData::decode(&mut bytes, version).map_err(unreadable_principal_error)
 }
 
 /// The error for an unreadable principal in an envelope.
-fn unreadable_principal(reason: impl fmt::Display) -> Refusal {
+fn unreadable_principal_error(reason: impl fmt::Display) -> Refusal {
     Refusal::new(
         ResponseError::PrincipalDeserializationFailure,
         format!("The principal of the forwarded request is invalid: {reason}."),
     )
 }
 
-fn address(bytes: &[u8]) -> Result<IpAddr, Refusal> {
+fn decode_address(bytes: &[u8]) -> Result<IpAddr, Refusal> {
     if let Ok(ipv4) = <[u8; 4]>::try_from(bytes) {
         return Ok(Ipv4Addr::from(ipv4).into());
     }
@@ -128,17 +134,22 @@ pub fn error_reason(outcome: &RequestOutcome) -> Option<Refusal> {
 
 /// Appends the envelope's response with the embedded one.
 pub fn put(
-    inner: ResponseFrameHeader,
+    inner_header: ResponseFrameHeader,
     outcome: &RequestOutcome,
     version: i16,
     out: &mut BytesMut,
 ) -> anyhow::Result<()> {
-    put_in_format(inner, outcome, &ResponseFormat::plain(inner, version), out)
+    encode_in_format(
+        inner_header,
+        outcome,
+        &ResponseFormat::without_wrapper(inner_header, version),
+        out,
+    )
 }
 
 /// The same, also for a version that Kafka 4.0 has removed.
-pub(super) fn put_in_format(
-    inner: ResponseFrameHeader,
+pub(super) fn encode_in_format(
+    inner_header: ResponseFrameHeader,
     outcome: &RequestOutcome,
     format: &ResponseFormat,
     out: &mut BytesMut,
@@ -153,8 +164,8 @@ pub(super) fn put_in_format(
         return refused(code).encode(out, 0);
     }
     let mut response = BytesMut::new();
-    inner.put(&mut response);
-    format.put_body(outcome, &mut response)?;
+    inner_header.put(&mut response);
+    format.encode_body(outcome, &mut response)?;
     EnvelopeResponse::default().with_response_data(Some(response.freeze())).encode(out, 0)
 }
 
@@ -170,6 +181,6 @@ mod tests {
             .with_unknown_tagged_field(575, vec![b'x'; 20_000].into());
         let mut bytes = BytesMut::from(&[0, 0][..]);
         principal_data.encode(&mut bytes, 0).unwrap();
-        assert_eq!(principal(Some(bytes.freeze())).unwrap().name.as_str(), "alice");
+        assert_eq!(decode_principal(Some(bytes.freeze())).unwrap().name.as_str(), "alice");
     }
 }

@@ -25,8 +25,8 @@ pub struct FrameBuffer {
 
 impl FrameBuffer {
     /// Adds received bytes.
-    pub fn extend(&mut self, received: &[u8]) {
-        self.bytes.extend_from_slice(received);
+    pub fn extend(&mut self, received_bytes: &[u8]) {
+        self.bytes.extend_from_slice(received_bytes);
     }
 
     /// The number of bytes.
@@ -103,7 +103,7 @@ pub(super) fn set_frame_length(out: &mut BytesMut, start: usize, following_bytes
 mod tests {
     use super::*;
 
-    fn inbox(bytes: &[u8]) -> FrameBuffer {
+    fn frame_buffer(bytes: &[u8]) -> FrameBuffer {
         let mut inbox = FrameBuffer::default();
         inbox.extend(bytes);
         inbox
@@ -111,11 +111,11 @@ mod tests {
 
     #[test]
     fn fragmented_frames_are_reassembled() {
-        let sent = [&[0, 0, 0, 3][..], b"abc", &[0, 0, 0, 0], &[0, 0, 0, 1], b"d"].concat();
-        for chunk_size in 1..sent.len() {
+        let sent_bytes = [&[0, 0, 0, 3][..], b"abc", &[0, 0, 0, 0], &[0, 0, 0, 1], b"d"].concat();
+        for chunk_size in 1..sent_bytes.len() {
             let mut inbox = FrameBuffer::default();
             let mut frames = Vec::new();
-            for chunk in sent.chunks(chunk_size) {
+            for chunk in sent_bytes.chunks(chunk_size) {
                 inbox.extend(chunk);
                 while let Some(frame) = inbox.next_frame(1000).unwrap() {
                     frames.push(frame);
@@ -128,20 +128,20 @@ mod tests {
 
     #[test]
     fn invalid_frame_length_is_rejected() {
-        let length = |length: i32| inbox(&length.to_be_bytes()).next_frame(usize::MAX);
+        let length = |length: i32| frame_buffer(&length.to_be_bytes()).next_frame(usize::MAX);
         assert_eq!(length(-1), Err(CloseReason::FrameLength));
         assert_eq!(length(i32::MIN), Err(CloseReason::FrameLength));
         assert_eq!(length(FRAME_BYTES_MAX as i32 + 1), Err(CloseReason::FrameLength));
         assert_eq!(length(i32::MAX), Err(CloseReason::FrameLength));
         assert_eq!(length(FRAME_BYTES_MAX as i32), Ok(None));
-        assert_eq!(inbox(&[0, 0, 1, 1]).next_frame(256), Err(CloseReason::FrameLength));
+        assert_eq!(frame_buffer(&[0, 0, 1, 1]).next_frame(256), Err(CloseReason::FrameLength));
     }
 
     #[test]
     fn buffer_shrinks_after_large_frame() {
         let length = 10 * SMALL_BYTES_MAX;
-        let sent = [&(length as i32).to_be_bytes()[..], &vec![7; length], b"x"].concat();
-        let mut inbox = inbox(&sent);
+        let sent_bytes = [&(length as i32).to_be_bytes()[..], &vec![7; length], b"x"].concat();
+        let mut inbox = frame_buffer(&sent_bytes);
         assert_eq!(inbox.next_frame(length).unwrap().unwrap().len(), length);
         assert_eq!(inbox.len(), 1);
         assert!(inbox.bytes.capacity() <= 64);
@@ -149,7 +149,7 @@ mod tests {
 
     #[test]
     fn length_prefix_reserves_no_memory() {
-        let buffer = inbox(&(99_000_000_i32).to_be_bytes());
+        let buffer = frame_buffer(&(99_000_000_i32).to_be_bytes());
         assert!(buffer.bytes.capacity() <= 64);
     }
 
@@ -157,18 +157,18 @@ mod tests {
     fn response_frame_has_length_and_header() {
         let mut out = BytesMut::from(&b"before"[..]);
         let header = ResponseFrameHeader { correlation_id: 9, flexible: true };
-        let written: Result<(), ()> = put_frame(&mut out, |out| {
+        let write_result: Result<(), ()> = put_frame(&mut out, |out| {
             header.put(out);
             out.put_slice(b"xyz");
             Ok(())
         });
-        assert_eq!(written, Ok(()));
+        assert_eq!(write_result, Ok(()));
         assert_eq!(&out[..], b"before\0\0\0\x08\0\0\0\x09\0xyz");
-        let failed = put_frame(&mut out, |out| {
+        let failed_result = put_frame(&mut out, |out| {
             out.put_slice(b"half an answer");
             Err("no")
         });
-        assert_eq!(failed, Err("no"));
+        assert_eq!(failed_result, Err("no"));
         assert_eq!(out.len(), 18);
     }
 }

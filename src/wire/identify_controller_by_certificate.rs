@@ -40,7 +40,7 @@ impl ControllerCheck {
 
     /// Called before each request of a client that is not known as a controller, with the API key. Returns
     /// what to wait for before the request can be authorized.
-    pub(super) fn before_request(
+    pub(super) fn identify_before_request(
         &mut self,
         listener: &ListenerSecurity,
         api: Option<i16>,
@@ -61,7 +61,7 @@ impl ControllerCheck {
         self.has_queried_voters = true;
         let voters = VoterEndpoints::new(&dispatcher.context.published.borrow(), settings);
         let security: ConnectionSecurity = dispatcher.security.clone();
-        let endpoints = [voters.known, voters.bootstrap_servers].concat();
+        let endpoints = [voters.known_controllers, voters.bootstrap_servers].concat();
         Some(Box::pin(security.look_for_holder(self.key.clone(), endpoints)))
     }
 
@@ -79,13 +79,13 @@ impl ControllerCheck {
         let key_holder = if listener.has_key(&self.key) {
             Some("this node".to_owned())
         } else {
-            let voter = dispatcher.security.holder_of(&self.key, &voters.known);
+            let voter = dispatcher.security.holder_of(&self.key, &voters.known_controllers);
             voter.map(|endpoint| {
                 format!("the controller at {}", join(&endpoint.host, endpoint.port))
             })
         };
         let inviter = dispatcher.security.holder_of(&self.key, &voters.bootstrap_servers);
-        session.set_may_invite(inviter.is_some());
+        session.set_can_add_voter(inviter.is_some());
         let Some(key_holder) = key_holder else { return false };
         session.set_controller();
         dispatcher.rejections.log_accepted_controller(

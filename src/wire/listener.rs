@@ -62,7 +62,7 @@ pub struct KafkaListeners {
 impl KafkaListeners {
     /// Serves these listeners; see [`super::start`].
     pub fn start(
-        bound: Vec<BoundListener>,
+        bound_listeners: Vec<BoundListener>,
         class_limits: ConnectionLimits,
         dispatcher: Dispatcher,
     ) -> anyhow::Result<Self> {
@@ -70,19 +70,27 @@ impl KafkaListeners {
             Ok(Listener { name: name.into(), socket: port.listen()? })
         };
         let listeners: Vec<Listener> =
-            bound.into_iter().map(listen).collect::<anyhow::Result<_>>()?;
+            bound_listeners.into_iter().map(listen).collect::<anyhow::Result<_>>()?;
         let addresses: io::Result<_> =
             listeners.iter().map(|listener| listener.socket.local_addr()).collect();
         let registry = ConnectionRegistry::new(class_limits, Arc::clone(&dispatcher.context.clock));
         let idle_ms = dispatcher.context.settings.connections_max_idle_ms;
         let mut tasks = vec![tokio::spawn(close_idle_connections(Arc::clone(&registry), idle_ms))];
         let (sender, quotas) = watch::channel(ConnectionQuotas::default());
-        tasks.push(tokio::spawn(connection_quotas::refresh(dispatcher.context.clone(), sender)));
+        tasks.push(tokio::spawn(connection_quotas::refresh_quotas(
+            dispatcher.context.clone(),
+            sender,
+        )));
         let dispatcher = Arc::new(dispatcher);
         for listener in listeners {
             let registry = Arc::clone(&registry);
             let dispatcher = Arc::clone(&dispatcher);
-            tasks.push(tokio::spawn(accept(listener, registry, quotas.clone(), dispatcher)));
+            tasks.push(tokio::spawn(accept_connections(
+                listener,
+                registry,
+                quotas.clone(),
+                dispatcher,
+            )));
         }
         Ok(Self { registry, addresses: addresses?, tasks })
     }
@@ -122,7 +130,7 @@ impl KafkaListeners {
     }
 }
 
-async fn accept(
+async fn accept_connections(
     listener: Listener,
     registry: Arc<ConnectionRegistry>,
     quotas: watch::Receiver<ConnectionQuotas>,
@@ -138,7 +146,7 @@ async fn accept(
                     listener: Arc::clone(&listener.name),
                     address: peer.ip().to_canonical(),
                 };
-                if !quotas.borrow().admit(&origin, &registry) {
+                if !quotas.borrow().admit_connection(&origin, &registry) {
                     dispatcher.context.metrics.connections_refused.inc();
                     tracing::debug!(%peer, "refused a connection: max.connections.per.ip is reached");
                 } else if let Err(error) =
@@ -166,14 +174,14 @@ fn start_connection(
     dispatcher: &Arc<Dispatcher>,
 ) -> io::Result<()> {
     sockets::set_socket_options(&stream)?;
-    let local = stream.local_addr()?;
+    let local_address = stream.local_addr()?;
     let security = dispatcher.security.at(&origin.listener);
     let authenticator = ConnectionAuthenticator::new(security.clone(), &dispatcher.logins);
     let Some(permit) = registry.admit(authenticator.requires_no_authentication()) else {
         return Ok(());
     };
     let memory = MemoryReservation::none(&dispatcher.budget);
-    let session = ClientSession::new(permit, memory, &origin.listener, peer, local);
+    let session = ClientSession::new(permit, memory, &origin.listener, peer, local_address);
     session.permit.set_origin(origin);
     let metrics = Arc::clone(&dispatcher.context.metrics);
     metrics.connections_accepted.inc();

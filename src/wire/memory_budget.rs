@@ -41,7 +41,7 @@ impl RequesterKind {
 /// The remaining budget.
 #[derive(Debug)]
 pub struct MemoryBudget {
-    available: AtomicUsize,
+    available_bytes: AtomicUsize,
     /// With at most this much left, clients get nothing.
     reserved_for_nodes: usize,
 }
@@ -50,7 +50,7 @@ impl MemoryBudget {
     /// With so many bytes for all connections together.
     pub fn of(bytes: usize) -> Arc<Self> {
         Arc::new(Self {
-            available: AtomicUsize::new(bytes),
+            available_bytes: AtomicUsize::new(bytes),
             reserved_for_nodes: bytes / NODE_RESERVE_DIVISOR,
         })
     }
@@ -78,13 +78,15 @@ impl MemoryReservation {
         let used_bytes = self.used_bytes.saturating_add(bytes);
         if used_bytes > SMALL_BYTES_MAX {
             let additional = used_bytes.saturating_sub(self.charged_bytes);
-            let reserved =
+            let reserved_bytes =
                 if requester == RequesterKind::Client { self.budget.reserved_for_nodes } else { 0 };
-            let take = |available: usize| {
-                available.checked_sub(additional).filter(|available| *available >= reserved)
+            let take = |available_bytes: usize| {
+                available_bytes
+                    .checked_sub(additional)
+                    .filter(|available_bytes| *available_bytes >= reserved_bytes)
             };
-            let available = &self.budget.available;
-            if available.fetch_update(Ordering::AcqRel, Ordering::Acquire, take).is_err() {
+            let available_bytes = &self.budget.available_bytes;
+            if available_bytes.fetch_update(Ordering::AcqRel, Ordering::Acquire, take).is_err() {
                 return false;
             }
             self.charged_bytes = used_bytes;
@@ -97,9 +99,9 @@ impl MemoryReservation {
     pub fn release_bytes(&mut self, bytes: usize) {
         self.used_bytes = self.used_bytes.saturating_sub(bytes);
         let charged_bytes = if self.used_bytes > SMALL_BYTES_MAX { self.used_bytes } else { 0 };
-        let released = self.charged_bytes.saturating_sub(charged_bytes);
-        if released > 0 {
-            self.budget.available.fetch_add(released, Ordering::AcqRel);
+        let released_bytes = self.charged_bytes.saturating_sub(charged_bytes);
+        if released_bytes > 0 {
+            self.budget.available_bytes.fetch_add(released_bytes, Ordering::AcqRel);
             self.charged_bytes = charged_bytes;
         }
     }
@@ -118,38 +120,45 @@ mod tests {
     #[test]
     fn large_reservations_share_and_release_budget() {
         let budget = MemoryBudget::of(300_000);
-        let available = || budget.available.load(Ordering::Relaxed);
-        let mut first = MemoryReservation::none(&budget);
-        let mut second = MemoryReservation::none(&budget);
+        let available_bytes = || budget.available_bytes.load(Ordering::Relaxed);
+        let mut first_reservation = MemoryReservation::none(&budget);
+        let mut second_reservation = MemoryReservation::none(&budget);
         let take = |reservation: &mut MemoryReservation, bytes| {
             reservation.take(bytes, RequesterKind::Node)
         };
-        assert!(take(&mut first, SMALL_BYTES_MAX) && available() == 300_000, "little is free");
         assert!(
-            take(&mut first, 1) && available() == 300_000 - SMALL_BYTES_MAX - 1,
+            take(&mut first_reservation, SMALL_BYTES_MAX) && available_bytes() == 300_000,
+            "little is free"
+        );
+        assert!(
+            take(&mut first_reservation, 1) && available_bytes() == 300_000 - SMALL_BYTES_MAX - 1,
             "much counts as a whole"
         );
-        assert!(take(&mut first, 200_000 - SMALL_BYTES_MAX - 1) && available() == 100_000);
-        assert!(!take(&mut second, 100_001) && available() == 100_000);
-        assert!(take(&mut second, 100_000) && available() == 0);
-        first.release_bytes(130_000);
-        assert_eq!(available(), 130_000);
-        drop(second);
-        first.release_bytes(10_000);
-        assert_eq!(available(), 300_000);
-        assert!(take(&mut first, 240_000));
-        drop(first);
-        assert_eq!(available(), 300_000);
+        assert!(
+            take(&mut first_reservation, 200_000 - SMALL_BYTES_MAX - 1)
+                && available_bytes() == 100_000
+        );
+        assert!(!take(&mut second_reservation, 100_001) && available_bytes() == 100_000);
+        assert!(take(&mut second_reservation, 100_000) && available_bytes() == 0);
+        first_reservation.release_bytes(130_000);
+        assert_eq!(available_bytes(), 130_000);
+        drop(second_reservation);
+        first_reservation.release_bytes(10_000);
+        assert_eq!(available_bytes(), 300_000);
+        assert!(take(&mut first_reservation, 240_000));
+        drop(first_reservation);
+        assert_eq!(available_bytes(), 300_000);
     }
 
     #[test]
     fn clients_cannot_use_node_reserve() {
         let budget = MemoryBudget::of(400_000);
-        let [mut client, mut other, mut node] = [(); 3].map(|()| MemoryReservation::none(&budget));
+        let [mut client, mut other_client, mut node] =
+            [(); 3].map(|()| MemoryReservation::none(&budget));
         assert!(!client.take(300_001, RequesterKind::Client));
         assert!(client.take(300_000, RequesterKind::Client));
-        assert!(!other.take(SMALL_BYTES_MAX + 1, RequesterKind::Client));
-        assert!(other.take(SMALL_BYTES_MAX, RequesterKind::Client), "little is free");
+        assert!(!other_client.take(SMALL_BYTES_MAX + 1, RequesterKind::Client));
+        assert!(other_client.take(SMALL_BYTES_MAX, RequesterKind::Client), "little is free");
         assert!(node.take(100_000, RequesterKind::Node));
     }
 }

@@ -16,11 +16,11 @@ use crate::refusal;
 impl AsyncApiHandler for FetchServer {
     fn serve(&self, call: KafkaRequest) -> BoxedFuture<Option<ApiResult>> {
         let server = self.clone();
-        Box::pin(async move { serve(&server, &call).await })
+        Box::pin(async move { serve_fetch(&server, &call).await })
     }
 }
 
-async fn serve(server: &FetchServer, call: &KafkaRequest) -> Option<ApiResult> {
+async fn serve_fetch(server: &FetchServer, call: &KafkaRequest) -> Option<ApiResult> {
     let version = call.version;
     let listener = &call.caller.listener;
     Some(match call.api {
@@ -78,9 +78,10 @@ mod tests {
     use crate::time_and_random::SystemClock;
 
     /// Sends a body, and returns the top-level error code of the response; `None` if the connection closes.
-    async fn error_code(api: ApiKey, version: i16, body: Bytes) -> Option<i16> {
-        let (_publisher, published) = watch::channel(Arc::new(PublishedState::default()));
-        let server = FetchServer::new(published, Arc::new(SystemClock::new()), "cluster", 2_000);
+    async fn response_error_code(api: ApiKey, version: i16, body: Bytes) -> Option<i16> {
+        let (_publisher, published_state) = watch::channel(Arc::new(PublishedState::default()));
+        let server =
+            FetchServer::new(published_state, Arc::new(SystemClock::new()), "cluster", 2_000);
         let caller = Arc::new(Caller::internal());
         match server.serve(KafkaRequest { api, version, body, caller }).await {
             Some(Ok(response) | Err((_, response))) => {
@@ -92,7 +93,7 @@ mod tests {
         }
     }
 
-    fn body(request: &impl Encodable, version: i16) -> Bytes {
+    fn encode_body(request: &impl Encodable, version: i16) -> Bytes {
         let mut body = BytesMut::new();
         request.encode(&mut body, version).unwrap();
         body.freeze()
@@ -101,23 +102,23 @@ mod tests {
     #[tokio::test]
     async fn all_fetch_versions_reach_fetch_server() {
         for version in 4..=18 {
-            let fetch = body(&FetchRequest::default(), version);
-            let code = error_code(ApiKey::Fetch, version, fetch).await;
+            let fetch = encode_body(&FetchRequest::default(), version);
+            let code = response_error_code(ApiKey::Fetch, version, fetch).await;
             // Versions below 7 have no error field, and the response is empty.
             assert_eq!(code, Some(if version < 7 { 0 } else { 42 }));
         }
         for version in 0..=1 {
-            let fetch = body(&FetchSnapshotRequest::default(), version);
-            assert_eq!(error_code(ApiKey::FetchSnapshot, version, fetch).await, Some(42));
+            let fetch = encode_body(&FetchSnapshotRequest::default(), version);
+            assert_eq!(response_error_code(ApiKey::FetchSnapshot, version, fetch).await, Some(42));
         }
     }
 
     #[tokio::test]
     async fn malformed_fetch_closes_connection() {
-        let valid = body(&FetchRequest::default(), 18);
-        assert_eq!(error_code(ApiKey::Fetch, 18, valid.slice(1..)).await, None);
-        let longer = [&valid[..], &[0]].concat();
-        assert_eq!(error_code(ApiKey::Fetch, 18, longer.into()).await, Some(42));
-        assert_eq!(error_code(ApiKey::Metadata, 0, Bytes::new()).await, None);
+        let valid_body = encode_body(&FetchRequest::default(), 18);
+        assert_eq!(response_error_code(ApiKey::Fetch, 18, valid_body.slice(1..)).await, None);
+        let oversized_body = [&valid_body[..], &[0]].concat();
+        assert_eq!(response_error_code(ApiKey::Fetch, 18, oversized_body.into()).await, Some(42));
+        assert_eq!(response_error_code(ApiKey::Metadata, 0, Bytes::new()).await, None);
     }
 }

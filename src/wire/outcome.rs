@@ -24,8 +24,8 @@ impl RequestOutcome {
     /// Encodes a successful response. One that cannot be encoded stays as it is.
     pub(super) fn into_encoded(self, version: i16) -> Self {
         let Self::Answer(response) = &self else { return self };
-        let untyped: &dyn Any = &**response;
-        if let Some(EncodedResponse(Ok(body))) = untyped.downcast_ref() {
+        let untyped_response: &dyn Any = &**response;
+        if let Some(EncodedResponse(Ok(body))) = untyped_response.downcast_ref() {
             return Self::Body(body.clone());
         }
         let mut body = BytesMut::new();
@@ -37,7 +37,7 @@ impl RequestOutcome {
     }
 
     /// Appends the body of the response.
-    pub(super) fn put(&self, version: i16, out: &mut BytesMut) -> anyhow::Result<()> {
+    pub(super) fn encode_body(&self, version: i16, out: &mut BytesMut) -> anyhow::Result<()> {
         match self {
             Self::Answer(response) | Self::Refused(_, response) => response.append_to(out, version),
             Self::Body(body) => {

@@ -94,7 +94,7 @@ pub(super) struct ResponseFormat {
     /// The version of the body.
     pub(super) version: i16,
     /// The version that the body is converted to afterwards, if the request had a removed one.
-    pub(super) removed: Option<&'static RemovedVersion>,
+    pub(super) removed_version: Option<&'static RemovedVersion>,
     pub(super) wrapper: ResponseWrapper,
 }
 
@@ -109,20 +109,20 @@ pub(super) enum ResponseWrapper {
 }
 
 impl PendingRequest {
-    /// Polls the first request of the queue, and returns its end if it has finished. `read` answers reads,
+    /// Polls the first request of the queue, and returns its end if it has finished. `begin_read` answers reads,
     /// and `fetch` begins a Fetch or FetchSnapshot.
     pub(super) fn poll(
         &mut self,
-        read: impl Fn(Box<dyn AnyReadRequest>, KafkaRequest) -> RequestStage,
+        begin_read: impl Fn(Box<dyn AnyReadRequest>, KafkaRequest) -> RequestStage,
         fetch: impl Fn(QueuedFetch) -> RequestStage,
         cx: &mut Context<'_>,
     ) -> Poll<RequestOutcome> {
         loop {
             match std::mem::replace(&mut self.stage, RequestStage::Taken) {
-                RequestStage::Read { request, call } => self.stage = read(request, call),
-                RequestStage::Fetch(queued) => self.stage = fetch(queued),
+                RequestStage::Read { request, call } => self.stage = begin_read(request, call),
+                RequestStage::Fetch(queued_fetch) => self.stage = fetch(queued_fetch),
                 RequestStage::Serve { handler, call } => {
-                    self.stage = RequestStage::served_by(&*handler, call)
+                    self.stage = RequestStage::from_handler(&*handler, call)
                 }
                 RequestStage::Write(mut reply) => match reply.poll_unpin(cx) {
                     Poll::Ready(Ok(RequestResult { result, offset, times })) => {
@@ -197,7 +197,7 @@ impl PendingRequest {
     ) -> Option<Bytes> {
         match (&self.format, outcome) {
             (
-                ResponseFormat { wrapper: ResponseWrapper::Plain, removed: None, .. },
+                ResponseFormat { wrapper: ResponseWrapper::Plain, removed_version: None, .. },
                 RequestOutcome::Body(body),
             ) if body.len() > bytes_max => Some(std::mem::take(body)),
             _ => None,
@@ -234,16 +234,16 @@ impl PendingRequest {
         if matches!(outcome, RequestOutcome::Refused(..)) {
             api_metrics.errors.inc();
         }
-        let before = out.len();
-        let written = catch_unwind(AssertUnwindSafe(|| self.put(outcome, out)));
-        if let Ok(Ok(())) = written {
-            return Ok(self.throttle_time(outcome, out.get(before..).unwrap_or_default()));
+        let length_before = out.len();
+        let write_result = catch_unwind(AssertUnwindSafe(|| self.encode_response(outcome, out)));
+        if let Ok(Ok(())) = write_result {
+            return Ok(self.throttle_time(outcome, out.get(length_before..).unwrap_or_default()));
         }
-        out.truncate(before);
+        out.truncate(length_before);
         if let RequestOutcome::Close(reason) = outcome {
             return Err(*reason);
         }
-        let error = written.ok().and_then(Result::err);
+        let error = write_result.ok().and_then(Result::err);
         tracing::error!(api = self.api, ?error, "an answer could not be encoded");
         Err(CloseReason::Failed)
     }
@@ -256,13 +256,13 @@ impl PendingRequest {
         if !is_direct || !api::find(self.api).is_some_and(|row| row.is(ApiFlag::Throttled)) {
             return Duration::ZERO;
         }
-        let wait_ms = match self.format.removed {
+        let wait_ms = match self.format.removed_version {
             None => self.format.header.body_of(frame).try_get_i32().ok(),
             // The removed versions have no such field, but their clients are throttled as well.
             Some(_) => {
                 let mut body = BytesMut::new();
                 outcome
-                    .put(self.format.version, &mut body)
+                    .encode_body(self.format.version, &mut body)
                     .ok()
                     .and_then(|()| body.try_get_i32().ok())
             }
@@ -270,14 +270,14 @@ impl PendingRequest {
         Duration::from_millis(wait_ms.map_or(0, |millis| millis.max(0) as u64))
     }
 
-    fn put(&self, outcome: &RequestOutcome, out: &mut BytesMut) -> anyhow::Result<()> {
+    fn encode_response(&self, outcome: &RequestOutcome, out: &mut BytesMut) -> anyhow::Result<()> {
         let ResponseFormat { header, version, wrapper, .. } = &self.format;
         put_frame(out, |out| {
             header.put(out);
             match wrapper {
-                ResponseWrapper::Plain => self.format.put_body(outcome, out),
-                ResponseWrapper::Envelope(inner) => {
-                    envelope::put_in_format(*inner, outcome, &self.format, out)
+                ResponseWrapper::Plain => self.format.encode_body(outcome, out),
+                ResponseWrapper::Envelope(inner_header) => {
+                    envelope::encode_in_format(*inner_header, outcome, &self.format, out)
                 }
                 ResponseWrapper::Forwarded => {
                     out.put_i64(self.offset);
@@ -285,7 +285,7 @@ impl PendingRequest {
                         // The connection belongs to the other node and also carries requests of other
                         // clients, so it stays open.
                         RequestOutcome::Close(_) => Ok(()),
-                        outcome => outcome.put(*version, out),
+                        outcome => outcome.encode_body(*version, out),
                     }
                 }
             }
@@ -295,7 +295,7 @@ impl PendingRequest {
 
 impl RequestStage {
     /// Passes a request to its handler.
-    pub(super) fn served_by(handler: &dyn AsyncApiHandler, call: KafkaRequest) -> Self {
+    pub(super) fn from_handler(handler: &dyn AsyncApiHandler, call: KafkaRequest) -> Self {
         let response = Box::pin(handler.serve(call).map(RequestOutcome::from));
         Self::Async { response, on_shutdown: ShutdownPolicy::Cancel }
     }
@@ -315,19 +315,21 @@ impl From<WriteReply> for RequestStage {
 
 impl ResponseFormat {
     /// A format without anything around the body.
-    pub(super) fn plain(header: ResponseFrameHeader, version: i16) -> Self {
-        Self { header, version, removed: None, wrapper: ResponseWrapper::Plain }
+    pub(super) fn without_wrapper(header: ResponseFrameHeader, version: i16) -> Self {
+        Self { header, version, removed_version: None, wrapper: ResponseWrapper::Plain }
     }
 
     /// Appends the body in the version of the request.
-    pub(super) fn put_body(
+    pub(super) fn encode_body(
         &self,
         outcome: &RequestOutcome,
         out: &mut BytesMut,
     ) -> anyhow::Result<()> {
-        let Some(removed) = self.removed else { return outcome.put(self.version, out) };
+        let Some(removed_version) = self.removed_version else {
+            return outcome.encode_body(self.version, out);
+        };
         let mut body = BytesMut::new();
-        outcome.put(self.version, &mut body)?;
-        removed.put_response(&body, out)
+        outcome.encode_body(self.version, &mut body)?;
+        removed_version.put_response(&body, out)
     }
 }

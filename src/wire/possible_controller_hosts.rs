@@ -7,7 +7,7 @@ use crate::settings::Settings;
 /// Where the other controllers are. Of `controller.quorum.bootstrap.servers` none counts once a voter is known: one may be
 /// a load balancer, which every client can come from.
 pub(super) struct VoterEndpoints {
-    pub(super) known: Vec<Vec<Endpoint>>,
+    pub(super) known_controllers: Vec<Vec<Endpoint>>,
     /// The configured controllers, as long as this node knows no voter. They may only add it to their quorum.
     pub(super) bootstrap_servers: Vec<Vec<Endpoint>>,
 }
@@ -15,25 +15,30 @@ pub(super) struct VoterEndpoints {
 impl VoterEndpoints {
     /// The hosts of all of them.
     pub(super) fn hosts(&self) -> impl Iterator<Item = &str> {
-        self.known.iter().chain(&self.bootstrap_servers).flatten().map(|endpoint| &*endpoint.host)
+        self.known_controllers
+            .iter()
+            .chain(&self.bootstrap_servers)
+            .flatten()
+            .map(|endpoint| &*endpoint.host)
     }
 
-    pub(super) fn new(published: &PublishedState, settings: &Settings) -> Self {
-        let committed = &published.quorum.voters;
-        let is_empty = committed.is_empty();
-        let voters = if is_empty { &settings.initial_voters } else { &**committed };
-        let others = voters.iter().filter(|voter| voter.id != settings.node_id);
-        let mut known: Vec<Vec<Endpoint>> = others.map(|voter| voter.endpoints.clone()).collect();
+    pub(super) fn new(published_state: &PublishedState, settings: &Settings) -> Self {
+        let committed_voters = &published_state.quorum.voters;
+        let is_empty = committed_voters.is_empty();
+        let voters = if is_empty { &settings.initial_voters } else { &**committed_voters };
+        let other_voters = voters.iter().filter(|voter| voter.id != settings.node_id);
+        let mut known_controllers: Vec<Vec<Endpoint>> =
+            other_voters.map(|voter| voter.endpoints.clone()).collect();
         let endpoints = |host: &String, port: u16| {
             vec![Endpoint { name: String::new(), host: host.clone(), port }]
         };
-        let configured = settings.controller_quorum_voters.iter();
-        let configured = configured.filter(|(id, ..)| *id != settings.node_id);
-        known.extend(configured.map(|(_, host, port)| endpoints(host, *port)));
-        let is_joining = is_empty && (known.is_empty() || settings.log_was_lost);
+        let configured_voters = settings.controller_quorum_voters.iter();
+        let configured_voters = configured_voters.filter(|(id, ..)| *id != settings.node_id);
+        known_controllers.extend(configured_voters.map(|(_, host, port)| endpoints(host, *port)));
+        let is_joining = is_empty && (known_controllers.is_empty() || settings.log_was_lost);
         let servers = settings.controller_quorum_bootstrap_servers.iter().filter(|_| is_joining);
         Self {
-            known,
+            known_controllers,
             bootstrap_servers: servers.map(|(host, port)| endpoints(host, *port)).collect(),
         }
     }

@@ -14,7 +14,7 @@ use crate::rules::{Caller, CallerKind};
 use crate::sasl::{PreAuthHandler, SaslSharedState};
 use crate::time_and_random::secure_random_bytes;
 
-use super::context::{WireContext, view};
+use super::context::{WireContext, read_context};
 use super::frame::{RequestFrameHeader, ResponseFrameHeader};
 
 /// The state that all SASL logins of a node share.
@@ -41,8 +41,8 @@ impl PreAuthHandler for PreAuthApis {
         }
         message_schemas::check_body(api, header.version, &body).ok()?;
         let api::ApiHandler::Read(decode) = row.kind else { return None };
-        let read = decode(body.clone(), header.version).ok()?;
-        let published = Arc::clone(&self.0.published.borrow());
+        let read_request = decode(body.clone(), header.version).ok()?;
+        let published_state = Arc::clone(&self.0.published.borrow());
         let call = KafkaRequest {
             api,
             version: header.version,
@@ -50,7 +50,10 @@ impl PreAuthHandler for PreAuthApis {
             // The response is the same on all listeners and for all hosts.
             caller: Arc::new(Caller::new(CallerKind::KafkaClient(""), "")),
         };
-        read.answer(&view(&self.0, &published, &call)).append_to(&mut out, header.version).ok()?;
+        read_request
+            .answer(&read_context(&self.0, &published_state, &call))
+            .append_to(&mut out, header.version)
+            .ok()?;
         Some(out.freeze())
     }
     fn illegal_sasl_state(&self, header: &RequestFrameHeader, body: Bytes) -> Option<Bytes> {

@@ -15,7 +15,7 @@ use crate::metrics::CloseReason;
 
 use super::authorization;
 use super::auto_create_missing_topics::PendingTopicCreations;
-use super::context::{WireContext, view};
+use super::context::{WireContext, read_context};
 use super::outcome::RequestOutcome;
 use super::pending_request::{RequestStage, ShutdownPolicy};
 
@@ -54,40 +54,48 @@ impl ReadHandler {
     }
 
     /// Answers a read, at once or after what it must wait for.
-    pub(super) fn begin(
+    pub(super) fn begin_read(
         &self,
         request: Box<dyn AnyReadRequest>,
         call: KafkaRequest,
     ) -> RequestStage {
-        let published = Arc::clone(&self.context.published.borrow());
-        if call.api != ApiKey::ApiVersions && is_removed_from_quorum(&published) {
+        let published_state = Arc::clone(&self.context.published.borrow());
+        if call.api != ApiKey::ApiVersions && is_removed_from_quorum(&published_state) {
             return RequestStage::Done(RequestOutcome::Close(CloseReason::NotNow));
         }
-        if let Some(outcome) = authorization::authorize(&self.context, &call).rejection() {
+        if let Some(outcome) =
+            authorization::authorize_request(&self.context, &call).rejection_outcome()
+        {
             return RequestStage::Done(outcome);
         }
-        let is_large = request.max_items_in_response(&view(&self.context, &published, &call))
-            > READ_AT_ONCE_PARTITIONS_MAX;
-        let has_leader = published.quorum.leader.is_some();
-        let must_wait = !is_initialized(&published) && BOOTSTRAP_APIS.contains(&call.api);
+        let is_large =
+            request.max_items_in_response(&read_context(&self.context, &published_state, &call))
+                > READ_AT_ONCE_PARTITIONS_MAX;
+        let has_leader = published_state.quorum.leader.is_some();
+        let must_wait = !is_initialized(&published_state) && BOOTSTRAP_APIS.contains(&call.api);
         let creation = has_leader.then(|| {
-            self.pending_creations.create_missing(&*request, &self.context, &published, &call)
+            self.pending_creations.create_missing_topics(
+                &*request,
+                &self.context,
+                &published_state,
+                &call,
+            )
         });
         let creation = creation.flatten();
         if !must_wait && !is_large && creation.is_none() {
-            return RequestStage::Done(read_now(&self.context, None, &*request, &call));
+            return RequestStage::Done(read_immediately(&self.context, None, &*request, &call));
         }
         // A broker also responds that the topic does not exist yet. A client that learns of it before the brokers do
         // asks one of them next, and librdkafka before 2.10 then fails its messages.
         let state_before_creation =
-            (creation.is_some() && call.api == ApiKey::Metadata).then_some(published);
+            (creation.is_some() && call.api == ApiKey::Metadata).then_some(published_state);
         let context = self.context.clone();
         let large_reads = self.large_reads.clone();
         let response = async move {
             if must_wait {
-                let mut published = context.published.clone();
-                let initialized = published.wait_for(|state| is_initialized(state));
-                let _ = tokio::time::timeout(LEADER_TIMEOUT, initialized).await;
+                let mut state_receiver = context.published.clone();
+                let initialization = state_receiver.wait_for(|state| is_initialized(state));
+                let _ = tokio::time::timeout(LEADER_TIMEOUT, initialization).await;
             }
             if let Some(creation) = creation {
                 creation.await;
@@ -95,7 +103,7 @@ impl ReadHandler {
             if is_large {
                 read_in_queue(large_reads, context, state_before_creation, request, call).await
             } else {
-                read_now(&context, state_before_creation, &*request, &call)
+                read_immediately(&context, state_before_creation, &*request, &call)
             }
         };
         RequestStage::Async { response: Box::pin(response), on_shutdown: ShutdownPolicy::Cancel }
@@ -104,14 +112,15 @@ impl ReadHandler {
 
 /// Whether this node was removed from its quorum. Its state becomes outdated, so clients should use another
 /// node.
-fn is_removed_from_quorum(published: &PublishedState) -> bool {
-    let quorum = &published.quorum;
+fn is_removed_from_quorum(published_state: &PublishedState) -> bool {
+    let quorum = &published_state.quorum;
     quorum.leader.is_none() && !quorum.voters.is_empty() && !quorum.votes()
 }
 
 /// Whether the cluster has a leader and a metadata.version.
-fn is_initialized(published: &PublishedState) -> bool {
-    published.quorum.leader.is_some() && published.image.features().metadata_version().is_some()
+fn is_initialized(published_state: &PublishedState) -> bool {
+    published_state.quorum.leader.is_some()
+        && published_state.image.features().metadata_version().is_some()
 }
 
 /// Creates and encodes the response on the thread of this queue.
@@ -122,8 +131,9 @@ async fn read_in_queue(
     request: Box<dyn AnyReadRequest>,
     call: KafkaRequest,
 ) -> RequestOutcome {
-    let read = move || read_now(&context, state, &*request, &call).into_encoded(call.version);
-    match queue.run(read).await {
+    let read_and_encode =
+        move || read_immediately(&context, state, &*request, &call).into_encoded(call.version);
+    match queue.run(read_and_encode).await {
         Ok(RequestOutcome::Body(body)) => RequestOutcome::Body(queue.free_after_use(body)),
         Ok(outcome) => outcome,
         Err(_) => RequestOutcome::Close(CloseReason::Failed),
@@ -131,14 +141,14 @@ async fn read_in_queue(
 }
 
 /// Responds from `state`, or else from the newest state.
-fn read_now(
+fn read_immediately(
     context: &WireContext,
     state: Option<Arc<PublishedState>>,
     request: &dyn AnyReadRequest,
     call: &KafkaRequest,
 ) -> RequestOutcome {
-    let published = state.unwrap_or_else(|| Arc::clone(&context.published.borrow()));
-    let view = view(context, &published, call);
+    let published_state = state.unwrap_or_else(|| Arc::clone(&context.published.borrow()));
+    let view = read_context(context, &published_state, call);
     let result = catch_unwind(AssertUnwindSafe(|| {
         if request.expects_answer() {
             RequestOutcome::Answer(request.answer(&view))

@@ -98,8 +98,10 @@ impl RejectionLog {
         if settings.super_users.contains(&**principal) {
             return;
         }
-        let mut logged = lock(&self.controllers);
-        if logged.len() < LOGGED_CONTROLLERS_MAX && logged.insert(principal.to_string()) {
+        let mut logged_principals = lock(&self.controllers);
+        if logged_principals.len() < LOGGED_CONTROLLERS_MAX
+            && logged_principals.insert(principal.to_string())
+        {
             let principal = principal.escape_debug();
             tracing::info!(
                 "{principal} at {host} is accepted as a controller without an entry in \

@@ -43,11 +43,11 @@ impl ClientSession {
         memory: MemoryReservation,
         listener: &str,
         peer: SocketAddr,
-        local: SocketAddr,
+        local_address: SocketAddr,
     ) -> Self {
         let address = peer.ip().to_canonical();
         let caller = Caller {
-            local_addr: Some(local),
+            local_addr: Some(local_address),
             ..Caller::new(CallerKind::KafkaClient(listener), address.to_string())
         };
         let caller = Arc::new(caller);
@@ -92,12 +92,12 @@ impl ClientSession {
     }
 
     /// Whether the client may add this node, which knows no voter yet, to the quorum that it was configured to join.
-    pub(super) fn set_may_invite(&mut self, may_invite: bool) {
+    pub(super) fn set_can_add_voter(&mut self, may_invite: bool) {
         self.may_invite = may_invite;
     }
 
-    /// The last value of [`Self::set_may_invite`].
-    pub(super) fn may_invite(&self) -> bool {
+    /// The last value of [`Self::set_can_add_voter`].
+    pub(super) fn can_add_voter(&self) -> bool {
         self.may_invite
     }
 

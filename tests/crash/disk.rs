@@ -31,15 +31,15 @@ impl Disk {
 
     /// Cuts the power. All I/O fails until [`Self::restart`].
     pub(crate) fn cut_power(&mut self, seed: u64) -> Result<()> {
-        self.command(&format!("cut {seed}"))
+        self.send_command(&format!("cut {seed}"))
     }
 
     /// Restores the power and remounts the disk. No file on it may be open.
     pub(crate) fn restart(&mut self) -> Result<()> {
-        self.command("restart")
+        self.send_command("restart")
     }
 
-    fn command(&mut self, command: &str) -> Result<()> {
+    fn send_command(&mut self, command: &str) -> Result<()> {
         let stdin = self.stdin.as_mut().context("it still takes orders")?;
         writeln!(stdin, "{command}")?;
         self.read_response()

@@ -49,20 +49,21 @@ impl Log {
 
     /// Reads on from the leader at this address, beginning a little before the end of what is known.
     /// Returns the invariant violations.
-    pub(crate) async fn follow(&mut self, address: &str) -> Result<Vec<String>> {
+    pub(crate) async fn follow_leader(&mut self, address: &str) -> Result<Vec<String>> {
         let mut findings = Vec::new();
         let mut client = Client::connect(address).await?;
         let resume_from = self.batches.values().rev().nth(REREAD_BATCHES).copied();
         let (mut next_offset, mut epoch) =
             resume_from.map_or((0, 0), |summary| (summary.next_offset, summary.epoch));
         loop {
-            let partition =
-                self.fetch(&mut client, address, (next_offset, epoch), &mut findings).await?;
-            let diverging = &partition.diverging_epoch;
-            if diverging.end_offset >= 0 {
+            let partition = self
+                .fetch_partition(&mut client, address, (next_offset, epoch), &mut findings)
+                .await?;
+            let diverging_epoch = &partition.diverging_epoch;
+            if diverging_epoch.end_offset >= 0 {
                 findings.push(format!(
                     "offset {next_offset} of term {epoch} was committed; now term {} ends at {}",
-                    diverging.epoch, diverging.end_offset
+                    diverging_epoch.epoch, diverging_epoch.end_offset
                 ));
                 return Ok(findings);
             }
@@ -73,32 +74,34 @@ impl Log {
             }
             let records = partition.records.unwrap_or_default();
             let batches = Batch::split(records, CutTail::Ignore)?;
-            let Some(last) = batches.last() else {
+            let Some(last_batch) = batches.last() else {
                 return Ok(findings);
             };
-            (next_offset, epoch) = (last.next_offset(), last.epoch());
+            (next_offset, epoch) = (last_batch.next_offset(), last_batch.epoch());
             batches.iter().for_each(|batch| self.record_batch(batch, &mut findings));
         }
     }
 
     fn record_batch(&mut self, batch: &Batch, findings: &mut Vec<String>) {
         let base = batch.base_offset();
-        let current = BatchSummary {
+        let current_summary = BatchSummary {
             next_offset: batch.next_offset(),
             epoch: batch.epoch(),
             crc: crc32c::crc32c(&batch.0),
         };
-        match self.batches.insert(base, current) {
+        match self.batches.insert(base, current_summary) {
             None => {}
-            Some(previous) if previous == current => self.compared_batches += 1,
-            Some(previous) => findings.push(format!(
+            Some(previous_summary) if previous_summary == current_summary => {
+                self.compared_batches += 1
+            }
+            Some(previous_summary) => findings.push(format!(
                 "another batch at offset {base}: once of term {}, now of term {}",
-                previous.epoch, current.epoch
+                previous_summary.epoch, current_summary.epoch
             )),
         }
     }
 
-    async fn fetch(
+    async fn fetch_partition(
         &mut self,
         client: &mut Client,
         address: &str,
@@ -115,8 +118,10 @@ impl Log {
             if known_leader != leader {
                 findings.push(format!("term {term} was led by {known_leader}, and by {leader}"));
             }
-            if let Some(newest) = self.leaders.keys().next_back().filter(|newest| **newest > term) {
-                findings.push(format!("term {newest} was led, and now term {term} is"));
+            if let Some(newest_term) =
+                self.leaders.keys().next_back().filter(|newest_term| **newest_term > term)
+            {
+                findings.push(format!("term {newest_term} was led, and now term {term} is"));
             }
             let partition = FetchPartition::default()
                 .with_current_leader_epoch(term)
@@ -133,7 +138,7 @@ impl Log {
                 .with_replica_state(replica_state)
                 .with_max_bytes(BYTES_MAX)
                 .with_topics(vec![topic]);
-            let response = client.call(&request).await?;
+            let response = client.call_api(&request).await?;
             check_error_code(response.error_code)?;
             let topic = response.responses.into_iter().next();
             let partition = topic.and_then(|topic| topic.partitions.into_iter().next());

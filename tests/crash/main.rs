@@ -40,7 +40,7 @@ use run::Stats;
 const PRINTED_FINDINGS_MAX: usize = 5;
 
 fn main() -> ExitCode {
-    match execute(&Plan::parse()) {
+    match execute_plan(&Plan::parse()) {
         Ok(stats) if stats.findings.is_empty() => ExitCode::SUCCESS,
         Ok(_) => ExitCode::FAILURE,
         Err(error) => {
@@ -50,7 +50,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn execute(plan: &Plan) -> Result<Stats> {
+fn execute_plan(plan: &Plan) -> Result<Stats> {
     let env = Environment::new(plan)?;
     let start = Instant::now();
     let runtime = tokio::runtime::Runtime::new()?;
@@ -61,8 +61,8 @@ fn execute(plan: &Plan) -> Result<Stats> {
         for finding in stats.findings.iter().take(PRINTED_FINDINGS_MAX) {
             println!("FOUND: {finding}");
         }
-        if let Some(omitted) = stats.findings.len().checked_sub(PRINTED_FINDINGS_MAX + 1) {
-            println!("... and {} more", omitted + 1);
+        if let Some(omitted_count) = stats.findings.len().checked_sub(PRINTED_FINDINGS_MAX + 1) {
+            println!("... and {} more", omitted_count + 1);
         }
         if !stats.findings.is_empty() {
             let directory = env.work_dir.join(format!("{seed}-{nodes}"));
@@ -77,7 +77,7 @@ fn execute(plan: &Plan) -> Result<Stats> {
         "{rounds} rounds in {} s: {}; {} acknowledged, {} batches compared, {} findings",
         start.elapsed().as_secs(),
         faults.join(", "),
-        total.acknowledged,
+        total.acknowledged_writes,
         total.compared_batches,
         total.findings.len()
     );

@@ -31,12 +31,12 @@ pub(crate) struct QuorumConfig {
 
 impl QuorumConfig {
     pub(crate) fn new(count: usize) -> Self {
-        let addresses = || (0..count).map(|_| ports::address()).collect();
+        let addresses = || (0..count).map(|_| ports::free_address()).collect();
         let cluster_id = "crash-test-of-YAKt-000".to_owned();
         Self { cluster_id, kafka: addresses(), http: addresses() }
     }
 
-    fn properties(&self, index: usize, data: &Path) -> String {
+    fn node_properties(&self, index: usize, data: &Path) -> String {
         let voters: Vec<_> =
             (1..).zip(&self.kafka).map(|(id, address)| format!("{id}@{address}")).collect();
         format!(
@@ -91,7 +91,7 @@ impl Node {
         let directory = work_dir.join(format!("node-{}", index + 1));
         let mount_point = directory.join("disk");
         fs::create_dir_all(&mount_point).with_context(|| directory.display().to_string())?;
-        let properties = quorum.properties(index, &mount_point.join("data"));
+        let properties = quorum.node_properties(index, &mount_point.join("data"));
         fs::write(directory.join("properties"), properties)?;
         let lossy = env.lossy.as_ref();
         Ok(Self {
@@ -125,7 +125,7 @@ impl Node {
         match fault {
             Fault::Kill => self.kill(),
             Fault::Stop => {
-                self.process.as_ref().context("it does not run")?.signal(Signal::TERM)?;
+                self.process.as_ref().context("it does not run")?.send_signal(Signal::TERM)?;
                 // The process may not have installed its SIGTERM handler yet.
                 let is_expected = |status: ExitStatus| {
                     status.signal() == Some(Signal::TERM.as_raw()) || status.code() == Some(0)
@@ -179,7 +179,7 @@ impl Node {
     }
 
     /// Copies what its disk holds to where it stays when the disk goes.
-    pub(crate) fn keep_files(&mut self) -> Result<()> {
+    pub(crate) fn save_files(&mut self) -> Result<()> {
         self.kill();
         if self.disk.is_some() {
             copy_tree(&self.directory.join("disk"), &self.directory.join("disk.kept"))?;

@@ -31,13 +31,13 @@ impl Plan {
     /// The lives that make up all rounds: one node and three, in turn.
     pub(crate) fn cluster_runs(&self) -> Vec<ClusterRun> {
         let rounds_per_cluster = ROUNDS_PER_CLUSTER.min(self.rounds.div_ceil(2));
-        let mut remaining = self.rounds;
+        let mut remaining_rounds = self.rounds;
         let mut runs = Vec::new();
-        while remaining > 0 {
-            let rounds = rounds_per_cluster.min(remaining);
+        while remaining_rounds > 0 {
+            let rounds = rounds_per_cluster.min(remaining_rounds);
             let nodes = if runs.len() % 2 == 0 { 1 } else { 3 };
             runs.push((nodes, self.seed + runs.len() as u64, rounds));
-            remaining -= rounds;
+            remaining_rounds -= rounds;
         }
         runs
     }

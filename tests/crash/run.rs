@@ -13,7 +13,7 @@ use testkit::cluster::quorum_state;
 use crate::log::Log;
 use crate::node::{Fault, Node, QuorumConfig};
 use crate::options::Environment;
-use crate::writers::{Clients, compare, lock};
+use crate::writers::{Clients, compare_topics, lock_mutex};
 
 /// A cluster that has no leader after this is a finding.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -29,19 +29,19 @@ const DOWNTIME_MS_MAX: u64 = 600;
 #[derive(Debug, Default)]
 pub(crate) struct Stats {
     pub(crate) faults: BTreeMap<Fault, u64>,
-    pub(crate) acknowledged: u64,
+    pub(crate) acknowledged_writes: u64,
     pub(crate) compared_batches: u64,
     pub(crate) findings: Vec<String>,
 }
 
 impl Stats {
-    pub(crate) fn add(&mut self, other: Self) {
-        for (fault, count) in other.faults {
+    pub(crate) fn add(&mut self, other_stats: Self) {
+        for (fault, count) in other_stats.faults {
             *self.faults.entry(fault).or_default() += count;
         }
-        self.acknowledged += other.acknowledged;
-        self.compared_batches += other.compared_batches;
-        self.findings.extend(other.findings);
+        self.acknowledged_writes += other_stats.acknowledged_writes;
+        self.compared_batches += other_stats.compared_batches;
+        self.findings.extend(other_stats.findings);
     }
 }
 
@@ -54,18 +54,19 @@ pub(crate) async fn run_cluster(env: &Environment, nodes: usize, seed: u64, roun
         Ok(mut cluster) => {
             for round in 0..rounds {
                 let result = cluster.run_round(round, round + 1 == rounds, &mut stats).await;
-                let mut findings = std::mem::take(&mut lock(&cluster.clients.writes).findings);
+                let mut findings =
+                    std::mem::take(&mut lock_mutex(&cluster.clients.writes).findings);
                 findings.extend(result.err().map(|error| format!("{error:#}")));
                 let with_context =
                     |finding| format!("{nodes} nodes, seed {seed}, round {round}: {finding}");
                 stats.findings.extend(findings.into_iter().map(with_context));
                 if !stats.findings.is_empty() {
-                    let saved = cluster.nodes.iter_mut().try_for_each(Node::keep_files);
-                    stats.findings.extend(saved.err().map(|error| format!("{error:#}")));
+                    let save_result = cluster.nodes.iter_mut().try_for_each(Node::save_files);
+                    stats.findings.extend(save_result.err().map(|error| format!("{error:#}")));
                     break;
                 }
             }
-            stats.acknowledged = lock(&cluster.clients.writes).acknowledged;
+            stats.acknowledged_writes = lock_mutex(&cluster.clients.writes).acknowledged_count;
             stats.compared_batches = cluster.log.compared_batches;
         }
         Err(error) => stats.findings.push(format!("{error:#}")),
@@ -104,16 +105,16 @@ impl<'a> Cluster<'a> {
     }
 
     async fn run_round(&mut self, round: u64, is_last: bool, stats: &mut Stats) -> Result<()> {
-        self.start_all()?;
+        self.start_all_nodes()?;
         let is_first = round == 0;
         // A quorum that is being formed must not lose a member: it would never be one.
         let is_forming = is_first && self.nodes.len() > 1;
         if is_forming {
-            self.leader().await?;
+            self.wait_for_leader().await?;
         }
         // A first boot is over soon.
         let is_booting = is_first && !is_forming;
-        self.pause(if is_booting { BOOT_MS_MAX } else { WRITING_MS_MAX }).await;
+        self.sleep_randomly(if is_booting { BOOT_MS_MAX } else { WRITING_MS_MAX }).await;
         let faults = self.choose_faults();
         for (index, fault) in &faults {
             self.nodes[*index].inject_fault(*fault, &mut self.random).await?;
@@ -122,9 +123,9 @@ impl<'a> Cluster<'a> {
         if faults.len() == self.nodes.len() {
             self.log.mark_all_stopped();
         }
-        self.pause(DOWNTIME_MS_MAX).await;
-        self.start_all()?;
-        self.verify(is_last, stats).await
+        self.sleep_randomly(DOWNTIME_MS_MAX).await;
+        self.start_all_nodes()?;
+        self.verify_acknowledged_writes(is_last, stats).await
     }
 
     /// Who ends, and how: one of several, or all of them.
@@ -136,27 +137,27 @@ impl<'a> Cluster<'a> {
             _ => Fault::Stop,
         };
         let count = self.nodes.len();
-        let may_be_all = matches!(fault, Fault::PowerLoss | Fault::Kill);
-        if may_be_all && self.random.random_bool(0.3) {
+        let can_affect_all = matches!(fault, Fault::PowerLoss | Fault::Kill);
+        if can_affect_all && self.random.random_bool(0.3) {
             return (0..count).map(|index| (index, fault)).collect();
         }
         vec![(self.random.random_range(0..count), fault)]
     }
 
-    fn start_all(&mut self) -> Result<()> {
+    fn start_all_nodes(&mut self) -> Result<()> {
         for node in self.nodes.iter_mut().filter(|node| !node.is_running()) {
             node.start(self.yakt, &self.quorum)?;
         }
         Ok(())
     }
 
-    async fn pause(&mut self, ms_max: u64) {
+    async fn sleep_randomly(&mut self, ms_max: u64) {
         let ms = self.random.random_range(0..ms_max);
         tokio::time::sleep(Duration::from_millis(ms)).await;
     }
 
     /// Where the leader is, once there is one.
-    async fn leader(&mut self) -> Result<String> {
+    async fn wait_for_leader(&mut self) -> Result<String> {
         let start = Instant::now();
         while start.elapsed() < LEADER_TIMEOUT {
             for index in 0..self.nodes.len() {
@@ -176,27 +177,33 @@ impl<'a> Cluster<'a> {
 
     /// Compares the state with the acknowledged writes: all of them periodically and at the end, otherwise those since
     /// the last check.
-    async fn verify(&mut self, is_last: bool, stats: &mut Stats) -> Result<()> {
-        self.clients.pause(true);
+    async fn verify_acknowledged_writes(&mut self, is_last: bool, stats: &mut Stats) -> Result<()> {
+        self.clients.set_paused(true);
         let start = Instant::now();
         let is_full_check = self.random.random_bool(0.05) || is_last;
-        let recent = lock(&self.clients.writes).take_recent_topics();
-        let names = if is_full_check { lock(&self.clients.writes).all_topics() } else { recent };
+        let recent = lock_mutex(&self.clients.writes).take_recent_topics();
+        let names =
+            if is_full_check { lock_mutex(&self.clients.writes).all_topics() } else { recent };
         loop {
-            let leader = self.leader().await?;
-            match self.compare(&leader, &names, stats).await {
+            let leader = self.wait_for_leader().await?;
+            match self.compare_topics(&leader, &names, stats).await {
                 Ok(()) => break,
                 // It may have lost leadership on the way.
                 Err(error) if start.elapsed() > LEADER_TIMEOUT => return Err(error),
                 Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
             }
         }
-        self.clients.pause(false);
+        self.clients.set_paused(false);
         Ok(())
     }
 
-    async fn compare(&mut self, leader: &str, names: &[String], stats: &mut Stats) -> Result<()> {
-        stats.findings.extend(self.log.follow(leader).await?);
-        compare(leader, names, &self.clients.writes).await
+    async fn compare_topics(
+        &mut self,
+        leader: &str,
+        names: &[String],
+        stats: &mut Stats,
+    ) -> Result<()> {
+        stats.findings.extend(self.log.follow_leader(leader).await?);
+        compare_topics(leader, names, &self.clients.writes).await
     }
 }

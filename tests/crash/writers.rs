@@ -58,7 +58,7 @@ pub(crate) struct AcknowledgedWrites {
     epochs: BTreeSet<i64>,
     /// Invariant violations that were observed.
     pub(crate) findings: Vec<String>,
-    pub(crate) acknowledged: u64,
+    pub(crate) acknowledged_count: u64,
 }
 
 impl AcknowledgedWrites {
@@ -69,19 +69,19 @@ impl AcknowledgedWrites {
 
     fn acknowledge_topic(&mut self, name: &str, state: TopicState) {
         self.topics.insert(name.to_owned(), state);
-        self.acknowledged += 1;
+        self.acknowledged_count += 1;
     }
 
-    fn acknowledge_block(&mut self, first: i64) {
-        self.acknowledged += 1;
-        if !self.blocks.insert(first) {
-            let finding = format!("the producer ids from {first} on were given twice");
+    fn acknowledge_block(&mut self, first_producer_id: i64) {
+        self.acknowledged_count += 1;
+        if !self.blocks.insert(first_producer_id) {
+            let finding = format!("the producer ids from {first_producer_id} on were given twice");
             self.findings.push(finding);
         }
     }
 
     fn acknowledge_epoch(&mut self, epoch: i64) {
-        self.acknowledged += 1;
+        self.acknowledged_count += 1;
         if !self.epochs.insert(epoch) {
             let finding = format!("offset {epoch} was given to two registrations");
             self.findings.push(finding);
@@ -105,20 +105,20 @@ impl AcknowledgedWrites {
 /// The clients of one cluster. Dropping them ends them.
 pub(crate) struct Clients {
     pub(crate) writes: Arc<Mutex<AcknowledgedWrites>>,
-    paused: Arc<AtomicBool>,
+    is_paused: Arc<AtomicBool>,
     tasks: Vec<JoinHandle<()>>,
 }
 
 impl Clients {
     pub(crate) fn start(quorum: &Arc<QuorumConfig>, seed: u64) -> Self {
         let writes = Arc::<Mutex<AcknowledgedWrites>>::default();
-        let paused = Arc::new(AtomicBool::new(false));
+        let is_paused = Arc::new(AtomicBool::new(false));
         let start = |id| {
             let worker = Worker {
                 id,
                 quorum: Arc::clone(quorum),
                 writes: Arc::clone(&writes),
-                paused: Arc::clone(&paused),
+                is_paused: Arc::clone(&is_paused),
                 random: SmallRng::seed_from_u64(seed ^ (id as u64) << 32),
                 count: 0,
                 broker_epoch: None,
@@ -127,12 +127,12 @@ impl Clients {
             tokio::spawn(worker.run())
         };
         let tasks = (1..=CLIENTS).map(start).collect();
-        Self { writes, paused, tasks }
+        Self { writes, is_paused, tasks }
     }
 
     /// Lets the clients rest, or go on.
-    pub(crate) fn pause(&self, paused: bool) {
-        self.paused.store(paused, Ordering::Release);
+    pub(crate) fn set_paused(&self, is_paused: bool) {
+        self.is_paused.store(is_paused, Ordering::Release);
     }
 }
 
@@ -146,7 +146,7 @@ struct Worker {
     id: usize,
     quorum: Arc<QuorumConfig>,
     writes: Arc<Mutex<AcknowledgedWrites>>,
-    paused: Arc<AtomicBool>,
+    is_paused: Arc<AtomicBool>,
     random: SmallRng,
     count: u64,
     /// Epoch of this client's registration.
@@ -169,67 +169,68 @@ impl Worker {
         let address = self.quorum.kafka[index].clone();
         let mut client = timeout(REQUEST_TIMEOUT, Client::connect(&address)).await??;
         loop {
-            while self.paused.load(Ordering::Acquire) {
+            while self.is_paused.load(Ordering::Acquire) {
                 tokio::time::sleep(RETRY_DELAY).await;
             }
             match self.random.random_range(0..20) {
-                0..11 => self.create(index).await?,
-                11..14 => self.delete(&mut client).await?,
-                14..17 => self.allocate(&mut client).await?,
-                17..19 => self.register(&mut client).await?,
+                0..11 => self.create_topic(index).await?,
+                11..14 => self.delete_topic(&mut client).await?,
+                14..17 => self.allocate_producer_ids(&mut client).await?,
+                17..19 => self.register_broker(&mut client).await?,
                 _ => {
                     // Refused where one is being taken, or by a node that follows.
-                    post(&self.quorum.http[index], "/v1/snapshots", "").await?;
+                    http_post(&self.quorum.http[index], "/v1/snapshots", "").await?;
                 }
             }
         }
     }
 
-    async fn create(&mut self, index: usize) -> Result<()> {
+    async fn create_topic(&mut self, index: usize) -> Result<()> {
         self.count += 1;
         let name = format!("topic-{}-{}", self.id, self.count);
-        lock(&self.writes).mark_pending(&name);
+        lock_mutex(&self.writes).mark_pending(&name);
         let body = format!(r#"{{"name": "TopicRecord", "fields": {{"name": "{name}"}}}}"#);
-        let status = post(&self.quorum.http[index], "/create_topic", &body).await?;
+        let status = http_post(&self.quorum.http[index], "/create_topic", &body).await?;
         ensure!(status == 200, "status {status}");
-        lock(&self.writes).acknowledge_topic(&name, TopicState::Created);
+        lock_mutex(&self.writes).acknowledge_topic(&name, TopicState::Created);
         self.created_topics.push(name);
         Ok(())
     }
 
-    async fn delete(&mut self, client: &mut Client) -> Result<()> {
+    async fn delete_topic(&mut self, client: &mut Client) -> Result<()> {
         if self.created_topics.is_empty() {
             return Ok(());
         }
         let name =
             self.created_topics.swap_remove(self.random.random_range(0..self.created_topics.len()));
-        lock(&self.writes).mark_pending(&name);
+        lock_mutex(&self.writes).mark_pending(&name);
         let topic = TopicName(name.clone().into());
         let topics = vec![DeleteTopicState::default().with_name(Some(topic))];
         let request =
             DeleteTopicsRequest::default().with_topics(topics).with_timeout_ms(TIMEOUT_MS);
-        let response = timeout(REQUEST_TIMEOUT, client.call(&request)).await??;
+        let response = timeout(REQUEST_TIMEOUT, client.call_api(&request)).await??;
         let code = response.responses.first().context("no topic")?.error_code;
         if code == UNKNOWN_TOPIC {
             // No other client deletes it, and this request changed nothing, so it must exist.
-            lock(&self.writes).acknowledge_topic(&name, TopicState::Created);
+            lock_mutex(&self.writes).acknowledge_topic(&name, TopicState::Created);
         }
         ensure!(code == 0, "error {code}");
-        lock(&self.writes).acknowledge_topic(&name, TopicState::Deleted);
+        lock_mutex(&self.writes).acknowledge_topic(&name, TopicState::Deleted);
         Ok(())
     }
 
-    async fn register(&mut self, client: &mut Client) -> Result<()> {
+    async fn register_broker(&mut self, client: &mut Client) -> Result<()> {
         let listener = Listener::default()
             .with_name("PLAINTEXT".into())
             .with_host("127.0.0.1".into())
             .with_port(30_000 + self.id as u16);
-        let features = client.versions().features().map(|(name, min, max)| {
-            Feature::default()
-                .with_name(name)
-                .with_min_supported_version(min)
-                .with_max_supported_version(max)
-        });
+        let features =
+            client.versions().supported_features().map(|(name, min_version, max_version)| {
+                Feature::default()
+                    .with_name(name)
+                    .with_min_supported_version(min_version)
+                    .with_max_supported_version(max_version)
+            });
         let request = BrokerRegistrationRequest::default()
             .with_broker_id(BrokerId(100 + self.id as i32))
             .with_cluster_id(self.quorum.cluster_id.clone().into())
@@ -239,35 +240,36 @@ impl Worker {
             .with_log_dirs(vec![Uuid::from_u128(self.random.random())])
             .with_previous_broker_epoch(-1);
         self.broker_epoch = None;
-        let response = timeout(REQUEST_TIMEOUT, client.call(&request)).await??;
+        let response = timeout(REQUEST_TIMEOUT, client.call_api(&request)).await??;
         ensure!(response.error_code == 0, "error {}", response.error_code);
         self.broker_epoch = Some(response.broker_epoch);
-        lock(&self.writes).acknowledge_epoch(response.broker_epoch);
+        lock_mutex(&self.writes).acknowledge_epoch(response.broker_epoch);
         Ok(())
     }
 
-    async fn allocate(&self, client: &mut Client) -> Result<()> {
+    async fn allocate_producer_ids(&self, client: &mut Client) -> Result<()> {
         let Some(epoch) = self.broker_epoch else {
             return Ok(());
         };
         let request = AllocateProducerIdsRequest::default()
             .with_broker_id(BrokerId(100 + self.id as i32))
             .with_broker_epoch(epoch);
-        let response = timeout(REQUEST_TIMEOUT, client.call(&request)).await??;
+        let response = timeout(REQUEST_TIMEOUT, client.call_api(&request)).await??;
         ensure!(response.error_code == 0, "error {}", response.error_code);
-        lock(&self.writes).acknowledge_block(response.producer_id_start.0);
+        lock_mutex(&self.writes).acknowledge_block(response.producer_id_start.0);
         Ok(())
     }
 }
 
 /// Sends a POST request; returns the status of the response.
-async fn post(address: &str, path: &str, body: &str) -> Result<u16> {
-    let request = http::send(address, "POST", path, &[("Content-Type", "application/json")], body);
+async fn http_post(address: &str, path: &str, body: &str) -> Result<u16> {
+    let request =
+        http::send_request(address, "POST", path, &[("Content-Type", "application/json")], body);
     Ok(timeout(REQUEST_TIMEOUT, request).await??.status)
 }
 
 /// Compares the topics on this node with the acknowledged writes.
-pub(crate) async fn compare(
+pub(crate) async fn compare_topics(
     address: &str,
     names: &[String],
     writes: &Mutex<AcknowledgedWrites>,
@@ -283,20 +285,21 @@ pub(crate) async fn compare(
             .with_allow_auto_topic_creation(false);
         // What is still under way may be answered at any moment: only what was known before and is
         // known after counts.
-        let topic_state = |name: &String| lock(writes).topics.get(name).copied();
-        let before: BTreeMap<_, _> =
+        let topic_state = |name: &String| lock_mutex(writes).topics.get(name).copied();
+        let states_before: BTreeMap<_, _> =
             names.iter().map(|name| (name.clone(), topic_state(name))).collect();
-        let response = client.call(&request).await?;
+        let response = client.call_api(&request).await?;
         if response.topics.len() < names.len() {
             bail!("{} topics of {}", response.topics.len(), names.len());
         }
-        let mut writes = lock(writes);
+        let mut writes = lock_mutex(writes);
         for topic in response.topics {
             let name = topic.name.context("a topic without name")?.to_string();
             let exists = topic.error_code != UNKNOWN_TOPIC;
-            let current = writes.topics.get(&name).copied();
-            let unchanged = current.filter(|_| before.get(&name) == Some(&current));
-            let finding = match unchanged {
+            let current_state = writes.topics.get(&name).copied();
+            let unchanged_state =
+                current_state.filter(|_| states_before.get(&name) == Some(&current_state));
+            let finding = match unchanged_state {
                 Some(TopicState::Created) if !exists => "was created and is lost",
                 Some(TopicState::Deleted) if exists => "was deleted and is back",
                 _ => continue,
@@ -307,6 +310,6 @@ pub(crate) async fn compare(
     Ok(())
 }
 
-pub(crate) fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
+pub(crate) fn lock_mutex<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -19,7 +19,7 @@ type Codes = BTreeSet<i16>;
 pub(crate) struct Coverage {
     expected: BTreeMap<&'static str, Codes>,
     exemptions: Vec<Exemption>,
-    seen: BTreeMap<String, Codes>,
+    seen_codes: BTreeMap<String, Codes>,
 }
 
 /// Codes of an API, and why no run sees them, or only some.
@@ -35,48 +35,48 @@ impl Default for Coverage {
         let (mut expected, mut exemptions) = (BTreeMap::new(), Vec::new());
         let lines = TEXT.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
         for line in lines {
-            let (head, rest) = line.split_once(':').expect("a line has a colon");
-            let exemption = |is_random, (api, listed): (&'static str, &str)| Exemption {
+            let (head, line_tail) = line.split_once(':').expect("a line has a colon");
+            let exemption = |is_random, (api, listed_codes): (&'static str, &str)| Exemption {
                 api: api.trim(),
-                codes: parse_codes(listed),
+                codes: parse_codes(listed_codes),
                 is_random,
-                reason: rest.trim(),
+                reason: line_tail.trim(),
             };
-            if let Some(never) = head.split_once(NEVER) {
-                exemptions.push(exemption(false, never));
+            if let Some(never_entry) = head.split_once(NEVER) {
+                exemptions.push(exemption(false, never_entry));
             } else if let Some(perhaps) = head.split_once(PERHAPS) {
                 exemptions.push(exemption(true, perhaps));
             } else {
-                expected.insert(head, parse_codes(rest));
+                expected.insert(head, parse_codes(line_tail));
             }
         }
-        Self { expected, exemptions, seen: BTreeMap::new() }
+        Self { expected, exemptions, seen_codes: BTreeMap::new() }
     }
 }
 
 impl Coverage {
     /// Notes the codes of an answer of Kafka's.
-    pub(crate) fn record(&mut self, api: &str, response: &Node) {
+    pub(crate) fn record_response(&mut self, api: &str, response: &Node) {
         response.clone().walk(&mut |_, field, node| {
             if field.ends_with("error_code")
                 && let Some(code) = node.text().and_then(|text| text.parse().ok())
             {
-                self.seen.entry(api.to_owned()).or_default().insert(code);
+                self.seen_codes.entry(api.to_owned()).or_default().insert(code);
             }
         });
     }
 
     /// Prints a line for each API: which codes were seen, which were not, and which cannot be; and if
     /// they are asked for, the reasons below it.
-    pub(crate) fn report(&self, with_reasons: bool) {
+    pub(crate) fn print_report(&self, with_reasons: bool) {
         println!("Error codes that Kafka answered (tests/differential/coverage.txt):");
-        for api in self.apis() {
-            let seen = self.seen(api);
-            let missing = &self.expected(api) - &seen;
-            let random_codes = &self.exempt_codes(api, true) - &seen;
+        for api in self.listed_apis() {
+            let seen_codes = self.seen_codes(api);
+            let missing_codes = &self.expected_codes(api) - &seen_codes;
+            let random_codes = &self.exempt_codes(api, true) - &seen_codes;
             let parts = [
-                ("seen", seen),
-                ("not seen", missing),
+                ("seen", seen_codes),
+                ("not seen", missing_codes),
                 ("left to chance", random_codes),
                 ("out of reach", self.exempt_codes(api, false)),
             ];
@@ -86,48 +86,49 @@ impl Coverage {
                 .collect();
             println!("  {api}: {}", parts.join("; "));
             if with_reasons {
-                self.exemptions(api)
+                self.api_exemptions(api)
                     .for_each(|exemption| println!("    {}", exemption.describe(error_number)));
             }
         }
     }
 
     /// What is not as `coverage.txt` says, a sentence each.
-    pub(crate) fn gaps(&self) -> Vec<String> {
-        let missing = self.expected.iter().map(|(api, expected)| (api, expected - &self.seen(api)));
-        let missing = missing.filter(|(_, codes)| !codes.is_empty());
-        let missing = missing.map(|(api, codes)| {
+    pub(crate) fn gap_messages(&self) -> Vec<String> {
+        let missing_by_api =
+            self.expected.iter().map(|(api, expected)| (api, expected - &self.seen_codes(api)));
+        let missing_by_api = missing_by_api.filter(|(_, codes)| !codes.is_empty());
+        let missing_messages = missing_by_api.map(|(api, codes)| {
             format!("{api} was not seen to answer {}", join_codes(&codes, error_name))
         });
-        let unlisted = self.seen.iter().map(|(api, seen)| {
-            let listed = &self.expected(api) | &self.exempt_codes(api, true);
-            (api, seen - &listed)
+        let unlisted_by_api = self.seen_codes.iter().map(|(api, seen_codes)| {
+            let listed_codes = &self.expected_codes(api) | &self.exempt_codes(api, true);
+            (api, seen_codes - &listed_codes)
         });
-        let unlisted = unlisted.filter(|(_, codes)| !codes.is_empty());
-        let unlisted = unlisted.map(|(api, codes)| {
+        let unlisted_by_api = unlisted_by_api.filter(|(_, codes)| !codes.is_empty());
+        let unlisted_messages = unlisted_by_api.map(|(api, codes)| {
             format!(
                 "{api} answers {}, which coverage.txt does not say",
                 join_codes(&codes, error_name)
             )
         });
-        missing.chain(unlisted).collect()
+        missing_messages.chain(unlisted_messages).collect()
     }
 
     /// The table of `tests/differential/README.md`: what every run of ten seeds sees, and what none can.
-    pub(crate) fn table(&self) -> String {
+    pub(crate) fn markdown_table(&self) -> String {
         let mut table =
             "| request | answers seen | out of reach |\n| --- | --- | --- |\n".to_owned();
-        for api in self.apis() {
+        for api in self.listed_apis() {
             let exemptions: Vec<String> =
-                self.exemptions(api).map(|exemption| exemption.describe(error_name)).collect();
-            let seen = join_codes(&self.expected(api), error_name);
-            table += &format!("| {api} | {seen} | {} |\n", exemptions.join("; "));
+                self.api_exemptions(api).map(|exemption| exemption.describe(error_name)).collect();
+            let code_names = join_codes(&self.expected_codes(api), error_name);
+            table += &format!("| {api} | {code_names} | {} |\n", exemptions.join("; "));
         }
         table
     }
 
     /// Whatever a line of `coverage.txt` begins with. "every other" comes last by itself.
-    fn apis(&self) -> BTreeSet<&'static str> {
+    fn listed_apis(&self) -> BTreeSet<&'static str> {
         self.expected
             .keys()
             .copied()
@@ -135,20 +136,21 @@ impl Coverage {
             .collect()
     }
 
-    fn expected(&self, api: &str) -> Codes {
+    fn expected_codes(&self, api: &str) -> Codes {
         self.expected.get(api).cloned().unwrap_or_default()
     }
 
-    fn seen(&self, api: &str) -> Codes {
-        self.seen.get(api).cloned().unwrap_or_default()
+    fn seen_codes(&self, api: &str) -> Codes {
+        self.seen_codes.get(api).cloned().unwrap_or_default()
     }
 
-    fn exemptions(&self, api: &str) -> impl Iterator<Item = &Exemption> {
+    fn api_exemptions(&self, api: &str) -> impl Iterator<Item = &Exemption> {
         self.exemptions.iter().filter(move |exemption| exemption.api == api)
     }
 
     fn exempt_codes(&self, api: &str, is_random: bool) -> Codes {
-        let exemptions = self.exemptions(api).filter(|exemption| exemption.is_random == is_random);
+        let exemptions =
+            self.api_exemptions(api).filter(|exemption| exemption.is_random == is_random);
         exemptions.flat_map(|exemption| &exemption.codes).copied().collect()
     }
 }

@@ -36,27 +36,27 @@ pub(crate) type Draw = fn(&mut Generator<'_>) -> Result<EncodedRequest>;
 
 /// All of them, each with how often it comes among the table's sum.
 const DRAWS: &[(u32, ApiKey, Draw)] = &[
-    (14, ApiKey::CreateTopics, topics::create),
-    (6, ApiKey::DeleteTopics, topics::delete),
+    (14, ApiKey::CreateTopics, topics::create_topics),
+    (6, ApiKey::DeleteTopics, topics::delete_topics),
     (8, ApiKey::CreatePartitions, topics::create_partitions),
-    (14, ApiKey::AlterPartition, partitions::alter),
-    (6, ApiKey::ElectLeaders, partitions::elect),
+    (14, ApiKey::AlterPartition, partitions::alter_partition),
+    (6, ApiKey::ElectLeaders, partitions::elect_leaders),
     (4, ApiKey::AssignReplicasToDirs, partitions::assign_directories),
-    (10, ApiKey::AlterPartitionReassignments, partitions::reassign),
+    (10, ApiKey::AlterPartitionReassignments, partitions::reassign_partitions),
     (2, ApiKey::ListPartitionReassignments, partitions::list_reassignments),
-    (12, ApiKey::IncrementalAlterConfigs, configs::incremental_alter),
-    (6, ApiKey::AlterConfigs, configs::alter),
-    (6, ApiKey::DescribeConfigs, configs::describe),
-    (8, ApiKey::BrokerRegistration, brokers::register),
-    (18, ApiKey::BrokerHeartbeat, brokers::heartbeat),
-    (2, ApiKey::UnregisterBroker, brokers::unregister),
+    (12, ApiKey::IncrementalAlterConfigs, configs::incremental_alter_configs),
+    (6, ApiKey::AlterConfigs, configs::alter_configs),
+    (6, ApiKey::DescribeConfigs, configs::describe_configs),
+    (8, ApiKey::BrokerRegistration, brokers::draw_registration),
+    (18, ApiKey::BrokerHeartbeat, brokers::draw_heartbeat),
+    (2, ApiKey::UnregisterBroker, brokers::unregister_broker),
     (3, ApiKey::AllocateProducerIds, brokers::allocate_producer_ids),
-    (2, ApiKey::DescribeCluster, cluster::describe),
+    (2, ApiKey::DescribeCluster, cluster::describe_cluster),
     (1, ApiKey::DescribeQuorum, cluster::describe_quorum),
     (1, ApiKey::ControllerRegistration, cluster::register_controller),
     (2, ApiKey::UnregisterController, cluster::unregister_controller),
-    (8, ApiKey::AlterClientQuotas, quotas::alter),
-    (4, ApiKey::UpdateFeatures, features::update),
+    (8, ApiKey::AlterClientQuotas, quotas::alter_client_quotas),
+    (4, ApiKey::UpdateFeatures, features::update_features),
     (6, ApiKey::CreateAcls, security::create_acls),
     (4, ApiKey::DeleteAcls, security::delete_acls),
     (3, ApiKey::DescribeAcls, security::describe_acls),
@@ -64,12 +64,12 @@ const DRAWS: &[(u32, ApiKey, Draw)] = &[
     (4, ApiKey::CreateDelegationToken, security::create_token),
     (3, ApiKey::RenewDelegationToken, security::renew_token),
     (4, ApiKey::ExpireDelegationToken, security::expire_token),
-    (2, ApiKey::AddRaftVoter, voters::add),
-    (2, ApiKey::RemoveRaftVoter, voters::remove),
-    (3, ApiKey::UpdateRaftVoter, voters::update),
-    (2, ApiKey::Fetch, fetches::fetch),
+    (2, ApiKey::AddRaftVoter, voters::add_voter),
+    (2, ApiKey::RemoveRaftVoter, voters::remove_voter),
+    (3, ApiKey::UpdateRaftVoter, voters::update_voter),
+    (2, ApiKey::Fetch, fetches::draw_fetch),
     (2, ApiKey::FetchSnapshot, fetches::fetch_snapshot),
-    (3, ApiKey::Envelope, connections::envelope),
+    (3, ApiKey::Envelope, connections::invalid_envelope),
     (2, ApiKey::ApiVersions, connections::api_versions),
     (1, ApiKey::SaslHandshake, connections::sasl_handshake),
     (1, ApiKey::SaslAuthenticate, connections::sasl_authenticate),
@@ -125,20 +125,20 @@ pub(crate) struct Generator<'a> {
 }
 
 /// The random number generator of one step: its output does not depend on earlier steps.
-pub(crate) fn random(seed: u64, step: u64) -> SmallRng {
+pub(crate) fn step_rng(seed: u64, step: u64) -> SmallRng {
     SmallRng::seed_from_u64(seed.wrapping_mul(1_000_003).wrapping_add(step))
 }
 
 /// Draws the next request, of an API that both subjects serve.
-pub(crate) fn draw(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let served = DRAWS.iter().filter(|(_, api, _)| (generator.range)(*api as i16).is_some());
-    let served: Vec<_> = served.collect();
-    let total = served.iter().map(|(weight, _, _)| weight).sum();
+pub(crate) fn draw_request(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let served_draws = DRAWS.iter().filter(|(_, api, _)| (generator.range)(*api as i16).is_some());
+    let served_draws: Vec<_> = served_draws.collect();
+    let total = served_draws.iter().map(|(weight, _, _)| weight).sum();
     let mut roll = generator.random.random_range(0..total);
-    for (weight, _, draw) in served {
+    for (weight, _, draw) in served_draws {
         if roll < *weight {
-            let encoded = draw(generator)?;
-            return Ok(maybe_forward(generator, encoded));
+            let encoded_request = draw(generator)?;
+            return Ok(maybe_forward(generator, encoded_request));
         }
         roll -= weight;
     }
@@ -146,65 +146,78 @@ pub(crate) fn draw(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
 }
 
 /// Some requests come as a broker passes them on.
-fn maybe_forward(generator: &mut Generator<'_>, encoded: EncodedRequest) -> EncodedRequest {
-    if NEVER_FORWARDED.contains(&encoded.api) || encoded.is_forwarded() || !generator.chance(25) {
-        return encoded;
+fn maybe_forward(generator: &mut Generator<'_>, encoded_request: EncodedRequest) -> EncodedRequest {
+    if NEVER_FORWARDED.contains(&encoded_request.api)
+        || encoded_request.is_forwarded()
+        || !generator.percent_chance(25)
+    {
+        return encoded_request;
     }
-    if THROTTLED_APIS.contains(&encoded.api) && generator.chance(30) && !deletes_several(&encoded) {
-        return encoded.forwarded_for(&format!("User:{THROTTLED}"));
+    if THROTTLED_APIS.contains(&encoded_request.api)
+        && generator.percent_chance(30)
+        && !deletes_several_topics(&encoded_request)
+    {
+        return encoded_request.with_forwarded_principal(&format!("User:{THROTTLED}"));
     }
-    encoded.forwarded_for("User:ANONYMOUS")
+    encoded_request.with_forwarded_principal("User:ANONYMOUS")
 }
 
 /// Kafka takes topics to delete from a hash map: which of them uses the quota up is chance.
-fn deletes_several(encoded: &EncodedRequest) -> bool {
+fn deletes_several_topics(encoded_request: &EncodedRequest) -> bool {
     let mut has_several = false;
-    encoded.tree.clone().walk(&mut |_, field, node| {
+    encoded_request.tree.clone().walk(&mut |_, field, node| {
         has_several |=
             field.starts_with("topic") && matches!(node, Node::List(items) if items.len() > 1);
     });
-    encoded.api == ApiKey::DeleteTopics && has_several
+    encoded_request.api == ApiKey::DeleteTopics && has_several
 }
 
 impl<'a> Generator<'a> {
     /// True so many times of a hundred.
-    pub(crate) fn chance(&mut self, percent: u32) -> bool {
+    pub(crate) fn percent_chance(&mut self, percent: u32) -> bool {
         self.random.random_range(0..100) < percent
     }
 
-    pub(crate) fn below(&mut self, end: usize) -> usize {
+    pub(crate) fn random_below(&mut self, end: usize) -> usize {
         self.random.random_range(0..end)
     }
 
-    pub(crate) fn one_of<T: Clone>(&mut self, pool: &[T]) -> T {
-        pool[self.below(pool.len())].clone()
+    pub(crate) fn pick_one<T: Clone>(&mut self, pool: &[T]) -> T {
+        pool[self.random_below(pool.len())].clone()
     }
 
     /// Mostly one, sometimes several, seldom none; now and then the same one twice.
-    pub(crate) fn several<T: Clone>(&mut self, mut draw: impl FnMut(&mut Self) -> T) -> Vec<T> {
-        let count = self.one_of(&[1, 1, 1, 1, 1, 2, 2, 3, 4, 0]);
+    pub(crate) fn draw_several<T: Clone>(
+        &mut self,
+        mut draw: impl FnMut(&mut Self) -> T,
+    ) -> Vec<T> {
+        let count = self.pick_one(&[1, 1, 1, 1, 1, 2, 2, 3, 4, 0]);
         let mut items: Vec<T> = (0..count).map(|_| draw(self)).collect();
-        if self.chance(5) {
+        if self.percent_chance(5) {
             items.extend(items.first().cloned());
         }
         items
     }
 
     /// A version of this API.
-    pub(crate) fn version<R: Request>(&mut self) -> i16 {
-        let (oldest, newest) = (self.range)(R::KEY).unwrap_or((0, 0));
-        if self.chance(50) { newest } else { self.random.random_range(oldest..=newest) }
+    pub(crate) fn random_version<R: Request>(&mut self) -> i16 {
+        let (oldest_version, newest_version) = (self.range)(R::KEY).unwrap_or((0, 0));
+        if self.percent_chance(50) {
+            newest_version
+        } else {
+            self.random.random_range(oldest_version..=newest_version)
+        }
     }
 
     /// A uuid that is the same for both subjects.
-    pub(crate) fn uuid(&mut self) -> Uuid {
+    pub(crate) fn random_uuid(&mut self) -> Uuid {
         Uuid::from_u128(self.random.random::<u128>() | 1 << 100)
     }
 
     /// A broker, mostly one that may be there.
-    pub(crate) fn broker(&mut self) -> BrokerId {
-        if self.chance(6) {
-            return self.one_of(&[BrokerId(7), BrokerId(8), BrokerId(-1), BrokerId(i32::MAX)]);
+    pub(crate) fn random_broker(&mut self) -> BrokerId {
+        if self.percent_chance(6) {
+            return self.pick_one(&[BrokerId(7), BrokerId(8), BrokerId(-1), BrokerId(i32::MAX)]);
         }
         BrokerId(self.random.random_range(BROKERS))
     }
@@ -212,21 +225,21 @@ impl<'a> Generator<'a> {
     /// A registered broker, or none where there is none.
     pub(crate) fn registered_broker(&mut self) -> Option<BrokerId> {
         let ids: Vec<BrokerId> = self.image.brokers().map(|broker| broker.id).collect();
-        (!ids.is_empty()).then(|| self.one_of(&ids))
+        (!ids.is_empty()).then(|| self.pick_one(&ids))
     }
 
     /// The epoch of a broker, sometimes a wrong one.
-    pub(crate) fn epoch_of(&mut self, id: BrokerId) -> i64 {
+    pub(crate) fn draw_broker_epoch(&mut self, id: BrokerId) -> i64 {
         let epoch = self.image.broker(id).map_or(-1, |broker| broker.epoch);
-        if self.chance(4) { self.one_of(&[-1, 0, i64::MAX]) } else { epoch }
+        if self.percent_chance(4) { self.pick_one(&[-1, 0, i64::MAX]) } else { epoch }
     }
 
     /// So many different registered brokers, as far as there are any, in any order.
-    pub(crate) fn replicas(&mut self, count: usize) -> Vec<BrokerId> {
+    pub(crate) fn random_replicas(&mut self, count: usize) -> Vec<BrokerId> {
         let mut ids: Vec<BrokerId> = self.image.brokers().map(|broker| broker.id).collect();
         let mut replicas = Vec::new();
         while replicas.len() < count && !ids.is_empty() {
-            let index = self.below(ids.len());
+            let index = self.random_below(ids.len());
             replicas.push(ids.remove(index));
         }
         replicas
@@ -234,9 +247,9 @@ impl<'a> Generator<'a> {
 
     /// A list of replicas with something wrong in it, now and then.
     pub(crate) fn maybe_invalid_replicas(&mut self, count: usize) -> Vec<BrokerId> {
-        let mut replicas = self.replicas(count);
-        if self.chance(10) {
-            match self.below(4) {
+        let mut replicas = self.random_replicas(count);
+        if self.percent_chance(10) {
+            match self.random_below(4) {
                 0 => replicas.clear(),
                 1 => replicas.extend(replicas.first().copied()),
                 2 => replicas.push(BrokerId(7)),
@@ -247,34 +260,34 @@ impl<'a> Generator<'a> {
     }
 
     /// A topic that exists.
-    pub(crate) fn topic(&mut self) -> Option<TopicView<'a>> {
+    pub(crate) fn existing_topic(&mut self) -> Option<TopicView<'a>> {
         let count = self.image.topics().count();
-        let index = (count > 0).then(|| self.below(count))?;
+        let index = (count > 0).then(|| self.random_below(count))?;
         self.image.topics().nth(index)
     }
 
     /// A partition that exists.
-    pub(crate) fn partition(&mut self) -> Option<PartitionView<'a>> {
-        let topic = self.topic()?.id();
+    pub(crate) fn existing_partition(&mut self) -> Option<PartitionView<'a>> {
+        let topic = self.existing_topic()?.id();
         let count = self.image.topic(topic)?.partition_count();
-        let index = self.below(count.max(1));
+        let index = self.random_below(count.max(1));
         self.image.topic(topic)?.partitions().nth(index)
     }
 
     /// The name of a topic that exists, or one that may.
-    pub(crate) fn topic_name(&mut self) -> StrBytes {
-        if self.chance(80)
-            && let Some(topic) = self.topic()
+    pub(crate) fn random_topic_name(&mut self) -> StrBytes {
+        if self.percent_chance(80)
+            && let Some(topic) = self.existing_topic()
         {
-            return text(topic.name());
+            return str_bytes(topic.name());
         }
         self.new_topic_name()
     }
 
     /// A name for a topic, not always a good one.
     pub(crate) fn new_topic_name(&mut self) -> StrBytes {
-        if self.chance(12) {
-            let long = [249, 250].map(|length| "x".repeat(length));
+        if self.percent_chance(12) {
+            let long_names = [249, 250].map(|length| "x".repeat(length));
             let edge_cases = [
                 "",
                 ".",
@@ -283,12 +296,12 @@ impl<'a> Generator<'a> {
                 "nor/slashes",
                 "é",
                 "__cluster_metadata",
-                &long[0],
-                &long[1],
+                &long_names[0],
+                &long_names[1],
             ];
-            return text(self.one_of(&edge_cases));
+            return str_bytes(self.pick_one(&edge_cases));
         }
-        text(self.one_of(&[
+        str_bytes(self.pick_one(&[
             "t1",
             "t2",
             "t3",
@@ -306,25 +319,25 @@ impl<'a> Generator<'a> {
 
     /// A number of a partition, mostly one that may be there.
     pub(crate) fn partition_index(&mut self) -> i32 {
-        self.one_of(&[0, 0, 0, 1, 1, 2, 3, 4, -1, 100])
+        self.pick_one(&[0, 0, 0, 1, 1, 2, 3, 4, -1, 100])
     }
 
     /// Milliseconds that a request may wait. Zero is over before it begins.
     pub(crate) fn timeout_ms(&mut self) -> i32 {
-        if self.chance(2) {
-            self.one_of(&[0, -1])
+        if self.percent_chance(2) {
+            self.pick_one(&[0, -1])
         } else {
-            self.one_of(&[60_000, 30_000, i32::MAX])
+            self.pick_one(&[60_000, 30_000, i32::MAX])
         }
     }
 }
 
 /// A text of the wire.
-pub(crate) fn text(value: &str) -> StrBytes {
+pub(crate) fn str_bytes(value: &str) -> StrBytes {
     StrBytes::from_string(value.to_owned())
 }
 
 /// A topic's name of the wire.
-pub(crate) fn topic_name(value: StrBytes) -> TopicName {
+pub(crate) fn to_topic_name(value: StrBytes) -> TopicName {
     TopicName(value)
 }

@@ -25,13 +25,13 @@ pub(crate) struct EncodedRequest {
     pub(crate) tree: Node,
     /// Replicas are placed by chance: what comes out is compared by its shape, and these topics are
     /// deleted again.
-    pub(crate) randomly_placed: Vec<String>,
+    pub(crate) randomly_placed_topics: Vec<String>,
     /// Sent first, each compared for itself.
-    pub(crate) preceding: Vec<Self>,
+    pub(crate) preceding_requests: Vec<Self>,
     /// The name by which `known.txt` calls it: its API, or a scene of the epilogue.
     pub(crate) scenario: String,
     /// The principal of a forwarded request.
-    forwarded_for: Option<String>,
+    forwarded_principal: Option<String>,
     response_version: i16,
     header_version: i16,
     body: Bytes,
@@ -55,9 +55,9 @@ impl EncodedRequest {
         R: Request + Debug,
         R::Response: Debug,
     {
-        let newer = preferred_version..=R::VERSIONS.max;
-        let older = (R::VERSIONS.min..preferred_version).rev();
-        let mut candidates = newer.chain(older).filter_map(|version| {
+        let newer_versions = preferred_version..=R::VERSIONS.max;
+        let older_versions = (R::VERSIONS.min..preferred_version).rev();
+        let mut candidates = newer_versions.chain(older_versions).filter_map(|version| {
             let mut body = BytesMut::new();
             request.encode(&mut body, version).ok()?;
             Some((version, body.freeze()))
@@ -71,12 +71,12 @@ impl EncodedRequest {
             scenario: format!("{api:?}"),
             response_version: version,
             tree: Node::from_debug(request)?,
-            randomly_placed: Vec::new(),
-            preceding: Vec::new(),
-            forwarded_for: None,
+            randomly_placed_topics: Vec::new(),
+            preceding_requests: Vec::new(),
+            forwarded_principal: None,
             header_version: R::header_version(version),
             body,
-            decode: decode::<R>,
+            decode: decode_response::<R>,
         })
     }
 
@@ -88,7 +88,7 @@ impl EncodedRequest {
 
     /// Adds fields that the wire crate does not know: behind all others, before the tagged ones, of which
     /// there must be none.
-    pub(crate) fn with_fields(mut self, fields: &[u8]) -> Self {
+    pub(crate) fn with_unknown_fields(mut self, fields: &[u8]) -> Self {
         let (known_fields, no_tags) = self.body.split_at(self.body.len() - 1);
         self.body = [known_fields, fields, no_tags].concat().into();
         self
@@ -107,18 +107,18 @@ impl EncodedRequest {
     }
 
     /// As a broker passes it on for a client that authenticated as this.
-    pub(crate) fn forwarded_for(mut self, principal: &str) -> Self {
-        self.forwarded_for = Some(principal.to_owned());
+    pub(crate) fn with_forwarded_principal(mut self, principal: &str) -> Self {
+        self.forwarded_principal = Some(principal.to_owned());
         self
     }
 
     pub(crate) fn is_forwarded(&self) -> bool {
-        self.forwarded_for.is_some()
+        self.forwarded_principal.is_some()
     }
 
     pub(crate) async fn send(&self, client: &mut Client) -> Result<Reply> {
         let reply = async {
-            match &self.forwarded_for {
+            match &self.forwarded_principal {
                 None => self.send_directly(client).await,
                 Some(principal) => self.send_forwarded(client, principal).await,
             }
@@ -135,29 +135,36 @@ impl EncodedRequest {
     }
 
     async fn send_directly(&self, client: &mut Client) -> Result<Node> {
-        let frame = client.exchange(self.api as i16, self.version, self.header_version, &self.body);
+        let frame = client.exchange_raw_body(
+            self.api as i16,
+            self.version,
+            self.header_version,
+            &self.body,
+        );
         (self.decode)(frame.await?, self.response_version)
     }
 
     async fn send_forwarded(&self, client: &mut Client, principal: &str) -> Result<Node> {
         let envelope = EnvelopeRequest::default()
-            .with_request_data(inner_request(self.api, self.version, &self.body)?)
+            .with_request_data(encode_inner_request(self.api, self.version, &self.body)?)
             .with_request_principal(Some(principal_bytes(principal)?))
             .with_client_host_address(Bytes::from_static(&[127, 0, 0, 1]));
         let mut body = BytesMut::new();
         envelope.encode(&mut body, 0)?;
         let (key, header) = (EnvelopeRequest::KEY, EnvelopeRequest::header_version(0));
-        let mut frame = client.exchange(key, 0, header, &body).await?;
+        let mut frame = client.exchange_raw_body(key, 0, header, &body).await?;
         ResponseHeader::decode(&mut frame, EnvelopeResponse::header_version(0))?;
         let response = EnvelopeResponse::decode(&mut frame, 0)?;
         match response.response_data {
-            Some(inner) if response.error_code == 0 => (self.decode)(inner, self.response_version),
+            Some(inner_response) if response.error_code == 0 => {
+                (self.decode)(inner_response, self.response_version)
+            }
             _ => Node::from_debug(&response),
         }
     }
 }
 
-fn decode<R>(mut frame: Bytes, version: i16) -> Result<Node>
+fn decode_response<R>(mut frame: Bytes, version: i16) -> Result<Node>
 where
     R: Request,
     R::Response: Debug,
@@ -169,16 +176,16 @@ where
 }
 
 /// A request as an Envelope carries it: header and body.
-pub(crate) fn inner_request(api: ApiKey, version: i16, body: &[u8]) -> Result<Bytes> {
-    let mut inner = BytesMut::new();
+pub(crate) fn encode_inner_request(api: ApiKey, version: i16, body: &[u8]) -> Result<Bytes> {
+    let mut request_bytes = BytesMut::new();
     let header = RequestHeader::default()
         .with_request_api_key(api as i16)
         .with_request_api_version(version)
         .with_correlation_id(1)
         .with_client_id(Some("forwarded".into()));
-    header.encode(&mut inner, api.request_header_version(version))?;
-    inner.put_slice(body);
-    Ok(inner.freeze())
+    header.encode(&mut request_bytes, api.request_header_version(version))?;
+    request_bytes.put_slice(body);
+    Ok(request_bytes.freeze())
 }
 
 /// What `DefaultKafkaPrincipalBuilder.serialize` makes of `User:name`.

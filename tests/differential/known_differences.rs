@@ -32,14 +32,14 @@ impl Default for KnownDifferences {
 
 impl KnownDifferences {
     /// Whether a line explains this; it counts as seen then.
-    pub(crate) fn explains(&mut self, api: &str, mismatch: &Mismatch) -> bool {
+    pub(crate) fn explains_mismatch(&mut self, api: &str, mismatch: &Mismatch) -> bool {
         let mut lines = self.lines.iter_mut();
         let line = lines.find(|line| matches_glob(line.api, api) && line.matches(mismatch));
         line.map(|line| line.hit_count += 1).is_some()
     }
 
     /// Prints the lines that were needed, and how often.
-    pub(crate) fn report(&self) {
+    pub(crate) fn print_report(&self) {
         println!("Known differences:");
         for line in self.lines.iter().filter(|line| line.hit_count > 0) {
             println!("  {:5} × {line}", line.hit_count);
@@ -47,13 +47,13 @@ impl KnownDifferences {
     }
 
     /// Differences that are gone: a sentence each.
-    pub(crate) fn stale(&self) -> Vec<String> {
+    pub(crate) fn stale_entries(&self) -> Vec<String> {
         let unseen = self.lines.iter().filter(|line| line.hit_count == 0 && !line.is_random);
         unseen.map(|line| format!("the known difference was not seen: {line}")).collect()
     }
 
     /// The table of `tests/differential/README.md`.
-    pub(crate) fn table(&self) -> String {
+    pub(crate) fn markdown_table(&self) -> String {
         let mut table =
             "| request | where | YAKt | Kafka | why |\n| --- | --- | --- | --- | --- |\n"
                 .to_owned();
@@ -93,17 +93,17 @@ impl KnownDifference {
 /// Whether a text has the pieces between the stars, in their order.
 fn matches_glob(pattern: &str, text: &str) -> bool {
     let mut pieces = pattern.split('*');
-    let first = pieces.next().unwrap_or_default();
-    let Some(mut rest) = text.strip_prefix(first) else {
+    let first_piece = pieces.next().unwrap_or_default();
+    let Some(mut remaining_text) = text.strip_prefix(first_piece) else {
         return false;
     };
-    let mut last = first;
+    let mut last_piece = first_piece;
     for piece in pieces {
-        let Some(position) = rest.find(piece) else {
+        let Some(position) = remaining_text.find(piece) else {
             return false;
         };
-        rest = &rest[position + piece.len()..];
-        last = piece;
+        remaining_text = &remaining_text[position + piece.len()..];
+        last_piece = piece;
     }
-    rest.is_empty() || (pattern.contains('*') && last.is_empty())
+    remaining_text.is_empty() || (pattern.contains('*') && last_piece.is_empty())
 }

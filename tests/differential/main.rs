@@ -46,7 +46,7 @@ use clap::Parser;
 use testkit::foreground;
 
 fn main() -> ExitCode {
-    match foreground::run(options::Plan::parse().execute()) {
+    match foreground::run_single_threaded(options::Plan::parse().execute()) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {

@@ -114,7 +114,9 @@ fn sort_records(records: &mut [Node]) {
         Node::Struct(name, _) => name.clone(),
         Node::Leaf(_) | Node::List(_) => String::new(),
     };
-    for run in records.chunk_by_mut(|first, other| kind(first) == kind(other)) {
+    for run in
+        records.chunk_by_mut(|first_record, other_record| kind(first_record) == kind(other_record))
+    {
         match kind(&run[0]).as_str() {
             // Those of one topic have an order, topics among themselves have none.
             "PartitionRecord" => run.sort_by_key(topic_id),
@@ -132,7 +134,7 @@ fn topic_id(record: &Node) -> Option<Node> {
 }
 
 /// Sorts the lists that have no order; a list itself is one of records. YAKt's trees are translated first, so that both sort alike.
-pub(crate) fn sort(node: &mut Node) {
+pub(crate) fn sort_unordered_lists(node: &mut Node) {
     if let Node::List(records) = node {
         sort_records(records);
     }
@@ -152,18 +154,18 @@ pub(crate) fn sort(node: &mut Node) {
 
 impl ValueMapping {
     /// Puts Kafka's values in the places of YAKt's, as far as the pairs are known.
-    pub(crate) fn translate(&self, yakt: &mut Node) {
+    pub(crate) fn translate_to_kafka(&self, yakt: &mut Node) {
         yakt.walk(&mut |_, field, node| {
             if let Node::Leaf(text) = node
-                && let Some(mapped) = self.yakt_to_kafka.get(&key(field, text))
+                && let Some(kafka_value) = self.yakt_to_kafka.get(&mapping_key(field, text))
             {
-                text.clone_from(mapped);
+                text.clone_from(kafka_value);
             }
         });
     }
 
     /// Compares trees, YAKt's translated already, and learns pairs on the way.
-    pub(crate) fn compare(&mut self, path: &str, yakt: &Node, kafka: &Node) -> Vec<Mismatch> {
+    pub(crate) fn compare_trees(&mut self, path: &str, yakt: &Node, kafka: &Node) -> Vec<Mismatch> {
         let mut mismatches = Vec::new();
         self.compare_nodes(path, "", yakt, kafka, &mut mismatches);
         mismatches
@@ -205,7 +207,7 @@ impl ValueMapping {
                 }
             }
             (Node::List(yakt_items), Node::List(kafka_items))
-                if have_names(yakt_items) && have_names(kafka_items) =>
+                if has_named_elements(yakt_items) && has_named_elements(kafka_items) =>
             {
                 self.compare_by_name(path, yakt_items, kafka_items, mismatches);
             }
@@ -229,27 +231,28 @@ impl ValueMapping {
     ) {
         let path = format!("{path}[]");
         let find_by_name = |list: &[Node], name: Option<&Node>| -> Option<Node> {
-            list.iter().find(|item| name_of(item) == name).cloned()
+            list.iter().find(|item| element_name(item) == name).cloned()
         };
         for yakt_part in yakt {
-            let kafka_part = find_by_name(kafka, name_of(yakt_part)).unwrap_or_else(Node::null);
+            let kafka_part =
+                find_by_name(kafka, element_name(yakt_part)).unwrap_or_else(Node::null);
             self.compare_nodes(&path, "", yakt_part, &kafka_part, mismatches);
         }
         for kafka_part in kafka {
-            if find_by_name(yakt, name_of(kafka_part)).is_none() {
+            if find_by_name(yakt, element_name(kafka_part)).is_none() {
                 self.compare_nodes(&path, "", &Node::null(), kafka_part, mismatches);
             }
         }
     }
 
     fn is_equivalent(&mut self, field: &str, yakt: &str, kafka: &str) -> bool {
-        let (yakt_key, kafka_key) = (key(field, yakt), key(field, kafka));
+        let (yakt_key, kafka_key) = (mapping_key(field, yakt), mapping_key(field, kafka));
         let is_mapped = self.kafka_values.contains(&kafka_key);
         if yakt == kafka && (is_mapped || !is_cluster_specific(field, yakt)) {
             return true;
         }
-        if let Some(paired) = self.yakt_to_kafka.get(&yakt_key) {
-            return paired == kafka;
+        if let Some(paired_value) = self.yakt_to_kafka.get(&yakt_key) {
+            return paired_value == kafka;
         }
         if !is_cluster_specific(field, yakt) || !is_cluster_specific(field, kafka) || is_mapped {
             return false;
@@ -265,7 +268,7 @@ pub(crate) fn symmetric_difference(path: &str, yakt: &Node, kafka: &Node) -> Vec
     let (Node::List(yakt_items), Node::List(kafka_items)) = (yakt, kafka) else {
         return Vec::new();
     };
-    let mut missing = kafka_items.clone();
+    let mut missing_items = kafka_items.clone();
     let mut mismatches = Vec::new();
     let mut push = |yakt: &Node, kafka: &Node| {
         mismatches.push(Mismatch {
@@ -275,26 +278,26 @@ pub(crate) fn symmetric_difference(path: &str, yakt: &Node, kafka: &Node) -> Vec
         });
     };
     for item in yakt_items {
-        match missing.iter().position(|other| other == item) {
-            Some(index) => drop(missing.swap_remove(index)),
+        match missing_items.iter().position(|other_item| other_item == item) {
+            Some(index) => drop(missing_items.swap_remove(index)),
             None => push(item, &Node::null()),
         }
     }
-    missing.iter().for_each(|item| push(&Node::null(), item));
+    missing_items.iter().for_each(|item| push(&Node::null(), item));
     mismatches
 }
 
-fn have_names(list: &[Node]) -> bool {
-    list.iter().all(|item| name_of(item).is_some())
+fn has_named_elements(list: &[Node]) -> bool {
+    list.iter().all(|item| element_name(item).is_some())
 }
 
 /// By what an element of a list is known.
-fn name_of(node: &Node) -> Option<&Node> {
+fn element_name(node: &Node) -> Option<&Node> {
     node.field("name").or_else(|| node.field("api_key"))
 }
 
 /// Uuids and counted numbers are the same in all fields, texts only in their own.
-fn key(field: &str, text: &str) -> String {
+fn mapping_key(field: &str, text: &str) -> String {
     if is_uuid(text) || COUNTER_FIELDS.contains(&field) {
         return text.to_owned();
     }

@@ -57,7 +57,7 @@ const ALL_SEEDS: u64 = 10;
 /// What all runs together found.
 #[derive(Default)]
 pub(crate) struct Findings {
-    pub(crate) known: KnownDifferences,
+    pub(crate) known_differences: KnownDifferences,
     pub(crate) coverage: Coverage,
     pub(crate) requests: u64,
     /// Differences that no line of `known.txt` explains.
@@ -67,8 +67,12 @@ pub(crate) struct Findings {
 impl Plan {
     /// Whether no difference was found but known ones.
     pub(crate) async fn execute(&self) -> Result<bool> {
-        let (coverage, known) = (Coverage::default().table(), KnownDifferences::default().table());
-        tables::write_or_check(&[("answers", &coverage), ("known", &known)], self.write)?;
+        let (coverage, known_table) =
+            (Coverage::default().markdown_table(), KnownDifferences::default().markdown_table());
+        tables::write_or_check_tables(
+            &[("answers", &coverage), ("known", &known_table)],
+            self.write,
+        )?;
         if self.write {
             return Ok(true);
         }
@@ -79,18 +83,18 @@ impl Plan {
             self.kafka_libs.display()
         );
         let mut findings = Findings::default();
-        for seed in self.seed..self.seed + self.seeds() {
+        for seed in self.seed..self.seed + self.seed_count() {
             let start = Instant::now();
-            run::run(self, &env, seed, &mut findings).await?;
+            run::run_seed(self, &env, seed, &mut findings).await?;
             println!("seed {seed}: {} s", start.elapsed().as_secs());
         }
         if self.all || self.epilogue {
-            run::epilogue(self, &env, &mut findings).await?;
+            run::run_epilogue(self, &env, &mut findings).await?;
         }
         Ok(self.subject_only || self.print_summary(&findings))
     }
 
-    fn seeds(&self) -> u64 {
+    fn seed_count(&self) -> u64 {
         match (self.all, self.epilogue) {
             (true, _) => ALL_SEEDS,
             (_, true) => 0,
@@ -100,9 +104,10 @@ impl Plan {
 
     /// Prints what was found. Whether it is as it should be.
     fn print_summary(&self, findings: &Findings) -> bool {
-        findings.known.report();
-        findings.coverage.report(self.all);
-        let gaps = [findings.coverage.gaps(), findings.known.stale()].concat();
+        findings.known_differences.print_report();
+        findings.coverage.print_report(self.all);
+        let gaps =
+            [findings.coverage.gap_messages(), findings.known_differences.stale_entries()].concat();
         // One seed cannot see everything that is listed.
         if self.all {
             println!("Listed and not seen, or seen and not listed:");

@@ -18,12 +18,15 @@ pub(crate) fn response_tree(reply: &Reply) -> Node {
 }
 
 /// The request.
-pub(crate) fn request(encoded: &EncodedRequest) {
-    println!("{:?} v{}\n  request: {}", encoded.api, encoded.version, encoded.tree);
+pub(crate) fn print_request(encoded_request: &EncodedRequest) {
+    println!(
+        "{:?} v{}\n  request: {}",
+        encoded_request.api, encoded_request.version, encoded_request.tree
+    );
 }
 
 /// The answer, and the records.
-pub(crate) fn outcome(subject: &str, outcome: &Outcome) {
+pub(crate) fn print_outcome(subject: &str, outcome: &Outcome) {
     let mut response = response_tree(&outcome.reply);
     response.walk(&mut |_, _, node| {
         if let Node::Struct(_, fields) = node {
@@ -38,7 +41,7 @@ pub(crate) fn outcome(subject: &str, outcome: &Outcome) {
 }
 
 /// Where two answers or two lists of records differ.
-pub(crate) fn mismatches(mismatches: &[Mismatch]) {
+pub(crate) fn print_mismatches(mismatches: &[Mismatch]) {
     print_truncated(mismatches, |Mismatch { path, yakt, kafka }| {
         println!("  differs in {path}: yakt {yakt}, kafka {kafka}");
     });

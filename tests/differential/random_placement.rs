@@ -29,7 +29,7 @@ pub(crate) fn mask_random_placement(node: &mut Node, image: &Image, random_topic
     };
     let (replicas, isr) = (ids(fields, "replicas"), ids(fields, "isr"));
     let is_active = |id: &i32| image.broker(BrokerId(*id)).is_some_and(|broker| broker.is_active());
-    let active: Vec<i32> = replicas.iter().copied().filter(is_active).collect();
+    let active_replicas: Vec<i32> = replicas.iter().copied().filter(is_active).collect();
     let racks = replicas
         .iter()
         .map(|id| image.broker(BrokerId(*id)).and_then(|broker| broker.rack.clone()));
@@ -37,10 +37,10 @@ pub(crate) fn mask_random_placement(node: &mut Node, image: &Image, random_topic
     for (name, value) in fields {
         *value = match name.as_str() {
             "replicas" => Node::leaf(format!("{} on {} racks", replicas.len(), racks.len())),
-            "isr" => Node::leaf(format!("the active: {}", isr == active)),
+            "isr" => Node::leaf(format!("the active: {}", isr == active_replicas)),
             "leader" => {
-                let first = isr.first().map(ToString::to_string);
-                Node::leaf(format!("the first: {}", first.as_deref() == value.text()))
+                let first_in_isr = isr.first().map(ToString::to_string);
+                Node::leaf(format!("the first: {}", first_in_isr.as_deref() == value.text()))
             }
             "directories" => Node::null(),
             _ => continue,

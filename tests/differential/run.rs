@@ -98,7 +98,7 @@ struct ClusterPair<'a> {
 }
 
 /// Runs one seed.
-pub(crate) async fn run(
+pub(crate) async fn run_seed(
     plan: &Plan,
     env: &Environment,
     seed: u64,
@@ -106,8 +106,8 @@ pub(crate) async fn run(
 ) -> Result<()> {
     let mut clusters = ClusterPair::start(plan, env, seed, findings).await?;
     for step in 0..plan.requests {
-        let draw = if plan.rights { draw::rights::draw } else { draw::draw };
-        let same_history = clusters.step(step, draw, findings).await?;
+        let draw = if plan.rights { draw::rights::draw_user_request } else { draw::draw_request };
+        let same_history = clusters.run_step(step, draw, findings).await?;
         findings.requests += 1;
         if !same_history {
             println!("the clusters have parted: new ones\n");
@@ -118,19 +118,25 @@ pub(crate) async fn run(
 }
 
 /// Runs the scenarios that the random generator never produces, each with new clusters.
-pub(crate) async fn epilogue(
+pub(crate) async fn run_epilogue(
     plan: &Plan,
     env: &Environment,
     findings: &mut Findings,
 ) -> Result<()> {
     for scenario in draw::epilogue::SCENARIOS {
-        let clusters =
-            ClusterPair::start_with(plan, env, EPILOGUE_SEED, &security_properties(), findings)
-                .await?;
+        let clusters = ClusterPair::start_with_properties(
+            plan,
+            env,
+            EPILOGUE_SEED,
+            &security_properties(),
+            findings,
+        )
+        .await?;
         clusters.run_scenario(scenario, findings).await?;
     }
     let clusters =
-        ClusterPair::start_with(plan, env, EPILOGUE_SEED, FEATURES_DISABLED, findings).await?;
+        ClusterPair::start_with_properties(plan, env, EPILOGUE_SEED, FEATURES_DISABLED, findings)
+            .await?;
     clusters.run_scenario(draw::epilogue::FEATURES_DISABLED, findings).await
 }
 
@@ -147,11 +153,11 @@ impl<'a> ClusterPair<'a> {
         findings: &mut Findings,
     ) -> Result<Self> {
         let extra_properties = format!("{SNAPSHOTS}{}", security_properties());
-        Self::start_with(plan, env, seed, &extra_properties, findings).await
+        Self::start_with_properties(plan, env, seed, &extra_properties, findings).await
     }
 
     /// With these lines of configuration beside [`PROPERTIES`].
-    async fn start_with(
+    async fn start_with_properties(
         plan: &'a Plan,
         env: &'a Environment,
         seed: u64,
@@ -169,7 +175,7 @@ impl<'a> ClusterPair<'a> {
         let mut clusters = Self { plan, seed, yakt, kafka, mapping: ValueMapping::default() };
         clusters.compare_initial_records(findings).await?;
         for (index, draw) in setup_requests().into_iter().enumerate() {
-            clusters.step(SETUP_STEP + index as u64, draw, findings).await?;
+            clusters.run_step(SETUP_STEP + index as u64, draw, findings).await?;
         }
         Ok(clusters)
     }
@@ -177,7 +183,7 @@ impl<'a> ClusterPair<'a> {
     /// Runs one scenario of the epilogue.
     async fn run_scenario(mut self, scenario: &[Draw], findings: &mut Findings) -> Result<()> {
         for (index, draw) in scenario.iter().enumerate() {
-            self.step(EPILOGUE_STEP + index as u64, *draw, findings).await?;
+            self.run_step(EPILOGUE_STEP + index as u64, *draw, findings).await?;
         }
         Ok(())
     }
@@ -190,60 +196,66 @@ impl<'a> ClusterPair<'a> {
         };
         let kafka = wait_for_registration(kafka).await?;
         let (yakt_records, kafka_records) =
-            (self.records(true, &yakt, &[]), self.records(false, &kafka, &[]));
-        let mut mismatches = self.compare("records", yakt_records?, kafka_records?);
-        mismatches.retain(|mismatch| !findings.known.explains("format", mismatch));
+            (self.records_tree(true, &yakt, &[]), self.records_tree(false, &kafka, &[]));
+        let mut mismatches = self.compare_trees("records", yakt_records?, kafka_records?);
+        mismatches
+            .retain(|mismatch| !findings.known_differences.explains_mismatch("format", mismatch));
         if !mismatches.is_empty() {
             findings.differences += 1;
             println!("the first records differ:");
-            print_results::mismatches(&mismatches);
+            print_results::print_mismatches(&mismatches);
         }
         Ok(())
     }
 
     /// Draws a request for both, sends it and compares. Whether both still have the same history.
-    async fn step(&mut self, step: u64, draw: Draw, findings: &mut Findings) -> Result<bool> {
-        let yakt_request = self.draw(step, draw, &self.yakt)?;
+    async fn run_step(&mut self, step: u64, draw: Draw, findings: &mut Findings) -> Result<bool> {
+        let yakt_request = self.draw_request(step, draw, &self.yakt)?;
         let kafka_request = match &self.kafka {
             None => None,
-            Some(kafka) => Some(self.draw(step, draw, kafka)?),
+            Some(kafka) => Some(self.draw_request(step, draw, kafka)?),
         };
-        for (index, yakt_request) in yakt_request.preceding.iter().enumerate() {
-            let kafka_request = kafka_request.as_ref().map(|request| &request.preceding[index]);
-            if !self.send(step, yakt_request, kafka_request, findings).await? {
+        for (index, yakt_request) in yakt_request.preceding_requests.iter().enumerate() {
+            let kafka_request =
+                kafka_request.as_ref().map(|request| &request.preceding_requests[index]);
+            if !self.send_to_both(step, yakt_request, kafka_request, findings).await? {
                 return Ok(false);
             }
         }
-        let same_history = self.send(step, &yakt_request, kafka_request.as_ref(), findings).await?;
-        if !same_history || yakt_request.randomly_placed.is_empty() {
+        let same_history =
+            self.send_to_both(step, &yakt_request, kafka_request.as_ref(), findings).await?;
+        if !same_history || yakt_request.randomly_placed_topics.is_empty() {
             return Ok(same_history);
         }
-        let clean_up = draw::topics::delete_by_name(&yakt_request.randomly_placed)?;
-        self.send(step, &clean_up, Some(&clean_up), findings).await
+        let cleanup_request = draw::topics::delete_by_name(&yakt_request.randomly_placed_topics)?;
+        self.send_to_both(step, &cleanup_request, Some(&cleanup_request), findings).await
     }
 
-    fn draw(&self, step: u64, draw: Draw, side: &Side<'_>) -> Result<EncodedRequest> {
-        let range = |api_key| self.range(api_key);
+    fn draw_request(&self, step: u64, draw: Draw, side: &Side<'_>) -> Result<EncodedRequest> {
+        let range = |api_key| self.common_version_range(api_key);
         let mut generator = Generator {
-            random: draw::random(self.seed, step),
+            random: draw::step_rng(self.seed, step),
             image: &side.image,
             cluster_id: &side.cluster.id,
             range: &range,
         };
-        draw(&mut generator)
+        draw_request(&mut generator)
     }
 
     /// What both serve of an API, if both do.
-    fn range(&self, api_key: i16) -> Option<(i16, i16)> {
-        let (oldest, newest) = self.yakt.range(api_key)?;
+    fn common_version_range(&self, api_key: i16) -> Option<(i16, i16)> {
+        let (yakt_oldest_version, yakt_newest_version) = self.yakt.version_range(api_key)?;
         let Some(kafka) = &self.kafka else {
-            return Some((oldest, newest));
+            return Some((yakt_oldest_version, yakt_newest_version));
         };
-        let (other_oldest, other_newest) = kafka.range(api_key)?;
-        Some((oldest.max(other_oldest), newest.min(other_newest)))
+        let (kafka_oldest_version, kafka_newest_version) = kafka.version_range(api_key)?;
+        Some((
+            yakt_oldest_version.max(kafka_oldest_version),
+            yakt_newest_version.min(kafka_newest_version),
+        ))
     }
 
-    async fn send(
+    async fn send_to_both(
         &mut self,
         step: u64,
         yakt_request: &EncodedRequest,
@@ -251,13 +263,15 @@ impl<'a> ClusterPair<'a> {
         findings: &mut Findings,
     ) -> Result<bool> {
         let (Some(kafka), Some(kafka_request)) = (&mut self.kafka, kafka_request) else {
-            let outcome = self.yakt.send(yakt_request).await?;
-            print_results::request(yakt_request);
-            print_results::outcome("yakt", &outcome);
+            let outcome = self.yakt.send_request(yakt_request).await?;
+            print_results::print_request(yakt_request);
+            print_results::print_outcome("yakt", &outcome);
             return Ok(true);
         };
-        let (yakt, mut kafka) =
-            tokio::try_join!(self.yakt.send(yakt_request), kafka.send(kafka_request))?;
+        let (yakt, mut kafka) = tokio::try_join!(
+            self.yakt.send_request(yakt_request),
+            kafka.send_request(kafka_request)
+        )?;
         let needs_delay = match kafka.records.last() {
             Some(Record::DelegationToken(_)) => true,
             Some(Record::AccessControlEntry(_) | Record::RemoveAccessControlEntry(_)) => {
@@ -278,29 +292,31 @@ impl<'a> ClusterPair<'a> {
             let fault = self.known_kafka_fault(yakt_request.api, &kafka.reply);
             let scenario =
                 fault.filter(|_| yakt_request.scenario == api).unwrap_or(&yakt_request.scenario);
-            mismatches.retain(|mismatch| !findings.known.explains(scenario, mismatch));
+            mismatches.retain(|mismatch| {
+                !findings.known_differences.explains_mismatch(scenario, mismatch)
+            });
             attempts += 1;
-            let may_be_stale =
+            let can_be_stale =
                 IMAGE_READ_APIS.contains(&yakt_request.api) && kafka.records.is_empty();
             match &mut self.kafka {
-                Some(side) if may_be_stale && !mismatches.is_empty() && attempts < ATTEMPTS_MAX => {
+                Some(side) if can_be_stale && !mismatches.is_empty() && attempts < ATTEMPTS_MAX => {
                     tokio::time::sleep(PUBLISH_DELAY).await;
-                    kafka = side.send(kafka_request).await?;
+                    kafka = side.send_request(kafka_request).await?;
                 }
                 _ => break (mismatches, same_history),
             }
         };
         if let Reply::Response(response) = &kafka.reply {
-            findings.coverage.record(&api, response);
+            findings.coverage.record_response(&api, response);
         }
         if self.plan.verbose || !mismatches.is_empty() {
-            print_results::request(yakt_request);
-            print_results::outcome("yakt", &yakt);
-            print_results::outcome("kafka", &kafka);
+            print_results::print_request(yakt_request);
+            print_results::print_outcome("yakt", &yakt);
+            print_results::print_outcome("kafka", &kafka);
         }
         if !mismatches.is_empty() {
             findings.differences += 1;
-            print_results::mismatches(&mismatches);
+            print_results::print_mismatches(&mismatches);
             println!("  replay: scripts/suites/differential {}\n", self.replay_args(step));
         }
         Ok(same_history)
@@ -339,33 +355,38 @@ impl<'a> ClusterPair<'a> {
     /// The last comparison: the snapshots. Fills the log with one and the same record until Kafka
     /// makes one.
     async fn compare_snapshots(mut self, findings: &mut Findings) -> Result<()> {
-        let Some(directory) = self.kafka.as_ref().map(Side::metadata_log) else {
+        let Some(directory) = self.kafka.as_ref().map(Side::metadata_log_dir) else {
             return Ok(());
         };
         let end = self.kafka.as_ref().map_or(0, |side| side.image.end_offset());
         for step in 0..PADDING_MAX {
-            self.step(PADDING_STEP + step, draw::configs::pad, findings).await?;
+            self.run_step(PADDING_STEP + step, draw::configs::padding_request, findings).await?;
             if let Some(file) = snapshots::wait_for_snapshot(&directory, end + 1).await? {
-                return self.compare_snapshot_with(&file, findings).await;
+                return self.compare_with_snapshot_file(&file, findings).await;
             }
         }
         bail!("Kafka makes no snapshot")
     }
 
-    async fn compare_snapshot_with(mut self, file: &Path, findings: &mut Findings) -> Result<()> {
+    async fn compare_with_snapshot_file(
+        mut self,
+        file: &Path,
+        findings: &mut Findings,
+    ) -> Result<()> {
         let yakt = snapshots::export_from_yakt(&mut self.yakt).await?;
-        let mut yakt = Node::List(snapshots::records(&self.yakt, &yakt)?);
+        let mut yakt = Node::List(snapshots::snapshot_records(&self.yakt, &yakt)?);
         let Some(kafka) = &self.kafka else {
             return Ok(());
         };
-        let mut kafka = Node::List(snapshots::records(kafka, file)?);
-        self.normalize_both(&mut yakt, &mut kafka);
+        let mut kafka = Node::List(snapshots::snapshot_records(kafka, file)?);
+        self.normalize_trees(&mut yakt, &mut kafka);
         let mut mismatches = normalize::symmetric_difference("snapshot", &yakt, &kafka);
-        mismatches.retain(|mismatch| !findings.known.explains("snapshot", mismatch));
+        mismatches
+            .retain(|mismatch| !findings.known_differences.explains_mismatch("snapshot", mismatch));
         if !mismatches.is_empty() {
             findings.differences += 1;
             println!("seed {}: the snapshots differ:", self.seed);
-            print_results::mismatches(&mismatches);
+            print_results::print_mismatches(&mismatches);
         }
         Ok(())
     }
@@ -378,14 +399,14 @@ impl<'a> ClusterPair<'a> {
         kafka: &Outcome,
     ) -> Result<Vec<Mismatch>> {
         let requests =
-            self.compare("request", yakt_request.tree.clone(), kafka_request.tree.clone());
-        let random_topics = &yakt_request.randomly_placed;
-        let records = self.compare(
+            self.compare_trees("request", yakt_request.tree.clone(), kafka_request.tree.clone());
+        let random_topics = &yakt_request.randomly_placed_topics;
+        let records = self.compare_trees(
             "records",
-            self.records(true, &yakt.records, random_topics)?,
-            self.records(false, &kafka.records, random_topics)?,
+            self.records_tree(true, &yakt.records, random_topics)?,
+            self.records_tree(false, &kafka.records, random_topics)?,
         );
-        let responses = self.compare(
+        let responses = self.compare_trees(
             "answer",
             print_results::response_tree(&yakt.reply),
             print_results::response_tree(&kafka.reply),
@@ -393,13 +414,13 @@ impl<'a> ClusterPair<'a> {
         Ok([requests, records, responses].concat())
     }
 
-    fn compare(&mut self, path: &str, mut yakt: Node, mut kafka: Node) -> Vec<Mismatch> {
-        self.normalize_both(&mut yakt, &mut kafka);
-        self.mapping.compare(path, &yakt, &kafka)
+    fn compare_trees(&mut self, path: &str, mut yakt: Node, mut kafka: Node) -> Vec<Mismatch> {
+        self.normalize_trees(&mut yakt, &mut kafka);
+        self.mapping.compare_trees(path, &yakt, &kafka)
     }
 
     /// Takes out what only one of both can know, and the order where there is none.
-    fn normalize_both(&self, yakt: &mut Node, kafka: &mut Node) {
+    fn normalize_trees(&self, yakt: &mut Node, kafka: &mut Node) {
         let kafka_replacements =
             self.kafka.as_ref().map_or_else(Vec::new, Side::cluster_specific_values);
         let mut yakt_replacements = self.yakt.cluster_specific_values();
@@ -407,12 +428,17 @@ impl<'a> ClusterPair<'a> {
             .extend(self.kafka.iter().flat_map(|kafka| self.yakt.epoch_mapping(kafka)));
         normalize::mask_cluster_values(yakt, &yakt_replacements);
         normalize::mask_cluster_values(kafka, &kafka_replacements);
-        self.mapping.translate(yakt);
-        normalize::sort(yakt);
-        normalize::sort(kafka);
+        self.mapping.translate_to_kafka(yakt);
+        normalize::sort_unordered_lists(yakt);
+        normalize::sort_unordered_lists(kafka);
     }
 
-    fn records(&self, is_yakt: bool, records: &[Record], random_topics: &[String]) -> Result<Node> {
+    fn records_tree(
+        &self,
+        is_yakt: bool,
+        records: &[Record],
+        random_topics: &[String],
+    ) -> Result<Node> {
         let image = match &self.kafka {
             Some(kafka) if !is_yakt => &kafka.image,
             _ => &self.yakt.image,
@@ -454,7 +480,7 @@ fn setup_requests() -> Vec<Draw> {
         |generator| draw::brokers::valid_heartbeat(generator, BrokerId(3)),
         |generator| draw::brokers::valid_heartbeat(generator, BrokerId(4)),
         draw::security::create_first_token,
-        draw::quotas::throttle,
+        draw::quotas::throttle_user,
     ]
 }
 

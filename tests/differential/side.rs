@@ -69,8 +69,8 @@ impl<'a> Side<'a> {
     }
 
     /// Where its metadata log is.
-    pub(crate) fn metadata_log(&self) -> PathBuf {
-        self.cluster.nodes[0].metadata_log()
+    pub(crate) fn metadata_log_dir(&self) -> PathBuf {
+        self.cluster.nodes[0].metadata_log_dir()
     }
 
     /// Texts that only this subject has, and what they are.
@@ -82,23 +82,30 @@ impl<'a> Side<'a> {
 
     /// The epochs that requests name, and those of the other subject that they stand for: YAKt's begin with the
     /// time, so that no other number is taken for one.
-    pub(crate) fn epoch_mapping(&self, other: &Self) -> impl Iterator<Item = (String, String)> {
-        let (epoch, other_epoch) = (self.leader_epoch, other.leader_epoch);
+    pub(crate) fn epoch_mapping(
+        &self,
+        other_side: &Self,
+    ) -> impl Iterator<Item = (String, String)> {
+        let (epoch, other_epoch) = (self.leader_epoch, other_side.leader_epoch);
         EPOCH_DELTAS
             .iter()
             .map(move |delta| ((epoch + delta).to_string(), (other_epoch + delta).to_string()))
     }
 
     /// The oldest and newest version of an API that it serves.
-    pub(crate) fn range(&self, api_key: i16) -> Option<(i16, i16)> {
-        self.client.versions().range(api_key)
+    pub(crate) fn version_range(&self, api_key: i16) -> Option<(i16, i16)> {
+        self.client.versions().version_range(api_key)
     }
 
     /// Asks, and reads what that wrote into the log.
-    pub(crate) async fn send(&mut self, encoded: &EncodedRequest) -> Result<Outcome> {
-        let reply = encoded.send(&mut self.client).await?;
+    pub(crate) async fn send_request(
+        &mut self,
+        encoded_request: &EncodedRequest,
+    ) -> Result<Outcome> {
+        let reply = encoded_request.send(&mut self.client).await?;
         let records = self.reconnect_and_read_log(&reply).await;
-        let records = records.with_context(|| format!("{} after {}", self.name, encoded.tree))?;
+        let records =
+            records.with_context(|| format!("{} after {}", self.name, encoded_request.tree))?;
         Ok(Outcome { reply, records })
     }
 
@@ -114,7 +121,7 @@ impl<'a> Side<'a> {
     pub(crate) async fn read_log(&mut self) -> Result<Vec<Record>> {
         let mut records = Vec::new();
         loop {
-            let batches = self.fetch().await?;
+            let batches = self.fetch_batches().await?;
             if batches.is_empty() {
                 return Ok(records);
             }
@@ -128,7 +135,7 @@ impl<'a> Side<'a> {
         }
     }
 
-    async fn fetch(&mut self) -> Result<Vec<Batch>> {
+    async fn fetch_batches(&mut self) -> Result<Vec<Batch>> {
         for _ in 0..FETCH_ATTEMPTS_MAX {
             let partition = self.fetch_in_epoch().await?;
             if LEADER_CHANGE_ERRORS.contains(&partition.error_code) {
@@ -162,7 +169,7 @@ impl<'a> Side<'a> {
             .with_replica_state(replica_state)
             .with_max_bytes(FETCH_BYTES_MAX)
             .with_topics(vec![topic]);
-        let response = self.observer.call(&request).await?;
+        let response = self.observer.call_api(&request).await?;
         check_error_code(response.error_code)?;
         let topic = response.responses.into_iter().next();
         let partition = topic.and_then(|topic| topic.partitions.into_iter().next());

@@ -26,7 +26,7 @@ impl Node {
     /// The tree of a value.
     pub(crate) fn from_debug(value: &impl fmt::Debug) -> Result<Self> {
         let text = format!("{value:?}");
-        let mut parser = Parser { rest: &text };
+        let mut parser = Parser { remaining_text: &text };
         let node = parser.parse_value();
         node.with_context(|| format!("in {text}"))
     }
@@ -74,18 +74,23 @@ impl Node {
     /// Changes every node: leaves first, what holds them last. The function is told the field that
     /// a node is the value of (for elements: the field of their list) and the struct around it.
     pub(crate) fn walk(&mut self, visit: &mut impl FnMut(&str, &str, &mut Self)) {
-        self.walk_in("", "", visit);
+        self.walk_field("", "", visit);
     }
 
-    fn walk_in(&mut self, owner: &str, field: &str, visit: &mut impl FnMut(&str, &str, &mut Self)) {
+    fn walk_field(
+        &mut self,
+        owner: &str,
+        field: &str,
+        visit: &mut impl FnMut(&str, &str, &mut Self),
+    ) {
         match self {
             Self::Leaf(_) => {}
             Self::List(items) => {
-                items.iter_mut().for_each(|item| item.walk_in(owner, field, visit))
+                items.iter_mut().for_each(|item| item.walk_field(owner, field, visit))
             }
             Self::Struct(name, fields) => {
                 for (field, value) in fields {
-                    value.walk_in(name, field, visit);
+                    value.walk_field(name, field, visit);
                 }
             }
         }
@@ -104,8 +109,8 @@ impl fmt::Display for Node {
             Self::Leaf(text) => f.write_str(text),
             Self::List(items) => {
                 f.write_str("[")?;
-                let displayed = items.iter().take(DISPLAYED_ITEMS_MAX);
-                write_all(f, displayed, |f, item| write!(f, "{item}"))?;
+                let displayed_items = items.iter().take(DISPLAYED_ITEMS_MAX);
+                write_items(f, displayed_items, |f, item| write!(f, "{item}"))?;
                 if items.len() > DISPLAYED_ITEMS_MAX {
                     write!(f, ", …({} in all)", items.len())?;
                 }
@@ -114,7 +119,7 @@ impl fmt::Display for Node {
             Self::Struct(name, fields) => {
                 write!(f, "{name} {{")?;
                 let non_empty = fields.iter().filter(|(_, value)| !value.is_empty_value());
-                write_all(f, non_empty, |f, (name, value)| write!(f, "{name}: {value}"))?;
+                write_items(f, non_empty, |f, (name, value)| write!(f, "{name}: {value}"))?;
                 f.write_str("}")
             }
         }
@@ -127,7 +132,7 @@ impl Node {
     }
 }
 
-fn write_all<T>(
+fn write_items<T>(
     f: &mut fmt::Formatter<'_>,
     items: impl IntoIterator<Item = T>,
     write: impl Fn(&mut fmt::Formatter<'_>, T) -> fmt::Result,
@@ -142,45 +147,45 @@ fn write_all<T>(
 }
 
 struct Parser<'a> {
-    rest: &'a str,
+    remaining_text: &'a str,
 }
 
 impl<'a> Parser<'a> {
     fn parse_value(&mut self) -> Result<Node> {
-        self.rest = self.rest.trim_start();
-        if self.rest.starts_with('"') || self.rest.starts_with("b\"") {
-            return self.parse_quoted();
+        self.remaining_text = self.remaining_text.trim_start();
+        if self.remaining_text.starts_with('"') || self.remaining_text.starts_with("b\"") {
+            return self.parse_quoted_string();
         }
-        if self.eat(HIDDEN) {
+        if self.skip_token(HIDDEN) {
             return Ok(Node::leaf(HIDDEN));
         }
-        if self.eat("[") {
+        if self.skip_token("[") {
             return Ok(Node::List(self.parse_items("]", Self::parse_value)?));
         }
-        if self.eat("{") {
+        if self.skip_token("{") {
             // A map; its entries are not needed here.
             self.parse_items("}", |parser| {
                 parser.parse_value()?;
-                ensure!(parser.eat(":"), "no colon at {}", parser.rest);
+                ensure!(parser.skip_token(":"), "no colon at {}", parser.remaining_text);
                 parser.parse_value()
             })?;
             return Ok(Node::null());
         }
         let word = self.parse_word()?;
-        self.rest = self.rest.trim_start();
-        if self.eat("{") {
+        self.remaining_text = self.remaining_text.trim_start();
+        if self.skip_token("{") {
             let fields = self.parse_items("}", |parser| {
                 let name = parser.parse_word()?.to_owned();
-                ensure!(parser.eat(":"), "no colon at {}", parser.rest);
+                ensure!(parser.skip_token(":"), "no colon at {}", parser.remaining_text);
                 Ok((name, parser.parse_value()?))
             })?;
             return Ok(Node::Struct(word.to_owned(), fields));
         }
-        if self.eat("(") {
+        if self.skip_token("(") {
             let mut items = self.parse_items(")", Self::parse_value)?;
             return match (items.pop(), items.is_empty()) {
                 (Some(item), true) => Ok(item),
-                (last, _) => Ok(Node::List(items.into_iter().chain(last).collect())),
+                (last_item, _) => Ok(Node::List(items.into_iter().chain(last_item).collect())),
             };
         }
         Ok(if word == "None" { Node::null() } else { Node::leaf(word) })
@@ -189,48 +194,48 @@ impl<'a> Parser<'a> {
     fn parse_items<T>(
         &mut self,
         end: &str,
-        read: impl Fn(&mut Self) -> Result<T>,
+        parse_item: impl Fn(&mut Self) -> Result<T>,
     ) -> Result<Vec<T>> {
         let mut items = Vec::new();
         loop {
-            if self.eat(end) {
+            if self.skip_token(end) {
                 return Ok(items);
             }
-            items.push(read(self)?);
-            if !self.eat(",") {
-                ensure!(self.eat(end), "no {end} at {}", self.rest);
+            items.push(parse_item(self)?);
+            if !self.skip_token(",") {
+                ensure!(self.skip_token(end), "no {end} at {}", self.remaining_text);
                 return Ok(items);
             }
         }
     }
 
-    fn eat(&mut self, token: &str) -> bool {
-        let rest = self.rest.trim_start();
-        let remainder = rest.strip_prefix(token);
-        self.rest = remainder.unwrap_or(rest);
+    fn skip_token(&mut self, token: &str) -> bool {
+        let remaining_text = self.remaining_text.trim_start();
+        let remainder = remaining_text.strip_prefix(token);
+        self.remaining_text = remainder.unwrap_or(remaining_text);
         remainder.is_some()
     }
 
     fn parse_word(&mut self) -> Result<&'a str> {
-        let rest = self.rest.trim_start();
-        let end = rest.find(|ch: char| !(ch.is_alphanumeric() || "_-.+".contains(ch)));
-        let (word, rest) = rest.split_at(end.unwrap_or(rest.len()));
-        ensure!(!word.is_empty(), "no word at {rest}");
-        self.rest = rest;
+        let remaining_text = self.remaining_text.trim_start();
+        let end = remaining_text.find(|ch: char| !(ch.is_alphanumeric() || "_-.+".contains(ch)));
+        let (word, remaining_text) = remaining_text.split_at(end.unwrap_or(remaining_text.len()));
+        ensure!(!word.is_empty(), "no word at {remaining_text}");
+        self.remaining_text = remaining_text;
         Ok(word)
     }
 
-    fn parse_quoted(&mut self) -> Result<Node> {
-        let start = self.rest.find('"').context("no quote")? + 1;
-        let mut escaped = false;
-        for (index, ch) in self.rest[start..].char_indices() {
-            if ch == '"' && !escaped {
-                let (text, rest) = self.rest.split_at(start + index + 1);
-                self.rest = rest;
+    fn parse_quoted_string(&mut self) -> Result<Node> {
+        let start = self.remaining_text.find('"').context("no quote")? + 1;
+        let mut is_escaped = false;
+        for (index, ch) in self.remaining_text[start..].char_indices() {
+            if ch == '"' && !is_escaped {
+                let (text, remaining_text) = self.remaining_text.split_at(start + index + 1);
+                self.remaining_text = remaining_text;
                 return Ok(Node::leaf(text));
             }
-            escaped = ch == '\\' && !escaped;
+            is_escaped = ch == '\\' && !is_escaped;
         }
-        bail!("no end of the text at {}", self.rest)
+        bail!("no end of the text at {}", self.remaining_text)
     }
 }

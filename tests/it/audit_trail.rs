@@ -12,13 +12,13 @@ use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId, Top
 use serde_json::json;
 use testkit::node::{CLUSTER, Node};
 
-use crate::binary::{YAKT, directory, start_standalone, stdout_of, yakt};
+use crate::binary::{YAKT, start_standalone, successful_stdout, temp_directory, yakt_command};
 use crate::ports;
 use crate::requests::{self, TOPIC};
 
 /// A node on fixed ports with the brokers 101, 102 and 103, and the address of its HTTP listener.
-pub(super) fn start(root: &Path, rack: &str) -> (Node, String) {
-    let [kafka, http] = [(); 2].map(|()| ports::address());
+pub(super) fn start_node_with_brokers(root: &Path, rack: &str) -> (Node, String) {
+    let [kafka, http] = [(); 2].map(|()| ports::free_address());
     let lines = format!(
         "process.roles=controller\nnode.id=3000\nlisteners=CONTROLLER://{kafka}\n\
          controller.quorum.bootstrap.servers={kafka}\nyakt.http.listeners=http://{http}\n\
@@ -27,47 +27,51 @@ pub(super) fn start(root: &Path, rack: &str) -> (Node, String) {
     let node = Node::spawn(Path::new(YAKT), root, "info", &lines);
     node.wait_until_ready();
     for id in 101..=103 {
-        let fields = json!({"brokerId": id, "brokerHost": "127.0.0.1", "brokerPort": ports::allocate(), "rackId": format!("{id}{rack}")});
+        let fields = json!({"brokerId": id, "brokerHost": "127.0.0.1", "brokerPort": ports::allocate_port(), "rackId": format!("{id}{rack}")});
         let body = json!({"name": "RegisterBrokerRecord", "fields": fields}).to_string();
-        let response = node.http("POST", "/register_broker", &body);
+        let response = node.http_request("POST", "/register_broker", &body);
         assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     }
     (node, http)
 }
 
-pub(super) fn run(root: &Path, args: &[&str]) -> Output {
-    yakt(root, args).env("TMPDIR", root).output().unwrap()
+pub(super) fn run_yakt(root: &Path, args: &[&str]) -> Output {
+    yakt_command(root, args).env("TMPDIR", root).output().unwrap()
 }
 
 fn set_retention(node: &Node, ms: &str) {
-    let response = node.request(&requests::set_config(TOPIC, "orders", "retention.ms", ms), 1);
+    let response = node.send_request(&requests::set_config(TOPIC, "orders", "retention.ms", ms), 1);
     assert_eq!(response.responses[0].error_code, 0);
 }
 
 /// The lines of `yakt tail` without time and author.
-fn changes(output: Output) -> Vec<String> {
+fn change_lines(output: Output) -> Vec<String> {
     let text = |line: &str| line.split_once("): ").map_or(line, |(_, text)| text).to_owned();
-    stdout_of(output).lines().map(text).collect()
+    successful_stdout(output).lines().map(text).collect()
 }
 
-fn stderr(output: &Output) -> String {
+fn stderr_text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
 #[test]
 fn changes_have_old_values_in_commands_and_in_the_log() {
-    let directory = directory();
+    let directory = temp_directory();
     let root = directory.path();
-    let (node, http) = start(root, "");
-    assert_eq!(node.request(&requests::create_topic("orders", 1, 1), 7).topics[0].error_code, 0);
-    let first =
-        node.json("/v1/topics/orders")["partitions"][0]["replicas"][0].as_i64().unwrap() as i32;
-    let second = if first == 101 { 102 } else { 101 };
+    let (node, http) = start_node_with_brokers(root, "");
+    assert_eq!(
+        node.send_request(&requests::create_topic("orders", 1, 1), 7).topics[0].error_code,
+        0
+    );
+    let first_replica =
+        node.get_json("/v1/topics/orders")["partitions"][0]["replicas"][0].as_i64().unwrap() as i32;
+    let other_broker = if first_replica == 101 { 102 } else { 101 };
     set_retention(&node, "5");
-    let since = (node.json("/v1/audit?topic=orders")["entries"][0]["offset"].as_i64().unwrap() + 1)
-        .to_string();
+    let start_offset =
+        (node.get_json("/v1/audit?topic=orders")["entries"][0]["offset"].as_i64().unwrap() + 1)
+            .to_string();
 
-    let mut follow = yakt(
+    let mut follow = yakt_command(
         root,
         &["tail", &http, "--since", "10 min ago", "--action", "config", "--topic", "orders"],
     );
@@ -80,51 +84,60 @@ fn changes_have_old_values_in_commands_and_in_the_log() {
     follow.wait().unwrap();
 
     let partition = ReassignablePartition::default()
-        .with_replicas(Some(vec![BrokerId(first), BrokerId(second)]));
+        .with_replicas(Some(vec![BrokerId(first_replica), BrokerId(other_broker)]));
     let topic = ReassignableTopic::default()
         .with_name(TopicName("orders".into()))
         .with_partitions(vec![partition]);
-    let response =
-        node.request(&AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]), 0);
+    let response = node
+        .send_request(&AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]), 0);
     assert_eq!(response.responses[0].partitions[0].error_code, 0);
     let expected = [
         "orders: retention.ms = 7 (was 5)".to_owned(),
-        format!("orders-0: reassigning, replicas {first},{second} (was {first})"),
+        format!(
+            "orders-0: reassigning, replicas {first_replica},{other_broker} (was {first_replica})"
+        ),
     ];
     let check = |address: &str| {
         let tail =
-            |args: &[&str]| run(root, &[&["tail", address, "--until", "now"], args].concat());
+            |args: &[&str]| run_yakt(root, &[&["tail", address, "--until", "now"], args].concat());
         assert_eq!(
-            changes(tail(&["--since", &since, "--topic", "orders"]))[..2],
+            change_lines(tail(&["--since", &start_offset, "--topic", "orders"]))[..2],
             expected,
             "{address}"
         );
-        assert_eq!(changes(tail(&["--by", "people", "-q", "= 7"])), expected[..1], "{address}");
-        let cluster_changes = stdout_of(tail(&["--by", "cluster"]));
+        assert_eq!(
+            change_lines(tail(&["--by", "people", "-q", "= 7"])),
+            expected[..1],
+            "{address}"
+        );
+        let cluster_changes = successful_stdout(tail(&["--by", "cluster"]));
         assert!(
             cluster_changes.contains("became the active") && !cluster_changes.contains("retention"),
             "{cluster_changes}"
         );
         assert!(
-            stderr(&tail(&["--action", "topic.deleted"])).contains("Unknown action"),
+            stderr_text(&tail(&["--action", "topic.deleted"])).contains("Unknown action"),
             "{address}"
         );
         let unix_time = tail(&["--since", "1700000000", "--action", "topic.create"]);
-        assert!(stderr(&unix_time).contains("is read as the Unix time"), "{unix_time:?}");
-        assert_eq!(changes(unix_time).len(), 1);
+        assert!(stderr_text(&unix_time).contains("is read as the Unix time"), "{unix_time:?}");
+        assert_eq!(change_lines(unix_time).len(), 1);
         assert!(
-            stderr(&tail(&["--since", "2020-01-01 06:14"]))
+            stderr_text(&tail(&["--since", "2020-01-01 06:14"]))
                 .contains("is read as 2020-01-01T06:14:00Z")
         );
-        assert_eq!(stdout_of(run(root, &["tail", address, "--until", "-1h"])), "");
+        assert_eq!(successful_stdout(run_yakt(root, &["tail", address, "--until", "-1h"])), "");
 
-        let diff = run(root, &["diff", address, "--since", &since]);
+        let diff = run_yakt(root, &["diff", address, "--since", &start_offset]);
         let text = String::from_utf8_lossy(&diff.stdout);
         assert!(
             diff.status.code() == Some(1) && text.lines().any(|line| line == expected[0]),
             "{diff:?}"
         );
-        assert_eq!(stdout_of(run(root, &["diff", address, "--since", "2h", "--until", "1h"])), "");
+        assert_eq!(
+            successful_stdout(run_yakt(root, &["diff", address, "--since", "2h", "--until", "1h"])),
+            ""
+        );
     };
     check(&http);
     let log = node.stop();
@@ -138,13 +151,16 @@ fn changes_have_old_values_in_commands_and_in_the_log() {
 
 #[test]
 fn every_command_takes_every_form_of_address() {
-    let directory = directory();
+    let directory = temp_directory();
     let root = directory.path();
-    let (node, http) = start(root, "");
-    assert_eq!(node.request(&requests::create_topic("orders", 1, 1), 7).topics[0].error_code, 0);
+    let (node, http) = start_node_with_brokers(root, "");
+    assert_eq!(
+        node.send_request(&requests::create_topic("orders", 1, 1), 7).topics[0].error_code,
+        0
+    );
     // The log that the controller listener provides begins here.
-    assert!(node.http("POST", "/v1/snapshots", "").starts_with("HTTP/1.1 200"));
-    let kafka = node.kafka();
+    assert!(node.http_request("POST", "/v1/snapshots", "").starts_with("HTTP/1.1 200"));
+    let kafka = node.kafka_address();
     let broker =
         format!("process.roles=broker\nnode.id=1\ncontroller.quorum.bootstrap.servers={kafka}\n");
     fs::write(root.join("broker.properties"), broker).unwrap();
@@ -155,7 +171,7 @@ fn every_command_takes_every_form_of_address() {
         format!("http://{kafka}"),
         format!("CONTROLLER://{kafka}"),
         format!("3000@{kafka}"),
-        format!("127.0.0.1:{},{http}", ports::allocate()),
+        format!("127.0.0.1:{},{http}", ports::allocate_port()),
         "node.properties".to_owned(),
         "broker.properties".to_owned(),
     ];
@@ -169,14 +185,15 @@ fn every_command_takes_every_form_of_address() {
             (&["tail", "--since", "-1h", "--until", "now"], "User:ANONYMOUS (broker"),
             (&["diff", "--since", "-1h"], "created orders"),
         ] {
-            let output = run(root, &[args, &[address]].concat());
+            let output = run_yakt(root, &[args, &[address]].concat());
             let is_printed = String::from_utf8_lossy(&output.stdout).contains(expected);
             assert!(is_printed && output.stderr.is_empty(), "{args:?} {address}: {output:?}");
         }
     }
 
     // No other file stands for a node with default settings.
-    fs::write(root.join("saved.jsonl"), stdout_of(run(root, &["dump", kafka]))).unwrap();
+    fs::write(root.join("saved.jsonl"), successful_stdout(run_yakt(root, &["dump", kafka])))
+        .unwrap();
     fs::write(root.join("notes.txt"), "topics: orders\n").unwrap();
     for (args, cause) in [
         (&["diff", "saved.jsonl", kafka][..], "saved.jsonl is JSON"),
@@ -186,9 +203,9 @@ fn every_command_takes_every_form_of_address() {
         (&["tail", kafka, "--since", "05/12/2026"], "is ambiguous"),
         (&["moves", kafka, "--throttle", "50Mb/s"], "is ambiguous"),
     ] {
-        let output = run(root, args);
+        let output = run_yakt(root, args);
         assert!(
-            !output.status.success() && stderr(&output).contains(cause),
+            !output.status.success() && stderr_text(&output).contains(cause),
             "{args:?}: {output:?}"
         );
     }
@@ -196,10 +213,10 @@ fn every_command_takes_every_form_of_address() {
 
 #[test]
 fn tail_without_http_warns_about_omissions() {
-    let directory = directory();
+    let directory = temp_directory();
     let root = directory.path();
     // The node does not name an HTTP port that the system has chosen.
-    let kafka = ports::address();
+    let kafka = ports::free_address();
     let node = start_standalone(
         root,
         "info",
@@ -207,16 +224,16 @@ fn tail_without_http_warns_about_omissions() {
     );
     let create = |name: &str| {
         let body = json!({"name": "TopicRecord", "fields": {"name": name}}).to_string();
-        assert!(node.http("POST", "/create_topic", &body).starts_with("HTTP/1.1 200"));
+        assert!(node.http_request("POST", "/create_topic", &body).starts_with("HTTP/1.1 200"));
     };
     create("old");
-    assert!(node.http("POST", "/v1/snapshots", "").starts_with("HTTP/1.1 200"));
+    assert!(node.http_request("POST", "/v1/snapshots", "").starts_with("HTTP/1.1 200"));
     create("new");
-    let output = run(root, &["tail", node.kafka(), "--since", "-1h"]);
-    let warnings = stderr(&output);
+    let output = run_yakt(root, &["tail", node.kafka_address(), "--since", "-1h"]);
+    let warnings = stderr_text(&output);
     assert!(
         warnings.contains("without their authors") && warnings.contains("no changes before offset"),
         "{output:?}"
     );
-    assert!(stdout_of(output).ends_with("Z  created new\n"));
+    assert!(successful_stdout(output).ends_with("Z  created new\n"));
 }

@@ -10,7 +10,9 @@ use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use serde_json::Value;
 use testkit::node::Node;
 
-use crate::binary::{YAKT, directory, start_node, start_standalone, stdout_of, yakt};
+use crate::binary::{
+    YAKT, start_node, start_standalone, successful_stdout, temp_directory, yakt_command,
+};
 use crate::ports;
 use crate::requests::{self, ALLOW, READ, TOPIC};
 use crate::service_manager::write_sasl_configs;
@@ -23,20 +25,20 @@ pub(super) fn create_topic(node: &Node, name: &str) {
     let mut request = requests::create_topic(name, 2, 1);
     let config = CreatableTopicConfig::default().with_name("retention.ms".into());
     request.topics[0].configs = vec![config.with_value(Some("5".into()))];
-    assert_eq!(node.request(&request, 7).topics[0].error_code, 0);
+    assert_eq!(node.send_request(&request, 7).topics[0].error_code, 0);
 }
 
 /// Sets a topic's retention, a quota, a password and an entry, or takes back what can be taken back.
 fn set_metadata(node: &Node, retention: &str, rate: f64, password: &str, is_allowed: bool) {
     let configs = requests::set_config(TOPIC, "kept", "retention.ms", retention);
-    assert_eq!(node.request(&configs, 1).responses[0].error_code, 0);
+    assert_eq!(node.send_request(&configs, 1).responses[0].error_code, 0);
     let quotas = requests::set_quota(Some("alice"), "producer_byte_rate", rate);
-    assert_eq!(node.request(&quotas, 1).entries[0].error_code, 0);
+    assert_eq!(node.send_request(&quotas, 1).entries[0].error_code, 0);
     let users = requests::set_password("alice", &[1; 8], password.as_bytes());
-    assert_eq!(node.request(&users, 0).results[0].error_code, 0);
+    assert_eq!(node.send_request(&users, 0).results[0].error_code, 0);
     if is_allowed {
         let acls = requests::create_acl((TOPIC, "kept"), "User:alice", READ, ALLOW);
-        assert_eq!(node.request(&acls, 3).results[0].error_code, 0);
+        assert_eq!(node.send_request(&acls, 3).results[0].error_code, 0);
     } else {
         delete_acls(node, 1);
     }
@@ -52,16 +54,16 @@ fn delete_acls(node: &Node, count: usize) {
         .with_operation(1)
         .with_permission_type(1);
     let acls = DeleteAclsRequest::default().with_filters(vec![filter]);
-    assert_eq!(node.request(&acls, 3).filter_results[0].matching_acls.len(), count);
+    assert_eq!(node.send_request(&acls, 3).filter_results[0].matching_acls.len(), count);
 }
 
 fn delete_topic(node: &Node, name: &str) {
-    assert_eq!(node.request(&requests::delete_topic(name), 6).responses[0].error_code, 0);
+    assert_eq!(node.send_request(&requests::delete_topic(name), 6).responses[0].error_code, 0);
 }
 
 /// The node's description of a topic.
-fn topic(node: &Node, name: &str) -> Value {
-    node.json(&format!("/v1/topics/{name}"))
+fn describe_topic(node: &Node, name: &str) -> Value {
+    node.get_json(&format!("/v1/topics/{name}"))
 }
 
 #[track_caller]
@@ -71,7 +73,7 @@ fn assert_fails(output: Output, expected: &str) {
     assert!(stderr.contains(expected) && stderr.lines().count() == 1, "{stderr}");
 }
 
-fn backups(root: &Path) -> Vec<PathBuf> {
+fn list_backups(root: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(root.join("kept")).unwrap().map(|entry| entry.unwrap().path());
     let mut paths: Vec<_> = paths.filter(|path| path.is_dir()).collect();
     paths.sort();
@@ -80,41 +82,42 @@ fn backups(root: &Path) -> Vec<PathBuf> {
 
 #[test]
 fn deleted_topic_is_restored_from_older_backup() {
-    let root = directory();
-    let run = |args: &[&str]| yakt(root.path(), args).output().unwrap();
+    let root = temp_directory();
+    let run_yakt = |args: &[&str]| yakt_command(root.path(), args).output().unwrap();
     let node = node_with_broker(root.path(), AUTHORIZER_CONFIG);
-    let address = node.kafka().to_owned();
+    let address = node.kafka_address().to_owned();
     let backup = ["backup", &address, "-o", "kept", "--keep", "1"];
     create_topic(&node, "orders");
     create_topic(&node, "kept");
     set_metadata(&node, "7", 1e6, "old", true);
-    stdout_of(run(&backup));
-    let first_backups = backups(root.path());
+    successful_stdout(run_yakt(&backup));
+    let first_backups = list_backups(root.path());
     delete_topic(&node, "orders");
     set_metadata(&node, "7", 1e6, "old", false);
     for _ in 0..3 {
-        stdout_of(run(&backup));
+        successful_stdout(run_yakt(&backup));
     }
-    let remaining = backups(root.path());
+    let remaining_backups = list_backups(root.path());
     assert!(
-        remaining.len() == 3 && remaining[0] == first_backups[0],
-        "the last with orders, and what shows that: {remaining:?}"
+        remaining_backups.len() == 3 && remaining_backups[0] == first_backups[0],
+        "the last with orders, and what shows that: {remaining_backups:?}"
     );
 
-    let restore =
-        |extra_args: &[&str]| run(&[&["restore", &address, "--from", "kept"], extra_args].concat());
-    let preview = stdout_of(restore(&[]));
+    let restore = |extra_args: &[&str]| {
+        run_yakt(&[&["restore", &address, "--from", "kept"], extra_args].concat())
+    };
+    let preview = successful_stdout(restore(&[]));
     let name = first_backups[0].file_name().unwrap().to_str().unwrap();
     let title = format!("Deleted earlier, and still in kept/{name}, taken ");
-    let (_, older) = preview.split_once(&title).expect(&preview);
+    let (_, older_section) = preview.split_once(&title).expect(&preview);
     for line in ["\n  orders", "\n  Allow User:alice READ on topic kept\n", "--topic orders"] {
-        assert!(older.contains(line), "{line}: {preview}");
+        assert!(older_section.contains(line), "{line}: {preview}");
     }
-    let output = stdout_of(restore(&["--topic", "orders", "--yes"]));
+    let output = successful_stdout(restore(&["--topic", "orders", "--yes"]));
     assert!(output.contains(name) && output.ends_with("Done.\n"), "{output}");
-    assert!(topic(&node, "orders")["id"].is_string());
+    assert!(describe_topic(&node, "orders")["id"].is_string());
     assert_fails(restore(&["--topic", "nosuch"]), "the backup has no topic nosuch");
-    stdout_of(run(&[&backup[..], &["--keep-deleted", "1s"]].concat()));
+    successful_stdout(run_yakt(&[&backup[..], &["--keep-deleted", "1s"]].concat()));
     node.stop();
 }
 
@@ -122,115 +125,119 @@ fn deleted_topic_is_restored_from_older_backup() {
 fn node_with_broker(root: &Path, extra_config: &str) -> Node {
     let node = start_standalone(root, "info", extra_config);
     let broker = r#"{"type":"metadata","name":"RegisterBrokerRecord","fields":{"brokerId":1}}"#;
-    assert!(node.http("POST", "/register_broker", broker).starts_with("HTTP/1.1 200"));
+    assert!(node.http_request("POST", "/register_broker", broker).starts_with("HTTP/1.1 200"));
     node
 }
 
 #[test]
 fn url_as_backup_directory_is_rejected() {
-    let root = directory();
-    let run = |args: &[&str]| yakt(root.path(), args).output().unwrap();
+    let root = temp_directory();
+    let run_yakt = |args: &[&str]| yakt_command(root.path(), args).output().unwrap();
     let node = node_with_broker(root.path(), "");
     for url in ["s3://bucket/kafka", "gs:/bucket", "file:///backups"] {
         let reason = format!("{url}: it must be a local directory, not a URL");
-        assert_fails(run(&["backup", node.kafka(), "-o", url]), &reason);
-        assert_fails(run(&["restore", node.kafka(), "--from", url]), &reason);
+        assert_fails(run_yakt(&["backup", node.kafka_address(), "-o", url]), &reason);
+        assert_fails(run_yakt(&["restore", node.kafka_address(), "--from", url]), &reason);
     }
     assert!(!root.path().join("s3:").exists());
-    stdout_of(run(&["backup", node.kafka(), "-o", "./s3:/bucket"]));
+    successful_stdout(run_yakt(&["backup", node.kafka_address(), "-o", "./s3:/bucket"]));
     node.stop();
 }
 
 #[test]
 fn topic_option_limits_restored_configs_and_acls() {
-    let root = directory();
-    let run = |args: &[&str]| yakt(root.path(), args).output().unwrap();
+    let root = temp_directory();
+    let run_yakt = |args: &[&str]| yakt_command(root.path(), args).output().unwrap();
     let node = node_with_broker(root.path(), AUTHORIZER_CONFIG);
     create_topic(&node, "kept");
     create_topic(&node, "other");
     let acl = requests::create_acl((TOPIC, "other"), "User:alice", READ, ALLOW);
-    assert_eq!(node.request(&acl, 3).results[0].error_code, 0);
+    assert_eq!(node.send_request(&acl, 3).results[0].error_code, 0);
     set_metadata(&node, "7", 1e6, "old", true);
-    stdout_of(run(&["backup", node.kafka(), "-o", "kept"]));
+    successful_stdout(run_yakt(&["backup", node.kafka_address(), "-o", "kept"]));
     for name in ["kept", "other"] {
         let configs = requests::set_config(TOPIC, name, "retention.ms", "9");
-        assert_eq!(node.request(&configs, 1).responses[0].error_code, 0);
+        assert_eq!(node.send_request(&configs, 1).responses[0].error_code, 0);
     }
     delete_acls(&node, 2);
 
-    let restore = ["restore", node.kafka(), "--from", "kept", "--topic", "kept"];
-    let preview = stdout_of(run(&restore));
+    let restore = ["restore", node.kafka_address(), "--from", "kept", "--topic", "kept"];
+    let preview = successful_stdout(run_yakt(&restore));
     assert!(preview.contains("  kept: retention.ms now 9, in the backup 7\n"), "{preview}");
-    let output = stdout_of(run(&[&restore[..], &["--configs", "--acls", "--yes"]].concat()));
+    let output =
+        successful_stdout(run_yakt(&[&restore[..], &["--configs", "--acls", "--yes"]].concat()));
     assert!(
         output.contains("  kept: retention.ms now 9, becomes 7\n") && !output.contains("other"),
         "{output}"
     );
-    assert_eq!(topic(&node, "kept")["config"]["retention.ms"], "7");
-    assert_eq!(topic(&node, "other")["config"]["retention.ms"], "9");
-    let acls = node.get("/v1/acls");
+    assert_eq!(describe_topic(&node, "kept")["config"]["retention.ms"], "7");
+    assert_eq!(describe_topic(&node, "other")["config"]["retention.ms"], "9");
+    let acls = node.http_get("/v1/acls");
     assert!(acls.contains("\"kept\"") && !acls.contains("\"other\""), "{acls}");
-    assert!(run(&[&restore[..], &["--users"]].concat()).status.success());
-    assert_eq!(topic(&node, "other")["config"]["retention.ms"], "9");
+    assert!(run_yakt(&[&restore[..], &["--users"]].concat()).status.success());
+    assert_eq!(describe_topic(&node, "other")["config"]["retention.ms"], "9");
     node.stop();
 }
 
 #[test]
 fn topic_is_restored_from_history_before_snapshots() {
-    let root = directory();
+    let root = temp_directory();
     let node = node_with_broker(root.path(), "");
     create_topic(&node, "orders");
-    let id = topic(&node, "orders")["id"].clone();
+    let id = describe_topic(&node, "orders")["id"].clone();
     delete_topic(&node, "orders");
     let mut ids = Vec::new();
     for _ in 0..4 {
         create_topic(&node, "reused");
-        ids.push(topic(&node, "reused")["id"].as_str().unwrap().to_owned());
+        ids.push(describe_topic(&node, "reused")["id"].as_str().unwrap().to_owned());
         delete_topic(&node, "reused");
-        assert!(node.http("POST", "/v1/snapshots", "").starts_with("HTTP/1.1 20"));
+        assert!(node.http_request("POST", "/v1/snapshots", "").starts_with("HTTP/1.1 20"));
     }
     let restore = |extra_args: &[&str]| {
-        yakt(root.path(), &[&["restore", node.kafka(), "--topic"], extra_args].concat())
-            .output()
-            .unwrap()
+        yakt_command(
+            root.path(),
+            &[&["restore", node.kafka_address(), "--topic"], extra_args].concat(),
+        )
+        .output()
+        .unwrap()
     };
-    let preview = stdout_of(restore(&["orders"]));
+    let preview = successful_stdout(restore(&["orders"]));
     assert!(
         preview.starts_with(
             "To be restored:\n  orders: 2 partitions, 1 replica each, retention.ms = 5\n"
         ),
         "{preview}"
     );
-    assert!(stdout_of(restore(&["orders", "--yes"])).ends_with("Done.\n"));
-    assert_eq!(topic(&node, "orders")["id"], id);
-    assert_eq!(stdout_of(restore(&["orders", "--yes"])), "Nothing to restore.\n");
+    assert!(successful_stdout(restore(&["orders", "--yes"])).ends_with("Done.\n"));
+    assert_eq!(describe_topic(&node, "orders")["id"], id);
+    assert_eq!(successful_stdout(restore(&["orders", "--yes"])), "Nothing to restore.\n");
     assert_fails(restore(&["nosuch"]), "the history has no deleted topic nosuch");
     assert_fails(
         restore(&["reused", "--yes"]),
         &format!("select one with --topic {} (deleted", ids[0]),
     );
-    stdout_of(restore(&[&ids[1], "--yes"]));
-    assert_eq!(topic(&node, "reused")["id"], ids[1]);
+    successful_stdout(restore(&[&ids[1], "--yes"]));
+    assert_eq!(describe_topic(&node, "reused")["id"], ids[1]);
     node.stop();
 }
 
 #[test]
 fn restore_is_refused_while_broker_has_records() {
-    let root = directory();
+    let root = temp_directory();
     let node = start_standalone(root.path(), "info", "");
     let broker = r#"{"type":"metadata","name":"RegisterBrokerRecord",
         "fields":{"brokerId":1,"brokerHost":"127.0.0.1","brokerPort":9092}}"#;
-    assert!(node.http("POST", "/register_broker", broker).starts_with("HTTP/1.1 200"));
+    assert!(node.http_request("POST", "/register_broker", broker).starts_with("HTTP/1.1 200"));
     let delay = requests::set_config(4, "", "log.segment.delete.delay.ms", "37800000");
-    assert_eq!(node.request(&delay, 1).responses[0].error_code, 0);
+    assert_eq!(node.send_request(&delay, 1).responses[0].error_code, 0);
     create_topic(&node, "orders");
     delete_topic(&node, "orders");
     let restore = |extra_args: &[&str]| {
-        let args = [&["restore", node.kafka(), "--topic", "orders"], extra_args].concat();
-        yakt(root.path(), &args).output().unwrap()
+        let args = [&["restore", node.kafka_address(), "--topic", "orders"], extra_args].concat();
+        yakt_command(root.path(), &args).output().unwrap()
     };
     assert_eq!(
-        stdout_of(restore(&[])),
+        successful_stdout(restore(&[])),
         "Brokers still have the records of orders, and delete them in 10 hours (log.segment.delete.delay.ms). To \
          save them:\n  Stop broker 1 now.\n  Before you start broker 1, run there: yakt strays -c \
          server.properties --topic orders\nNothing has changed.\n"
@@ -240,35 +247,37 @@ fn restore_is_refused_while_broker_has_records() {
         "nothing was restored, because brokers may still have records",
     );
     assert!(
-        stdout_of(restore(&["--yes", "--empty"])).ends_with("Restored topics are empty.\nDone.\n")
+        successful_stdout(restore(&["--yes", "--empty"]))
+            .ends_with("Restored topics are empty.\nDone.\n")
     );
     node.stop();
 }
 
 #[test]
 fn running_cluster_is_backed_up_and_restored() {
-    let root = directory();
-    let run = |args: &[&str]| yakt(root.path(), args).output().unwrap();
+    let root = temp_directory();
+    let run_yakt = |args: &[&str]| yakt_command(root.path(), args).output().unwrap();
     let node = node_with_broker(root.path(), AUTHORIZER_CONFIG);
-    let address = node.kafka().to_owned();
+    let address = node.kafka_address().to_owned();
     let backup = |extra_args: &[&str]| {
-        stdout_of(run(&[&["backup", &address, "-o", "kept"], extra_args].concat()))
+        successful_stdout(run_yakt(&[&["backup", &address, "-o", "kept"], extra_args].concat()))
     };
 
     create_topic(&node, "orders");
     assert!(backup(&[]).ends_with(": 1 topic with 2 partitions.\n"));
-    let before = topic(&node, "orders");
+    let topic_before = describe_topic(&node, "orders");
     create_topic(&node, "kept");
     set_metadata(&node, "7", 1e6, "old", true);
     assert!(backup(&["--keep", "1"]).ends_with(": 2 topics with 4 partitions.\n"));
-    let [first] = &backups(root.path())[..] else { panic!("one is to be kept") };
+    let [only_backup] = &list_backups(root.path())[..] else { panic!("one is to be kept") };
 
     delete_topic(&node, "orders");
     set_metadata(&node, "8", 2e6, "new", false);
     create_topic(&node, "new");
-    let restore =
-        |extra_args: &[&str]| run(&[&["restore", &address, "--from", "kept"], extra_args].concat());
-    let preview = stdout_of(restore(&[]));
+    let restore = |extra_args: &[&str]| {
+        run_yakt(&[&["restore", &address, "--from", "kept"], extra_args].concat())
+    };
+    let preview = successful_stdout(restore(&[]));
     for line in [
         "To be restored:\n  orders: 2 partitions, 1 replica each, retention.ms = 5\n",
         "  kept: retention.ms now 8, becomes 7\n",
@@ -283,71 +292,79 @@ fn running_cluster_is_backed_up_and_restored() {
     create_topic(&node, "orders");
     assert_fails(restore(&["--topic", "orders", "--yes"]), "another topic has the name orders now");
     delete_topic(&node, "orders");
-    assert!(stdout_of(restore(&["--topic", "orders", "--yes"])).ends_with("Done.\n"));
-    let (after, id) = (topic(&node, "orders"), |topic: &Value| topic["id"].clone());
-    assert!(id(&before).is_string() && id(&before) == id(&after), "{before} {after}");
+    assert!(successful_stdout(restore(&["--topic", "orders", "--yes"])).ends_with("Done.\n"));
+    let (topic_after, id) = (describe_topic(&node, "orders"), |topic: &Value| topic["id"].clone());
+    assert!(
+        id(&topic_before).is_string() && id(&topic_before) == id(&topic_after),
+        "{topic_before} {topic_after}"
+    );
     let kind_flags = ["--topics", "--configs", "--users", "--acls"];
-    assert!(stdout_of(restore(&[&kind_flags[..], &["--yes"]].concat())).ends_with("Done.\n"));
-    let second_output = stdout_of(restore(&kind_flags));
+    assert!(
+        successful_stdout(restore(&[&kind_flags[..], &["--yes"]].concat())).ends_with("Done.\n")
+    );
+    let second_output = successful_stdout(restore(&kind_flags));
     assert!(second_output.ends_with("Nothing to restore.\n"), "{second_output}");
-    let audit = node.get("/v1/audit?api=yakt&action=topic.create");
+    let audit = node.http_get("/v1/audit?api=yakt&action=topic.create");
     assert!(audit.contains("created orders"), "{audit}");
 
     // A damaged backup is left unchanged, and everything is read again.
-    let snapshot = fs::read_dir(first).unwrap().map(|entry| entry.unwrap().path());
+    let snapshot = fs::read_dir(only_backup).unwrap().map(|entry| entry.unwrap().path());
     let snapshot =
         snapshot.filter(|path| path.extension().is_some_and(|extension| extension == "checkpoint"));
     fs::write({ snapshot }.next().unwrap(), "").unwrap();
     assert_fails(restore(&[]), "does not match its checksum");
     assert!(backup(&[]).ends_with(": 3 topics with 6 partitions.\n"));
     node.stop();
-    assert_fails(run(&["backup", &address, "-o", "kept"]), "cannot read the cluster metadata");
+    assert_fails(run_yakt(&["backup", &address, "-o", "kept"]), "cannot read the cluster metadata");
 
     // The only controller loses its disk.
     fs::remove_dir_all(root.path().join("data")).unwrap();
-    let address = ports::address();
+    let address = ports::free_address();
     let lines = format!(
         "process.roles=controller\nnode.id=3000\nlisteners=CONTROLLER://{address}\n\
          controller.listener.names=CONTROLLER\ncontroller.quorum.voters=3000@{address}\n"
     );
     fs::write(root.path().join("new.properties"), format!("log.dirs=data\n{lines}")).unwrap();
     let recover = ["recover", "-c", "new.properties", "--from", "kept"];
-    let preview = stdout_of(run(&recover));
+    let preview = successful_stdout(run_yakt(&recover));
     assert!(preview.contains("  backup in kept: up to offset"), "{preview}");
-    stdout_of(run(
-        &[&recover[..], &["--confirm", preview.split_whitespace().last().unwrap()]].concat()
+    successful_stdout(run_yakt(
+        &[&recover[..], &["--confirm", preview.split_whitespace().last().unwrap()]].concat(),
     ));
     let node = Node::spawn(Path::new(YAKT), root.path(), "info", &lines);
     node.wait_until_ready();
-    assert_eq!(id(&topic(&node, "orders")), id(&before));
+    assert_eq!(id(&describe_topic(&node, "orders")), id(&topic_before));
     node.stop();
 
-    let other = directory();
-    write_sasl_configs(other.path());
-    let address = ports::address();
+    let other_directory = temp_directory();
+    write_sasl_configs(other_directory.path());
+    let address = ports::free_address();
     let overrides = [
         format!("listeners=CONTROLLER://{address}"),
         format!("controller.quorum.voters=1@{address}"),
     ];
     let args = ["run", "node.properties", "--override", &overrides[0], "--override", &overrides[1]];
-    let node = start_node(other.path(), &args);
+    let node = start_node(other_directory.path(), &args);
     node.wait_until_ready();
-    let login = other.path().join("node.properties");
+    let login = other_directory.path().join("node.properties");
     let login_args =
         ["backup", node.banner_value("Kafka"), "--command-config", login.to_str().unwrap(), "-o"];
-    assert_fails(run(&[&login_args[..], &["kept"]].concat()), "not the-cluster");
-    assert!(stdout_of(run(&[&login_args[..], &["other"]].concat())).ends_with("0 partitions.\n"));
+    assert_fails(run_yakt(&[&login_args[..], &["kept"]].concat()), "not the-cluster");
+    assert!(
+        successful_stdout(run_yakt(&[&login_args[..], &["other"]].concat()))
+            .ends_with("0 partitions.\n")
+    );
     assert_fails(
-        run(&["backup", node.banner_value("Kafka"), "-o", "third"]),
+        run_yakt(&["backup", node.banner_value("Kafka"), "-o", "third"]),
         "cannot read the cluster metadata",
     );
-    assert_eq!(backups(root.path()).len(), 2);
+    assert_eq!(list_backups(root.path()).len(), 2);
 
     // Another controller authenticates with its own file, and gets the error that this one cannot be followed.
     let text = fs::read_to_string(&login).unwrap().replace("log.dirs=data", "log.dirs=new");
-    fs::write(other.path().join("new.properties"), text).unwrap();
+    fs::write(other_directory.path().join("new.properties"), text).unwrap();
     let follow =
         ["take-over", "-c", "new.properties", "--check", "--follow", node.banner_value("Kafka")];
-    let output = yakt(other.path(), &follow).output().unwrap();
+    let output = yakt_command(other_directory.path(), &follow).output().unwrap();
     assert_fails(output, "--follow needs three or more controllers, not 1");
 }

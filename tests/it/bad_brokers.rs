@@ -40,10 +40,10 @@ use kafka_protocol::messages::{
     FetchResponse, FetchSnapshotRequest, TopicName, UnregisterBrokerRequest,
 };
 use kafka_protocol::protocol::StrBytes;
-use testkit::node::{CLUSTER, Node, framed};
+use testkit::node::{CLUSTER, Node, encode_request};
 use yakt::ids::{METADATA_TOPIC, METADATA_TOPIC_ID, Uuid};
 
-use super::requests::{self, directory_of};
+use super::requests::{self, broker_directory_id};
 use crate::binary::start_standalone;
 
 const NODE: i32 = 3000;
@@ -68,19 +68,19 @@ impl Fixture {
         let log_level =
             "info,openraft=error,yakt::quorum=error,yakt::controller::quorum_controller=error";
         let node = start_standalone(directory, log_level, "");
-        let registered = node.request(&registration(HEALTHY_BROKER), 4);
-        assert_eq!(registered.error_code, 0);
-        let stale = node.request(&fetch(0, 0), 17);
+        let registration_response = node.send_request(&registration_request(HEALTHY_BROKER), 4);
+        assert_eq!(registration_response.error_code, 0);
+        let stale_response = node.send_request(&fetch_request(0, 0), 17);
         let fixture = Self {
             node,
-            epoch: registered.broker_epoch,
-            leader_epoch: stale.responses[0].partitions[0].current_leader.leader_epoch,
+            epoch: registration_response.broker_epoch,
+            leader_epoch: stale_response.responses[0].partitions[0].current_leader.leader_epoch,
         };
         fixture.assert_healthy();
         fixture
     }
 
-    fn heartbeat(&self) -> BrokerHeartbeatRequest {
+    fn heartbeat_request(&self) -> BrokerHeartbeatRequest {
         BrokerHeartbeatRequest::default()
             .with_broker_id(BrokerId(HEALTHY_BROKER))
             .with_broker_epoch(self.epoch)
@@ -89,42 +89,42 @@ impl Fixture {
 
     /// The broker still works, and a correct request succeeds where the wrong one was refused.
     fn assert_healthy(&self) {
-        let response = self.node.request(&self.heartbeat(), 1);
+        let response = self.node.send_request(&self.heartbeat_request(), 1);
         assert_eq!((response.error_code, response.is_fenced), (0, false));
-        assert_eq!(self.fetch(|_| {}), 0);
+        assert_eq!(self.send_fetch(|_| {}), 0);
         let unregister =
             UnregisterBrokerRequest::default().with_broker_id(BrokerId(REJECTED_BROKER));
-        assert_eq!(self.node.forward(&unregister, 0, "alice").error_code, 102);
+        assert_eq!(self.node.forward_request(&unregister, 0, "alice").error_code, 102);
     }
 
-    fn register(&self, corrupt: impl FnOnce(&mut BrokerRegistrationRequest)) -> i16 {
-        let mut request = registration(REJECTED_BROKER);
+    fn send_registration(&self, corrupt: impl FnOnce(&mut BrokerRegistrationRequest)) -> i16 {
+        let mut request = registration_request(REJECTED_BROKER);
         corrupt(&mut request);
-        self.node.request(&request, 4).error_code
+        self.node.send_request(&request, 4).error_code
     }
 
-    fn fetch(&self, corrupt: impl FnOnce(&mut FetchRequest)) -> i16 {
-        let mut request = fetch(self.leader_epoch, 0);
+    fn send_fetch(&self, corrupt: impl FnOnce(&mut FetchRequest)) -> i16 {
+        let mut request = fetch_request(self.leader_epoch, 0);
         corrupt(&mut request);
-        error_code(&self.node.request(&request, 17))
+        fetch_error_code(&self.node.send_request(&request, 17))
     }
 
-    fn envelope(&self, request: Bytes) -> i16 {
+    fn send_envelope(&self, request: Bytes) -> i16 {
         self.node.forward_bytes(request, "alice").error_code
     }
 }
 
 /// The error of the whole, or of its partition.
-fn error_code(response: &FetchResponse) -> i16 {
+fn fetch_error_code(response: &FetchResponse) -> i16 {
     let partition = response.responses.first().map(|topic| &topic.partitions[0]);
     partition.map_or(response.error_code, |partition| partition.error_code)
 }
 
-pub(super) fn registration(id: i32) -> BrokerRegistrationRequest {
-    requests::registration(id, CLUSTER, Uuid::from_u128(id as u128))
+pub(super) fn registration_request(id: i32) -> BrokerRegistrationRequest {
+    requests::broker_registration(id, CLUSTER, Uuid::from_u128(id as u128))
 }
 
-fn fetch(epoch: i32, offset: i64) -> FetchRequest {
+fn fetch_request(epoch: i32, offset: i64) -> FetchRequest {
     let partition = FetchPartition::default()
         .with_current_leader_epoch(epoch)
         .with_fetch_offset(offset)
@@ -136,7 +136,7 @@ fn fetch(epoch: i32, offset: i64) -> FetchRequest {
     request
 }
 
-fn partition(request: &mut FetchRequest) -> &mut FetchPartition {
+fn fetch_partition_mut(request: &mut FetchRequest) -> &mut FetchPartition {
     &mut request.topics[0].partitions[0]
 }
 
@@ -164,14 +164,16 @@ const BAD_REQUESTS: &[BadRequest] = &[
     bad_request(
         "registration in another cluster",
         |fixture| {
-            fixture.register(|request| request.cluster_id = StrBytes::from_static_str("another"))
+            fixture.send_registration(|request| {
+                request.cluster_id = StrBytes::from_static_str("another")
+            })
         },
         104,
         &[REGISTRATION_REFUSED, "InconsistentClusterId", CLUSTER, "another"],
     ),
     bad_request(
         "fetch of another cluster",
-        |fixture| fixture.fetch(|request| request.cluster_id = Some("another".into())),
+        |fixture| fixture.send_fetch(|request| request.cluster_id = Some("another".into())),
         104,
         &[
             "Fetch of client \"broker\" at 127.0.0.1 is refused",
@@ -185,7 +187,7 @@ const BAD_REQUESTS: &[BadRequest] = &[
         |fixture| {
             let other_cluster = Some("another".into());
             let request = FetchSnapshotRequest::default().with_cluster_id(other_cluster);
-            fixture.node.request(&request, 1).error_code
+            fixture.node.send_request(&request, 1).error_code
         },
         104,
         &[
@@ -196,13 +198,13 @@ const BAD_REQUESTS: &[BadRequest] = &[
     ),
     bad_request(
         "id of a live broker",
-        |fixture| fixture.register(|request| request.broker_id = BrokerId(HEALTHY_BROKER)),
+        |fixture| fixture.send_registration(|request| request.broker_id = BrokerId(HEALTHY_BROKER)),
         101,
         &["BrokerRegistration of broker 1 at 127.0.0.1 is refused", "DuplicateBrokerRegistration"],
     ),
     bad_request(
         "id of a controller",
-        |fixture| fixture.register(|request| request.broker_id = BrokerId(NODE)),
+        |fixture| fixture.send_registration(|request| request.broker_id = BrokerId(NODE)),
         119,
         &[
             "BrokerRegistration of broker 3000 at 127.0.0.1 is refused",
@@ -211,7 +213,7 @@ const BAD_REQUESTS: &[BadRequest] = &[
     ),
     bad_request(
         "replica with the id of a controller",
-        |fixture| fixture.fetch(|request| request.replica_state.replica_id = BrokerId(NODE)),
+        |fixture| fixture.send_fetch(|request| request.replica_state.replica_id = BrokerId(NODE)),
         101,
         &[
             "Fetch of client \"broker\" at 127.0.0.1 is refused",
@@ -220,20 +222,26 @@ const BAD_REQUESTS: &[BadRequest] = &[
     ),
     bad_request(
         "directory of another broker",
-        |fixture| fixture.register(|request| request.log_dirs = vec![directory_of(HEALTHY_BROKER)]),
+        |fixture| {
+            fixture.send_registration(|request| {
+                request.log_dirs = vec![broker_directory_id(HEALTHY_BROKER)]
+            })
+        },
         119,
         &[REGISTRATION_REFUSED, "Broker 1 is already registered with directory"],
     ),
     bad_request(
         "feature range without the finalized level",
-        |fixture| fixture.register(|request| request.features[0].max_supported_version = 29),
+        |fixture| {
+            fixture.send_registration(|request| request.features[0].max_supported_version = 29)
+        },
         35,
         &[REGISTRATION_REFUSED, "UnsupportedVersion", "metadata.version", "29"],
     ),
     bad_request(
         "feature that is finalized, and not named",
         |fixture| {
-            fixture.register(|request| {
+            fixture.send_registration(|request| {
                 request.broker_id = BrokerId(REJECTED_BROKER + 1);
                 request.features.retain(|feature| &*feature.name != "group.version");
             })
@@ -248,8 +256,8 @@ const BAD_REQUESTS: &[BadRequest] = &[
     bad_request(
         "stale epoch: heartbeat",
         |fixture| {
-            let stale = fixture.heartbeat().with_broker_epoch(fixture.epoch - 1);
-            fixture.node.request(&stale, 1).error_code
+            let stale_heartbeat = fixture.heartbeat_request().with_broker_epoch(fixture.epoch - 1);
+            fixture.node.send_request(&stale_heartbeat, 1).error_code
         },
         77,
         &["BrokerHeartbeat of broker 1 at 127.0.0.1 is refused", "StaleBrokerEpoch"],
@@ -261,7 +269,7 @@ const BAD_REQUESTS: &[BadRequest] = &[
                 .with_broker_id(BrokerId(HEALTHY_BROKER))
                 .with_broker_epoch(fixture.epoch - 1)
                 .with_topics(vec![TopicData::default()]);
-            fixture.node.request(&request, 3).error_code
+            fixture.node.send_request(&request, 3).error_code
         },
         77,
         &["AlterPartition of broker 1 at 127.0.0.1 is refused", "StaleBrokerEpoch"],
@@ -272,7 +280,7 @@ const BAD_REQUESTS: &[BadRequest] = &[
             let request = AllocateProducerIdsRequest::default()
                 .with_broker_id(BrokerId(HEALTHY_BROKER))
                 .with_broker_epoch(fixture.epoch - 1);
-            fixture.node.request(&request, 0).error_code
+            fixture.node.send_request(&request, 0).error_code
         },
         77,
         &["AllocateProducerIds of broker 1 at 127.0.0.1 is refused", "StaleBrokerEpoch"],
@@ -283,7 +291,7 @@ const BAD_REQUESTS: &[BadRequest] = &[
             let request = AssignReplicasToDirsRequest::default()
                 .with_broker_id(BrokerId(HEALTHY_BROKER))
                 .with_broker_epoch(fixture.epoch - 1);
-            fixture.node.request(&request, 0).error_code
+            fixture.node.send_request(&request, 0).error_code
         },
         77,
         &["AssignReplicasToDirs of broker 1 at 127.0.0.1 is refused", "StaleBrokerEpoch"],
@@ -291,46 +299,50 @@ const BAD_REQUESTS: &[BadRequest] = &[
     bad_request(
         "heartbeat of nobody",
         |fixture| {
-            let request = fixture.heartbeat().with_broker_id(BrokerId(REJECTED_BROKER));
-            fixture.node.request(&request, 1).error_code
+            let request = fixture.heartbeat_request().with_broker_id(BrokerId(REJECTED_BROKER));
+            fixture.node.send_request(&request, 1).error_code
         },
         77,
         &["BrokerHeartbeat of broker 7 at 127.0.0.1 is refused", "StaleBrokerEpoch"],
     ),
     bad_request(
         "stale leader epoch",
-        |fixture| fixture.fetch(|request| partition(request).current_leader_epoch = 0),
+        |fixture| {
+            fixture.send_fetch(|request| fetch_partition_mut(request).current_leader_epoch = 0)
+        },
         74,
         &[],
     ),
     bad_request(
         "leader epoch to come",
-        |fixture| fixture.fetch(|request| partition(request).current_leader_epoch += 1),
+        |fixture| {
+            fixture.send_fetch(|request| fetch_partition_mut(request).current_leader_epoch += 1)
+        },
         75,
         &[],
     ),
     bad_request(
         "future fetch offset",
         |fixture| {
-            let mut request = fetch(fixture.leader_epoch, 1_000_000);
+            let mut request = fetch_request(fixture.leader_epoch, 1_000_000);
             request.replica_state.replica_id = BrokerId(REJECTED_BROKER + 1); // which has not fetched before
-            let response = fixture.node.request(&request, 17);
+            let response = fixture.node.send_request(&request, 17);
             let partition = &response.responses[0].partitions[0];
             assert_eq!((partition.diverging_epoch.epoch, partition.high_watermark), (-1, -1));
-            error_code(&response)
+            fetch_error_code(&response)
         },
         0,
         &["Broker 8 is ahead of the controllers", "offset 1000000"],
     ),
     bad_request(
         "negative fetch offset",
-        |fixture| fixture.fetch(|request| partition(request).fetch_offset = -1),
+        |fixture| fixture.send_fetch(|request| fetch_partition_mut(request).fetch_offset = -1),
         42,
         &["Fetch of client \"broker\" at 127.0.0.1 is refused", "InvalidRequest"],
     ),
     bad_request(
         "another topic's fetch",
-        |fixture| fixture.fetch(|request| request.topics[0].topic_id = Uuid::from_u128(5)),
+        |fixture| fixture.send_fetch(|request| request.topics[0].topic_id = Uuid::from_u128(5)),
         42,
         &["Fetch of client \"broker\" at 127.0.0.1 is refused", "InvalidRequest"],
     ),
@@ -343,7 +355,7 @@ const BAD_REQUESTS: &[BadRequest] = &[
                 .with_name(TopicName(METADATA_TOPIC.into()))
                 .with_partitions(vec![partition]);
             let request = FetchSnapshotRequest::default().with_topics(vec![topic]);
-            fixture.node.request(&request, 1).topics[0].partitions[0].error_code
+            fixture.node.send_request(&request, 1).topics[0].partitions[0].error_code
         },
         98,
         &[],
@@ -351,42 +363,44 @@ const BAD_REQUESTS: &[BadRequest] = &[
     bad_request(
         "unknown directory that failed",
         |fixture| {
-            let heartbeat = fixture.heartbeat();
-            let failed = heartbeat.with_offline_log_dirs(vec![Uuid::from_u128(777)]);
-            fixture.node.request(&failed, 1).error_code
+            let heartbeat = fixture.heartbeat_request();
+            let offline_dir_heartbeat = heartbeat.with_offline_log_dirs(vec![Uuid::from_u128(777)]);
+            fixture.node.send_request(&offline_dir_heartbeat, 1).error_code
         },
         0,
         &[],
     ),
     bad_request(
         "envelope with an unknown API inside",
-        |fixture| fixture.envelope(Bytes::from_static(&[3, 0xe7, 0, 0, 0, 0, 0, 1, 0xff, 0xff])),
+        |fixture| {
+            fixture.send_envelope(Bytes::from_static(&[3, 0xe7, 0, 0, 0, 0, 0, 1, 0xff, 0xff]))
+        },
         35,
         &["Envelope of client \"broker\" at 127.0.0.1 is refused", "its API is unknown"],
     ),
     bad_request(
         "envelope with half a request",
         |fixture| {
-            let frame = framed(&UnregisterBrokerRequest::default(), 0);
-            fixture.envelope(frame.slice(..frame.len() - 2))
+            let frame = encode_request(&UnregisterBrokerRequest::default(), 0);
+            fixture.send_envelope(frame.slice(..frame.len() - 2))
         },
         35,
         &["Envelope of client \"broker\" at 127.0.0.1 is refused", "UnregisterBroker"],
     ),
     bad_request(
         "envelope without a request",
-        |fixture| fixture.envelope(Bytes::new()),
+        |fixture| fixture.send_envelope(Bytes::new()),
         35,
         &["Envelope of client \"broker\" at 127.0.0.1 is refused", "header"],
     ),
     bad_request(
         "envelope without a principal",
         |fixture| {
-            let request = framed(&UnregisterBrokerRequest::default(), 0);
+            let request = encode_request(&UnregisterBrokerRequest::default(), 0);
             let envelope = EnvelopeRequest::default()
                 .with_request_data(request)
                 .with_client_host_address(Bytes::from_static(&[127, 0, 0, 1]));
-            fixture.node.request(&envelope, 0).error_code
+            fixture.node.send_request(&envelope, 0).error_code
         },
         97,
         &[
@@ -396,7 +410,7 @@ const BAD_REQUESTS: &[BadRequest] = &[
     ),
     bad_request(
         "envelope around a request that no broker passes on",
-        |fixture| fixture.envelope(framed(&fetch(0, 0), 17)),
+        |fixture| fixture.send_envelope(encode_request(&fetch_request(0, 0), 17)),
         42,
         &["Envelope of client \"broker\" at 127.0.0.1 is refused", "Fetch is not forwarded"],
     ),
@@ -414,10 +428,10 @@ fn bad_requests_get_kafka_errors_and_log_once() {
     }
     let log = fixture.node.stop();
     let mut warnings = log.lines().filter(|line| line.contains(" WARN ") || line.contains("ERROR"));
-    let first = warnings.next().unwrap_or_default();
+    let first_warning = warnings.next().unwrap_or_default();
     assert!(
-        first.contains("UnregisterBroker of broker 7"),
-        "the request of assert_healthy that is refused: {first}"
+        first_warning.contains("UnregisterBroker of broker 7"),
+        "the request of assert_healthy that is refused: {first_warning}"
     );
     for BadRequest { name, log_fragments, .. } in
         BAD_REQUESTS.iter().filter(|case| !case.log_fragments.is_empty())

@@ -8,20 +8,20 @@ use testkit::node::Node;
 pub(super) const YAKT: &str = env!("CARGO_BIN_EXE_yakt");
 
 /// The binary, in a directory of its own and with an environment that sets nothing.
-pub(super) fn yakt(directory: &Path, args: &[&str]) -> Command {
+pub(super) fn yakt_command(directory: &Path, args: &[&str]) -> Command {
     let mut command = Command::new(YAKT);
     command.args(args).current_dir(directory).env_clear().stdin(Stdio::null());
     command
 }
 
-pub(super) fn directory() -> tempfile::TempDir {
+pub(super) fn temp_directory() -> tempfile::TempDir {
     tempfile::tempdir().expect("a directory")
 }
 
 /// Runs to the end; must fail with status 1 and this sentence alone on standard error.
 #[track_caller]
 pub(super) fn assert_refused(directory: &Path, args: &[&str], expected: &str) {
-    let output = yakt(directory, args).output().expect("yakt runs");
+    let output = yakt_command(directory, args).output().expect("yakt runs");
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     let stderr = String::from_utf8(output.stderr).expect("text");
     let path = format!("{}/", directory.display());
@@ -30,14 +30,14 @@ pub(super) fn assert_refused(directory: &Path, args: &[&str], expected: &str) {
 }
 
 #[track_caller]
-pub(super) fn stdout_of(output: Output) -> String {
+pub(super) fn successful_stdout(output: Output) -> String {
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     String::from_utf8(output.stdout).expect("text")
 }
 
 /// Starts a node with these arguments. Its standard error is a pipe.
 pub(super) fn start_node(directory: &Path, args: &[&str]) -> Node {
-    Node::from_command(yakt(directory, args))
+    Node::from_command(yakt_command(directory, args))
 }
 
 /// Starts node 3000 as a quorum of one, with these further lines in its configuration file, and waits until it is ready.
@@ -51,7 +51,7 @@ pub(super) fn start_standalone(directory: &Path, log_level: &str, extra_config: 
 }
 
 /// A properties file for one node on ports that the system chooses.
-pub(super) fn properties(directory: &Path, extra_config: &str) {
+pub(super) fn write_properties(directory: &Path, extra_config: &str) {
     let text = format!(
         "process.roles=controller\nnode.id=1\nlisteners=CONTROLLER://127.0.0.1:0\n\
          yakt.http.listeners=http://127.0.0.1:0\nlog.dirs=data\n{extra_config}\n"

@@ -7,11 +7,13 @@ use std::time::Duration;
 use testkit::node::Node;
 use testkit::process::Signal;
 
-use crate::binary::{assert_refused, directory, properties, start_node, stdout_of, yakt};
+use crate::binary::{
+    assert_refused, start_node, successful_stdout, temp_directory, write_properties, yakt_command,
+};
 
 #[test]
 fn first_start_prepares_a_broker() {
-    let directory = directory();
+    let directory = temp_directory();
     let root = directory.path().canonicalize().unwrap();
     let existing_file = root.join("broker.properties");
     std::fs::write(&existing_file, "node.id=7").unwrap();
@@ -30,8 +32,8 @@ fn first_start_prepares_a_broker() {
 
 #[test]
 fn node_starts_prints_addresses_and_stops() {
-    let directory = directory();
-    properties(directory.path(), "");
+    let directory = temp_directory();
+    write_properties(directory.path(), "");
     let node = start_node(directory.path(), &["run", "node.properties"]);
     let kafka = node.banner_value("Kafka").to_owned();
     assert!(kafka.starts_with("127.0.0.1:") && !kafka.ends_with(":0"), "{kafka}");
@@ -42,19 +44,20 @@ fn node_starts_prints_addresses_and_stops() {
     assert_eq!(cluster.len(), 22);
     assert!(!directory.path().join("yakt-broker").exists());
 
-    let second = yakt(directory.path(), &["run", "node.properties"]).output().expect("yakt runs");
-    let stderr = String::from_utf8_lossy(&second.stderr);
+    let second_output =
+        yakt_command(directory.path(), &["run", "node.properties"]).output().expect("yakt runs");
+    let stderr = String::from_utf8_lossy(&second_output.stderr);
     assert!(
         stderr.starts_with("yakt: data is in use by ") && stderr.lines().count() == 1,
         "{stderr}"
     );
-    assert_eq!(second.status.code(), Some(1));
-    assert_eq!(node.stop_with(Signal::TERM), Some(0));
+    assert_eq!(second_output.status.code(), Some(1));
+    assert_eq!(node.stop_with_signal(Signal::TERM), Some(0));
 
-    let restarted =
+    let restarted_node =
         start_node(directory.path(), &["run", "node.properties", "--cluster-id", &cluster]);
-    assert!(restarted.banner[0].contains(&cluster), "{:?}", restarted.banner);
-    assert_eq!(restarted.stop_with(Signal::INT), Some(0));
+    assert!(restarted_node.banner[0].contains(&cluster), "{:?}", restarted_node.banner);
+    assert_eq!(restarted_node.stop_with_signal(Signal::INT), Some(0));
     assert_refused(
         directory.path(),
         &["run", "node.properties", "--cluster-id", "other"],
@@ -69,10 +72,10 @@ fn node_starts_prints_addresses_and_stops() {
 
 #[test]
 fn port_in_use_gives_one_line_error() {
-    let directory = directory();
-    properties(directory.path(), "");
-    let occupied = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let address = occupied.local_addr().expect("bound");
+    let directory = temp_directory();
+    write_properties(directory.path(), "");
+    let occupied_port = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = occupied_port.local_addr().expect("bound");
     for (key, listener, quorum) in [
         ("listeners", format!("CONTROLLER://{address}"), address.to_string()),
         ("yakt.http.listeners", format!("http://{address}"), String::new()),
@@ -95,9 +98,9 @@ fn unread_stderr_does_not_block_node() {
     const REQUESTS: usize = 1_000;
     /// ApiVersions of version 0, without a client id.
     const REQUEST: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff];
-    let directory = directory();
-    properties(directory.path(), "");
-    let mut command = yakt(directory.path(), &["run", "node.properties"]);
+    let directory = temp_directory();
+    write_properties(directory.path(), "");
+    let mut command = yakt_command(directory.path(), &["run", "node.properties"]);
     command.env("RUST_LOG", "yakt::wire=debug");
     let mut node = Node::from_command(command);
     for _ in 0..REQUESTS {
@@ -115,7 +118,7 @@ fn unread_stderr_does_not_block_node() {
         let mut log_text = String::new();
         log.read_to_string(&mut log_text).map(|_| log_text)
     });
-    assert_eq!(node.stop_with(Signal::TERM), Some(0));
+    assert_eq!(node.stop_with_signal(Signal::TERM), Some(0));
     let log_text = reader.join().expect("no panic").expect("text");
     assert!(log_text.len() > 1 << 16, "a pipe holds {} bytes", log_text.len());
     let lines = log_text.lines().filter(|line| line.contains("connection closed"));
@@ -124,13 +127,15 @@ fn unread_stderr_does_not_block_node() {
 
 #[test]
 fn invalid_configuration_prevents_startup() {
-    let directory = directory();
-    properties(directory.path(), "");
-    let run = |extra_config: &str| {
+    let directory = temp_directory();
+    write_properties(directory.path(), "");
+    let run_yakt = |extra_config: &str| {
         let bad_arg = format!("--override={extra_config}");
-        yakt(directory.path(), &["run", "node.properties", &bad_arg]).output().expect("yakt runs")
+        yakt_command(directory.path(), &["run", "node.properties", &bad_arg])
+            .output()
+            .expect("yakt runs")
     };
-    assert_eq!(run("yakt.http.writes=perhaps").status.code(), Some(1));
+    assert_eq!(run_yakt("yakt.http.writes=perhaps").status.code(), Some(1));
     assert_refused(
         directory.path(),
         &["run", "node.properties", "--override", "num.partitions=none"],
@@ -145,16 +150,16 @@ fn invalid_configuration_prevents_startup() {
     for bad_args in
         [&["run", "--bogus"][..], &["format"], &["export", "-c", "a", "-o", "b"], &["fly"]]
     {
-        let output = yakt(directory.path(), bad_args).output().expect("yakt runs");
+        let output = yakt_command(directory.path(), bad_args).output().expect("yakt runs");
         assert_eq!(output.status.code(), Some(1), "{bad_args:?}");
     }
 }
 
 #[test]
 fn environment_sets_config_keys() {
-    let directory = directory();
-    properties(directory.path(), "");
-    let mut command = yakt(directory.path(), &["run", "node.properties"]);
+    let directory = temp_directory();
+    write_properties(directory.path(), "");
+    let mut command = yakt_command(directory.path(), &["run", "node.properties"]);
     let output = command
         .env("KAFKA_NUM_PARTITIONS", "0")
         .env("YAKT_PORT", "tcp://x")
@@ -169,20 +174,21 @@ fn environment_sets_config_keys() {
 
 #[test]
 fn environment_sets_cluster_id() {
-    let directory = directory();
-    properties(directory.path(), "");
-    let run = |cluster_id: &str, args: &[&str]| {
-        let mut command = yakt(directory.path(), &[&["run", "node.properties"], args].concat());
+    let directory = temp_directory();
+    write_properties(directory.path(), "");
+    let run_yakt = |cluster_id: &str, args: &[&str]| {
+        let mut command =
+            yakt_command(directory.path(), &[&["run", "node.properties"], args].concat());
         command.env("CLUSTER_ID", cluster_id);
         command
     };
-    let node = Node::from_command(run("from-the-environment", &[]));
+    let node = Node::from_command(run_yakt("from-the-environment", &[]));
     assert_eq!(node.banner_value("YAKt node 1 of cluster"), "from-the-environment is up.");
-    assert_eq!(node.stop_with(Signal::TERM), Some(0));
+    assert_eq!(node.stop_with_signal(Signal::TERM), Some(0));
     for (cluster_id, args, expected_id) in
         [("other", &[][..], "other"), ("from-the-environment", &["--cluster-id=own"], "own")]
     {
-        let output = run(cluster_id, args).output().expect("yakt runs");
+        let output = run_yakt(cluster_id, args).output().expect("yakt runs");
         assert_eq!(
             String::from_utf8_lossy(&output.stderr).trim_end(),
             format!(
@@ -194,13 +200,15 @@ fn environment_sets_cluster_id() {
 
 #[test]
 fn help_lists_commands_and_keys() {
-    let directory = directory();
-    let help = |args: &[&str]| stdout_of(yakt(directory.path(), args).output().expect("yakt runs"));
+    let directory = temp_directory();
+    let help = |args: &[&str]| {
+        successful_stdout(yakt_command(directory.path(), args).output().expect("yakt runs"))
+    };
     for command in ["run", "format", "random-uuid", "info", "export", "accept-loss"] {
         assert!(help(&["--help"]).contains(&format!("  {command} ")), "{command}");
     }
-    let run = help(&["run", "--help"]);
-    assert!(run.contains("yakt.http.listeners (YAKT_HTTP_LISTENERS)"), "{run}");
+    let run_help = help(&["run", "--help"]);
+    assert!(run_help.contains("yakt.http.listeners (YAKT_HTTP_LISTENERS)"), "{run_help}");
     assert!(help(&["--version"]).starts_with("yakt "));
     assert_eq!(help(&["random-uuid"]).trim_end().len(), 22);
 }
@@ -208,8 +216,8 @@ fn help_lists_commands_and_keys() {
 /// If the system enables huge pages for all processes, an idle node would use more than twice the memory.
 #[test]
 fn node_disables_huge_pages() {
-    let directory = directory();
-    properties(directory.path(), "");
+    let directory = temp_directory();
+    write_properties(directory.path(), "");
     let node = start_node(directory.path(), &["run", "node.properties"]);
     let status = std::fs::read_to_string(format!("/proc/{}/status", node.process.id()));
     let status = status.expect("it runs");
@@ -218,16 +226,16 @@ fn node_disables_huge_pages() {
 
 #[test]
 fn directory_with_log_is_not_formatted() {
-    let directory = directory();
-    properties(directory.path(), "");
+    let directory = temp_directory();
+    write_properties(directory.path(), "");
     let node = start_node(directory.path(), &["run", "node.properties"]);
     node.wait_until_ready();
-    assert_eq!(node.stop_with(Signal::TERM), Some(0));
+    assert_eq!(node.stop_with_signal(Signal::TERM), Some(0));
     let meta = directory.path().join("data/meta.properties");
     std::fs::remove_file(&meta).expect("it is there");
     let format = ["format", "-t", "other", "-c", "node.properties", "--standalone"];
     let errors = [&["run", "node.properties"][..], &format].map(|args| {
-        let output = yakt(directory.path(), args).output().expect("yakt runs");
+        let output = yakt_command(directory.path(), args).output().expect("yakt runs");
         assert_eq!(output.status.code(), Some(1), "{output:?}");
         String::from_utf8(output.stderr).expect("text")
     });
@@ -246,30 +254,32 @@ fn directory_with_log_is_not_formatted() {
 
 #[test]
 fn accept_loss_restarts_controller_without_quorum_state() {
-    let directory = directory();
-    properties(directory.path(), "");
+    let directory = temp_directory();
+    write_properties(directory.path(), "");
     let start = || {
         let node = start_node(directory.path(), &["run", "node.properties"]);
         node.wait_until_ready();
-        assert_eq!(node.stop_with(Signal::TERM), Some(0));
+        assert_eq!(node.stop_with_signal(Signal::TERM), Some(0));
     };
     start();
     std::fs::remove_file(directory.path().join("data/quorum-state")).expect("it is there");
-    let output = yakt(directory.path(), &["run", "node.properties"]).output().expect("yakt runs");
+    let output =
+        yakt_command(directory.path(), &["run", "node.properties"]).output().expect("yakt runs");
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(stderr.trim_end().ends_with("yakt accept-loss."), "{stderr}");
-    let accept = yakt(directory.path(), &["accept-loss", "-c", "node.properties"]).output();
-    let stdout = stdout_of(accept.expect("yakt runs"));
+    let accept = yakt_command(directory.path(), &["accept-loss", "-c", "node.properties"]).output();
+    let stdout = successful_stdout(accept.expect("yakt runs"));
     assert!(stdout.starts_with("Node 1 continues with its log"), "{stdout}");
     start();
 }
 
 #[test]
 fn stopped_node_exports_log_and_snapshot() {
-    let directory = directory();
-    properties(directory.path(), "");
+    let directory = temp_directory();
+    write_properties(directory.path(), "");
     let export = |kind| {
-        yakt(directory.path(), &["export", kind, "-c", "node.properties", "-o", "out"]).output()
+        yakt_command(directory.path(), &["export", kind, "-c", "node.properties", "-o", "out"])
+            .output()
     };
     assert_refused(
         directory.path(),
@@ -278,10 +288,10 @@ fn stopped_node_exports_log_and_snapshot() {
     );
     let node = start_node(directory.path(), &["run", "node.properties"]);
     node.wait_until_ready();
-    assert_eq!(node.stop_with(Signal::TERM), Some(0));
-    let log = stdout_of(export("--log").expect("yakt runs"));
+    assert_eq!(node.stop_with_signal(Signal::TERM), Some(0));
+    let log = successful_stdout(export("--log").expect("yakt runs"));
     assert_eq!(log, "out/00000000000000000000.log\n");
-    let snapshot = stdout_of(export("--snapshot").expect("yakt runs"));
+    let snapshot = successful_stdout(export("--snapshot").expect("yakt runs"));
     assert!(snapshot.starts_with("out/0000") && snapshot.ends_with(".checkpoint\n"), "{snapshot}");
     assert_eq!(export("--log").expect("yakt runs").status.code(), Some(1), "the file is there");
 

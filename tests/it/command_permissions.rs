@@ -29,15 +29,15 @@ const USERS: [(&str, &[i8]); 5] = [
     ("broker", &[CLUSTER_ACTION, DESCRIBE]),
 ];
 
-fn login(user: &str) -> String {
+fn login_properties(user: &str) -> String {
     format!(
         "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"{user}\" password=\"test\""
     )
 }
 
 /// A controller on which the test is a super user, and the address of its listener for [`USERS`].
-fn start(directory: &Path) -> (Node, String) {
-    let [voter, address] = [(); 2].map(|()| crate::ports::address());
+fn start_controller(directory: &Path) -> (Node, String) {
+    let [voter, address] = [(); 2].map(|()| crate::ports::free_address());
     let passwords = USERS.map(|(user, _)| format!(" user_{user}=\"test\"")).concat();
     let keys = format!(
         "listeners=CONTROLLER://{voter},ADMIN://{address}\ncontroller.quorum.voters=3000@{voter}\n\
@@ -47,18 +47,18 @@ fn start(directory: &Path) -> (Node, String) {
          listener.name.admin.plain.sasl.jaas.config={}{passwords};\n\
          authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
          super.users=User:ANONYMOUS",
-        login("controller")
+        login_properties("controller")
     );
     let node = start_standalone(directory, "info", &keys);
     for (user, operations) in USERS {
         let file = format!(
             "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config={};\n",
-            login(user)
+            login_properties(user)
         );
         std::fs::write(directory.join(user), file).unwrap();
         for operation in operations {
             let request = requests::create_acl(CLUSTER, &format!("User:{user}"), *operation, ALLOW);
-            assert_eq!(node.request(&request, 3).results[0].error_code, 0);
+            assert_eq!(node.send_request(&request, 3).results[0].error_code, 0);
         }
     }
     (node, address)
@@ -74,7 +74,8 @@ fn missing_operation(directory: &Path, address: &str, user: &str, command: &str)
         .output()
         .unwrap();
     let error = String::from_utf8(output.stderr).unwrap();
-    let Some((_, rest)) = error.split_once(&format!("allows User:{user} the operation ")) else {
+    let Some((_, message_tail)) = error.split_once(&format!("allows User:{user} the operation "))
+    else {
         // Other errors concern the empty cluster.
         assert!(
             !error.contains("no leader found") && !error.contains("Usage:"),
@@ -83,13 +84,13 @@ fn missing_operation(directory: &Path, address: &str, user: &str, command: &str)
         return None;
     };
     assert!(!output.status.success());
-    Some(rest.split(' ').next().unwrap().to_owned())
+    Some(message_tail.split(' ').next().unwrap().to_owned())
 }
 
 #[test]
 fn commands_need_the_permissions_of_kafkas_requests() {
     let directory = tempfile::tempdir().unwrap();
-    let (_node, address) = start(directory.path());
+    let (_node, address) = start_controller(directory.path());
     let for_reads = [Some("Describe"), None, None, None, None];
     let for_writes = [Some("Alter"), Some("Alter"), Some("AlterConfigs"), None, None];
     for (command, expected) in [
@@ -103,20 +104,20 @@ fn commands_need_the_permissions_of_kafkas_requests() {
         ("rebalance --yes", for_writes),
         ("moves --throttle 1000000", for_writes),
     ] {
-        let missing =
+        let missing_operations =
             USERS.map(|(user, _)| missing_operation(directory.path(), &address, user, command));
-        assert_eq!(missing.each_ref().map(Option::as_deref), expected, "{command}");
+        assert_eq!(missing_operations.each_ref().map(Option::as_deref), expected, "{command}");
     }
 }
 
 #[test]
 fn audit_trail_names_the_user_of_a_command() {
     let directory = tempfile::tempdir().unwrap();
-    let (node, address) = start(directory.path());
+    let (node, address) = start_controller(directory.path());
     for user in ["operator", "broker"] {
         let command = format!("rebalance --yes --throttle 100000{}", user.len());
         assert_eq!(missing_operation(directory.path(), &address, user, &command), None);
-        let entries = node.json(&format!("/v1/audit?principal=User:{user}")).to_string();
+        let entries = node.get_json(&format!("/v1/audit?principal=User:{user}")).to_string();
         assert!(entries.contains("\"host\":\"127.0.0.1\""), "{entries}");
         assert!(entries.contains(&format!("100000{}", user.len())), "{entries}");
     }
@@ -130,7 +131,7 @@ fn requests_of_http_routes_are_refused_as_commands() {
     let body =
         put_change(testkit::node::CLUSTER, &Caller::internal(), &YaktRequest::Nothing).unwrap();
     let header = [CHANGE_KEY, COMMAND_VERSION, 0, 1, -1].map(i16::to_be_bytes).concat();
-    let response = node.send([&header[..], &body].concat().into()).slice(4..);
+    let response = node.send_frame([&header[..], &body].concat().into()).slice(4..);
     let refusal = YaktResponse::of(take_done(response).unwrap().1).unwrap_err();
     assert!(refusal.text.contains("needs the operation ClusterAction"), "{refusal}");
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use kafka_protocol::messages::DescribeClusterRequest;
-use testkit::node::{CLUSTER, Node, body, framed};
+use testkit::node::{CLUSTER, Node, decode_response_body, encode_request};
 
 use crate::binary::{YAKT, start_standalone};
 use crate::{ports, requests};
@@ -14,7 +14,7 @@ use crate::{ports, requests};
 const BROKER_RESOURCE: i8 = 4;
 
 /// Sends a frame and returns the response; `None` if the connection is closed.
-fn exchange(stream: &mut TcpStream, frame: &[u8]) -> Option<Vec<u8>> {
+fn exchange_frame(stream: &mut TcpStream, frame: &[u8]) -> Option<Vec<u8>> {
     stream.write_all(&[&(frame.len() as u32).to_be_bytes(), frame].concat()).ok()?;
     let mut length = [0; 4];
     stream.read_exact(&mut length).ok()?;
@@ -24,24 +24,26 @@ fn exchange(stream: &mut TcpStream, frame: &[u8]) -> Option<Vec<u8>> {
 
 fn is_served(stream: &mut TcpStream) -> bool {
     const API_VERSIONS: [u8; 10] = [0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff];
-    exchange(stream, &API_VERSIONS).is_some()
+    exchange_frame(stream, &API_VERSIONS).is_some()
 }
 
 #[test]
 fn client_of_the_second_listener_gets_its_port() {
     let directory = tempfile::tempdir().unwrap();
-    let (first, second) = (ports::allocate(), ports::allocate());
+    let (first_port, second_port) = (ports::allocate_port(), ports::allocate_port());
     let keys = format!(
-        "controller.quorum.voters=3000@localhost:{first}\ncontroller.listener.names=CONTROLLER,ADMIN\n\
-         listeners=CONTROLLER://127.0.0.1:{first},ADMIN://127.0.0.1:{second}"
+        "controller.quorum.voters=3000@localhost:{first_port}\ncontroller.listener.names=CONTROLLER,ADMIN\n\
+         listeners=CONTROLLER://127.0.0.1:{first_port},ADMIN://127.0.0.1:{second_port}"
     );
     let node = start_standalone(directory.path(), "info", &keys);
-    node.wait_for("/v1/audit", "controller.register");
-    let request = framed(&DescribeClusterRequest::default().with_endpoint_type(2), 1);
-    for port in [first, second] {
+    node.wait_for_response_text("/v1/audit", "controller.register");
+    let request = encode_request(&DescribeClusterRequest::default().with_endpoint_type(2), 1);
+    for port in [first_port, second_port] {
         let response =
-            exchange(&mut TcpStream::connect(("127.0.0.1", port)).unwrap(), &request).unwrap();
-        let response: kafka_protocol::messages::DescribeClusterResponse = body(response.into(), 1);
+            exchange_frame(&mut TcpStream::connect(("127.0.0.1", port)).unwrap(), &request)
+                .unwrap();
+        let response: kafka_protocol::messages::DescribeClusterResponse =
+            decode_response_body(response.into(), 1);
         assert_eq!(response.brokers[0].port, i32::from(port));
     }
 }
@@ -52,11 +54,11 @@ fn served_connections(key: &str) -> [bool; 10] {
     let node = start_standalone(directory.path(), "info", "");
     for (key, value) in [(key, "5"), ("num.io.threads", "9")] {
         let request = requests::set_config(BROKER_RESOURCE, "3000", key, value);
-        assert_eq!(node.request(&request, 1).responses[0].error_code, 0);
+        assert_eq!(node.send_request(&request, 1).responses[0].error_code, 0);
     }
     node.wait_for_log("has no effect on this controller: num.io.threads\n");
     let mut streams = [(); 10].map(|()| {
-        let mut stream = TcpStream::connect(node.kafka()).unwrap();
+        let mut stream = TcpStream::connect(node.kafka_address()).unwrap();
         is_served(&mut stream);
         stream
     });
@@ -80,8 +82,8 @@ fn dynamic_limit_for_the_node_closes_the_oldest_clients() {
 fn first_request_of_a_new_cluster_has_an_address_in_the_audit_trail() {
     let directory = tempfile::tempdir().unwrap();
     let node = start_standalone(directory.path(), "info", "");
-    node.request(&requests::set_quota(Some("alice"), "producer_byte_rate", 1.0), 1);
-    let entries = node.json("/v1/audit?principal=User:ANONYMOUS").to_string();
+    node.send_request(&requests::set_quota(Some("alice"), "producer_byte_rate", 1.0), 1);
+    let entries = node.get_json("/v1/audit?principal=User:ANONYMOUS").to_string();
     assert!(entries.contains("alice") && !entries.contains("\"host\":null"), "{entries}");
 }
 
@@ -92,7 +94,7 @@ fn quorum_forms_and_replaces_an_initial_voter_with_another_directory() {
         ["AAAAAAAAAAAAAAAAAAABAQ", "AAAAAAAAAAAAAAAAAAABAg", "AAAAAAAAAAAAAAAAAAABAw"];
     const REPLACEMENT: &str = "AAAAAAAAAAAAAAAAAAABBA";
     let directories = [(); 3].map(|()| tempfile::tempdir().unwrap());
-    let addresses = [(); 3].map(|()| ports::address());
+    let addresses = [(); 3].map(|()| ports::free_address());
     let voters: [_; 3] = std::array::from_fn(|index| {
         format!("{index}@{}:{}", addresses[index], DIRECTORY_IDS[index])
     });
@@ -116,6 +118,6 @@ fn quorum_forms_and_replaces_an_initial_voter_with_another_directory() {
         .unwrap();
         Node::spawn(Path::new(YAKT), directory, "info", &keys)
     });
-    nodes[1].wait_for("/v1/quorum", REPLACEMENT);
+    nodes[1].wait_for_response_text("/v1/quorum", REPLACEMENT);
     nodes.iter().for_each(Node::wait_until_ready);
 }

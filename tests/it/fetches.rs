@@ -34,17 +34,17 @@ struct Frame {
     response: Bytes,
 }
 
-fn frames() -> Vec<Frame> {
-    let text = fs::read_to_string(data("fetches.jsonl")).unwrap();
+fn recorded_frames() -> Vec<Frame> {
+    let text = fs::read_to_string(data_path("fetches.jsonl")).unwrap();
     let frame = |(line, text): (usize, &str)| {
         let json: serde_json::Value = serde_json::from_str(text).unwrap();
-        let short = |name: &str| i16::try_from(json[name].as_i64().unwrap()).unwrap();
+        let read_i16 = |name: &str| i16::try_from(json[name].as_i64().unwrap()).unwrap();
         let bytes = |name: &str| {
             let hex = json[name].as_str().unwrap();
             let byte = |index| u8::from_str_radix(&hex[index..index + 2], 16).unwrap();
             Bytes::from_iter((0..hex.len()).step_by(2).map(byte))
         };
-        let (api, version) = (short("api_key"), short("api_version"));
+        let (api, version) = (read_i16("api_key"), read_i16("api_version"));
         let mut request = bytes("request_hex");
         let mut response = bytes("response_hex");
         let key = ApiKey::try_from(api).unwrap();
@@ -56,24 +56,24 @@ fn frames() -> Vec<Frame> {
     text.lines().enumerate().map(frame).collect()
 }
 
-fn data(name: &str) -> PathBuf {
+fn data_path(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/data/golden").join(name)
 }
 
-fn decode<M: Decodable>(mut bytes: Bytes, version: i16) -> M {
+fn decode_message<M: Decodable>(mut bytes: Bytes, version: i16) -> M {
     let message = M::decode(&mut bytes, version).unwrap();
     assert!(!bytes.has_remaining());
     message
 }
 
-fn encode<M: Encodable>(message: &M, version: i16) -> Bytes {
+fn encode_message<M: Encodable>(message: &M, version: i16) -> Bytes {
     let mut out = BytesMut::new();
     message.encode(&mut out, version).unwrap();
     out.freeze()
 }
 
 /// The controller, leading this epoch, with the recorded log up to `end`.
-fn published(epoch: i32, end: i64) -> PublishedState {
+fn leader_state(epoch: i32, end: i64) -> PublishedState {
     let endpoint = Endpoint { name: "CONTROLLER".into(), host: "127.0.0.1".into(), port: PORT };
     let (id, directory_id) = (BrokerId(CONTROLLER), Uuid::nil());
     let voter = Voter { id, directory_id, endpoints: vec![endpoint] };
@@ -85,12 +85,12 @@ fn published(epoch: i32, end: i64) -> PublishedState {
         voters: Arc::new(vec![voter]),
         ..QuorumView::default()
     };
-    let mut published = PublishedState { quorum, ..PublishedState::default() };
-    let log = fs::read(data("log/00000000000000000000.log")).unwrap();
+    let mut published_state = PublishedState { quorum, ..PublishedState::default() };
+    let log = fs::read(data_path("log/00000000000000000000.log")).unwrap();
     let batches = Batch::split(log.into(), CutTail::Refuse).unwrap();
-    let committed = batches.into_iter().take_while(|batch| batch.next_offset() <= end);
-    committed.for_each(|batch| published.log.push(batch));
-    published
+    let committed_batches = batches.into_iter().take_while(|batch| batch.next_offset() <= end);
+    committed_batches.for_each(|batch| published_state.log.push(batch));
+    published_state
 }
 
 fn fetch_context(version: i16) -> FetchContext<'static> {
@@ -109,13 +109,13 @@ fn fetch_context(version: i16) -> FetchContext<'static> {
 
 #[test]
 fn recorded_fetches_match_kafka() {
-    let mut compared = 0;
-    for frame in frames().into_iter().filter(|frame| frame.api == ApiKey::Fetch as i16) {
-        let request: FetchRequest = decode(frame.request.clone(), frame.version);
-        let expected = without_cut_tail(decode(frame.response.clone(), frame.version));
+    let mut compared_count = 0;
+    for frame in recorded_frames().into_iter().filter(|frame| frame.api == ApiKey::Fetch as i16) {
+        let request: FetchRequest = decode_message(frame.request.clone(), frame.version);
+        let expected = drop_partial_batch(decode_message(frame.response.clone(), frame.version));
         let partition = expected.responses.first().map(|topic| topic.partitions[0].clone());
         let partition = partition.unwrap_or_default();
-        let state = state_of(&partition);
+        let state = state_from_response(&partition);
         let actual = match fetch::decide(&request, &state, &fetch_context(frame.version)) {
             FetchDecision::Answer(response)
             | FetchDecision::Park(response, _)
@@ -129,18 +129,18 @@ fn recorded_fetches_match_kafka() {
         let actual = with_kafka_offsets(actual, &partition);
         assert_eq!(actual, expected, "{}", frame.name);
         assert_eq!(
-            encode(&actual, frame.version),
-            encode(&expected, frame.version),
+            encode_message(&actual, frame.version),
+            encode_message(&expected, frame.version),
             "{}",
             frame.name
         );
-        compared += 1;
+        compared_count += 1;
     }
-    assert_eq!(compared, 56);
+    assert_eq!(compared_count, 56);
 }
 
 /// Kafka may cut the last batch where the bytes that were asked for end; whole ones come here.
-fn without_cut_tail(mut response: FetchResponse) -> FetchResponse {
+fn drop_partial_batch(mut response: FetchResponse) -> FetchResponse {
     if let Some(topic) = response.responses.first_mut() {
         let records = topic.partitions[0].records.take().unwrap();
         let batches = Batch::split(records, CutTail::Ignore).unwrap();
@@ -150,13 +150,13 @@ fn without_cut_tail(mut response: FetchResponse) -> FetchResponse {
 }
 
 /// The state in which Kafka gave this answer, as far as the answer shows it.
-fn state_of(partition: &PartitionData) -> PublishedState {
+fn state_from_response(partition: &PartitionData) -> PublishedState {
     let records = partition.records.clone().unwrap_or_default();
-    let last = Batch::split(records, CutTail::Refuse).unwrap().pop();
-    let end = last.map_or(-1, |batch| batch.next_offset()).max(partition.high_watermark);
+    let last_batch = Batch::split(records, CutTail::Refuse).unwrap().pop();
+    let end = last_batch.map_or(-1, |batch| batch.next_offset()).max(partition.high_watermark);
     let end = if end < 0 { i64::MAX } else { end };
     let epoch = partition.current_leader.leader_epoch.max(1);
-    let mut state = published(epoch, end);
+    let mut state = leader_state(epoch, end);
     if partition.snapshot_id.epoch >= 0 {
         let id = SnapshotId {
             epoch: partition.snapshot_id.epoch,
@@ -182,16 +182,21 @@ fn with_kafka_offsets(mut actual: FetchResponse, expected: &PartitionData) -> Fe
 #[test]
 fn recorded_snapshot_fetches_match_kafka() {
     let mut errors = Vec::new();
-    for frame in frames().into_iter().filter(|frame| frame.api == ApiKey::FetchSnapshot as i16) {
-        let request: FetchSnapshotRequest = decode(frame.request.clone(), frame.version);
-        let expected: FetchSnapshotResponse = decode(frame.response.clone(), frame.version);
-        let recorded = expected.topics.first().map(|topic| topic.partitions[0].clone());
-        let epoch = recorded.as_ref().map_or(3, |partition| partition.current_leader.leader_epoch);
-        let mut state = published(epoch, i64::MAX);
+    for frame in
+        recorded_frames().into_iter().filter(|frame| frame.api == ApiKey::FetchSnapshot as i16)
+    {
+        let request: FetchSnapshotRequest = decode_message(frame.request.clone(), frame.version);
+        let expected: FetchSnapshotResponse = decode_message(frame.response.clone(), frame.version);
+        let recorded_partition = expected.topics.first().map(|topic| topic.partitions[0].clone());
+        let epoch = recorded_partition
+            .as_ref()
+            .map_or(3, |partition| partition.current_leader.leader_epoch);
+        let mut state = leader_state(epoch, i64::MAX);
         // Not all of them were asked while the recorded log was written.
         state.log = MetadataLog::without_records(1, [EpochStart { epoch, offset: 0 }]);
-        let content =
-            recorded.as_ref().map_or(Bytes::new(), |recorded| recorded.unaligned_records.clone());
+        let content = recorded_partition.as_ref().map_or(Bytes::new(), |recorded_partition| {
+            recorded_partition.unaligned_records.clone()
+        });
         let requested_id = &request.topics[0].partitions[0].snapshot_id;
         let id = SnapshotId { epoch: requested_id.epoch, end_offset: requested_id.end_offset };
         if !frame.name.contains("unknown") {
@@ -206,10 +211,20 @@ fn recorded_snapshot_fetches_match_kafka() {
             } => {
                 let chunk = snapshot.read_at(position, bytes_max).unwrap();
                 let actual = fetch_snapshot::with_piece(response, chunk);
-                assert_eq!(encode(&actual, frame.version), frame.response, "{}", frame.name);
+                assert_eq!(
+                    encode_message(&actual, frame.version),
+                    frame.response,
+                    "{}",
+                    frame.name
+                );
             }
             fetch_snapshot::FetchSnapshotDecision::Answer(actual) if expected.error_code > 0 => {
-                assert_eq!(encode(&actual, frame.version), frame.response, "{}", frame.name);
+                assert_eq!(
+                    encode_message(&actual, frame.version),
+                    frame.response,
+                    "{}",
+                    frame.name
+                );
             }
             // Kafka cannot write these: its client gets -1 for all of them.
             fetch_snapshot::FetchSnapshotDecision::Answer(actual) => {

@@ -21,7 +21,7 @@ fn list_files(name: &str) -> Vec<PathBuf> {
 }
 
 /// Checks each file and says how many data and control records were in it.
-fn check(name: &str, metadata_version: i16) -> Vec<(usize, usize)> {
+fn check_golden_files(name: &str, metadata_version: i16) -> Vec<(usize, usize)> {
     list_files(name).iter().map(|file| check_file(file, metadata_version)).collect()
 }
 
@@ -50,13 +50,13 @@ fn check_file(file: &PathBuf, metadata_version: i16) -> (usize, usize) {
 }
 
 fn check_each_record(batch: &Batch, metadata_version: i16, context: &str) {
-    for raw in batch.raw_records() {
-        let raw = raw.unwrap();
-        let record = Record::decode(raw.value).unwrap();
-        let version = Record::version_of(raw.value).unwrap();
-        let mut encoded = BytesMut::new();
-        record.encode_version(version, &mut encoded).unwrap();
-        assert_eq!(encoded.as_ref(), raw.value, "{context}: {record:?}");
+    for raw_record in batch.raw_records() {
+        let raw_record = raw_record.unwrap();
+        let record = Record::decode(raw_record.value).unwrap();
+        let version = Record::version_of(raw_record.value).unwrap();
+        let mut encoded_record = BytesMut::new();
+        record.encode_version(version, &mut encoded_record).unwrap();
+        assert_eq!(encoded_record.as_ref(), raw_record.value, "{context}: {record:?}");
         let written_version = record.version_at(metadata_version);
         assert_eq!(written_version, Ok(version), "{context}: {record:?}");
     }
@@ -64,17 +64,17 @@ fn check_each_record(batch: &Batch, metadata_version: i16, context: &str) {
 
 #[test]
 fn recorded_logs_round_trip_exactly() {
-    assert_eq!(check("golden/log", METADATA_VERSION_4_3), [(3780, 6), (423, 1)]);
-    assert_eq!(check("golden/4.4/log", METADATA_VERSION_4_4), [(25, 3)]);
+    assert_eq!(check_golden_files("golden/log", METADATA_VERSION_4_3), [(3780, 6), (423, 1)]);
+    assert_eq!(check_golden_files("golden/4.4/log", METADATA_VERSION_4_4), [(25, 3)]);
 }
 
 #[test]
 fn recorded_snapshots_round_trip_exactly() {
     assert_eq!(
-        check("golden/snapshots", METADATA_VERSION_4_3),
+        check_golden_files("golden/snapshots", METADATA_VERSION_4_3),
         [(0, 4), (34, 4), (89, 4), (127, 4), (174, 4), (174, 4), (6, 2)]
     );
-    assert_eq!(check("golden/4.4/snapshots", METADATA_VERSION_4_4), [(18, 4)]);
+    assert_eq!(check_golden_files("golden/4.4/snapshots", METADATA_VERSION_4_4), [(18, 4)]);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::path::Path;
 use testkit::node::Node;
 use testkit::process::Signal;
 
-use crate::binary::{assert_refused, directory, start_node, stdout_of, yakt};
+use crate::binary::{assert_refused, start_node, successful_stdout, temp_directory, yakt_command};
 
 const CLUSTER: &str = "MkU3OEVBNTcwNTJENDM2Qk";
 /// A controller that can be alone, on ports that the system chooses.
@@ -20,7 +20,7 @@ const ONE_OF_THREE: &str = "process.roles=controller\nnode.id=1\n\
     controller.quorum.voters=1@127.0.0.1:19093,2@127.0.0.1:29093,3@127.0.0.1:39093\n\
     listeners=CONTROLLER://127.0.0.1:19093\ncontroller.listener.names=CONTROLLER\nlog.dirs=data\n";
 
-fn write(directory: &Path, name: &str, text: impl AsRef<[u8]>) {
+fn write_file(directory: &Path, name: &str, text: impl AsRef<[u8]>) {
     std::fs::write(directory.join(name), text).expect("written");
 }
 
@@ -29,8 +29,8 @@ fn write(directory: &Path, name: &str, text: impl AsRef<[u8]>) {
 #[track_caller]
 fn assert_config_rejected(from: &str, to: &str, expected: &str) {
     assert!(ONE_OF_THREE.contains(from), "{from}");
-    let directory = directory();
-    write(directory.path(), "controller.properties", ONE_OF_THREE.replace(from, to));
+    let directory = temp_directory();
+    write_file(directory.path(), "controller.properties", ONE_OF_THREE.replace(from, to));
     for args in [
         &["run", "controller.properties", "--cluster-id", CLUSTER][..],
         &["format", "-t", CLUSTER, "controller.properties"],
@@ -63,7 +63,7 @@ fn space_after_line_continuation_is_rejected() {
 
 #[test]
 fn non_controller_file_is_rejected() {
-    let directory = directory();
+    let directory = temp_directory();
     let prefix = "is not the configuration of a controller: it";
     for (name, text, expected) in [
         ("empty.properties", "", "empty.properties has no keys".to_owned()),
@@ -80,7 +80,7 @@ fn non_controller_file_is_rejected() {
             format!("controller.json {prefix} must have lines like node.id=1, not JSON"),
         ),
     ] {
-        write(directory.path(), name, text);
+        write_file(directory.path(), name, text);
         assert_refused(directory.path(), &["run", name], &expected);
     }
     assert!(!directory.path().join("yakt-data").exists(), "nothing is made");
@@ -107,8 +107,8 @@ fn missing_node_id_is_rejected() {
 
 #[test]
 fn bitnami_environment_is_accepted() {
-    let directory = directory();
-    let mut command = yakt(directory.path(), &[]);
+    let directory = temp_directory();
+    let mut command = yakt_command(directory.path(), &[]);
     command.envs([
         ("KAFKA_CFG_NODE_ID", "1"),
         ("KAFKA_CFG_PROCESS_ROLES", "controller"),
@@ -125,8 +125,8 @@ fn bitnami_environment_is_accepted() {
 
 #[test]
 fn log_dir_is_split_at_commas() {
-    let directory = directory();
-    write(directory.path(), "controller.properties", format!("{STANDALONE}log.dir=one,two\n"));
+    let directory = temp_directory();
+    write_file(directory.path(), "controller.properties", format!("{STANDALONE}log.dir=one,two\n"));
     let node = start_node(directory.path(), &["run", "controller.properties"]);
     assert_eq!(node.banner_value("Data"), "one");
     assert!(directory.path().join("two/meta.properties").exists());
@@ -135,9 +135,9 @@ fn log_dir_is_split_at_commas() {
 
 #[test]
 fn error_names_the_invalid_key() {
-    let directory = directory();
+    let directory = temp_directory();
     let bad_line = "advertised.listeners=PLAINTEXT://127.0.0.1:19092";
-    write(directory.path(), "controller.properties", format!("{STANDALONE}{bad_line}\n"));
+    write_file(directory.path(), "controller.properties", format!("{STANDALONE}{bad_line}\n"));
     assert_refused(
         directory.path(),
         &["run", "controller.properties"],
@@ -147,43 +147,44 @@ fn error_names_the_invalid_key() {
 
 #[test]
 fn combined_mode_file_must_be_split() {
-    let directory = directory();
+    let directory = temp_directory();
     let path = directory.path();
-    let combined = "process.roles=broker,controller\nnode.id=1\n\
+    let combined_config = "process.roles=broker,controller\nnode.id=1\n\
         controller.quorum.bootstrap.servers=127.0.0.1:19093\n\
         listeners=PLAINTEXT://:9092,CONTROLLER://127.0.0.1:19093\ncontroller.listener.names=CONTROLLER\n\
         advertised.listeners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:19093\nlog.dirs=logs\n";
-    write(path, "server.properties", combined);
+    write_file(path, "server.properties", combined_config);
     let expected = "process.roles=broker,controller: YAKt is only the controller. `yakt split \
      server.properties` writes one file for it and one for the broker, which needs another node.id";
     assert_refused(path, &["run", "server.properties"], expected);
-    let stdout =
-        stdout_of(yakt(path, &["split", "server.properties"]).output().expect("yakt runs"));
+    let stdout = successful_stdout(
+        yakt_command(path, &["split", "server.properties"]).output().expect("yakt runs"),
+    );
     assert!(stdout.contains("yakt run server-controller.properties"), "{stdout}");
     let format = ["format", "-t", CLUSTER, "-s", "server-controller.properties"];
-    let stdout = stdout_of(yakt(path, &format).output().expect("yakt runs"));
+    let stdout = successful_stdout(yakt_command(path, &format).output().expect("yakt runs"));
     assert!(stdout.contains("voter directory logs-controller "), "{stdout}");
-    let read = |name: &str| std::fs::read_to_string(path.join(name)).expect("it is there");
-    let broker = read("server-broker.properties");
+    let read_file = |name: &str| std::fs::read_to_string(path.join(name)).expect("it is there");
+    let broker = read_file("server-broker.properties");
     assert!(broker.contains("process.roles=broker\nnode.id=101\n"), "{broker}");
     assert_refused(
         path,
         &["split", "server.properties"],
         "server-controller.properties already exists; move it away first",
     );
-    assert_eq!(read("server.properties"), combined, "no file is lost");
+    assert_eq!(read_file("server.properties"), combined_config, "no file is lost");
 }
 
 #[test]
 fn cluster_id_ignores_trailing_newline() {
-    let directory = directory();
-    write(directory.path(), "controller.properties", STANDALONE);
+    let directory = temp_directory();
+    write_file(directory.path(), "controller.properties", STANDALONE);
     let start = |id: &str| {
-        let mut command = yakt(directory.path(), &["run", "controller.properties"]);
+        let mut command = yakt_command(directory.path(), &["run", "controller.properties"]);
         command.env("CLUSTER_ID", id);
         let node = Node::from_command(command);
         assert_eq!(node.banner_value("YAKt node 1 of cluster"), format!("{CLUSTER} is up."));
-        assert_eq!(node.stop_with(Signal::TERM), Some(0));
+        assert_eq!(node.stop_with_signal(Signal::TERM), Some(0));
     };
     start(&format!("{CLUSTER}\r\n"));
     start(CLUSTER);
@@ -192,18 +193,18 @@ fn cluster_id_ignores_trailing_newline() {
     let text = std::fs::read_to_string(&meta).expect("it is there");
     std::fs::write(&meta, text.replace(CLUSTER, &format!("{CLUSTER}\\n"))).expect("written");
     for id in [CLUSTER, &format!("{CLUSTER}\n")] {
-        let mut command = yakt(directory.path(), &["run", "controller.properties"]);
+        let mut command = yakt_command(directory.path(), &["run", "controller.properties"]);
         command.env("CLUSTER_ID", id);
-        assert_eq!(Node::from_command(command).stop_with(Signal::TERM), Some(0));
+        assert_eq!(Node::from_command(command).stop_with_signal(Signal::TERM), Some(0));
     }
 }
 
 #[test]
 fn utf16_properties_file_is_accepted() {
-    let directory = directory();
+    let directory = temp_directory();
     let text = format!("\u{feff}# für die Küche\r\n{}", STANDALONE.replace('\n', "\r\n"));
     let utf_16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    write(directory.path(), "controller.properties", utf_16);
+    write_file(directory.path(), "controller.properties", utf_16);
     let node = start_node(directory.path(), &["run", "controller.properties"]);
     assert!(node.banner_value("YAKt node 1 of cluster").ends_with("is up."));
 }
@@ -241,18 +242,20 @@ fn config_errors_name_the_cause() {
 
 #[test]
 fn config_file_is_option_or_argument() {
-    let directory = directory();
-    write(directory.path(), "controller.properties", STANDALONE);
-    let run = |args: &[&str]| yakt(directory.path(), args).output().expect("yakt runs");
-    let formatted = run(&["format", "controller.properties", "-t", CLUSTER, "--standalone"]);
-    assert!(stdout_of(formatted).contains("yakt-data"));
-    assert!(stdout_of(run(&["info", "controller.properties"])).contains(CLUSTER));
+    let directory = temp_directory();
+    write_file(directory.path(), "controller.properties", STANDALONE);
+    let run_yakt =
+        |args: &[&str]| yakt_command(directory.path(), args).output().expect("yakt runs");
+    let format_output =
+        run_yakt(&["format", "controller.properties", "-t", CLUSTER, "--standalone"]);
+    assert!(successful_stdout(format_output).contains("yakt-data"));
+    assert!(successful_stdout(run_yakt(&["info", "controller.properties"])).contains(CLUSTER));
     for option in ["-c", "--config"] {
         let node = start_node(directory.path(), &["run", option, "controller.properties"]);
         assert_eq!(node.banner_value("YAKt node 1 of cluster"), format!("{CLUSTER} is up."));
-        assert_eq!(node.stop_with(Signal::TERM), Some(0));
+        assert_eq!(node.stop_with_signal(Signal::TERM), Some(0));
     }
-    let output = run(&["controller.properties"]);
+    let output = run_yakt(&["controller.properties"]);
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(
         stderr.ends_with("To start a node from a file: yakt run controller.properties\n"),
@@ -278,11 +281,11 @@ fn mistyped_log_dirs_are_refused_with_the_cause() {
         ),
     ] {
         // Letters beyond ASCII come as Java reads them, a byte each.
-        let decoded: String = input.bytes().map(char::from).collect();
+        let latin1_text: String = input.bytes().map(char::from).collect();
         assert_config_rejected(
             "dirs=data",
             &format!("dirs={input}"),
-            &format!("log.dirs={decoded}: {reason}"),
+            &format!("log.dirs={latin1_text}: {reason}"),
         );
     }
 }

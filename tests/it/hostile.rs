@@ -17,21 +17,21 @@ const MUTATIONS: usize = 10_000;
 const BYTES_MAX: usize = 16 * 1024;
 
 #[track_caller]
-fn check(name: &str) {
+fn fuzz_target(name: &str) {
     let target = TARGETS.iter().find(|target| target.name == name);
     let target = target.unwrap_or_else(|| panic!("no target is called {name}"));
     let run_input = |bytes: &[u8], label: &str| {
-        if catch_unwind(AssertUnwindSafe(|| target.feed(bytes))).is_err() {
+        if catch_unwind(AssertUnwindSafe(|| target.run_input(bytes))).is_err() {
             let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
             panic!("{name}: harm was done by {label}: {hex}");
         }
     };
-    let seeds = corpus::seeds(name);
+    let seeds = corpus::target_seeds(name);
     assert!(!seeds.is_empty(), "nothing is known for {name}");
     for (index, seed) in seeds.iter().enumerate() {
         run_input(seed, &format!("seed {index}"));
     }
-    let mut mutator = Mutator::seeded(1, BYTES_MAX);
+    let mut mutator = Mutator::from_seed(1, BYTES_MAX);
     for round in 0..MUTATIONS {
         run_input(&mutator.mutate(&seeds), &format!("mutation {round}"));
     }
@@ -39,75 +39,75 @@ fn check(name: &str) {
 
 #[test]
 fn fuzz_requests() {
-    check("requests");
+    fuzz_target("requests");
 }
 
 #[test]
 fn fuzz_batches() {
-    check("batches");
+    fuzz_target("batches");
 }
 
 #[test]
 fn fuzz_records() {
-    check("records");
+    fuzz_target("records");
 }
 
 #[test]
 fn fuzz_snapshots() {
-    check("snapshots");
+    fuzz_target("snapshots");
 }
 
 #[test]
 fn fuzz_peer_messages() {
-    check("peers");
+    fuzz_target("peers");
 }
 
 #[test]
 fn fuzz_properties() {
-    check("properties");
+    fuzz_target("properties");
 }
 
 #[test]
 fn fuzz_http_requests() {
-    check("http");
+    fuzz_target("http");
 }
 
 #[test]
 fn fuzz_certificates() {
-    check("certificates");
+    fuzz_target("certificates");
 }
 
 #[test]
 fn fuzz_certificate_chains() {
-    check("certificate_chains");
+    fuzz_target("certificate_chains");
 }
 
 #[test]
 fn fuzz_principal_names() {
-    check("names");
+    fuzz_target("names");
 }
 
 #[test]
 fn fuzz_policy_rules() {
-    check("rules");
+    fuzz_target("rules");
 }
 
 #[test]
 fn fuzz_sasl_server() {
-    check("logins");
+    fuzz_target("logins");
 }
 
 #[test]
 fn fuzz_sasl_client() {
-    check("peer_logins");
+    fuzz_target("peer_logins");
 }
 
 #[test]
 fn fuzz_jaas_config() {
-    check("jaas");
+    fuzz_target("jaas");
 }
 
 #[test]
 fn fuzz_kafka_directories() {
-    check("apaches_directories");
+    fuzz_target("apaches_directories");
 }

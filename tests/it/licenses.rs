@@ -25,7 +25,11 @@ fn license_notices_match_linked_crates() {
         let name = format!("{} ({license}) {}", field("name"), field("repository"));
         let is_apache = license.contains("Apache-2.0") && !license.contains(" AND ");
         let mut texts = Vec::new();
-        find_texts(Path::new(field("manifest_path")).parent().unwrap(), is_apache, &mut texts);
+        find_license_texts(
+            Path::new(field("manifest_path")).parent().unwrap(),
+            is_apache,
+            &mut texts,
+        );
         if license == "0BSD" {
             texts.push("Zero-Clause BSD: it asks for no notice.".to_owned());
         }
@@ -45,8 +49,8 @@ fn license_notices_match_linked_crates() {
     let mut notices = String::from(
         "The program yakt is made of the following. Each is named with its licences and with where its source is.\n",
     );
-    let under_others = by_text.into_iter().map(|(text, names)| (names, text));
-    for (names, text) in std::iter::once((under_apache, apache)).chain(under_others) {
+    let other_licenses = by_text.into_iter().map(|(text, names)| (names, text));
+    for (names, text) in std::iter::once((under_apache, apache)).chain(other_licenses) {
         let line = "=".repeat(80);
         let names: BTreeSet<_> = names.into_iter().collect();
         let names = names.into_iter().collect::<Vec<_>>().join("\n");
@@ -69,9 +73,9 @@ fn linked_crates(root: &Path) -> Vec<Value> {
         list.map(|item| (item["id"].as_str().unwrap().to_owned(), item.clone())).collect()
     };
     let (packages, nodes) = (by_id(&metadata["packages"]), by_id(&metadata["resolve"]["nodes"]));
-    let mut pending = vec![metadata["resolve"]["root"].as_str().unwrap()];
+    let mut pending_packages = vec![metadata["resolve"]["root"].as_str().unwrap()];
     let mut linked_ids = BTreeSet::new();
-    while let Some(id) = pending.pop() {
+    while let Some(id) = pending_packages.pop() {
         let mut targets = packages[id]["targets"].as_array().unwrap().iter();
         if targets.any(|target| target["kind"][0] == "proc-macro") || !linked_ids.insert(id) {
             continue;
@@ -79,7 +83,7 @@ fn linked_crates(root: &Path) -> Vec<Value> {
         for dependency in nodes[id]["deps"].as_array().unwrap() {
             let mut kinds = dependency["dep_kinds"].as_array().unwrap().iter();
             if kinds.any(|kind| kind["kind"].is_null()) {
-                pending.push(dependency["pkg"].as_str().unwrap());
+                pending_packages.push(dependency["pkg"].as_str().unwrap());
             }
         }
     }
@@ -89,16 +93,16 @@ fn linked_crates(root: &Path) -> Vec<Value> {
 }
 
 /// The notices in a crate: its own, unless it is taken under Apache's licence, and those of what it brings along.
-fn find_texts(directory: &Path, is_apache: bool, texts: &mut Vec<String>) {
+fn find_license_texts(directory: &Path, is_apache: bool, texts: &mut Vec<String>) {
     let names = ["license", "licence", "copying", "copyright", "notice"];
     let is_notice = |name: &str| names.iter().any(|notice| name.starts_with(notice));
     let entries = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
     for path in entries.collect::<BTreeSet<_>>() {
         let name = path.file_name().unwrap().to_string_lossy().to_lowercase();
         if path.is_dir() {
-            let mut nested = Vec::new();
-            find_texts(&path, false, &mut nested);
-            texts.extend(nested);
+            let mut nested_texts = Vec::new();
+            find_license_texts(&path, false, &mut nested_texts);
+            texts.extend(nested_texts);
         } else if is_notice(&name)
             && !name.contains("apache")
             && (!is_apache || name.starts_with("notice"))

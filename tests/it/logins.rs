@@ -6,7 +6,7 @@ use kafka_protocol::messages::DescribeAclsRequest;
 use testkit::node::{CLUSTER, Node};
 
 use super::ports;
-use crate::binary::{YAKT, directory, stdout_of, yakt};
+use crate::binary::{YAKT, successful_stdout, temp_directory, yakt_command};
 
 const AUTHORIZER: &str = "process.roles=controller\ncontroller.listener.names=CONTROLLER\n\
      authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n";
@@ -20,11 +20,11 @@ struct Quorum {
 
 impl Quorum {
     fn new() -> Self {
-        let ports = [ports::allocate(), ports::allocate(), ports::allocate()];
-        Self { directory: directory(), ports, nodes: Vec::new() }
+        let ports = [ports::allocate_port(), ports::allocate_port(), ports::allocate_port()];
+        Self { directory: temp_directory(), ports, nodes: Vec::new() }
     }
 
-    fn lines(&self, id: usize, extra_config: &str) -> String {
+    fn config_lines(&self, id: usize, extra_config: &str) -> String {
         let [port_1, port_2, port_3] = self.ports;
         let voters = format!("1@127.0.0.1:{port_1},2@127.0.0.1:{port_2},3@127.0.0.1:{port_3}");
         let node_lines =
@@ -36,14 +36,14 @@ impl Quorum {
         self.directory.path().join(id.to_string())
     }
 
-    fn start(&self, id: usize, extra_config: &str) -> Node {
+    fn start_node(&self, id: usize, extra_config: &str) -> Node {
         let node_dir = self.node_dir(id);
         std::fs::create_dir_all(&node_dir).unwrap();
-        Node::spawn(Path::new(YAKT), &node_dir, "info", &self.lines(id, extra_config))
+        Node::spawn(Path::new(YAKT), &node_dir, "info", &self.config_lines(id, extra_config))
     }
 
-    fn start_all(&mut self, extra_config: &str) {
-        self.nodes = (1..=3).map(|id| self.start(id, extra_config)).collect();
+    fn start_all_nodes(&mut self, extra_config: &str) {
+        self.nodes = (1..=3).map(|id| self.start_node(id, extra_config)).collect();
         self.nodes.iter().for_each(Node::wait_until_ready);
     }
 }
@@ -53,9 +53,10 @@ impl Quorum {
 #[test]
 fn unauthenticated_quorum_elects_leader_and_denies_clients() {
     let mut quorum = Quorum::new();
-    quorum.start_all("super.users=User:admin");
+    quorum.start_all_nodes("super.users=User:admin");
     for node in &quorum.nodes {
-        let response = node.request(&DescribeAclsRequest::default().with_pattern_type_filter(1), 3);
+        let response =
+            node.send_request(&DescribeAclsRequest::default().with_pattern_type_filter(1), 3);
         assert_eq!(response.error_code, 31, "as to User:ANONYMOUS by Apache's controllers");
     }
     let logs = quorum.nodes.into_iter().map(Node::stop).collect::<String>();
@@ -66,7 +67,7 @@ fn unauthenticated_quorum_elects_leader_and_denies_clients() {
 #[test]
 fn controller_password_is_rotated_by_rolling_restart() {
     let mut quorum = Quorum::new();
-    let config_with = |password: &str| {
+    let config_with_password = |password: &str| {
         format!(
             "super.users=User:ctl\nlistener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT\n\
              sasl.mechanism.controller.protocol=SCRAM-SHA-512\n\
@@ -79,23 +80,24 @@ fn controller_password_is_rotated_by_rolling_restart() {
         let node_dir = quorum.node_dir(id);
         std::fs::create_dir(&node_dir).unwrap();
         // As `kafka-storage format`, it asks for no logins.
-        let lines = quorum.lines(id, "listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT");
+        let lines =
+            quorum.config_lines(id, "listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT");
         std::fs::write(node_dir.join("format.properties"), format!("{lines}log.dirs=data\n"))
             .unwrap();
         let scram = "SCRAM-SHA-512=[name=ctl,password=new]";
         let args = ["format", "-t", CLUSTER, "-c", "format.properties", "--add-scram", scram];
-        stdout_of(yakt(&node_dir, &args).output().unwrap());
+        successful_stdout(yakt_command(&node_dir, &args).output().unwrap());
     }
-    quorum.start_all(&config_with("old"));
+    quorum.start_all_nodes(&config_with_password("old"));
     for id in 1..=3 {
         quorum.nodes.remove(0).stop();
-        let node = quorum.start(id, &config_with("new secondary_password=old"));
+        let node = quorum.start_node(id, &config_with_password("new secondary_password=old"));
         node.wait_until_ready();
         quorum.nodes.push(node);
     }
     for id in 1..=3 {
         quorum.nodes.remove(0).stop();
-        let node = quorum.start(id, &config_with("new"));
+        let node = quorum.start_node(id, &config_with_password("new"));
         node.wait_until_ready();
         quorum.nodes.push(node);
     }
@@ -104,9 +106,9 @@ fn controller_password_is_rotated_by_rolling_restart() {
 /// Apache's controllers cannot log in to each other with SCRAM before they have a leader. A single one needs no login.
 #[test]
 fn migration_to_kafka_quorum_warns_about_scram() {
-    let directory = directory();
+    let directory = temp_directory();
     let warns = |mechanism: &str, module: &str, controllers: &str| {
-        let port = ports::allocate();
+        let port = ports::allocate_port();
         let key = mechanism.to_lowercase();
         let file = format!(
             "process.roles=controller\nnode.id=1\nlog.dirs=data\ncontroller.listener.names=CONTROLLER\n\
@@ -121,7 +123,7 @@ fn migration_to_kafka_quorum_warns_about_scram() {
         let migrate_to_kafka = ["hand-back", "c.properties", "--to", &ids.join(",")];
         let export = ["export", "-c", "c.properties", "--controllers", controllers, "-o", "out"];
         [&migrate_to_kafka[..], &export].map(|args| {
-            let output = yakt(directory.path(), args).output().unwrap();
+            let output = yakt_command(directory.path(), args).output().unwrap();
             String::from_utf8_lossy(&output.stderr).contains("KAFKA-15513")
         })
     };
@@ -134,7 +136,7 @@ fn migration_to_kafka_quorum_warns_about_scram() {
 /// As in Apache's documentation.
 #[test]
 fn jaas_file_from_kafka_opts_is_used() {
-    let directory = directory();
+    let directory = temp_directory();
     let root = directory.path();
     let module = "org.apache.kafka.common.security.plain.PlainLoginModule required";
     let sections = format!(
@@ -151,7 +153,7 @@ fn jaas_file_from_kafka_opts_is_used() {
     let client = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n";
     std::fs::write(root.join("client.properties"), client).unwrap();
     let with_file = |args: &[&str]| {
-        let mut command = yakt(root, args);
+        let mut command = yakt_command(root, args);
         command.env("KAFKA_OPTS", "-Xmx1g -Djava.security.auth.login.config=jaas.conf");
         command
     };
@@ -160,9 +162,9 @@ fn jaas_file_from_kafka_opts_is_used() {
     let kafka = node.banner_value("Kafka");
     for login in ["client.properties", "node.properties"] {
         let output = with_file(&["status", kafka, "--command-config", login]).output();
-        let status = stdout_of(output.unwrap());
+        let status = successful_stdout(output.unwrap());
         assert!(status.contains("1 of 1 voters are up to date"), "{status}");
     }
-    let doctor = stdout_of(with_file(&["doctor", "node.properties"]).output().unwrap());
+    let doctor = successful_stdout(with_file(&["doctor", "node.properties"]).output().unwrap());
     assert!(!doctor.contains("WRONG"), "{doctor}");
 }

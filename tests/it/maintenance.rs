@@ -3,25 +3,25 @@
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
-use testkit::node::{Node, three_voters};
+use testkit::node::{Node, three_voter_configs};
 
-use crate::binary::{YAKT, directory, start_standalone, stdout_of, yakt};
+use crate::binary::{YAKT, start_standalone, successful_stdout, temp_directory, yakt_command};
 use crate::requests;
 
 const BROKER_RESOURCE: i8 = 4;
 
 /// The status and the body of a response.
-fn call(node: &Node, method: &str, path: &str, body: &str) -> (u16, Value) {
-    let response = node.http(method, path, body);
+fn http_request(node: &Node, method: &str, path: &str, body: &str) -> (u16, Value) {
+    let response = node.http_request(method, path, body);
     let (head, body) = response.split_once("\r\n\r\n").unwrap();
     (head[9..12].parse().unwrap(), serde_json::from_str(body).unwrap())
 }
 
 /// Brokers 101 to 103, each the leader of one partition of `orders`, which needs two replicas in sync.
-fn populate(node: &Node) {
+fn populate_cluster(node: &Node) {
     let post = |path, name, fields| {
         let (status, body) =
-            call(node, "POST", path, &json!({"name": name, "fields": fields}).to_string());
+            http_request(node, "POST", path, &json!({"name": name, "fields": fields}).to_string());
         assert_eq!(status, 200, "{body}");
         body
     };
@@ -35,11 +35,11 @@ fn populate(node: &Node) {
         post("/create_partition", "PartitionRecord", fields);
     }
     let request = requests::set_config(requests::TOPIC, "orders", "min.insync.replicas", "2");
-    assert_eq!(node.request(&request, 1).responses[0].error_code, 0);
+    assert_eq!(node.send_request(&request, 1).responses[0].error_code, 0);
 }
 
-fn leaders(node: &Node) -> Vec<i64> {
-    let topic = node.json("/v1/topics/orders?consistent=true");
+fn partition_leaders(node: &Node) -> Vec<i64> {
+    let topic = node.get_json("/v1/topics/orders?consistent=true");
     topic["partitions"]
         .as_array()
         .unwrap()
@@ -49,21 +49,22 @@ fn leaders(node: &Node) -> Vec<i64> {
 }
 
 /// The exit status and the output of a command. The address follows the first two words.
-fn run(root: &Path, node: &Node, line: &str) -> (i32, String) {
+fn run_yakt(root: &Path, node: &Node, line: &str) -> (i32, String) {
     let args: Vec<_> = line.split(' ').collect();
-    let output = yakt(root, &args[..2]).arg(node.kafka()).args(&args[2..]).output().unwrap();
+    let output =
+        yakt_command(root, &args[..2]).arg(node.kafka_address()).args(&args[2..]).output().unwrap();
     let text = if output.stdout.is_empty() { output.stderr } else { output.stdout };
     (output.status.code().unwrap(), String::from_utf8(text).unwrap())
 }
 
 #[test]
 fn commands_check_demote_and_cancel() {
-    let root = directory();
+    let root = temp_directory();
     let node = start_standalone(root.path(), "info", "");
-    populate(&node);
-    let run = |line| run(root.path(), &node, line);
-    assert_eq!(run("can-stop 101"), (0, "Yes: broker 101 can be stopped.\n".to_owned()));
-    let (status, text) = run("can-stop 101,102 --wait 1s");
+    populate_cluster(&node);
+    let run_command = |line| run_yakt(root.path(), &node, line);
+    assert_eq!(run_command("can-stop 101"), (0, "Yes: broker 101 can be stopped.\n".to_owned()));
+    let (status, text) = run_command("can-stop 101,102 --wait 1s");
     assert_eq!(status, 2);
     expect_test::expect![[r#"
         No: brokers 101, 102 cannot be stopped now.
@@ -75,73 +76,85 @@ fn commands_check_demote_and_cancel() {
         orders-2   103,101,102  103,101,102  103        2        below the minimum
     "#]]
     .assert_eq(&text);
-    let as_json: Value = run("can-stop 101,102 --json").1.parse().unwrap();
-    assert_eq!(as_json, node.json("/v1/brokers/101,102/can-stop"));
-    assert_eq!((run("can-stop 9").0, run("demote 101 --wait").0), (1, 1));
+    let as_json: Value = run_command("can-stop 101,102 --json").1.parse().unwrap();
+    assert_eq!(as_json, node.get_json("/v1/brokers/101,102/can-stop"));
+    assert_eq!((run_command("can-stop 9").0, run_command("demote 101 --wait").0), (1, 1));
 
     let plan = "Broker 101 leads 1 partition; 1 leader would move.\nNothing was changed. With --yes, this begins.\n";
-    assert_eq!(run("demote 101"), (0, plan.to_owned()));
-    assert_eq!(node.json("/v1/health")["problems"], json!([]));
+    assert_eq!(run_command("demote 101"), (0, plan.to_owned()));
+    assert_eq!(node.get_json("/v1/health")["problems"], json!([]));
     let expected =
         "Yes: broker 101 can be stopped.\nBroker 101 is demoted, and leads 0 partitions.\n";
-    assert_eq!(run("demote 101 --if-can-stop --wait"), (0, expected.to_owned()));
-    assert_eq!(leaders(&node), [102, 102, 103]);
-    assert_eq!((run("demote 101 --if-can-stop").0, run("demote 102 --if-can-stop").0), (2, 2));
-    let status = yakt(root.path(), &["status", node.kafka()]).output().unwrap();
+    assert_eq!(run_command("demote 101 --if-can-stop --wait"), (0, expected.to_owned()));
+    assert_eq!(partition_leaders(&node), [102, 102, 103]);
+    assert_eq!(
+        (run_command("demote 101 --if-can-stop").0, run_command("demote 102 --if-can-stop").0),
+        (2, 2)
+    );
+    let status = yakt_command(root.path(), &["status", node.kafka_address()]).output().unwrap();
     assert!(String::from_utf8(status.stdout).unwrap().contains("1 broker is demoted: 101"));
-    assert_eq!(node.json("/v1/brokers")["brokers"][0]["demoted"], true);
-    let entry = &node.json("/v1/audit?action=broker.demote")["entries"][0];
+    assert_eq!(node.get_json("/v1/brokers")["brokers"][0]["demoted"], true);
+    let entry = &node.get_json("/v1/audit?action=broker.demote")["entries"][0];
     assert_eq!(entry["changes"][0]["text"], "demoted broker 101", "{entry}");
     for key in ["yakt.demoted.101", "yakt.demoted.102"] {
         let response =
-            node.request(&requests::set_config(BROKER_RESOURCE, "", key, "returning"), 1);
+            node.send_request(&requests::set_config(BROKER_RESOURCE, "", key, "returning"), 1);
         assert!(response.responses[0].error_message.as_ref().unwrap().contains("use yakt demote"));
     }
-    let mut migrate_to_kafka = yakt(root.path(), &["hand-back", node.kafka(), "--to", "4001"]);
+    let mut migrate_to_kafka =
+        yakt_command(root.path(), &["hand-back", node.kafka_address(), "--to", "4001"]);
     let stderr = String::from_utf8(migrate_to_kafka.output().unwrap().stderr).unwrap();
     assert!(stderr.contains("the migration ends all demotions"), "{stderr}");
 
     let expected = "Broker 101 is not demoted, and leads 1 partition.\n";
-    assert_eq!(run("demote 101 --cancel --wait 1m"), (0, expected.to_owned()));
-    assert_eq!(leaders(&node), [101, 102, 103]);
-    assert_eq!(run("demote 101 --cancel").0, 0, "it can be repeated");
+    assert_eq!(run_command("demote 101 --cancel --wait 1m"), (0, expected.to_owned()));
+    assert_eq!(partition_leaders(&node), [101, 102, 103]);
+    assert_eq!(run_command("demote 101 --cancel").0, 0, "it can be repeated");
 }
 
 #[test]
 fn only_one_concurrent_demotion_succeeds() {
-    let root = directory();
+    let root = temp_directory();
     let node = start_standalone(root.path(), "info", "");
-    populate(&node);
+    populate_cluster(&node);
     for (path, status) in [
         ("101/demote?if_can_stop=true&dry_run=true", 200),
         ("101/demote?ifCanStop=true", 400),
         ("101,x/demote", 400),
         ("101,9/demote", 404),
     ] {
-        assert_eq!(call(&node, "POST", &format!("/v1/brokers/{path}"), "").0, status, "{path}");
+        assert_eq!(
+            http_request(&node, "POST", &format!("/v1/brokers/{path}"), "").0,
+            status,
+            "{path}"
+        );
     }
-    assert_eq!(node.json("/v1/brokers/101/demote")["demoted"], json!([]));
+    assert_eq!(node.get_json("/v1/brokers/101/demote")["demoted"], json!([]));
     let mut statuses: Vec<u16> = std::thread::scope(|scope| {
         let node = &node;
         let path = |index| format!("/v1/brokers/{}/demote?if_can_stop=true", 101 + index % 3);
         let clients: Vec<_> = (0..24)
-            .map(|index| scope.spawn(move || call(node, "POST", &path(index), "").0))
+            .map(|index| scope.spawn(move || http_request(node, "POST", &path(index), "").0))
             .collect();
         clients.into_iter().map(|client| client.join().unwrap()).collect()
     });
     statuses.sort_unstable();
     assert_eq!((statuses[0], &statuses[1..]), (200, &[409; 23][..]));
-    assert_eq!(node.json("/v1/brokers/101/demote")["demoted"].as_array().unwrap().len(), 1);
-    assert_eq!(call(&node, "DELETE", "/v1/brokers/101,102,103/demote", "").1["demoted"], json!([]));
+    assert_eq!(node.get_json("/v1/brokers/101/demote")["demoted"].as_array().unwrap().len(), 1);
+    assert_eq!(
+        http_request(&node, "DELETE", "/v1/brokers/101,102,103/demote", "").1["demoted"],
+        json!([])
+    );
 }
 
 fn leader_index(node: &Node) -> usize {
-    node.json("/v1/cluster?consistent=true")["controller"].as_u64().unwrap() as usize - 1
+    node.get_json("/v1/cluster?consistent=true")["controller"].as_u64().unwrap() as usize - 1
 }
 
 #[test]
 fn demotion_survives_failover_and_can_stop_protects_majority() {
-    let (roots, lines) = ([directory(), directory(), directory()], three_voters().0);
+    let (roots, lines) =
+        ([temp_directory(), temp_directory(), temp_directory()], three_voter_configs().0);
     let start =
         |index: usize| Node::spawn(Path::new(YAKT), roots[index].path(), "info", &lines[index]);
     let mut nodes: Vec<_> = (0..3).map(start).collect();
@@ -149,37 +162,41 @@ fn demotion_survives_failover_and_can_stop_protects_majority() {
     let leader = leader_index(&nodes[0]);
     let (follower_id, root) = ((leader + 1) % 3 + 1, roots[0].path());
     let follower = &nodes[follower_id - 1];
-    populate(follower);
-    assert_eq!(call(follower, "POST", "/v1/brokers/101/demote", "").0, 200);
-    assert_eq!(run(root, follower, &format!("can-stop {} --wait 1m", leader + 1)).0, 0);
+    populate_cluster(follower);
+    assert_eq!(http_request(follower, "POST", "/v1/brokers/101/demote", "").0, 200);
+    assert_eq!(run_yakt(root, follower, &format!("can-stop {} --wait 1m", leader + 1)).0, 0);
 
     nodes.remove(leader).kill();
-    nodes[0].wait_for("/v1/brokers/101/demote", "\"leaders\":0");
-    assert_eq!(nodes[0].request(&requests::create_topic("new", 6, 3), 7).topics[0].error_code, 0);
-    assert_eq!(nodes[0].json("/v1/brokers/101/demote")["brokers"][0]["leaders"], 0);
-    let report = nodes[0].json(&format!("/v1/controllers/{follower_id}/can-stop"));
+    nodes[0].wait_for_response_text("/v1/brokers/101/demote", "\"leaders\":0");
+    assert_eq!(
+        nodes[0].send_request(&requests::create_topic("new", 6, 3), 7).topics[0].error_code,
+        0
+    );
+    assert_eq!(nodes[0].get_json("/v1/brokers/101/demote")["brokers"][0]["leaders"], 0);
+    let report = nodes[0].get_json(&format!("/v1/controllers/{follower_id}/can-stop"));
     assert_eq!(
         (&report["can_stop"], &report["controllers"]),
         (&json!(false), &json!([follower_id]))
     );
     let _restarted = start(leader);
-    assert_eq!(run(root, &nodes[0], &format!("can-stop {follower_id} --wait 1m")).0, 0);
-    assert_eq!(run(root, &nodes[0], "demote 101 --cancel --wait 1m").0, 0);
-    assert_eq!(leaders(&nodes[0]), [101, 102, 103]);
+    assert_eq!(run_yakt(root, &nodes[0], &format!("can-stop {follower_id} --wait 1m")).0, 0);
+    assert_eq!(run_yakt(root, &nodes[0], "demote 101 --cancel --wait 1m").0, 0);
+    assert_eq!(partition_leaders(&nodes[0]), [101, 102, 103]);
 }
 
 #[test]
 fn demotion_is_recovered_but_not_restored() {
-    let root = directory();
+    let root = temp_directory();
     let node = start_standalone(root.path(), "info", "");
-    populate(&node);
-    let command = |args: &[&str]| stdout_of(yakt(root.path(), args).output().unwrap());
-    command(&["demote", "101", node.kafka(), "--yes", "--wait"]);
-    command(&["backup", node.kafka(), "-o", "kept"]);
-    command(&["demote", "101", node.kafka(), "--cancel", "--wait"]);
-    let plan = command(&["restore", node.kafka(), "--from", "kept", "--configs", "--yes"]);
+    populate_cluster(&node);
+    let command =
+        |args: &[&str]| successful_stdout(yakt_command(root.path(), args).output().unwrap());
+    command(&["demote", "101", node.kafka_address(), "--yes", "--wait"]);
+    command(&["backup", node.kafka_address(), "-o", "kept"]);
+    command(&["demote", "101", node.kafka_address(), "--cancel", "--wait"]);
+    let plan = command(&["restore", node.kafka_address(), "--from", "kept", "--configs", "--yes"]);
     assert!(plan.contains("not restored:\n  demoted broker 101"), "{plan}");
-    assert_eq!(node.json("/v1/brokers/101/demote")["demoted"], json!([]));
+    assert_eq!(node.get_json("/v1/brokers/101/demote")["demoted"], json!([]));
 
     node.stop();
     std::fs::remove_dir_all(root.path().join("data")).unwrap();
@@ -187,14 +204,15 @@ fn demotion_is_recovered_but_not_restored() {
     let plan = command(&recover);
     command(&[&recover[..], &["--confirm", plan.split_whitespace().next_back().unwrap()]].concat());
     let node = start_standalone(root.path(), "info", "");
-    assert_eq!(node.json("/v1/brokers/101/demote")["demoted"], json!([101]));
+    assert_eq!(node.get_json("/v1/brokers/101/demote")["demoted"], json!([101]));
 }
 
 /// `YAKT_RELEASED` names a release without demotions; the default is the current build.
 #[test]
 fn demotion_survives_rolling_upgrade() {
-    let released = std::env::var_os("YAKT_RELEASED").map(PathBuf::from);
-    let (roots, lines) = ([directory(), directory(), directory()], three_voters().0);
+    let released_binary = std::env::var_os("YAKT_RELEASED").map(PathBuf::from);
+    let (roots, lines) =
+        ([temp_directory(), temp_directory(), temp_directory()], three_voter_configs().0);
     let start = |program: Option<&Path>, index: usize| {
         Node::spawn(
             program.unwrap_or_else(|| Path::new(YAKT)),
@@ -203,12 +221,12 @@ fn demotion_survives_rolling_upgrade() {
             &lines[index],
         )
     };
-    let mut nodes: Vec<_> = (0..3).map(|index| start(released.as_deref(), index)).collect();
+    let mut nodes: Vec<_> = (0..3).map(|index| start(released_binary.as_deref(), index)).collect();
     nodes.iter().for_each(Node::wait_until_ready);
-    populate(&nodes[0]);
+    populate_cluster(&nodes[0]);
     let root = roots[0].path();
-    if released.is_some() {
-        let (status, error) = run(root, &nodes[0], "demote 101 --yes");
+    if released_binary.is_some() {
+        let (status, error) = run_yakt(root, &nodes[0], "demote 101 --yes");
         assert!(status == 1 && error.contains("older release"), "{error}");
     }
     let restart = |nodes: &mut Vec<Node>, program: Option<&Path>, index: usize| {
@@ -218,13 +236,14 @@ fn demotion_survives_rolling_upgrade() {
     };
     (0..2).for_each(|index| restart(&mut nodes, None, index));
     if leader_index(&nodes[0]) == 2 {
-        restart(&mut nodes, released.as_deref(), 2);
+        restart(&mut nodes, released_binary.as_deref(), 2);
     }
-    let report: Value = run(root, &nodes[0], "demote 101 --yes --wait --json").1.parse().unwrap();
+    let report: Value =
+        run_yakt(root, &nodes[0], "demote 101 --yes --wait --json").1.parse().unwrap();
     let warns = report["warnings"].to_string().contains("older release leads: upgrade controller");
-    assert!(warns || released.is_none(), "{report}");
-    assert_eq!(leaders(&nodes[2]), [102, 102, 103]);
+    assert!(warns || released_binary.is_none(), "{report}");
+    assert_eq!(partition_leaders(&nodes[2]), [102, 102, 103]);
     restart(&mut nodes, None, 2);
-    nodes[2].wait_for("/v1/brokers/101/demote", "\"warnings\":[]");
-    assert_eq!(nodes[2].json("/v1/brokers")["brokers"][0]["demoted"], true);
+    nodes[2].wait_for_response_text("/v1/brokers/101/demote", "\"warnings\":[]");
+    assert_eq!(nodes[2].get_json("/v1/brokers")["brokers"][0]["demoted"], true);
 }

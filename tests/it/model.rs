@@ -32,7 +32,7 @@ trait Printable: Clone + Debug + Display + Hash + PartialEq + Send + Sync + 'sta
 impl<T: Clone + Debug + Display + Hash + PartialEq + Send + Sync + 'static> Printable for T {}
 
 /// Whether `scripts/suites/model --wide` asks for wider bounds.
-fn is_wide() -> bool {
+fn has_wide_bounds() -> bool {
     std::env::var_os("YAKT_MODEL_WIDE").is_some()
 }
 
@@ -52,7 +52,7 @@ fn assert_holds<M: TitledModel>(model: M) {
             assert!(
                 discovery.is_none(),
                 "{}",
-                trace(&title, property.name, discovery.expect("it is some"))
+                format_trace(&title, property.name, discovery.expect("it is some"))
             );
         } else {
             assert!(discovery.is_some(), "{title}: never: {}", property.name);
@@ -67,7 +67,7 @@ fn assert_violates<M: TitledModel>(model: M, invariant: &'static str) {
     let stop_condition = HasDiscoveries::AnyOf([invariant].into());
     let checker = model.checker().threads(2).finish_when(stop_condition).spawn_bfs().join();
     match checker.discovery(invariant) {
-        Some(path) => println!("{}", trace(&title, invariant, path)),
+        Some(path) => println!("{}", format_trace(&title, invariant, path)),
         None => panic!(
             "{title}: nothing breaks \"{invariant}\" in {} states",
             checker.unique_state_count()
@@ -76,13 +76,13 @@ fn assert_violates<M: TitledModel>(model: M, invariant: &'static str) {
 }
 
 /// A way through the states, one line a step.
-fn trace<S: Display, A: Display>(title: &str, invariant: &str, path: Path<S, A>) -> String {
+fn format_trace<S: Display, A: Display>(title: &str, invariant: &str, path: Path<S, A>) -> String {
     let steps = path.into_vec();
     let mut lines = vec![format!("{title}: \"{invariant}\" breaks")];
     let mut action = "at the beginning".to_owned();
-    for (state, next) in steps {
+    for (state, next_action) in steps {
         lines.push(format!("    {action:<44} {state}"));
-        action = next.map_or_else(String::new, |next| next.to_string());
+        action = next_action.map_or_else(String::new, |next_action| next_action.to_string());
     }
     lines.join("\n")
 }

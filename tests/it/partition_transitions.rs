@@ -19,39 +19,39 @@ use yakt::time_and_random::{RandomSource, Ticks};
 #[test]
 fn broker_state_changes_match_kafka() {
     let mut replay = Replay::default();
-    for batch in batches("00000000000000000000.log") {
-        replay.read(&batch);
+    for batch in recorded_batches("00000000000000000000.log") {
+        replay.read_batch(&batch);
     }
-    let compared = MatchCounts {
-        fenced: 21,
-        unfenced: 19,
-        stopping: 4,
+    let match_counts = MatchCounts {
+        fenced_count: 21,
+        unfenced_count: 19,
+        shutdown_count: 4,
         directories: 3,
-        restarted: 21,
-        unregistered: 4,
+        restarted_count: 21,
+        unregistered_count: 4,
     };
-    assert_eq!(replay.compared, compared);
+    assert_eq!(replay.match_counts, match_counts);
 }
 
 /// How many decisions of each kind had Kafka's records.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct MatchCounts {
-    fenced: usize,
-    unfenced: usize,
-    stopping: usize,
+    fenced_count: usize,
+    unfenced_count: usize,
+    shutdown_count: usize,
     directories: usize,
-    restarted: usize,
-    unregistered: usize,
+    restarted_count: usize,
+    unregistered_count: usize,
 }
 
 #[derive(Default)]
 struct Replay {
     image: Image,
-    compared: MatchCounts,
+    match_counts: MatchCounts,
 }
 
 impl Replay {
-    fn read(&mut self, batch: &Batch) {
+    fn read_batch(&mut self, batch: &Batch) {
         if batch.is_control() {
             self.image.apply_batch(batch, &[]).unwrap();
             return;
@@ -59,13 +59,15 @@ impl Replay {
         let records = batch.decode().unwrap();
         let mut index = 0;
         while index < records.len() {
-            let rest = &records[index..];
-            let previous = index.checked_sub(1).map(|index| &records[index]);
+            let remaining_records = &records[index..];
+            let previous_record = index.checked_sub(1).map(|index| &records[index]);
             let length = self
-                .match_by_first_record(rest)
-                .or_else(|| self.match_by_last_record(rest, previous))
+                .match_by_first_record(remaining_records)
+                .or_else(|| self.match_by_last_record(remaining_records, previous_record))
                 .unwrap_or(1);
-            for (offset, record) in (batch.base_offset() + index as i64..).zip(&rest[..length]) {
+            for (offset, record) in
+                (batch.base_offset() + index as i64..).zip(&remaining_records[..length])
+            {
                 self.image.apply(record, Stamp { offset, time: batch.time() }).unwrap();
             }
             index += length;
@@ -84,10 +86,10 @@ impl Replay {
             _ => return None,
         };
         let actual = self.decide(&plan);
-        assert_eq!(lines(&actual), lines(&records[..actual.len()]), "{change:?}");
+        assert_eq!(sorted_lines(&actual), sorted_lines(&records[..actual.len()]), "{change:?}");
         match change.fenced {
-            -1 => self.compared.unfenced += 1,
-            _ => self.compared.stopping += 1,
+            -1 => self.match_counts.unfenced_count += 1,
+            _ => self.match_counts.shutdown_count += 1,
         }
         Some(actual.len())
     }
@@ -96,37 +98,39 @@ impl Replay {
     fn match_by_last_record(
         &mut self,
         records: &[Record],
-        previous: Option<&Record>,
+        previous_record: Option<&Record>,
     ) -> Option<usize> {
-        let last =
+        let last_index =
             records.iter().position(|record| !matches!(record, Record::PartitionChange(_)))?;
-        let plans = self.plans(&records[last]);
-        let expected = comparable(&records[..=last]);
-        let matching = plans.iter().any(|plan| comparable(&self.decide(plan)) == expected);
-        let counter = match &records[last] {
+        let plans = self.candidate_plans(&records[last_index]);
+        let expected = comparable_lines(&records[..=last_index]);
+        let has_matching_plan =
+            plans.iter().any(|plan| comparable_lines(&self.decide(plan)) == expected);
+        let counter = match &records[last_index] {
             Record::BrokerRegistrationChange(change) if change.fenced == 1 => {
-                &mut self.compared.fenced
+                &mut self.match_counts.fenced_count
             }
             Record::BrokerRegistrationChange(change) if !change.log_dirs.is_empty() => {
-                &mut self.compared.directories
+                &mut self.match_counts.directories
             }
-            Record::RegisterBroker(_) => &mut self.compared.restarted,
-            Record::UnregisterBroker(_) => &mut self.compared.unregistered,
+            Record::RegisterBroker(_) => &mut self.match_counts.restarted_count,
+            Record::UnregisterBroker(_) => &mut self.match_counts.unregistered_count,
             _ => return None,
         };
         // The first changes may be another decision's. But what is ours is ours to the first: the
         // official record would match alone, too, once its changes are applied.
-        let is_tail = last == 0 && matches!(previous, Some(Record::PartitionChange(_)));
-        if matching && !is_tail {
+        let is_tail =
+            last_index == 0 && matches!(previous_record, Some(Record::PartitionChange(_)));
+        if has_matching_plan && !is_tail {
             *counter += 1;
-            return Some(last + 1);
+            return Some(last_index + 1);
         }
-        assert_ne!(last, 0, "{:?}: {:?}", records[0], lines(&self.decide(&plans[0])));
+        assert_ne!(last_index, 0, "{:?}: {:?}", records[0], sorted_lines(&self.decide(&plans[0])));
         None
     }
 
     /// What may have led to this record. A request said whether a broker stopped cleanly before.
-    fn plans(&self, broker_record: &Record) -> Vec<BrokerChangePlan> {
+    fn candidate_plans(&self, broker_record: &Record) -> Vec<BrokerChangePlan> {
         match broker_record {
             Record::BrokerRegistrationChange(BrokerRegistrationChangeRecord {
                 broker_id,
@@ -135,13 +139,15 @@ impl Replay {
             }) => vec![BrokerChangePlan::fence(self.image.broker(*broker_id).unwrap())],
             Record::BrokerRegistrationChange(change) if !change.log_dirs.is_empty() => {
                 let broker = self.image.broker(change.broker_id).unwrap();
-                let mut failed = broker.log_dirs.clone();
-                failed.retain(|id| !change.log_dirs.contains(id));
-                BrokerChangePlan::directories_offline(broker, &failed).into_iter().collect()
+                let mut failed_dirs = broker.log_dirs.clone();
+                failed_dirs.retain(|id| !change.log_dirs.contains(id));
+                BrokerChangePlan::directories_offline(broker, &failed_dirs).into_iter().collect()
             }
-            Record::RegisterBroker(record) => self.with_ctx(|ctx| {
+            Record::RegisterBroker(record) => self.with_decision_context(|ctx| {
                 [true, false]
-                    .map(|clean| BrokerChangePlan::restart(ctx, record.clone(), clean))
+                    .map(|was_clean_shutdown| {
+                        BrokerChangePlan::restart(ctx, record.clone(), was_clean_shutdown)
+                    })
                     .into()
             }),
             Record::UnregisterBroker(record) => {
@@ -152,10 +158,12 @@ impl Replay {
     }
 
     fn decide(&self, plan: &BrokerChangePlan) -> Vec<Record> {
-        self.with_ctx(|ctx| slice(ctx, plan, PlanCursor::default(), usize::MAX).records)
+        self.with_decision_context(|ctx| {
+            slice(ctx, plan, PlanCursor::default(), usize::MAX).records
+        })
     }
 
-    fn with_ctx<T>(&self, decide: impl FnOnce(&DecisionContext<'_>) -> T) -> T {
+    fn with_decision_context<T>(&self, decide: impl FnOnce(&DecisionContext<'_>) -> T) -> T {
         let (soft_state, random) = (LeaderSoftState::default(), RandomSource::seeded(1));
         let settings = Settings { node_id: BrokerId(3000), ..Settings::default() };
         let (quorum, caller) = (QuorumView::default(), Caller::internal());
@@ -179,7 +187,7 @@ impl Replay {
 
 /// Kafka leaves a broker eligible (ELR) that does not exist any more; here it loses that place. All
 /// the rest of what happens to a removed replica is the same.
-fn comparable(records: &[Record]) -> Vec<String> {
+fn comparable_lines(records: &[Record]) -> Vec<String> {
     let mut records = records.to_vec();
     if let Some(Record::UnregisterBroker(_)) = records.last() {
         records.retain_mut(|record| match record {
@@ -190,17 +198,17 @@ fn comparable(records: &[Record]) -> Vec<String> {
             _ => true,
         });
     }
-    lines(&records)
+    sorted_lines(&records)
 }
 
 /// The records in an order of their own: Kafka walks through partitions by a hash table.
-fn lines(records: &[Record]) -> Vec<String> {
+fn sorted_lines(records: &[Record]) -> Vec<String> {
     let mut lines: Vec<String> = records.iter().map(|record| format!("{record:?}")).collect();
     lines.sort();
     lines
 }
 
-fn batches(name: &str) -> Vec<Batch> {
+fn recorded_batches(name: &str) -> Vec<Batch> {
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/data/golden/log").join(name);
     Batch::split(fs::read(path).unwrap().into(), CutTail::Refuse).unwrap()
 }

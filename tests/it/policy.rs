@@ -5,74 +5,79 @@ use std::path::Path;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{MetadataRequest, TopicName};
 use serde_json::{Value, json};
-use testkit::node::{CLUSTER, Node, three_voters};
+use testkit::node::{CLUSTER, Node, three_voter_configs};
 use yakt::api::yakt_only::{PolicyAction, PolicyRequest, YaktRequest, YaktResponse};
 use yakt::controller::forwarded_request_codec::{CHANGE_KEY, put_change, take_done};
 use yakt::rules::Caller;
 use yakt::security::ConnectionSecurity;
 use yakt::settings::Settings;
 
-use crate::binary::{YAKT, directory, start_standalone, stdout_of, yakt};
+use crate::binary::{YAKT, start_standalone, successful_stdout, temp_directory, yakt_command};
 use crate::requests::{self, ALLOW, TOPIC};
 
 const RULES: &str = "all.replication.factor=2..\nprod.topics=prod[.].*\nprod.protect=true\n";
 const POLICY_VIOLATION: i16 = 44;
 
 /// The status and the body of a response.
-fn call(node: &Node, method: &str, path: &str, body: &str) -> (u16, Value) {
-    let response = node.http(method, path, body);
+fn http_request(node: &Node, method: &str, path: &str, body: &str) -> (u16, Value) {
+    let response = node.http_request(method, path, body);
     let (head, body) = response.split_once("\r\n\r\n").unwrap();
     (head[9..12].parse().unwrap(), serde_json::from_str(body).unwrap())
 }
 
-fn post(node: &Node, path: &str, name: &str, fields: Value) -> (u16, Value) {
-    call(node, "POST", path, &json!({"name": name, "fields": fields}).to_string())
+fn post_record(node: &Node, path: &str, name: &str, fields: Value) -> (u16, Value) {
+    http_request(node, "POST", path, &json!({"name": name, "fields": fields}).to_string())
 }
 
 fn register_brokers(node: &Node) {
     for id in [101, 102] {
         assert_eq!(
-            post(node, "/register_broker", "RegisterBrokerRecord", json!({"brokerId": id})).0,
+            post_record(node, "/register_broker", "RegisterBrokerRecord", json!({"brokerId": id}))
+                .0,
             200
         );
     }
 }
 
-fn start(root: &Path, extra_config: &str) -> Node {
+fn start_node(root: &Path, extra_config: &str) -> Node {
     let node = start_standalone(root, "info", extra_config);
     register_brokers(&node);
     node
 }
 
-fn create(node: &Node, name: &str, partitions: i32, replicas: i16) -> i16 {
-    node.request(&requests::create_topic(name, partitions, replicas), 7).topics[0].error_code
+fn create_topic(node: &Node, name: &str, partitions: i32, replicas: i16) -> i16 {
+    node.send_request(&requests::create_topic(name, partitions, replicas), 7).topics[0].error_code
 }
 
-fn delete(node: &Node, name: &str) -> i16 {
-    node.request(&requests::delete_topic(name), 6).responses[0].error_code
+fn delete_topic(node: &Node, name: &str) -> i16 {
+    node.send_request(&requests::delete_topic(name), 6).responses[0].error_code
 }
 
-fn run(root: &Path, node: &Node, command: &str, args: &[&str]) -> String {
-    stdout_of(yakt(root, &[command, node.kafka()]).args(args).output().unwrap())
+fn run_yakt(root: &Path, node: &Node, command: &str, args: &[&str]) -> String {
+    successful_stdout(
+        yakt_command(root, &[command, node.kafka_address()]).args(args).output().unwrap(),
+    )
 }
 
 #[test]
 fn policy_change_is_previewed_applied_and_audited() {
-    let root = directory();
-    let node = start(root.path(), "");
-    let policy = |args: &[&str]| run(root.path(), &node, "policy", args);
-    assert_eq!((create(&node, "old", 1, 1), create(&node, "prod.a", 1, 2)), (0, 0));
-    let entry_count = || node.json("/v1/audit")["entries"].as_array().unwrap().len();
-    let before = entry_count();
+    let root = temp_directory();
+    let node = start_node(root.path(), "");
+    let policy = |args: &[&str]| run_yakt(root.path(), &node, "policy", args);
+    assert_eq!((create_topic(&node, "old", 1, 1), create_topic(&node, "prod.a", 1, 2)), (0, 0));
+    let entry_count = || node.get_json("/v1/audit")["entries"].as_array().unwrap().len();
+    let count_before = entry_count();
 
     std::fs::write(root.path().join("bad"), format!("{RULES}all.partition=3\n")).unwrap();
     let output =
-        yakt(root.path(), &["policy", node.kafka(), "--file", "bad", "--yes"]).output().unwrap();
+        yakt_command(root.path(), &["policy", node.kafka_address(), "--file", "bad", "--yes"])
+            .output()
+            .unwrap();
     let error = String::from_utf8(output.stderr).unwrap();
     assert!(!output.status.success() && error.contains("\nline 4: all.partition=3: "), "{error}");
-    let (status, error) = call(&node, "PUT", "/v1/policy", &format!("{RULES}all.name=(\n"));
+    let (status, error) = http_request(&node, "PUT", "/v1/policy", &format!("{RULES}all.name=(\n"));
     assert!(status == 400 && error["error"].as_str().unwrap().starts_with("line 4: "), "{error}");
-    assert_eq!(call(&node, "PUT", "/v1/policy", "").0, 400);
+    assert_eq!(http_request(&node, "PUT", "/v1/policy", "").0, 400);
 
     std::fs::write(root.path().join("rules"), format!("\u{feff}{}", RULES.replace('\n', "\r\n")))
         .unwrap();
@@ -82,16 +87,16 @@ fn policy_change_is_previewed_applied_and_audited() {
         plan.contains("Rule all: replication.factor of old is 1, and must be at least 2. (new)"),
         "{plan}"
     );
-    let over_http = call(&node, "PUT", "/v1/policy?dry_run=true", RULES).1;
+    let over_http = http_request(&node, "PUT", "/v1/policy?dry_run=true", RULES).1;
     assert_eq!(
         over_http,
         serde_json::from_str::<Value>(&policy(&["--file", "rules", "--json"])).unwrap()
     );
-    assert_eq!(entry_count(), before, "nothing was written");
+    assert_eq!(entry_count(), count_before, "nothing was written");
 
     policy(&["--file", "rules", "--yes"]);
-    assert_eq!(entry_count(), before + 1);
-    let entry = &node.json("/v1/audit?action=config&order=desc")["entries"][0];
+    assert_eq!(entry_count(), count_before + 1);
+    let entry = &node.get_json("/v1/audit?action=config&order=desc")["entries"][0];
     assert_eq!(entry["changes"][0]["values"]["yakt.policy.prod.topics"], "prod[.].*", "{entry}");
     assert_eq!(
         policy(&["--export"]),
@@ -99,31 +104,31 @@ fn policy_change_is_previewed_applied_and_audited() {
     );
 
     assert_eq!(policy(&["--protect", "old"]), "Topic old is protected.\n");
-    let topics = node.json("/v1/topics");
+    let topics = node.get_json("/v1/topics");
     assert_eq!(
         (&topics["topics"][0]["protected"], &topics["topics"][1]["protected"]),
         (&json!(true), &json!(true))
     );
     assert!(policy(&["--unprotect", "old"]).contains("Nothing was changed"));
     assert_eq!(
-        call(&node, "DELETE", "/v1/topics/old/protection?dry_run=true", "").1["unprotected"],
+        http_request(&node, "DELETE", "/v1/topics/old/protection?dry_run=true", "").1["unprotected"],
         json!(["old"])
     );
-    assert_eq!(delete(&node, "old"), POLICY_VIOLATION);
+    assert_eq!(delete_topic(&node, "old"), POLICY_VIOLATION);
     policy(&["--unprotect", "old", "--yes"]);
-    let entry = &node.json("/v1/audit?action=topic.unprotect&topic=old")["entries"][0];
+    let entry = &node.get_json("/v1/audit?action=topic.unprotect&topic=old")["entries"][0];
     assert_eq!(entry["changes"][0]["text"], "ended the protection by name of old", "{entry}");
-    assert_eq!(delete(&node, "old"), 0);
-    assert_eq!(call(&node, "DELETE", "/v1/policy", "").1["unprotected"], json!(["prod.a"]));
-    assert_eq!(delete(&node, "prod.a"), 0);
+    assert_eq!(delete_topic(&node, "old"), 0);
+    assert_eq!(http_request(&node, "DELETE", "/v1/policy", "").1["unprotected"], json!(["prod.a"]));
+    assert_eq!(delete_topic(&node, "prod.a"), 0);
 }
 
 #[test]
 fn dry_runs_and_the_original_endpoints_apply_the_same_rules() {
-    let root = directory();
-    let node = start(root.path(), "");
+    let root = temp_directory();
+    let node = start_node(root.path(), "");
     assert_eq!(
-        call(
+        http_request(
             &node,
             "PUT",
             "/v1/policy",
@@ -133,7 +138,7 @@ fn dry_runs_and_the_original_endpoints_apply_the_same_rules() {
         200
     );
     let plan = json!({"api": "CreateTopics", "request": {"topics": [{"name": "t", "numPartitions": 1, "replicationFactor": 1}]}});
-    let plan = call(&node, "POST", "/v1/plan", &plan.to_string()).1.to_string();
+    let plan = http_request(&node, "POST", "/v1/plan", &plan.to_string()).1.to_string();
     assert!(
         plan.contains("Rule a: replication.factor of t is 1, and must be at least 2."),
         "{plan}"
@@ -143,24 +148,25 @@ fn dry_runs_and_the_original_endpoints_apply_the_same_rules() {
         assert!(status == 400 && body["error"].as_str().unwrap().contains(part), "{body}");
     };
     assert_refused(
-        post(&node, "/create_topic", "TopicRecord", json!({"name": "T"})),
+        post_record(&node, "/create_topic", "TopicRecord", json!({"name": "T"})),
         "the name T must match",
     );
     let id =
-        post(&node, "/create_topic", "TopicRecord", json!({"name": "t"})).1["topicUUID"].clone();
+        post_record(&node, "/create_topic", "TopicRecord", json!({"name": "t"})).1["topicUUID"]
+            .clone();
     let partition = |index: i32, replicas: &[i32]| {
         let fields = json!({"topicUUID": id, "partitionId": index, "replicas": replicas});
-        post(&node, "/create_partition", "PartitionRecord", fields)
+        post_record(&node, "/create_partition", "PartitionRecord", fields)
     };
     assert_refused(partition(0, &[101]), "replication.factor of t is 1");
     assert_eq!(partition(0, &[101, 102]).0, 200);
     assert_refused(partition(1, &[101, 102]), "partitions of t is 2");
     let fields = json!({"topicUUID": id, "partitionId": 0, "removingReplicas": [102]});
     assert_refused(
-        post(&node, "/remove_replica", "PartitionRecord", fields),
+        post_record(&node, "/remove_replica", "PartitionRecord", fields),
         "replication.factor of t is 1",
     );
-    let metrics = node.get("/metrics");
+    let metrics = node.http_get("/metrics");
     assert!(
         metrics.contains("yakt_policy_violations_total{rule=\"a\",mode=\"enforce\"} 4\n"),
         "the dry run is not counted"
@@ -169,50 +175,53 @@ fn dry_runs_and_the_original_endpoints_apply_the_same_rules() {
 
 #[test]
 fn automatic_creation_applies_the_rules() {
-    let root = directory();
-    let node = start(root.path(), "auto.create.topics.enable=true");
-    assert_eq!(call(&node, "PUT", "/v1/policy", "a.name=[a-z]+").0, 200);
+    let root = temp_directory();
+    let node = start_node(root.path(), "auto.create.topics.enable=true");
+    assert_eq!(http_request(&node, "PUT", "/v1/policy", "a.name=[a-z]+").0, 200);
     let topic = |name: &'static str| {
         MetadataRequestTopic::default().with_name(Some(TopicName(name.into())))
     };
     let request = MetadataRequest::default().with_topics(Some(vec![topic("Bad"), topic("good")]));
-    node.request(&request.with_allow_auto_topic_creation(true), 12);
-    node.wait_for("/v1/topics", "\"good\"");
-    assert_eq!(node.json("/v1/topics")["total"], 1);
+    node.send_request(&request.with_allow_auto_topic_creation(true), 12);
+    node.wait_for_response_text("/v1/topics", "\"good\"");
+    assert_eq!(node.get_json("/v1/topics")["total"], 1);
 }
 
 #[test]
 fn concurrent_clients_never_exceed_the_partitions_of_the_cluster() {
-    let root = directory();
-    let node = start(root.path(), "");
-    assert_eq!(call(&node, "PUT", "/v1/policy", "c.total.partitions=..100").0, 200);
+    let root = temp_directory();
+    let node = start_node(root.path(), "");
+    assert_eq!(http_request(&node, "PUT", "/v1/policy", "c.total.partitions=..100").0, 200);
     let codes: Vec<i16> = std::thread::scope(|scope| {
         let node = &node;
         let clients: Vec<_> = (0..64)
-            .map(|index| scope.spawn(move || create(node, &format!("t{index}"), 4, 1)))
+            .map(|index| scope.spawn(move || create_topic(node, &format!("t{index}"), 4, 1)))
             .collect();
         clients.into_iter().map(|client| client.join().unwrap()).collect()
     });
     let count = |code| codes.iter().filter(|actual| **actual == code).count();
     assert_eq!((count(0), count(POLICY_VIOLATION)), (25, 39));
-    assert_eq!(create(&node, "__consumer_offsets", 50, 1), 0);
+    assert_eq!(create_topic(&node, "__consumer_offsets", 50, 1), 0);
 }
 
 #[test]
 fn policy_warning_is_logged_counted_and_listed() {
-    let root = directory();
-    let node = start(root.path(), "");
-    assert_eq!(call(&node, "PUT", "/v1/policy", "w.replication.factor=2..\nw.mode=warn").0, 200);
+    let root = temp_directory();
+    let node = start_node(root.path(), "");
+    assert_eq!(
+        http_request(&node, "PUT", "/v1/policy", "w.replication.factor=2..\nw.mode=warn").0,
+        200
+    );
     let counter =
         |count| format!("yakt_policy_violations_total{{rule=\"w\",mode=\"warn\"}} {count}\n");
-    assert!(node.get("/metrics").contains(&counter(0)));
+    assert!(node.http_get("/metrics").contains(&counter(0)));
     assert_eq!(
-        node.forward(&requests::create_topic("t", 1, 1), 7, "alice").topics[0].error_code,
+        node.forward_request(&requests::create_topic("t", 1, 1), 7, "alice").topics[0].error_code,
         0
     );
-    assert!(node.get("/metrics").contains(&counter(1)));
+    assert!(node.http_get("/metrics").contains(&counter(1)));
     let message = "Rule w: replication.factor of t is 1, and must be at least 2.";
-    assert!(run(root.path(), &node, "policy", &[]).contains(&format!("{message} (warn)")));
+    assert!(run_yakt(root.path(), &node, "policy", &[]).contains(&format!("{message} (warn)")));
     let log = node.stop();
     let line =
         format!("topic policy would refuse a request of User:alice (broker, 127.0.0.1): {message}");
@@ -223,7 +232,7 @@ fn policy_warning_is_logged_counted_and_listed() {
 fn policy_change_needs_alter_and_alter_configs() {
     const CLUSTER_RESOURCE: (i8, &str) = (4, "kafka-cluster");
     let (alter, alter_configs) = (7, 11);
-    let root = directory();
+    let root = temp_directory();
     let node = start_standalone(
         root.path(),
         "info",
@@ -238,7 +247,7 @@ fn policy_change_needs_alter_and_alter_configs() {
         let request =
             PolicyRequest { action: PolicyAction::Clear, is_dry_run: false, listing: None };
         let body = put_change(CLUSTER, &caller, &YaktRequest::Policy(request)).unwrap();
-        let (host, port) = node.kafka().rsplit_once(':').unwrap();
+        let (host, port) = node.kafka_address().rsplit_once(':').unwrap();
         let (security, server) = (
             ConnectionSecurity::load(&Settings::default()).unwrap(),
             (host.to_owned(), port.parse().unwrap()),
@@ -255,31 +264,31 @@ fn policy_change_needs_alter_and_alter_configs() {
         ("User:both", alter_configs),
     ] {
         let request = requests::create_acl(CLUSTER_RESOURCE, principal, operation, ALLOW);
-        assert_eq!(node.request(&request, 3).results[0].error_code, 0);
+        assert_eq!(node.send_request(&request, 3).results[0].error_code, 0);
     }
     assert_eq!(["User:a", "User:c", "User:both"].map(is_allowed), [false, false, true]);
 }
 
 #[test]
 fn rules_survive_a_failover() {
-    let roots = [directory(), directory(), directory()];
+    let roots = [temp_directory(), temp_directory(), temp_directory()];
     let start = |(root, lines): (&tempfile::TempDir, String)| {
         Node::spawn(Path::new(YAKT), root.path(), "info", &lines)
     };
-    let mut nodes: Vec<_> = roots.iter().zip(three_voters().0).map(start).collect();
+    let mut nodes: Vec<_> = roots.iter().zip(three_voter_configs().0).map(start).collect();
     nodes.iter().for_each(Node::wait_until_ready);
-    let leader = nodes[0].json("/v1/cluster")["controller"].as_u64().unwrap() as usize - 1;
+    let leader = nodes[0].get_json("/v1/cluster")["controller"].as_u64().unwrap() as usize - 1;
     let follower = &nodes[(leader + 1) % 3];
     register_brokers(follower);
-    assert_eq!(call(follower, "PUT", "/v1/policy", RULES).0, 200);
-    assert_eq!(create(follower, "named", 1, 2), 0);
-    assert_eq!(call(follower, "PUT", "/v1/topics/named/protection", "").0, 200);
-    follower.wait_for("/v1/policy", "\"warnings\":[]");
+    assert_eq!(http_request(follower, "PUT", "/v1/policy", RULES).0, 200);
+    assert_eq!(create_topic(follower, "named", 1, 2), 0);
+    assert_eq!(http_request(follower, "PUT", "/v1/topics/named/protection", "").0, 200);
+    follower.wait_for_response_text("/v1/policy", "\"warnings\":[]");
     nodes.remove(leader).kill();
     for node in &nodes {
-        node.wait_for("/v1/policy?consistent=true", "HTTP/1.1 200");
+        node.wait_for_response_text("/v1/policy?consistent=true", "HTTP/1.1 200");
         assert_eq!(
-            (create(node, "t", 1, 1), delete(node, "named")),
+            (create_topic(node, "t", 1, 1), delete_topic(node, "named")),
             (POLICY_VIOLATION, POLICY_VIOLATION)
         );
     }
@@ -287,32 +296,32 @@ fn rules_survive_a_failover() {
 
 #[test]
 fn rules_are_restored_from_backup() {
-    let root = directory();
-    let node = start(root.path(), "");
-    assert_eq!(create(&node, "named", 1, 1), 0);
-    assert_eq!(call(&node, "PUT", "/v1/policy", RULES).0, 200);
-    run(root.path(), &node, "policy", &["--protect", "named"]);
-    let before = node.json("/v1/policy");
-    run(root.path(), &node, "backup", &["-o", "kept"]);
+    let root = temp_directory();
+    let node = start_node(root.path(), "");
+    assert_eq!(create_topic(&node, "named", 1, 1), 0);
+    assert_eq!(http_request(&node, "PUT", "/v1/policy", RULES).0, 200);
+    run_yakt(root.path(), &node, "policy", &["--protect", "named"]);
+    let policy_before = node.get_json("/v1/policy");
+    run_yakt(root.path(), &node, "backup", &["-o", "kept"]);
 
-    run(root.path(), &node, "policy", &["--unprotect", "named", "--yes"]);
-    assert_eq!(delete(&node, "named"), 0);
-    run(root.path(), &node, "restore", &["--from", "kept", "--topic", "named", "--yes"]);
-    run(root.path(), &node, "policy", &["--clear", "--yes"]);
+    run_yakt(root.path(), &node, "policy", &["--unprotect", "named", "--yes"]);
+    assert_eq!(delete_topic(&node, "named"), 0);
+    run_yakt(root.path(), &node, "restore", &["--from", "kept", "--topic", "named", "--yes"]);
+    run_yakt(root.path(), &node, "policy", &["--clear", "--yes"]);
     assert_eq!(
-        node.request(&requests::set_config(TOPIC, "named", "flush.ms", "5"), 1).responses[0]
+        node.send_request(&requests::set_config(TOPIC, "named", "flush.ms", "5"), 1).responses[0]
             .error_code,
         0
     );
-    let plan = run(root.path(), &node, "restore", &["--from", "kept", "--configs", "--yes"]);
+    let plan = run_yakt(root.path(), &node, "restore", &["--from", "kept", "--configs", "--yes"]);
     assert!(
         plan.contains("protected named")
             && plan.contains("yakt.policy.prod.protect now not set, becomes true"),
         "{plan}"
     );
     assert_eq!(
-        node.json("/v1/policy"),
-        before,
+        node.get_json("/v1/policy"),
+        policy_before,
         "the restored topic violates a rule, and was not refused"
     );
 
@@ -320,12 +329,12 @@ fn rules_are_restored_from_backup() {
     std::fs::remove_dir_all(root.path().join("data")).unwrap();
     let recover = |extra_args: &[&str]| {
         let mut command =
-            yakt(root.path(), &["recover", "-c", "node.properties", "--from", "kept"]);
-        stdout_of(command.args(extra_args).output().unwrap())
+            yakt_command(root.path(), &["recover", "-c", "node.properties", "--from", "kept"]);
+        successful_stdout(command.args(extra_args).output().unwrap())
     };
     let plan = recover(&[]);
     recover(&["--confirm", plan.split_whitespace().next_back().unwrap()]);
     let node = start_standalone(root.path(), "info", "");
-    assert_eq!(node.json("/v1/policy"), before);
-    assert_eq!(delete(&node, "named"), POLICY_VIOLATION);
+    assert_eq!(node.get_json("/v1/policy"), policy_before);
+    assert_eq!(delete_topic(&node, "named"), POLICY_VIOLATION);
 }

@@ -27,7 +27,7 @@ use yakt::security::ConnectionSecurity;
 use yakt::settings::Settings;
 use yakt::time_and_random::{Clock, SystemClock};
 
-use cluster::{Cluster, names, with_long_election_timeout};
+use cluster::{Cluster, topic_names, with_long_election_timeout};
 use node::{Decider, Node};
 
 /// A quorum of one, with its metadata here.
@@ -44,7 +44,7 @@ pub(crate) fn standalone_settings(directory: &Path) -> Settings {
 }
 
 /// The last epoch before those of a quorum that begins now: the seconds since the start of 2026.
-fn epoch_of_clock() -> i64 {
+fn epoch_from_clock() -> i64 {
     (SystemClock::new().now() - 1_767_225_600_000).max(0) / 1_000
 }
 
@@ -54,36 +54,37 @@ async fn single_node_leads_commits_and_recovers() {
     let mut node = Node::start(standalone_settings(directory.path())).await;
     let (epoch, image) = node.wait_for_leadership().await;
     // No life of a cluster before this one can have had that epoch.
-    let since_2026 = epoch_of_clock();
-    assert!((since_2026 - 60..=since_2026 + 1).contains(&i64::from(epoch)), "{epoch}");
+    let clock_epoch = epoch_from_clock();
+    assert!((clock_epoch - 60..=clock_epoch + 1).contains(&i64::from(epoch)), "{epoch}");
     assert_eq!(image.end_offset(), 0);
-    assert!(node.published.borrow().quorum.active);
-    assert!(node.leads_with_quorum());
+    assert!(node.state_receiver.borrow().quorum.active);
+    assert!(node.is_leader_with_quorum());
 
     let mut decider = Decider::new(epoch, image);
     for name in ["a", "b", "c"] {
-        node.quorum.propose(decider.topic(name));
+        node.quorum.propose(decider.topic_proposal(name));
     }
-    let applied: Vec<_> = (1..=3).map(|ticket| (ticket, ProposalOutcome::Applied)).collect();
-    assert_eq!(node.outcomes(3).await, applied);
+    let applied_outcomes: Vec<_> =
+        (1..=3).map(|ticket| (ticket, ProposalOutcome::Applied)).collect();
+    assert_eq!(node.wait_for_outcomes(3).await, applied_outcomes);
     assert_eq!(node.end_offset(), 3);
     node.quorum.stop().await.unwrap();
     drop(node);
 
     let mut node = Node::start(standalone_settings(directory.path())).await;
-    let (second, image) = node.wait_for_leadership().await;
-    assert!(second > epoch, "{second}");
+    let (second_epoch, image) = node.wait_for_leadership().await;
+    assert!(second_epoch > epoch, "{second_epoch}");
     assert_eq!(image.end_offset(), 3);
 
     // Brokers have followed other controllers meanwhile.
-    let seen_epoch = second + 100_000;
+    let seen_epoch = second_epoch + 100_000;
     node.quorum.exceed_seen_epoch(seen_epoch).await;
-    let (third, _) = node.wait_for_leadership().await;
-    assert_eq!(third, seen_epoch + 1);
-    node.quorum.exceed_seen_epoch(third).await;
+    let (third_epoch, _) = node.wait_for_leadership().await;
+    assert_eq!(third_epoch, seen_epoch + 1);
+    node.quorum.exceed_seen_epoch(third_epoch).await;
     node.quorum.exceed_seen_epoch(i32::MAX).await;
-    node.quorum.barrier(third);
-    let QuorumEvent::Barrier { image: Some(image), .. } = node.event().await else {
+    node.quorum.barrier(third_epoch);
+    let QuorumEvent::Barrier { image: Some(image), .. } = node.next_event().await else {
         panic!("it leads on")
     };
     assert!(image.topic_by_name("b").is_some());
@@ -96,31 +97,31 @@ async fn stale_batch_changes_nothing() {
     let mut node = Node::start(standalone_settings(directory.path())).await;
     let (epoch, image) = node.wait_for_leadership().await;
     let mut decider = Decider::new(epoch, image.clone());
-    node.quorum.propose(decider.topic("a"));
+    node.quorum.propose(decider.topic_proposal("a"));
     // This one gets lost on the way: all that was decided on it is void.
-    decider.topic("lost");
-    node.quorum.propose(decider.topic("b"));
-    node.quorum.propose(decider.topic("c"));
+    decider.topic_proposal("lost");
+    node.quorum.propose(decider.topic_proposal("b"));
+    node.quorum.propose(decider.topic_proposal("c"));
     let expected =
         [(1, ProposalOutcome::Applied), (3, ProposalOutcome::Void), (4, ProposalOutcome::Void)];
-    assert_eq!(node.outcomes(3).await, expected);
+    assert_eq!(node.wait_for_outcomes(3).await, expected);
 
     // Settling: a barrier, a new run on what was really applied.
     node.quorum.barrier(epoch);
-    let QuorumEvent::Barrier { image: Some(image), .. } = node.event().await else {
+    let QuorumEvent::Barrier { image: Some(image), .. } = node.next_event().await else {
         panic!("no barrier")
     };
     assert_eq!(image.end_offset(), 1);
     decider.run += 1;
     decider.ahead = image;
-    node.quorum.propose(decider.topic("b"));
-    assert_eq!(node.outcomes(1).await, [(5, ProposalOutcome::Applied)]);
+    node.quorum.propose(decider.topic_proposal("b"));
+    assert_eq!(node.wait_for_outcomes(1).await, [(5, ProposalOutcome::Applied)]);
     assert_eq!(node.end_offset(), 2);
 
     // A proposal of another term is not even appended.
     decider.epoch += 1;
     node.quorum.propose(decider.decide(&[NoOpRecord {}.into()]));
-    assert_eq!(node.outcomes(1).await, [(6, ProposalOutcome::NotAppended)]);
+    assert_eq!(node.wait_for_outcomes(1).await, [(6, ProposalOutcome::NotAppended)]);
     node.quorum.stop().await.unwrap();
 }
 
@@ -131,18 +132,18 @@ async fn metadata_transaction_is_visible_after_its_end() {
     let mut node = Node::start(standalone_settings(directory.path())).await;
     let (epoch, image) = node.wait_for_leadership().await;
     let mut decider = Decider::new(epoch, image);
-    node.quorum.propose(decider.topic("before"));
+    node.quorum.propose(decider.topic_proposal("before"));
     let name = Some("a transaction".to_owned());
     let topic = TopicRecord { name: "within".to_owned(), topic_id: Uuid::from_u128(1) };
     let records = [BeginTransactionRecord { name }.into(), topic.into()];
     node.quorum.propose(decider.decide(&records));
-    node.outcomes(2).await;
+    node.wait_for_outcomes(2).await;
     let visible_topics = |node: &Node| {
-        let published = node.published.borrow();
-        let has = |name: &str| published.image.topic_by_name(name).is_some();
-        assert_eq!(published.image.open_transaction(), None);
-        assert_eq!(published.log.end(), 3);
-        (has("before"), has("within"))
+        let published_state = node.state_receiver.borrow();
+        let has_topic = |name: &str| published_state.image.topic_by_name(name).is_some();
+        assert_eq!(published_state.image.open_transaction(), None);
+        assert_eq!(published_state.log.end(), 3);
+        (has_topic("before"), has_topic("within"))
     };
     assert_eq!(visible_topics(&node), (true, false));
     let snapshot = timeout(Duration::from_secs(2), node.quorum.take_snapshot()).await;
@@ -157,8 +158,8 @@ async fn metadata_transaction_is_visible_after_its_end() {
     assert_eq!(visible_topics(&node), (true, false));
     let mut decider = Decider::new(epoch, image);
     node.quorum.propose(decider.decide(&[EndTransactionRecord {}.into()]));
-    node.outcomes(1).await;
-    assert!(node.published.borrow().image.topic_by_name("within").is_some());
+    node.wait_for_outcomes(1).await;
+    assert!(node.state_receiver.borrow().image.topic_by_name("within").is_some());
     node.quorum.take_snapshot().await.unwrap();
     node.quorum.stop().await.unwrap();
 }
@@ -168,14 +169,14 @@ async fn directory_is_locked_by_one_process() {
     let directory = tempfile::tempdir().unwrap();
     let node = Node::start(standalone_settings(directory.path())).await;
     let clock = Arc::new(SystemClock::new());
-    let second = Quorum::start(
+    let second_start = Quorum::start(
         Arc::new(standalone_settings(directory.path())),
         ConnectionSecurity::none(),
         clock,
         Vec::new(),
     )
     .await;
-    let message = format!("{:#}", second.err().unwrap());
+    let message = format!("{:#}", second_start.err().unwrap());
     assert!(message.contains(directory.path().to_str().unwrap()), "{message}");
     assert!(message.contains("in use"), "{message}");
     node.quorum.stop().await.unwrap();
@@ -207,17 +208,17 @@ fn five_nodes_form_quorum_and_converge() {
 
 fn assert_quorum_converges(size: usize) {
     let mut cluster = Cluster::with_settings(size, with_long_election_timeout).start_nodes();
-    let (leader, epoch, image) = cluster.leader_after(0);
+    let (leader, epoch, image) = cluster.wait_for_newer_leader(0);
     let mut decider = Decider::new(epoch, image);
-    cluster.commit(leader, &mut decider, &names("a", 100));
+    cluster.commit_topics(leader, &mut decider, &topic_names("a", 100));
     cluster.assert_converged(100);
     for index in 0..size {
         let (_, node) = cluster.node(index);
-        let quorum = node.published.borrow().quorum.clone();
+        let quorum = node.state_receiver.borrow().quorum.clone();
         assert_eq!(quorum.leader, Some(BrokerId(leader as i32 + 1)));
         assert_eq!(quorum.voters.len(), size);
         assert_eq!(quorum.active, index == leader);
-        assert!(index == leader || !node.leads_with_quorum());
+        assert!(index == leader || !node.is_leader_with_quorum());
     }
     cluster.wait_for_majority_contact(leader);
 }

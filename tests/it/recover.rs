@@ -10,8 +10,10 @@ use yakt::format::meta_properties::MetaProperties;
 use yakt::ids::{BrokerId, Uuid};
 use yakt::records::batch::{Batch, CutTail};
 
-use crate::bad_brokers::registration;
-use crate::binary::{YAKT, assert_refused, directory, start_standalone, stdout_of, yakt};
+use crate::bad_brokers::registration_request;
+use crate::binary::{
+    YAKT, assert_refused, start_standalone, successful_stdout, temp_directory, yakt_command,
+};
 use crate::ports;
 
 const RECOVER: [&str; 3] = ["recover", "-c", "node.properties"];
@@ -19,20 +21,20 @@ const RECOVER_FROM_BROKER: [&str; 5] = ["recover", "-c", "node.properties", "--f
 /// In a broker's directory.
 const LOG: &str = "broker/__cluster_metadata-0";
 
-fn run(root: &Path, args: &[&str]) -> String {
-    stdout_of(yakt(root, args).output().unwrap())
+fn run_yakt(root: &Path, args: &[&str]) -> String {
+    successful_stdout(yakt_command(root, args).output().unwrap())
 }
 
 /// The log of the stopped node, batch for batch.
 fn export_log(root: &Path, to: &str) -> Vec<Batch> {
-    let files = run(root, &["export", "-c", "node.properties", "--log", "-o", to]);
+    let files = run_yakt(root, &["export", "-c", "node.properties", "--log", "-o", to]);
     let log: Vec<u8> = files.lines().flat_map(|name| fs::read(root.join(name)).unwrap()).collect();
     Batch::split(Bytes::from(log), CutTail::Refuse).unwrap()
 }
 
 /// The lines of a quorum of one at a port that stays.
 pub(crate) fn standalone_config() -> String {
-    let address = ports::address();
+    let address = ports::free_address();
     format!(
         "process.roles=controller\nnode.id=3000\nlisteners=CONTROLLER://{address}\n\
          controller.listener.names=CONTROLLER\ncontroller.quorum.voters=3000@{address}\n"
@@ -41,7 +43,7 @@ pub(crate) fn standalone_config() -> String {
 
 #[test]
 fn controller_recovers_from_broker_log() {
-    let root = directory();
+    let root = temp_directory();
     let root = root.path();
     let lines = standalone_config();
     let start = || {
@@ -50,55 +52,57 @@ fn controller_recovers_from_broker_log() {
         node
     };
     let node = start();
-    let output = yakt(root, &RECOVER).output().unwrap();
+    let output = yakt_command(root, &RECOVER).output().unwrap();
     let output = String::from_utf8(output.stderr).unwrap();
     assert!(output.contains("data is in use by process"), "{output}");
     node.stop();
     copy_dir(&root.join("data"), &root.join("older"));
 
     let node = start();
-    let epoch = node.request(&registration(1), 4).broker_epoch;
+    let epoch = node.send_request(&registration_request(1), 4).broker_epoch;
     assert!(epoch > 0);
     node.stop();
-    let newest = export_log(root, LOG);
+    let newest_log = export_log(root, LOG);
     let meta = MetaProperties::new(CLUSTER.to_owned(), BrokerId(1), Uuid::from_u128(1));
     meta.write(&root.join("broker"), 0).unwrap();
     fs::write(
         root.join(LOG).join(kafka_quorum_state::FILE),
-        kafka_quorum_state::text(newest[0].epoch()),
+        kafka_quorum_state::text(newest_log[0].epoch()),
     )
     .unwrap();
     fs::remove_dir_all(root.join("data")).unwrap();
     fs::rename(root.join("older"), root.join("data")).unwrap();
 
-    let local_plan = run(root, &RECOVER);
+    let local_plan = run_yakt(root, &RECOVER);
     assert!(
         local_plan.contains("If none of them is a backup, no acknowledged records are missing."),
         "{local_plan}"
     );
-    let plan = run(root, &RECOVER_FROM_BROKER);
-    let selected = plan.lines().find(|line| line.ends_with("; selected"));
-    assert!(selected.unwrap().starts_with("  broker 1 in broker: up to offset"), "{plan}");
+    let plan = run_yakt(root, &RECOVER_FROM_BROKER);
+    let selected_line = plan.lines().find(|line| line.ends_with("; selected"));
+    assert!(selected_line.unwrap().starts_with("  broker 1 in broker: up to offset"), "{plan}");
     let code = plan.split_whitespace().last().unwrap();
     let confirm = |code| [&RECOVER_FROM_BROKER[..], &["--confirm", code]].concat();
     let expected = "--confirm: the code does not match the current plan; run the command without --confirm to see it";
     assert_refused(root, &[&RECOVER[..], &["--confirm", code]].concat(), expected);
-    let stdout = run(root, &confirm(code));
+    let stdout = run_yakt(root, &confirm(code));
     assert!(stdout.contains("data/before-epoch-"), "{stdout}");
     assert_refused(root, &confirm(code), expected);
 
     let log = start().stop();
     assert!(!log.contains("ERROR"), "{log}");
-    let recovered = export_log(root, "now");
-    let from =
-        newest.iter().position(|batch| *batch == recovered[0]).expect("it goes back that far");
-    assert!(recovered.starts_with(&newest[from..]));
-    assert!(recovered.last().unwrap().epoch() >= newest.last().unwrap().epoch() + 1_000);
+    let recovered_log = export_log(root, "now");
+    let from = newest_log
+        .iter()
+        .position(|batch| *batch == recovered_log[0])
+        .expect("it goes back that far");
+    assert!(recovered_log.starts_with(&newest_log[from..]));
+    assert!(recovered_log.last().unwrap().epoch() >= newest_log.last().unwrap().epoch() + 1_000);
 }
 
 #[test]
 fn unusable_copies_are_reported() {
-    let root = directory();
+    let root = temp_directory();
     let root = root.path();
     start_standalone(root, "info", "").stop();
     export_log(root, LOG);
@@ -109,7 +113,8 @@ fn unusable_copies_are_reported() {
     write_meta("another");
     fs::write(root.join(LOG).join(kafka_quorum_state::FILE), kafka_quorum_state::text(1)).unwrap();
     let stderr =
-        String::from_utf8(yakt(root, &RECOVER_FROM_BROKER).output().unwrap().stderr).unwrap();
+        String::from_utf8(yakt_command(root, &RECOVER_FROM_BROKER).output().unwrap().stderr)
+            .unwrap();
     assert!(stderr.contains("cluster another") && stderr.lines().count() == 1, "{stderr}");
 
     write_meta(CLUSTER);
@@ -121,25 +126,25 @@ fn unusable_copies_are_reported() {
     let mut log = fs::read(&segment).unwrap();
     log[70] ^= 1;
     fs::write(&segment, log).unwrap();
-    let plan = run(root, &RECOVER_FROM_BROKER);
+    let plan = run_yakt(root, &RECOVER_FROM_BROKER);
     assert!(plan.contains("  Not usable: broker: "), "{plan}");
-    let selected = plan.lines().find(|line| line.ends_with("; selected"));
-    assert!(selected.unwrap().starts_with("  controller 3000 in data"), "{plan}");
+    let selected_line = plan.lines().find(|line| line.ends_with("; selected"));
+    assert!(selected_line.unwrap().starts_with("  controller 3000 in data"), "{plan}");
 }
 
 /// A broker without metadata may follow them, and rename what they do not know.
 #[test]
 fn reactivated_old_controllers_are_reported() {
-    let (old_root, new_root) = (directory(), directory());
+    let (old_root, new_root) = (temp_directory(), temp_directory());
     let start = |root: &Path, lines: &str| {
         let node = Node::spawn(Path::new(YAKT), root, "yakt=info", lines);
         node.wait_until_ready();
         node
     };
     let old_lines = standalone_config();
-    let old = start(old_root.path(), &old_lines);
-    let old_address = old.kafka().to_owned();
-    old.stop();
+    let old_controller = start(old_root.path(), &old_lines);
+    let old_address = old_controller.kafka_address().to_owned();
+    old_controller.stop();
     copy_dir(&old_root.path().join("data"), &new_root.path().join("data"));
     let lines = standalone_config();
     fs::write(new_root.path().join("node.properties"), format!("log.dirs=data\n{lines}")).unwrap();
@@ -149,23 +154,27 @@ fn reactivated_old_controllers_are_reported() {
     MetaProperties { earlier_controllers: vec![older_address.clone()], ..read_meta() }
         .write(&data, 0)
         .unwrap();
-    let plan = run(new_root.path(), &RECOVER);
+    let plan = run_yakt(new_root.path(), &RECOVER);
     let code = plan.split_whitespace().last().unwrap();
-    run(new_root.path(), &[&RECOVER[..], &["--confirm", code]].concat());
+    run_yakt(new_root.path(), &[&RECOVER[..], &["--confirm", code]].concat());
     assert!(read_meta().earlier_controllers.contains(&older_address), "{:?}", read_meta());
 
-    let old = start(old_root.path(), &old_lines);
+    let old_controller = start(old_root.path(), &old_lines);
     let node = start(new_root.path(), &lines);
-    let wait_for_metric =
-        |value| node.wait_for("/metrics", &format!("\nyakt_earlier_controllers_lead {value}\n"));
+    let wait_for_metric = |value| {
+        node.wait_for_response_text(
+            "/metrics",
+            &format!("\nyakt_earlier_controllers_lead {value}\n"),
+        )
+    };
     wait_for_metric(1);
     crate::health::assert_problems_reported(&node, &["old_controllers_active"]);
-    old.stop();
+    old_controller.stop();
     wait_for_metric(0);
     // From its second start on it is in a later epoch than ours.
-    let old = start(old_root.path(), &old_lines);
+    let old_controller = start(old_root.path(), &old_lines);
     wait_for_metric(1);
-    old.stop();
+    old_controller.stop();
     let log = node.stop();
     let expected = format!("old Kafka controller 3000 at {old_address} is active again in epoch ");
     assert_eq!(log.matches(&expected).count(), 2, "{log}");

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use testkit::node::Node;
 
 use super::ports;
-use crate::binary::{YAKT, stdout_of, yakt};
+use crate::binary::{YAKT, successful_stdout, yakt_command};
 
 /// Brokers of long ago stay as they were left.
 const LONG_SESSION_TIMEOUT: &str = "broker.session.timeout.ms=86400000";
@@ -27,10 +27,10 @@ const STATE_REQUESTS: [(&str, &str, &str, &str); 2] = [
 
 #[test]
 fn released_single_node_data_loads_and_runs() {
-    let archive_dir = unpack("one.tar.gz");
+    let archive_dir = unpack_archive("one.tar.gz");
     let node_dir = archive_dir.path().join("3000");
     assert_same_export(&node_dir);
-    let archive_dir = unpack("one.tar.gz");
+    let archive_dir = unpack_archive("one.tar.gz");
     let node_dir = archive_dir.path().join("3000");
     // That release took everyone on a listener without authentication for a super user.
     let lines = fs::read_to_string(node_dir.join("node.properties")).unwrap()
@@ -42,19 +42,23 @@ fn released_single_node_data_loads_and_runs() {
     node.stop();
     let node = Node::spawn(Path::new(YAKT), &node_dir, "info", &lines);
     node.wait_until_ready();
-    node.get("/v1/topics/new-2");
+    node.http_get("/v1/topics/new-2");
 }
 
 #[test]
 fn released_quorum_data_loads_and_runs() {
-    let archive_dir = unpack("three.tar.gz");
+    let archive_dir = unpack_archive("three.tar.gz");
     (1..=3).for_each(|id| assert_same_export(&archive_dir.path().join(id.to_string())));
-    let archive_dir = unpack("three.tar.gz");
+    let archive_dir = unpack_archive("three.tar.gz");
     let has_recording =
         |id: &i32| archive_dir.path().join(id.to_string()).join("told/deltas.json").exists();
     let recording_dir = archive_dir.path().join((1..=3).find(has_recording).unwrap().to_string());
     // Others may have the ports that they had.
-    let voters = make::voters(&[ports::allocate(), ports::allocate(), ports::allocate()]);
+    let voters = make::voter_configs(&[
+        ports::allocate_port(),
+        ports::allocate_port(),
+        ports::allocate_port(),
+    ]);
     let start = |(id, lines): &(i32, String)| {
         Node::spawn(Path::new(YAKT), &archive_dir.path().join(id.to_string()), "info", lines)
     };
@@ -66,24 +70,24 @@ fn released_quorum_data_loads_and_runs() {
     let nodes: Vec<_> = voters.iter().map(start).collect();
     for node in &nodes {
         node.wait_until_ready();
-        node.get("/v1/topics/new-2");
+        node.http_get("/v1/topics/new-2");
     }
 }
 
 /// Two of three nodes know all that was committed, and one does not know that it does.
 #[test]
 fn export_to_kafka_needs_majority_of_logs() {
-    let archive_dir = unpack("three.tar.gz");
+    let archive_dir = unpack_archive("three.tar.gz");
     let node_dir = archive_dir.path().join("1");
     let export_to_kafka = |extra_args: &[&str]| {
         let args =
             ["export", "-c", "node.properties", "-o", "back", "--controllers", "41@a:1,42@b:1"];
-        yakt(&node_dir, &[&args[..], extra_args].concat()).output().unwrap()
+        yakt_command(&node_dir, &[&args[..], extra_args].concat()).output().unwrap()
     };
     let stderr = String::from_utf8(export_to_kafka(&[]).stderr).unwrap();
     assert!(stderr.contains("1 of 3 controllers are no majority"), "{stderr}");
     assert!(!node_dir.join("back").exists());
-    assert_eq!(stdout_of(export_to_kafka(&["--from", "../2/data"])), "back/41\nback/42\n");
+    assert_eq!(successful_stdout(export_to_kafka(&["--from", "../2/data"])), "back/41\nback/42\n");
 
     let lines = "process.roles=controller\nnode.id=900\nlisteners=CONTROLLER://127.0.0.1:9093\n\
                  controller.listener.names=CONTROLLER\ncontroller.quorum.bootstrap.servers=127.0.0.1:9093\n\
@@ -91,14 +95,15 @@ fn export_to_kafka_needs_majority_of_logs() {
     fs::write(node_dir.join("again.properties"), lines).unwrap();
     let take_over =
         ["take-over", "-c", "again.properties", "--from", "back/41", "--from", "back/42"];
-    let stdout =
-        stdout_of(yakt(&node_dir, &[&take_over[..], &["--check"]].concat()).output().unwrap());
+    let stdout = successful_stdout(
+        yakt_command(&node_dir, &[&take_over[..], &["--check"]].concat()).output().unwrap(),
+    );
     assert!(stdout.ends_with("No obstacles found.\n"), "{stdout}");
 }
 
 /// The committed log and the state, record by record, are what the release made of them.
 fn assert_same_export(node_dir: &Path) {
-    let expected = files(&node_dir.join("told/kafka"));
+    let expected = read_files(&node_dir.join("told/kafka"));
     assert!(expected.len() > 1);
     for ((expected_name, bytes), (name, actual_bytes)) in
         expected.iter().zip(export_files(Path::new(YAKT), node_dir, "now"))
@@ -112,17 +117,17 @@ fn assert_same_export(node_dir: &Path) {
 fn assert_same_responses(node: &Node, node_dir: &Path) {
     for (method, path, body, file) in STATE_REQUESTS {
         let expected = fs::read_to_string(node_dir.join("told").join(file)).unwrap();
-        let actual = json(&node.http(method, path, body));
+        let actual = parse_json_body(&node.http_request(method, path, body));
         assert_json_subset(
-            &without_controllers(serde_json::from_str(&expected).unwrap()),
-            &without_controllers(actual),
+            &strip_controllers(serde_json::from_str(&expected).unwrap()),
+            &strip_controllers(actual),
             path,
         );
     }
 }
 
 /// The part of the state that a node's start does not change: controllers register again.
-fn without_controllers(mut state: Value) -> Value {
+fn strip_controllers(mut state: Value) -> Value {
     let Some(Value::Array(changes)) = state.get_mut("changes") else {
         return state;
     };
@@ -130,20 +135,20 @@ fn without_controllers(mut state: Value) -> Value {
     Value::Array(std::mem::take(changes))
 }
 
-fn folder() -> PathBuf {
+fn archives_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/released")
 }
 
-fn tar(args: &[&str], directory: &Path) {
+fn run_tar(args: &[&str], directory: &Path) {
     let result = Command::new("tar").args(args).current_dir(directory).output();
     let result = result.expect("tests need tar");
     assert!(result.status.success(), "{result:?}");
 }
 
 /// A copy of what an archive holds: for each node a folder with `data` and `told`.
-fn unpack(archive: &str) -> TempDir {
+fn unpack_archive(archive: &str) -> TempDir {
     let directory = tempfile::tempdir().unwrap();
-    tar(&["-xzf", folder().join(archive).to_str().unwrap()], directory.path());
+    run_tar(&["-xzf", archives_dir().join(archive).to_str().unwrap()], directory.path());
     directory
 }
 
@@ -157,10 +162,10 @@ fn export_files(program: &Path, node: &Path, output: &str) -> Vec<(String, Vec<u
             .unwrap();
         assert!(result.status.success(), "{result:?}");
     }
-    files(&node.join(output))
+    read_files(&node.join(output))
 }
 
-fn files(folder: &Path) -> Vec<(String, Vec<u8>)> {
+fn read_files(folder: &Path) -> Vec<(String, Vec<u8>)> {
     let entries = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap());
     let actual_bytes = |entry: fs::DirEntry| {
         (entry.file_name().into_string().unwrap(), fs::read(entry.path()).unwrap())
@@ -171,16 +176,16 @@ fn files(folder: &Path) -> Vec<(String, Vec<u8>)> {
 }
 
 /// The body of an answer.
-fn json(response: &str) -> Value {
+fn parse_json_body(response: &str) -> Value {
     let (head, body) = response.split_once("\r\n\r\n").unwrap();
     assert!(head.starts_with("HTTP/1.1 200"), "{response}");
     let text = if head.to_lowercase().contains("transfer-encoding: chunked") {
         let mut text = String::new();
-        let mut rest = body;
-        while let Some((size, chunk)) = rest.split_once("\r\n") {
+        let mut remaining_body = body;
+        while let Some((size, chunk)) = remaining_body.split_once("\r\n") {
             let size = usize::from_str_radix(size, 16).unwrap();
             text.push_str(&chunk[..size]);
-            rest = &chunk[size + 2..];
+            remaining_body = &chunk[size + 2..];
         }
         text
     } else {

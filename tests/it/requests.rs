@@ -30,20 +30,20 @@ pub(crate) const ALLOW: i8 = 3;
 
 const TIMEOUT_MS: i32 = 60_000;
 
-pub(crate) fn text(text: &str) -> StrBytes {
+pub(crate) fn str_bytes(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
 pub(crate) fn create_topic(name: &str, partitions: i32, replicas: i16) -> CreateTopicsRequest {
     let topic = CreatableTopic::default()
-        .with_name(TopicName(text(name)))
+        .with_name(TopicName(str_bytes(name)))
         .with_num_partitions(partitions)
         .with_replication_factor(replicas);
     CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS)
 }
 
 pub(crate) fn delete_topic(name: &str) -> DeleteTopicsRequest {
-    let topic = DeleteTopicState::default().with_name(Some(TopicName(text(name))));
+    let topic = DeleteTopicState::default().with_name(Some(TopicName(str_bytes(name))));
     DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS)
 }
 
@@ -53,10 +53,11 @@ pub(crate) fn set_config(
     key: &str,
     value: &str,
 ) -> IncrementalAlterConfigsRequest {
-    let config = AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)));
+    let config =
+        AlterableConfig::default().with_name(str_bytes(key)).with_value(Some(str_bytes(value)));
     let resource = AlterConfigsResource::default()
         .with_resource_type(kind)
-        .with_resource_name(text(name))
+        .with_resource_name(str_bytes(name))
         .with_configs(vec![config]);
     IncrementalAlterConfigsRequest::default().with_resources(vec![resource])
 }
@@ -64,8 +65,8 @@ pub(crate) fn set_config(
 /// Without a user, this sets the default quota for users that have none of their own.
 pub(crate) fn set_quota(user: Option<&str>, key: &str, value: f64) -> AlterClientQuotasRequest {
     let entity =
-        EntityData::default().with_entity_type("user".into()).with_entity_name(user.map(text));
-    let op = OpData::default().with_key(text(key)).with_value(value);
+        EntityData::default().with_entity_type("user".into()).with_entity_name(user.map(str_bytes));
+    let op = OpData::default().with_key(str_bytes(key)).with_value(value);
     let entry = EntryData::default().with_entity(vec![entity]).with_ops(vec![op]);
     AlterClientQuotasRequest::default().with_entries(vec![entry])
 }
@@ -74,14 +75,14 @@ pub(crate) fn set_quota(user: Option<&str>, key: &str, value: f64) -> AlterClien
 pub(crate) fn set_password(
     user: &str,
     salt: &[u8],
-    salted: &[u8],
+    salted_password: &[u8],
 ) -> AlterUserScramCredentialsRequest {
     let upsertion = ScramCredentialUpsertion::default()
-        .with_name(text(user))
+        .with_name(str_bytes(user))
         .with_mechanism(1)
         .with_iterations(4_096)
         .with_salt(salt.to_vec().into())
-        .with_salted_password(salted.to_vec().into());
+        .with_salted_password(salted_password.to_vec().into());
     AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion])
 }
 
@@ -95,9 +96,9 @@ pub(crate) fn create_acl(
     let literal = 3;
     let entry = AclCreation::default()
         .with_resource_type(kind)
-        .with_resource_name(text(name))
+        .with_resource_name(str_bytes(name))
         .with_resource_pattern_type(literal)
-        .with_principal(text(principal))
+        .with_principal(str_bytes(principal))
         .with_host("*".into())
         .with_operation(operation)
         .with_permission_type(permission);
@@ -105,16 +106,16 @@ pub(crate) fn create_acl(
 }
 
 /// Of a broker that has one listener and one directory, and can do all that this release knows.
-pub(crate) fn registration(
+pub(crate) fn broker_registration(
     id: i32,
     cluster: &str,
     incarnation_id: Uuid,
 ) -> BrokerRegistrationRequest {
-    let feature = |supported: &yakt::features::Feature| {
+    let feature = |supported_feature: &yakt::features::Feature| {
         Feature::default()
-            .with_name(supported.name.into())
-            .with_min_supported_version(supported.min)
-            .with_max_supported_version(supported.max)
+            .with_name(supported_feature.name.into())
+            .with_min_supported_version(supported_feature.min)
+            .with_max_supported_version(supported_feature.max)
     };
     let listener = Listener::default()
         .with_name("PLAINTEXT".into())
@@ -122,15 +123,15 @@ pub(crate) fn registration(
         .with_port(9092);
     BrokerRegistrationRequest::default()
         .with_broker_id(BrokerId(id))
-        .with_cluster_id(text(cluster))
+        .with_cluster_id(str_bytes(cluster))
         .with_incarnation_id(incarnation_id)
         .with_listeners(vec![listener])
         .with_features(FEATURES.iter().map(feature).collect())
-        .with_log_dirs(vec![directory_of(id)])
+        .with_log_dirs(vec![broker_directory_id(id)])
         .with_previous_broker_epoch(-1)
 }
 
 /// Not one of the first hundred ids, which are reserved.
-pub(crate) fn directory_of(broker: i32) -> Uuid {
+pub(crate) fn broker_directory_id(broker: i32) -> Uuid {
     Uuid::from_u128(1_000 + broker as u128)
 }

@@ -23,7 +23,7 @@ struct Struct {
     /// In the order of the wire.
     fields: Vec<Field>,
     /// By tag.
-    tagged: BTreeMap<i64, Field>,
+    tagged_fields: BTreeMap<i64, Field>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -46,7 +46,7 @@ fn record_schemas_match_kafka() {
     for entry in fs::read_dir(&folder).unwrap() {
         let file = entry.unwrap().path();
         if file.extension().is_some_and(|extension| extension == "json") {
-            read_file(&file, &mut expected);
+            read_schema_file(&file, &mut expected);
             records += 1;
         }
     }
@@ -66,7 +66,7 @@ fn record_schemas_match_kafka() {
 
 fn struct_from_schema(schema: &Schema) -> Struct {
     let field = |row: &FieldSchema| Field {
-        name: pascal_case(row.field),
+        name: to_pascal_case(row.field),
         type_name: (row.type_name)(),
         versions: format!("{}+", row.since),
         nullable: row.nullable.then(|| format!("{}+", row.since)),
@@ -78,16 +78,16 @@ fn struct_from_schema(schema: &Schema) -> Struct {
         "{}: tagged fields are written in the order of the table",
         schema.name
     );
-    let tagged = |row: &FieldSchema| row.tag.map(|tag| (i64::from(tag), field(row)));
+    let tagged_field = |row: &FieldSchema| row.tag.map(|tag| (i64::from(tag), field(row)));
     Struct {
         key: schema.key.map(i64::from),
-        versions: versions(i64::from(schema.version_max)),
+        versions: version_range(i64::from(schema.version_max)),
         fields: schema.rows.iter().filter(|row| row.tag.is_none()).map(field).collect(),
-        tagged: schema.rows.iter().filter_map(tagged).collect(),
+        tagged_fields: schema.rows.iter().filter_map(tagged_field).collect(),
     }
 }
 
-fn read_file(file: &Path, structs: &mut BTreeMap<String, Struct>) {
+fn read_schema_file(file: &Path, structs: &mut BTreeMap<String, Struct>) {
     let text = fs::read_to_string(file).unwrap();
     let comment = |line: &&str| line.trim_start().starts_with("//");
     let json: String = text.lines().filter(|line| !comment(line)).collect();
@@ -105,7 +105,7 @@ fn read_struct(
     structs: &mut BTreeMap<String, Struct>,
 ) {
     let mut fields = Vec::new();
-    let mut tagged = BTreeMap::new();
+    let mut tagged_fields = BTreeMap::new();
     for field in json["fields"].as_array().unwrap() {
         if field["fields"].is_array() {
             read_struct(field, None, version_max, structs);
@@ -113,7 +113,7 @@ fn read_struct(
         match field["tag"].as_i64() {
             Some(tag) => {
                 assert_eq!(field["taggedVersions"], field["versions"], "{field}");
-                tagged.insert(tag, read_field(field));
+                tagged_fields.insert(tag, read_field(field));
             }
             None => fields.push(read_field(field)),
         }
@@ -122,8 +122,8 @@ fn read_struct(
         Some(_) => json["name"].as_str().unwrap(),
         None => json["type"].as_str().unwrap().trim_start_matches("[]"),
     };
-    let parsed = Struct { key, versions: versions(version_max), fields, tagged };
-    structs.insert(name.to_owned(), parsed);
+    let parsed_struct = Struct { key, versions: version_range(version_max), fields, tagged_fields };
+    structs.insert(name.to_owned(), parsed_struct);
 }
 
 fn read_field(json: &Value) -> Field {
@@ -160,11 +160,11 @@ fn default_bytes(type_name: &str, default: Option<&str>) -> Vec<u8> {
     }
 }
 
-fn versions(version_max: i64) -> String {
+fn version_range(version_max: i64) -> String {
     format!("0 to {version_max}")
 }
 
-fn pascal_case(snake_case: &str) -> String {
+fn to_pascal_case(snake_case: &str) -> String {
     let capital = |word: &str| word[..1].to_uppercase() + &word[1..];
     snake_case.split('_').map(capital).collect()
 }

@@ -21,32 +21,35 @@ fn no_secret_is_logged_or_reported() {
     let directory = tempfile::tempdir().unwrap();
     let key = format!("delegation.token.secret.key={SECRET_KEY}");
     let node = start_standalone(directory.path(), "trace", &key);
-    let (salt, salted) = (SALT.as_bytes().to_vec(), SALTED_PASSWORD.as_bytes());
-    let credential = ScramHash::Sha256.credential("alice", salt, salted, 4096);
+    let (salt, salted_password) = (SALT.as_bytes().to_vec(), SALTED_PASSWORD.as_bytes());
+    let credential = ScramHash::Sha256.credential("alice", salt, salted_password, 4096);
     let hmac = write_secrets(&node);
 
-    let mut responses = node.get("/v1/deltas?after=-1");
+    let mut responses = node.http_get("/v1/deltas?after=-1");
     assert!(responses.contains("alice") && responses.contains("SCRAM-SHA-256"), "{responses}");
     assert!(
         responses.contains("ssl.keystore.password") && responses.contains("User:carol"),
         "{responses}"
     );
     for path in ["/v1/cluster", "/v1/brokers", "/v1/quorum", "/metrics"] {
-        responses.push_str(&node.get(path));
+        responses.push_str(&node.http_get(path));
     }
     // Only principals that may write may read the contents of the log.
-    let response = node.http("POST", "/v1/snapshots", "");
-    let id =
-        response.split("\"id\":\"").nth(1).and_then(|rest| rest.split('"').next()).expect("an id");
+    let response = node.http_request("POST", "/v1/snapshots", "");
+    let id = response
+        .split("\"id\":\"")
+        .nth(1)
+        .and_then(|remaining_text| remaining_text.split('"').next())
+        .expect("an id");
     let snapshot = format!("/v1/snapshots/{id}");
-    assert!(node.get(&snapshot).contains(KEYSTORE_PASSWORD));
+    assert!(node.http_get(&snapshot).contains(KEYSTORE_PASSWORD));
     let mut log = node.stop();
     assert!(log.contains("DEBUG"), "everything is logged");
     let node =
         start_standalone(directory.path(), "trace", &format!("{key}\nyakt.http.writes=false"));
-    let refused = node.http("GET", &snapshot, "");
-    assert!(refused.starts_with("HTTP/1.1 403"), "{refused}");
-    responses.push_str(&refused);
+    let refused_response = node.http_request("GET", &snapshot, "");
+    assert!(refused_response.starts_with("HTTP/1.1 403"), "{refused_response}");
+    responses.push_str(&refused_response);
     log.push_str(&node.stop());
 
     let secrets = [
@@ -59,15 +62,15 @@ fn no_secret_is_logged_or_reported() {
         ("a keystore's password", KEYSTORE_PASSWORD.as_bytes()),
     ];
     for (label, secret) in secrets {
-        for encoded in encodings(secret) {
-            assert!(!log.contains(&encoded), "{label} is in the log: {encoded}");
-            assert!(!responses.contains(&encoded), "{label} is told: {encoded}");
+        for encoded_secret in text_encodings(secret) {
+            assert!(!log.contains(&encoded_secret), "{label} is in the log: {encoded_secret}");
+            assert!(!responses.contains(&encoded_secret), "{label} is told: {encoded_secret}");
         }
     }
 }
 
 /// The ways in which bytes come into a text.
-fn encodings(bytes: &[u8]) -> [String; 4] {
+fn text_encodings(bytes: &[u8]) -> [String; 4] {
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     let list = format!("{bytes:?}");
     let list = list.trim_matches(['[', ']']).to_owned();
@@ -77,18 +80,18 @@ fn encodings(bytes: &[u8]) -> [String; 4] {
 /// Hands it every secret there is; gives the HMAC of a token.
 fn write_secrets(node: &Node) -> Bytes {
     let request = requests::set_password("alice", SALT.as_bytes(), SALTED_PASSWORD.as_bytes());
-    assert_eq!(node.request(&request, 0).results[0].error_code, 0);
+    assert_eq!(node.send_request(&request, 0).results[0].error_code, 0);
 
     let fields =
         r#"{"type": "metadata", "name": "RegisterBrokerRecord", "fields": {"brokerId": 7}}"#;
-    assert!(node.http("POST", "/register_broker", fields).contains("internalUUID"));
+    assert!(node.http_request("POST", "/register_broker", fields).contains("internalUUID"));
     let (kind, key) = (requests::BROKER, "ssl.keystore.password");
     let request = requests::set_config(kind, "7", key, KEYSTORE_PASSWORD);
-    assert_eq!(node.request(&request, 1).responses[0].error_code, 0);
+    assert_eq!(node.send_request(&request, 1).responses[0].error_code, 0);
 
-    let token = node.forward(&CreateDelegationTokenRequest::default(), 3, "carol");
+    let token = node.forward_request(&CreateDelegationTokenRequest::default(), 3, "carol");
     assert_eq!((token.error_code, token.hmac.len()), (0, 64));
     let renewal = RenewDelegationTokenRequest::default().with_hmac(token.hmac.clone());
-    assert_eq!(node.forward(&renewal, 2, "carol").error_code, 0);
+    assert_eq!(node.forward_request(&renewal, 2, "carol").error_code, 0);
     token.hmac
 }

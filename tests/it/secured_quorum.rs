@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use tempfile::TempDir;
-use testkit::node::{Node, three_voters};
+use testkit::node::{Node, three_voter_configs};
 
 use crate::binary::YAKT;
 
@@ -34,7 +34,7 @@ impl Quorum {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let ca = directory.path().join("ca");
         fs::write(&ca, params.self_signed(&key).unwrap().pem()).unwrap();
-        let lines = (1..).zip(three_voters().0).map(|(id, lines)| {
+        let lines = (1..).zip(three_voter_configs().0).map(|(id, lines)| {
             let keystore = directory.path().join(id.to_string()).join("own");
             fs::create_dir(directory.path().join(id.to_string())).unwrap();
             format!(
@@ -48,12 +48,12 @@ impl Quorum {
         });
         let lines = lines.collect();
         let quorum = Self { directory, issuer: Issuer::new(params, key), lines };
-        let first = quorum.certificate(2_100);
+        let first_certificate = quorum.issue_certificate(2_100);
         for node in 0..3 {
             let certificate = if kind == Certificates::PerNode {
-                quorum.certificate(2_100)
+                quorum.issue_certificate(2_100)
             } else {
-                first.clone()
+                first_certificate.clone()
             };
             quorum.install_certificate(node, &certificate);
         }
@@ -61,7 +61,7 @@ impl Quorum {
     }
 
     /// A new key with a certificate that ends in this year.
-    fn certificate(&self, year: i32) -> String {
+    fn issue_certificate(&self, year: i32) -> String {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
         params.distinguished_name = rcgen::DistinguishedName::new();
@@ -80,7 +80,7 @@ impl Quorum {
         fs::rename(node_dir.join("next"), node_dir.join("own")).unwrap();
     }
 
-    fn start(&self, program: &Path, node: usize) -> Node {
+    fn start_node(&self, program: &Path, node: usize) -> Node {
         Node::spawn(program, &self.node_dir(node), "info", &self.lines[node])
     }
 }
@@ -91,36 +91,41 @@ fn assert_writable(nodes: &[Node], name: &str) {
         node.wait_until_ready();
         let topic =
             format!(r#"{{"name": "TopicRecord", "fields": {{"name": "{name}-{number}"}}}}"#);
-        let written = (0..100).any(|_| {
+        let is_written = (0..100).any(|_| {
             node.wait_until_ready();
-            let response = node.http("POST", "/create_topic", &topic);
+            let response = node.http_request("POST", "/create_topic", &topic);
             // The first response may have been lost in an election.
             response.starts_with("HTTP/1.1 200") || response.contains("exists")
         });
-        assert!(written, "{name}-{number}");
+        assert!(is_written, "{name}-{number}");
     }
 }
 
 fn assert_quorum_survives(kind: Certificates) {
-    let released = std::env::var_os("YAKT_RELEASED").map_or_else(|| YAKT.into(), PathBuf::from);
+    let released_binary =
+        std::env::var_os("YAKT_RELEASED").map_or_else(|| YAKT.into(), PathBuf::from);
     let quorum = Quorum::new(kind);
-    let mut nodes: Vec<Node> = (0..3).map(|node| quorum.start(&released, node)).collect();
+    let mut nodes: Vec<Node> =
+        (0..3).map(|node| quorum.start_node(&released_binary, node)).collect();
     assert_writable(&nodes, "before");
     for number in 0..3 {
         nodes.remove(number).stop();
-        nodes.insert(number, quorum.start(Path::new(YAKT), number));
+        nodes.insert(number, quorum.start_node(Path::new(YAKT), number));
         assert_writable(&nodes, &format!("upgraded-{number}"));
     }
-    let shared = quorum.certificate(2_200);
+    let shared_certificate = quorum.issue_certificate(2_200);
     for number in 0..3 {
-        let certificate =
-            if kind == Certificates::PerNode { quorum.certificate(2_200) } else { shared.clone() };
+        let certificate = if kind == Certificates::PerNode {
+            quorum.issue_certificate(2_200)
+        } else {
+            shared_certificate.clone()
+        };
         quorum.install_certificate(number, &certificate);
         // 2200-01-01.
-        nodes[number].wait_for("/metrics", "yakt_certificate_end_seconds 7258118400");
+        nodes[number].wait_for_response_text("/metrics", "yakt_certificate_end_seconds 7258118400");
         // A restart re-establishes all connections from and to the node.
         nodes.remove(number).kill();
-        nodes.insert(number, quorum.start(Path::new(YAKT), number));
+        nodes.insert(number, quorum.start_node(Path::new(YAKT), number));
         assert_writable(&nodes, &format!("renewed-{number}"));
     }
     for node in nodes {
@@ -132,9 +137,11 @@ fn assert_quorum_survives(kind: Certificates) {
 #[test]
 fn plaintext_command_reports_tls_listener() {
     let quorum = Quorum::new(Certificates::Shared);
-    let node = quorum.start(Path::new(YAKT), 0);
+    let node = quorum.start_node(Path::new(YAKT), 0);
     let output =
-        crate::binary::yakt(&quorum.node_dir(0), &["status", node.kafka()]).output().unwrap();
+        crate::binary::yakt_command(&quorum.node_dir(0), &["status", node.kafka_address()])
+            .output()
+            .unwrap();
     let stderr = String::from_utf8(output.stderr).unwrap();
     assert!(
         stderr.contains("the listener uses TLS; name a file with security.protocol"),

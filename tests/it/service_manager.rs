@@ -11,7 +11,7 @@ use std::time::Duration;
 use testkit::node::Node;
 use testkit::process::Signal;
 
-use crate::binary::{assert_refused, directory, start_node, stdout_of, yakt};
+use crate::binary::{assert_refused, start_node, successful_stdout, temp_directory, yakt_command};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -35,16 +35,16 @@ pub(super) fn write_sasl_configs(directory: &Path) {
     std::fs::write(directory.join("alice.properties"), alice).expect("written");
 }
 
-fn run(directory: &Path, args: &[&str]) -> Output {
-    yakt(directory, args).output().expect("yakt runs")
+fn run_yakt(directory: &Path, args: &[&str]) -> Output {
+    yakt_command(directory, args).output().expect("yakt runs")
 }
 
 #[test]
 fn status_and_doctor_inspect_secured_node() {
-    let directory = directory();
+    let directory = temp_directory();
     let root = directory.path();
     write_sasl_configs(root);
-    let doctor = stdout_of(run(root, &["doctor", "-c", "node.properties"]));
+    let doctor = successful_stdout(run_yakt(root, &["doctor", "-c", "node.properties"]));
     assert!(doctor.contains("data is not formatted yet, and is writable"), "{doctor}");
     assert!(!root.join("data").exists(), "it only looks");
 
@@ -53,25 +53,26 @@ fn status_and_doctor_inspect_secured_node() {
     let kafka = node.banner_value("Kafka").to_owned();
     // With the file of a user that has credentials, and with the node's own file.
     for login in ["alice.properties", "node.properties"] {
-        let status = stdout_of(run(root, &["status", &kafka, "--command-config", login]));
+        let status =
+            successful_stdout(run_yakt(root, &["status", &kafka, "--command-config", login]));
         assert!(status.contains("1 of 1 voters are up to date"), "{status}");
         assert!(status.ends_with("Cluster is healthy.\n"), "{status}");
     }
-    let doctor = stdout_of(run(root, &["doctor", "node.properties"]));
+    let doctor = successful_stdout(run_yakt(root, &["doctor", "node.properties"]));
     assert!(doctor.contains("runs this node, and has its ports"), "{doctor}");
 
-    let over_http = stdout_of(run(root, &["status", node.banner_value("HTTP")]));
+    let over_http = successful_stdout(run_yakt(root, &["status", node.banner_value("HTTP")]));
     assert!(over_http.contains("1 of 1 voters are up to date"), "{over_http}");
-    let anonymous = run(root, &["status", &kafka]);
-    assert_eq!(anonymous.status.code(), Some(1), "{anonymous:?}");
+    let anonymous_output = run_yakt(root, &["status", &kafka]);
+    assert_eq!(anonymous_output.status.code(), Some(1), "{anonymous_output:?}");
     std::fs::write(root.join("odd.properties"), "security.protocol=TLS\n").expect("written");
     assert_refused(
         root,
         &["status", &kafka, "--command-config", "odd.properties"],
         "security.protocol=TLS: it must be one of PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL",
     );
-    assert_eq!(node.stop_with(Signal::TERM), Some(0));
-    let after_stop = run(root, &["status", &kafka, "--command-config", "alice.properties"]);
+    assert_eq!(node.stop_with_signal(Signal::TERM), Some(0));
+    let after_stop = run_yakt(root, &["status", &kafka, "--command-config", "alice.properties"]);
     let stderr = String::from_utf8_lossy(&after_stop.stderr);
     assert!(stderr.contains("cannot be reached") && stderr.lines().count() == 1, "{stderr}");
     assert_eq!(after_stop.status.code(), Some(1));
@@ -79,16 +80,16 @@ fn status_and_doctor_inspect_secured_node() {
 
 #[test]
 fn doctor_reports_configuration_errors() {
-    let directory = directory();
-    let occupied = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-    let address = occupied.local_addr().expect("bound");
+    let directory = temp_directory();
+    let occupied_port = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = occupied_port.local_addr().expect("bound");
     std::fs::write(directory.path().join("file"), "").expect("written");
     let text = format!(
         "process.roles=controller\nnode.id=1\nlisteners=CONTROLLER://{address}\nlog.dirs=file/data\n\
          controller.quorum.voters=1@{address},2@127.0.0.1:1\nyakt.http.listeners=\n"
     );
     std::fs::write(directory.path().join("node.properties"), text).expect("written");
-    let output = run(directory.path(), &["doctor", "-c", "node.properties"]);
+    let output = run_yakt(directory.path(), &["doctor", "-c", "node.properties"]);
     let stdout = String::from_utf8(output.stdout).expect("text");
     assert_eq!(output.status.code(), Some(1), "{stdout}");
     for line in [
@@ -108,7 +109,7 @@ fn doctor_reports_configuration_errors() {
 
 #[test]
 fn doctor_rejects_two_listeners_on_one_port() {
-    let directory = directory();
+    let directory = temp_directory();
     let text = "process.roles=controller\nnode.id=1\nlisteners=CONTROLLER://127.0.0.1:9093\n\
                 controller.quorum.voters=1@127.0.0.1:9093\nyakt.http.listeners=http://0.0.0.0:9093\n";
     std::fs::write(directory.path().join("node.properties"), text).expect("written");
@@ -122,7 +123,7 @@ fn doctor_rejects_two_listeners_on_one_port() {
 
 #[test]
 fn service_manager_receives_status_notifications() {
-    let directory = directory();
+    let directory = temp_directory();
     let root = directory.path();
     write_sasl_configs(root);
     let manager = UnixDatagram::bind(root.join("notify")).expect("a socket");
@@ -137,7 +138,7 @@ fn service_manager_receives_status_notifications() {
             } {}
         }
     };
-    let mut command = yakt(root, &["run", "node.properties"]);
+    let mut command = yakt_command(root, &["run", "node.properties"]);
     command.env("NOTIFY_SOCKET", root.join("notify")).env("WATCHDOG_USEC", "300000");
     command.env("YAKT_LOG_FORMAT", "json");
     let mut node = Node::from_command(command);
@@ -146,14 +147,14 @@ fn service_manager_receives_status_notifications() {
     let mut text = std::fs::read_to_string(root.join("node.properties")).expect("it is there");
     text += "yakt.log=yakt::wire=debug,yakt::cli=info\n";
     std::fs::write(root.join("node.properties"), text).expect("written");
-    node.process.signal(Signal::HUP).expect("it runs");
+    node.process.send_signal(Signal::HUP).expect("it runs");
     expect_notifications(&["RELOADING=1", "READY=1"]);
     let mut client = TcpStream::connect(node.banner_value("Kafka")).expect("it listens");
     client.shutdown(Shutdown::Write).expect("it is open");
     client.read_to_end(&mut Vec::new()).expect("the node closes it as well");
 
     let mut log = node.process.child.stderr.take().expect("piped");
-    assert_eq!(node.stop_with(Signal::TERM), Some(0));
+    assert_eq!(node.stop_with_signal(Signal::TERM), Some(0));
     expect_notifications(&["STOPPING=1"]);
     let mut log_text = String::new();
     log.read_to_string(&mut log_text).expect("text");

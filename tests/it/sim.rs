@@ -46,36 +46,36 @@ const STEPS: usize = 1_000;
 const SEEDS: std::ops::Range<u64> = 0..8;
 
 /// One run. Panics with the invariant that broke and the line that replays it.
-fn run(seed: u64, steps: usize) -> World {
-    let mut world = World::new(seed);
-    if let Err(violation) = run_steps(&mut world, seed, steps) {
+fn run_simulation(seed: u64, steps: usize) -> World {
+    let mut simulation = World::new(seed);
+    if let Err(violation) = run_steps(&mut simulation, seed, steps) {
         panic!("{violation}");
     }
-    world
+    simulation
 }
 
-fn run_steps(world: &mut World, seed: u64, steps: usize) -> Result<(), String> {
+fn run_steps(simulation: &mut World, seed: u64, steps: usize) -> Result<(), String> {
     for step in 0..steps {
-        world.step();
-        invariants::check(world).map_err(|violation| {
+        simulation.step();
+        invariants::check_step_invariants(simulation).map_err(|violation| {
             format!(
                 "{violation}\n  after step {step} of seed {seed}; the last events:\n{}\n  replay: scripts/suites/sim --seed {seed} --steps {}",
-                world.trace(),
+                simulation.recent_events(),
                 step + 1
             )
         })?;
     }
-    world.quiesce();
-    invariants::check_quiescent(world).map_err(|violation| {
+    simulation.quiesce();
+    invariants::check_quiescent_invariants(simulation).map_err(|violation| {
         format!(
             "{violation}\n  when calm again, after {steps} steps\n{}\n  replay: scripts/suites/sim --seed {seed} --steps {steps}",
-            world.trace()
+            simulation.recent_events()
         )
     })
 }
 
 #[test]
-fn seeds() {
+fn seeded_simulations_violate_no_invariant() {
     // `scripts/suites/sim` names a seed of its own.
     let parse = |text: String| text.parse::<u64>().unwrap_or_else(|_| panic!("no number: {text}"));
     let number = |name: &str| std::env::var(name).ok().map(parse);
@@ -87,20 +87,21 @@ fn seeds() {
     let is_default_run = seeds == SEEDS && steps == STEPS;
     let mut counts = EventCounts::default();
     for seed in seeds {
-        let world = run(seed, steps);
-        counts.merge(&world.counts);
-        counts.add("acknowledged writes", world.history.acknowledged);
+        let simulation = run_simulation(seed, steps);
+        counts.merge(&simulation.counts);
+        counts.add_events("acknowledged writes", simulation.history.acknowledged_writes);
     }
     println!("{counts}");
     // A simulation in which nothing happens proves nothing. Other seeds may miss something rare.
-    let missing: Vec<_> = EXPECTED.iter().filter(|event| counts.count_of(event) == 0).collect();
-    assert!(!is_default_run || missing.is_empty(), "never happened: {missing:?}");
+    let missing_events: Vec<_> =
+        EXPECTED.iter().filter(|event| counts.event_count(event) == 0).collect();
+    assert!(!is_default_run || missing_events.is_empty(), "never happened: {missing_events:?}");
 }
 
 #[test]
 fn same_seed_gives_same_history() {
-    let (a, b) = (run(7, 400), run(7, 400));
-    assert_eq!(a.log.digest(), b.log.digest());
+    let (first_run, second_run) = (run_simulation(7, 400), run_simulation(7, 400));
+    assert_eq!(first_run.log.digest(), second_run.log.digest());
 }
 
 /// Without either half of the rule for a first start two nodes without their disks begin a second log, and that shows.
@@ -113,9 +114,9 @@ fn second_bootstrap_violates_an_invariant() {
     for rule in defective_rules {
         let mut seeds = SEEDS;
         let violation = seeds.find_map(|seed| {
-            let mut world = World::new(seed);
-            world.bootstrap_rule = rule;
-            run_steps(&mut world, seed, STEPS).err()
+            let mut simulation = World::new(seed);
+            simulation.bootstrap_rule = rule;
+            run_steps(&mut simulation, seed, STEPS).err()
         });
         let violation = violation.expect("nobody notices");
         assert!(violation.contains("two nodes without their disks begin a log"), "{violation}");

@@ -35,7 +35,7 @@ const POLLS_MAX: usize = 10_000;
 /// Proposals that the child keeps under way.
 const IN_FLIGHT: usize = 8;
 
-fn settings(directory: &Path) -> Settings {
+fn storage_settings(directory: &Path) -> Settings {
     Settings {
         // Snapshots, purges and retention have their part in it.
         metadata_log_max_record_bytes_between_snapshots: 16_384,
@@ -45,10 +45,12 @@ fn settings(directory: &Path) -> Settings {
 }
 
 /// Starts the child; `shell_prefix` is a shell's way of starting it.
-fn spawn(directory: &Path, shell_prefix: &str) -> Child {
+fn spawn_child(directory: &Path, shell_prefix: &str) -> Child {
     let exe = std::env::current_exe().unwrap();
-    let command =
-        format!("{shell_prefix} exec {} --exact storage::child --nocapture", exe.display());
+    let command = format!(
+        "{shell_prefix} exec {} --exact storage::child_process_proposes_topics_until_killed --nocapture",
+        exe.display()
+    );
     Command::new("sh")
         .args(["-c", &command])
         .env(DIRECTORY, directory)
@@ -62,30 +64,30 @@ fn spawn(directory: &Path, shell_prefix: &str) -> Child {
 /// message.
 fn read_child_output(child: &mut Child, is_enough: impl Fn(i64) -> bool) -> (i64, String) {
     let lines = BufReader::new(child.stdout.as_mut().unwrap()).lines();
-    let (mut acknowledged, mut message) = (0, String::new());
+    let (mut acknowledged_offset, mut message) = (0, String::new());
     for line in lines.map_while(Result::ok) {
         if let Some(offset) = line.strip_prefix("applied ") {
-            acknowledged = acknowledged.max(offset.parse().unwrap());
+            acknowledged_offset = acknowledged_offset.max(offset.parse().unwrap());
         } else if let Some(text) = line.strip_prefix("ends: ") {
             text.clone_into(&mut message);
         }
-        if is_enough(acknowledged) {
+        if is_enough(acknowledged_offset) {
             break;
         }
     }
-    (acknowledged, message)
+    (acknowledged_offset, message)
 }
 
 /// A node that proposes topics for as long as it runs, and prints which are applied.
 #[test]
-fn child() {
+fn child_process_proposes_topics_until_killed() {
     let Ok(directory) = std::env::var(DIRECTORY) else {
         return;
     };
     std::thread::spawn(exit_after_timeout);
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
-        let mut node = Node::start(settings(Path::new(&directory))).await;
+        let mut node = Node::start(storage_settings(Path::new(&directory))).await;
         let fault = node.quorum.fault().clone();
         tokio::select! {
             () = propose_forever(&mut node) => {}
@@ -109,7 +111,7 @@ async fn propose_forever(node: &mut Node) {
     loop {
         while end_offsets.len() < IN_FLIGHT {
             let name = format!("topic-{}", decider.ahead.end_offset());
-            let proposal = decider.topic(&name);
+            let proposal = decider.topic_proposal(&name);
             end_offsets.insert(proposal.ticket, decider.ahead.end_offset());
             node.quorum.propose(proposal);
         }
@@ -122,12 +124,12 @@ async fn propose_forever(node: &mut Node) {
 }
 
 /// Starts a node here and looks for every topic up to the offset that was acknowledged.
-fn assert_nothing_lost(directory: &Path, acknowledged: i64) {
+fn assert_nothing_lost(directory: &Path, acknowledged_offset: i64) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
-        let mut node = Node::start(settings(directory)).await;
+        let mut node = Node::start(storage_settings(directory)).await;
         let (_, image) = node.wait_for_leadership().await;
-        for offset in 0..acknowledged {
+        for offset in 0..acknowledged_offset {
             let name = format!("topic-{offset}");
             assert!(image.topic_by_name(&name).is_some(), "{name} was acknowledged and is lost");
         }
@@ -138,52 +140,52 @@ fn assert_nothing_lost(directory: &Path, acknowledged: i64) {
 /// A node whose disk fails under it acknowledges nothing more, and ends with status 1 and a sentence
 /// that names the directory. Gives back what it had acknowledged.
 fn assert_exits_on_failure(directory: &Path, shell_prefix: &str, fail: impl FnOnce(&Child)) -> i64 {
-    let mut child = spawn(directory, shell_prefix);
-    let (before, message) = read_child_output(&mut child, |offset| offset >= 20);
-    assert!(before >= 20, "it never began: {message}");
+    let mut child = spawn_child(directory, shell_prefix);
+    let (offset_before, message) = read_child_output(&mut child, |offset| offset >= 20);
+    assert!(offset_before >= 20, "it never began: {message}");
     fail(&child);
-    let (after, message) = read_child_output(&mut child, |_| false);
+    let (offset_after, message) = read_child_output(&mut child, |_| false);
     let status: ExitStatus = child.wait().unwrap();
     assert_eq!(status.code(), Some(1));
     assert!(message.contains(directory.to_str().unwrap()), "{message}");
-    before.max(after)
+    offset_before.max(offset_after)
 }
 
 #[test]
 fn acknowledged_writes_survive_kill_9() {
     let directory = tempfile::tempdir().unwrap();
-    let mut acknowledged = 0;
+    let mut acknowledged_offset = 0;
     for round in 0..8 {
-        let mut child = spawn(directory.path(), "");
-        let goal = acknowledged + 37 * (round + 1);
+        let mut child = spawn_child(directory.path(), "");
+        let goal = acknowledged_offset + 37 * (round + 1);
         let (offset, message) = read_child_output(&mut child, |offset| offset >= goal);
         assert!(offset >= goal, "round {round}: it ended at {offset}: {message}");
         child.kill().unwrap();
         child.wait().unwrap();
         // Lines that were still in the pipe count, too.
-        let (rest, _) = read_child_output(&mut child, |_| false);
-        acknowledged = offset.max(rest);
+        let (final_offset, _) = read_child_output(&mut child, |_| false);
+        acknowledged_offset = offset.max(final_offset);
     }
-    assert_nothing_lost(directory.path(), acknowledged);
+    assert_nothing_lost(directory.path(), acknowledged_offset);
 }
 
-fn shell(line: &str) -> bool {
+fn run_shell(line: &str) -> bool {
     let output = Command::new("sh").args(["-c", line]).output();
     output.is_ok_and(|output| output.status.success())
 }
 
 #[test]
 fn file_size_limit_stops_the_node() {
-    if !shell("command -v prlimit") {
+    if !run_shell("command -v prlimit") {
         report_skipped("a file that may not grow, for there is no prlimit");
         return;
     }
     let directory = tempfile::tempdir().unwrap();
-    let acknowledged = assert_exits_on_failure(directory.path(), "trap '' XFSZ;", |child| {
+    let acknowledged_offset = assert_exits_on_failure(directory.path(), "trap '' XFSZ;", |child| {
         let limit = format!("prlimit --pid {} --fsize=1024", child.id());
-        assert!(shell(&limit));
+        assert!(run_shell(&limit));
     });
-    assert_nothing_lost(directory.path(), acknowledged);
+    assert_nothing_lost(directory.path(), acknowledged_offset);
 }
 
 #[test]
@@ -192,15 +194,15 @@ fn full_disk_stops_node_without_loss() {
         return;
     };
     let directory = disk.path().join("log");
-    let acknowledged = assert_exits_on_failure(&directory, "", |_| {
-        assert!(disk.run("! cat /dev/zero >$AT/ballast"), "32 MiB have no end");
+    let acknowledged_offset = assert_exits_on_failure(&directory, "", |_| {
+        assert!(disk.run_command("! cat /dev/zero >$AT/ballast"), "32 MiB have no end");
     });
     // Its start may have tidied up, and then there is a little space again.
-    let mut restarted = spawn(&directory, "");
-    let (restarted_offset, _) = read_child_output(&mut restarted, |_| false);
-    assert!(!restarted.wait().unwrap().success(), "32 MiB have no end");
-    assert!(disk.run("rm $AT/ballast"));
-    assert_nothing_lost(&directory, acknowledged.max(restarted_offset));
+    let mut restarted_child = spawn_child(&directory, "");
+    let (restarted_offset, _) = read_child_output(&mut restarted_child, |_| false);
+    assert!(!restarted_child.wait().unwrap().success(), "32 MiB have no end");
+    assert!(disk.run_command("rm $AT/ballast"));
+    assert_nothing_lost(&directory, acknowledged_offset.max(restarted_offset));
 }
 
 #[test]
@@ -212,18 +214,18 @@ fn read_only_disk_stops_node_without_loss() {
     let directory = disk.path().join("log");
     // What ext4 does by itself after an error of its device. No sync may be under way meanwhile: to one
     // that is, ext4 may say that all went well (`docs/reliability.md`).
-    let acknowledged = assert_exits_on_failure(&directory, "", |child| {
+    let acknowledged_offset = assert_exits_on_failure(&directory, "", |child| {
         let threads = format!("/proc/{}/task/*/stat", child.id());
-        assert!(shell(&format!("kill -STOP {}", child.id())));
-        let all_stopped = format!("! sed 's/.*) //' {threads} | grep -qv '^T'");
-        assert!((0..POLLS_MAX).any(|_| shell(&all_stopped)), "it does not stand still");
-        assert!(disk.run("mount -o remount,abort $AT"));
-        assert!(shell(&format!("kill -CONT {}", child.id())));
+        assert!(run_shell(&format!("kill -STOP {}", child.id())));
+        let all_stopped_check = format!("! sed 's/.*) //' {threads} | grep -qv '^T'");
+        assert!((0..POLLS_MAX).any(|_| run_shell(&all_stopped_check)), "it does not stand still");
+        assert!(disk.run_command("mount -o remount,abort $AT"));
+        assert!(run_shell(&format!("kill -CONT {}", child.id())));
     });
-    assert!(disk.run("umount $AT && mount -o loop $DISK $AT"));
-    assert_nothing_lost(&directory, acknowledged);
+    assert!(disk.run_command("umount $AT && mount -o loop $DISK $AT"));
+    assert_nothing_lost(&directory, acknowledged_offset);
 
-    assert!(disk.run("mount -o remount,ro $AT"));
+    assert!(disk.run_command("mount -o remount,ro $AT"));
     assert_cannot_start(&directory);
 }
 
@@ -236,15 +238,15 @@ fn unwritable_directory_is_reported() {
 fn assert_cannot_start(directory: &Path) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let clock = Arc::new(SystemClock::new());
-    let started = runtime.block_on(async {
+    let start_result = runtime.block_on(async {
         let start = Quorum::start(
-            Arc::new(settings(directory)),
+            Arc::new(storage_settings(directory)),
             ConnectionSecurity::none(),
             clock,
             Vec::new(),
         );
         tokio::time::timeout(Duration::from_secs(60), start).await
     });
-    let message = format!("{:#}", started.unwrap().err().unwrap());
+    let message = format!("{:#}", start_result.unwrap().err().unwrap());
     assert!(message.contains(directory.to_str().unwrap()), "{message}");
 }

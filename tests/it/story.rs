@@ -39,7 +39,7 @@ fn story_files_match_actual_output() {
         if rewrite {
             std::fs::write(&path, actual).expect("a writable story");
         } else {
-            mismatches.push(difference(&path, &expected, &actual));
+            mismatches.push(first_difference(&path, &expected, &actual));
         }
     }
     assert!(count > 0, "there are no stories in {}", folder.display());
@@ -81,11 +81,13 @@ fn run_story(expected: &str) -> String {
 }
 
 /// The first line that differs, with its place.
-fn difference(path: &Path, expected: &str, actual: &str) -> String {
+fn first_difference(path: &Path, expected: &str, actual: &str) -> String {
     let mut pairs = expected.lines().zip(actual.lines()).enumerate();
     let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    match pairs.find(|(_, (a, b))| a != b) {
-        Some((index, (a, b))) => format!("{name}:{}: written {a:?}, came out {b:?}", index + 1),
+    match pairs.find(|(_, (expected_line, actual_line))| expected_line != actual_line) {
+        Some((index, (expected_line, actual_line))) => {
+            format!("{name}:{}: written {expected_line:?}, came out {actual_line:?}", index + 1)
+        }
         None => format!("{name}: one is longer"),
     }
 }

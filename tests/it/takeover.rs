@@ -7,25 +7,27 @@ use std::process::Stdio;
 
 use bytes::Bytes;
 use kafka_protocol::messages::VoteRequest;
-use testkit::node::{CLUSTER, Node, framed, three_voters};
+use testkit::node::{CLUSTER, Node, encode_request, three_voter_configs};
 use testkit::process::Process;
 use yakt::ids::BrokerId;
 use yakt::records::batch::{Batch, CutTail};
 use yakt::records::control::ControlRecord;
 
-use crate::binary::{YAKT, assert_refused, directory, start_standalone, stdout_of, yakt};
+use crate::binary::{
+    YAKT, assert_refused, start_standalone, successful_stdout, temp_directory, yakt_command,
+};
 
 const LOG: &str = "00000000000000000000.log";
 const LATER_SEGMENT: &str = "00000000000000004553.log";
 const NEWEST_SNAPSHOT: &str = "00000000000000004962-0000000009.checkpoint";
 
-fn recorded(name: &str) -> Vec<u8> {
+fn recorded_file(name: &str) -> Vec<u8> {
     let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/golden");
     fs::read(golden.join(name)).unwrap()
 }
 
 /// The folder of the log in a controller's directory, as Kafka 4.3.1 left it, with these files of its log.
-fn controller(root: &Path, id: i32, epoch: i32, files: &[&str]) -> PathBuf {
+fn create_kafka_log_dir(root: &Path, id: i32, epoch: i32, files: &[&str]) -> PathBuf {
     let log = root.join(format!("{id}/__cluster_metadata-0"));
     fs::create_dir_all(&log).unwrap();
     let meta =
@@ -37,12 +39,12 @@ fn controller(root: &Path, id: i32, epoch: i32, files: &[&str]) -> PathBuf {
     fs::write(log.join("quorum-state"), state).unwrap();
     for name in files {
         let folder = if name.ends_with(".log") { "log" } else { "snapshots" };
-        fs::write(log.join(name), recorded(&format!("{folder}/{name}"))).unwrap();
+        fs::write(log.join(name), recorded_file(&format!("{folder}/{name}"))).unwrap();
     }
     log
 }
 
-fn settings(root: &Path) {
+fn write_properties(root: &Path) {
     let text = "process.roles=controller\nnode.id=9000\nlisteners=CONTROLLER://127.0.0.1:9093\n\
                 controller.listener.names=CONTROLLER\ncontroller.quorum.bootstrap.servers=127.0.0.1:9093\n\
                 log.dirs=data\n";
@@ -55,7 +57,7 @@ const TAKE_OVER: [&str; 7] =
 /// The log that a node has, batch for batch.
 fn export_log(root: &Path) -> Vec<Batch> {
     let args = ["export", "-c", "node.properties", "--log", "-o", "out"];
-    let files = stdout_of(yakt(root, &args).output().unwrap());
+    let files = successful_stdout(yakt_command(root, &args).output().unwrap());
     let bytes: Vec<u8> =
         files.lines().flat_map(|name| fs::read(root.join(name)).unwrap()).collect();
     Batch::split(Bytes::from(bytes), CutTail::Refuse).unwrap()
@@ -67,22 +69,22 @@ fn takeover_copies_every_batch() {
     let with_snapshot =
         vec![LATER_SEGMENT, "00000000000000004553-0000000008.checkpoint", NEWEST_SNAPSHOT];
     for (files, segment) in [(without_snapshot, LOG), (with_snapshot, LATER_SEGMENT)] {
-        let root = directory();
-        settings(root.path());
-        let log = controller(root.path(), 3000, 9, &files);
+        let root = temp_directory();
+        write_properties(root.path());
+        let log = create_kafka_log_dir(root.path(), 3000, 9, &files);
         // Another voter has seen a later election, and has less.
-        controller(root.path(), 3001, 12, &files);
+        create_kafka_log_dir(root.path(), 3001, 12, &files);
         // Its last batch was never finished.
-        let mut text = recorded(&format!("log/{segment}"));
+        let mut text = recorded_file(&format!("log/{segment}"));
         let batches = Batch::split(text.clone().into(), CutTail::Refuse).unwrap();
         text.extend_from_slice(&batches[0].0[..70]);
         fs::write(log.join(segment), text).unwrap();
 
-        let checked = yakt(root.path(), &[&TAKE_OVER[..], &["--check"]].concat());
-        let checked = stdout_of({ checked }.output().unwrap());
+        let checked = yakt_command(root.path(), &[&TAKE_OVER[..], &["--check"]].concat());
+        let checked = successful_stdout({ checked }.output().unwrap());
         assert!(checked.ends_with("No obstacles found.\n"), "{checked}");
         assert!(!root.path().join("data").exists());
-        let stdout = stdout_of(yakt(root.path(), &TAKE_OVER).output().unwrap());
+        let stdout = successful_stdout(yakt_command(root.path(), &TAKE_OVER).output().unwrap());
         assert!(stdout.contains("starts after epoch 1012"), "{stdout}");
         assert_eq!(export_log(root.path()), batches, "{segment}");
         assert_refused(root.path(), &TAKE_OVER, "data holds a log already");
@@ -92,12 +94,12 @@ fn takeover_copies_every_batch() {
 #[test]
 fn damaged_source_is_rejected_without_changes() {
     let check = |change: &dyn Fn(&Path, &Path), expected: &str| {
-        let root = directory();
-        settings(root.path());
-        let log = controller(root.path(), 3000, 12, &[LATER_SEGMENT, NEWEST_SNAPSHOT]);
-        controller(root.path(), 3001, 12, &[LATER_SEGMENT, NEWEST_SNAPSHOT]);
+        let root = temp_directory();
+        write_properties(root.path());
+        let log = create_kafka_log_dir(root.path(), 3000, 12, &[LATER_SEGMENT, NEWEST_SNAPSHOT]);
+        create_kafka_log_dir(root.path(), 3001, 12, &[LATER_SEGMENT, NEWEST_SNAPSHOT]);
         change(root.path(), &log);
-        let output = yakt(root.path(), &TAKE_OVER).output().unwrap();
+        let output = yakt_command(root.path(), &TAKE_OVER).output().unwrap();
         let output = String::from_utf8(output.stderr).unwrap();
         assert!(output.contains(expected) && output.lines().count() == 1, "{expected}: {output}");
         assert!(!root.path().join("data").exists());
@@ -115,10 +117,10 @@ fn damaged_source_is_rejected_without_changes() {
         &|root, _| fs::write(root.join("3000/meta.properties"), "broker.id=1").unwrap(),
         "version=0",
     );
-    let other = |root: &Path| root.join("3001/meta.properties");
+    let other_meta_file = |root: &Path| root.join("3001/meta.properties");
     let rename = |root: &Path, from: &str, to: &str| {
-        let text = fs::read_to_string(other(root)).unwrap();
-        fs::write(other(root), text.replace(from, to)).unwrap();
+        let text = fs::read_to_string(other_meta_file(root)).unwrap();
+        fs::write(other_meta_file(root), text.replace(from, to)).unwrap();
     };
     check(&|root, _| rename(root, "cluster.id=c", "cluster.id=d"), "to cluster d");
     check(&|root, _| rename(root, "node.id=3001", "node.id=3000"), "a second copy of node 3000");
@@ -130,10 +132,10 @@ fn damaged_source_is_rejected_without_changes() {
 
 #[test]
 fn check_fails_like_the_migration() {
-    let root = directory();
-    settings(root.path());
-    controller(root.path(), 3000, 12, &[LATER_SEGMENT, NEWEST_SNAPSHOT]);
-    controller(root.path(), 3001, 12, &[LATER_SEGMENT, NEWEST_SNAPSHOT]);
+    let root = temp_directory();
+    write_properties(root.path());
+    create_kafka_log_dir(root.path(), 3000, 12, &[LATER_SEGMENT, NEWEST_SNAPSHOT]);
+    create_kafka_log_dir(root.path(), 3001, 12, &[LATER_SEGMENT, NEWEST_SNAPSHOT]);
     let valid_config = fs::read_to_string(root.path().join("node.properties")).unwrap();
     let check = |from: &str, to: &str, expected: &str| {
         fs::write(root.path().join("node.properties"), valid_config.replace(from, to)).unwrap();
@@ -158,12 +160,13 @@ fn check_fails_like_the_migration() {
 
 #[test]
 fn single_controller_cannot_be_followed() {
-    let (old, root) = (directory(), directory());
+    let (old_root, root) = (temp_directory(), temp_directory());
     let node =
-        Node::spawn(Path::new(YAKT), old.path(), "info", &crate::recover::standalone_config());
+        Node::spawn(Path::new(YAKT), old_root.path(), "info", &crate::recover::standalone_config());
     node.wait_until_ready();
-    settings(root.path());
-    let follow = ["take-over", "-c", "node.properties", "--follow", node.kafka(), "--check"];
+    write_properties(root.path());
+    let follow =
+        ["take-over", "-c", "node.properties", "--follow", node.kafka_address(), "--check"];
     let expected = "--follow needs three or more controllers, not 1: stop them, and name their directories with --from";
     assert_refused(root.path(), &follow, expected);
     assert_refused(root.path(), &follow[..5], expected);
@@ -172,22 +175,24 @@ fn single_controller_cannot_be_followed() {
 /// YAKt nodes substitute for Apache's controllers here; `compat/run take-over-live` uses the real ones.
 #[test]
 fn live_takeover_follows_majority_and_adds_voters() {
-    let (lines, addresses) = three_voters();
-    let run = |root: &Path, lines: &str| Node::spawn(Path::new(YAKT), root, "info", lines);
-    let roots = [directory(), directory()];
-    let formatted = |index: usize| {
+    let (lines, addresses) = three_voter_configs();
+    let spawn_node = |root: &Path, lines: &str| Node::spawn(Path::new(YAKT), root, "info", lines);
+    let roots = [temp_directory(), temp_directory()];
+    let start_formatted_node = |index: usize| {
         // Without its follower the leader answers for a minute.
         let lines = format!("{}controller.quorum.fetch.timeout.ms=40000\n", lines[index]);
         let root = roots[index].path();
         fs::write(root.join("node.properties"), format!("{lines}log.dirs=data\n")).unwrap();
-        stdout_of(
-            yakt(root, &["format", "-t", CLUSTER, "-c", "node.properties"]).output().unwrap(),
+        successful_stdout(
+            yakt_command(root, &["format", "-t", CLUSTER, "-c", "node.properties"])
+                .output()
+                .unwrap(),
         );
-        run(root, &lines)
+        spawn_node(root, &lines)
     };
-    let mut old = vec![formatted(0), formatted(1)];
-    old.iter().for_each(Node::wait_until_ready);
-    let leader = old[0].json("/v1/quorum")["leader"].as_u64().unwrap() as usize;
+    let mut old_controllers = vec![start_formatted_node(0), start_formatted_node(1)];
+    old_controllers.iter().for_each(Node::wait_until_ready);
+    let leader = old_controllers[0].get_json("/v1/quorum")["leader"].as_u64().unwrap() as usize;
 
     let servers = addresses.join(",");
     let dynamic = |index: usize| {
@@ -197,42 +202,49 @@ fn live_takeover_follows_majority_and_adds_voters() {
              controller.quorum.bootstrap.servers={servers}\ncontroller.quorum.auto.join.enable=true\n"
         )
     };
-    let roots = [directory(), directory()];
+    let roots = [temp_directory(), temp_directory()];
     let root = roots[0].path();
     fs::write(root.join("node.properties"), dynamic(0) + "log.dirs=data\n").unwrap();
     let follow = ["take-over", "-c", "node.properties", "--follow", &servers];
-    let checked = stdout_of(yakt(root, &follow).arg("--check").output().unwrap());
+    let check_output =
+        successful_stdout(yakt_command(root, &follow).arg("--check").output().unwrap());
     assert!(
-        checked.contains(&format!("controller 3 at {} does not run", addresses[2])),
-        "{checked}"
+        check_output.contains(&format!("controller 3 at {} does not run", addresses[2])),
+        "{check_output}"
     );
 
-    let mut first = Process::spawn(yakt(root, &follow).stdout(Stdio::piped())).unwrap();
-    let mut stdout = BufReader::new(first.child.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let mut first_process =
+        Process::spawn(yakt_command(root, &follow).stdout(Stdio::piped())).unwrap();
+    let mut stdout =
+        BufReader::new(first_process.child.stdout.take().unwrap()).lines().map(Result::unwrap);
     assert!(stdout.any(|line| line.starts_with("Stop all controllers except the leader")));
-    let second = yakt(root, &follow).output().unwrap();
-    let refusal = format!("is in use by process {}", first.id());
-    assert!(String::from_utf8_lossy(&second.stderr).contains(&refusal), "{second:?}");
-    assert!(second.stdout.is_empty() && !second.status.success(), "{second:?}");
-    old.remove(2 - leader).kill();
-    let next = stdout.next().unwrap();
-    assert!(next.ends_with(&format!("Stop controller {leader} now.")), "{next}");
-    old.remove(0).kill();
+    let second_output = yakt_command(root, &follow).output().unwrap();
+    let refusal = format!("is in use by process {}", first_process.id());
+    assert!(String::from_utf8_lossy(&second_output.stderr).contains(&refusal), "{second_output:?}");
+    assert!(
+        second_output.stdout.is_empty() && !second_output.status.success(),
+        "{second_output:?}"
+    );
+    old_controllers.remove(2 - leader).kill();
+    let next_line = stdout.next().unwrap();
+    assert!(next_line.ends_with(&format!("Stop controller {leader} now.")), "{next_line}");
+    old_controllers.remove(0).kill();
     assert!(stdout.any(|line| line.contains("now has all metadata for node 11")));
-    assert!(first.child.wait().unwrap().success());
+    assert!(first_process.child.wait().unwrap().success());
 
-    let first = run(root, &dynamic(0));
-    first.wait_until_ready();
-    let _second = run(roots[1].path(), &dynamic(1));
-    first.wait_for("/metrics", "\nkafka_server_raft_metrics_number_of_voters 2\n");
+    let first_node = spawn_node(root, &dynamic(0));
+    first_node.wait_until_ready();
+    let _second = spawn_node(roots[1].path(), &dynamic(1));
+    first_node
+        .wait_for_response_text("/metrics", "\nkafka_server_raft_metrics_number_of_voters 2\n");
 }
 
 #[test]
 fn vote_from_old_controller_is_logged_once() {
-    let root = directory();
+    let root = temp_directory();
     let node = start_standalone(root.path(), "info", "");
     for _ in 0..3 {
-        node.assert_closes_on(&framed(&VoteRequest::default(), 2));
+        node.assert_closes_on(&encode_request(&VoteRequest::default(), 2));
     }
     let log = node.stop();
     let expected = "Vote of a controller at 127.0.0.1 is refused";
@@ -241,7 +253,7 @@ fn vote_from_old_controller_is_logged_once() {
 
 #[test]
 fn empty_kafka_log_in_data_directory_is_moved() {
-    let root = directory();
+    let root = temp_directory();
     let data = root.path().join("data");
     let log = data.join("__cluster_metadata-0");
     start_standalone(root.path(), "info", "").stop();
@@ -253,14 +265,14 @@ fn empty_kafka_log_in_data_directory_is_moved() {
     let (voters, granting_voters) = (vec![leader], vec![leader]);
     let record = ControlRecord::LeaderChange { leader, voters, granting_voters };
     let far_future = 10_000_000_000_000;
-    let first = Batch::control(0, 1, far_future, &[record]).unwrap();
+    let first_batch = Batch::control(0, 1, far_future, &[record]).unwrap();
     let state = r#"{"leaderId":3000,"leaderEpoch":1,"votedId":3000,"currentVoters":[{"voterId":3000}],"data_version":0}"#;
     let begin_log = |segment: &[u8]| {
         fs::write(log.join("leader-epoch-checkpoint"), "0\n1\n1 0\n").unwrap();
         fs::write(log.join("quorum-state"), state).unwrap();
         fs::write(log.join(LOG), segment).unwrap();
     };
-    begin_log(&first.0);
+    begin_log(&first_batch.0);
     let output = start_standalone(root.path(), "info", "").stop();
     assert!(
         output.contains("began an empty metadata log there. It was moved to data/kafka-log-"),
@@ -269,18 +281,18 @@ fn empty_kafka_log_in_data_directory_is_moved() {
     assert!(guard().contains("belongs to a YAKt controller") && !log.join(LOG).exists());
     let folders = fs::read_dir(&data).unwrap().map(|entry| entry.unwrap().path());
     let moved_log = { folders }.find(|path| path.to_string_lossy().contains("kafka-log-")).unwrap();
-    assert_eq!(fs::read(moved_log.join(LOG)).unwrap(), first.0);
+    assert_eq!(fs::read(moved_log.join(LOG)).unwrap(), first_batch.0);
 
     // A cluster that was given to Kafka in place, and one that Kafka has had since.
     let args = ["export", "-c", "node.properties", "--log", "-o", "out"];
-    stdout_of(yakt(root.path(), &args).output().unwrap());
+    successful_stdout(yakt_command(root.path(), &args).output().unwrap());
     let format = ["format", "-t", CLUSTER, "-c", "node.properties", "--standalone"];
     for segment in [
         fs::read(root.path().join("out").join(LOG)).unwrap(),
-        recorded("log/00000000000000000000.log"),
+        recorded_file("log/00000000000000000000.log"),
     ] {
         begin_log(&segment);
-        let output = yakt(root.path(), &format).output().unwrap();
+        let output = yakt_command(root.path(), &format).output().unwrap();
         let output = String::from_utf8(output.stderr).unwrap();
         assert!(output.contains("If it is YAKt's, move __cluster_metadata-0 away"), "{output}");
         assert_eq!(fs::read(log.join(LOG)).unwrap(), segment);

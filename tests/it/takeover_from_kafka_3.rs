@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::thread;
 
-use crate::binary::{directory, stdout_of, yakt};
+use crate::binary::{successful_stdout, temp_directory, yakt_command};
 
 const LOG: &str = "__cluster_metadata-0";
 const SEGMENT: &str = "00000000000000000000.log";
@@ -17,11 +17,13 @@ const UNFINISHED: &str = "the migration from ZooKeeper is not finalized";
 
 /// Copies a recorded directory to `kafka`. YAKt's files are `node.properties` for a new directory, and
 /// `in-place.properties` for this one. Returns the cluster id.
-fn prepare(root: &Path, name: &str) -> String {
-    let recorded = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/golden/3.x").join(name);
+fn prepare_directories(root: &Path, name: &str) -> String {
+    let recorded_dir =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/golden/3.x").join(name);
     fs::create_dir_all(root.join("kafka").join(LOG)).unwrap();
-    for file in files(&recorded) {
-        fs::copy(&file, root.join("kafka").join(file.strip_prefix(&recorded).unwrap())).unwrap();
+    for file in list_files(&recorded_dir) {
+        fs::copy(&file, root.join("kafka").join(file.strip_prefix(&recorded_dir).unwrap()))
+            .unwrap();
     }
     // No other test uses this address, so its port stays free.
     let address = TcpListener::bind("127.0.45.1:0").unwrap().local_addr().unwrap();
@@ -31,14 +33,14 @@ fn prepare(root: &Path, name: &str) -> String {
     );
     fs::write(root.join("node.properties"), format!("{lines}log.dirs=data\n")).unwrap();
     fs::write(root.join("in-place.properties"), format!("{lines}log.dirs=kafka\n")).unwrap();
-    let meta = fs::read_to_string(recorded.join("meta.properties")).unwrap();
+    let meta = fs::read_to_string(recorded_dir.join("meta.properties")).unwrap();
     meta.lines().find_map(|line| line.strip_prefix("cluster.id=")).unwrap().to_owned()
 }
 
 /// The files below a folder, without lock files.
-fn files(folder: &Path) -> Vec<PathBuf> {
+fn list_files(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
-    let paths = entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] });
+    let paths = entries.flat_map(|path| if path.is_dir() { list_files(&path) } else { vec![path] });
     let mut paths: Vec<_> = paths.filter(|path| !path.ends_with(".lock")).collect();
     paths.sort();
     paths
@@ -46,12 +48,12 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 
 #[track_caller]
 fn assert_refused(root: &Path, args: &[&str], reason: &str) {
-    let contents = || files(root).into_iter().map(|path| (fs::read(&path).unwrap(), path));
-    let before: Vec<_> = contents().collect();
-    let output = yakt(root, args).output().unwrap();
+    let contents = || list_files(root).into_iter().map(|path| (fs::read(&path).unwrap(), path));
+    let contents_before: Vec<_> = contents().collect();
+    let output = yakt_command(root, args).output().unwrap();
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.code() == Some(1) && error.contains(reason), "{args:?}: {output:?}");
-    assert!(contents().eq(before), "{args:?} has changed files: {:?}", files(root));
+    assert!(contents().eq(contents_before), "{args:?} has changed files: {:?}", list_files(root));
 }
 
 #[test]
@@ -62,41 +64,43 @@ fn old_brokers_and_unfinished_zookeeper_migrations_are_refused() {
         ("zk-pre-migration", UNFINISHED),
         ("zk-dual-write", UNFINISHED),
     ] {
-        let root = directory();
-        let (root, id) = (root.path(), prepare(root.path(), name));
+        let root = temp_directory();
+        let (root, id) = (root.path(), prepare_directories(root.path(), name));
         assert_refused(root, &[&TAKE_OVER[..], &["--check"]].concat(), reason);
         assert_refused(root, &TAKE_OVER, reason);
-        let in_place =
+        let in_place_args =
             ["migrate-in-place", "in-place.properties", "--cluster-id", &id, "--to", "yakt"];
-        assert_refused(root, &in_place, reason);
+        assert_refused(root, &in_place_args, reason);
     }
 }
 
 #[test]
 fn zookeeper_migration_state_is_read_from_snapshot() {
-    let root = directory();
-    prepare(root.path(), "zk-dual-write");
+    let root = temp_directory();
+    prepare_directories(root.path(), "zk-dual-write");
     fs::remove_file(root.path().join("kafka").join(LOG).join(SEGMENT)).unwrap();
     assert_refused(root.path(), &TAKE_OVER, UNFINISHED);
 }
 
 #[test]
 fn finalized_zookeeper_cluster_migrates_with_warning() {
-    let root = directory();
+    let root = temp_directory();
     let root = root.path();
-    prepare(root, "zk-finalized");
-    let checked = stdout_of(yakt(root, &[&TAKE_OVER[..], &["--check"]].concat()).output().unwrap());
-    assert!(checked.contains("raise or delete it for: small_segments.\n"), "{checked}");
-    assert!(checked.ends_with("No obstacles found.\n"), "{checked}");
-    let stdout = stdout_of(yakt(root, &TAKE_OVER).output().unwrap());
+    prepare_directories(root, "zk-finalized");
+    let check_output = successful_stdout(
+        yakt_command(root, &[&TAKE_OVER[..], &["--check"]].concat()).output().unwrap(),
+    );
+    assert!(check_output.contains("raise or delete it for: small_segments.\n"), "{check_output}");
+    assert!(check_output.ends_with("No obstacles found.\n"), "{check_output}");
+    let stdout = successful_stdout(yakt_command(root, &TAKE_OVER).output().unwrap());
     assert!(stdout.contains("topics 8, partitions 12, brokers 2, ACLs 7"), "{stdout}");
     assert!(stdout.contains("now has all metadata for node 3001"), "{stdout}");
 }
 
 #[test]
 fn following_controller_before_3_9_is_refused() {
-    let root = directory();
-    prepare(root.path(), "kraft-3.8");
+    let root = temp_directory();
+    prepare_directories(root.path(), "kraft-3.8");
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     // Like Kafka 3.8, it closes the connection after DescribeQuorum 2, and advertises versions 0 and 1.

@@ -173,12 +173,12 @@ const WIRING_MODULES: &[&str] = &["cli", "main", "lib", "old_paths"];
 #[test]
 fn modules_import_only_allowed_modules() {
     let mut violations = BTreeSet::new();
-    for file in sources() {
-        let module = module_of(&file);
+    for file in source_files() {
+        let module = top_level_module(&file);
         if is_test_code(&file) || WIRING_MODULES.contains(&module.as_str()) {
             continue;
         }
-        let code = without_tests(&read(&file));
+        let code = strip_test_modules(&read_file(&file));
         violations.extend(
             forbidden_imports(&module, &code)
                 .map(|import| format!("{module} must not import {import}")),
@@ -188,18 +188,24 @@ fn modules_import_only_allowed_modules() {
 }
 
 fn forbidden_imports<'a>(module: &'a str, code: &'a str) -> impl Iterator<Item = String> + 'a {
-    let allowed = MAY_IMPORT.iter().find(|(name, _)| *name == module).map(|(_, allowed)| *allowed);
-    let allowed = allowed.unwrap_or_else(|| panic!("{module} has no row in MAY_IMPORT"));
-    let modules = imported_modules(code).into_iter().filter(move |other| {
-        other != module
-            && !BASE_MODULES.contains(&other.as_str())
-            && !allowed.contains(&other.as_str())
-    });
-    let reserved = RESERVED
+    let allowed_modules = MAY_IMPORT
         .iter()
-        .filter(move |(import, allowed_in)| !allowed_in.contains(&module) && mentions(code, import))
+        .find(|(name, _)| *name == module)
+        .map(|(_, allowed_modules)| *allowed_modules);
+    let allowed_modules =
+        allowed_modules.unwrap_or_else(|| panic!("{module} has no row in MAY_IMPORT"));
+    let modules = imported_modules(code).into_iter().filter(move |other_module| {
+        other_module != module
+            && !BASE_MODULES.contains(&other_module.as_str())
+            && !allowed_modules.contains(&other_module.as_str())
+    });
+    let reserved_imports = RESERVED
+        .iter()
+        .filter(move |(import, permitted_modules)| {
+            !permitted_modules.contains(&module) && uses_import(code, import)
+        })
         .map(|(import, _)| (*import).to_owned());
-    modules.chain(reserved)
+    modules.chain(reserved_imports)
 }
 
 /// The top-level modules named in `crate::module` and `use crate::{module, other::…}`.
@@ -208,16 +214,16 @@ fn imported_modules(code: &str) -> BTreeSet<String> {
         MAY_IMPORT.iter().any(|(name, _)| name == module)
             || WIRING_MODULES.contains(&module.as_str())
     };
-    names_below("crate::", code).into_iter().filter(is_known).collect()
+    names_after_path("crate::", code).into_iter().filter(is_known).collect()
 }
 
 /// What comes next in `path::name` and `path::{name, other::…}`.
-fn names_below(path: &str, code: &str) -> BTreeSet<String> {
+fn names_after_path(path: &str, code: &str) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for (index, _) in code.match_indices(path) {
-        let rest = &code[index + path.len()..];
-        match rest.strip_prefix('{') {
-            None => names.extend(first_word(rest)),
+        let remaining_code = &code[index + path.len()..];
+        match remaining_code.strip_prefix('{') {
+            None => names.extend(first_word(remaining_code)),
             Some(list) => names.extend(top_level_entries(list).filter_map(first_word)),
         }
     }
@@ -254,13 +260,13 @@ fn first_word(text: &str) -> Option<String> {
 }
 
 /// Whether the code (not its comments) goes into this crate or module.
-fn mentions(code: &str, import: &str) -> bool {
+fn uses_import(code: &str, import: &str) -> bool {
     let path = format!("{import}::");
     let is_code = |line: &&str| !line.trim_start().starts_with("//");
     code.lines().filter(is_code).any(|line| {
         line.match_indices(&path).any(|(index, _)| {
-            let before = line[..index].chars().next_back();
-            !before.is_some_and(|c| c.is_alphanumeric() || c == '_' || c == ':')
+            let previous_char = line[..index].chars().next_back();
+            !previous_char.is_some_and(|c| c.is_alphanumeric() || c == '_' || c == ':')
         })
     })
 }
@@ -281,29 +287,31 @@ fn import_check_finds_forbidden_imports() {
 
 #[test]
 fn quorum_has_no_import_cycles() {
-    let quorum_dir = root().join("src/quorum");
+    let quorum_dir = repository_root().join("src/quorum");
     let mut imports = BTreeMap::<String, BTreeSet<String>>::new();
-    for file in sources() {
+    for file in source_files() {
         let Ok(relative) = file.strip_prefix(&quorum_dir) else { continue };
         let name = relative.components().next().expect("a file").as_os_str().to_string_lossy();
         let name = name.trim_end_matches(".rs");
         if name != "mod" && !is_test_code(&file) {
-            let code = without_tests(&read(&file));
+            let code = strip_test_modules(&read_file(&file));
             let code: Vec<_> =
                 code.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
             let is_in_folder = relative.components().count() > 1;
             let path = if is_in_folder { "crate::quorum::" } else { "super::" };
-            let others = names_below(path, &code.join("\n"));
-            imports.entry(name.to_owned()).or_default().extend(others);
+            let imported_names = names_after_path(path, &code.join("\n"));
+            imports.entry(name.to_owned()).or_default().extend(imported_names);
         }
     }
     // A module without a remaining import belongs to no circle.
-    let mut before = usize::MAX;
-    while imports.len() < before {
-        before = imports.len();
-        let remaining: BTreeSet<_> = imports.keys().cloned().collect();
-        imports.retain(|name, others| {
-            others.iter().any(|other| other != name && remaining.contains(other))
+    let mut count_before = usize::MAX;
+    while imports.len() < count_before {
+        count_before = imports.len();
+        let remaining_modules: BTreeSet<_> = imports.keys().cloned().collect();
+        imports.retain(|name, imported_names| {
+            imported_names.iter().any(|other_module| {
+                other_module != name && remaining_modules.contains(other_module)
+            })
         });
     }
     assert!(imports.is_empty(), "these import each other, or files that do: {:?}", imports.keys());
@@ -311,21 +319,21 @@ fn quorum_has_no_import_cycles() {
 
 #[test]
 fn every_module_has_import_rules() {
-    let known: BTreeSet<&str> = MAY_IMPORT
+    let known_modules: BTreeSet<&str> = MAY_IMPORT
         .iter()
         .map(|(module, _)| *module)
         .chain(WIRING_MODULES.iter().copied())
         .collect();
-    for file in sources() {
-        let module = module_of(&file);
-        assert!(known.contains(module.as_str()), "{} belongs to no room", file.display());
+    for file in source_files() {
+        let module = top_level_module(&file);
+        assert!(known_modules.contains(module.as_str()), "{} belongs to no room", file.display());
     }
 }
 
 #[test]
 fn every_source_file_has_module_doc() {
-    for file in sources() {
-        let text = read(&file);
+    for file in source_files() {
+        let text = read_file(&file);
         assert!(
             text.starts_with("//! ") || is_test_code(&file),
             "{} must begin with a //! sentence",
@@ -340,8 +348,8 @@ const SHARED_TYPE_NAMES: &[&str] = &[];
 #[test]
 fn type_names_are_unique() {
     let mut files_by_name = BTreeMap::<String, Vec<String>>::new();
-    for file in sources().into_iter().filter(|file| !is_test_code(file)) {
-        for line in without_tests(&read(&file)).lines() {
+    for file in source_files().into_iter().filter(|file| !is_test_code(file)) {
+        for line in strip_test_modules(&read_file(&file)).lines() {
             let declaration = line.trim_start().trim_start_matches("pub(crate) ");
             let declaration =
                 declaration.trim_start_matches("pub(super) ").trim_start_matches("pub ");
@@ -359,23 +367,26 @@ fn type_names_are_unique() {
 
 #[test]
 fn shared_refusals_have_several_users() {
-    let shared = root().join("src/refusal.rs");
-    let others: Vec<String> =
-        sources().iter().filter(|file| **file != shared).map(|file| read(file)).collect();
-    for line in read(&shared).lines() {
+    let refusal_file = repository_root().join("src/refusal.rs");
+    let other_sources: Vec<String> = source_files()
+        .iter()
+        .filter(|file| **file != refusal_file)
+        .map(|file| read_file(file))
+        .collect();
+    for line in read_file(&refusal_file).lines() {
         let Some(name) = line.strip_prefix("pub fn ").and_then(first_word) else {
             continue;
         };
-        let users = others.iter().filter(|code| uses_refusal(code, &name)).count();
+        let users = other_sources.iter().filter(|code| uses_refusal(code, &name)).count();
         assert!(users > 1, "refusal::{name} has {users} users: what one file says stands there");
     }
 }
 
 /// Whether the code names this constructor of `refusal.rs`, in a call or an import.
 fn uses_refusal(code: &str, name: &str) -> bool {
-    let is_between_words = |c: char| !c.is_alphanumeric() && c != '_';
+    let is_separator = |c: char| !c.is_alphanumeric() && c != '_';
     let mut uses = code.lines().filter_map(|line| line.split_once("refusal::"));
-    uses.any(|(_, rest)| rest.split(is_between_words).any(|word| word == name))
+    uses.any(|(_, remaining_code)| remaining_code.split(is_separator).any(|word| word == name))
 }
 
 #[test]
@@ -399,7 +410,7 @@ fn no_file_references_external_paths() {
 
 #[test]
 fn every_script_prints_usage() {
-    let root = root();
+    let root = repository_root();
     for file in tracked_files() {
         let relative = file.strip_prefix(&root).expect("below the root");
         let is_script = relative.starts_with("scripts")
@@ -421,10 +432,10 @@ fn every_script_prints_usage() {
 }
 
 /// The top-level module of a file: the first part of its path below `src`.
-fn module_of(file: &Path) -> String {
-    let relative = file.strip_prefix(root().join("src")).expect("below src");
-    let first = relative.components().next().expect("a file");
-    first.as_os_str().to_string_lossy().trim_end_matches(".rs").to_owned()
+fn top_level_module(file: &Path) -> String {
+    let relative = file.strip_prefix(repository_root().join("src")).expect("below src");
+    let first_component = relative.components().next().expect("a file");
+    first_component.as_os_str().to_string_lossy().trim_end_matches(".rs").to_owned()
 }
 
 fn is_test_code(file: &Path) -> bool {
@@ -439,26 +450,27 @@ fn is_test_code(file: &Path) -> bool {
 }
 
 /// The code without its test modules, which may import anything.
-fn without_tests(code: &str) -> String {
+fn strip_test_modules(code: &str) -> String {
     let mut parts = code.split("#[cfg(test)]\nmod ");
-    let first = parts.next().unwrap_or_default();
+    let first_part = parts.next().unwrap_or_default();
     let after_module = |part: &str| {
-        let (declaration, rest) = part.split_once('\n').unwrap_or((part, ""));
-        let after_body = rest.split_once("\n}\n").map_or("", |(_, after)| after);
-        if declaration.ends_with(';') { rest } else { after_body }.to_owned()
+        let (declaration, remaining_code) = part.split_once('\n').unwrap_or((part, ""));
+        let after_body =
+            remaining_code.split_once("\n}\n").map_or("", |(_, code_after)| code_after);
+        if declaration.ends_with(';') { remaining_code } else { after_body }.to_owned()
     };
-    first.to_owned() + &parts.map(after_module).collect::<String>()
+    first_part.to_owned() + &parts.map(after_module).collect::<String>()
 }
 
 #[test]
 fn code_after_a_test_module_is_checked() {
     let code = "use a;\n#[cfg(test)]\nmod testing;\nuse b;\n#[cfg(test)]\nmod tests {\n    use c;\n}\nuse d;\n";
-    assert_eq!(without_tests(code), "use a;\nuse b;\nuse d;\n");
+    assert_eq!(strip_test_modules(code), "use a;\nuse b;\nuse d;\n");
 }
 
-fn sources() -> Vec<PathBuf> {
+fn source_files() -> Vec<PathBuf> {
     let mut files = Vec::new();
-    let mut todo = vec![root().join("src")];
+    let mut todo = vec![repository_root().join("src")];
     while let Some(directory) = todo.pop() {
         for entry in fs::read_dir(&directory).expect("a directory of the sources") {
             let path = entry.expect("an entry").path();
@@ -477,22 +489,22 @@ fn sources() -> Vec<PathBuf> {
 fn tracked_files() -> Vec<PathBuf> {
     let output = Command::new("git")
         .args(["ls-files", "-z"])
-        .current_dir(root())
+        .current_dir(repository_root())
         .output()
         .expect("git runs");
     let names = String::from_utf8(output.stdout).expect("file names are UTF-8");
     names
         .split('\0')
         .filter(|name| !name.is_empty())
-        .map(|name| root().join(name))
+        .map(|name| repository_root().join(name))
         .filter(|file| file.exists())
         .collect()
 }
 
-fn root() -> PathBuf {
+fn repository_root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
 }
 
-fn read(file: &Path) -> String {
+fn read_file(file: &Path) -> String {
     fs::read_to_string(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
 }

@@ -22,7 +22,7 @@ const PARTITIONS: usize = 1_000_000;
 /// The load that is felt, or not.
 const CONNECTIONS: usize = 64;
 
-pub(super) async fn measure(
+pub(super) async fn measure_backup(
     env: &Environment,
     workload: &Workload,
     results: &mut Results,
@@ -34,27 +34,36 @@ pub(super) async fn measure(
     let (address, pid) = (cluster.nodes[0].address.clone(), cluster.nodes[0].pid());
     let work_dir = tempfile::tempdir_in(env.work_dir())?;
     let backup = |path: &Path| {
-        let mut command = env.yakt();
+        let mut command = env.yakt_command();
         command.args(["backup", &address, "-o"]).arg(path);
         BackgroundCommand::start(&mut command, &work_dir.path().join("log"))
     };
 
-    let first = work_dir.path().join("first");
-    let before = process::cpu_seconds(pid);
-    results.record(subject, "backup.took", backup(&first)?.wait_for_exit().await?.as_secs_f64());
-    results.record(subject, "backup.cpu", process::cpu_seconds(pid) - before);
+    let first_backup_path = work_dir.path().join("first");
+    let cpu_before = process::cpu_seconds(pid);
+    results.record(
+        subject,
+        "backup.took",
+        backup(&first_backup_path)?.wait_for_exit().await?.as_secs_f64(),
+    );
+    results.record(subject, "backup.cpu", process::cpu_seconds(pid) - cpu_before);
 
     let bench = Bench::new(&mut cluster, workload).await?;
     bench.run_load(CONNECTIONS, 1, workload.warm_up, CREATE_ONE_TOPIC).await?;
     let baseline = bench.run_load(CONNECTIONS, 1, workload.duration, CREATE_ONE_TOPIC).await?;
     let mut running_backup = backup(&work_dir.path().join("second"))?;
-    let loaded = bench.run_load(CONNECTIONS, 1, workload.duration / 2, CREATE_ONE_TOPIC).await?;
+    let load_during_backup =
+        bench.run_load(CONNECTIONS, 1, workload.duration / 2, CREATE_ONE_TOPIC).await?;
     // A command that ended early affected only part of the measured time.
     if running_backup.has_exited()? {
         results.add_remark("A backup was over before the load beside it.".to_owned());
     }
     running_backup.wait_for_exit().await?;
-    results.record(subject, "backup.share", loaded.result.per_second / baseline.result.per_second);
+    results.record(
+        subject,
+        "backup.share",
+        load_during_backup.result.requests_per_second / baseline.result.requests_per_second,
+    );
 
     let requests_max = (PARTITIONS / scale::BATCH_PARTITIONS) as u64;
     let config =
@@ -62,11 +71,13 @@ pub(super) async fn measure(
     let client = cluster.connect().await?;
     let job = Delete { topics: scale::BATCH.topics };
     run_load(&address, client.versions(), config, job, &Arc::default()).await?;
-    let mut command = env.yakt();
-    command.args(["restore", &address, "--topics", "--empty", "--yes", "--from"]).arg(&first);
-    let elapsed = BackgroundCommand::start(&mut command, &work_dir.path().join("log"))?
+    let mut command = env.yakt_command();
+    command
+        .args(["restore", &address, "--topics", "--empty", "--yes", "--from"])
+        .arg(&first_backup_path);
+    let elapsed_time = BackgroundCommand::start(&mut command, &work_dir.path().join("log"))?
         .wait_for_exit()
         .await?;
-    results.record(subject, "restore.took", elapsed.as_secs_f64());
+    results.record(subject, "restore.took", elapsed_time.as_secs_f64());
     Ok(())
 }

@@ -28,7 +28,7 @@ const PRODUCER: &str = "retries=2147483647\nenable.idempotence=true\n";
 const ACKNOWLEDGED: &str = "producer_send_success";
 
 /// Brokers, producer and controller have their default timeouts.
-pub(super) async fn measure(
+pub(super) async fn measure_broker_crash(
     subject: Subject,
     env: &Environment,
     results: &mut Results,
@@ -47,7 +47,7 @@ pub(super) async fn measure(
     let (leader, _) = start_broker(env, &cluster, work_dir, LEADER)?;
     let (_follower, address) = start_broker(env, &cluster, work_dir, FOLLOWER)?;
     let mut follower = wait_for_both_brokers(&address).await;
-    let response = cluster.connect().await?.call(&topic()).await?;
+    let response = cluster.connect().await?.call_api(&create_topic_request()).await?;
     response.topics.iter().try_for_each(|topic| check_error_code(topic.error_code))?;
 
     let mut producer = start_producer(env, work_dir, &address)?;
@@ -77,7 +77,7 @@ fn start_broker(
     work_dir: &Path,
     id: BrokerId,
 ) -> Result<(BackgroundCommand, String)> {
-    let (id, address) = (id.0, ports::address());
+    let (id, address) = (id.0, ports::free_address());
     let properties = work_dir.join(format!("{id}.properties"));
     let text = format!(
         "process.roles=broker\n\
@@ -90,9 +90,9 @@ fn start_broker(
         work_dir.join(id.to_string()).display(),
     );
     std::fs::write(&properties, text)?;
-    let mut format = env.java(work_dir, "kafka.tools.StorageTool", &["-Xmx256m"]);
-    cluster::output(format.args(["format", "-t", &cluster.id, "-c"]).arg(&properties))?;
-    let mut broker = env.java(work_dir, "kafka.Kafka", cluster::JVM);
+    let mut format = env.java_command(work_dir, "kafka.tools.StorageTool", &["-Xmx256m"]);
+    cluster::command_output(format.args(["format", "-t", &cluster.id, "-c"]).arg(&properties))?;
+    let mut broker = env.java_command(work_dir, "kafka.Kafka", cluster::JVM);
     Ok((
         BackgroundCommand::start(broker.arg(properties), &work_dir.join(format!("{id}.log")))?,
         address,
@@ -103,7 +103,7 @@ fn start_broker(
 async fn wait_for_both_brokers(address: &str) -> Client {
     loop {
         if let Ok(mut client) = Client::connect(address).await
-            && let Ok(metadata) = client.call(&all_topics()).await
+            && let Ok(metadata) = client.call_api(&all_topics_request()).await
             && metadata.brokers.len() == 2
         {
             return client;
@@ -112,7 +112,7 @@ async fn wait_for_both_brokers(address: &str) -> Client {
     }
 }
 
-fn topic() -> CreateTopicsRequest {
+fn create_topic_request() -> CreateTopicsRequest {
     let replicas = CreatableReplicaAssignment::default().with_broker_ids(vec![LEADER, FOLLOWER]);
     let topic = CreatableTopic::default()
         .with_name(TopicName(StrBytes::from_static_str(TOPIC)))
@@ -122,12 +122,12 @@ fn topic() -> CreateTopicsRequest {
     CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000)
 }
 
-fn all_topics() -> MetadataRequest {
+fn all_topics_request() -> MetadataRequest {
     MetadataRequest::default().with_topics(None)
 }
 
 async fn leader_of_topic(broker: &mut Client) -> Result<Option<BrokerId>> {
-    let metadata = broker.call(&all_topics()).await?;
+    let metadata = broker.call_api(&all_topics_request()).await?;
     let partition = metadata.topics.first().and_then(|topic| topic.partitions.first());
     Ok(partition.map(|partition| partition.leader_id))
 }
@@ -136,7 +136,8 @@ async fn leader_of_topic(broker: &mut Client) -> Result<Option<BrokerId>> {
 fn start_producer(env: &Environment, work_dir: &Path, address: &str) -> Result<BackgroundCommand> {
     let properties = work_dir.join("producer.properties");
     std::fs::write(&properties, PRODUCER)?;
-    let mut java = env.java(work_dir, "org.apache.kafka.tools.VerifiableProducer", &["-Xmx256m"]);
+    let mut java =
+        env.java_command(work_dir, "org.apache.kafka.tools.VerifiableProducer", &["-Xmx256m"]);
     java.args(["--bootstrap-server", address, "--topic", TOPIC, "--acks", "-1"]);
     java.args(["--throughput", "100", "--command-config"]).arg(properties);
     BackgroundCommand::start(&mut java, &work_dir.join("producer.log"))
@@ -145,6 +146,6 @@ fn start_producer(env: &Environment, work_dir: &Path, address: &str) -> Result<B
 /// When the producer got each acknowledgement, in milliseconds.
 fn acknowledgement_times(output: &str) -> Vec<i64> {
     let events = output.lines().filter_map(|line| line.parse::<serde_json::Value>().ok());
-    let acknowledged = events.filter(|event| event["name"] == ACKNOWLEDGED);
-    acknowledged.filter_map(|event| event["timestamp"].as_i64()).collect()
+    let acknowledgements = events.filter(|event| event["name"] == ACKNOWLEDGED);
+    acknowledgements.filter_map(|event| event["timestamp"].as_i64()).collect()
 }

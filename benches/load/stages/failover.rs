@@ -41,7 +41,7 @@ const LAN_PROPERTIES: &str =
 const LOAD_DURATION: Duration = Duration::from_secs(4);
 
 /// The default times of both.
-pub(super) async fn measure(
+pub(super) async fn measure_failover(
     subject: Subject,
     env: &Environment,
     workload: &Workload,
@@ -57,22 +57,22 @@ pub(super) async fn measure(
         results.record(subject, &format!("failover.{name}.p50"), samples.quantile_ms(0.5));
         results.record(subject, &format!("failover.{name}.max"), samples.quantile_ms(1.0));
     };
-    record("kill", &measure_kills(&mut cluster, broker, &vec![REST_DELAY; rounds]).await?);
+    record("kill", &measure_leader_kills(&mut cluster, broker, &vec![REST_DELAY; rounds]).await?);
     if early_rounds > 0 {
         let delays = EARLY_DELAYS_MS.map(Duration::from_millis).into_iter().cycle();
         let delays: Vec<Duration> = delays.take(early_rounds).collect();
-        record("early", &measure_kills(&mut cluster, broker, &delays).await?);
+        record("early", &measure_leader_kills(&mut cluster, broker, &delays).await?);
     }
     let mut gaps = Samples::default();
     for _ in 0..rounds {
-        gaps.push(measure_stop(&mut cluster, broker).await.context("SIGTERM")?);
+        gaps.push(measure_leader_stop(&mut cluster, broker).await.context("SIGTERM")?);
     }
     record("term", &gaps);
     Ok(())
 }
 
 /// YAKt with LAN timeouts.
-pub(super) async fn measure_lan(
+pub(super) async fn measure_lan_failover(
     env: &Environment,
     workload: &Workload,
     results: &mut Results,
@@ -91,9 +91,9 @@ pub(super) async fn measure_lan(
     }
     let minutes = start.elapsed().as_secs_f64() / 60.0;
     results.record(subject, "failover.lan.load", minutes);
-    results.record(subject, "failover.lan.elections", bench.elections().await?);
+    results.record(subject, "failover.lan.elections", bench.election_count().await?);
     let delays = vec![SETTLE_DELAY; 2 * workload.failovers];
-    let latencies = measure_kills(&mut cluster, broker, &delays).await?;
+    let latencies = measure_leader_kills(&mut cluster, broker, &delays).await?;
     results.record(subject, "failover.lan.p50", latencies.quantile_ms(0.5));
     results.record(subject, "failover.lan.max", latencies.quantile_ms(1.0));
     Ok(())
@@ -101,7 +101,7 @@ pub(super) async fn measure_lan(
 
 /// Kills the leader once for each delay, so long after all voters have caught up, and starts it again. Returns the
 /// times from the kills to the next write.
-async fn measure_kills(
+async fn measure_leader_kills(
     cluster: &mut Cluster<'_>,
     broker: Broker,
     delays: &[Duration],
@@ -110,7 +110,7 @@ async fn measure_kills(
     for delay in delays {
         wait_for_catch_up(cluster).await?;
         tokio::time::sleep(*delay).await;
-        let leader = cluster.leader().await?;
+        let leader = cluster.wait_for_leader().await?;
         let mut survivors = connect_to_nodes(cluster).await;
         survivors.remove(leader);
         let start = Instant::now();
@@ -127,10 +127,10 @@ async fn measure_kills(
 
 /// Stops the leader while a client writes to all nodes, and starts it again. Returns the longest time between two
 /// successful writes. The old leader serves for a while after the signal, and its writes count.
-async fn measure_stop(cluster: &mut Cluster<'_>, broker: Broker) -> Result<Duration> {
+async fn measure_leader_stop(cluster: &mut Cluster<'_>, broker: Broker) -> Result<Duration> {
     wait_for_catch_up(cluster).await?;
     tokio::time::sleep(SETTLE_DELAY).await;
-    let leader = cluster.leader().await?;
+    let leader = cluster.wait_for_leader().await?;
     let mut nodes = connect_to_nodes(cluster).await;
     let write_times = RefCell::new(Vec::new());
     let writers = join_all(nodes.iter_mut().map(async |(address, client)| {
@@ -154,7 +154,7 @@ async fn measure_stop(cluster: &mut Cluster<'_>, broker: Broker) -> Result<Durat
         wait_for_writes().await?;
         let last_write_before = write_times.borrow().len() - 1;
         cluster.nodes[leader].terminate()?;
-        cluster.nodes[leader].wait().await;
+        cluster.nodes[leader].wait_for_exit().await;
         wait_for_writes().await?;
         anyhow::Ok(last_write_before)
     };
@@ -185,7 +185,7 @@ async fn retry_write(address: &str, client: &mut Option<Client>, broker: Broker)
         }
         if let Some(connection) = client {
             let request = broker.producer_ids_request();
-            match tokio::time::timeout(RESPONSE_TIMEOUT, connection.call(&request)).await {
+            match tokio::time::timeout(RESPONSE_TIMEOUT, connection.call_api(&request)).await {
                 Ok(Ok(response)) if response.error_code == 0 => return,
                 Ok(Ok(_)) => {}
                 _ => *client = None,
@@ -199,7 +199,7 @@ async fn retry_write(address: &str, client: &mut Option<Client>, broker: Broker)
 async fn wait_for_catch_up(cluster: &mut Cluster<'_>) -> Result<()> {
     let start = Instant::now();
     while start.elapsed() < FAILOVER_TIMEOUT {
-        let leader = cluster.leader().await?;
+        let leader = cluster.wait_for_leader().await?;
         if let Ok(state) = quorum_state(&cluster.nodes[leader].address).await {
             let is_behind = |end: i64| end < state.high_watermark;
             let voters = &state.current_voters;

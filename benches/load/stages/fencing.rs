@@ -36,7 +36,7 @@ const SURVIVORS: i32 = BROKERS - 1;
 /// Partitions that the broker leads.
 const PARTITIONS: usize = 100_000;
 
-pub(super) async fn measure(
+pub(super) async fn measure_fencing(
     subject: Subject,
     env: &Environment,
     results: &mut Results,
@@ -54,26 +54,26 @@ pub(super) async fn measure(
         requests_max: (PARTITIONS / Assigned::PARTITIONS) as u64,
     };
     run_load(&address, client.versions(), config, job, &Arc::default()).await?;
-    let observer = Observer::follow(&address, &cluster.id, other_broker.id.0).await?;
+    let observer = Observer::follow_log(&address, &cluster.id, other_broker.id.0).await?;
     let session_end =
         fake_brokers.stop_heartbeats(stopped_broker, &address).await? + SESSION_TIMEOUT;
     tokio::time::sleep_until((session_end - SETUP_MARGIN).into()).await;
     let canary = Canary::start(&address, Allocate(other_broker), CANARY_PAUSE, 0).await;
     let fenced_at = wait_for_fencing(observer, stopped_broker, PARTITIONS, session_end).await?;
     let requests = canary.stop().await?;
-    let during_fencing = requests.iter().filter(|request| request.sent_at <= fenced_at);
-    let longest = during_fencing.map(|request| request.latency).max();
-    let longest = longest.context("no other request was sent")?;
+    let requests_during_fencing = requests.iter().filter(|request| request.sent_at <= fenced_at);
+    let max_latency = requests_during_fencing.map(|request| request.latency).max();
+    let max_latency = max_latency.context("no other request was sent")?;
     results.record(subject, "fence.100k", signed_delay_ms(session_end, fenced_at));
-    results.record(subject, "fence.100k.others", longest.as_secs_f64() * 1e3);
+    results.record(subject, "fence.100k.others", max_latency.as_secs_f64() * 1e3);
     Ok(())
 }
 
 /// Milliseconds, or a negative number of them.
 fn signed_delay_ms(session_end: Instant, fenced_at: Instant) -> f64 {
-    let late = fenced_at.saturating_duration_since(session_end).as_secs_f64();
-    let early = session_end.saturating_duration_since(fenced_at).as_secs_f64();
-    (late - early) * 1e3
+    let seconds_late = fenced_at.saturating_duration_since(session_end).as_secs_f64();
+    let seconds_early = session_end.saturating_duration_since(fenced_at).as_secs_f64();
+    (seconds_late - seconds_early) * 1e3
 }
 
 /// When the last of so many partitions has a new leader, and the broker is known to be fenced.
@@ -83,20 +83,20 @@ async fn wait_for_fencing(
     partitions: usize,
     session_end: Instant,
 ) -> Result<Instant> {
-    let mut progress = FencingProgress { partitions: BTreeSet::new(), fenced: false };
+    let mut progress = FencingProgress { partitions: BTreeSet::new(), is_fenced: false };
     let mut window_end = session_end + WINDOW;
     for window in 1..=WINDOWS_MAX {
-        let mut collected = Vec::new();
+        let mut received_batches = Vec::new();
         while Instant::now() < window_end {
-            let batches = observer.receive_committed().await?;
-            collected.push((Instant::now(), batches));
+            let batches = observer.receive_committed_batches().await?;
+            received_batches.push((Instant::now(), batches));
             observer.send_fetch().await?;
         }
-        for (arrived_at, batches) in collected {
+        for (arrived_at, batches) in received_batches {
             for batch in batches {
-                progress.apply(batch, stopped_broker)?;
+                progress.apply_batch(batch, stopped_broker)?;
             }
-            if progress.fenced && progress.partitions.len() >= partitions {
+            if progress.is_fenced && progress.partitions.len() >= partitions {
                 return Ok(arrived_at);
             }
         }
@@ -111,11 +111,11 @@ async fn wait_for_fencing(
 /// The state that the stopped broker leaves behind.
 struct FencingProgress {
     partitions: BTreeSet<(uuid::Uuid, i32)>,
-    fenced: bool,
+    is_fenced: bool,
 }
 
 impl FencingProgress {
-    fn apply(&mut self, bytes: Bytes, stopped_broker: Broker) -> Result<()> {
+    fn apply_batch(&mut self, bytes: Bytes, stopped_broker: Broker) -> Result<()> {
         for batch in Batch::split(bytes, CutTail::Refuse)? {
             if batch.is_control() {
                 continue;
@@ -130,7 +130,7 @@ impl FencingProgress {
                         if change.broker_id == BrokerId(stopped_broker.id.0)
                             && change.fenced == 1 =>
                     {
-                        self.fenced = true;
+                        self.is_fenced = true;
                     }
                     _ => {}
                 }

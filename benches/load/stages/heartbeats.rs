@@ -18,7 +18,7 @@ const BROKERS: i32 = 1_000;
 
 type SharedLatencies = Arc<Mutex<Samples>>;
 
-pub(super) async fn measure(
+pub(super) async fn measure_heartbeats(
     subject: Subject,
     env: &Environment,
     workload: &Workload,
@@ -53,15 +53,15 @@ pub(super) async fn measure_cost(
     let mut tasks = JoinSet::new();
     for (index, broker) in (0..).zip(fake_brokers.brokers()) {
         let client = Client::connect_with_versions(&address, &versions).await?;
-        let first_due = Instant::now() + HEARTBEAT_INTERVAL * index / BROKERS as u32;
-        tasks.spawn(send_heartbeats(client, *broker, first_due, Arc::clone(&latencies)));
+        let first_due_at = Instant::now() + HEARTBEAT_INTERVAL * index / BROKERS as u32;
+        tasks.spawn(send_heartbeats(client, *broker, first_due_at, Arc::clone(&latencies)));
     }
     drop(fake_brokers);
     tokio::time::sleep(2 * HEARTBEAT_INTERVAL).await;
     take_latencies(&latencies);
-    let before = process::cpu_seconds(pid);
+    let cpu_before = process::cpu_seconds(pid);
     tokio::time::sleep(workload.heartbeat_duration).await;
-    let cpu_seconds = process::cpu_seconds(pid) - before;
+    let cpu_seconds = process::cpu_seconds(pid) - cpu_before;
     if let Some(result) = tasks.try_join_next() {
         result??;
         bail!("a broker has stopped its heartbeats");
@@ -76,22 +76,22 @@ pub(super) async fn measure_cost(
 async fn send_heartbeats(
     mut client: Client,
     broker: Broker,
-    first_due: Instant,
+    first_due_at: Instant,
     latencies: SharedLatencies,
 ) -> Result<()> {
-    let mut interval = tokio::time::interval_at(first_due.into(), HEARTBEAT_INTERVAL);
+    let mut interval = tokio::time::interval_at(first_due_at.into(), HEARTBEAT_INTERVAL);
     loop {
         interval.tick().await;
         let sent_at = Instant::now();
-        check_error_code(client.call(&broker.heartbeat()).await?.error_code)?;
-        lock(&latencies).push(sent_at.elapsed());
+        check_error_code(client.call_api(&broker.heartbeat()).await?.error_code)?;
+        lock_latencies(&latencies).push(sent_at.elapsed());
     }
 }
 
 fn take_latencies(latencies: &SharedLatencies) -> Samples {
-    std::mem::take(&mut lock(latencies))
+    std::mem::take(&mut lock_latencies(latencies))
 }
 
-fn lock(latencies: &SharedLatencies) -> MutexGuard<'_, Samples> {
+fn lock_latencies(latencies: &SharedLatencies) -> MutexGuard<'_, Samples> {
     latencies.lock().unwrap_or_else(PoisonError::into_inner)
 }

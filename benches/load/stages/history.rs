@@ -10,7 +10,7 @@ use testkit::http::Watcher;
 
 use super::BROKERS;
 use super::scale::{LONG_SESSION_TIMEOUT, create_partitions};
-use super::topics::{CREATE_ONE_TOPIC, name};
+use super::topics::{CREATE_ONE_TOPIC, topic_name};
 use crate::closed_loop::Job;
 use crate::fake_brokers::start_with_brokers;
 use crate::plan::Workload;
@@ -24,7 +24,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// The names of these topics begin above those that are there.
 const FIRST_NUMBER: u64 = 1 << 40;
 
-pub(super) async fn measure(
+pub(super) async fn measure_history(
     subject: Subject,
     env: &Environment,
     workload: &Workload,
@@ -41,9 +41,10 @@ pub(super) async fn measure(
     let mut watch_latencies = Samples::default();
     for number in numbers.by_ref().take(workload.propagations) {
         tokio::time::sleep(PAUSE).await;
-        CREATE_ONE_TOPIC.check(&client.call(&CREATE_ONE_TOPIC.request(number)).await?)?;
+        CREATE_ONE_TOPIC
+            .check_response(&client.call_api(&CREATE_ONE_TOPIC.request(number)).await?)?;
         let committed_at = Instant::now();
-        watcher.wait_for(name(number, 0).as_bytes()).await?;
+        watcher.wait_for_bytes(topic_name(number, 0).as_bytes()).await?;
         watch_latencies.push(committed_at.elapsed());
     }
     results.record(subject, "history.news", watch_latencies.quantile_ms(0.5));
@@ -77,7 +78,8 @@ async fn create_topics(
     for number in numbers.by_ref().take(count) {
         tokio::time::sleep(PAUSE).await;
         let start = Instant::now();
-        CREATE_ONE_TOPIC.check(&client.call(&CREATE_ONE_TOPIC.request(number)).await?)?;
+        CREATE_ONE_TOPIC
+            .check_response(&client.call_api(&CREATE_ONE_TOPIC.request(number)).await?)?;
         latencies.push(start.elapsed());
     }
     Ok(latencies)

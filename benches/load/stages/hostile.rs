@@ -26,7 +26,7 @@ const CANARY_PAUSE: Duration = Duration::from_millis(20);
 /// How long the canary waits for an answer.
 const CANARY_TIMEOUT: Duration = Duration::from_millis(1_000);
 
-pub(super) async fn measure(
+pub(super) async fn measure_hostile_clients(
     subject: Subject,
     env: &Environment,
     workload: &Workload,
@@ -47,17 +47,17 @@ async fn measure_large_frames(
     let node = &cluster.nodes[0];
     // What a few ordinary requests make grow is not the attack's.
     let mut canary = Canary::new(client, &node.address, fake_brokers.broker(0));
-    canary.run_for(node.pid(), Duration::from_secs(1)).await;
-    let before = process::resident_mb(node.pid());
+    canary.send_and_sample_memory(node.pid(), Duration::from_secs(1)).await;
+    let resident_mb_before = process::resident_mb(node.pid());
     let (successes, errors) = (canary.latencies.len(), canary.errors);
 
     let mut attackers = Vec::new();
     for _ in 0..CONNECTIONS {
         attackers.push(idle_and_hostile_clients::announce_large_frame(&node.address).await?);
     }
-    let peak_mb = canary.run_for(node.pid(), workload.hostile_duration).await;
+    let peak_mb = canary.send_and_sample_memory(node.pid(), workload.hostile_duration).await;
     drop(attackers);
-    results.record(subject, "hostile.rss", peak_mb - before);
+    results.record(subject, "hostile.rss", peak_mb - resident_mb_before);
     results.record(subject, "hostile.errors", (canary.errors - errors) as f64);
     results.record(subject, "hostile.answers", (canary.latencies.len() - successes) as f64);
     Ok(())
@@ -81,7 +81,7 @@ async fn measure_many_connections(
         bench.run_load(1, 1, workload.hostile_duration, allocate).await?.result.latencies;
     let baseline_mb = process::resident_mb(pid);
 
-    let mut idle = idle_and_hostile_clients::connect_idle_clients(address, IDLE).await?;
+    let mut idle_clients = idle_and_hostile_clients::connect_idle_clients(address, IDLE).await?;
     results.record(subject, "crowd.idle.rss", process::resident_mb(pid) - baseline_mb);
     let mut hostile = HostileClients::spawn(address, &cluster.id, HOSTILE);
     // They send most requests on connecting. The effect on other clients is a separate figure.
@@ -93,7 +93,9 @@ async fn measure_many_connections(
     results.record(subject, "crowd.rss", process::resident_mb(pid) - baseline_mb);
     hostile.ensure_running()?;
     // At the connection limit, the connection that has been idle longest would have been closed.
-    check_error_code(idle[0].call(&fake_brokers.broker(0).heartbeat()).await?.error_code)?;
+    check_error_code(
+        idle_clients[0].call_api(&fake_brokers.broker(0).heartbeat()).await?.error_code,
+    )?;
     results.record(subject, "crowd.p50", under_load.quantile_ms(0.5) / baseline.quantile_ms(0.5));
     results.record(subject, "crowd.p99", under_load.quantile_ms(0.99) / baseline.quantile_ms(0.99));
     Ok(())
@@ -120,7 +122,7 @@ impl Canary {
     }
 
     /// Asks for so long, and gives back the most resident memory seen, in MB.
-    async fn run_for(&mut self, pid: u32, duration: Duration) -> f64 {
+    async fn send_and_sample_memory(&mut self, pid: u32, duration: Duration) -> f64 {
         let (start, mut peak_mb, mut reconnect) = (Instant::now(), 0.0_f64, false);
         while start.elapsed() < duration {
             if reconnect {
@@ -146,7 +148,7 @@ impl Canary {
             Some(client) => client,
             None => Client::connect(&self.address).await?,
         };
-        let response = client.call(&self.broker.producer_ids_request()).await?;
+        let response = client.call_api(&self.broker.producer_ids_request()).await?;
         self.client = Some(client);
         check_error_code(response.error_code)
     }

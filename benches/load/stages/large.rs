@@ -13,7 +13,7 @@ use testkit::cluster::{Cluster, Environment, Subject};
 use testkit::http;
 
 use super::topics::CREATE_ONE_TOPIC;
-use super::{BROKERS, Stage, run_guarded, scale};
+use super::{BROKERS, Stage, run_catching_panic_and_timeout, scale};
 use crate::canary::Canary;
 use crate::fake_brokers::{FakeBrokers, start_with_brokers};
 use crate::plan::Workload;
@@ -57,7 +57,7 @@ impl<'a> LargeCluster<'a> {
         })
     }
 
-    async fn grow_to(&mut self, partitions: usize) -> Result<()> {
+    async fn grow_to_partitions(&mut self, partitions: usize) -> Result<()> {
         scale::add_partitions(&mut self.cluster, self.partitions..partitions).await?;
         self.partitions = partitions;
         process::wait_until_idle(self.pid(), SETTLE_TIMEOUT).await;
@@ -69,18 +69,18 @@ impl<'a> LargeCluster<'a> {
     }
 
     async fn end_offset(&self) -> Result<i64> {
-        Ok(http::get(&self.http_address, "/v1/quorum").await?.offset())
+        Ok(http::get(&self.http_address, "/v1/quorum").await?.metadata_offset())
     }
 
     /// Starts to create 200 topics a second, numbered from `canary_number`.
-    async fn start_changes(&mut self) -> Canary {
+    async fn start_creating_topics(&mut self) -> Canary {
         self.canary_number += CANARY_NUMBERS;
         Canary::start(&self.address, CREATE_ONE_TOPIC, CHANGE_INTERVAL, self.canary_number).await
     }
 }
 
 /// Measures these stages. One that fails does not end the others.
-pub(super) async fn measure(
+pub(super) async fn measure_large_cluster(
     stages: &[Stage],
     env: &Environment,
     workload: &Workload,
@@ -105,7 +105,7 @@ async fn measure_sizes(
 ) -> Result<()> {
     let mut node = LargeCluster::start(env).await?;
     for (is_large, partitions) in [false, true].into_iter().zip(workload.read_partitions) {
-        node.grow_to(partitions).await?;
+        node.grow_to_partitions(partitions).await?;
         node.is_large = is_large;
         for stage in stages {
             if !is_large && !matches!(stage, Stage::Deltas | Stage::Reads) {
@@ -115,14 +115,16 @@ async fn measure_sizes(
             let start = Instant::now();
             let work = async {
                 match stage {
-                    Stage::Past => past::measure(&node, results).await,
-                    Stage::Deltas => deltas::measure(&node, workload, results).await,
-                    Stage::Reads => reads::measure(&node, env, results).await,
-                    Stage::Metadata => metadata::measure(&mut node, workload, results).await,
-                    _ => polls::measure(&mut node, workload, results).await,
+                    Stage::Past => past::measure_past_states(&node, results).await,
+                    Stage::Deltas => deltas::measure_deltas(&node, workload, results).await,
+                    Stage::Reads => reads::measure_reads(&node, env, results).await,
+                    Stage::Metadata => {
+                        metadata::measure_metadata_requests(&mut node, workload, results).await
+                    }
+                    _ => polls::measure_polls(&mut node, workload, results).await,
                 }
             };
-            if let Err(error) = run_guarded(work, workload).await {
+            if let Err(error) = run_catching_panic_and_timeout(work, workload).await {
                 results.record_failure(Subject::Yakt, format!("{error:#}"));
             }
             process::wait_until_idle(node.pid(), SETTLE_TIMEOUT).await;

@@ -14,7 +14,7 @@ use testkit::client::{Client, check_error_code};
 use testkit::cluster::{Cluster, Environment, Subject, quorum_state};
 
 use super::BROKERS;
-use super::topics::{Allocate, CREATE_ONE_TOPIC, delete_request, name};
+use super::topics::{Allocate, CREATE_ONE_TOPIC, delete_request, topic_name};
 use crate::closed_loop::{Job, LoadConfig, LoadResult, run_load};
 use crate::fake_brokers::start_with_brokers;
 use crate::floor;
@@ -35,7 +35,7 @@ const DELETE_BATCH: usize = 1_000;
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// One controller.
-pub(super) async fn measure(
+pub(super) async fn measure_single_node(
     subject: Subject,
     env: &Environment,
     workload: &Workload,
@@ -46,7 +46,7 @@ pub(super) async fn measure(
     let allocate = Allocate(fake_brokers.broker(0));
     let warm_up = bench.warm_up(subject, allocate).await?;
     results.record(subject, "load.warm_up", warm_up.as_secs_f64());
-    let disk = floor::measure(env.work_dir(), workload.syncs)?;
+    let disk = floor::measure_disk_sync(env.work_dir(), workload.syncs)?;
     results.record(subject, "floor.p50", disk.quantile_ms(0.5));
     results.record(subject, "floor.p99", disk.quantile_ms(0.99));
     let baseline = floor::measure_round_trip(env.work_dir(), workload.syncs, 0)?;
@@ -58,17 +58,21 @@ pub(super) async fn measure(
         results.record(subject, "create.1.cpu", measurement.cpu_seconds);
         results.record(subject, "create.1.disk", measurement.disk_bytes);
         let measurement = bench.measure_creation(64, 1).await?;
-        results.record(subject, "create.64", measurement.result.per_second);
+        results.record(subject, "create.64", measurement.result.requests_per_second);
         results.record(subject, "create.64.p99", measurement.result.latencies.quantile_ms(0.99));
         results.record(subject, "create.64.cpu", measurement.cpu_seconds);
         results.record(subject, "create.64.disk", measurement.disk_bytes);
     }
-    results.record(subject, "create.8x8", bench.measure_creation(8, 8).await?.result.per_second);
+    results.record(
+        subject,
+        "create.8x8",
+        bench.measure_creation(8, 8).await?.result.requests_per_second,
+    );
     process::wait_until_idle(bench.pid, SETTLE_TIMEOUT).await;
     let measurement = bench.run_load(1, 1, workload.duration, allocate).await?;
     results.record(subject, "allocate.1.p50", measurement.result.latencies.quantile_ms(0.5));
     let measurement = bench.run_load(64, 1, workload.duration, allocate).await?;
-    results.record(subject, "allocate.64", measurement.result.per_second);
+    results.record(subject, "allocate.64", measurement.result.requests_per_second);
     results.record(subject, "allocate.64.p99", measurement.result.latencies.quantile_ms(0.99));
     results.record(subject, "allocate.64.cpu", measurement.cpu_seconds);
     Ok(())
@@ -92,10 +96,10 @@ pub(super) async fn measure_three_nodes(
         results.record(subject, "three.1.p50", result.latencies.quantile_ms(0.5));
         results.record(subject, "three.1.p99", result.latencies.quantile_ms(0.99));
         let result = bench.measure_creation(64, 1).await?.result;
-        results.record(subject, "three.64", result.per_second);
+        results.record(subject, "three.64", result.requests_per_second);
         results.record(subject, "three.64.p99", result.latencies.quantile_ms(0.99));
     }
-    results.record(subject, "three.elections", bench.elections().await?);
+    results.record(subject, "three.elections", bench.election_count().await?);
     Ok(())
 }
 
@@ -122,7 +126,7 @@ pub(super) struct Measurement {
 impl Bench {
     /// The leader of this cluster.
     pub(super) async fn new(cluster: &mut Cluster<'_>, workload: &Workload) -> Result<Self> {
-        let leader = cluster.leader().await?;
+        let leader = cluster.wait_for_leader().await?;
         let node = &cluster.nodes[leader];
         let state = quorum_state(&node.address).await;
         Ok(Self {
@@ -143,7 +147,7 @@ impl Bench {
     }
 
     /// How many elections there have been since it was found first.
-    pub(super) async fn elections(&self) -> Result<f64> {
+    pub(super) async fn election_count(&self) -> Result<f64> {
         let state = quorum_state(&self.address).await?;
         Ok(f64::from(state.leader_epoch - self.epoch))
     }
@@ -157,9 +161,9 @@ impl Bench {
         let (start, mut progress) = (Instant::now(), WarmUp::default());
         while start.elapsed() < if progress.is_warm() { duration_min } else { duration_max } {
             let loads = [
-                self.create_and_delete(64, 1, WARM_UP_LOAD).await?,
+                self.create_and_delete_topics(64, 1, WARM_UP_LOAD).await?,
                 self.run_load(64, 1, WARM_UP_LOAD, allocate).await?,
-                self.create_and_delete(1, 1, WARM_UP_LOAD).await?,
+                self.create_and_delete_topics(1, 1, WARM_UP_LOAD).await?,
                 self.run_load(1, 1, WARM_UP_LOAD, allocate).await?,
             ];
             progress.record_round(&loads.map(|load| load.result.latencies.quantile_ms(0.5)));
@@ -170,11 +174,11 @@ impl Bench {
     /// One measured load of CreateTopics.
     async fn measure_creation(&self, connections: usize, depth: usize) -> Result<Measurement> {
         process::wait_until_idle(self.pid, SETTLE_TIMEOUT).await;
-        self.create_and_delete(connections, depth, self.workload.duration).await
+        self.create_and_delete_topics(connections, depth, self.workload.duration).await
     }
 
     /// Measures a load of CreateTopics, and then deletes its topics.
-    async fn create_and_delete(
+    async fn create_and_delete_topics(
         &self,
         connections: usize,
         depth: usize,
@@ -186,8 +190,8 @@ impl Bench {
         let mut client =
             Client::connect_with_versions(&self.address, self.client.versions()).await?;
         for batch in numbers.chunks(DELETE_BATCH) {
-            let request = delete_request(batch.iter().map(|number| name(*number, 0)));
-            for topic in client.call(&request).await?.responses {
+            let request = delete_request(batch.iter().map(|number| topic_name(*number, 0)));
+            for topic in client.call_api(&request).await?.responses {
                 // A load that reaches its limit of requests skips some numbers.
                 if topic.error_code != ResponseError::UnknownTopicOrPartition.code() {
                     check_error_code(topic.error_code)?;
@@ -212,15 +216,15 @@ impl Bench {
         let config =
             LoadConfig { connections, depth, duration, requests_max: self.workload.requests_max };
         let read_usage = || (process::cpu_seconds(self.pid), process::written_bytes(self.pid));
-        let before = read_usage();
+        let usage_before = read_usage();
         let versions = self.client.versions();
         let result = run_load(&self.address, versions, config, job, &self.sequence).await?;
-        let after = read_usage();
+        let usage_after = read_usage();
         let requests = result.latencies.len() as f64;
         Ok(Measurement {
             result,
-            cpu_seconds: (after.0 - before.0) * CPU_TIME_REQUESTS / requests,
-            disk_bytes: (after.1 - before.1) / requests,
+            cpu_seconds: (usage_after.0 - usage_before.0) * CPU_TIME_REQUESTS / requests,
+            disk_bytes: (usage_after.1 - usage_before.1) / requests,
         })
     }
 }

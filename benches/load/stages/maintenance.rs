@@ -20,7 +20,7 @@ const REQUESTS: usize = 9;
 /// Pause between two checks beside the writes: as many checks as five commands with `--wait` send.
 const PAUSE: Duration = Duration::from_millis(100);
 
-pub(super) async fn measure(
+pub(super) async fn measure_maintenance_checks(
     env: &Environment,
     workload: &Workload,
     results: &mut Results,

@@ -15,7 +15,7 @@ use crate::results::Results;
 
 const PARTITIONS: usize = 100_000;
 
-pub(super) async fn measure(
+pub(super) async fn measure_partition_moves(
     env: &Environment,
     workload: &Workload,
     results: &mut Results,
@@ -27,7 +27,7 @@ pub(super) async fn measure(
     scale::create_partitions(&mut cluster, PARTITIONS).await?;
     let bench = Bench::new(&mut cluster, workload).await?;
     let latencies = async || {
-        let created =
+        let creation_latencies =
             bench.run_load(1, 1, workload.duration, CREATE_ONE_TOPIC).await?.result.latencies;
         let heartbeats = bench
             .run_load(1, 1, workload.duration, Heartbeat(fake_brokers.broker(1)))
@@ -35,24 +35,26 @@ pub(super) async fn measure(
             .result
             .latencies;
         anyhow::Ok([
-            created.quantile_ms(0.5),
-            created.quantile_ms(0.99),
+            creation_latencies.quantile_ms(0.5),
+            creation_latencies.quantile_ms(0.99),
             heartbeats.quantile_ms(0.5),
             heartbeats.quantile_ms(0.99),
         ])
     };
     bench.run_load(1, 1, workload.warm_up, CREATE_ONE_TOPIC).await?;
-    let before = latencies().await?;
+    let baseline_latencies = latencies().await?;
     let address = &cluster.nodes[0].address;
-    cluster::output(env.yakt().args(["decommission", "1", address, "--yes"]))?;
-    let during = latencies().await?;
-    let report = cluster::output(env.yakt().args(["moves", address, "--json"]))?;
+    cluster::command_output(env.yakt_command().args(["decommission", "1", address, "--yes"]))?;
+    let move_latencies = latencies().await?;
+    let report = cluster::command_output(env.yakt_command().args(["moves", address, "--json"]))?;
     let report: serde_json::Value = report.parse()?;
     ensure!(report["partitions_moving"].as_u64() > Some(0), "no partition moves");
     let keys =
         ["moves.create.p50", "moves.create.p99", "moves.heartbeat.p50", "moves.heartbeat.p99"];
-    for ((key, before), during) in keys.into_iter().zip(before).zip(during) {
-        results.record(subject, key, during / before);
+    for ((key, baseline_latency), move_latency) in
+        keys.into_iter().zip(baseline_latencies).zip(move_latencies)
+    {
+        results.record(subject, key, move_latency / baseline_latency);
     }
     Ok(())
 }

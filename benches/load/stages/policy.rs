@@ -26,7 +26,7 @@ const CONNECTIONS: usize = 64;
 /// Loads with and without the rules alternate so many times, because the cluster grows with each.
 const ROUNDS: usize = 4;
 
-pub(super) async fn measure(
+pub(super) async fn measure_policy(
     env: &Environment,
     workload: &Workload,
     results: &mut Results,
@@ -48,7 +48,7 @@ async fn measure_creation(
     for round in 0..ROUNDS {
         let (mut latency, mut rate) = ([0.0; 2], [0.0; 2]);
         for with_rules in [round % 2, 1 - round % 2] {
-            set_rules(env, &cluster, (with_rules == 1).then(|| rules(""))).await?;
+            set_rules(env, &cluster, (with_rules == 1).then(|| policy_rules(""))).await?;
             latency[with_rules] = bench
                 .run_load(1, 1, workload.duration / 4, CREATE_ONE_TOPIC)
                 .await?
@@ -59,7 +59,7 @@ async fn measure_creation(
                 .run_load(CONNECTIONS, 1, workload.duration / 4, CREATE_ONE_TOPIC)
                 .await?
                 .result
-                .per_second;
+                .requests_per_second;
         }
         latencies.push(latency[1] / latency[0]);
         rates.push(rate[0] / rate[1]);
@@ -79,7 +79,7 @@ async fn measure_list(env: &Environment, workload: &Workload, results: &mut Resu
     run_load(&cluster.nodes[0].address, client.versions(), config, BATCH, &Arc::default()).await?;
     // The topics above violate this rule. Those of the load have longer numbers.
     let violated_rule = "old.topics=bench-[0-9]{1,3}-.*\nold.partitions=2..\n";
-    set_rules(env, &cluster, Some(rules(violated_rule))).await?;
+    set_rules(env, &cluster, Some(policy_rules(violated_rule))).await?;
     let http_address = cluster.nodes[0].http_address().await?;
     let list = async || {
         let response = http::get(&http_address, "/v1/policy?limit=100").await?;
@@ -124,7 +124,7 @@ async fn measure_list(env: &Environment, workload: &Workload, results: &mut Resu
 }
 
 /// Rules that the topics of the load meet, and these lines.
-fn rules(extra_lines: &str) -> String {
+fn policy_rules(extra_lines: &str) -> String {
     let rule = |number| {
         let topics =
             if number < GENERAL_RULES { ".*".to_owned() } else { format!("team{number}[.].*") };
@@ -144,11 +144,11 @@ fn rules(extra_lines: &str) -> String {
 
 /// Replaces the rules, or deletes them. The brokers keep sending heartbeats meanwhile.
 async fn set_rules(env: &Environment, cluster: &Cluster<'_>, rules: Option<String>) -> Result<()> {
-    let (mut command, file) = (env.yakt(), env.work_dir().join("rules.properties"));
+    let (mut command, file) = (env.yakt_command(), env.work_dir().join("rules.properties"));
     command.args(["policy", &cluster.nodes[0].address, "--yes"]);
     match rules {
         Some(rules) => std::fs::write(&file, rules).map(|()| command.arg("--file").arg(&file))?,
         None => command.arg("--clear"),
     };
-    tokio::task::spawn_blocking(move || cluster::output(&mut command)).await?.map(drop)
+    tokio::task::spawn_blocking(move || cluster::command_output(&mut command)).await?.map(drop)
 }

@@ -9,7 +9,7 @@ use testkit::client::{Client, REQUEST_TIMEOUT};
 use testkit::cluster::{Environment, Subject};
 
 use super::BROKERS;
-use super::topics::{CREATE_ONE_TOPIC, name};
+use super::topics::{CREATE_ONE_TOPIC, topic_name};
 use crate::closed_loop::{Job, LoadConfig, run_load};
 use crate::fake_brokers::start_with_brokers;
 use crate::observer::Observer;
@@ -23,7 +23,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// The names of these topics begin above those of the warm-up.
 const FIRST_NUMBER: u64 = 1 << 40;
 
-pub(super) async fn measure(
+pub(super) async fn measure_propagation(
     subject: Subject,
     env: &Environment,
     workload: &Workload,
@@ -41,7 +41,7 @@ pub(super) async fn measure(
     run_load(address, client.versions(), warm_up, CREATE_ONE_TOPIC, &Arc::default()).await?;
 
     let mut latencies = PropagationLatencies::default();
-    let mut observers = vec![Observer::follow(address, &cluster.id, 1).await?];
+    let mut observers = vec![Observer::follow_log(address, &cluster.id, 1).await?];
     let mut numbers = FIRST_NUMBER..;
     for number in numbers.by_ref().take(workload.propagations) {
         latencies.measure_creation(&mut client, &mut observers, number).await?;
@@ -51,7 +51,7 @@ pub(super) async fn measure(
 
     let mut latencies = PropagationLatencies::default();
     for replica in 1..OBSERVERS {
-        let observer = Observer::follow(address, &cluster.id, 1 + replica as i32);
+        let observer = Observer::follow_log(address, &cluster.id, 1 + replica as i32);
         observers.push(observer.await?);
     }
     for number in numbers.take(workload.propagations) {
@@ -78,9 +78,9 @@ impl PropagationLatencies {
     ) -> Result<()> {
         tokio::time::sleep(PAUSE).await;
         let request = CREATE_ONE_TOPIC.request(number);
-        let name = name(number, 0);
+        let name = topic_name(number, 0);
         let start = Instant::now();
-        let response = async { CREATE_ONE_TOPIC.check(&client.call(&request).await?) };
+        let response = async { CREATE_ONE_TOPIC.check_response(&client.call_api(&request).await?) };
         let arrivals = try_join_all(
             observers.iter_mut().map(|observer| observer.wait_for_record(name.as_bytes())),
         );
@@ -89,8 +89,8 @@ impl PropagationLatencies {
             result.context("an observer waits in vain")?
         };
         let ((), arrivals) = tokio::try_join!(response, arrivals)?;
-        let last = arrivals.into_iter().max().context("there is no observer")?;
-        self.from_request.push(last.duration_since(start));
+        let last_arrival = arrivals.into_iter().max().context("there is no observer")?;
+        self.from_request.push(last_arrival.duration_since(start));
         for observer in observers {
             observer.send_fetch().await?;
         }

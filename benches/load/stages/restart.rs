@@ -12,7 +12,7 @@ use crate::fake_brokers::start_with_brokers;
 use crate::plan::Workload;
 use crate::results::Results;
 
-pub(super) async fn measure(
+pub(super) async fn measure_restart(
     subject: Subject,
     env: &Environment,
     workload: &Workload,
@@ -25,7 +25,7 @@ pub(super) async fn measure(
     cluster.start_node(0)?;
     let mut client = cluster.nodes[0].wait_until_serving().await?;
     let first_response = start.elapsed();
-    client.retry_until_allocated(&request).await?;
+    client.retry_id_allocation(&request).await?;
     let first_write = start.elapsed();
     results.record(subject, "start.answer", first_response.as_secs_f64() * 1e3);
     results.record(subject, "start.write", first_write.as_secs_f64() * 1e3);

@@ -42,7 +42,7 @@ const MAIN_PARTITIONS: usize = 1_000_000;
 /// At this size a new observer reads the log; at the main size, a snapshot.
 const LOG_PARTITIONS: usize = 100_000;
 
-pub(super) async fn measure(
+pub(super) async fn measure_scaling(
     subject: Subject,
     env: &Environment,
     workload: &Workload,
@@ -73,8 +73,8 @@ async fn measure_size(
     let key = |name: &str| format!("scale.{size}.{name}");
     let (mut cluster, fake_brokers) =
         start_with_brokers(env, subject, 1, LONG_SESSION_TIMEOUT, BROKERS).await?;
-    let elapsed = create_partitions(&mut cluster, partitions).await?;
-    results.record(subject, &key("took"), elapsed.as_secs_f64());
+    let creation_time = create_partitions(&mut cluster, partitions).await?;
+    results.record(subject, &key("took"), creation_time.as_secs_f64());
     tokio::time::sleep(SETTLE_DELAY).await;
     results.record(subject, &key("rss"), process::resident_mb(cluster.nodes[0].pid()));
     results.record(subject, &key("disk"), process::disk_mb(&cluster.nodes[0].data_dir()));
@@ -86,7 +86,7 @@ async fn measure_size(
     let start = Instant::now();
     cluster.start_node(0)?;
     let mut client = cluster.nodes[0].wait_until_serving().await?;
-    client.retry_until_allocated(&request).await?;
+    client.retry_id_allocation(&request).await?;
     results.record(subject, &key("restart"), start.elapsed().as_secs_f64());
     tokio::time::sleep(SETTLE_DELAY).await;
     results.record(subject, &key("rss.again"), process::resident_mb(cluster.nodes[0].pid()));
@@ -94,7 +94,7 @@ async fn measure_size(
     if subject == Subject::Yakt {
         let bench = Bench::new(&mut cluster, workload).await?;
         let measurement = bench.run_load(64, 1, workload.duration / 2, CREATE_ONE_TOPIC).await?;
-        results.record(subject, &key("create"), measurement.result.per_second);
+        results.record(subject, &key("create"), measurement.result.requests_per_second);
     }
     Ok(())
 }
@@ -138,7 +138,7 @@ pub(super) async fn add_partitions(
         duration: CREATE_TIMEOUT,
         requests_max: requests as u64,
     };
-    let leader = cluster.leader().await?;
+    let leader = cluster.wait_for_leader().await?;
     let address = &cluster.nodes[leader].address;
     let client = Client::connect(address).await?;
     let sequence = Arc::new(((partitions.start / BATCH_PARTITIONS) as u64).into());

@@ -13,17 +13,17 @@ use crate::plan::Workload;
 use crate::results::Results;
 use crate::tls_and_login::SecuredSetup;
 
-pub(super) async fn measure(
+pub(super) async fn measure_tls_load(
     subject: Subject,
     env: &Environment,
     workload: &Workload,
     results: &mut Results,
 ) -> Result<()> {
-    let secured = SecuredSetup::create(env.work_dir())?;
+    let secured_setup = SecuredSetup::create(env.work_dir())?;
     let plain_rate = measure_rate(subject, env, workload, "").await?;
-    set_connector(Some(secured.connector));
-    let rate = measure_rate(subject, env, workload, &secured.properties).await;
-    let cost = heartbeats::measure_cost(subject, env, workload, &secured.properties).await;
+    set_connector(Some(secured_setup.connector));
+    let rate = measure_rate(subject, env, workload, &secured_setup.properties).await;
+    let cost = heartbeats::measure_cost(subject, env, workload, &secured_setup.properties).await;
     set_connector(None);
     let rate = rate?;
     results.record(subject, "locked.64", rate);
@@ -43,5 +43,5 @@ async fn measure_rate(
         start_with_brokers(env, subject, 1, extra_properties, BROKERS).await?;
     let bench = Bench::new(&mut cluster, workload).await?;
     bench.run_load(64, 1, workload.warm_up, CREATE_ONE_TOPIC).await?;
-    Ok(bench.run_load(64, 1, workload.duration, CREATE_ONE_TOPIC).await?.result.per_second)
+    Ok(bench.run_load(64, 1, workload.duration, CREATE_ONE_TOPIC).await?.result.requests_per_second)
 }

@@ -35,7 +35,7 @@ pub(super) const CREATE_ONE_TOPIC: Create = Create { topics: 1, partitions: 1 };
 pub(super) const NAME_PREFIX: &str = "bench-";
 
 /// The name of one topic in one request.
-pub(super) fn name(number: u64, topic: u64) -> String {
+pub(super) fn topic_name(number: u64, topic: u64) -> String {
     format!("{NAME_PREFIX}{number}-{topic}-topic")
 }
 
@@ -45,14 +45,14 @@ impl Job for Create {
     fn request(self, number: u64) -> CreateTopicsRequest {
         let topics = (0..self.topics).map(|topic| {
             CreatableTopic::default()
-                .with_name(TopicName(StrBytes::from_string(name(number, topic))))
+                .with_name(TopicName(StrBytes::from_string(topic_name(number, topic))))
                 .with_num_partitions(self.partitions)
                 .with_replication_factor(REPLICAS)
         });
         CreateTopicsRequest::default().with_topics(topics.collect()).with_timeout_ms(TIMEOUT_MS)
     }
 
-    fn check(self, response: &CreateTopicsResponse) -> Result<()> {
+    fn check_response(self, response: &CreateTopicsResponse) -> Result<()> {
         let mut topics = response.topics.iter();
         topics.try_for_each(|topic| check_error_code(topic.error_code))
     }
@@ -62,7 +62,7 @@ impl Job for Create {
         if self.topics == 1 && version == CREATE_TOPICS_VERSION {
             return check_error_code(first_error_code(&body)?);
         }
-        self.check(&CreateTopicsResponse::decode(&mut body, version)?)
+        self.check_response(&CreateTopicsResponse::decode(&mut body, version)?)
     }
 }
 
@@ -85,10 +85,10 @@ impl Job for Delete {
     type Request = DeleteTopicsRequest;
 
     fn request(self, number: u64) -> DeleteTopicsRequest {
-        delete_request((0..self.topics).map(|topic| name(number, topic)))
+        delete_request((0..self.topics).map(|topic| topic_name(number, topic)))
     }
 
-    fn check(self, response: &DeleteTopicsResponse) -> Result<()> {
+    fn check_response(self, response: &DeleteTopicsResponse) -> Result<()> {
         response.responses.iter().try_for_each(|topic| check_error_code(topic.error_code))
     }
 }
@@ -112,7 +112,7 @@ impl Assigned {
     pub(super) const PARTITIONS: usize = 1_000;
     const PARTITIONS_PER_TOPIC: i32 = 100;
 
-    fn partition(self, index: i32) -> CreatableReplicaAssignment {
+    fn partition_assignment(self, index: i32) -> CreatableReplicaAssignment {
         let follower = |shift| 1 + (index + shift) % self.follower_count;
         let replicas = [self.leader, follower(0), follower(1)];
         CreatableReplicaAssignment::default()
@@ -127,9 +127,10 @@ impl Job for Assigned {
     fn request(self, number: u64) -> CreateTopicsRequest {
         let topics = Self::PARTITIONS / Self::PARTITIONS_PER_TOPIC as usize;
         let topics = (0..topics as u64).map(|topic| {
-            let partitions = (0..Self::PARTITIONS_PER_TOPIC).map(|index| self.partition(index));
+            let partitions =
+                (0..Self::PARTITIONS_PER_TOPIC).map(|index| self.partition_assignment(index));
             CreatableTopic::default()
-                .with_name(TopicName(StrBytes::from_string(name(number, topic))))
+                .with_name(TopicName(StrBytes::from_string(topic_name(number, topic))))
                 .with_num_partitions(-1)
                 .with_replication_factor(-1)
                 .with_assignments(partitions.collect())
@@ -137,8 +138,8 @@ impl Job for Assigned {
         CreateTopicsRequest::default().with_topics(topics.collect()).with_timeout_ms(TIMEOUT_MS)
     }
 
-    fn check(self, response: &CreateTopicsResponse) -> Result<()> {
-        CREATE_ONE_TOPIC.check(response)
+    fn check_response(self, response: &CreateTopicsResponse) -> Result<()> {
+        CREATE_ONE_TOPIC.check_response(response)
     }
 }
 
@@ -153,7 +154,7 @@ impl Job for Allocate {
         self.0.producer_ids_request()
     }
 
-    fn check(self, response: &AllocateProducerIdsResponse) -> Result<()> {
+    fn check_response(self, response: &AllocateProducerIdsResponse) -> Result<()> {
         check_error_code(response.error_code)
     }
 }
@@ -169,7 +170,7 @@ impl Job for Heartbeat {
         self.0.heartbeat()
     }
 
-    fn check(self, response: &BrokerHeartbeatResponse) -> Result<()> {
+    fn check_response(self, response: &BrokerHeartbeatResponse) -> Result<()> {
         check_error_code(response.error_code)
     }
 }

@@ -90,24 +90,24 @@ impl Backup {
                 return Err(error).with_context(|| format!("cannot read {}", path.display()));
             }
         };
-        let backup = Self::parse(&text).with_context(|| path.display().to_string())?;
+        let backup = Self::parse_manifest(&text).with_context(|| path.display().to_string())?;
         Ok(Some(Self { directory: directory.to_owned(), ..backup }))
     }
 
-    fn parse(text: &[u8]) -> Result<Self> {
-        let damaged = "it is damaged: take another backup";
-        let text = std::str::from_utf8(text).context(damaged)?;
-        let (body, checksum) = text.rsplit_once(CHECKSUM_KEY).context(damaged)?;
-        ensure!(checksum == format!("{:08x}\n", crc32c::crc32c(body.as_bytes())), damaged);
+    fn parse_manifest(text: &[u8]) -> Result<Self> {
+        let damage_message = "it is damaged: take another backup";
+        let text = std::str::from_utf8(text).context(damage_message)?;
+        let (body, checksum) = text.rsplit_once(CHECKSUM_KEY).context(damage_message)?;
+        ensure!(checksum == format!("{:08x}\n", crc32c::crc32c(body.as_bytes())), damage_message);
         let properties = parse_properties(body.as_bytes())?;
         let get = |key: &str| properties.get(key).map(String::as_str).context("a line is missing");
         ensure!(
             get("version")? == VERSION,
             "it was created by a newer version of YAKt: use that version"
         );
-        let number = |key: &str| get(key)?.parse::<i64>().context(damaged);
+        let number = |key: &str| get(key)?.parse::<i64>().context(damage_message);
         let epoch = |key: &str| Ok::<_, anyhow::Error>(Epoch::try_from(number(key)?)?);
-        let crc = u32::from_str_radix(get("snapshot.crc32c")?, 16).context(damaged)?;
+        let crc = u32::from_str_radix(get("snapshot.crc32c")?, 16).context(damage_message)?;
         Ok(Self {
             directory: PathBuf::new(),
             cluster_id: get("cluster.id")?.to_owned(),
@@ -119,11 +119,12 @@ impl Backup {
         })
     }
 
-    fn text(&self) -> String {
-        let Self { cluster_id, end, epoch, taken, lacks_deleted, checksum, directory: _ } = self;
+    fn manifest_text(&self) -> String {
+        let Self { cluster_id, end, epoch, taken: taken_ms, lacks_deleted, checksum, directory: _ } =
+            self;
         let mut text = format!(
             "# Metadata of a Kafka cluster, by yakt backup.\nversion={VERSION}\ncluster.id={}\nend.offset={}\n\
-             end.epoch={}\nepoch={epoch}\ntaken.ms={taken}\nsnapshot.bytes={}\nsnapshot.crc32c={:08x}\n",
+             end.epoch={}\nepoch={epoch}\ntaken.ms={taken_ms}\nsnapshot.bytes={}\nsnapshot.crc32c={:08x}\n",
             escape(cluster_id),
             end.end_offset,
             end.epoch,
@@ -166,55 +167,59 @@ pub struct BackupDirectory {
 impl BackupDirectory {
     /// Opens a directory, and creates it if necessary. One that holds anything else is refused.
     pub fn open(directory: &Path) -> Result<Self> {
-        let Listing { backups, unfinished, mut unusable, others } =
+        let Listing { backups, unfinished_dirs, mut unusable, other_names } =
             if directory.exists() { Listing::read(directory)? } else { Listing::default() };
         ensure!(
-            !backups.is_empty() || others.is_empty(),
+            !backups.is_empty() || other_names.is_empty(),
             "{} holds {}, but no backup: name an empty directory",
             directory.display(),
-            others.join(", ")
+            other_names.join(", ")
         );
         let _lock = LockedDirectory::take(directory)?;
-        for path in unfinished {
-            remove(&path)?;
+        for path in unfinished_dirs {
+            remove_directory(&path)?;
             unusable.push(format!("removed {}, an interrupted backup", path.display()));
         }
         Ok(Self { directory: directory.to_owned(), backups, notes: unusable, _lock })
     }
 
-    /// Adds a backup of this state, and reads it back. `previous` is the state of the newest backup, if it is known.
+    /// Adds a backup of this state, and reads it back. `previous_state` is the state of the newest backup, if it is known.
     /// Blocks.
     pub fn add(
         &mut self,
         state: &ClusterState,
-        previous: Option<&ClusterState>,
+        previous_state: Option<&ClusterState>,
         now: Millis,
     ) -> Result<&Backup> {
         let is_newest = |candidate: &&ClusterState| {
-            self.backups.last().is_some_and(|newest| newest.end == snapshot_id_of(&candidate.image))
+            self.backups.last().is_some_and(|newest_backup| {
+                newest_backup.end == image_snapshot_id(&candidate.image)
+            })
         };
-        let previous = previous.filter(is_newest);
-        let lacks_deleted = previous.map(|previous| is_any_deleted(&previous.image, &state.image));
-        let path_for = |ms| self.directory.join(compact(ms));
+        let previous_state = previous_state.filter(is_newest);
+        let lacks_deleted = previous_state
+            .map(|previous_state| is_any_deleted(&previous_state.image, &state.image));
+        let backup_path = |ms| self.directory.join(compact(ms));
         // Names sort by time, even if the clock was set back.
-        let timestamp = self.backups.last().map_or(now, |newest| now.max(newest.taken + 1_000));
-        let directory = path_for(timestamp);
-        let unfinished = with_suffix(&directory, UNFINISHED);
-        let written = write(state, lacks_deleted, timestamp, &unfinished);
-        let backup = written.and_then(|backup| {
-            let same = backup.state()?.image.records().eq(state.image.records());
+        let timestamp =
+            self.backups.last().map_or(now, |newest_backup| now.max(newest_backup.taken + 1_000));
+        let directory = backup_path(timestamp);
+        let unfinished_dir = append_suffix(&directory, UNFINISHED);
+        let write_result = write_backup(state, lacks_deleted, timestamp, &unfinished_dir);
+        let backup = write_result.and_then(|backup| {
+            let is_identical = backup.state()?.image.records().eq(state.image.records());
             ensure!(
-                same,
+                is_identical,
                 "{} differs from the cluster metadata after writing",
-                unfinished.display()
+                unfinished_dir.display()
             );
-            fs::rename(&unfinished, &directory)
+            fs::rename(&unfinished_dir, &directory)
                 .and_then(|()| File::open(&self.directory)?.sync_all())
                 .with_context(|| format!("cannot create {}", directory.display()))?;
             Ok(Backup { directory, ..backup })
         });
         if backup.is_err() {
-            fs::remove_dir_all(&unfinished).ok();
+            fs::remove_dir_all(&unfinished_dir).ok();
         }
         self.backups.push(backup?);
         Ok(&self.backups[self.backups.len() - 1])
@@ -223,34 +228,37 @@ impl BackupDirectory {
     /// Deletes the oldest backups beyond this number. The last one that has a deleted object stays until `deleted_ms`
     /// after the deletion, and so does the one after it, whose manifest says so.
     pub fn delete_older(&mut self, count: usize, deleted_ms: Millis, now: Millis) -> Result<()> {
-        let mut oldest = 0;
-        while self.backups.len() - oldest > count.max(1) {
+        let mut oldest_index = 0;
+        while self.backups.len() - oldest_index > count.max(1) {
             let is_needed = |index: usize| {
-                now - self.backups[index].taken < deleted_ms && self.lacks_deleted(index)
+                now - self.backups[index].taken < deleted_ms
+                    && self.has_deletions_since_previous(index)
             };
-            if is_needed(oldest + 1) || (oldest > 0 && is_needed(oldest)) {
-                oldest += 1;
+            if is_needed(oldest_index + 1) || (oldest_index > 0 && is_needed(oldest_index)) {
+                oldest_index += 1;
                 continue;
             }
-            let directory = &self.backups[oldest].directory;
+            let directory = &self.backups[oldest_index].directory;
             // A partly deleted backup would look like a damaged one.
-            let renamed_path = with_suffix(directory, UNFINISHED);
-            let renamed = fs::rename(directory, &renamed_path);
-            renamed.with_context(|| format!("cannot remove {}", directory.display()))?;
-            remove(&renamed_path)?;
-            self.backups.remove(oldest);
+            let renamed_path = append_suffix(directory, UNFINISHED);
+            let rename_result = fs::rename(directory, &renamed_path);
+            rename_result.with_context(|| format!("cannot remove {}", directory.display()))?;
+            remove_directory(&renamed_path)?;
+            self.backups.remove(oldest_index);
         }
         Ok(())
     }
 
     /// Whether objects of the backup before this one are missing in it.
-    fn lacks_deleted(&self, index: usize) -> bool {
-        let before = &self.backups[index - 1];
+    fn has_deletions_since_previous(&self, index: usize) -> bool {
+        let previous_backup = &self.backups[index - 1];
         let backup = &self.backups[index];
         // Without the answer, it is of an earlier release, or another process took the one before it.
-        backup.lacks_deleted.unwrap_or_else(|| match (before.state(), backup.state()) {
-            (Ok(before), Ok(backup)) => is_any_deleted(&before.image, &backup.image),
-            (before, _) => before.is_ok(),
+        backup.lacks_deleted.unwrap_or_else(|| match (previous_backup.state(), backup.state()) {
+            (Ok(previous_state), Ok(backup)) => {
+                is_any_deleted(&previous_state.image, &backup.image)
+            }
+            (previous_state, _) => previous_state.is_ok(),
         })
     }
 }
@@ -261,11 +269,11 @@ struct Listing {
     /// Oldest first.
     backups: Vec<Backup>,
     /// Directories of interrupted backups.
-    unfinished: Vec<PathBuf>,
+    unfinished_dirs: Vec<PathBuf>,
     /// Why other backups cannot be used.
     unusable: Vec<String>,
     /// The names of everything else.
-    others: Vec<String>,
+    other_names: Vec<String>,
 }
 
 impl Listing {
@@ -280,12 +288,12 @@ impl Listing {
                 continue;
             }
             if name.ends_with(UNFINISHED) {
-                listing.unfinished.push(path);
+                listing.unfinished_dirs.push(path);
                 continue;
             }
             match Backup::read_manifest(&path) {
                 Ok(Some(backup)) => listing.backups.push(backup),
-                Ok(None) => listing.others.push(name),
+                Ok(None) => listing.other_names.push(name),
                 Err(error) => listing.unusable.push(format!("skipped a backup: {error:#}")),
             }
         }
@@ -295,32 +303,32 @@ impl Listing {
 }
 
 /// Whether the second state lacks objects of the first that `yakt restore` can bring back.
-fn is_any_deleted(previous: &Image, current: &Image) -> bool {
-    previous.topics().any(|topic| current.topic(topic.id()).is_none())
-        || previous.acls().any(|acl| !current.has_acl(acl))
-        || previous.quotas().any(|(entity, _)| current.quota(entity).is_none())
-        || previous.configs().any(|(resource, _)| current.config(resource).is_none())
-        || { previous.scram_credentials() }.any(|credential| {
-            current.scram_credential(credential.mechanism, &credential.name).is_none()
+fn is_any_deleted(previous_image: &Image, current_image: &Image) -> bool {
+    previous_image.topics().any(|topic| current_image.topic(topic.id()).is_none())
+        || previous_image.acls().any(|acl| !current_image.has_acl(acl))
+        || previous_image.quotas().any(|(entity, _)| current_image.quota(entity).is_none())
+        || previous_image.configs().any(|(resource, _)| current_image.config(resource).is_none())
+        || { previous_image.scram_credentials() }.any(|credential| {
+            current_image.scram_credential(credential.mechanism, &credential.name).is_none()
         })
 }
 
-fn snapshot_id_of(image: &Image) -> SnapshotId {
+fn image_snapshot_id(image: &Image) -> SnapshotId {
     SnapshotId { epoch: image.last_epoch(), end_offset: image.end_offset() }
 }
 
-fn write(
+fn write_backup(
     state: &ClusterState,
     lacks_deleted: Option<bool>,
-    taken: Millis,
+    taken_ms: Millis,
     directory: &Path,
 ) -> Result<Backup> {
     let ClusterState { cluster_id, epoch, image } = state;
     let metadata_version = image.features().metadata_version();
     let metadata_version = metadata_version.context("the cluster has no metadata yet")?;
-    let created = DirBuilder::new().mode(0o700).create(directory);
-    created.with_context(|| format!("cannot create {}", directory.display()))?;
-    let end = snapshot_id_of(image);
+    let create_result = DirBuilder::new().mode(0o700).create(directory);
+    create_result.with_context(|| format!("cannot create {}", directory.display()))?;
+    let end = image_snapshot_id(image);
     let snapshot = directory.join(end.file_name());
     let header = SnapshotHeader::of(image);
     let checksum =
@@ -328,9 +336,10 @@ fn write(
     let cluster_id = cluster_id.clone();
     let epoch = *epoch;
     let directory = directory.to_owned();
-    let backup = Backup { directory, cluster_id, end, epoch, taken, lacks_deleted, checksum };
+    let backup =
+        Backup { directory, cluster_id, end, epoch, taken: taken_ms, lacks_deleted, checksum };
     let manifest = backup.directory.join(MANIFEST);
-    write_durably(&manifest, backup.text().as_bytes())?;
+    write_durably(&manifest, backup.manifest_text().as_bytes())?;
     for path in [snapshot, manifest] {
         fs::set_permissions(&path, Permissions::from_mode(0o600))
             .with_context(|| format!("cannot write {}", path.display()))?;
@@ -355,13 +364,13 @@ fn file_checksum(path: &Path) -> io::Result<FileChecksum> {
     }
 }
 
-fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+fn append_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut path = path.as_os_str().to_owned();
     path.push(suffix);
     path.into()
 }
 
-fn remove(directory: &Path) -> Result<()> {
+fn remove_directory(directory: &Path) -> Result<()> {
     fs::remove_dir_all(directory).with_context(|| format!("cannot remove {}", directory.display()))
 }
 
@@ -371,7 +380,7 @@ mod tests {
     use crate::ids::Uuid;
     use crate::records::{FeatureLevelRecord, Record, TopicRecord};
 
-    fn state(topics: u128) -> ClusterState {
+    fn cluster_state(topics: u128) -> ClusterState {
         let level = FeatureLevelRecord { name: "metadata.version".to_owned(), feature_level: 25 };
         let mut records = vec![Record::from(level)];
         records.extend((1..=topics).map(|id| {
@@ -391,22 +400,22 @@ mod tests {
         assert!(error.contains("in use by process"), "{error}");
         // The clock is set back.
         for (topics, now) in [(1, 9_000), (2, 5_000), (3, 20_000)] {
-            backup_dir.add(&state(topics), None, now).expect("written");
+            backup_dir.add(&cluster_state(topics), None, now).expect("written");
         }
         backup_dir.delete_older(2, 0, 20_000).expect("removed");
         drop(backup_dir);
         fs::create_dir(path.join("x.unfinished")).expect("made");
         let backup_dir = BackupDirectory::open(&path).expect("there");
-        let taken: Vec<_> = backup_dir.backups.iter().map(|backup| backup.taken).collect();
-        assert_eq!(taken, [10_000, 20_000]);
+        let backup_times: Vec<_> = backup_dir.backups.iter().map(|backup| backup.taken).collect();
+        assert_eq!(backup_times, [10_000, 20_000]);
         assert_eq!(fs::read_dir(&path).expect("there").count(), 3, "two, and the lock");
-        let newest = Backup::find(&path).expect("readable").expect("there");
-        assert_eq!(Some(&newest), backup_dir.backups.last());
-        assert_eq!(newest.state().expect("whole").image.counts().topics, 3);
+        let newest_backup = Backup::find(&path).expect("readable").expect("there");
+        assert_eq!(Some(&newest_backup), backup_dir.backups.last());
+        assert_eq!(newest_backup.state().expect("whole").image.counts().topics, 3);
         let mode = |path: &Path| fs::metadata(path).expect("there").permissions().mode() & 0o777;
-        assert_eq!(mode(&newest.directory), 0o700);
-        let files = [MANIFEST.to_owned(), newest.end.file_name()];
-        assert_eq!(files.map(|name| mode(&newest.directory.join(name))), [0o600; 2]);
+        assert_eq!(mode(&newest_backup.directory), 0o700);
+        let files = [MANIFEST.to_owned(), newest_backup.end.file_name()];
+        assert_eq!(files.map(|name| mode(&newest_backup.directory.join(name))), [0o600; 2]);
     }
 
     #[test]
@@ -415,19 +424,19 @@ mod tests {
         // Topics at each time. Nobody compared the first three, as in earlier releases.
         let topic_counts = [3, 3, 2, 2, 2, 1, 1, 1, 1];
         let mut backup_dir = BackupDirectory::open(root.path()).expect("empty");
-        let mut previous = None;
+        let mut previous_state = None;
         for (index, topics) in topic_counts.into_iter().enumerate() {
             let now = 10_000 * index as Millis;
-            let current = state(topics);
-            let base = previous.as_ref().filter(|_| index > 2);
-            backup_dir.add(&current, base, now).expect("written");
-            previous = Some(current);
+            let current_state = cluster_state(topics);
+            let base = previous_state.as_ref().filter(|_| index > 2);
+            backup_dir.add(&current_state, base, now).expect("written");
+            previous_state = Some(current_state);
             backup_dir.delete_older(2, 50_000, now).expect("removed");
         }
-        let remaining: Vec<_> =
+        let remaining_times: Vec<_> =
             backup_dir.backups.iter().map(|backup| backup.taken / 10_000).collect();
         // The deletion that 2 shows is 60 seconds ago, and the one that 5 shows 30 seconds.
-        assert_eq!(remaining, [4, 5, 7, 8]);
+        assert_eq!(remaining_times, [4, 5, 7, 8]);
         backup_dir.delete_older(2, 0, 80_000).expect("removed");
         assert_eq!(backup_dir.backups.len(), 2);
     }
@@ -436,22 +445,22 @@ mod tests {
     fn any_corrupted_byte_is_detected() {
         let root = tempfile::tempdir().expect("a directory");
         let mut backup_dir = BackupDirectory::open(root.path()).expect("empty");
-        let backup = backup_dir.add(&state(1), None, 0).expect("written").clone();
+        let backup = backup_dir.add(&cluster_state(1), None, 0).expect("written").clone();
         for name in [MANIFEST.to_owned(), backup.end.file_name()] {
             let path = backup.directory.join(&name);
             let original = fs::read(&path).expect("readable");
             for index in 0..original.len() {
-                let mut changed = original.clone();
-                changed[index] ^= 1;
-                fs::write(&path, &changed).expect("written");
-                let read = Backup::read_manifest(&backup.directory)
+                let mut corrupted_bytes = original.clone();
+                corrupted_bytes[index] ^= 1;
+                fs::write(&path, &corrupted_bytes).expect("written");
+                let read_result = Backup::read_manifest(&backup.directory)
                     .and_then(|backup| backup.expect("there").state());
-                assert!(read.is_err(), "{name}, byte {index}");
+                assert!(read_result.is_err(), "{name}, byte {index}");
             }
             fs::write(&path, &original[..original.len() - 1]).expect("written");
-            let read = Backup::read_manifest(&backup.directory)
+            let read_result = Backup::read_manifest(&backup.directory)
                 .and_then(|backup| backup.expect("there").state());
-            assert!(read.is_err(), "{name} is truncated");
+            assert!(read_result.is_err(), "{name} is truncated");
             fs::write(&path, &original).expect("written");
         }
         Backup::read_manifest(&backup.directory).unwrap().unwrap().state().expect("whole again");
@@ -465,8 +474,10 @@ mod tests {
         assert!(error.ends_with("holds a, but no backup: name an empty directory"), "{error}");
         assert!(!root.path().join(".lock").exists());
         let body = "version=2\n";
-        let newer = format!("{body}{CHECKSUM_KEY}{:08x}\n", crc32c::crc32c(body.as_bytes()));
-        let error = Backup::parse(newer.as_bytes()).expect_err("newer").to_string();
+        let newer_manifest =
+            format!("{body}{CHECKSUM_KEY}{:08x}\n", crc32c::crc32c(body.as_bytes()));
+        let error =
+            Backup::parse_manifest(newer_manifest.as_bytes()).expect_err("newer").to_string();
         assert!(error.contains("newer version"), "{error}");
     }
 }

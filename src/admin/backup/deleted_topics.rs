@@ -18,9 +18,9 @@ pub(crate) struct DeletedTopic {
     pub(crate) configs: BTreeMap<String, String>,
     pub(crate) partitions: BTreeMap<PartitionIndex, Partition>,
     /// `None`: the topic is known from a backup only.
-    pub(crate) deleted: Option<Stamp>,
+    pub(crate) deletion_stamp: Option<Stamp>,
     /// The brokers that were not fenced at the deletion.
-    pub(crate) unfenced: BTreeSet<BrokerId>,
+    pub(crate) unfenced_brokers: BTreeSet<BrokerId>,
 }
 
 impl DeletedTopic {
@@ -34,8 +34,8 @@ impl DeletedTopic {
                 .partitions()
                 .map(|partition| (partition.index(), partition.to_owned()))
                 .collect(),
-            deleted: None,
-            unfenced: BTreeSet::new(),
+            deletion_stamp: None,
+            unfenced_brokers: BTreeSet::new(),
         }
     }
 }
@@ -53,7 +53,7 @@ pub(crate) enum BrokerTransition {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DeletedTopics {
     /// The names or ids of the topics to look for; `None`: all.
-    selected: Option<BTreeSet<String>>,
+    selected_topics: Option<BTreeSet<String>>,
     /// The last deletion of each topic id.
     topics: BTreeMap<TopicId, DeletedTopic>,
     /// Since the first deletion, in the order of the log.
@@ -61,8 +61,8 @@ pub(crate) struct DeletedTopics {
 }
 
 /// Whether these values of `--topic` name the topic or its id.
-pub(crate) fn is_selected(selected: &BTreeSet<String>, name: &str, id: TopicId) -> bool {
-    selected.contains(name) || selected.contains(&base64(id).to_string())
+pub(crate) fn is_selected(selected_topics: &BTreeSet<String>, name: &str, id: TopicId) -> bool {
+    selected_topics.contains(name) || selected_topics.contains(&base64(id).to_string())
 }
 
 impl DeletedTopics {
@@ -70,19 +70,20 @@ impl DeletedTopics {
     /// the whole history only if that is not enough.
     pub(crate) async fn read(
         controllers: &BootstrapControllers,
-        selected: BTreeSet<String>,
+        selected_topics: BTreeSet<String>,
         is_enough: impl Fn(&Image, &Self) -> bool,
     ) -> Result<(ClusterState, Self)> {
-        let read = Self::read_from(controllers, Some(selected.clone()), ReadFrom::Newest).await?;
-        if is_enough(&read.0.image, &read.1) {
-            Ok(read)
+        let state_and_deletions =
+            Self::read_from(controllers, Some(selected_topics.clone()), ReadFrom::Newest).await?;
+        if is_enough(&state_and_deletions.0.image, &state_and_deletions.1) {
+            Ok(state_and_deletions)
         } else {
-            Self::read_from(controllers, Some(selected), ReadFrom::Oldest).await
+            Self::read_from(controllers, Some(selected_topics), ReadFrom::Oldest).await
         }
     }
 
     /// Reads the current state, and all deletions since a backup.
-    pub(crate) async fn read_since(
+    pub(crate) async fn read_since_backup(
         controllers: &BootstrapControllers,
         backup: &ClusterState,
     ) -> Result<(ClusterState, Self)> {
@@ -91,12 +92,13 @@ impl DeletedTopics {
 
     async fn read_from(
         BootstrapControllers { servers, security }: &BootstrapControllers,
-        selected: Option<BTreeSet<String>>,
+        selected_topics: Option<BTreeSet<String>>,
         from: ReadFrom<'_>,
     ) -> Result<(ClusterState, Self)> {
-        let mut deleted = Self { selected, ..Self::default() };
-        let state = ClusterState::read_from(security, servers, from, Some(&mut deleted)).await;
-        Ok((state.context("cannot read the cluster metadata")?, deleted))
+        let mut deleted_topics = Self { selected_topics, ..Self::default() };
+        let state =
+            ClusterState::read_from(security, servers, from, Some(&mut deleted_topics)).await;
+        Ok((state.context("cannot read the cluster metadata")?, deleted_topics))
     }
 
     /// The last deletion of this topic. It may have been restored since.
@@ -106,80 +108,95 @@ impl DeletedTopics {
 
     /// The topics with this name or id, in the order of their deletion.
     pub(crate) fn find(&self, name_or_id: &str) -> Vec<&DeletedTopic> {
-        let selected = BTreeSet::from([name_or_id.to_owned()]);
-        let topics =
-            self.topics.values().filter(|topic| is_selected(&selected, &topic.name, topic.id));
+        let selected_topics = BTreeSet::from([name_or_id.to_owned()]);
+        let topics = self
+            .topics
+            .values()
+            .filter(|topic| is_selected(&selected_topics, &topic.name, topic.id));
         let mut topics: Vec<_> = topics.collect();
-        topics.sort_by_key(|topic| topic.deleted.map(|topic| topic.offset));
+        topics.sort_by_key(|topic| topic.deletion_stamp.map(|topic| topic.offset));
         topics
     }
 
     /// What a broker did after this record.
-    pub(crate) fn transitions(
+    pub(crate) fn broker_transitions(
         &self,
         broker: BrokerId,
-        after: Stamp,
+        start_stamp: Stamp,
     ) -> impl Iterator<Item = (Stamp, BrokerTransition)> {
-        let later =
-            self.transitions.iter().filter(move |transition| transition.0.offset > after.offset);
-        later
+        let later_transitions = self
+            .transitions
+            .iter()
+            .filter(move |transition| transition.0.offset > start_stamp.offset);
+        later_transitions
             .filter(move |transition| transition.1 == broker)
             .map(|(stamp, _, transition)| (*stamp, *transition))
     }
 
-    fn add_deletions(&mut self, before: &Image, after: &Image) {
-        let since = before.end_offset() - 1;
-        let tombstones = after.deleted_since(since, ObjectKinds::TOPIC);
+    fn add_deletions(&mut self, image_before: &Image, image_after: &Image) {
+        let since_offset = image_before.end_offset() - 1;
+        let tombstones = image_after.deleted_since(since_offset, ObjectKinds::TOPIC);
         let tombstones = tombstones.filter_map(|tombstone| match tombstone.what {
-            ChangedObject::Deleted(DeletedObject::Topic { id, .. }) => before.topic(*id),
+            ChangedObject::Deleted(DeletedObject::Topic { id, .. }) => image_before.topic(*id),
             _ => None,
         });
         // One batch can delete more objects than there are tombstones.
-        let mut deleted: Vec<_> = if after.complete_since() <= since {
+        let mut deleted_topics: Vec<_> = if image_after.complete_since() <= since_offset {
             tombstones.collect()
         } else {
-            before.topics().filter(|topic| after.topic(topic.id()).is_none()).collect()
+            image_before.topics().filter(|topic| image_after.topic(topic.id()).is_none()).collect()
         };
-        let selected = self.selected.as_ref();
-        deleted.retain(|topic| {
-            selected.is_none_or(|names| is_selected(names, topic.name(), topic.id()))
+        let selected_topics = self.selected_topics.as_ref();
+        deleted_topics.retain(|topic| {
+            selected_topics.is_none_or(|names| is_selected(names, topic.name(), topic.id()))
         });
-        if deleted.is_empty() {
+        if deleted_topics.is_empty() {
             return;
         }
-        let configs = ConfigsWithoutMoves::of(before);
+        let configs = ConfigsWithoutMoves::of(image_before);
         // All transitions of brokers in the same batch count as later.
-        let stamp = Stamp { offset: since, time: after.last_time() };
-        for topic in deleted {
-            let unfenced =
-                before.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id).collect();
+        let stamp = Stamp { offset: since_offset, time: image_after.last_time() };
+        for topic in deleted_topics {
+            let unfenced_brokers = image_before
+                .brokers()
+                .filter(|broker| !broker.fenced)
+                .map(|broker| broker.id)
+                .collect();
             let topic = DeletedTopic::from_view(topic, &configs);
-            self.topics.insert(topic.id, DeletedTopic { deleted: Some(stamp), unfenced, ..topic });
+            self.topics.insert(
+                topic.id,
+                DeletedTopic { deletion_stamp: Some(stamp), unfenced_brokers, ..topic },
+            );
         }
     }
 
-    fn add_transitions(&mut self, before: &Image, after: &Image) {
-        for current in after.brokers().filter(|broker| broker.stamp.offset >= before.end_offset()) {
-            let same_process =
-                before.broker(current.id).filter(|broker| broker.epoch == current.epoch);
+    fn add_transitions(&mut self, image_before: &Image, image_after: &Image) {
+        for current_broker in
+            image_after.brokers().filter(|broker| broker.stamp.offset >= image_before.end_offset())
+        {
+            let same_process = image_before
+                .broker(current_broker.id)
+                .filter(|broker| broker.epoch == current_broker.epoch);
             let was_fenced = same_process.is_none_or(|broker| broker.fenced);
             let transitions = [
                 (same_process.is_none(), BrokerTransition::Registered),
-                (was_fenced && !current.fenced, BrokerTransition::Unfenced),
-                (!was_fenced && current.fenced, BrokerTransition::Fenced),
+                (was_fenced && !current_broker.fenced, BrokerTransition::Unfenced),
+                (!was_fenced && current_broker.fenced, BrokerTransition::Fenced),
             ];
             let applicable = transitions.into_iter().filter(|(applies, _)| *applies);
-            self.transitions
-                .extend(applicable.map(|(_, transition)| (current.stamp, current.id, transition)));
+            self.transitions.extend(
+                applicable
+                    .map(|(_, transition)| (current_broker.stamp, current_broker.id, transition)),
+            );
         }
     }
 }
 
 impl ChangeObserver for DeletedTopics {
-    fn observe(&mut self, before: &Image, after: &Image) {
-        self.add_deletions(before, after);
+    fn observe(&mut self, image_before: &Image, image_after: &Image) {
+        self.add_deletions(image_before, image_after);
         if !self.topics.is_empty() {
-            self.add_transitions(before, after);
+            self.add_transitions(image_before, image_after);
         }
     }
 

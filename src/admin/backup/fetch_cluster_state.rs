@@ -52,21 +52,21 @@ pub(crate) enum ReadFrom<'a> {
 
 /// Receives the changes that are read.
 pub(crate) trait ChangeObserver {
-    /// One batch has led from `before` to `after`.
-    fn observe(&mut self, before: &Image, after: &Image);
+    /// One batch has led from `image_before` to `image_after`.
+    fn observe(&mut self, image_before: &Image, image_after: &Image);
     /// The next change does not follow the last one.
     fn reset(&mut self);
 }
 
 impl ClusterState {
-    /// Reads what the quorum of these controllers has committed. It continues from `known` if that is an
+    /// Reads what the quorum of these controllers has committed. It continues from `known_state` if that is an
     /// earlier state of the same cluster.
     pub async fn read(
         security: &ConnectionSecurity,
         servers: &[(String, u16)],
-        known: Option<Self>,
+        known_state: Option<Self>,
     ) -> Result<Self> {
-        let from = known.as_ref().map_or(ReadFrom::Newest, ReadFrom::Known);
+        let from = known_state.as_ref().map_or(ReadFrom::Newest, ReadFrom::Known);
         Self::read_from(security, servers, from, None).await
     }
 
@@ -122,36 +122,42 @@ impl<'a> ClusterStateReader<'a> {
         from: ReadFrom<'_>,
         observer: Option<&'a mut (dyn ChangeObserver + Send + 'static)>,
     ) -> Result<ClusterState> {
-        let (consumer, known) = match from {
+        let (consumer, known_state) = match from {
             ReadFrom::Newest => (NO_BROKER, None),
             ReadFrom::Oldest => (HISTORY_READER, None),
-            ReadFrom::Known(known) => (NO_BROKER, Some(known)),
+            ReadFrom::Known(known_state) => (NO_BROKER, Some(known_state)),
         };
         let cluster_id = leader.cluster_id().await?;
-        if let Some(other) = known.filter(|known| known.cluster_id != cluster_id) {
+        if let Some(foreign_state) =
+            known_state.filter(|known_state| known_state.cluster_id != cluster_id)
+        {
             return Err(FatalError(format!(
                 "it is cluster {cluster_id}, not {}",
-                other.cluster_id
+                foreign_state.cluster_id
             ))
             .into());
         }
         let mut reader =
             Self { observer, image: Image::default(), target_offset: None, empty_responses: 0 };
-        reader.continue_from(known.map(|known| known.image.clone()).unwrap_or_default());
+        reader.continue_from_image(
+            known_state.map(|known_state| known_state.image.clone()).unwrap_or_default(),
+        );
         let epoch = leader.epoch;
         loop {
             let Self { image, .. } = &reader;
             let end = SnapshotId { epoch: image.last_epoch(), end_offset: image.end_offset() };
             let response =
-                log_fetcher::fetch_as(consumer, &mut leader.connection, epoch, end).await?;
-            match response.next {
-                FetchedNext::Diverging => reader.continue_from(Image::default()),
+                log_fetcher::fetch_as_consumer(consumer, &mut leader.connection, epoch, end)
+                    .await?;
+            match response.outcome {
+                FetchedNext::Diverging => reader.continue_from_image(Image::default()),
                 FetchedNext::Snapshot(id) => {
-                    let image = load(&mut leader, id).await.context("the leader's snapshot")?;
-                    reader.continue_from(image);
+                    let image =
+                        load_snapshot(&mut leader, id).await.context("the leader's snapshot")?;
+                    reader.continue_from_image(image);
                 }
                 FetchedNext::Batches(batches) => {
-                    if reader.apply_committed(response.high_watermark, &batches)? {
+                    if reader.apply_committed_batches(response.high_watermark, &batches)? {
                         // An unfinished metadata transaction is left out.
                         let image = reader.image.visible().clone();
                         return Ok(ClusterState { cluster_id, epoch, image });
@@ -161,7 +167,7 @@ impl<'a> ClusterStateReader<'a> {
         }
     }
 
-    fn continue_from(&mut self, image: Image) {
+    fn continue_from_image(&mut self, image: Image) {
         self.image = image;
         if let Some(observer) = &mut self.observer {
             observer.reset();
@@ -169,35 +175,40 @@ impl<'a> ClusterStateReader<'a> {
     }
 
     /// Applies those of these batches that are committed. Returns whether the state is complete.
-    fn apply_committed(&mut self, high_watermark: Offset, batches: &[Batch]) -> Result<bool> {
-        let before = self.image.end_offset();
+    fn apply_committed_batches(
+        &mut self,
+        high_watermark: Offset,
+        batches: &[Batch],
+    ) -> Result<bool> {
+        let offset_before = self.image.end_offset();
         for batch in batches.iter().take_while(|batch| batch.next_offset() <= high_watermark) {
-            let observed = self.observer.as_mut().map(|observer| (observer, self.image.clone()));
-            let applied = self.image.apply_batch(batch, &[]);
-            applied.with_context(|| format!("the batch at {}", batch.base_offset()))?;
-            if let Some((observer, before)) = observed {
-                observer.observe(&before, &self.image);
+            let observer_and_image =
+                self.observer.as_mut().map(|observer| (observer, self.image.clone()));
+            let apply_result = self.image.apply_batch(batch, &[]);
+            apply_result.with_context(|| format!("the batch at {}", batch.base_offset()))?;
+            if let Some((observer, image_before)) = observer_and_image {
+                observer.observe(&image_before, &self.image);
             }
         }
         let end = self.image.end_offset();
         if high_watermark >= 0 && end >= *self.target_offset.get_or_insert(high_watermark) {
             return Ok(true);
         }
-        self.empty_responses = if end > before { 0 } else { self.empty_responses + 1 };
+        self.empty_responses = if end > offset_before { 0 } else { self.empty_responses + 1 };
         if self.empty_responses >= EMPTY_RESPONSES_MAX {
             // A new leader answers like this, and one whose log lacks the state that was read so far.
             ensure!(end > 0, "it returned no high watermark");
             self.empty_responses = 0;
-            self.continue_from(Image::default());
+            self.continue_from_image(Image::default());
         }
         Ok(false)
     }
 }
 
 /// Reads a snapshot of the leader. It is kept in memory only, because it holds secrets.
-async fn load(leader: &mut LeaderConnection, id: SnapshotId) -> Result<Image> {
+async fn load_snapshot(leader: &mut LeaderConnection, id: SnapshotId) -> Result<Image> {
     let mut file = File::from(memfd_create("snapshot", MemfdFlags::CLOEXEC)?);
-    log_fetcher::download(&mut leader.connection, leader.epoch, id, &mut file).await?;
+    log_fetcher::download_snapshot(&mut leader.connection, leader.epoch, id, &mut file).await?;
     let path = format!("/proc/self/fd/{}", file.as_raw_fd());
     snapshot_file::load(Path::new(&path), id, None)
 }
@@ -221,22 +232,23 @@ mod tests {
             empty_responses: 0,
         };
         let mut reader = new_reader();
-        assert!(reader.apply_committed(1, &[batch(0), batch(1)]).expect("valid"));
+        assert!(reader.apply_committed_batches(1, &[batch(0), batch(1)]).expect("valid"));
         assert_eq!(reader.image.end_offset(), 1);
         // A new leader sends records before it knows the high watermark.
         let mut reader = new_reader();
-        assert!(!reader.apply_committed(-1, &[batch(0)]).expect("valid"));
-        assert!(!reader.apply_committed(2, &[batch(0)]).expect("valid"));
-        assert!(reader.apply_committed(3, &[batch(1), batch(2)]).expect("valid"));
+        assert!(!reader.apply_committed_batches(-1, &[batch(0)]).expect("valid"));
+        assert!(!reader.apply_committed_batches(2, &[batch(0)]).expect("valid"));
+        assert!(reader.apply_committed_batches(3, &[batch(1), batch(2)]).expect("valid"));
         // A leader that has nothing after the known state has a different log.
         assert!(
-            !reader.apply_committed(-1, &[]).expect("valid")
-                && !reader.apply_committed(-1, &[]).expect("valid")
+            !reader.apply_committed_batches(-1, &[]).expect("valid")
+                && !reader.apply_committed_batches(-1, &[]).expect("valid")
         );
-        assert!(!reader.apply_committed(-1, &[]).expect("valid"));
+        assert!(!reader.apply_committed_batches(-1, &[]).expect("valid"));
         assert_eq!(reader.image.end_offset(), 0);
-        let error =
-            (0..EMPTY_RESPONSES_MAX).map(|_| reader.apply_committed(-1, &[])).find_map(Result::err);
+        let error = (0..EMPTY_RESPONSES_MAX)
+            .map(|_| reader.apply_committed_batches(-1, &[]))
+            .find_map(Result::err);
         assert!(error.is_some());
     }
 }

@@ -45,7 +45,7 @@ pub(crate) struct RemainingReplicas<'a> {
     image: &'a Image,
     files: BTreeMap<BrokerId, ReplicaFiles>,
     /// The brokers that were started since the deletion.
-    restarted: BTreeSet<BrokerId>,
+    restarted_brokers: BTreeSet<BrokerId>,
 }
 
 /// Records of a deleted topic that only `yakt strays` can restore.
@@ -54,9 +54,9 @@ pub(crate) struct RecordsToSave {
     pub(crate) name: String,
     pub(crate) topic_id: TopicId,
     /// The running brokers to take them from.
-    pub(crate) running: BTreeSet<BrokerId>,
+    pub(crate) running_brokers: BTreeSet<BrokerId>,
     /// The stopped brokers to take them from.
-    pub(crate) stopped: BTreeSet<BrokerId>,
+    pub(crate) stopped_brokers: BTreeSet<BrokerId>,
     /// The time until the first of the running brokers removes them; `None` if none does.
     pub(crate) remaining_ms: Option<Millis>,
 }
@@ -87,70 +87,79 @@ impl<'a> RemainingReplicas<'a> {
         now: Millis,
         delay_in_file: Option<Millis>,
     ) -> Self {
-        let mut remaining =
-            Self { topic, image, files: BTreeMap::new(), restarted: BTreeSet::new() };
+        let mut remaining_replicas =
+            Self { topic, image, files: BTreeMap::new(), restarted_brokers: BTreeSet::new() };
         // A broker without a listener was registered for placement only, and has no records.
         for broker in image.brokers().filter(|broker| !broker.end_points.is_empty()) {
-            let Some(deleted) = topic.deleted else {
+            let Some(deletion_stamp) = topic.deletion_stamp else {
                 // Each stopped broker may have been offline at the deletion.
-                remaining
+                remaining_replicas
                     .files
                     .extend((!broker.is_active()).then_some((broker.id, ReplicaFiles::Stray)));
                 continue;
             };
             let delay_ms = delete_delay_ms(image, broker.id, delay_in_file);
-            let transitions = history.transitions(broker.id, deleted);
+            let transitions = history.broker_transitions(broker.id, deletion_stamp);
             let transitions: Vec<_> =
                 transitions.map(|(stamp, transition)| (stamp.time, transition)).collect();
-            let was_unfenced = topic.unfenced.contains(&broker.id);
-            let files = files_after(deleted.time, was_unfenced, &transitions, delay_ms, now);
-            remaining.files.insert(broker.id, files);
+            let was_unfenced = topic.unfenced_brokers.contains(&broker.id);
+            let files = files_after_transitions(
+                deletion_stamp.time,
+                was_unfenced,
+                &transitions,
+                delay_ms,
+                now,
+            );
+            remaining_replicas.files.insert(broker.id, files);
             if transitions.iter().any(|(_, transition)| *transition == BrokerTransition::Registered)
             {
-                remaining.restarted.insert(broker.id);
+                remaining_replicas.restarted_brokers.insert(broker.id);
             }
         }
-        remaining
+        remaining_replicas
     }
 
     /// What this broker has done with its replicas.
-    pub(crate) fn files(&self, broker: BrokerId) -> ReplicaFiles {
+    pub(crate) fn replica_files(&self, broker: BrokerId) -> ReplicaFiles {
         self.files.get(&broker).copied().unwrap_or(ReplicaFiles::Removed)
     }
 
     /// Whether this broker was started since the deletion.
     pub(crate) fn has_restarted(&self, broker: BrokerId) -> bool {
-        self.restarted.contains(&broker)
+        self.restarted_brokers.contains(&broker)
     }
 
     /// The brokers that may still have records of the partition.
-    pub(crate) fn holders(&self, partition: &Partition) -> Vec<BrokerId> {
+    pub(crate) fn brokers_with_records(&self, partition: &Partition) -> Vec<BrokerId> {
         let replicas = partition.replicas.iter().copied();
-        replicas.filter(|id| self.files(*id) != ReplicaFiles::Removed).collect()
+        replicas.filter(|id| self.replica_files(*id) != ReplicaFiles::Removed).collect()
     }
 
-    /// The best of them: one that was in sync, then one that is among `chosen`, then the one that stopped last.
-    pub(crate) fn best_holder(
+    /// The best of them: one that was in sync, then one that is among `chosen_brokers`, then the one that stopped last.
+    pub(crate) fn best_source_broker(
         &self,
         partition: &Partition,
-        chosen: &BTreeSet<BrokerId>,
+        chosen_brokers: &BTreeSet<BrokerId>,
     ) -> Option<BrokerId> {
-        let holders = self.holders(partition).into_iter().filter_map(|id| self.image.broker(id));
-        let best = holders.max_by_key(|broker| {
+        let holders =
+            self.brokers_with_records(partition).into_iter().filter_map(|id| self.image.broker(id));
+        let best_broker = holders.max_by_key(|broker| {
             let is_in_sync = was_in_sync(partition, broker.id);
-            let is_convenient = is_in_sync && (chosen.contains(&broker.id) || !broker.is_active());
-            let stopped_at = if broker.is_active() { -1 } else { broker.stamp.offset };
-            (is_in_sync, is_convenient, stopped_at, partition.leader == Some(broker.id))
+            let is_convenient =
+                is_in_sync && (chosen_brokers.contains(&broker.id) || !broker.is_active());
+            let stop_offset = if broker.is_active() { -1 } else { broker.stamp.offset };
+            (is_in_sync, is_convenient, stop_offset, partition.leader == Some(broker.id))
         });
-        best.map(|broker| broker.id)
+        best_broker.map(|broker| broker.id)
     }
 
     /// Whether `holder` serves the best remaining records of the partition as soon as it starts.
     pub(crate) fn is_served_on_start(&self, partition: &Partition, holder: BrokerId) -> bool {
-        let is_behind = |other| was_in_sync(partition, holder) && !was_in_sync(partition, other);
-        self.holders(partition)
-            .into_iter()
-            .all(|id| self.files(id) == ReplicaFiles::Unchanged && (id == holder || is_behind(id)))
+        let is_behind =
+            |other_broker| was_in_sync(partition, holder) && !was_in_sync(partition, other_broker);
+        self.brokers_with_records(partition).into_iter().all(|id| {
+            self.replica_files(id) == ReplicaFiles::Unchanged && (id == holder || is_behind(id))
+        })
     }
 
     /// Where the records of these partitions can be saved; `None` if no broker has any.
@@ -159,26 +168,32 @@ impl<'a> RemainingReplicas<'a> {
         partitions: &[&Partition],
         now: Millis,
     ) -> Option<RecordsToSave> {
-        let mut chosen = BTreeSet::new();
+        let mut chosen_brokers = BTreeSet::new();
         for partition in partitions {
-            let best = self.best_holder(partition, &chosen);
-            chosen.extend(best);
+            let best_broker = self.best_source_broker(partition, &chosen_brokers);
+            chosen_brokers.extend(best_broker);
         }
-        let removals = chosen.iter().filter_map(|id| match self.files(*id) {
+        let removals = chosen_brokers.iter().filter_map(|id| match self.replica_files(*id) {
             ReplicaFiles::RemovedAt(time) => Some(time.saturating_sub(now).max(0)),
             _ => None,
         });
-        let (running, stopped) = chosen.iter().partition(|id| self.is_active(**id));
+        let (running_brokers, stopped_brokers) =
+            chosen_brokers.iter().partition(|id| self.is_active(**id));
         let name = self.topic.name.clone();
         let topic_id = self.topic.id;
-        let records =
-            RecordsToSave { name, topic_id, running, stopped, remaining_ms: removals.min() };
-        (!chosen.is_empty()).then_some(records)
+        let records = RecordsToSave {
+            name,
+            topic_id,
+            running_brokers,
+            stopped_brokers,
+            remaining_ms: removals.min(),
+        };
+        (!chosen_brokers.is_empty()).then_some(records)
     }
 
     /// The partition with the records of `holder`, or without records. `is_complete`: the holder has all committed
     /// records, so that no other replica can lose any when it truncates its log to the holder's.
-    pub(crate) fn restored(
+    pub(crate) fn restored_partition(
         &self,
         partition: &Partition,
         holder: Option<BrokerId>,
@@ -187,7 +202,7 @@ impl<'a> RemainingReplicas<'a> {
         let may_follow = |id: BrokerId| {
             holder.is_some()
                 && self.image.broker(id).is_some()
-                && (is_complete || self.files(id) == ReplicaFiles::Removed)
+                && (is_complete || self.replica_files(id) == ReplicaFiles::Removed)
         };
         // During a reassignment the list has both the old and the new replicas.
         let target =
@@ -230,8 +245,8 @@ pub(crate) fn restore_request(
 }
 
 /// What a broker has done with its replicas by `now`, after these transitions since the deletion.
-fn files_after(
-    deleted_at: Millis,
+fn files_after_transitions(
+    deletion_time: Millis,
     was_unfenced: bool,
     transitions: &[(Millis, BrokerTransition)],
     delay_ms: Millis,
@@ -240,17 +255,17 @@ fn files_after(
     use BrokerTransition::{Fenced, Registered, Unfenced};
     use ReplicaFiles::{RemovalInterrupted, Removed, RemovedAt, Stray, Unchanged};
     let state_at = |files, time: Millis| match files {
-        RemovedAt(due) if time > due.saturating_add(UNCERTAINTY_MS) => {
+        RemovedAt(removal_time) if time > removal_time.saturating_add(UNCERTAINTY_MS) => {
             // A broker that was stopped in between may have missed the deletion, or `yakt strays` may have renamed its
             // directories.
-            let has_run_throughout =
-                was_unfenced && transitions.first().is_none_or(|(first, _)| *first >= time);
+            let has_run_throughout = was_unfenced
+                && transitions.first().is_none_or(|(first_time, _)| *first_time >= time);
             if has_run_throughout { Removed } else { Stray }
         }
         files => files,
     };
     let removal_from = |time: Millis| RemovedAt(time.saturating_add(delay_ms));
-    let mut files = if was_unfenced { removal_from(deleted_at) } else { Unchanged };
+    let mut files = if was_unfenced { removal_from(deletion_time) } else { Unchanged };
     for (time, transition) in transitions {
         files = match (state_at(files, *time), transition) {
             (Unchanged, Registered) => Stray,
@@ -271,24 +286,24 @@ mod tests {
 
     #[test]
     fn replica_file_state_follows_broker_transitions() {
-        let stopped = [(5, Fenced)];
-        let restarted = [(5, Fenced), (500, Registered), (510, Unfenced)];
+        let stop_transitions = [(5, Fenced)];
+        let restart_transitions = [(5, Fenced), (500, Registered), (510, Unfenced)];
         // The deletion is at 0. All times are seconds.
         for (was_unfenced, transitions, now, expected) in [
             (true, &[][..], 7, RemovedAt(60_000)),
             (true, &[], 90, RemovedAt(60_000)),
             (true, &[], 91, Removed),
-            (true, &stopped, 9_999, RemovalInterrupted),
+            (true, &stop_transitions, 9_999, RemovalInterrupted),
             (true, &[(91, Fenced)], 92, Removed),
-            (true, &restarted, 520, RemovedAt(570_000)),
-            (true, &restarted, 601, Stray),
+            (true, &restart_transitions, 520, RemovedAt(570_000)),
+            (true, &restart_transitions, 601, Stray),
             (false, &[], 9_999, Unchanged),
             (false, &[(500, Registered), (510, Unfenced)], 9_999, Stray),
             (false, &[(500, Unfenced)], 510, RemovedAt(560_000)),
         ] {
             let in_ms: Vec<_> =
                 transitions.iter().map(|(time, transition)| (time * 1_000, *transition)).collect();
-            let files = files_after(0, was_unfenced, &in_ms, 60_000, now * 1_000);
+            let files = files_after_transitions(0, was_unfenced, &in_ms, 60_000, now * 1_000);
             assert_eq!(files, expected, "{was_unfenced} {transitions:?} {now}");
         }
     }
@@ -300,9 +315,9 @@ mod tests {
         };
         let cluster = TestCluster::new();
         assert_eq!((delay(&cluster, None), delay(&cluster, Some(5))), (60_000, 5));
-        let cluster = cluster.config(ConfigResource::cluster(), DELETE_DELAY, "7");
+        let cluster = cluster.with_config(ConfigResource::cluster(), DELETE_DELAY, "7");
         assert_eq!(delay(&cluster, Some(5)), 7);
-        let cluster = cluster.config(ConfigResource::broker(BrokerId(1)), DELETE_DELAY, "9");
+        let cluster = cluster.with_config(ConfigResource::broker(BrokerId(1)), DELETE_DELAY, "9");
         assert_eq!(delay(&cluster, Some(5)), 9);
     }
 }

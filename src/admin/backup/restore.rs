@@ -31,7 +31,7 @@ use crate::image::acls::LITERAL;
 use crate::image::{Image, TopicView};
 use crate::records::{AccessControlEntryRecord, UserScramCredentialRecord};
 use crate::rules::config_keys::is_policy_key;
-use crate::rules::maintenance::demotions::broker_of_key;
+use crate::rules::maintenance::demotions::broker_from_key;
 use crate::rules::moves::ConfigsWithoutMoves;
 
 /// Maximum of partitions, or of other entries, in one request: a single decision writes them all.
@@ -57,16 +57,16 @@ pub struct RestoreSelection {
 
 impl RestoreSelection {
     /// Whether an object of this topic, or with `None` of no topic, is within the named topics.
-    pub(crate) fn covers(&self, topic: Option<&str>) -> bool {
+    pub(crate) fn includes_topic(&self, topic: Option<&str>) -> bool {
         let names = self.topics.as_ref().filter(|names| !names.is_empty());
         names.is_none_or(|names| topic.is_some_and(|name| names.contains(name)))
     }
 
     /// Whether this ACL is to be restored. One with a prefix concerns other topics, too.
-    pub(crate) fn has_acl(&self, entry: &AccessControlEntryRecord) -> bool {
+    pub(crate) fn includes_acl(&self, entry: &AccessControlEntryRecord) -> bool {
         let is_of_one_topic =
             entry.resource_type == TOPIC_RESOURCE && entry.pattern_type == LITERAL;
-        self.acls && self.covers(is_of_one_topic.then_some(&entry.resource_name))
+        self.acls && self.includes_topic(is_of_one_topic.then_some(&entry.resource_name))
     }
 }
 
@@ -99,19 +99,23 @@ pub struct RecordHolder {
 
 impl RestorePlan {
     /// Compares both states, without the log between them.
-    pub fn plan(backup: &Image, current: &Image, selection: &RestoreSelection) -> Result<Self> {
+    pub fn plan(
+        backup: &Image,
+        current_image: &Image,
+        selection: &RestoreSelection,
+    ) -> Result<Self> {
         Self::from_backup(
             backup,
-            current,
+            current_image,
             &DeletedTopics::default(),
             selection,
-            current.last_time(),
+            current_image.last_time(),
         )
     }
 
     /// Restores these topics, by name or id, as they were before their deletion.
     pub(crate) fn from_history(
-        current: &Image,
+        current_image: &Image,
         history: &DeletedTopics,
         selection: &RestoreSelection,
         time: Millis,
@@ -119,23 +123,25 @@ impl RestorePlan {
         let mut plan = Self::default();
         for name in selection.topics.iter().flatten() {
             let mut candidates = history.find(name);
-            if candidates.iter().any(|topic| current.topic(topic.id).is_some()) {
-                candidates.retain(|topic| current.topic(topic.id).is_some());
+            if candidates.iter().any(|topic| current_image.topic(topic.id).is_some()) {
+                candidates.retain(|topic| current_image.topic(topic.id).is_some());
             }
             match candidates[..] {
-                [] if current.topic_by_name(name).is_some() => {}
+                [] if current_image.topic_by_name(name).is_some() => {}
                 [] => bail!("the history has no deleted topic {name}: name a backup with --from"),
                 [topic] => {
-                    plan.add_topic(topic, current, history, selection.is_empty_accepted, time)
+                    plan.add_topic(topic, current_image, history, selection.is_empty_accepted, time)
                 }
                 _ => {
                     let mut ids = Vec::new();
                     for topic in candidates {
                         let partitions: Vec<_> = topic.partitions.values().collect();
-                        let remaining = RemainingReplicas::new(topic, history, current, time, None);
-                        plan.to_save.extend(remaining.records_to_save(&partitions, time));
-                        let deleted = date(topic.deleted.map_or(0, |stamp| stamp.time));
-                        ids.push(format!("--topic {} (deleted {deleted})", base64(topic.id)));
+                        let remaining_replicas =
+                            RemainingReplicas::new(topic, history, current_image, time, None);
+                        plan.to_save.extend(remaining_replicas.records_to_save(&partitions, time));
+                        let deletion_date =
+                            date(topic.deletion_stamp.map_or(0, |stamp| stamp.time));
+                        ids.push(format!("--topic {} (deleted {deletion_date})", base64(topic.id)));
                     }
                     plan.obstacles.push(format!(
                         "several deleted topics had the name {name}: select one with {}",
@@ -150,16 +156,16 @@ impl RestorePlan {
     /// Compares a backup with the current state. `history` has the deletions between them.
     pub(crate) fn from_backup(
         backup: &Image,
-        current: &Image,
+        current_image: &Image,
         history: &DeletedTopics,
         selection: &RestoreSelection,
         time: Millis,
     ) -> Result<Self> {
         let mut plan = Self::default();
-        if let Some(unknown) =
+        if let Some(unknown_topic) =
             selection.topics.iter().flatten().find(|name| backup.topic_by_name(name).is_none())
         {
-            bail!("the backup has no topic {unknown}");
+            bail!("the backup has no topic {unknown_topic}");
         }
         let is_selected =
             |name: &str| selection.topics.as_ref().is_none_or(|names| names.contains(name));
@@ -167,19 +173,21 @@ impl RestorePlan {
         for topic in backup.topics().filter(|topic| is_selected(topic.name())) {
             let mut topic = DeletedTopic::from_view(topic, &configs);
             // The records are where the replicas were at the deletion.
-            if let Some(last) = history.get(topic.id).cloned() {
-                topic.partitions.extend(last.partitions);
-                (topic.deleted, topic.unfenced) = (last.deleted, last.unfenced);
+            if let Some(last_deletion) = history.get(topic.id).cloned() {
+                topic.partitions.extend(last_deletion.partitions);
+                (topic.deletion_stamp, topic.unfenced_brokers) =
+                    (last_deletion.deletion_stamp, last_deletion.unfenced_brokers);
             }
-            plan.add_topic(&topic, current, history, selection.is_empty_accepted, time);
+            plan.add_topic(&topic, current_image, history, selection.is_empty_accepted, time);
         }
-        let acls = backup.acls().filter(|acl| selection.has_acl(acl) && !current.has_acl(acl));
+        let acls =
+            backup.acls().filter(|acl| selection.includes_acl(acl) && !current_image.has_acl(acl));
         plan.acls.extend(acls.map(|acl| acl.value.clone()));
         if selection.configs {
-            plan.add_configs(backup, &configs, current, selection);
+            plan.add_configs(backup, &configs, current_image, selection);
         }
         if selection.users {
-            plan.add_users(backup, current);
+            plan.add_users(backup, current_image);
         }
         Ok(plan)
     }
@@ -206,46 +214,48 @@ impl RestorePlan {
     fn add_topic(
         &mut self,
         topic: &DeletedTopic,
-        current: &Image,
+        current_image: &Image,
         history: &DeletedTopics,
         is_empty_accepted: bool,
         time: Millis,
     ) {
         let name = &topic.name;
-        let exists = current.topic(topic.id).is_some();
-        let missing = topic
+        let exists = current_image.topic(topic.id).is_some();
+        let missing_partitions = topic
             .partitions
             .values()
-            .filter(|partition| current.partition(topic.id, partition.index).is_none());
-        let missing: Vec<_> = missing.collect();
-        if missing.is_empty() && exists {
+            .filter(|partition| current_image.partition(topic.id, partition.index).is_none());
+        let missing_partitions: Vec<_> = missing_partitions.collect();
+        if missing_partitions.is_empty() && exists {
             return;
         }
-        let remaining = RemainingReplicas::new(topic, history, current, time, None);
-        let holder_of = |partition| {
-            remaining.best_holder(partition, &BTreeSet::new()).filter(|_| !is_empty_accepted)
+        let remaining_replicas = RemainingReplicas::new(topic, history, current_image, time, None);
+        let source_broker = |partition| {
+            remaining_replicas
+                .best_source_broker(partition, &BTreeSet::new())
+                .filter(|_| !is_empty_accepted)
         };
         // Without the log, `yakt strays` would know neither the replicas nor the configuration.
         let needs_strays = |partition| {
-            topic.deleted.is_some()
-                && holder_of(partition)
-                    .is_some_and(|holder| !remaining.is_served_on_start(partition, holder))
+            topic.deletion_stamp.is_some()
+                && source_broker(partition)
+                    .is_some_and(|holder| !remaining_replicas.is_served_on_start(partition, holder))
         };
-        let is_postponed = missing.iter().copied().any(needs_strays);
+        let is_postponed = missing_partitions.iter().copied().any(needs_strays);
         if is_postponed {
-            self.to_save.extend(remaining.records_to_save(&missing, time));
+            self.to_save.extend(remaining_replicas.records_to_save(&missing_partitions, time));
         }
-        if !exists && current.topic_by_name(name).is_some() {
+        if !exists && current_image.topic_by_name(name).is_some() {
             self.obstacles.push(format!("another topic has the name {name} now: delete it first"));
             return;
         }
         if is_postponed {
             return;
         }
-        let restored = missing
-            .iter()
-            .map(|partition| remaining.restored(partition, holder_of(partition), false));
-        let partitions: Vec<_> = restored.collect();
+        let restored_partitions = missing_partitions.iter().map(|partition| {
+            remaining_replicas.restored_partition(partition, source_broker(partition), false)
+        });
+        let partitions: Vec<_> = restored_partitions.collect();
         if partitions.iter().any(|partition| partition.replicas.is_empty()) {
             self.obstacles.push(format!("no broker of {name} is available: start one"));
             return;
@@ -253,7 +263,7 @@ impl RestorePlan {
         for broker in partitions.iter().flat_map(|partition| &partition.holders) {
             let holder = self.holders.entry(BrokerId(*broker)).or_default();
             holder.topics.insert(name.clone());
-            holder.has_strays |= topic.deleted.is_none();
+            holder.has_strays |= topic.deletion_stamp.is_none();
         }
         self.topics.push(restore_request(name, topic.id, topic.configs.clone(), partitions));
     }
@@ -262,25 +272,27 @@ impl RestorePlan {
         &mut self,
         backup: &Image,
         configs: &ConfigsWithoutMoves<'_>,
-        current: &Image,
+        current_image: &Image,
         selection: &RestoreSelection,
     ) {
         for (resource, _) in backup.configs() {
-            if !selection.covers((resource.kind == ConfigKind::Topic).then_some(&resource.name)) {
+            if !selection
+                .includes_topic((resource.kind == ConfigKind::Topic).then_some(&resource.name))
+            {
                 continue;
             }
             // A restored topic brings its own configuration. A new topic of the same name keeps the one that
             // it has.
             let id = |image: &Image| image.topic_by_name(&resource.name).map(TopicView::id);
             if resource.kind == ConfigKind::Topic
-                && (id(current).is_none() || id(current) != id(backup))
+                && (id(current_image).is_none() || id(current_image) != id(backup))
             {
                 continue;
             }
-            let current_value = current.config(resource);
+            let current_value = current_image.config(resource);
             let mut keys = configs.get(resource);
             // A demotion belongs to a maintenance at the time of the backup.
-            keys.retain(|key, _| broker_of_key(resource, key).is_none());
+            keys.retain(|key, _| broker_from_key(resource, key).is_none());
             keys.retain(|key, value| {
                 current_value.and_then(|current_value| current_value.get(key)) != Some(value)
             });
@@ -290,29 +302,30 @@ impl RestorePlan {
         }
     }
 
-    fn add_users(&mut self, backup: &Image, current: &Image) {
+    fn add_users(&mut self, backup: &Image, current_image: &Image) {
         for (entity, quotas) in backup.quotas() {
-            let current_value = current.quota(entity);
+            let current_value = current_image.quota(entity);
             let differs = |key: &str, value: f64| {
                 current_value.and_then(|quota| quota.value.get(key)) != Some(&value)
             };
             let ops = quotas.value.iter().filter(|(key, value)| differs(key, **value));
-            let ops =
-                ops.map(|(key, value)| OpData::default().with_key(text(key)).with_value(*value));
+            let ops = ops
+                .map(|(key, value)| OpData::default().with_key(str_bytes(key)).with_value(*value));
             let ops: Vec<_> = ops.collect();
             if !ops.is_empty() {
                 let parts = entity.to_data().into_iter().map(|part| {
                     EntityData::default()
-                        .with_entity_type(text(&part.entity_type))
-                        .with_entity_name(part.entity_name.as_deref().map(text))
+                        .with_entity_type(str_bytes(&part.entity_type))
+                        .with_entity_name(part.entity_name.as_deref().map(str_bytes))
                 });
                 let entry = EntryData::default().with_entity(parts.collect()).with_ops(ops);
                 self.quotas.push(entry);
             }
         }
-        let users = backup.scram_credentials().filter(|before| {
-            let current_value = current.scram_credential(before.mechanism, &before.name);
-            current_value.is_none_or(|current_value| current_value.value != before.value)
+        let users = backup.scram_credentials().filter(|backup_credential| {
+            let current_value = current_image
+                .scram_credential(backup_credential.mechanism, &backup_credential.name);
+            current_value.is_none_or(|current_value| current_value.value != backup_credential.value)
         });
         self.users.extend(users.map(|credential| credential.value.clone()));
     }
@@ -345,7 +358,7 @@ impl RestorePlan {
         if self.acls.is_empty() && self.configs.is_empty() && self.quotas.is_empty() {
             return Ok(());
         }
-        let mut client = controllers.send_to_any(async |client| Ok(client)).await?;
+        let mut client = controllers.send_to_any_controller(async |client| Ok(client)).await?;
         for acls in self.acls.chunks(REQUEST_ENTRIES_MAX) {
             let creations = acls.iter().map(acl_creation).collect();
             let request = CreateAclsRequest::default().with_creations(creations);
@@ -358,11 +371,13 @@ impl RestorePlan {
             let (policy, keys): (BTreeMap<_, _>, BTreeMap<_, _>) =
                 keys.into_iter().partition(|(key, _)| is_policy_key(&resource, key));
             let configs = keys.iter().map(|(key, value)| {
-                AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)))
+                AlterableConfig::default()
+                    .with_name(str_bytes(key))
+                    .with_value(Some(str_bytes(value)))
             });
             let resource = AlterConfigsResource::default()
                 .with_resource_type(resource.kind as i8)
-                .with_resource_name(text(&resource.name))
+                .with_resource_name(str_bytes(&resource.name))
                 .with_configs(configs.collect());
             let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
             let response = client.send(1, &request).await?;
@@ -398,15 +413,15 @@ fn check_error_code(code: i16, message: Option<&StrBytes>) -> Result<()> {
 fn acl_creation(entry: &AccessControlEntryRecord) -> AclCreation {
     AclCreation::default()
         .with_resource_type(entry.resource_type)
-        .with_resource_name(text(&entry.resource_name))
+        .with_resource_name(str_bytes(&entry.resource_name))
         .with_resource_pattern_type(entry.pattern_type)
-        .with_principal(text(&entry.principal))
-        .with_host(text(&entry.host))
+        .with_principal(str_bytes(&entry.principal))
+        .with_host(str_bytes(&entry.host))
         .with_operation(entry.operation)
         .with_permission_type(entry.permission_type)
 }
 
-fn text(text: &str) -> StrBytes {
+fn str_bytes(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
@@ -421,27 +436,37 @@ mod tests {
     fn deleted_topics_are_restored_and_new_ones_kept() {
         let config = ConfigResource::topic;
         let fixture = || {
-            TestCluster::new().brokers(3).topic("gone", &[&[1, 2], &[2, 3]]).topic("kept", &[&[1]])
+            TestCluster::new()
+                .with_brokers(3)
+                .with_topic("gone", &[&[1, 2], &[2, 3]])
+                .with_topic("kept", &[&[1]])
         };
-        let backup =
-            fixture().topic("renewed", &[&[3]]).config(config("gone"), "retention.ms", "5");
-        let backup = backup.config(config("kept"), "retention.ms", "5").image;
-        let mut current = fixture().config(config("kept"), "retention.ms", "6");
-        current.write([RemoveTopicRecord { topic_id: topic_id("gone") }]);
+        let backup = fixture().with_topic("renewed", &[&[3]]).with_config(
+            config("gone"),
+            "retention.ms",
+            "5",
+        );
+        let backup = backup.with_config(config("kept"), "retention.ms", "5").image;
+        let mut current_cluster = fixture().with_config(config("kept"), "retention.ms", "6");
+        current_cluster.write_records([RemoveTopicRecord { topic_id: topic_id("gone") }]);
         let id = crate::ids::Uuid::from_u128(9_999);
-        current.write([crate::records::TopicRecord { name: "renewed".to_owned(), topic_id: id }]);
-        let plan =
-            |selection: &RestoreSelection| RestorePlan::plan(&backup, &current.image, selection);
+        current_cluster.write_records([crate::records::TopicRecord {
+            name: "renewed".to_owned(),
+            topic_id: id,
+        }]);
+        let plan = |selection: &RestoreSelection| {
+            RestorePlan::plan(&backup, &current_cluster.image, selection)
+        };
 
         let full_plan = plan(&RestoreSelection { configs: true, ..RestoreSelection::default() })
             .expect("there");
-        let [restored] = &full_plan.topics[..] else { panic!("{full_plan:?}") };
+        let [restored_topic] = &full_plan.topics[..] else { panic!("{full_plan:?}") };
         assert_eq!(
-            (&*restored.name, restored.topic_id, restored.partitions.len()),
+            (&*restored_topic.name, restored_topic.topic_id, restored_topic.partitions.len()),
             ("gone", topic_id("gone"), 2)
         );
-        assert_eq!(restored.partitions[1].replicas, [2, 3]);
-        assert_eq!(restored.configs["retention.ms"], "5");
+        assert_eq!(restored_topic.partitions[1].replicas, [2, 3]);
+        assert_eq!(restored_topic.configs["retention.ms"], "5");
         assert_eq!(
             full_plan.obstacles,
             ["another topic has the name renewed now: delete it first"]
@@ -459,28 +484,29 @@ mod tests {
 
     #[test]
     fn without_history_stopped_brokers_may_hold_records() {
-        let backup = TestCluster::new().brokers(2).topic("t", &[&[1, 2]]).image;
-        let current = TestCluster::new().brokers(2).fenced(&[1]).image;
-        let plan = RestorePlan::plan(&backup, &current, &RestoreSelection::default()).unwrap();
+        let backup = TestCluster::new().with_brokers(2).with_topic("t", &[&[1, 2]]).image;
+        let current_image = TestCluster::new().with_brokers(2).with_fenced_brokers(&[1]).image;
+        let plan =
+            RestorePlan::plan(&backup, &current_image, &RestoreSelection::default()).unwrap();
         assert_eq!(plan.topics[0].partitions[0].holders, [1]);
         assert!(plan.holders[&BrokerId(1)].has_strays);
     }
 
     #[test]
     fn reassigning_partition_keeps_replication_factor() {
-        let mut cluster = TestCluster::new().brokers(3).topic("t", &[&[1, 2]]);
+        let mut cluster = TestCluster::new().with_brokers(3).with_topic("t", &[&[1, 2]]);
         let partition = cluster.image.partition(topic_id("t"), 0).unwrap();
-        let move_to = |replicas| {
-            LeaderEligibility::of(&cluster.ctx(0)).reassign(
+        let reassign_replicas = |replicas| {
+            LeaderEligibility::of(&cluster.decision_context(0)).reassign(
                 partition.topic(),
                 &partition.to_owned(),
                 replicas,
             )
         };
-        let record = move_to(&[BrokerId(3), BrokerId(2)]).unwrap();
-        cluster.write([record]);
+        let record = reassign_replicas(&[BrokerId(3), BrokerId(2)]).unwrap();
+        cluster.write_records([record]);
         let backup = cluster.image.clone();
-        cluster.write([RemoveTopicRecord { topic_id: topic_id("t") }]);
+        cluster.write_records([RemoveTopicRecord { topic_id: topic_id("t") }]);
         let plan =
             RestorePlan::plan(&backup, &cluster.image, &RestoreSelection::default()).unwrap();
         assert_eq!(plan.topics[0].partitions[0].replicas, [3, 2]);

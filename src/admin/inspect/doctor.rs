@@ -91,10 +91,10 @@ impl Findings {
 /// Looks at everything that a node with these settings needs. They are from this file.
 pub async fn examine(settings: &Settings, file: Option<&Path>) -> Vec<Finding> {
     let mut findings = Findings::default();
-    let formatted = MetaProperties::read(&settings.metadata_log_dir).ok().flatten();
-    check_configuration(&mut findings, settings, formatted.is_some());
+    let meta_properties = MetaProperties::read(&settings.metadata_log_dir).ok().flatten();
+    check_configuration(&mut findings, settings, meta_properties.is_some());
     for directory in directories(settings) {
-        examine_directory(&mut findings, settings, &directory);
+        check_directory(&mut findings, settings, &directory);
     }
     if file
         .and_then(|path| std::path::absolute(path).ok())
@@ -107,7 +107,7 @@ pub async fn examine(settings: &Settings, file: Option<&Path>) -> Vec<Finding> {
     check_host_names(&mut findings, settings).await;
     check_open_files(&mut findings);
     if let Some(security) = check_certificates(&mut findings, settings) {
-        check_peers(&mut findings, settings, &security, formatted.as_ref()).await;
+        check_peers(&mut findings, settings, &security, meta_properties.as_ref()).await;
     }
     findings.0
 }
@@ -139,22 +139,25 @@ fn check_configuration(findings: &mut Findings, settings: &Settings, is_formatte
     }
 }
 
-fn examine_directory(findings: &mut Findings, settings: &Settings, directory: &Path) {
+fn check_directory(findings: &mut Findings, settings: &Settings, directory: &Path) {
     const CATEGORY: &str = "directory";
     let path_text = directory.display();
     let absolute = std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
     // What is missing is made by the first start.
-    let existing =
+    let existing_ancestor =
         absolute.ancestors().find(|path| path.exists()).map_or_else(PathBuf::new, Path::to_owned);
-    if !existing.is_dir() {
-        return findings.add_error(CATEGORY, format!("{} is no directory", existing.display()));
-    }
-    if access(&existing, Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK).is_err() {
-        let user = geteuid().as_raw();
+    if !existing_ancestor.is_dir() {
         return findings
-            .add_error(CATEGORY, format!("user {user} may not write into {}", existing.display()));
+            .add_error(CATEGORY, format!("{} is no directory", existing_ancestor.display()));
     }
-    check_ownership(findings, directory, &existing);
+    if access(&existing_ancestor, Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK).is_err() {
+        let user = geteuid().as_raw();
+        return findings.add_error(
+            CATEGORY,
+            format!("user {user} may not write into {}", existing_ancestor.display()),
+        );
+    }
+    check_ownership(findings, directory, &existing_ancestor);
     match MetaProperties::read(directory) {
         Err(error) => return findings.add_error(CATEGORY, format!("{error:#}")),
         Ok(None) => findings
@@ -174,16 +177,16 @@ fn examine_directory(findings: &mut Findings, settings: &Settings, directory: &P
     {
         findings.add_error(CATEGORY, error.to_string());
     }
-    if let Err(error) = disk_space::check(&existing) {
+    if let Err(error) = disk_space::check_free_space(&existing_ancestor) {
         findings.add_error(CATEGORY, error.to_string());
-    } else if let Some(free) = disk_space::free_if_low(&existing) {
+    } else if let Some(free) = disk_space::free_bytes_if_low(&existing_ancestor) {
         let free = free >> 20;
         findings.add_warning(
             CATEGORY,
             format!("{path_text} has {free} MiB left; the node stops when the disk is full"),
         );
     }
-    let kind = statfs(&existing).map_or(0, |stat| stat.f_type as u64);
+    let kind = statfs(&existing_ancestor).map_or(0, |stat| stat.f_type as u64);
     if let Some((_, description)) = VOLATILE_FILE_SYSTEMS.iter().find(|(number, _)| *number == kind)
     {
         findings.add_warning(CATEGORY, format!("{path_text} is in {description}"));
@@ -200,12 +203,14 @@ fn check_service_paths(findings: &mut Findings, settings: &Settings) {
         StoreLocation::Text(_) => None,
     });
     for path in files.chain(directories(settings)).collect::<BTreeSet<_>>() {
-        if let Some(hidden) = HIDDEN_FROM_SERVICE.iter().find(|prefix| path.starts_with(prefix)) {
+        if let Some(hidden_prefix) =
+            HIDDEN_FROM_SERVICE.iter().find(|prefix| path.starts_with(prefix))
+        {
             let path_text = path.display();
             findings.add_warning(
                 "service",
                 format!(
-                    "{path_text} is in {hidden}, which the systemd service cannot see: keep certificates in /etc/yakt, and \
+                    "{path_text} is in {hidden_prefix}, which the systemd service cannot see: keep certificates in /etc/yakt, and \
                      data in /var/lib/yakt"
                 ),
             );
@@ -214,9 +219,9 @@ fn check_service_paths(findings: &mut Findings, settings: &Settings) {
 }
 
 /// Whether the user of the node may do all that this one may, and the other way round.
-fn check_ownership(findings: &mut Findings, directory: &Path, existing: &Path) {
+fn check_ownership(findings: &mut Findings, directory: &Path, existing_ancestor: &Path) {
     const CATEGORY: &str = "user";
-    let owner = std::fs::metadata(existing).map_or(0, |metadata| metadata.uid());
+    let owner = std::fs::metadata(existing_ancestor).map_or(0, |metadata| metadata.uid());
     if geteuid().is_root() && owner != 0 {
         let owner = user_name(owner);
         findings.add_warning(
@@ -224,7 +229,7 @@ fn check_ownership(findings: &mut Findings, directory: &Path, existing: &Path) {
             format!(
                 "{} belongs to {owner}, and root may read more files than {owner}: run this as the user of the node, by \
                  runuser -u {owner} -- yakt doctor FILE",
-                existing.display()
+                existing_ancestor.display()
             ),
         );
     }
@@ -289,12 +294,12 @@ async fn check_host_names(findings: &mut Findings, settings: &Settings) {
     let listeners = listeners
         .filter(|listener| !listener.is_wildcard())
         .map(|listener| (&listener.host, listener.port));
-    let mut seen = Vec::new();
+    let mut seen_hosts = Vec::new();
     for (host, port) in listeners.chain(quorum_hosts.iter().copied()) {
-        if seen.contains(&host) || host.parse::<IpAddr>().is_ok() {
+        if seen_hosts.contains(&host) || host.parse::<IpAddr>().is_ok() {
             continue;
         }
-        seen.push(host);
+        seen_hosts.push(host);
         let addresses: Vec<SocketAddr> = match lookup_host((host.as_str(), port)).await {
             Ok(addresses) => addresses.collect(),
             Err(_) => {
@@ -349,7 +354,7 @@ fn check_certificates(findings: &mut Findings, settings: &Settings) -> Option<Co
     };
     let now = SystemClock::new().now();
     let problems = security.objections(settings, now);
-    let are_accepted = problems.is_empty();
+    let has_no_problems = problems.is_empty();
     problems.into_iter().for_each(|reason| findings.add_error(CATEGORY, reason));
     if let Some(reason) = security.needs_super_user(settings) {
         findings.add_warning(CATEGORY, reason);
@@ -363,7 +368,7 @@ fn check_certificates(findings: &mut Findings, settings: &Settings) -> Option<Co
             _ if remaining_ms <= EXPIRY_WARNING_MS => {
                 findings.add_warning(CATEGORY, expiry_warning(listener, remaining_ms))
             }
-            _ if are_accepted => {
+            _ if has_no_problems => {
                 findings.add_passed(CATEGORY, "they are valid for more than 30 days")
             }
             _ => {}
@@ -386,8 +391,9 @@ async fn check_peers(
         .filter(|voter| voter.0 != settings.node_id)
         .map(|(_, host, port)| (host.clone(), *port));
     let servers = settings.controller_quorum_bootstrap_servers.iter().cloned();
-    let others = voters.chain(servers.filter(|server| *server != (local_host.clone(), local_port)));
-    for server in others {
+    let other_controllers =
+        voters.chain(servers.filter(|server| *server != (local_host.clone(), local_port)));
+    for server in other_controllers {
         let address = join(&server.0, server.1);
         let mut client = match KafkaClient::connect(security, &server).await {
             Ok(client) => client,
@@ -403,7 +409,8 @@ async fn check_peers(
                 continue;
             }
         };
-        let probe = async { Ok((client.round_trip().await?, client.cluster().await)) };
+        let probe =
+            async { Ok((client.measure_round_trip().await?, client.describe_cluster().await)) };
         let (round_trip, cluster) = match probe.await {
             Ok((round_trip, Ok((cluster, _)))) => (round_trip, cluster),
             Ok((_, Err(_))) if settings.logs_in_by_scram() => {
@@ -438,7 +445,7 @@ async fn check_peers(
             None => findings.add_passed(CATEGORY, format!("{address} answers")),
         }
         let is_clock_checked = findings.0.iter().any(|finding| finding.about == CLOCK);
-        if !is_clock_checked && let Ok(Some(quorum)) = status::describe(&mut client).await {
+        if !is_clock_checked && let Ok(Some(quorum)) = status::describe_quorum(&mut client).await {
             check_clock_skew(findings, &address, SystemClock::new().now() - quorum.now);
         }
     }

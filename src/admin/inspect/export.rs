@@ -40,25 +40,25 @@ pub async fn export_with_warnings(
     warn: &(dyn Fn(&str) + Sync),
 ) -> Result<Vec<PathBuf>> {
     if let Export::Controllers(controllers, from) = &kind {
-        return to_kafka::write(settings, from, controllers, output, warn).await;
+        return to_kafka::write_directories(settings, from, controllers, output, warn).await;
     }
     let _lock = stopped_node::lock_directory(settings)?;
     let store = OfflineStore::open(settings, Arc::new(SystemClock::new())).await?;
-    let published = store.published();
+    let published_state = store.published();
     ensure!(
-        published.image.end_offset() > 0,
+        published_state.image.end_offset() > 0,
         "{} holds no committed records yet",
         settings.metadata_log_dir.display()
     );
     fs::create_dir_all(output).with_context(|| format!("cannot create {}", output.display()))?;
-    let history = published.log.history();
-    let written = if kind == Export::Log {
-        let first = history.map_or(0, |history| history.first_offset());
-        write_log(published, first, output, SEGMENT_BYTES_MAX)
+    let history = published_state.log.history();
+    let write_result = if kind == Export::Log {
+        let first_offset = history.map_or(0, |history| history.first_offset());
+        write_log(published_state, first_offset, output, SEGMENT_BYTES_MAX)
     } else {
-        write_snapshot(published, SnapshotHeader::of(&published.image), output)
+        write_snapshot(published_state, SnapshotHeader::of(&published_state.image), output)
             .map(|path| vec![path])
     };
     store.close();
-    written
+    write_result
 }

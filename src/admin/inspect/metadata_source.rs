@@ -33,7 +33,7 @@ use crate::quorum::{OfflineStore, Quorum};
 use crate::records::batch::Batch;
 use crate::security::ConnectionSecurity;
 use crate::settings::{Settings, parse_properties};
-use crate::text_escaping::shell_word;
+use crate::text_escaping::quote_shell_argument;
 use crate::time_and_random::{RandomSource, SystemClock};
 
 /// How much of a log is read at once.
@@ -85,18 +85,20 @@ impl MetadataSource {
                 ClusterAddress::Http(client) => Ok(Self(MetadataSourceKind::Downloaded(Box::new(
                     download_state(&client).await?,
                 )))),
-                ClusterAddress::Controllers(controllers) => Self::of_controllers(controllers).await,
+                ClusterAddress::Controllers(controllers) => {
+                    Self::from_controllers(controllers).await
+                }
             }
-        } else if Self::has_records(path) {
+        } else if Self::is_log_path(path) {
             File::open(path).with_context(|| format!("cannot open {location}"))?;
             Ok(Self(MetadataSourceKind::File(path.to_owned())))
         } else {
-            Self::check_is_properties(path)?;
+            Self::check_properties_file(path)?;
             match Settings::from_given(kafka_client::read_properties(path)?) {
                 Ok(settings) => Self::open_node(command_config, &settings).await,
                 // A broker's properties name controllers, but do not describe one.
                 Err(_) => {
-                    Self::of_controllers(BootstrapControllers::find(
+                    Self::from_controllers(BootstrapControllers::find(
                         None,
                         Some(path),
                         command_config,
@@ -117,7 +119,7 @@ impl MetadataSource {
         let Some(addresses) = location.filter(|text| !ClusterAddress::is_path(text)) else {
             return Self::open(location, command_config, local_settings).await;
         };
-        Self::of_controllers(
+        Self::from_controllers(
             ClusterAddress::identify(addresses, command_config)
                 .await?
                 .into_controllers(command_config)
@@ -127,7 +129,7 @@ impl MetadataSource {
     }
 
     /// Whether this is a directory, or has the name of one of Kafka's files.
-    pub fn has_records(path: &Path) -> bool {
+    pub fn is_log_path(path: &Path) -> bool {
         path.is_dir()
             || path
                 .extension()
@@ -136,16 +138,16 @@ impl MetadataSource {
 
     /// Refuses a file that describes no node. Any text is a valid properties file, and would stand for a node with
     /// default settings.
-    pub fn check_is_properties(path: &Path) -> Result<()> {
+    pub fn check_properties_file(path: &Path) -> Result<()> {
         let mut start = Vec::new();
-        let read =
+        let read_result =
             File::open(path).and_then(|file| file.take(READ_BYTES as u64).read_to_end(&mut start));
-        read.with_context(|| format!("cannot read {}", path.display()))?;
+        read_result.with_context(|| format!("cannot read {}", path.display()))?;
         ensure!(
             !start.starts_with(b"{\""),
             "{0} is JSON. The output of yakt dump has no secrets, and cannot be read as a state: compare it with \
              `yakt dump | diff {0} -`, or save states with yakt backup",
-            shell_word(path.display())
+            quote_shell_argument(path.display())
         );
         let properties =
             parse_properties(&start).with_context(|| format!("cannot read {}", path.display()))?;
@@ -190,7 +192,7 @@ impl MetadataSource {
         if Self::is_stopped(settings) {
             return Self::open_stopped_node(settings).await;
         }
-        Self::of_controllers(BootstrapControllers::find(None, None, command_config, settings)?)
+        Self::from_controllers(BootstrapControllers::find(None, None, command_config, settings)?)
             .await
     }
 
@@ -201,12 +203,12 @@ impl MetadataSource {
     }
 
     /// Copies the log of the leader among these controllers, from its last snapshot on.
-    pub async fn of_controllers(controllers: BootstrapControllers) -> Result<Self> {
+    pub async fn from_controllers(controllers: BootstrapControllers) -> Result<Self> {
         let BootstrapControllers { mut servers, security } = controllers;
         let mut leader = None;
         for server in &servers {
             if let Ok(mut client) = kafka_client::KafkaClient::connect(&security, server).await {
-                leader = client.cluster().await?.1;
+                leader = client.describe_cluster().await?.1;
                 break;
             }
         }
@@ -219,11 +221,11 @@ impl MetadataSource {
     /// The state at the end of the log.
     pub fn image(&self) -> Result<Image> {
         match &self.0 {
-            MetadataSourceKind::File(path) => image_of_file(path),
+            MetadataSourceKind::File(path) => read_image(path),
             MetadataSourceKind::Downloaded(image) => Ok(Image::clone(image)),
             MetadataSourceKind::Folder(log) | MetadataSourceKind::Copied { log, .. } => {
                 let mut image = log.first_state()?.unwrap_or_default();
-                log.batches().try_for_each(|batch| apply(&mut image, &batch?))?;
+                log.batches().try_for_each(|batch| apply_batch(&mut image, &batch?))?;
                 Ok(image)
             }
             MetadataSourceKind::Store { store, .. } => Ok(store.published().image.clone()),
@@ -257,11 +259,13 @@ impl MetadataSource {
         from: Offset,
         on_batch: &mut dyn FnMut(LoggedBatch) -> Result<()>,
     ) -> Result<()> {
-        let mut on_batch = |logged: LoggedBatch| {
-            if logged.batch.next_offset() > from { on_batch(logged) } else { Ok(()) }
+        let mut on_batch = |logged_batch: LoggedBatch| {
+            if logged_batch.batch.next_offset() > from { on_batch(logged_batch) } else { Ok(()) }
         };
         match &self.0 {
-            MetadataSourceKind::File(path) => read_file(path, &mut |batch| on_batch(batch.into())),
+            MetadataSourceKind::File(path) => {
+                read_batches(path, &mut |batch| on_batch(batch.into()))
+            }
             MetadataSourceKind::Downloaded(_) => {
                 bail!("HTTP provides the state, but not the log: name the controllers by host:port")
             }
@@ -273,9 +277,9 @@ impl MetadataSource {
                 let history = log.history().context("the store holds no log")?;
                 let mut offset = history.first_offset().max(from);
                 while offset < log.end() {
-                    for logged in history.logged(offset, READ_BYTES)? {
-                        offset = logged.batch.next_offset();
-                        on_batch(logged)?;
+                    for logged_batch in history.logged(offset, READ_BYTES)? {
+                        offset = logged_batch.batch.next_offset();
+                        on_batch(logged_batch)?;
                     }
                 }
                 Ok(())
@@ -291,12 +295,12 @@ impl MetadataSource {
     }
 }
 
-fn apply(image: &mut Image, batch: &Batch) -> Result<()> {
-    let applied = image.apply_batch(batch, &[]);
-    applied.with_context(|| format!("the batch at offset {}", batch.base_offset()))
+fn apply_batch(image: &mut Image, batch: &Batch) -> Result<()> {
+    let apply_result = image.apply_batch(batch, &[]);
+    apply_result.with_context(|| format!("the batch at offset {}", batch.base_offset()))
 }
 
-fn image_of_file(path: &Path) -> Result<Image> {
+fn read_image(path: &Path) -> Result<Image> {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     if name.ends_with(".checkpoint") {
         let id = SnapshotId::parse(name);
@@ -304,45 +308,47 @@ fn image_of_file(path: &Path) -> Result<Image> {
         return snapshot_file::load(path, id, None);
     }
     let mut image = Image::default();
-    read_file(path, &mut |batch| {
+    read_batches(path, &mut |batch| {
         ensure!(
             batch.base_offset() == image.end_offset(),
             "{} does not begin with offset 0: name the folder, which has the earlier segments",
             path.display()
         );
-        apply(&mut image, &batch)
+        apply_batch(&mut image, &batch)
     })?;
     Ok(image)
 }
 
 /// Passes the batches of a file to `on_batch`, control records included.
-fn read_file(path: &Path, on_batch: &mut dyn FnMut(Batch) -> Result<()>) -> Result<()> {
+fn read_batches(path: &Path, on_batch: &mut dyn FnMut(Batch) -> Result<()>) -> Result<()> {
     let file = File::open(path).with_context(|| format!("cannot open {}", path.display()))?;
     let mut input = BufReader::with_capacity(READ_BYTES, file);
     let mut position = 0;
-    let mut next = 0;
+    let mut next_offset = 0;
     loop {
         let batch = snapshot_file::next_batch(&mut input).with_context(|| {
             let path = path.display();
-            format!("{path} cannot be read from byte {position} on, where offset {next} would be")
+            format!(
+                "{path} cannot be read from byte {position} on, where offset {next_offset} would be"
+            )
         })?;
         let Some(batch) = batch else { return Ok(()) };
         position += batch.len();
-        next = batch.next_offset();
+        next_offset = batch.next_offset();
         on_batch(batch)?;
     }
 }
 
 /// The current state of this node, from a new snapshot.
 async fn download_state(client: &HttpClient) -> Result<Image> {
-    let snapshot = client.json(Method::POST, "/v1/snapshots").await?;
+    let snapshot = client.request_json(Method::POST, "/v1/snapshots").await?;
     let name = format!("{}.checkpoint", snapshot["id"].as_str().unwrap_or_default());
     let id =
         SnapshotId::parse(&name).with_context(|| format!("{client} returned no snapshot id"))?;
     let temporary = TemporaryDirectory::new()?;
     let path = temporary.0.join(&name);
     let mut file = File::create(&path)?;
-    client.save(&format!("/v1/snapshots/{}", id.file_name()), &mut file).await?;
+    client.save_response(&format!("/v1/snapshots/{}", id.file_name()), &mut file).await?;
     snapshot_file::load(&path, id, None)
 }
 
@@ -369,8 +375,8 @@ impl TemporaryDirectory {
     fn new() -> Result<Self> {
         let path =
             std::env::temp_dir().join(format!("yakt-{}", RandomSource::from_entropy().uuid()));
-        let created = DirBuilder::new().mode(0o700).create(&path);
-        created.with_context(|| format!("cannot create {}", path.display()))?;
+        let create_result = DirBuilder::new().mode(0o700).create(&path);
+        create_result.with_context(|| format!("cannot create {}", path.display()))?;
         Ok(Self(path))
     }
 }

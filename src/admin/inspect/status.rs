@@ -82,14 +82,14 @@ impl VoterStatus {
 
 /// Asks these controllers for the state of the cluster.
 pub async fn status(controllers: &BootstrapControllers) -> Result<ClusterStatus> {
-    controllers.send_to_any(async |client| fetch_status(client, controllers).await).await
+    controllers.send_to_any_controller(async |client| fetch_status(client, controllers).await).await
 }
 
 /// The same from the HTTP listener of one node.
 pub async fn status_over_http(client: &HttpClient) -> Result<ClusterStatus> {
-    let cluster = client.json(Method::GET, "/v1/cluster").await?;
-    let quorum = client.json(Method::GET, "/v1/quorum").await?;
-    let brokers = client.json(Method::GET, "/v1/brokers").await?;
+    let cluster = client.request_json(Method::GET, "/v1/cluster").await?;
+    let quorum = client.request_json(Method::GET, "/v1/quorum").await?;
+    let brokers = client.request_json(Method::GET, "/v1/brokers").await?;
     let number = |object: &Value, name: &str| {
         object[name].as_i64().with_context(|| format!("the response of {client} has no {name}"))
     };
@@ -117,7 +117,7 @@ pub async fn status_over_http(client: &HttpClient) -> Result<ClusterStatus> {
     };
     let broker = |broker: &Value| Ok((id(broker)?, broker["fenced"] == true));
     // Nodes of older releases do not have this route.
-    let health = client.json(Method::GET, "/v1/health").await.ok();
+    let health = client.request_json(Method::GET, "/v1/health").await.ok();
     let health = health.and_then(|health| serde_json::from_value(health).ok());
     let status = ClusterStatus {
         cluster_id: cluster["cluster_id"].as_str().unwrap_or_default().to_owned(),
@@ -134,8 +134,8 @@ pub async fn status_over_http(client: &HttpClient) -> Result<ClusterStatus> {
 
 impl ClusterStatus {
     /// Sets the health that the controllers report, or what follows from the numbers.
-    pub(crate) fn with_health(mut self, reported: Option<ClusterHealth>) -> Self {
-        if let Some(health) = &reported {
+    pub(crate) fn with_health(mut self, reported_health: Option<ClusterHealth>) -> Self {
+        if let Some(health) = &reported_health {
             // Kafka's responses do not say which replicas a reassignment is adding, and those do not count.
             let problem = health
                 .problems
@@ -144,20 +144,21 @@ impl ClusterStatus {
             self.under_replicated =
                 self.under_replicated.min(problem.map_or(0, |problem| problem.count));
         }
-        self.health = reported.unwrap_or_else(|| {
+        self.health = reported_health.unwrap_or_else(|| {
             let quorum = self.quorum.as_ref();
             let leader = quorum.map(|quorum| quorum.leader);
             let voters = quorum.filter(|quorum| quorum.is_by_leader).map(|quorum| &quorum.voters);
             let is_behind = |voter: &&VoterStatus| Some(voter.id) != leader && voter.is_behind();
-            let behind = voters.into_iter().flatten().filter(is_behind).map(|voter| voter.id);
-            let fenced =
+            let lagging_voters =
+                voters.into_iter().flatten().filter(is_behind).map(|voter| voter.id);
+            let fenced_brokers =
                 self.brokers.iter().filter(|(_, is_fenced)| *is_fenced).map(|broker| broker.0);
             ClusterHealth::of_counts(
                 leader,
                 self.leaderless,
                 self.under_replicated,
-                fenced.collect(),
-                behind.collect(),
+                fenced_brokers.collect(),
+                lagging_voters.collect(),
             )
         });
         self
@@ -168,7 +169,7 @@ async fn fetch_status(
     mut client: KafkaClient,
     BootstrapControllers { servers, security }: &BootstrapControllers,
 ) -> Result<ClusterStatus> {
-    let (cluster_id, leader) = client.cluster().await?;
+    let (cluster_id, leader) = client.describe_cluster().await?;
     let mut status = ClusterStatus { cluster_id, ..ClusterStatus::default() };
     let health = match leader {
         Some(leader) => {
@@ -217,7 +218,7 @@ async fn describe_at_leader(
 }
 
 /// The quorum as this node describes it; `None`: it is not the leader.
-pub(crate) async fn describe(client: &mut KafkaClient) -> Result<Option<QuorumStatus>> {
+pub(crate) async fn describe_quorum(client: &mut KafkaClient) -> Result<Option<QuorumStatus>> {
     Ok(describe_with_health(client).await?.0)
 }
 
@@ -284,11 +285,11 @@ async fn count_partitions(client: &mut KafkaClient, status: &mut ClusterStatus) 
             let is_behind = partition.isr_nodes.len() < partition.replica_nodes.len();
             status.under_replicated += usize::from(is_behind);
         }
-        let Some(next) = response.next_cursor else { return Ok(()) };
-        let next = Cursor::default()
-            .with_topic_name(next.topic_name)
-            .with_partition_index(next.partition_index);
-        cursor = Some(next);
+        let Some(next_cursor) = response.next_cursor else { return Ok(()) };
+        let next_cursor = Cursor::default()
+            .with_topic_name(next_cursor.topic_name)
+            .with_partition_index(next_cursor.partition_index);
+        cursor = Some(next_cursor);
     }
     Err(anyhow!("the cluster has more partitions than this command can examine"))
 }

@@ -11,7 +11,7 @@ use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
 use crate::client::http_client;
-use crate::client::http_client::{HttpClient, TEXT_BYTES_MAX, chunk};
+use crate::client::http_client::{HttpClient, TEXT_BYTES_MAX, next_chunk};
 use crate::ids::Offset;
 
 /// After this silence the connection counts as lost: a node sends an event, or a keep-alive, every 15
@@ -56,11 +56,11 @@ impl HttpClient {
     /// first error of `on_event`, or an error if the first connection fails.
     pub async fn follow(
         &self,
-        since: Option<&str>,
+        start_position: Option<&str>,
         on_event: &mut (dyn FnMut(WatchEvent) -> Result<()> + Send),
     ) -> Result<()> {
         self.read_changes(
-            &ChangeQuery { since: since.map(str::to_owned), ..ChangeQuery::default() },
+            &ChangeQuery { since: start_position.map(str::to_owned), ..ChangeQuery::default() },
             on_event,
         )
         .await
@@ -73,28 +73,28 @@ impl HttpClient {
         on_event: &mut (dyn FnMut(WatchEvent) -> Result<()> + Send),
     ) -> Result<()> {
         let has_end = query.until != ChangesEnd::Never;
-        let mut after = None;
+        let mut last_offset = None;
         if has_end || query.since.is_some() {
-            after = Some(self.read_past_changes(query, on_event).await?);
+            last_offset = Some(self.read_past_changes(query, on_event).await?);
         }
         if has_end {
             return Ok(());
         }
-        let response = self.watch(query, after).await?;
-        if after.is_none() {
-            http_client::warnings(&response)
+        let response = self.open_event_stream(query, last_offset).await?;
+        if last_offset.is_none() {
+            http_client::response_warnings(&response)
                 .into_iter()
                 .try_for_each(|warning| on_event(WatchEvent::Warning(warning)))?;
         }
         let mut body = response.into_body();
         loop {
-            let reason = read_events(body, &mut after, on_event).await?;
+            let reason = read_events(body, &mut last_offset, on_event).await?;
             on_event(WatchEvent::Warning(format!(
                 "connection to {self} lost ({reason:#}): reconnecting"
             )))?;
             body = loop {
                 sleep(RECONNECT_DELAY).await;
-                if let Ok(response) = self.watch(query, after).await {
+                if let Ok(response) = self.open_event_stream(query, last_offset).await {
                     break response.into_body();
                 }
             };
@@ -110,7 +110,7 @@ impl HttpClient {
         let to = if let ChangesEnd::At(to) = &query.until { Some(to.clone()) } else { None };
         let mut from = query.since.clone();
         let mut end_offset = None;
-        let mut warned = BTreeSet::new();
+        let mut reported_warnings = BTreeSet::new();
         loop {
             let to = to.clone().or_else(|| end_offset.map(|offset: Offset| offset.to_string()));
             let range = [("from", from), ("to", to)]
@@ -127,23 +127,23 @@ impl HttpClient {
                 .and_then(|value| value.to_str().ok()?.parse().ok());
             let end_offset =
                 *end_offset.get_or_insert(end.context("the response has no yakt-offset header")?);
-            for warning in http_client::warnings(&response) {
-                if warned.insert(warning.clone()) {
+            for warning in http_client::response_warnings(&response) {
+                if reported_warnings.insert(warning.clone()) {
                     on_event(WatchEvent::Warning(warning))?;
                 }
             }
-            let mut page: Value = http_client::json(response).await?;
+            let mut page: Value = http_client::read_json(response).await?;
             for entry in page["entries"].as_array_mut().into_iter().flatten() {
                 on_event(WatchEvent::Change(entry.take()))?;
             }
-            match page["next"].as_i64().filter(|next| *next < end_offset) {
-                Some(next) => from = Some(next.to_string()),
+            match page["next"].as_i64().filter(|next_offset| *next_offset < end_offset) {
+                Some(next_offset) => from = Some(next_offset.to_string()),
                 None => return Ok(end_offset),
             }
         }
     }
 
-    async fn watch(
+    async fn open_event_stream(
         &self,
         query: &ChangeQuery,
         after: Option<Offset>,
@@ -156,12 +156,12 @@ impl HttpClient {
 /// Passes events to `on_event`, and returns the reason why the stream ended.
 async fn read_events(
     mut body: Incoming,
-    after: &mut Option<Offset>,
+    last_offset: &mut Option<Offset>,
     on_event: &mut (dyn FnMut(WatchEvent) -> Result<()> + Send),
 ) -> Result<anyhow::Error> {
     let mut events = ServerSentEvents::default();
     loop {
-        let chunk = match timeout(IDLE_TIMEOUT, chunk(&mut body)).await {
+        let chunk = match timeout(IDLE_TIMEOUT, next_chunk(&mut body)).await {
             Err(_) => return Ok(anyhow::anyhow!("no events received in time")),
             Ok(None) => return Ok(anyhow::anyhow!("it closed the stream")),
             Ok(Some(Err(error))) => return Ok(error),
@@ -176,7 +176,7 @@ async fn read_events(
                 ))?,
                 _ => {}
             }
-            *after = event.id.or(*after);
+            *last_offset = event.id.or(*last_offset);
         }
     }
 }
@@ -184,7 +184,7 @@ async fn read_events(
 /// Parses server-sent events, which arrive in chunks.
 #[derive(Default)]
 struct ServerSentEvents {
-    rest: BytesMut,
+    unparsed_bytes: BytesMut,
 }
 
 #[derive(Debug, Default, PartialEq)]
@@ -197,11 +197,14 @@ struct ServerSentEvent {
 impl ServerSentEvents {
     /// The events that this chunk completes.
     fn push_chunk(&mut self, chunk: &[u8]) -> Result<Vec<ServerSentEvent>> {
-        self.rest.extend_from_slice(chunk);
-        ensure!(self.rest.len() <= TEXT_BYTES_MAX, "an event of more than {TEXT_BYTES_MAX} bytes");
+        self.unparsed_bytes.extend_from_slice(chunk);
+        ensure!(
+            self.unparsed_bytes.len() <= TEXT_BYTES_MAX,
+            "an event of more than {TEXT_BYTES_MAX} bytes"
+        );
         let mut events = Vec::new();
-        while let Some(end) = self.rest.windows(2).position(|pair| pair == b"\n\n") {
-            let text = self.rest.split_to(end + 2);
+        while let Some(end) = self.unparsed_bytes.windows(2).position(|pair| pair == b"\n\n") {
+            let text = self.unparsed_bytes.split_to(end + 2);
             let mut event = ServerSentEvent::default();
             for line in std::str::from_utf8(&text)?.lines() {
                 match line.split_once(':').map(|(name, value)| (name, value.trim_start())) {
@@ -237,8 +240,9 @@ mod tests {
         for size in [1, 7, 1000] {
             let mut events = ServerSentEvents::default();
             let chunks = text.as_bytes().chunks(size);
-            let read: Vec<_> = chunks.flat_map(|chunk| events.push_chunk(chunk).unwrap()).collect();
-            assert_eq!(read, expected, "{size}");
+            let parsed_events: Vec<_> =
+                chunks.flat_map(|chunk| events.push_chunk(chunk).unwrap()).collect();
+            assert_eq!(parsed_events, expected, "{size}");
         }
     }
 }

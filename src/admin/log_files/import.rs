@@ -37,7 +37,7 @@ pub(crate) struct ImportedLog<'a, L> {
     pub(crate) epoch: Epoch,
     /// Whether brokers may have seen later records. If so, the first new records raise the counters that
     /// brokers compare.
-    pub(crate) may_be_old: bool,
+    pub(crate) is_possibly_outdated: bool,
 }
 
 /// Formats the directories of these settings and writes the log into them. The node that starts there is the
@@ -68,13 +68,17 @@ where
     leader_change.iter().try_for_each(|batch| expected.apply_batch(batch, &[]))?;
     let end = expected.clone();
     let epoch_jumps = || {
-        imported_log.may_be_old.then(|| epoch_jump_batches(&end, epoch, now)).into_iter().flatten()
+        imported_log
+            .is_possibly_outdated
+            .then(|| epoch_jump_batches(&end, epoch, now))
+            .into_iter()
+            .flatten()
     };
     let extra_batches = || leader_change.clone().map(Ok).into_iter().chain(epoch_jumps());
     for batch in epoch_jumps() {
         expected.apply_batch(&batch?, &[])?;
     }
-    let log = imported_log.log.map(|logged| logged.map(Into::into));
+    let log = imported_log.log.map(|batch_result| batch_result.map(Into::into));
     let log = log.chain(extra_batches().map(|batch| batch.map(LoggedBatch::from)));
     quorum::import_log(settings, start_state.as_ref(), log, epoch)?;
     let mut store = OfflineStore::open(settings, Arc::new(clock)).await?;
@@ -111,28 +115,29 @@ fn epoch_jump_batches(
     let metadata_version = image.features().metadata_version().unwrap_or_default();
     let abort = image.open_transaction().map(|_| AbortTransactionRecord::default().into());
     let mut records = abort.into_iter().chain(epoch_jump_records(image.visible())).peekable();
-    let mut next = image.end_offset();
+    let mut next_offset = image.end_offset();
     std::iter::from_fn(move || {
         records.peek()?;
         let chunk: Vec<Record> = records.by_ref().take(RECORDS_PER_BATCH_MAX).collect();
-        let batch = Batch::build(next, epoch, time, metadata_version, &chunk);
-        next += chunk.len() as Offset;
+        let batch = Batch::build(next_offset, epoch, time, metadata_version, &chunk);
+        next_offset += chunk.len() as Offset;
         Some(batch.map_err(Into::into))
     })
 }
 
-/// Addresses of the replaced controllers, which the node will ask whether one is active again. `known`:
+/// Addresses of the replaced controllers, which the node will ask whether one is active again. `known_addresses`:
 /// addresses from a log, or from the controllers themselves.
 pub(crate) fn earlier_controllers(
-    known: impl Iterator<Item = (String, u16)>,
+    known_addresses: impl Iterator<Item = (String, u16)>,
     settings: &Settings,
 ) -> Vec<(String, u16)> {
     // No log has the addresses of static voters. The new controllers are configured with them, because
     // brokers look there.
-    let configured = settings.controller_quorum_voters.iter();
-    let configured = configured.map(|(_, host, port)| (host.clone(), *port));
+    let configured_voters = settings.controller_quorum_voters.iter();
+    let configured_addresses = configured_voters.map(|(_, host, port)| (host.clone(), *port));
     // Port 0 meant a different port at each start.
     let is_valid = |(host, port): &(String, u16)| !host.is_empty() && *port != 0;
-    let addresses: BTreeSet<_> = known.chain(configured).filter(is_valid).collect();
+    let addresses: BTreeSet<_> =
+        known_addresses.chain(configured_addresses).filter(is_valid).collect();
     addresses.into_iter().take(EARLIER_CONTROLLERS_MAX).collect()
 }

@@ -32,7 +32,7 @@ pub struct KafkaLog {
     /// The snapshot before its first batch; `None`: it begins at offset 0.
     start_snapshot: Option<SnapshotId>,
     /// The newest complete snapshot.
-    newest: Option<SnapshotId>,
+    newest_snapshot: Option<SnapshotId>,
     /// Sorted by the offset of their first record.
     segments: Vec<(Offset, PathBuf)>,
     /// The start of each epoch after `beginning`, once the whole log was read.
@@ -43,7 +43,7 @@ impl KafkaLog {
     /// Finds the snapshots and segments in a folder. Incomplete snapshots are skipped if the log reaches back
     /// to an older one.
     pub fn find(folder: &Path) -> Result<Self> {
-        let segments = segments(folder)?;
+        let segments = list_segments(folder)?;
         let start = segments.first().map(|(start, _)| *start);
         let mut complete = Vec::new();
         for id in snapshot_file::list(folder)?.into_iter().rev() {
@@ -58,7 +58,7 @@ impl KafkaLog {
                 }
             }
         }
-        let newest = complete.first().copied();
+        let newest_snapshot = complete.first().copied();
         let starts_at_zero = complete.len() < SNAPSHOTS_MAX && start == Some(0);
         let start_snapshot = complete.pop().filter(|_| !starts_at_zero);
         ensure!(
@@ -66,7 +66,13 @@ impl KafkaLog {
             "{} holds neither a log from offset 0 nor a complete snapshot followed by its log",
             folder.display()
         );
-        Ok(Self { folder: folder.to_owned(), start_snapshot, newest, segments, epochs: Vec::new() })
+        Ok(Self {
+            folder: folder.to_owned(),
+            start_snapshot,
+            newest_snapshot,
+            segments,
+            epochs: Vec::new(),
+        })
     }
 
     /// Reads the whole log and returns its end. A snapshot beyond the end of the segments replaces them, as
@@ -76,16 +82,18 @@ impl KafkaLog {
         let mut epochs: Vec<EpochStart> = Vec::new();
         for batch in self.batches() {
             let batch = batch?;
-            if epochs.last().is_none_or(|last| last.epoch < batch.epoch()) {
+            if epochs.last().is_none_or(|last_epoch| last_epoch.epoch < batch.epoch()) {
                 epochs.push(EpochStart { epoch: batch.epoch(), offset: batch.base_offset() });
             }
             end = SnapshotId { epoch: batch.epoch(), end_offset: batch.next_offset() };
         }
-        if let Some(newest) = self.newest.filter(|newest| *newest > end) {
-            self.start_snapshot = Some(newest);
+        if let Some(newest_snapshot) =
+            self.newest_snapshot.filter(|newest_snapshot| *newest_snapshot > end)
+        {
+            self.start_snapshot = Some(newest_snapshot);
             self.segments.clear();
             epochs.clear();
-            end = newest;
+            end = newest_snapshot;
         }
         self.epochs = epochs;
         Ok(end)
@@ -105,25 +113,29 @@ impl KafkaLog {
 
     /// The batches of the snapshot with that state. They also hold the records that an image does not keep.
     pub fn first_state_batches(&self) -> Result<impl Iterator<Item = Result<Batch>>> {
-        let read = |id: SnapshotId| snapshot_file::read(&self.folder.join(id.file_name()));
-        Ok(self.start_snapshot.map(read).transpose()?.into_iter().flatten())
+        let read_snapshot = |id: SnapshotId| snapshot_file::read(&self.folder.join(id.file_name()));
+        Ok(self.start_snapshot.map(read_snapshot).transpose()?.into_iter().flatten())
     }
 
     /// The batches after that state, verified. They end with the first error.
     pub fn batches(&self) -> KafkaLogBatches<'_> {
         let from = self.start_snapshot.unwrap_or_default();
-        let older = self.segments.partition_point(|(start, _)| *start <= from.end_offset);
+        let older_segment_count =
+            self.segments.partition_point(|(start, _)| *start <= from.end_offset);
         KafkaLogBatches {
-            remaining: self.segments.get(older.saturating_sub(1)..).unwrap_or_default(),
-            open: None,
-            next: from.end_offset,
+            remaining_segments: self
+                .segments
+                .get(older_segment_count.saturating_sub(1)..)
+                .unwrap_or_default(),
+            open_segment: None,
+            next_offset: from.end_offset,
             epoch: from.epoch,
         }
     }
 }
 
 /// The segments in a folder, oldest first. Those that Kafka is about to delete have another suffix.
-fn segments(folder: &Path) -> Result<Vec<(Offset, PathBuf)>> {
+fn list_segments(folder: &Path) -> Result<Vec<(Offset, PathBuf)>> {
     let mut segments = Vec::new();
     let listing = fs::read_dir(folder);
     for entry in listing.with_context(|| format!("cannot list {}", folder.display()))? {
@@ -139,10 +151,10 @@ fn segments(folder: &Path) -> Result<Vec<(Offset, PathBuf)>> {
 /// The batches of a log, one after another.
 #[derive(Debug)]
 pub struct KafkaLogBatches<'a> {
-    remaining: &'a [(Offset, PathBuf)],
-    open: Option<OpenSegment<'a>>,
+    remaining_segments: &'a [(Offset, PathBuf)],
+    open_segment: Option<OpenSegment<'a>>,
     /// The next offset.
-    next: Offset,
+    next_offset: Offset,
     /// The epoch of the last batch.
     epoch: Epoch,
 }
@@ -161,7 +173,7 @@ impl Iterator for KafkaLogBatches<'_> {
     fn next(&mut self) -> Option<Self::Item> {
         let batch = self.next_batch().transpose()?;
         if batch.is_err() {
-            (self.remaining, self.open) = (&[], None);
+            (self.remaining_segments, self.open_segment) = (&[], None);
         }
         Some(batch)
     }
@@ -170,33 +182,38 @@ impl Iterator for KafkaLogBatches<'_> {
 impl KafkaLogBatches<'_> {
     fn next_batch(&mut self) -> Result<Option<Batch>> {
         loop {
-            let Some(open) = &mut self.open else {
-                let Some(((start, path), remaining)) = self.remaining.split_first() else {
+            let Some(open_segment) = &mut self.open_segment else {
+                let Some(((start, path), remaining_segments)) =
+                    self.remaining_segments.split_first()
+                else {
                     return Ok(None);
                 };
                 ensure!(
-                    *start <= self.next,
+                    *start <= self.next_offset,
                     "the segment with offset {} is missing before {}",
-                    self.next,
+                    self.next_offset,
                     path.display()
                 );
                 let file = File::open(path);
                 let file = file.with_context(|| format!("cannot open {}", path.display()))?;
                 let input = BufReader::with_capacity(READ_BYTES, file);
-                (self.remaining, self.open) =
-                    (remaining, Some(OpenSegment { path, input, position: 0 }));
+                (self.remaining_segments, self.open_segment) =
+                    (remaining_segments, Some(OpenSegment { path, input, position: 0 }));
                 continue;
             };
-            let location = format!("{} at byte {}", open.path.display(), open.position);
-            match snapshot_file::next_batch(&mut open.input) {
-                Ok(None) => self.open = None,
+            let location =
+                format!("{} at byte {}", open_segment.path.display(), open_segment.position);
+            match snapshot_file::next_batch(&mut open_segment.input) {
+                Ok(None) => self.open_segment = None,
                 Ok(Some(batch)) => {
-                    open.position += batch.len();
-                    if batch.next_offset() > self.next {
-                        return self.validate_next(batch).context(location).map(Some);
+                    open_segment.position += batch.len();
+                    if batch.next_offset() > self.next_offset {
+                        return self.validate_next_batch(batch).context(location).map(Some);
                     }
                 }
-                Err(error) if error.is::<TruncatedBatch>() && self.remaining.is_empty() => {
+                Err(error)
+                    if error.is::<TruncatedBatch>() && self.remaining_segments.is_empty() =>
+                {
                     tracing::info!(target: LOG_TARGET, "{location}: skipped the last batch, which is incomplete");
                     return Ok(None);
                 }
@@ -205,12 +222,16 @@ impl KafkaLogBatches<'_> {
         }
     }
 
-    fn validate_next(&mut self, batch: Batch) -> Result<Batch> {
+    fn validate_next_batch(&mut self, batch: Batch) -> Result<Batch> {
         let offset = batch.base_offset();
         let epoch = batch.epoch();
-        ensure!(offset == self.next, "a batch begins at offset {offset}, not at {}", self.next);
+        ensure!(
+            offset == self.next_offset,
+            "a batch begins at offset {offset}, not at {}",
+            self.next_offset
+        );
         ensure!(epoch >= self.epoch, "the epoch falls from {} to {epoch}", self.epoch);
-        (self.next, self.epoch) = (batch.next_offset(), epoch);
+        (self.next_offset, self.epoch) = (batch.next_offset(), epoch);
         Ok(batch)
     }
 }

@@ -50,7 +50,7 @@ impl KafkaMetadataDir {
         let owner =
             owner.with_context(|| format!("{path_text} has no {}", meta_properties::FILE))?;
         ensure!(folder.is_dir(), "{path_text} holds no {LOG_DIRECTORY}: name the metadata.log.dir");
-        let unused = UnusedDirectory::check(directory)?;
+        let unused_directory = UnusedDirectory::check(directory)?;
         let path = folder.join(kafka_quorum_state::FILE);
         let quorum_state_file = match fs::read(&path) {
             // Strimzi's start script deletes the file, and Kafka may not have written it again.
@@ -69,7 +69,7 @@ impl KafkaMetadataDir {
             quorum_state: quorum_state_file,
             end,
             log,
-            unused,
+            unused: unused_directory,
         })
     }
 
@@ -77,12 +77,19 @@ impl KafkaMetadataDir {
         // Some damage shows only when the whole snapshot is read.
         backup.state()?;
         let Backup { directory, cluster_id, epoch, .. } = backup;
-        let unused = UnusedDirectory::check(&directory)?;
+        let unused_directory = UnusedDirectory::check(&directory)?;
         let mut log = KafkaLog::find(&directory)?;
         let end = log.end()?;
         let owner = MetaProperties::new(cluster_id, NO_BROKER, Uuid::nil());
         let quorum_state_file = KafkaQuorumState { epoch, voters: Vec::new() };
-        Ok(Self { directory, owner, quorum_state: quorum_state_file, end, log, unused })
+        Ok(Self {
+            directory,
+            owner,
+            quorum_state: quorum_state_file,
+            end,
+            log,
+            unused: unused_directory,
+        })
     }
 
     /// The state at the end of the log. Blocks.
@@ -90,8 +97,8 @@ impl KafkaMetadataDir {
         let mut image = self.log.first_state()?.unwrap_or_default();
         for batch in self.log.batches() {
             let batch = batch?;
-            let applied = image.apply_batch(&batch, &[]);
-            applied.with_context(|| format!("the batch at offset {}", batch.base_offset()))?;
+            let apply_result = image.apply_batch(&batch, &[]);
+            apply_result.with_context(|| format!("the batch at offset {}", batch.base_offset()))?;
         }
         let actual = (image.last_epoch(), image.end_offset());
         let is_same = actual == (self.end.epoch, self.end.end_offset);

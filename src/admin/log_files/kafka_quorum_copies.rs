@@ -38,25 +38,25 @@ impl KafkaQuorumCopies {
         let copies = directories.iter().map(|directory| KafkaMetadataDir::read(directory));
         let mut copies = copies.collect::<Result<Vec<_>>>()?;
         copies.sort_by_key(|copy| Reverse(copy.end));
-        let (best, others) = copies.split_first().context("no directory is named")?;
-        let mut known = BTreeSet::from([best.owner.node_id]);
-        for other in others {
+        let (best_copy, other_copies) = copies.split_first().context("no directory is named")?;
+        let mut seen_node_ids = BTreeSet::from([best_copy.owner.node_id]);
+        for other_copy in other_copies {
             ensure!(
-                other.owner.cluster_id == best.owner.cluster_id,
+                other_copy.owner.cluster_id == best_copy.owner.cluster_id,
                 "{} belongs to cluster {}, and {} to cluster {}",
-                best.directory.display(),
-                best.owner.cluster_id,
-                other.directory.display(),
-                other.owner.cluster_id
+                best_copy.directory.display(),
+                best_copy.owner.cluster_id,
+                other_copy.directory.display(),
+                other_copy.owner.cluster_id
             );
             ensure!(
-                known.insert(other.owner.node_id),
+                seen_node_ids.insert(other_copy.owner.node_id),
                 "{} is a second copy of node {}",
-                other.directory.display(),
-                other.owner.node_id.0
+                other_copy.directory.display(),
+                other_copy.owner.node_id.0
             );
         }
-        let image = best.image().with_context(|| best.directory.display().to_string())?;
+        let image = best_copy.image().with_context(|| best_copy.directory.display().to_string())?;
         let endpoints = image.features().voters().iter().flat_map(|voter| &voter.endpoints);
         let controllers =
             endpoints.map(|endpoint| (endpoint.host.clone(), endpoint.port)).collect();
@@ -71,8 +71,9 @@ impl KafkaQuorumCopies {
 
     /// The first epoch of the new quorum. No controller has been in this epoch, or in a later one.
     pub fn next_epoch(&self) -> Epoch {
-        let known = self.copies.iter().map(|copy| copy.quorum_state.epoch.max(copy.end.epoch));
-        known.max().unwrap_or_default().saturating_add(SKIPPED_EPOCHS)
+        let known_epochs =
+            self.copies.iter().map(|copy| copy.quorum_state.epoch.max(copy.end.epoch));
+        known_epochs.max().unwrap_or_default().saturating_add(SKIPPED_EPOCHS)
     }
 
     /// The last known voters: those in the log, or those in the configuration of the newest copy's owner.
@@ -81,8 +82,8 @@ impl KafkaQuorumCopies {
         if features.kraft_version() > 0 {
             return features.voters().iter().map(|voter| voter.id).collect();
         }
-        let mut configured = self.copies.iter().map(|copy| &copy.quorum_state.voters);
-        configured.find(|voters| !voters.is_empty()).cloned().unwrap_or_default()
+        let mut configured_voters = self.copies.iter().map(|copy| &copy.quorum_state.voters);
+        configured_voters.find(|voters| !voters.is_empty()).cloned().unwrap_or_default()
     }
 
     /// Whether this copy belongs to a broker. Brokers may run, and their copies do not count towards a

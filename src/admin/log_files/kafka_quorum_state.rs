@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_versions_are_read() {
+    fn both_quorum_state_versions_are_parsed() {
         let voters = vec![BrokerId(3001), BrokerId(3002)];
         let static_quorum = text_with(7, voters.iter().copied());
         assert_eq!(
@@ -68,8 +68,10 @@ mod tests {
             KafkaQuorumState::parse(dynamic.as_bytes()).unwrap(),
             KafkaQuorumState { epoch: 1007, voters: vec![] }
         );
-        for invalid in ["", "{}", "[]", r#"{"leaderEpoch":-1}"#, r#"{"leaderEpoch":4294967296}"#] {
-            KafkaQuorumState::parse(invalid.as_bytes()).expect_err(invalid);
+        for invalid_json in
+            ["", "{}", "[]", r#"{"leaderEpoch":-1}"#, r#"{"leaderEpoch":4294967296}"#]
+        {
+            KafkaQuorumState::parse(invalid_json.as_bytes()).expect_err(invalid_json);
         }
     }
 }

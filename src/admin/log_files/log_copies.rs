@@ -65,7 +65,7 @@ impl LogCopy {
             return Self::read_kafka_copy(directory);
         }
         let lock = LockedDirectory::take(directory).map_err(UnreadableCopy::InUse)?;
-        let read = async {
+        let read_future = async {
             let owner = MetaProperties::read(directory)?;
             let owner =
                 owner.with_context(|| format!("{path} has no {}", meta_properties::FILE))?;
@@ -73,7 +73,7 @@ impl LogCopy {
             let offline_log = OfflineLog::read(directory, settings.log_format, clock).await;
             anyhow::Ok((owner, offline_log.with_context(|| path.to_string())?))
         };
-        let (owner, offline_log) = read.await.map_err(UnreadableCopy::Damaged)?;
+        let (owner, offline_log) = read_future.await.map_err(UnreadableCopy::Damaged)?;
         Ok(Self {
             directory: directory.to_owned(),
             owner,
@@ -85,10 +85,10 @@ impl LogCopy {
     }
 
     fn read_kafka_copy(directory: &Path) -> Result<Self, UnreadableCopy> {
-        let read = KafkaMetadataDir::read(directory)
+        let read_result = KafkaMetadataDir::read(directory)
             .and_then(|copy| Ok((copy.image()?, copy)))
             .with_context(|| directory.display().to_string());
-        let (image, copy) = read.map_err(UnreadableCopy::Damaged)?;
+        let (image, copy) = read_result.map_err(UnreadableCopy::Damaged)?;
         let tail =
             MetadataLog::without_records(copy.end.end_offset, copy.log.epochs().iter().copied());
         let log_copy = Self {
@@ -155,9 +155,9 @@ impl LogCopy {
 
     /// What the other copy has and this one lacks. Nothing, if this log contains all of the other one: then
     /// the topics were deleted later.
-    pub fn missing_topics(&self, other: &Self) -> Vec<MissingTopic> {
+    pub fn missing_topics(&self, other_copy: &Self) -> Vec<MissingTopic> {
         let image = self.image();
-        let other_image = other.image();
+        let other_image = other_copy.image();
         let tail = match &self.log {
             CopiedLog::Yakt { offline_log, .. } => &offline_log.published().log,
             CopiedLog::Kafka { tail, .. } => tail,
@@ -165,14 +165,16 @@ impl LogCopy {
         if tail.holds(other_image.end_offset(), other_image.last_epoch()) {
             return Vec::new();
         }
-        let unknown = other_image.topics().map(|topic| {
-            let known = image.topic(topic.id());
-            let is_unknown = |index| known.is_none_or(|known| known.partition(index).is_none());
+        let missing_topics = other_image.topics().map(|topic| {
+            let known_topic = image.topic(topic.id());
+            let is_unknown = |index| {
+                known_topic.is_none_or(|known_topic| known_topic.partition(index).is_none())
+            };
             let partitions =
                 topic.partitions().filter(|partition| is_unknown(partition.index())).count();
             MissingTopic { name: topic.name().to_owned(), topic_id: topic.id(), partitions }
         });
-        unknown.filter(|topic| topic.partitions > 0).collect()
+        missing_topics.filter(|topic| topic.partitions > 0).collect()
     }
 
     /// The state where the log begins, and the batches after it. Blocks.
@@ -194,8 +196,8 @@ impl LogCopy {
         // A snapshot needs a metadata.version, and no open transaction.
         let mut image = Image::default();
         while image.features().metadata_version().is_none() || image.open_transaction().is_some() {
-            let logged = log.next().context("it holds no committed records")??;
-            image.apply_batch(&logged.batch, &logged.sessionless)?;
+            let logged_batch = log.next().context("it holds no committed records")??;
+            image.apply_batch(&logged_batch.batch, &logged_batch.sessionless)?;
         }
         Ok((image, log))
     }
@@ -225,34 +227,34 @@ pub(crate) async fn running_voters(
 ) -> Result<String> {
     let settings = Settings { cluster_id: cluster_id.to_owned(), ..settings.clone() };
     let security = ConnectionSecurity::load(&settings)?;
-    let running = quorum::voters_with_log(&settings, security, voters).await;
-    Ok(listed(running))
+    let running_voters = quorum::voters_with_log(&settings, security, voters).await;
+    Ok(listed(running_voters))
 }
 
 /// Refuses copies of different clusters, and directories that are named twice.
 pub(crate) fn check_same_cluster(copies: &[LogCopy]) -> Result<()> {
-    let Some((first, others)) = copies.split_first() else { return Ok(()) };
-    for (index, other) in others.iter().enumerate() {
+    let Some((first_copy, other_copies)) = copies.split_first() else { return Ok(()) };
+    for (index, other_copy) in other_copies.iter().enumerate() {
         ensure!(
-            other.owner.cluster_id == first.owner.cluster_id,
+            other_copy.owner.cluster_id == first_copy.owner.cluster_id,
             "{} belongs to cluster {}, and {} to cluster {}",
-            first.directory.display(),
-            first.owner.cluster_id,
-            other.directory.display(),
-            other.owner.cluster_id
+            first_copy.directory.display(),
+            first_copy.owner.cluster_id,
+            other_copy.directory.display(),
+            other_copy.owner.cluster_id
         );
-        let is_same = |copy: &LogCopy| copy.directory == other.directory;
+        let is_same = |copy: &LogCopy| copy.directory == other_copy.directory;
         ensure!(
             !copies[..=index].iter().any(is_same),
             "{} is named twice",
-            other.directory.display()
+            other_copy.directory.display()
         );
     }
     Ok(())
 }
 
 /// Registered brokers in this image that have no copy among these.
-pub(crate) fn unseen_brokers(image: &Image, copies: &[LogCopy]) -> Vec<BrokerId> {
+pub(crate) fn brokers_without_copy(image: &Image, copies: &[LogCopy]) -> Vec<BrokerId> {
     let is_seen = |id| copies.iter().any(|copy| copy.owner.node_id == id);
     image.brokers().map(|broker| broker.id).filter(|id| !is_seen(*id)).collect()
 }

@@ -17,19 +17,19 @@ const READ_BYTES_MAX: usize = 1024 * 1024;
 
 /// Writes the log from this offset on, in segments named by their first offset, as in `__cluster_metadata-0`.
 pub(crate) fn write_log(
-    published: &PublishedState,
-    mut next: Offset,
+    published_state: &PublishedState,
+    mut next_offset: Offset,
     output: &Path,
     segment_bytes: usize,
 ) -> Result<Vec<PathBuf>> {
-    let log = &published.log;
+    let log = &published_state.log;
     let mut segments: Vec<PathBuf> = Vec::new();
-    let mut open: Option<(File, usize)> = None;
-    while next < log.end() {
-        for batch in log.slice(next, READ_BYTES_MAX)? {
+    let mut open_segment: Option<(File, usize)> = None;
+    while next_offset < log.end() {
+        for batch in log.slice(next_offset, READ_BYTES_MAX)? {
             let fits = |&(_, size): &(File, usize)| size + batch.len() <= segment_bytes;
-            let (mut file, size) = match open.take().filter(fits) {
-                Some(open) => open,
+            let (mut file, size) = match open_segment.take().filter(fits) {
+                Some(open_segment) => open_segment,
                 None => {
                     let path = output.join(format!("{:020}.log", batch.base_offset()));
                     let file = File::create_new(&path);
@@ -40,8 +40,8 @@ pub(crate) fn write_log(
             };
             file.write_all(&batch.0)
                 .with_context(|| format!("cannot write to {}", output.display()))?;
-            next = batch.next_offset();
-            open = Some((file, size + batch.len()));
+            next_offset = batch.next_offset();
+            open_segment = Some((file, size + batch.len()));
         }
     }
     Ok(segments)
@@ -49,11 +49,11 @@ pub(crate) fn write_log(
 
 /// Writes the state at the end of the log as a snapshot with this header.
 pub(crate) fn write_snapshot(
-    published: &PublishedState,
+    published_state: &PublishedState,
     header: SnapshotHeader,
     output: &Path,
 ) -> Result<PathBuf> {
-    let image = &published.image;
+    let image = &published_state.image;
     let metadata_version = image.features().metadata_version().context("the log is still empty")?;
     let id = SnapshotId { epoch: image.last_epoch(), end_offset: image.end_offset() };
     let path = output.join(id.file_name());
@@ -80,9 +80,10 @@ mod tests {
         for offset in 0..5 {
             log.push(batch(offset));
         }
-        let published = PublishedState { log, ..PublishedState::default() };
+        let published_state = PublishedState { log, ..PublishedState::default() };
         let output = tempfile::tempdir().expect("a directory");
-        let segments = write_log(&published, 0, output.path(), 2 * size + 1).expect("written");
+        let segments =
+            write_log(&published_state, 0, output.path(), 2 * size + 1).expect("written");
         let names: Vec<_> = segments.iter().map(|path| path.file_name().expect("a name")).collect();
         assert_eq!(
             names,
@@ -92,6 +93,6 @@ mod tests {
             segments.iter().flat_map(|path| fs::read(path).expect("readable")).collect();
         let batches = Batch::split(text.into(), CutTail::Refuse).expect("whole");
         assert_eq!(batches, (0..5).map(batch).collect::<Vec<_>>());
-        write_log(&published, 0, output.path(), size).expect_err("the files are there");
+        write_log(&published_state, 0, output.path(), size).expect_err("the files are there");
     }
 }

@@ -10,8 +10,11 @@ use crate::rules::maintenance::demotion_report::DemotionReport;
 use crate::rules::maintenance::stop_check::StopReport;
 
 /// Whether these nodes can be stopped, as the leader reports it.
-pub async fn check_stop(controllers: &BootstrapControllers, nodes: &[i32]) -> Result<StopReport> {
-    match send(controllers, nodes, MaintenanceAction::CanStop, false).await? {
+pub async fn fetch_stop_report(
+    controllers: &BootstrapControllers,
+    nodes: &[i32],
+) -> Result<StopReport> {
+    match send_maintenance_request(controllers, nodes, MaintenanceAction::CanStop, false).await? {
         YaktResponse::StopCheck(report) => Ok(*report),
         other => bail!("unexpected response from the leader: {other:?}"),
     }
@@ -24,13 +27,13 @@ pub async fn change_demotions(
     action: MaintenanceAction,
     is_dry_run: bool,
 ) -> Result<DemotionReport> {
-    match send(controllers, brokers, action, is_dry_run).await? {
+    match send_maintenance_request(controllers, brokers, action, is_dry_run).await? {
         YaktResponse::Demotion(report) => Ok(*report),
         other => bail!("unexpected response from the leader: {other:?}"),
     }
 }
 
-async fn send(
+async fn send_maintenance_request(
     controllers: &BootstrapControllers,
     nodes: &[i32],
     action: MaintenanceAction,

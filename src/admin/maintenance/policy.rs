@@ -15,7 +15,7 @@ pub async fn change_policy(
 ) -> Result<PolicyReport> {
     match send_to_cluster(controllers, &YaktRequest::Policy(request)).await {
         Ok(YaktResponse::Policy(report)) => Ok(*report),
-        Ok(other) => bail!("unexpected response from the leader: {other:?}"),
+        Ok(other_response) => bail!("unexpected response from the leader: {other_response:?}"),
         Err(error) if error.to_string() == UNKNOWN_REQUEST => bail!(
             "the active controller runs an older release: rules and protection are not enforced while it leads. Upgrade it"
         ),

@@ -18,12 +18,12 @@ pub struct MigrationFindings {
 
 /// Compares the copies that were found with the settings of the new node. Blocks.
 pub fn check_migration(copies: &KafkaQuorumCopies, settings: &Settings) -> MigrationFindings {
-    let running =
+    let running_copies =
         copies.copies.iter().filter(|copy| copy.unused.is_none() && !copies.is_brokers(copy));
-    let running = running
+    let running_messages = running_copies
         .map(|copy| format!("{} runs on {}", copies.owner_name(copy), copy.directory.display()));
     MigrationFindings {
-        running: running.collect(),
+        running: running_messages.collect(),
         obstacles: [
             check_majority(copies),
             check_node_id(copies, settings),
@@ -31,7 +31,7 @@ pub fn check_migration(copies: &KafkaQuorumCopies, settings: &Settings) -> Migra
         ]
         .into_iter()
         .flatten()
-        .chain(supported_clusters::obstacles(copies))
+        .chain(supported_clusters::unsupported_reasons(copies))
         .collect(),
         warnings: [
             check_addresses(copies, settings),
@@ -55,11 +55,11 @@ fn check_majority(copies: &KafkaQuorumCopies) -> Option<String> {
     let is_voter = |id| voters.contains(id);
     let copy_count =
         copies.copies.iter().map(|copy| &copy.owner.node_id).filter(|id| is_voter(id)).count();
-    let needed = voters.len() / 2 + 1;
+    let majority_size = voters.len() / 2 + 1;
     let names = || crate::ids::listed(voters.iter().copied());
-    (copy_count < needed && !copies.is_complete).then(|| {
+    (copy_count < majority_size && !copies.is_complete).then(|| {
         format!(
-            "the voters are {}, and {copy_count} of their directories are named: {needed} are needed to find all committed \
+            "the voters are {}, and {copy_count} of their directories are named: {majority_size} are needed to find all committed \
              records. If too many are lost permanently, use yakt recover",
             names()
         )
@@ -76,8 +76,8 @@ fn check_node_id(copies: &KafkaQuorumCopies, settings: &Settings) -> Option<Stri
 
 /// Brokers find the leader's address by the name of its listener.
 fn check_listener_name(copies: &KafkaQuorumCopies, settings: &Settings) -> Option<String> {
-    let known = copies.image.features().voters();
-    let name = known.first()?.endpoints.first().map(|endpoint| &endpoint.name)?;
+    let known_voters = copies.image.features().voters();
+    let name = known_voters.first()?.endpoints.first().map(|endpoint| &endpoint.name)?;
     let listener_names = &settings.controller_listener_names;
     let is_known = listener_names.iter().any(|listener| listener.eq_ignore_ascii_case(name));
     (!is_known).then(|| {
@@ -95,26 +95,27 @@ fn check_addresses(copies: &KafkaQuorumCopies, settings: &Settings) -> Option<St
     if copies.voters().iter().any(|id| copies.image.broker(*id).is_some()) {
         return None;
     }
-    let configured = settings.controller_quorum_voters.iter();
-    let mut configured = configured.filter(|(id, ..)| *id == settings.node_id);
-    let old: Vec<(&str, u16)> =
+    let configured_voters = settings.controller_quorum_voters.iter();
+    let mut configured_voters = configured_voters.filter(|(id, ..)| *id == settings.node_id);
+    let old_addresses: Vec<(&str, u16)> =
         copies.controllers.iter().map(|(host, port)| (host.as_str(), *port)).collect();
     let endpoints = settings.listeners.iter().chain(&settings.advertised_listeners);
     let endpoints: Vec<(&str, u16)> =
         endpoints.map(|endpoint| (endpoint.host.as_str(), endpoint.port)).collect();
-    let has_old_address = match old.as_slice() {
+    let has_old_address = match old_addresses.as_slice() {
         // The old addresses are unknown. But a node that is configured with the id of an old voter also has
         // its address.
-        [] => configured.next().is_some() && copies.voters().contains(&settings.node_id),
-        old => {
-            old.iter().any(|(host, port)| {
+        [] => configured_voters.next().is_some() && copies.voters().contains(&settings.node_id),
+        old_addresses => {
+            old_addresses.iter().any(|(host, port)| {
                 endpoints.iter().any(|endpoint| {
                     endpoint.1 == *port && (endpoint.0 == *host || is_this_machine(host))
                 })
-            }) || configured.any(|(_, host, port)| old.contains(&(host, *port)))
+            }) || configured_voters.any(|(_, host, port)| old_addresses.contains(&(host, *port)))
         }
     };
-    let known = old.iter().map(|(host, port)| format!("{host}:{port}")).collect::<Vec<_>>();
+    let known =
+        old_addresses.iter().map(|(host, port)| format!("{host}:{port}")).collect::<Vec<_>>();
     let known = match known.as_slice() {
         [] => String::new(),
         known => format!("; the old controllers were at {}", known.join(", ")),

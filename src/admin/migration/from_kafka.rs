@@ -32,18 +32,18 @@ pub fn check_migration_target(settings: &Settings, cluster_id: &str) -> Result<(
 /// yet. The node that starts on them continues where the old quorum ended.
 pub async fn migrate_from_kafka(mut settings: Settings, copies: &KafkaQuorumCopies) -> Result<()> {
     let directory = settings.metadata_log_dir.clone();
-    let best = copies.best();
+    let best_copy = copies.best();
     let _lock = LockedDirectory::take(&directory)?;
-    check_migration_target(&settings, &best.owner.cluster_id)?;
+    check_migration_target(&settings, &best_copy.owner.cluster_id)?;
     let marker = directory.join(TAKE_OVER_MARKER);
     write_durably(&marker, b"")?;
     let imported_log = ImportedLog {
-        cluster_id: best.owner.cluster_id.clone(),
-        start_state: best.log.first_state()?,
-        log: best.log.batches(),
+        cluster_id: best_copy.owner.cluster_id.clone(),
+        start_state: best_copy.log.first_state()?,
+        log: best_copy.log.batches(),
         image: &copies.image,
         epoch: copies.next_epoch(),
-        may_be_old: false,
+        is_possibly_outdated: false,
     };
     Box::pin(write_imported_log(&mut settings, imported_log)).await?;
     let mut meta = MetaProperties::read(&directory)?.context("it was just written")?;

@@ -72,7 +72,7 @@ pub async fn migrate_in_place(
     let security = ConnectionSecurity::load(&settings)?;
     let directory = MigrationDirectory { path, target };
     let migration = Migration { settings: Arc::new(settings), security, directory, on_progress };
-    let (name, port) = migration.bind().await?;
+    let (name, port) = migration.bind_listener().await?;
     {
         let _lock = LockedDirectory::take(&migration.directory.path)?;
         if migration.finish()? {
@@ -86,7 +86,7 @@ pub async fn migrate_in_place(
             return migration.directory.discard();
         }
     }
-    let (report, report_rx) = watch::channel(Box::pin(migration.prepare()).await?);
+    let (report, report_rx) = watch::channel(Box::pin(migration.prepare_conversion()).await?);
     let _lock = LockedDirectory::take(&migration.directory.path)?;
     let server = ReportServer {
         settings: Arc::clone(&migration.settings),
@@ -105,11 +105,11 @@ pub async fn migrate_in_place(
 
 impl Migration<'_> {
     /// The name and the port of the controller listener. The port is taken only if no controller runs.
-    async fn bind(&self) -> Result<(String, BoundPort)> {
+    async fn bind_listener(&self) -> Result<(String, BoundPort)> {
         let settings = &self.settings;
         let id = self.settings.node_id;
         ensure!(
-            self.voters().contains(&id.0),
+            self.voter_ids().contains(&id.0),
             "node.id={}: a migration in place needs controller.quorum.voters with all controllers",
             id.0
         );
@@ -125,7 +125,7 @@ impl Migration<'_> {
         Ok((name.clone(), BoundPort::take(label, &listener.host, listener.port).await?))
     }
 
-    fn voters(&self) -> Vec<i32> {
+    fn voter_ids(&self) -> Vec<i32> {
         let voters = self.settings.controller_quorum_voters.iter();
         let mut voters: Vec<_> = voters.map(|(id, ..)| id.0).collect();
         voters.sort_unstable();
@@ -148,14 +148,14 @@ impl Migration<'_> {
     }
 
     /// Converts this voter's log into the folder for the new contents, and returns its first report.
-    async fn prepare(&self) -> Result<VoterReport> {
+    async fn prepare_conversion(&self) -> Result<VoterReport> {
         let target = self.directory.target;
         let stage = self.directory.stage();
-        let new_dir = self.directory.begin_new()?;
+        let new_dir = self.directory.create_new_folder()?;
         let log = match target {
             _ if stage == MigrationStage::Exported => Ok(None),
-            MigrationTarget::Yakt if self.has_kafka_log()? => self.import(&new_dir).await,
-            MigrationTarget::Kafka if self.has_yakt_log()? => self.export(&new_dir).await,
+            MigrationTarget::Yakt if self.has_kafka_log()? => self.import_kafka_log(&new_dir).await,
+            MigrationTarget::Kafka if self.has_yakt_log()? => self.export_yakt_log(&new_dir).await,
             _ => Ok(None),
         };
         if log.is_err() && stage == MigrationStage::Stopped {
@@ -176,12 +176,12 @@ impl Migration<'_> {
             _ => format!("Controller {id} continues its migration to {target}."),
         });
         let cluster_id = self.settings.cluster_id.clone();
-        let voters = self.voters();
+        let voters = self.voter_ids();
         Ok(VoterReport { cluster_id, node_id: id, voters, target, stage, log })
     }
 
     /// Writes a YAKt directory from Kafka's log.
-    async fn import(&self, new_dir: &Path) -> Result<Option<LogEnd>> {
+    async fn import_kafka_log(&self, new_dir: &Path) -> Result<Option<LogEnd>> {
         let copies = KafkaQuorumCopies::read(slice::from_ref(&self.directory.path))?;
         // It is used only if no voter has a newer one.
         let copies = KafkaQuorumCopies { is_complete: true, ..copies };
@@ -206,7 +206,7 @@ impl Migration<'_> {
     }
 
     /// Writes a Kafka directory from YAKt's log.
-    async fn export(&self, new_dir: &Path) -> Result<Option<LogEnd>> {
+    async fn export_yakt_log(&self, new_dir: &Path) -> Result<Option<LogEnd>> {
         let copy = LogCopy::read(&self.settings, &self.directory.path).await?;
         if let Some(defect) = &copy.flaw {
             bail!("{}: {defect}", copy.directory.display());
@@ -215,7 +215,7 @@ impl Migration<'_> {
             return Ok(None);
         }
         self.check_voters(copy.image(), copy.voters().iter().map(|voter| voter.id).collect())?;
-        if !Demotions::of(copy.image()).demoted().is_empty() {
+        if !Demotions::of(copy.image()).demoted_brokers().is_empty() {
             (self.on_progress)(&format!("Warning: {EXPORT_WARNING}."));
         }
         if policy::is_in_use(copy.image()) {
@@ -229,15 +229,15 @@ impl Migration<'_> {
     }
 
     /// Only configured voters are waited for, and none of them may be a broker.
-    fn check_voters(&self, image: &Image, mut known: Vec<BrokerId>) -> Result<()> {
-        let configured = self.voters();
-        known.retain(|id| !configured.contains(&id.0));
+    fn check_voters(&self, image: &Image, mut known_voters: Vec<BrokerId>) -> Result<()> {
+        let configured_voters = self.voter_ids();
+        known_voters.retain(|id| !configured_voters.contains(&id.0));
         ensure!(
-            known.is_empty(),
+            known_voters.is_empty(),
             "the quorum has voters that controller.quorum.voters lacks: {}. Remove them from the quorum first",
-            listed(known)
+            listed(known_voters)
         );
-        match configured.iter().find(|id| image.broker(BrokerId(**id)).is_some()) {
+        match configured_voters.iter().find(|id| image.broker(BrokerId(**id)).is_some()) {
             Some(id) => bail!(
                 "node {id} is a broker, too: a migration in place needs dedicated controllers"
             ),
@@ -247,7 +247,7 @@ impl Migration<'_> {
 
     /// Returns when the folder for the new contents has what this voter continues with.
     async fn wait_for_selected_log(&self, report: &watch::Sender<VoterReport>) -> Result<()> {
-        let mut last_logged: Option<(String, Instant)> = None;
+        let mut last_progress_log: Option<(String, Instant)> = None;
         loop {
             let peers = self.query_peers().await;
             let step = next_step(&report.borrow(), &peers);
@@ -270,17 +270,17 @@ impl Migration<'_> {
                     continue;
                 }
                 MigrationStep::InstallOwnLog => return Ok(()),
-                MigrationStep::StartEmpty => return self.directory.begin_new().map(drop),
-                MigrationStep::Download(id) => match self.download(BrokerId(id)).await {
+                MigrationStep::StartEmpty => return self.directory.create_new_folder().map(drop),
+                MigrationStep::Download(id) => match self.download_export(BrokerId(id)).await {
                     Ok(()) => return Ok(()),
                     Err(error) => format!("the download from controller {id} failed: {error:#}"),
                 },
             };
-            if last_logged.as_ref().is_none_or(|(last, logged_at)| {
-                *last != reason && logged_at.elapsed() >= PROGRESS_INTERVAL
+            if last_progress_log.as_ref().is_none_or(|(last_reason, logged_at)| {
+                *last_reason != reason && logged_at.elapsed() >= PROGRESS_INTERVAL
             }) {
                 (self.on_progress)(&format!("Waiting: {reason}."));
-                last_logged = Some((reason, Instant::now()));
+                last_progress_log = Some((reason, Instant::now()));
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -288,8 +288,8 @@ impl Migration<'_> {
 
     async fn query_peers(&self) -> Vec<(i32, PeerState)> {
         let voters = self.settings.controller_quorum_voters.iter();
-        let others = voters.filter(|(id, ..)| *id != self.settings.node_id);
-        let mut peers = join_all(others.map(|(id, host, port)| async move {
+        let other_voters = voters.filter(|(id, ..)| *id != self.settings.node_id);
+        let mut peers = join_all(other_voters.map(|(id, host, port)| async move {
             (id.0, peer_protocol::ask_peer(&self.security, &(host.clone(), *port)).await)
         }))
         .await;
@@ -307,10 +307,10 @@ impl Migration<'_> {
     }
 
     /// Copies the export of another voter, reads all of it, and takes the directory id that it has for this voter.
-    async fn download(&self, from: BrokerId) -> Result<()> {
+    async fn download_export(&self, from: BrokerId) -> Result<()> {
         let mut voters = self.settings.controller_quorum_voters.iter();
         let (_, host, port) = voters.find(|(id, ..)| *id == from).context("it is no voter")?;
-        let new_dir = self.directory.begin_new()?;
+        let new_dir = self.directory.create_new_folder()?;
         let id = self.settings.node_id;
         let log = new_dir.join(LOG_DIRECTORY);
         create_directory(&log)?;

@@ -73,7 +73,7 @@ impl LogCopyWriter {
     }
 
     /// The epoch of the last batch, and the offset behind it.
-    pub(super) fn end(&self) -> SnapshotId {
+    pub(super) fn log_end(&self) -> SnapshotId {
         self.end
     }
 
@@ -87,12 +87,12 @@ impl LogCopyWriter {
         (1..=self.end.end_offset).contains(&self.high_watermark)
     }
 
-    fn log(&self) -> PathBuf {
+    fn log_path(&self) -> PathBuf {
         self.directory.join(LOG_DIRECTORY)
     }
 
     fn clear(&self) -> Result<()> {
-        let log = self.log();
+        let log = self.log_path();
         if log.exists() {
             fs::remove_dir_all(&log).with_context(|| format!("cannot remove {}", log.display()))?;
         }
@@ -114,9 +114,9 @@ impl LogCopyWriter {
         epoch: Epoch,
         voters: impl Iterator<Item = BrokerId>,
     ) -> Result<()> {
-        let path = self.log().join(kafka_quorum_state::FILE);
-        let written = fs::write(&path, kafka_quorum_state::text_with(epoch, voters));
-        written.with_context(|| format!("cannot write {}", path.display()))
+        let path = self.log_path().join(kafka_quorum_state::FILE);
+        let write_result = fs::write(&path, kafka_quorum_state::text_with(epoch, voters));
+        write_result.with_context(|| format!("cannot write {}", path.display()))
     }
 
     /// Fetches what comes next from the leader of this epoch, and stores it.
@@ -125,9 +125,9 @@ impl LogCopyWriter {
         leader: &mut ControllerConnection,
         epoch: Epoch,
     ) -> Result<FetchProgress> {
-        let response = log_fetcher::fetch(leader, epoch, self.end).await?;
+        let response = log_fetcher::fetch_log(leader, epoch, self.end).await?;
         self.high_watermark = response.high_watermark;
-        match response.next {
+        match response.outcome {
             FetchedNext::Batches(batches) if batches.is_empty() => {
                 return Ok(FetchProgress::CaughtUp);
             }
@@ -135,35 +135,37 @@ impl LogCopyWriter {
                 batches.iter().try_for_each(|batch| self.append(batch))?
             }
             // Reading the log again takes little time.
-            FetchedNext::Diverging => self.begin_at(SnapshotId::default())?,
+            FetchedNext::Diverging => self.reset_to_snapshot(SnapshotId::default())?,
             FetchedNext::Snapshot(id) => {
-                self.begin_at(id)?;
-                let path = self.log().join(id.file_name());
+                self.reset_to_snapshot(id)?;
+                let path = self.log_path().join(id.file_name());
                 let context = || path.display().to_string();
                 let mut file = File::create(&path).with_context(context)?;
-                log_fetcher::download(leader, epoch, id, &mut file).await.with_context(context)?;
+                log_fetcher::download_snapshot(leader, epoch, id, &mut file)
+                    .await
+                    .with_context(context)?;
             }
         }
         Ok(FetchProgress::Advanced)
     }
 
     fn append(&mut self, batch: &Batch) -> Result<()> {
-        let path = self.log().join(format!("{:020}.log", self.end.end_offset));
+        let path = self.log_path().join(format!("{:020}.log", self.end.end_offset));
         let mut segment = match self.segment.take() {
             Some(segment) => segment,
             None => {
                 File::create(&path).with_context(|| format!("cannot create {}", path.display()))?
             }
         };
-        let written = segment.write_all(&batch.0);
-        written.with_context(|| format!("cannot write to {}", self.directory.display()))?;
+        let write_result = segment.write_all(&batch.0);
+        write_result.with_context(|| format!("cannot write to {}", self.directory.display()))?;
         self.segment = Some(segment);
         self.end = SnapshotId { epoch: batch.epoch(), end_offset: batch.next_offset() };
         Ok(())
     }
 
     /// Discards everything, and continues after this snapshot.
-    fn begin_at(&mut self, snapshot: SnapshotId) -> Result<()> {
+    fn reset_to_snapshot(&mut self, snapshot: SnapshotId) -> Result<()> {
         (self.segment, self.end) = (None, snapshot);
         self.clear()
     }
@@ -177,10 +179,10 @@ mod tests {
     fn second_writer_is_rejected() {
         let root = tempfile::tempdir().unwrap();
         let directory = root.path().join("node/followed");
-        let first = LogCopyWriter::begin(&directory).unwrap();
+        let first_writer = LogCopyWriter::begin(&directory).unwrap();
         let error = LogCopyWriter::begin(&directory).unwrap_err().to_string();
         assert!(error.contains("in use by process"), "{error}");
-        drop(first);
+        drop(first_writer);
         assert!(!root.path().join("node").exists());
         LogCopyWriter::begin(&directory).unwrap();
     }

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::log_copy_writer::{FetchProgress, LogCopyWriter};
 use super::supported_clusters::find_outdated_controller;
 use crate::client::log_fetcher;
-use crate::client::quorum_description::{HostAndPort, QuorumDescription, address, find};
+use crate::client::quorum_description::{HostAndPort, QuorumDescription, find, voter_address};
 use crate::client::single_controller_connection::ControllerConnection;
 use crate::ids::{BrokerId, Voter};
 use crate::security::ConnectionSecurity;
@@ -70,8 +70,8 @@ impl<'a> LogFollower<'a> {
             inactive_voters,
             on_progress,
         };
-        let mut leader = ControllerConnection::open(security, &follower.leader()?).await?;
-        let cluster_id = log_fetcher::cluster_id(&mut leader).await?;
+        let mut leader = ControllerConnection::open(security, &follower.leader_address()?).await?;
+        let cluster_id = log_fetcher::fetch_cluster_id(&mut leader).await?;
         follower.writer.write_meta_properties(cluster_id, follower.quorum.leader)?;
         Ok(follower)
     }
@@ -79,7 +79,7 @@ impl<'a> LogFollower<'a> {
     /// Returns when the copy has everything that the leader had committed at its last response. An empty response
     /// alone would not do: a busy leader never sends one.
     pub async fn catch_up(&mut self) -> Result<()> {
-        let mut leader = ControllerConnection::open(self.security, &self.leader()?).await?;
+        let mut leader = ControllerConnection::open(self.security, &self.leader_address()?).await?;
         while self.writer.fetch_next(&mut leader, self.quorum.epoch).await?
             != FetchProgress::CaughtUp
             && !self.writer.has_committed_records()
@@ -96,20 +96,20 @@ impl<'a> LogFollower<'a> {
             self.quorum.voters.len()
         );
         self.running_voters().await;
-        let describe_voter = |voter: &Voter| match address(voter) {
+        let describe_voter = |voter: &Voter| match voter_address(voter) {
             Ok((host, port)) => format!("controller {} at {}", voter.id.0, join(&host, port)),
             Err(_) => format!("controller {}", voter.id.0),
         };
-        let unreached =
+        let unreached_voters =
             self.quorum.voters.iter().filter(|voter| !self.reached_voters.contains(&voter.id));
-        let (inactive_voters, unreachable): (Vec<_>, Vec<_>) =
-            unreached.partition(|voter| self.inactive_voters.contains(&voter.id));
+        let (inactive_voters, unreachable_voters): (Vec<_>, Vec<_>) =
+            unreached_voters.partition(|voter| self.inactive_voters.contains(&voter.id));
         ensure!(
-            unreachable.is_empty(),
+            unreachable_voters.is_empty(),
             "{} refuses connections from here, but fetched from the leader in the last seconds, so --follow cannot tell when \
              it stops: try again if it has just stopped; else make it reachable, or stop all controllers and name their \
              directories with --from",
-            unreachable.into_iter().map(describe_voter).collect::<Vec<_>>().join(", ")
+            unreachable_voters.into_iter().map(describe_voter).collect::<Vec<_>>().join(", ")
         );
         let warning =
             |voter| format!("{} does not run; it must not start again", describe_voter(voter));
@@ -125,15 +125,15 @@ impl<'a> LogFollower<'a> {
         let mut last_message = String::new();
         loop {
             let result = self.follow_leader(&mut is_complete).await;
-            let running = self.running_voters().await;
-            if running.iter().any(|id| *id != self.quorum.leader) {
+            let running_voters = self.running_voters().await;
+            if running_voters.iter().any(|id| *id != self.quorum.leader) {
                 is_complete = false;
             }
-            if running.is_empty() && is_complete {
+            if running_voters.is_empty() && is_complete {
                 return self.write_quorum_state();
             }
             let Err(error) = result else { continue };
-            let message = if running.len() > self.quorum.voters.len() / 2 {
+            let message = if running_voters.len() > self.quorum.voters.len() / 2 {
                 format!("No controller is active at the moment: {error:#}")
             } else {
                 "Committed records may be missing in this copy. Start the controllers again, and stop the leader \
@@ -154,13 +154,13 @@ impl<'a> LogFollower<'a> {
 
     /// Copies the leader's log for as long as it leads.
     async fn follow_leader(&mut self, is_complete: &mut bool) -> Result<()> {
-        let mut leader = ControllerConnection::open(self.security, &self.leader()?).await?;
+        let mut leader = ControllerConnection::open(self.security, &self.leader_address()?).await?;
         let mut last_progress = Instant::now();
         loop {
             let may_commit = self.running_voters().await.len() > self.quorum.voters.len() / 2;
-            let committed = self.writer.high_watermark();
+            let high_watermark = self.writer.high_watermark();
             let progress = self.writer.fetch_next(&mut leader, self.quorum.epoch).await?;
-            if may_commit || self.writer.high_watermark() != committed {
+            if may_commit || self.writer.high_watermark() != high_watermark {
                 last_progress = Instant::now();
             }
             let was_complete = *is_complete;
@@ -170,7 +170,7 @@ impl<'a> LogFollower<'a> {
             if *is_complete && !was_complete {
                 (self.on_progress)(&format!(
                     "All committed records are copied, up to offset {}. Stop controller {} now.",
-                    self.writer.end().end_offset,
+                    self.writer.log_end().end_offset,
                     self.quorum.leader.0
                 ));
             }
@@ -180,7 +180,7 @@ impl<'a> LogFollower<'a> {
     /// The voters that accept connections, or never did although they may fetch from the leader.
     async fn running_voters(&mut self) -> Vec<BrokerId> {
         let probes = self.quorum.voters.iter().map(|voter| async move {
-            let Ok(address) = address(voter) else { return (voter.id, true) };
+            let Ok(address) = voter_address(voter) else { return (voter.id, true) };
             let probe = timeout(PROBE_TIMEOUT, TcpStream::connect(address));
             // A controller that neither accepts nor refuses may be running.
             (voter.id, !matches!(probe.await, Ok(Err(_))))
@@ -188,20 +188,20 @@ impl<'a> LogFollower<'a> {
         let probe_results = join_all(probes).await;
         self.reached_voters
             .extend(probe_results.iter().filter(|(_, is_running)| *is_running).map(|(id, _)| *id));
-        let may_run = |(id, is_running): &(BrokerId, bool)| {
+        let is_possibly_running = |(id, is_running): &(BrokerId, bool)| {
             *is_running || !(self.reached_voters.contains(id) || self.inactive_voters.contains(id))
         };
-        probe_results.into_iter().filter(may_run).map(|(id, _)| id).collect()
+        probe_results.into_iter().filter(is_possibly_running).map(|(id, _)| id).collect()
     }
 
     /// The addresses of the controllers.
     pub fn controllers(&self) -> Vec<(String, u16)> {
-        self.quorum.voters.iter().filter_map(|voter| address(voter).ok()).collect()
+        self.quorum.voters.iter().filter_map(|voter| voter_address(voter).ok()).collect()
     }
 
-    fn leader(&self) -> Result<HostAndPort> {
+    fn leader_address(&self) -> Result<HostAndPort> {
         let leader = self.quorum.voters.iter().find(|voter| voter.id == self.quorum.leader);
-        address(leader.context("the leader is not a voter")?)
+        voter_address(leader.context("the leader is not a voter")?)
     }
 
     /// Writes the current epoch and the voters to the copy.

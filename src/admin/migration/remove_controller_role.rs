@@ -20,7 +20,7 @@ use crate::admin::log_files::kafka_quorum_state;
 use crate::admin::replica_dirs::replicas_on_disk::BrokerLogDirs;
 use crate::client::kafka_client;
 use crate::client::kafka_client::BootstrapControllers;
-use crate::client::log_fetcher::{FetchedNext, LeaderConnection, fetch};
+use crate::client::log_fetcher::{FetchedNext, LeaderConnection, fetch_log};
 use crate::client::quorum_description;
 use crate::feed::snapshot_file;
 use crate::feed::snapshot_file::SnapshotHeader;
@@ -78,9 +78,10 @@ impl RoleRemovalPlan {
             "the controllers have cluster {cluster_id}, and {path} belongs to cluster {}",
             server.owner.cluster_id
         );
-        let next = fetch(&mut leader.connection, leader.epoch, copy.end).await?.next;
+        let fetch_outcome =
+            fetch_log(&mut leader.connection, leader.epoch, copy.end).await?.outcome;
         ensure!(
-            !matches!(next, FetchedNext::Diverging),
+            !matches!(fetch_outcome, FetchedNext::Diverging),
             "{path} has records that the controllers lack: it ends at offset {}, epoch {}. Repeat yakt take-over with \
              --from {}",
             copy.end.end_offset,
@@ -92,24 +93,25 @@ impl RoleRemovalPlan {
 
     /// Exchanges the files. Returns the folder of the old ones.
     pub fn execute(&self) -> Result<PathBuf> {
-        let new = self.server.metadata_dir.join(NEW);
-        fs::create_dir(&new).with_context(|| format!("cannot create {}", new.display()))?;
+        let new_folder = self.server.metadata_dir.join(NEW);
+        fs::create_dir(&new_folder)
+            .with_context(|| format!("cannot create {}", new_folder.display()))?;
         let level = self.image.features().metadata_version();
         let level = level.context("its log has no metadata.version")?;
         let voters = self.controllers.clone();
         let header = SnapshotHeader { kraft_version: 1, voters, ..SnapshotHeader::of(&self.image) };
         let end = self.copy.end;
         snapshot_file::write(
-            &new.join(end.file_name()),
+            &new_folder.join(end.file_name()),
             end,
             &header,
             level,
             self.image.records(),
         )?;
         let state = kafka_quorum_state::text(self.copy.quorum_state.epoch.max(end.epoch));
-        write_durably(&new.join(kafka_quorum_state::FILE), state.as_bytes())?;
-        rename(&self.folder, &new.join(OLD))?;
-        rename(&new, &self.folder)?;
+        write_durably(&new_folder.join(kafka_quorum_state::FILE), state.as_bytes())?;
+        rename_durably(&self.folder, &new_folder.join(OLD))?;
+        rename_durably(&new_folder, &self.folder)?;
         Ok(self.folder.join(OLD))
     }
 }
@@ -129,10 +131,11 @@ pub fn restore_controller_role(file: &Path) -> Result<PathBuf> {
              controllers, use yakt hand-back"
         );
     }
-    let new = server.metadata_dir.join(NEW);
-    rename(&folder, &new)?;
-    rename(&new.join(OLD), &folder)?;
-    fs::remove_dir_all(&new).with_context(|| format!("cannot remove {}", new.display()))?;
+    let new_folder = server.metadata_dir.join(NEW);
+    rename_durably(&folder, &new_folder)?;
+    rename_durably(&new_folder.join(OLD), &folder)?;
+    fs::remove_dir_all(&new_folder)
+        .with_context(|| format!("cannot remove {}", new_folder.display()))?;
     Ok(folder)
 }
 
@@ -155,27 +158,28 @@ fn stopped_server(file: &Path) -> Result<(BrokerLogDirs, PathBuf)> {
         server.metadata_dir.display()
     );
     let folder = server.metadata_dir.join(LOG_DIRECTORY);
-    let new = server.metadata_dir.join(NEW);
+    let new_folder = server.metadata_dir.join(NEW);
     // An earlier call was interrupted.
-    match (folder.exists(), new.join(OLD).exists()) {
-        (false, true) => rename(&new, &folder)?,
-        (true, false) if new.exists() => {
-            fs::remove_dir_all(&new).with_context(|| format!("cannot remove {}", new.display()))?;
+    match (folder.exists(), new_folder.join(OLD).exists()) {
+        (false, true) => rename_durably(&new_folder, &folder)?,
+        (true, false) if new_folder.exists() => {
+            fs::remove_dir_all(&new_folder)
+                .with_context(|| format!("cannot remove {}", new_folder.display()))?;
         }
-        (true, true) => bail!("{} and {} both hold a log", folder.display(), new.display()),
+        (true, true) => bail!("{} and {} both hold a log", folder.display(), new_folder.display()),
         _ => {}
     }
     Ok((server, folder))
 }
 
 /// Renames a folder and syncs the parents of both names.
-fn rename(from: &Path, to: &Path) -> Result<()> {
+fn rename_durably(from: &Path, to: &Path) -> Result<()> {
     let parents = [from, to].map(|path| path.parent().unwrap_or(path).to_owned());
-    let renamed = fs::rename(from, to).and_then(|()| {
+    let rename_result = fs::rename(from, to).and_then(|()| {
         parents
             .iter()
             .filter(|parent| parent.exists())
             .try_for_each(|parent| File::open(parent)?.sync_all())
     });
-    renamed.with_context(|| format!("cannot rename {} to {}", from.display(), to.display()))
+    rename_result.with_context(|| format!("cannot rename {} to {}", from.display(), to.display()))
 }

@@ -22,7 +22,7 @@ const PRE_MIGRATION: i8 = 2;
 const DESCRIBE_QUORUM_OF_3_9: i16 = 2;
 
 /// The reasons why YAKt cannot continue this cluster. Reads its log again, so it blocks.
-pub(super) fn obstacles(copies: &KafkaQuorumCopies) -> Vec<String> {
+pub(super) fn unsupported_reasons(copies: &KafkaQuorumCopies) -> Vec<String> {
     let zookeeper = match zookeeper_migration_state(copies) {
         Ok(state) => state.and_then(unfinished_zookeeper_migration),
         Err(error) => Some(format!("cannot read the state of the ZooKeeper migration: {error:#}")),
@@ -78,13 +78,13 @@ fn check_broker_versions(image: &Image) -> Option<String> {
         // level of the second.
         supports(KRAFT_VERSION, 1) || supports(METADATA_VERSION, gate::KAFKA_3_9)
     };
-    let old: Vec<_> =
+    let outdated_brokers: Vec<_> =
         image.brokers().filter(|broker| !is_supported(broker)).map(|broker| broker.id).collect();
-    (!old.is_empty()).then(|| {
+    (!outdated_brokers.is_empty()).then(|| {
         format!(
             "these brokers are older than Kafka 3.9, and could not restart with YAKt: {}. Upgrade them first, or \
              unregister those that are retired (kafka-cluster.sh unregister)",
-            listed(old)
+            listed(outdated_brokers)
         )
     })
 }

@@ -32,47 +32,48 @@ struct MigratedCluster<'a> {
     id: &'a str,
     /// The latest epoch that its controllers know.
     epoch: Epoch,
-    published: &'a PublishedState,
+    published_state: &'a PublishedState,
 }
 
 impl<'a> MigratedCluster<'a> {
     fn from_copy(copy: &'a LogCopy, epoch: Epoch) -> Result<Self> {
         let path = copy.directory.display();
-        let published = copy.published();
-        let published = published.with_context(|| format!("{path} holds no log of YAKt's"))?;
-        ensure!(published.image.end_offset() > 0, "{path} holds no records yet");
+        let published_state = copy.published();
+        let published_state =
+            published_state.with_context(|| format!("{path} holds no log of YAKt's"))?;
+        ensure!(published_state.image.end_offset() > 0, "{path} holds no records yet");
         ensure!(
-            published.image.open_transaction().is_none(),
+            published_state.image.open_transaction().is_none(),
             "the log ends within a metadata transaction: start the controllers, and stop them again"
         );
-        Ok(Self { id: &copy.owner.cluster_id, epoch, published })
+        Ok(Self { id: &copy.owner.cluster_id, epoch, published_state })
     }
 }
 
 /// Writes a directory for each of these controllers, named after its id, and returns the paths. `from`: the
 /// directories of the other voters.
-pub(crate) async fn write(
+pub(crate) async fn write_directories(
     settings: &Settings,
     from: &[PathBuf],
     controllers: &str,
     output: &Path,
     warn: &(dyn Fn(&str) + Sync),
 ) -> Result<Vec<PathBuf>> {
-    let voters = voters(settings, controllers).map_err(anyhow::Error::msg);
+    let voters = parse_new_voters(settings, controllers).map_err(anyhow::Error::msg);
     let voters = voters.with_context(|| format!("--controllers {controllers}"))?;
     let (copies, epoch) = read_majority_copies(settings, from).await?;
     let cluster = MigratedCluster::from_copy(&copies[0], epoch)?;
     for voter in &voters {
         ensure!(
-            cluster.published.image.broker(voter.id).is_none(),
+            cluster.published_state.image.broker(voter.id).is_none(),
             "--controllers {controllers}: {} is a broker's id",
             voter.id.0
         );
     }
-    if !Demotions::of(&cluster.published.image).demoted().is_empty() {
+    if !Demotions::of(&cluster.published_state.image).demoted_brokers().is_empty() {
         warn(EXPORT_WARNING);
     }
-    if policy::is_in_use(&cluster.published.image) {
+    if policy::is_in_use(&cluster.published_state.image) {
         warn(policy::MIGRATION_WARNING);
     }
     let write = |voter: &Voter| {
@@ -128,15 +129,16 @@ async fn read_majority_copies(
          directories of more of them with --from",
         voters.len()
     );
-    let others = voters.iter().filter(|voter| voter.id != settings.node_id);
-    let others: Vec<_> = others.cloned().collect();
-    let running = running_voters(settings, &copies[0].owner.cluster_id, &others).await?;
-    ensure!(running.is_empty(), "controller {running} runs: stop it first");
+    let other_voters = voters.iter().filter(|voter| voter.id != settings.node_id);
+    let other_voters: Vec<_> = other_voters.cloned().collect();
+    let running_voter_list =
+        running_voters(settings, &copies[0].owner.cluster_id, &other_voters).await?;
+    ensure!(running_voter_list.is_empty(), "controller {running_voter_list} runs: stop it first");
     let epoch = copies.iter().map(|copy| copy.epoch).max().unwrap_or_default();
     Ok((copies, epoch))
 }
 
-fn voters(settings: &Settings, controllers: &str) -> Result<Vec<Voter>, String> {
+fn parse_new_voters(settings: &Settings, controllers: &str) -> Result<Vec<Voter>, String> {
     let voters = new_voters(settings, parse_voters(controllers)?);
     if voters.is_empty() { Err("it must name a controller".to_owned()) } else { Ok(voters) }
 }
@@ -158,16 +160,21 @@ fn write_voter_directory(
     voters: &[Voter],
     directory: &Path,
 ) -> Result<()> {
-    let published = cluster.published;
-    let image = &cluster.published.image;
+    let published_state = cluster.published_state;
+    let image = &cluster.published_state.image;
     let log = directory.join(LOG_DIRECTORY);
     fs::create_dir_all(&log).with_context(|| format!("cannot create {}", log.display()))?;
     // The log does not begin at 0 if it was recovered, or if its beginning was deleted.
-    let first_offset = published.log.history().map_or(0, |history| history.first_offset());
-    write_log(published, published.log_start().max(first_offset), &log, SEGMENT_BYTES_MAX)?;
+    let first_offset = published_state.log.history().map_or(0, |history| history.first_offset());
+    write_log(
+        published_state,
+        published_state.log_start().max(first_offset),
+        &log,
+        SEGMENT_BYTES_MAX,
+    )?;
     let header =
         SnapshotHeader { kraft_version: 1, voters: voters.to_vec(), ..SnapshotHeader::of(image) };
-    write_snapshot(published, header, &log)?;
+    write_snapshot(published_state, header, &log)?;
     let end = image.end_offset();
     let epoch = cluster.epoch.saturating_add(1);
     let voter_records =

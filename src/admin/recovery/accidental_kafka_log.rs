@@ -41,12 +41,12 @@ pub(super) fn set_aside_kafka_log(settings: &Settings) -> Result<Option<PathBuf>
     }
     let _lock = LockedDirectory::take(directory)?;
     let path = directory.display();
-    let unused = UnusedDirectory::check(directory)?;
-    ensure!(unused.is_some(), "{path} is in use by a Kafka process: stop it first");
-    drop(unused);
-    let start_time = first_batch(&folder)?.map(|first| first.time());
+    let unused_directory = UnusedDirectory::check(directory)?;
+    ensure!(unused_directory.is_some(), "{path} is in use by a Kafka process: stop it first");
+    drop(unused_directory);
+    let start_time = first_batch(&folder)?.map(|batch| batch.time());
     if let Some(start_time) = start_time {
-        check_is_unrelated(settings, start_time).with_context(|| {
+        check_log_is_unrelated(settings, start_time).with_context(|| {
             format!(
                 "{path} holds the log of YAKt, and in {LOG_DIRECTORY} one of an Apache Kafka controller that was \
                  started on it. If the cluster is Kafka's now, give YAKt another directory. If it is YAKt's, move \
@@ -71,15 +71,16 @@ pub(super) fn set_aside_kafka_log(settings: &Settings) -> Result<Option<PathBuf>
 /// The batch at offset 0; `None` if the log is empty.
 fn first_batch(folder: &Path) -> Result<Option<Batch>> {
     let path = folder.join(FIRST_SEGMENT);
-    let read = || match snapshot_file::next_batch(&mut BufReader::new(File::open(&path)?)) {
-        Err(error) if error.is::<TruncatedBatch>() => Ok(None),
-        read => read,
-    };
-    read().with_context(|| format!("cannot read {}", path.display()))
+    let read_first_batch =
+        || match snapshot_file::next_batch(&mut BufReader::new(File::open(&path)?)) {
+            Err(error) if error.is::<TruncatedBatch>() => Ok(None),
+            read => read,
+        };
+    read_first_batch().with_context(|| format!("cannot read {}", path.display()))
 }
 
 /// Fails unless this log has no topics and begins after the last batch of YAKt's log.
-fn check_is_unrelated(settings: &Settings, start_time: Millis) -> Result<()> {
+fn check_log_is_unrelated(settings: &Settings, start_time: Millis) -> Result<()> {
     let directory = &settings.metadata_log_dir;
     let clock = Arc::new(SystemClock::new());
     let read_log = OfflineLog::read(directory, settings.log_format, clock);
@@ -106,5 +107,5 @@ fn move_log(folder: &Path, archive: &Path) -> Result<()> {
     names.sort_by_key(|name| name == FIRST_SEGMENT);
     fs::create_dir_all(archive).with_context(context)?;
     let mut moves = names.iter().map(|name| fs::rename(folder.join(name), archive.join(name)));
-    moves.try_for_each(|moved| moved).with_context(context)
+    moves.try_for_each(|move_result| move_result).with_context(context)
 }

@@ -18,7 +18,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::admin::log_files::import::{ImportedLog, earlier_controllers, write_imported_log};
 use crate::admin::log_files::log_copies::{
-    LogCopy, MissingTopic, UnreadableCopy, check_same_cluster, running_voters, unseen_brokers,
+    LogCopy, MissingTopic, UnreadableCopy, brokers_without_copy, check_same_cluster, running_voters,
 };
 use crate::admin::migration::unfinished::{RECOVERY_MARKER, check_no_unfinished_migration};
 use crate::files::{sync_directory, write_durably};
@@ -79,25 +79,28 @@ impl RecoveryPlan {
         ensure!(!copies.is_empty(), "no copy of the log is usable: {}", unusable.join("; "));
         check_same_cluster(&copies)?;
         copies.sort_by_key(LogCopy::rank);
-        let chosen = match take {
+        let chosen_index = match take {
             None => 0,
             Some(take) => copies
                 .iter()
                 .position(|copy| copy.directory == take)
                 .with_context(|| format!("{} is not one of the usable copies", take.display()))?,
         };
-        let best = &copies[chosen];
+        let best_copy = &copies[chosen_index];
+        let missing_topics = copies
+            .iter()
+            .enumerate()
+            .map(|(index, other_copy)| (index, best_copy.missing_topics(other_copy)));
         let missing_topics =
-            copies.iter().enumerate().map(|(index, other)| (index, best.missing_topics(other)));
-        let missing_topics = missing_topics.filter(|(_, unknown)| !unknown.is_empty()).collect();
+            missing_topics.filter(|(_, unknown_topics)| !unknown_topics.is_empty()).collect();
         let latest_epoch = copies.iter().map(|copy| copy.epoch).max().unwrap_or_default();
         let plan = Self {
             lacks: missing_topics,
-            voters: voters(&copies, &settings),
-            unseen_brokers: unseen_brokers(best.image(), &copies),
+            voters: last_known_voters(&copies, &settings),
+            unseen_brokers: brokers_without_copy(best_copy.image(), &copies),
             epoch: latest_epoch.saturating_add(SKIPPED_EPOCHS),
             copies,
-            chosen,
+            chosen: chosen_index,
             unusable,
             settings,
         };
@@ -134,13 +137,14 @@ impl RecoveryPlan {
     /// Makes this node the only controller. Returns the folder that its old files were moved to.
     pub async fn execute(self) -> Result<Option<PathBuf>> {
         let directory = self.settings.metadata_log_dir.clone();
-        let new = directory.join(RECOVERED);
-        if new.exists() {
-            fs::remove_dir_all(&new).with_context(|| format!("cannot remove {}", new.display()))?;
+        let new_directory = directory.join(RECOVERED);
+        if new_directory.exists() {
+            fs::remove_dir_all(&new_directory)
+                .with_context(|| format!("cannot remove {}", new_directory.display()))?;
         }
         let mut settings = self.settings.clone();
-        settings.metadata_log_dir = new.clone();
-        settings.log_dirs = vec![new.clone()];
+        settings.metadata_log_dir = new_directory.clone();
+        settings.log_dirs = vec![new_directory.clone()];
         // These errors prevent new clusters only, and this one exists.
         settings.formation_errors.clear();
         let (start_state, log) = self.best().first_state_and_batches()?;
@@ -150,13 +154,13 @@ impl RecoveryPlan {
             log,
             image: self.best().image(),
             epoch: self.epoch,
-            may_be_old: true,
+            is_possibly_outdated: true,
         };
         let result = Box::pin(write_imported_log(&mut settings, imported_log))
             .await
-            .and_then(|()| self.save_old_voters(&new));
+            .and_then(|()| self.save_old_voters(&new_directory));
         if result.is_err() {
-            fs::remove_dir_all(&new).ok();
+            fs::remove_dir_all(&new_directory).ok();
         }
         result?;
         let archive = format!("{ARCHIVE_PREFIX}{}", self.epoch);
@@ -167,14 +171,15 @@ impl RecoveryPlan {
     }
 
     /// Writes the old voters to `meta.properties`, so that none of them can rejoin with its old directory.
-    fn save_old_voters(&self, new: &Path) -> Result<()> {
-        let mut meta = MetaProperties::read(new)?.context("it was just written")?;
-        let before = MetaProperties::read(&self.settings.metadata_log_dir).ok().flatten();
-        let (excluded, addresses) =
-            before.map(|meta| (meta.left_behind, meta.earlier_controllers)).unwrap_or_default();
+    fn save_old_voters(&self, new_directory: &Path) -> Result<()> {
+        let mut meta = MetaProperties::read(new_directory)?.context("it was just written")?;
+        let old_properties = MetaProperties::read(&self.settings.metadata_log_dir).ok().flatten();
+        let (excluded_voters, addresses) = old_properties
+            .map(|meta| (meta.left_behind, meta.earlier_controllers))
+            .unwrap_or_default();
         let voters = self.voters.iter().filter(|voter| !voter.directory_id.is_nil());
         let voters = voters.map(|voter| (voter.id, voter.directory_id));
-        excluded
+        excluded_voters
             .into_iter()
             .chain(voters)
             .for_each(|(id, directory)| meta.exclude_controller(id, directory));
@@ -183,36 +188,37 @@ impl RecoveryPlan {
             .into_iter()
             .chain(endpoints.map(|endpoint| (endpoint.host.clone(), endpoint.port)));
         meta.earlier_controllers = earlier_controllers(addresses, &self.settings);
-        meta.write(new, SystemClock::new().now())
+        meta.write(new_directory, SystemClock::new().now())
     }
 
     /// Fails if another controller still runs on its old directory: it is not lost, and may have later
     /// records.
     async fn check_old_controllers_are_stopped(&self) -> Result<()> {
-        let others: Vec<_> = self.others().cloned().collect();
-        let running =
-            running_voters(&self.settings, &self.best().owner.cluster_id, &others).await?;
+        let other_voters: Vec<_> = self.others().cloned().collect();
+        let running_voter_list =
+            running_voters(&self.settings, &self.best().owner.cluster_id, &other_voters).await?;
         ensure!(
-            running.is_empty(),
+            running_voter_list.is_empty(),
             "controller {} is running, and has a log: if a majority of the controllers is left, no recovery is \
              needed; otherwise stop it, and name its directory with --from",
-            running
+            running_voter_list
         );
         Ok(())
     }
 }
 
 /// The voters of the last known quorum, from the newest copy that names any.
-fn voters(copies: &[LogCopy], settings: &Settings) -> Vec<Voter> {
-    let mut known = copies.iter().map(LogCopy::voters).filter(|voters| !voters.is_empty());
-    known.next().unwrap_or_else(|| {
-        let configured = settings.controller_quorum_voters.iter();
+fn last_known_voters(copies: &[LogCopy], settings: &Settings) -> Vec<Voter> {
+    let mut known_voter_sets =
+        copies.iter().map(LogCopy::voters).filter(|voters| !voters.is_empty());
+    known_voter_sets.next().unwrap_or_else(|| {
+        let configured_voters = settings.controller_quorum_voters.iter();
         let voter = |(id, ..): &(BrokerId, String, u16)| Voter {
             id: *id,
             directory_id: Uuid::nil(),
             endpoints: Vec::new(),
         };
-        configured.map(voter).collect()
+        configured_voters.map(voter).collect()
     })
 }
 
@@ -226,19 +232,19 @@ struct DirectorySwap {
 impl DirectorySwap {
     fn begin(self) -> Result<Option<PathBuf>> {
         let archive = self.directory.join(&self.archive);
-        let has_old = !self.files_in(&self.directory)?.is_empty();
+        let has_old = !self.list_log_files(&self.directory)?.is_empty();
         if has_old {
             fs::create_dir_all(&archive)
                 .with_context(|| format!("cannot create {}", archive.display()))?;
         }
         let step = if has_old { "aside" } else { "in" };
         self.write_marker(step)?;
-        self.move_files_from(step)?;
+        self.move_files_from_step(step)?;
         Ok(Some(archive).filter(|_| has_old))
     }
 
     /// The last step that was begun in this directory.
-    fn interrupted(directory: &Path) -> Result<Option<(Self, String)>> {
+    fn find_interrupted_swap(directory: &Path) -> Result<Option<(Self, String)>> {
         let marker = directory.join(RECOVERY_MARKER);
         if !marker.exists() {
             return Ok(None);
@@ -257,23 +263,24 @@ impl DirectorySwap {
         write_durably(&self.directory.join(RECOVERY_MARKER), text.as_bytes())
     }
 
-    fn move_files_from(&self, step: &str) -> Result<()> {
-        let (old, new) = (self.directory.join(&self.archive), self.directory.join(RECOVERED));
+    fn move_files_from_step(&self, step: &str) -> Result<()> {
+        let (old_directory, new_directory) =
+            (self.directory.join(&self.archive), self.directory.join(RECOVERED));
         if step == "aside" {
-            self.move_all(&self.directory, &old)?;
+            self.move_all_files(&self.directory, &old_directory)?;
             self.write_marker("in")?;
         }
-        self.move_all(&new, &self.directory)?;
+        self.move_all_files(&new_directory, &self.directory)?;
         let finish = || -> std::io::Result<()> {
-            fs::remove_dir_all(&new)?;
+            fs::remove_dir_all(&new_directory)?;
             fs::remove_file(self.directory.join(RECOVERY_MARKER))?;
             fs::File::open(&self.directory)?.sync_all()
         };
         finish().with_context(|| format!("cannot clean up {}", self.directory.display()))
     }
 
-    fn move_all(&self, from: &Path, to: &Path) -> Result<()> {
-        for name in self.files_in(from)? {
+    fn move_all_files(&self, from: &Path, to: &Path) -> Result<()> {
+        for name in self.list_log_files(from)? {
             let (from, to) = (from.join(&name), to.join(&name));
             fs::rename(&from, &to)
                 .with_context(|| format!("cannot rename {} to {}", from.display(), to.display()))?;
@@ -282,7 +289,7 @@ impl DirectorySwap {
     }
 
     /// Files that belong to a log.
-    fn files_in(&self, folder: &Path) -> Result<Vec<String>> {
+    fn list_log_files(&self, folder: &Path) -> Result<Vec<String>> {
         if !folder.exists() {
             return Ok(Vec::new());
         }
@@ -307,8 +314,8 @@ pub fn finish_recovery(settings: &Settings) -> Result<bool> {
         return Ok(false);
     }
     let _lock = LockedDirectory::take(directory)?;
-    if let Some((swap, step)) = DirectorySwap::interrupted(directory)? {
-        swap.move_files_from(&step)?;
+    if let Some((swap, step)) = DirectorySwap::find_interrupted_swap(directory)? {
+        swap.move_files_from_step(&step)?;
     }
     Ok(true)
 }
@@ -333,35 +340,35 @@ mod tests {
             files
         };
         // The number of files that were moved before the interruption: two old ones, then three new ones.
-        for moved in 0..=5 {
+        for moved_count in 0..=5 {
             let root = tempfile::tempdir().expect("a directory");
             let settings =
                 Settings { metadata_log_dir: root.path().to_owned(), ..Settings::default() };
-            let new = root.path().join(RECOVERED);
-            let old = root.path().join("before");
-            fs::create_dir(&new).expect("made");
-            fs::create_dir(&old).expect("made");
+            let new_directory = root.path().join(RECOVERED);
+            let old_directory = root.path().join("before");
+            fs::create_dir(&new_directory).expect("made");
+            fs::create_dir(&old_directory).expect("made");
             fs::write(root.path().join("notes"), "").expect("written");
             for name in ["quorum-state", "1.yakt"] {
-                let is_moved = moved > usize::from(name == "1.yakt");
-                let directory = if is_moved { &old } else { root.path() };
+                let is_moved = moved_count > usize::from(name == "1.yakt");
+                let directory = if is_moved { &old_directory } else { root.path() };
                 fs::write(directory.join(name), "old").expect("written");
             }
             for (index, name) in ["quorum-state", "2.yakt", "meta.properties"].iter().enumerate() {
-                let directory = if moved > index + 2 { root.path() } else { &new };
+                let directory = if moved_count > index + 2 { root.path() } else { &new_directory };
                 fs::write(directory.join(name), "new").expect("written");
             }
             let swap =
                 DirectorySwap { directory: root.path().to_owned(), archive: "before".to_owned() };
-            swap.write_marker(if moved > 2 { "in" } else { "aside" }).expect("noted");
+            swap.write_marker(if moved_count > 2 { "in" } else { "aside" }).expect("noted");
             let error =
                 check_no_unfinished_migration(root.path()).expect_err("it is not").to_string();
             assert!(error.contains("run it again"), "{error}");
 
             assert!(finish_recovery(&settings).expect("finished"));
             let expected = ["2.yakt=new", "meta.properties=new", "notes=", "quorum-state=new"];
-            assert_eq!(files(root.path()), expected, "{moved}");
-            assert_eq!(files(&old), ["1.yakt=old", "quorum-state=old"], "{moved}");
+            assert_eq!(files(root.path()), expected, "{moved_count}");
+            assert_eq!(files(&old_directory), ["1.yakt=old", "quorum-state=old"], "{moved_count}");
             assert!(!finish_recovery(&settings).expect("nothing is left"));
         }
     }

@@ -48,19 +48,23 @@ impl StrayReplicas {
     /// Reads the disks of the broker with this properties file, which must be stopped, and the metadata of its
     /// controllers. Changes nothing. With `is_separate`, replicas without a place become topics of their own.
     pub async fn find(file: &Path, is_separate: bool) -> Result<Self> {
-        Self::find_with(file, &StrayOptions { is_separate, ..StrayOptions::default() }).await
+        Self::find_with_options(file, &StrayOptions { is_separate, ..StrayOptions::default() })
+            .await
     }
 
     /// The same with all options.
-    pub async fn find_with(file: &Path, options: &StrayOptions) -> Result<Self> {
+    pub async fn find_with_options(file: &Path, options: &StrayOptions) -> Result<Self> {
         let controllers = BootstrapControllers::find(None, Some(file), None, &Settings::default())?;
         let properties = kafka_client::read_properties(file)?;
         let disks = BrokerLogDirs::read(&properties)?;
-        let renamed = disks.strays.iter().map(|stray| (&stray.name, stray.topic_id, stray.index));
-        let others = disks.topics.iter().flat_map(|((name, id), partitions)| {
+        let stray_replicas =
+            disks.strays.iter().map(|stray| (&stray.name, stray.topic_id, stray.index));
+        let regular_replicas = disks.topics.iter().flat_map(|((name, id), partitions)| {
             partitions.keys().map(move |index| (name, *id, *index))
         });
-        let on_disk = renamed.chain(others).filter(|(name, id, _)| options.covers(name, *id));
+        let on_disk = stray_replicas
+            .chain(regular_replicas)
+            .filter(|(name, id, _)| options.includes_topic(name, *id));
         let on_disk: Vec<_> = on_disk.collect();
         let has_all = |image: &Image, history: &DeletedTopics| {
             let is_known =
@@ -84,7 +88,7 @@ impl StrayReplicas {
             now: SystemClock::new().now(),
             delay_in_file: properties.get(DELETE_DELAY).and_then(|value| value.trim().parse().ok()),
         };
-        let strays = planner.find()?;
+        let strays = planner.find_strays()?;
         let next_steps = planner.next_steps(&strays);
         Ok(Self { owner, found: strays, next_steps, history, controllers, disks })
     }
@@ -107,13 +111,13 @@ impl StrayReplicas {
                 other => bail!("unexpected response from the leader: {other:?}"),
             }
         };
-        Ok(execute(&self.found, &self.disks, &self.history, send).await)
+        Ok(execute_plan(&self.found, &self.disks, &self.history, send).await)
     }
 }
 
 /// Carries out a plan, and returns messages about what failed. `send` returns the partitions that it has added.
-async fn execute(
-    planned: &[FoundStray],
+async fn execute_plan(
+    planned_strays: &[FoundStray],
     disks: &BrokerLogDirs,
     history: &DeletedTopics,
     mut send: impl AsyncFnMut(RestoreTopic) -> Result<Vec<PartitionIndex>>,
@@ -121,7 +125,7 @@ async fn execute(
     let random = RandomSource::from_entropy();
     let mut problems = Vec::new();
     let mut topics = BTreeMap::<_, Vec<(&FoundStray, StrayReplica)>>::new();
-    for stray in planned {
+    for stray in planned_strays {
         // From here on the broker deletes none of them, whatever fails.
         match stray.replica.protect_from_deletion() {
             Ok(replica) if stray.is_restored() => {
@@ -136,7 +140,7 @@ async fn execute(
     }
     for ((has_old_name, name, old_id), strays) in topics {
         let topic_id = if has_old_name { old_id } else { random.uuid() };
-        let mut renamed = Vec::new();
+        let mut renamed_replicas = Vec::new();
         let mut partitions = Vec::new();
         for (stray, replica) in strays {
             let result = if has_old_name {
@@ -146,7 +150,7 @@ async fn execute(
             };
             match (result, &stray.partition) {
                 (Ok(()), Some(partition)) => {
-                    renamed.push(replica);
+                    renamed_replicas.push(replica);
                     partitions.push(partition.clone());
                 }
                 (Ok(()), None) => {}
@@ -157,15 +161,16 @@ async fn execute(
             continue;
         }
         let configs = history.get(topic_id).map(|topic| topic.configs.clone()).unwrap_or_default();
-        let restored = send(restore_request(name, topic_id, configs, partitions)).await;
-        let restored = restored.unwrap_or_else(|error| {
+        let restore_result = send(restore_request(name, topic_id, configs, partitions)).await;
+        let restored_partitions = restore_result.unwrap_or_else(|error| {
             problems.push(format!("{name}: {error:#}"));
             Vec::new()
         });
-        let restored: BTreeSet<_> = restored.into_iter().collect();
+        let restored_partitions: BTreeSet<_> = restored_partitions.into_iter().collect();
         // A replica of a new topic keeps its new name, under which the next run finds it.
-        for replica in
-            renamed.iter().filter(|replica| has_old_name && !restored.contains(&replica.index))
+        for replica in renamed_replicas
+            .iter()
+            .filter(|replica| has_old_name && !restored_partitions.contains(&replica.index))
         {
             problems.push(format!("{name}-{} was not restored", replica.index));
             problems.extend(replica.rename_back().err().map(|error| format!("{error:#}")));
@@ -181,9 +186,11 @@ fn restore_directory(
     replica: &StrayReplica,
     random: &RandomSource,
 ) -> Result<()> {
-    let other = disks.directory(&replica.name, replica.index);
-    if let Some(other) = other.filter(|path| *path != replica.directory && path.exists()) {
-        set_aside(other, random.uuid())?;
+    let other_directory = disks.directory(&replica.name, replica.index);
+    if let Some(other_directory) =
+        other_directory.filter(|path| *path != replica.directory && path.exists())
+    {
+        set_aside(other_directory, random.uuid())?;
     }
     replica.restore()
 }

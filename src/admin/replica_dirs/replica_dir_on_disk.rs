@@ -21,7 +21,7 @@ const LAST_DELTA_END: usize = 27;
 
 /// Topic and partition of a replica's directory; `None` for all others, including those that end in
 /// `-delete`, `-stray` or `-future`.
-pub(crate) fn partition_of(directory: &str) -> Option<(&str, PartitionIndex)> {
+pub(crate) fn parse_replica_dir_name(directory: &str) -> Option<(&str, PartitionIndex)> {
     let (topic, index) = directory.rsplit_once('-')?;
     let is_replica = !topic.is_empty() && directory != LOG_DIRECTORY;
     let index =
@@ -30,7 +30,7 @@ pub(crate) fn partition_of(directory: &str) -> Option<(&str, PartitionIndex)> {
 }
 
 /// The id of the topic that a replica belongs to; zero if it is unknown.
-pub(crate) fn topic_id(replica: &Path) -> Result<TopicId> {
+pub(crate) fn read_topic_id(replica: &Path) -> Result<TopicId> {
     let path = replica.join(PARTITION_FILE);
     let text = match fs::read(&path) {
         Ok(text) => text,
@@ -50,7 +50,7 @@ pub(crate) fn write_topic_id(replica: &Path, topic_id: TopicId) -> Result<()> {
 }
 
 /// Bytes of all records. Indexes do not count, because Kafka allocates them in advance.
-pub(crate) fn size_of(directory: &Path) -> io::Result<u64> {
+pub(crate) fn log_size_bytes(directory: &Path) -> io::Result<u64> {
     let mut bytes = 0;
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
@@ -62,7 +62,7 @@ pub(crate) fn size_of(directory: &Path) -> io::Result<u64> {
 }
 
 /// The segments of a replica by their base offsets.
-pub(crate) fn segments(directory: &Path) -> io::Result<BTreeMap<Offset, PathBuf>> {
+pub(crate) fn list_segments(directory: &Path) -> io::Result<BTreeMap<Offset, PathBuf>> {
     let mut segments = BTreeMap::new();
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
@@ -76,22 +76,22 @@ pub(crate) fn segments(directory: &Path) -> io::Result<BTreeMap<Offset, PathBuf>
 
 /// The offset after the last whole batch of a replica. It reads the batch headers of the last segment.
 pub(crate) fn end_offset(directory: &Path) -> io::Result<Offset> {
-    let Some((mut end, path)) = segments(directory)?.pop_last() else { return Ok(0) };
+    let Some((mut end, path)) = list_segments(directory)?.pop_last() else { return Ok(0) };
     let file = fs::File::open(path)?;
-    let mut remaining = i64::try_from(file.metadata()?.len()).unwrap_or(i64::MAX);
+    let mut remaining_bytes = i64::try_from(file.metadata()?.len()).unwrap_or(i64::MAX);
     let mut file = BufReader::new(file);
     let mut header = [0; LAST_DELTA_END];
-    while remaining >= LAST_DELTA_END as i64 {
+    while remaining_bytes >= LAST_DELTA_END as i64 {
         file.read_exact(&mut header)?;
         let number = |bytes: &[u8]| bytes.iter().fold(0, |sum, byte| sum << 8 | i64::from(*byte));
         let size = LENGTH_END as i64 + number(&header[8..LENGTH_END]);
         // After a power loss, a segment can end in zeros or in a part of a batch.
-        if !(LAST_DELTA_END as i64..=remaining).contains(&size) {
+        if !(LAST_DELTA_END as i64..=remaining_bytes).contains(&size) {
             break;
         }
         end = number(&header[..8]).saturating_add(number(&header[LAST_DELTA_END - 4..]) + 1);
         file.seek_relative(size - LAST_DELTA_END as i64)?;
-        remaining -= size;
+        remaining_bytes -= size;
     }
     Ok(end)
 }
@@ -134,7 +134,7 @@ mod tests {
             ("a-", None),
             ("a-+1", None),
         ] {
-            assert_eq!(partition_of(name), expected, "{name}");
+            assert_eq!(parse_replica_dir_name(name), expected, "{name}");
         }
     }
 }

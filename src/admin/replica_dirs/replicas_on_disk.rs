@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 
-use super::replica_dir_on_disk::{partition_of, size_of, topic_id};
+use super::replica_dir_on_disk::{log_size_bytes, parse_replica_dir_name, read_topic_id};
 use super::stray_partition_dir::StrayReplica;
 use crate::format::directory_locks::UnusedDirectory;
 use crate::format::meta_properties;
@@ -38,7 +38,7 @@ pub struct BrokerLogDirs {
     /// The directories of all others. A broker does not start with two for one partition.
     directories: BTreeMap<(String, PartitionIndex), PathBuf>,
     /// Prevent the start of the broker.
-    unused: Vec<UnusedDirectory>,
+    unused_directories: Vec<UnusedDirectory>,
 }
 
 impl BrokerLogDirs {
@@ -61,21 +61,28 @@ impl BrokerLogDirs {
             strays: Vec::new(),
             is_clean_shutdown: true,
             directories: BTreeMap::new(),
-            unused: Vec::new(),
+            unused_directories: Vec::new(),
         };
         for directory in &directories {
-            disks.add(directory).with_context(|| format!("cannot read {}", directory.display()))?;
+            disks
+                .add_log_dir(directory)
+                .with_context(|| format!("cannot read {}", directory.display()))?;
         }
         Ok(disks)
     }
 
-    fn add(&mut self, directory: &Path) -> Result<()> {
-        let other = MetaProperties::read(directory)?;
-        let other = other.with_context(|| format!("it has no {}", meta_properties::FILE))?;
+    fn add_log_dir(&mut self, directory: &Path) -> Result<()> {
+        let dir_properties = MetaProperties::read(directory)?;
+        let dir_properties =
+            dir_properties.with_context(|| format!("it has no {}", meta_properties::FILE))?;
         let owner_ids = |meta: &MetaProperties| (meta.cluster_id.clone(), meta.node_id);
-        ensure!(owner_ids(&other) == owner_ids(&self.owner), "it is another broker's: {other}");
-        let unused = UnusedDirectory::check(directory)?;
-        self.unused.push(unused.context("its broker is running: stop it first")?);
+        ensure!(
+            owner_ids(&dir_properties) == owner_ids(&self.owner),
+            "it is another broker's: {dir_properties}"
+        );
+        let unused_directory = UnusedDirectory::check(directory)?;
+        self.unused_directories
+            .push(unused_directory.context("its broker is running: stop it first")?);
         self.is_clean_shutdown &= directory.join(CLEAN_SHUTDOWN_FILE).exists();
         for entry in fs::read_dir(directory)? {
             let entry = entry?;
@@ -83,14 +90,14 @@ impl BrokerLogDirs {
                 continue;
             }
             let name = entry.file_name();
-            let Some((topic, index)) = name.to_str().and_then(partition_of) else {
+            let Some((topic, index)) = name.to_str().and_then(parse_replica_dir_name) else {
                 self.strays.extend(StrayReplica::read(&entry.path())?);
                 continue;
             };
             self.directories.insert((topic.to_owned(), index), entry.path());
-            let topic = (topic.to_owned(), topic_id(&entry.path())?);
+            let topic = (topic.to_owned(), read_topic_id(&entry.path())?);
             *self.topics.entry(topic).or_default().entry(index).or_default() +=
-                size_of(&entry.path())?;
+                log_size_bytes(&entry.path())?;
         }
         Ok(())
     }

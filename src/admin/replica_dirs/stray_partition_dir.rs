@@ -12,7 +12,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 
-use super::replica_dir_on_disk::{partition_of, segments, size_of, topic_id, write_topic_id};
+use super::replica_dir_on_disk::{
+    list_segments, log_size_bytes, parse_replica_dir_name, read_topic_id, write_topic_id,
+};
 use crate::ids::{Epoch, Millis, Offset, PartitionIndex, TopicId, Uuid};
 
 /// The end of a stray replica's name.
@@ -64,14 +66,14 @@ impl StrayReplica {
     /// Reads a directory; `None`: its name is not that of a replica.
     pub(crate) fn read(directory: &Path) -> Result<Option<Self>> {
         let file_name = directory.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-        let Some((name, index, kind)) = replica_of(file_name) else { return Ok(None) };
-        let bytes = size_of(directory)?;
-        let modified_at = last_modified(directory)?;
+        let Some((name, index, kind)) = parse_stray_dir_name(file_name) else { return Ok(None) };
+        let bytes = log_size_bytes(directory)?;
+        let modified_at = last_modified_ms(directory)?;
         Ok(Some(Self {
             name: name.to_owned(),
-            topic_id: topic_id(directory)?,
+            topic_id: read_topic_id(directory)?,
             index,
-            leader_epoch: epochs(directory)?.last().map_or(0, |(epoch, _)| *epoch),
+            leader_epoch: read_leader_epochs(directory)?.last().map_or(0, |(epoch, _)| *epoch),
             bytes,
             written: modified_at,
             directory: directory.to_owned(),
@@ -82,22 +84,22 @@ impl StrayReplica {
 
     /// The path where the broker looks for the replica.
     pub fn original_path(&self) -> PathBuf {
-        self.path_as(&self.name)
+        self.path_for_topic(&self.name)
     }
 
-    fn path_as(&self, topic: &str) -> PathBuf {
+    fn path_for_topic(&self, topic: &str) -> PathBuf {
         self.directory.with_file_name(format!("{topic}-{}", self.index))
     }
 
     /// Gives the directory its original name.
     pub fn restore(&self) -> Result<()> {
-        rename(&self.directory, &self.original_path())
+        rename_durably(&self.directory, &self.original_path())
     }
 
     /// Makes it a replica of another topic.
     pub fn restore_as(&self, topic: &str, topic_id: TopicId) -> Result<()> {
         write_topic_id(&self.directory, topic_id)?;
-        rename(&self.directory, &self.path_as(topic))
+        rename_durably(&self.directory, &self.path_for_topic(topic))
     }
 
     /// Whether the broker was stopped while it removed the segments, which it does from the oldest on.
@@ -105,12 +107,13 @@ impl StrayReplica {
         if self.kind == StrayKind::Unassigned {
             return Ok(false);
         }
-        let segments = segments(&self.directory);
+        let segments = list_segments(&self.directory);
         let segments =
             segments.with_context(|| format!("cannot read {}", self.directory.display()))?;
-        let log_start = epochs(&self.directory)?.first().map(|(_, offset)| *offset);
+        let log_start = read_leader_epochs(&self.directory)?.first().map(|(_, offset)| *offset);
         let first_segment = segments.keys().next();
-        Ok(first_segment.is_none_or(|first| log_start.is_some_and(|start| start < *first)))
+        Ok(first_segment
+            .is_none_or(|first_offset| log_start.is_some_and(|start| start < *first_offset)))
     }
 
     /// Keeps the broker from deleting the replica: its directory then ends in `-stray`. Returns the replica there.
@@ -121,13 +124,13 @@ impl StrayReplica {
             return Ok(self.clone());
         };
         let directory = self.directory.with_file_name(format!("{unique}{STRAY}"));
-        rename(&self.directory, &directory)?;
+        rename_durably(&self.directory, &directory)?;
         Ok(Self { directory, kind: StrayKind::Renamed, ..self.clone() })
     }
 
     /// Undoes [`Self::restore`].
     pub fn rename_back(&self) -> Result<()> {
-        rename(&self.original_path(), &self.directory)
+        rename_durably(&self.original_path(), &self.directory)
     }
 }
 
@@ -135,11 +138,11 @@ impl StrayReplica {
 pub fn set_aside(directory: &Path, unique: Uuid) -> Result<()> {
     let name = directory.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     let stray = format!("{name}.{}{STRAY}", unique.simple());
-    rename(directory, &directory.with_file_name(stray))
+    rename_durably(directory, &directory.with_file_name(stray))
 }
 
 /// Renames a directory and syncs that to disk. It never replaces another one.
-fn rename(from: &Path, to: &Path) -> Result<()> {
+fn rename_durably(from: &Path, to: &Path) -> Result<()> {
     if from == to {
         return Ok(());
     }
@@ -152,33 +155,33 @@ fn rename(from: &Path, to: &Path) -> Result<()> {
 }
 
 /// Topic, partition and kind of the replica in a directory of this name.
-fn replica_of(directory: &str) -> Option<(&str, PartitionIndex, StrayKind)> {
-    if let Some((name, index)) = partition_of(directory) {
+fn parse_stray_dir_name(directory: &str) -> Option<(&str, PartitionIndex, StrayKind)> {
+    if let Some((name, index)) = parse_replica_dir_name(directory) {
         return Some((name, index, StrayKind::Unassigned));
     }
     let suffixes = [(STRAY, StrayKind::Renamed), (DELETED, StrayKind::Deleted)];
-    let (renamed, kind) = { suffixes.iter() }
+    let (base_name, kind) = { suffixes.iter() }
         .find_map(|(suffix, kind)| Some((directory.strip_suffix(suffix)?, *kind)))?;
-    let (replica, digits) = renamed.rsplit_once('.')?;
+    let (replica, digits) = base_name.rsplit_once('.')?;
     let is_unique = digits.len() == DIGITS && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let (name, index) = partition_of(replica).filter(|_| is_unique)?;
+    let (name, index) = parse_replica_dir_name(replica).filter(|_| is_unique)?;
     Some((name, index, kind))
 }
 
-fn last_modified(directory: &Path) -> io::Result<Millis> {
-    let mut newest = 0;
+fn last_modified_ms(directory: &Path) -> io::Result<Millis> {
+    let mut newest_time = 0;
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
         if entry.path().extension().is_some_and(|extension| extension == "log") {
-            newest = newest.max(entry.metadata()?.mtime().saturating_mul(1_000));
+            newest_time = newest_time.max(entry.metadata()?.mtime().saturating_mul(1_000));
         }
     }
-    Ok(newest)
+    Ok(newest_time)
 }
 
 /// The leader epochs of a replica, each with its first offset. After its version and the number of epochs, the file
 /// has a line for each.
-fn epochs(directory: &Path) -> Result<Vec<(Epoch, Offset)>> {
+fn read_leader_epochs(directory: &Path) -> Result<Vec<(Epoch, Offset)>> {
     let path = directory.join(EPOCHS_FILE);
     let text = match fs::read_to_string(&path) {
         Ok(text) => text,
@@ -212,7 +215,7 @@ mod tests {
             ("a-0.5-stray".to_owned(), None),
             ("a-0".to_owned(), Some(("a", 0, StrayKind::Unassigned))),
         ] {
-            assert_eq!(replica_of(&name), expected, "{name}");
+            assert_eq!(parse_stray_dir_name(&name), expected, "{name}");
         }
     }
 
@@ -252,10 +255,11 @@ mod tests {
         let error = stray.restore().expect_err("it is there").to_string();
         assert!(error.ends_with("a-3 already exists"), "{error}");
 
-        let restored =
+        let restored_replica =
             StrayReplica::read(&root.path().join("a-3")).expect("readable").expect("there");
-        restored.restore_as("b", TopicId::from_u128(8)).expect("renamed");
-        let other = StrayReplica::read(&root.path().join("b-3")).expect("readable").expect("there");
-        assert_eq!((other.topic_id, other.bytes), (TopicId::from_u128(8), 10));
+        restored_replica.restore_as("b", TopicId::from_u128(8)).expect("renamed");
+        let other_replica =
+            StrayReplica::read(&root.path().join("b-3")).expect("readable").expect("there");
+        assert_eq!((other_replica.topic_id, other_replica.bytes), (TopicId::from_u128(8), 10));
     }
 }

@@ -6,7 +6,7 @@ use crate::records::RegisterBrokerRecord;
 use crate::rules::test_cluster::{TestCluster, directory_id};
 
 /// A heartbeat of broker `id` in its epoch: it has read the whole log and wants to be unfenced.
-fn request(fixture: &TestCluster, id: i32) -> BrokerHeartbeatRequest {
+fn heartbeat_request(fixture: &TestCluster, id: i32) -> BrokerHeartbeatRequest {
     let broker = fixture.image.broker(BrokerId(id)).expect("the fixture has it");
     BrokerHeartbeatRequest::default()
         .with_broker_id(broker.id)
@@ -15,31 +15,31 @@ fn request(fixture: &TestCluster, id: i32) -> BrokerHeartbeatRequest {
 }
 
 /// The three flags of the response as letters: Caught up, Fenced, Stop.
-fn send(fixture: &mut TestCluster, request: &BrokerHeartbeatRequest) -> String {
-    let response = fixture.send(request, 2);
+fn send_heartbeat(fixture: &mut TestCluster, request: &BrokerHeartbeatRequest) -> String {
+    let response = fixture.send_request(request, 2);
     assert_eq!(response.error_code, 0);
     let flags =
         [(response.is_caught_up, 'C'), (response.is_fenced, 'F'), (response.should_shut_down, 'S')];
-    flags.iter().filter(|(set, _)| *set).map(|(_, flag)| flag).collect()
+    flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).collect()
 }
 
 #[track_caller]
-fn check(
+fn assert_heartbeat(
     fixture: &mut TestCluster,
     id: i32,
     modify: impl FnOnce(&mut BrokerHeartbeatRequest),
     flags: &str,
-    written: &[&str],
+    expected_records: &[&str],
 ) {
-    let mut request = request(fixture, id);
+    let mut request = heartbeat_request(fixture, id);
     modify(&mut request);
-    assert_eq!(send(fixture, &request), flags);
-    assert_eq!(fixture.take_records(), written);
+    assert_eq!(send_heartbeat(fixture, &request), flags);
+    assert_eq!(fixture.take_records(), expected_records);
 }
 
 /// Partition a-0 on brokers 1 and 2 with leader 1; broker 3 has no partition.
-fn fixture() -> TestCluster {
-    TestCluster::new().brokers(3).topic("a", &[&[1, 2]]).clear_records()
+fn cluster_fixture() -> TestCluster {
+    TestCluster::new().with_brokers(3).with_topic("a", &[&[1, 2]]).clear_records()
 }
 
 const UNCHANGED: fn(&mut BrokerHeartbeatRequest) = |_| ();
@@ -54,91 +54,111 @@ const BEHIND: fn(&mut BrokerHeartbeatRequest) = |request| request.current_metada
 #[test]
 fn state_transitions_match_kafka() {
     let fence_records = ["a-0 isr=[2] leader=2", "broker 1 fenced=1"];
-    check(&mut fixture(), 1, UNCHANGED, "C", &[]);
-    check(&mut fixture(), 1, FENCE, "CF", &fence_records);
-    check(&mut fixture(), 1, FENCE_AND_STOP, "CFS", &fence_records);
-    check(&mut fixture(), 1, STOP, "C", &["broker 1 stopping", "a-0 isr=[2] leader=2"]);
-    check(&mut fixture(), 2, STOP, "CFS", &["a-0 isr=[1]", "broker 2 fenced=1"]);
+    assert_heartbeat(&mut cluster_fixture(), 1, UNCHANGED, "C", &[]);
+    assert_heartbeat(&mut cluster_fixture(), 1, FENCE, "CF", &fence_records);
+    assert_heartbeat(&mut cluster_fixture(), 1, FENCE_AND_STOP, "CFS", &fence_records);
+    assert_heartbeat(
+        &mut cluster_fixture(),
+        1,
+        STOP,
+        "C",
+        &["broker 1 stopping", "a-0 isr=[2] leader=2"],
+    );
+    assert_heartbeat(&mut cluster_fixture(), 2, STOP, "CFS", &["a-0 isr=[1]", "broker 2 fenced=1"]);
 
-    let fenced = || fixture().partition("a", 0, &[], -1, &[1]).fenced(&[1]).clear_records();
-    check(&mut fenced(), 1, FENCE, "CF", &[]);
-    check(&mut fenced(), 1, BEHIND, "F", &[]);
-    check(&mut fenced(), 1, STOP, "CFS", &["broker 1 fenced=1"]);
-    check(&mut fenced(), 1, FENCE_AND_STOP, "CFS", &["broker 1 fenced=1"]);
+    let fenced_cluster = || {
+        cluster_fixture()
+            .with_partition_state("a", 0, &[], -1, &[1])
+            .with_fenced_brokers(&[1])
+            .clear_records()
+    };
+    assert_heartbeat(&mut fenced_cluster(), 1, FENCE, "CF", &[]);
+    assert_heartbeat(&mut fenced_cluster(), 1, BEHIND, "F", &[]);
+    assert_heartbeat(&mut fenced_cluster(), 1, STOP, "CFS", &["broker 1 fenced=1"]);
+    assert_heartbeat(&mut fenced_cluster(), 1, FENCE_AND_STOP, "CFS", &["broker 1 fenced=1"]);
     let unfence_records = ["broker 1 fenced=-1", "a-0 isr=[1] leader=1 elr=[]"];
-    check(&mut fenced(), 1, UNCHANGED, "C", &unfence_records);
+    assert_heartbeat(&mut fenced_cluster(), 1, UNCHANGED, "C", &unfence_records);
 }
 
 #[test]
 fn controlled_shutdown_waits_for_all_active_brokers() {
-    let mut fixture = fixture();
-    check(&mut fixture, 1, STOP, "C", &["broker 1 stopping", "a-0 isr=[2] leader=2"]);
+    let mut fixture = cluster_fixture();
+    assert_heartbeat(&mut fixture, 1, STOP, "C", &["broker 1 stopping", "a-0 isr=[2] leader=2"]);
     let shutdown_offset: Offset = fixture.image.end_offset() - 1;
     assert_eq!(fixture.soft_state.shutdown_offset(BrokerId(1)), Some(shutdown_offset));
     // The last heartbeats of brokers 2 and 3 had lower offsets.
-    check(&mut fixture, 1, STOP, "C", &[]);
-    check(&mut fixture, 2, UNCHANGED, "C", &[]);
-    check(&mut fixture, 1, STOP, "C", &[]);
-    check(&mut fixture, 3, UNCHANGED, "C", &[]);
+    assert_heartbeat(&mut fixture, 1, STOP, "C", &[]);
+    assert_heartbeat(&mut fixture, 2, UNCHANGED, "C", &[]);
+    assert_heartbeat(&mut fixture, 1, STOP, "C", &[]);
+    assert_heartbeat(&mut fixture, 3, UNCHANGED, "C", &[]);
     // A broker that is shutting down cannot return to another state.
-    check(&mut fixture, 1, UNCHANGED, "CFS", &["broker 1 fenced=1"]);
+    assert_heartbeat(&mut fixture, 1, UNCHANGED, "CFS", &["broker 1 fenced=1"]);
     assert_eq!(fixture.soft_state.shutdown_offset(BrokerId(1)), None);
 }
 
 /// A sessionless broker never reads the log.
 #[test]
 fn controlled_shutdown_ignores_sessionless_brokers() {
-    let mut fixture = fixture();
+    let mut fixture = cluster_fixture();
     fixture.soft_state.apply(SoftStateChange::Forgotten { broker: BrokerId(3) });
-    check(&mut fixture, 1, STOP, "C", &["broker 1 stopping", "a-0 isr=[2] leader=2"]);
-    check(&mut fixture, 2, UNCHANGED, "C", &[]);
-    check(&mut fixture, 1, STOP, "CFS", &["broker 1 fenced=1"]);
+    assert_heartbeat(&mut fixture, 1, STOP, "C", &["broker 1 stopping", "a-0 isr=[2] leader=2"]);
+    assert_heartbeat(&mut fixture, 2, UNCHANGED, "C", &[]);
+    assert_heartbeat(&mut fixture, 1, STOP, "CFS", &["broker 1 fenced=1"]);
 }
 
 #[test]
 fn controlled_shutdown_restarts_after_failover() {
-    let mut fixture = fixture();
-    check(&mut fixture, 1, STOP, "C", &["broker 1 stopping", "a-0 isr=[2] leader=2"]);
-    fixture = fixture.topic("b", &[&[1, 2]]).clear_records();
+    let mut fixture = cluster_fixture();
+    assert_heartbeat(&mut fixture, 1, STOP, "C", &["broker 1 stopping", "a-0 isr=[2] leader=2"]);
+    fixture = fixture.with_topic("b", &[&[1, 2]]).clear_records();
     fixture.soft_state = crate::rules::LeaderSoftState::begin(&fixture.image, fixture.ticks);
-    check(&mut fixture, 1, STOP, "C", &["b-0 isr=[2] leader=2"]);
+    assert_heartbeat(&mut fixture, 1, STOP, "C", &["b-0 isr=[2] leader=2"]);
     assert!(fixture.soft_state.shutdown_offset(BrokerId(1)).is_some());
 }
 
 #[test]
 fn unknown_broker_or_stale_epoch_is_rejected() {
-    let mut fixture = fixture();
-    let wrong_epoch = request(&fixture, 1).with_broker_epoch(999);
-    assert_eq!(fixture.send(&wrong_epoch, 2).error_code, 77);
-    let unknown_broker = request(&fixture, 1).with_broker_id(BrokerId(9));
-    assert_eq!(fixture.send(&unknown_broker, 2).error_code, 77);
+    let mut fixture = cluster_fixture();
+    let wrong_epoch = heartbeat_request(&fixture, 1).with_broker_epoch(999);
+    assert_eq!(fixture.send_request(&wrong_epoch, 2).error_code, 77);
+    let unknown_broker = heartbeat_request(&fixture, 1).with_broker_id(BrokerId(9));
+    assert_eq!(fixture.send_request(&unknown_broker, 2).error_code, 77);
 }
 
 #[test]
 fn failed_directories_lose_their_replicas() {
-    let failed = |request: &mut BrokerHeartbeatRequest| {
+    let report_failed_dirs = |request: &mut BrokerHeartbeatRequest| {
         request.offline_log_dirs = vec![directory_id(1), directory::LOST];
     };
-    check(&mut fixture(), 1, failed, "C", &["a-0 isr=[2] leader=2", "broker 1"]);
-    let unknown =
+    assert_heartbeat(
+        &mut cluster_fixture(),
+        1,
+        report_failed_dirs,
+        "C",
+        &["a-0 isr=[2] leader=2", "broker 1"],
+    );
+    let report_unknown_dir =
         |request: &mut BrokerHeartbeatRequest| request.offline_log_dirs = vec![directory_id(2)];
-    check(&mut fixture(), 1, unknown, "C", &[]);
-    let mut old = TestCluster::at_version(16).brokers(1).clear_records();
-    check(&mut old, 1, failed, "C", &[]);
+    assert_heartbeat(&mut cluster_fixture(), 1, report_unknown_dir, "C", &[]);
+    let mut old_cluster = TestCluster::at_version(16).with_brokers(1).clear_records();
+    assert_heartbeat(&mut old_cluster, 1, report_failed_dirs, "C", &[]);
 }
 
 /// Otherwise it would be elected for the replicas that the same heartbeat reports as lost.
 #[test]
 fn failed_directory_is_removed_before_unfencing() {
-    let mut fixture = TestCluster::new().brokers(2).topic("a", &[&[1, 2]]);
+    let mut fixture = TestCluster::new().with_brokers(2).with_topic("a", &[&[1, 2]]);
     let broker = fixture.image.broker(BrokerId(1)).expect("the fixture has it");
     let log_dirs = vec![directory_id(1), directory_id(9)];
-    fixture.write([RegisterBrokerRecord { log_dirs, ..broker.to_record() }]);
-    let mut fixture = fixture.partition("a", 0, &[], -1, &[1]).fenced(&[1]).clear_records();
-    let failed =
+    fixture.write_records([RegisterBrokerRecord { log_dirs, ..broker.to_record() }]);
+    let mut fixture = fixture
+        .with_partition_state("a", 0, &[], -1, &[1])
+        .with_fenced_brokers(&[1])
+        .clear_records();
+    let report_failed_dir =
         |request: &mut BrokerHeartbeatRequest| request.offline_log_dirs = vec![directory_id(1)];
-    check(&mut fixture, 1, failed, "CF", &["broker 1 dirs=[109]"]);
-    check(&mut fixture, 1, failed, "C", &["broker 1 fenced=-1"]);
+    assert_heartbeat(&mut fixture, 1, report_failed_dir, "CF", &["broker 1 dirs=[109]"]);
+    assert_heartbeat(&mut fixture, 1, report_failed_dir, "C", &["broker 1 fenced=-1"]);
     assert_eq!(fixture.image.leader_count(BrokerId(1)), 0);
 }
 
@@ -154,32 +174,32 @@ fn cordoned_directories_are_read_from_the_unknown_field() {
             request.unknown_tagged_fields.insert(1, field);
         }
     };
-    let mut fixture = fixture();
-    check(&mut fixture, 1, UNCHANGED, "C", &[]);
-    check(&mut fixture, 1, cordon(Bytes::from_static(&[0])), "C", &[]);
-    check(&mut fixture, 1, cordon(list(&[])), "C", &["broker 1 cordoned=[]"]);
-    check(&mut fixture, 1, cordon(list(&[])), "C", &[]);
-    check(&mut fixture, 1, cordon(list(&[1])), "C", &["broker 1 cordoned=[101]"]);
+    let mut fixture = cluster_fixture();
+    assert_heartbeat(&mut fixture, 1, UNCHANGED, "C", &[]);
+    assert_heartbeat(&mut fixture, 1, cordon(Bytes::from_static(&[0])), "C", &[]);
+    assert_heartbeat(&mut fixture, 1, cordon(list(&[])), "C", &["broker 1 cordoned=[]"]);
+    assert_heartbeat(&mut fixture, 1, cordon(list(&[])), "C", &[]);
+    assert_heartbeat(&mut fixture, 1, cordon(list(&[1])), "C", &["broker 1 cordoned=[101]"]);
     // Version 1 does not have this field, so its content is ignored.
-    let mut request = request(&fixture, 1);
+    let mut request = heartbeat_request(&fixture, 1);
     request.unknown_tagged_fields.insert(1, list(&[]));
-    assert_eq!(fixture.send(&request, 1).error_code, 0);
+    assert_eq!(fixture.send_request(&request, 1).error_code, 0);
     assert_eq!(fixture.take_records(), [""; 0]);
-    for malformed in [&[][..], &[2, 0], &[0xff; 6], &[1, 0]] {
-        request.unknown_tagged_fields.insert(1, Bytes::copy_from_slice(malformed));
-        assert_eq!(fixture.send(&request, 2).error_code, 42, "{malformed:?}");
+    for malformed_field in [&[][..], &[2, 0], &[0xff; 6], &[1, 0]] {
+        request.unknown_tagged_fields.insert(1, Bytes::copy_from_slice(malformed_field));
+        assert_eq!(fixture.send_request(&request, 2).error_code, 42, "{malformed_field:?}");
     }
 }
 
 #[test]
 fn heartbeat_during_fencing_gets_retriable_error() {
-    let mut fixture = fixture();
+    let mut fixture = cluster_fixture();
     let kind = crate::rules::PlanKind::Fence;
     fixture.soft_state.apply(SoftStateChange::PlanBegun {
         broker: BrokerId(1),
         kind,
         directories: vec![],
     });
-    let request = request(&fixture, 1);
-    assert_eq!(fixture.send(&request, 2).error_code, 7);
+    let request = heartbeat_request(&fixture, 1);
+    assert_eq!(fixture.send_request(&request, 2).error_code, 7);
 }

@@ -3,7 +3,7 @@
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::*;
 
-use super::{NOT_LEADER, error_code, fill_each};
+use super::{NOT_LEADER, error_code, fill_response_rows};
 use crate::api::ReadRequest;
 use crate::ids::ApiKey;
 use crate::rules::ReadContext;
@@ -15,20 +15,22 @@ impl ReadRequest for ProduceRequest {
     fn answer(&self, view: &ReadContext<'_>) -> ProduceResponse {
         let authorizer = RequestAuthorizer::of(view, ApiKey::Produce);
         let mut response = ProduceResponse::default();
-        fill_each(&self.topic_data, &mut response.responses, |requested, topic| {
+        fill_response_rows(&self.topic_data, &mut response.responses, |requested_topic, topic| {
             // Newer clients send only the topic id. For an unknown id, the result does not show whether the
             // topic exists.
-            let by_id = || view.image.topic(requested.topic_id).map_or("", |topic| topic.name());
-            let name = if requested.name.is_empty() { by_id() } else { &requested.name };
+            let by_id =
+                || view.image.topic(requested_topic.topic_id).map_or("", |topic| topic.name());
+            let name =
+                if requested_topic.name.is_empty() { by_id() } else { &requested_topic.name };
             let error =
                 error_code(&authorizer, AclOperation::Write, AclResource::Topic(name), NOT_LEADER);
-            topic.name = requested.name.clone();
-            topic.topic_id = requested.topic_id;
-            fill_each(
-                &requested.partition_data,
+            topic.name = requested_topic.name.clone();
+            topic.topic_id = requested_topic.topic_id;
+            fill_response_rows(
+                &requested_topic.partition_data,
                 &mut topic.partition_responses,
-                |requested, partition| {
-                    partition.index = requested.index;
+                |requested_partition, partition| {
+                    partition.index = requested_partition.index;
                     partition.error_code = error;
                     partition.base_offset = -1;
                 },
@@ -52,11 +54,11 @@ macro_rules! not_leader {
             fn answer(&self, view: &ReadContext<'_>) -> Self::Response {
                 let authorizer = RequestAuthorizer::of(view, ApiKey::$api);
                 let mut answer = <Self::Response>::default();
-                fill_each(&self.topics, &mut answer.topics, |asked, topic| {
+                fill_response_rows(&self.topics, &mut answer.topics, |asked, topic| {
                     topic.$topic = asked.$topic.clone();
                     let name = AclResource::Topic(&asked.$topic);
                     let error = error_code(&authorizer, AclOperation::$operation, name, NOT_LEADER);
-                    fill_each(&asked.partitions, &mut topic.partitions, |asked, partition| {
+                    fill_response_rows(&asked.partitions, &mut topic.partitions, |asked, partition| {
                         partition.$index = asked.$index;
                         partition.error_code = error;
                         $(partition.$field = $value;)?
@@ -88,11 +90,15 @@ pub(in crate::api) fn refuse_directories(
 ) -> AlterReplicaLogDirsResponse {
     let mut response = AlterReplicaLogDirsResponse::default();
     for directory in &request.dirs {
-        fill_each(&directory.topics, &mut response.results, |requested, topic| {
-            topic.topic_name = requested.name.clone();
-            fill_each(&requested.partitions, &mut topic.partitions, |index, partition| {
-                (partition.partition_index, partition.error_code) = (*index, error);
-            });
+        fill_response_rows(&directory.topics, &mut response.results, |requested_topic, topic| {
+            topic.topic_name = requested_topic.name.clone();
+            fill_response_rows(
+                &requested_topic.partitions,
+                &mut topic.partitions,
+                |index, partition| {
+                    (partition.partition_index, partition.error_code) = (*index, error);
+                },
+            );
         });
     }
     response
@@ -110,14 +116,22 @@ pub(in crate::api) fn refuse_markers(
     error: i16,
 ) -> WriteTxnMarkersResponse {
     let mut response = WriteTxnMarkersResponse::default();
-    fill_each(&request.markers, &mut response.markers, |requested, marker| {
-        marker.producer_id = requested.producer_id;
-        fill_each(&requested.topics, &mut marker.topics, |requested, topic| {
-            topic.name = requested.name.clone();
-            fill_each(&requested.partition_indexes, &mut topic.partitions, |index, partition| {
-                (partition.partition_index, partition.error_code) = (*index, error);
-            });
-        });
+    fill_response_rows(&request.markers, &mut response.markers, |requested_marker, marker| {
+        marker.producer_id = requested_marker.producer_id;
+        fill_response_rows(
+            &requested_marker.topics,
+            &mut marker.topics,
+            |requested_topic, topic| {
+                topic.name = requested_topic.name.clone();
+                fill_response_rows(
+                    &requested_topic.partition_indexes,
+                    &mut topic.partitions,
+                    |index, partition| {
+                        (partition.partition_index, partition.error_code) = (*index, error);
+                    },
+                );
+            },
+        );
     });
     response
 }
@@ -126,17 +140,21 @@ impl ReadRequest for DescribeProducersRequest {
     fn answer(&self, view: &ReadContext<'_>) -> DescribeProducersResponse {
         let authorizer = RequestAuthorizer::of(view, ApiKey::DescribeProducers);
         let mut response = DescribeProducersResponse::default();
-        fill_each(&self.topics, &mut response.topics, |requested, topic| {
+        fill_response_rows(&self.topics, &mut response.topics, |requested_topic, topic| {
             let error = error_code(
                 &authorizer,
                 AclOperation::Read,
-                AclResource::Topic(&requested.name),
+                AclResource::Topic(&requested_topic.name),
                 NOT_LEADER,
             );
-            topic.name = requested.name.clone();
-            fill_each(&requested.partition_indexes, &mut topic.partitions, |index, partition| {
-                (partition.partition_index, partition.error_code) = (*index, error);
-            });
+            topic.name = requested_topic.name.clone();
+            fill_response_rows(
+                &requested_topic.partition_indexes,
+                &mut topic.partitions,
+                |index, partition| {
+                    (partition.partition_index, partition.error_code) = (*index, error);
+                },
+            );
         });
         response
     }

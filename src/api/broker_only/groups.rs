@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::*;
 
-use super::{NOT_COORDINATOR, error_code, fill_each};
+use super::{NOT_COORDINATOR, error_code, fill_response_rows};
 use crate::api::ReadRequest;
 use crate::ids::ApiKey;
 use crate::rules::ReadContext;
@@ -42,7 +42,7 @@ macro_rules! none_is_here {
             fn answer(&self, view: &ReadContext<'_>) -> Self::Response {
                 let authorizer = RequestAuthorizer::of(view, ApiKey::$api);
                 let mut answer = <Self::Response>::default();
-                fill_each(&self.$asked, &mut answer.$rows, |id, row| {
+                fill_response_rows(&self.$asked, &mut answer.$rows, |id, row| {
                     let resource = AclResource::$kind(id);
                     row.error_code = error_code(&authorizer, AclOperation::$operation, resource, NOT_COORDINATOR);
                     row.$id = id.clone();
@@ -66,11 +66,11 @@ impl ReadRequest for DescribeShareGroupOffsetsRequest {
     fn answer(&self, view: &ReadContext<'_>) -> DescribeShareGroupOffsetsResponse {
         let authorizer = RequestAuthorizer::of(view, ApiKey::DescribeShareGroupOffsets);
         let mut response = DescribeShareGroupOffsetsResponse::default();
-        fill_each(&self.groups, &mut response.groups, |requested, row| {
-            let group = AclResource::Group(&requested.group_id);
+        fill_response_rows(&self.groups, &mut response.groups, |requested_group, row| {
+            let group = AclResource::Group(&requested_group.group_id);
             row.error_code =
                 error_code(&authorizer, AclOperation::Describe, group, NOT_COORDINATOR);
-            row.group_id = requested.group_id.clone();
+            row.group_id = requested_group.group_id.clone();
         });
         response
     }
@@ -104,12 +104,16 @@ impl ReadRequest for OffsetCommitRequest {
             NOT_COORDINATOR,
         );
         let mut response = OffsetCommitResponse::default();
-        fill_each(&self.topics, &mut response.topics, |requested, topic| {
-            topic.name = requested.name.clone();
-            fill_each(&requested.partitions, &mut topic.partitions, |requested, partition| {
-                partition.partition_index = requested.partition_index;
-                partition.error_code = error;
-            });
+        fill_response_rows(&self.topics, &mut response.topics, |requested_topic, topic| {
+            topic.name = requested_topic.name.clone();
+            fill_response_rows(
+                &requested_topic.partitions,
+                &mut topic.partitions,
+                |requested_partition, partition| {
+                    partition.partition_index = requested_partition.partition_index;
+                    partition.error_code = error;
+                },
+            );
         });
         response
     }
@@ -132,20 +136,26 @@ impl ReadRequest for OffsetFetchRequest {
         match view.version {
             ..=1 => {
                 let topics = self.topics.as_deref().unwrap_or_default();
-                fill_each(topics, &mut response.topics, |requested, topic| {
-                    topic.name = requested.name.clone();
-                    fill_each(&requested.partition_indexes, &mut topic.partitions, |index, row| {
-                        (row.partition_index, row.committed_offset) = (*index, -1);
-                        row.metadata = Some("".into());
-                        row.error_code = error(&self.group_id);
-                    });
+                fill_response_rows(topics, &mut response.topics, |requested_topic, topic| {
+                    topic.name = requested_topic.name.clone();
+                    fill_response_rows(
+                        &requested_topic.partition_indexes,
+                        &mut topic.partitions,
+                        |index, row| {
+                            (row.partition_index, row.committed_offset) = (*index, -1);
+                            row.metadata = Some("".into());
+                            row.error_code = error(&self.group_id);
+                        },
+                    );
                 });
             }
             2..=7 => response.error_code = error(&self.group_id),
-            _ => fill_each(&self.groups, &mut response.groups, |requested, group| {
-                group.group_id = requested.group_id.clone();
-                group.error_code = error(&requested.group_id);
-            }),
+            _ => {
+                fill_response_rows(&self.groups, &mut response.groups, |requested_group, group| {
+                    group.group_id = requested_group.group_id.clone();
+                    group.error_code = error(&requested_group.group_id);
+                })
+            }
         }
         response
     }

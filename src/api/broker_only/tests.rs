@@ -7,49 +7,49 @@ use crate::api::{ReadRequest, decode, find, testing};
 
 /// Checks that the response has this error, where clients expect it, in every advertised version.
 #[track_caller]
-fn check<R: ReadRequest<Response: Debug>>(error: i16) {
+fn assert_error_in_all_versions<R: ReadRequest<Response: Debug>>(error: i16) {
     let row = find(R::KEY).expect("the API is in the table");
     for version in row.versions.clone() {
         let request: R = decode(sample_request(row.key, version), version).expect("a request");
-        let response = format!("{:?}", testing::respond(&request, version));
+        let response = format!("{:?}", testing::respond_with_empty_image(&request, version));
         assert!(response.contains(&format!("error_code: {error}")), "v{version}: {response}");
     }
 }
 
 #[test]
 fn data_requests_get_not_leader_error() {
-    check::<ProduceRequest>(6);
-    check::<ListOffsetsRequest>(6);
-    check::<DeleteRecordsRequest>(6);
-    check::<OffsetForLeaderEpochRequest>(6);
-    check::<WriteTxnMarkersRequest>(6);
-    check::<DescribeProducersRequest>(6);
-    check::<AlterReplicaLogDirsRequest>(9);
+    assert_error_in_all_versions::<ProduceRequest>(6);
+    assert_error_in_all_versions::<ListOffsetsRequest>(6);
+    assert_error_in_all_versions::<DeleteRecordsRequest>(6);
+    assert_error_in_all_versions::<OffsetForLeaderEpochRequest>(6);
+    assert_error_in_all_versions::<WriteTxnMarkersRequest>(6);
+    assert_error_in_all_versions::<DescribeProducersRequest>(6);
+    assert_error_in_all_versions::<AlterReplicaLogDirsRequest>(9);
 }
 
 #[test]
 fn group_and_transaction_requests_get_not_coordinator() {
-    check::<JoinGroupRequest>(16);
-    check::<SyncGroupRequest>(16);
-    check::<HeartbeatRequest>(16);
-    check::<LeaveGroupRequest>(16);
-    check::<OffsetDeleteRequest>(16);
-    check::<ConsumerGroupHeartbeatRequest>(16);
-    check::<ShareGroupHeartbeatRequest>(16);
-    check::<AlterShareGroupOffsetsRequest>(16);
-    check::<DeleteShareGroupOffsetsRequest>(16);
-    check::<DescribeGroupsRequest>(16);
-    check::<DeleteGroupsRequest>(16);
-    check::<ConsumerGroupDescribeRequest>(16);
-    check::<ShareGroupDescribeRequest>(16);
-    check::<DescribeShareGroupOffsetsRequest>(16);
-    check::<OffsetCommitRequest>(16);
-    check::<OffsetFetchRequest>(16);
-    check::<AddOffsetsToTxnRequest>(16);
-    check::<EndTxnRequest>(16);
-    check::<DescribeTransactionsRequest>(16);
-    check::<AddPartitionsToTxnRequest>(16);
-    check::<TxnOffsetCommitRequest>(16);
+    assert_error_in_all_versions::<JoinGroupRequest>(16);
+    assert_error_in_all_versions::<SyncGroupRequest>(16);
+    assert_error_in_all_versions::<HeartbeatRequest>(16);
+    assert_error_in_all_versions::<LeaveGroupRequest>(16);
+    assert_error_in_all_versions::<OffsetDeleteRequest>(16);
+    assert_error_in_all_versions::<ConsumerGroupHeartbeatRequest>(16);
+    assert_error_in_all_versions::<ShareGroupHeartbeatRequest>(16);
+    assert_error_in_all_versions::<AlterShareGroupOffsetsRequest>(16);
+    assert_error_in_all_versions::<DeleteShareGroupOffsetsRequest>(16);
+    assert_error_in_all_versions::<DescribeGroupsRequest>(16);
+    assert_error_in_all_versions::<DeleteGroupsRequest>(16);
+    assert_error_in_all_versions::<ConsumerGroupDescribeRequest>(16);
+    assert_error_in_all_versions::<ShareGroupDescribeRequest>(16);
+    assert_error_in_all_versions::<DescribeShareGroupOffsetsRequest>(16);
+    assert_error_in_all_versions::<OffsetCommitRequest>(16);
+    assert_error_in_all_versions::<OffsetFetchRequest>(16);
+    assert_error_in_all_versions::<AddOffsetsToTxnRequest>(16);
+    assert_error_in_all_versions::<EndTxnRequest>(16);
+    assert_error_in_all_versions::<DescribeTransactionsRequest>(16);
+    assert_error_in_all_versions::<AddPartitionsToTxnRequest>(16);
+    assert_error_in_all_versions::<TxnOffsetCommitRequest>(16);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::*;
 
-use super::{NOT_COORDINATOR, error_code, fill_each};
+use super::{NOT_COORDINATOR, error_code, fill_response_rows};
 use crate::api::ReadRequest;
 use crate::ids::ApiKey;
 use crate::rules::ReadContext;
@@ -42,16 +42,24 @@ impl ReadRequest for AddPartitionsToTxnRequest {
         let mut response = AddPartitionsToTxnResponse::default();
         if view.version < 4 {
             let error = transaction_error(&authorizer, &self.v3_and_below_transactional_id, None);
-            refuse(&self.v3_and_below_topics, &mut response.results_by_topic_v3_and_below, error);
+            refuse_topics(
+                &self.v3_and_below_topics,
+                &mut response.results_by_topic_v3_and_below,
+                error,
+            );
         } else if let Err(refusal) = authorizer.check_cluster(AclOperation::ClusterAction) {
             response.error_code = refusal.code();
         } else {
-            fill_each(
+            fill_response_rows(
                 &self.transactions,
                 &mut response.results_by_transaction,
-                |requested, row| {
-                    row.transactional_id = requested.transactional_id.clone();
-                    refuse(&requested.topics, &mut row.topic_results, NOT_COORDINATOR);
+                |requested_transaction, row| {
+                    row.transactional_id = requested_transaction.transactional_id.clone();
+                    refuse_topics(
+                        &requested_transaction.topics,
+                        &mut row.topic_results,
+                        NOT_COORDINATOR,
+                    );
                 },
             );
         }
@@ -59,16 +67,20 @@ impl ReadRequest for AddPartitionsToTxnRequest {
     }
 }
 
-fn refuse(
-    requested: &[add_partitions_to_txn_request::AddPartitionsToTxnTopic],
+fn refuse_topics(
+    requested_topics: &[add_partitions_to_txn_request::AddPartitionsToTxnTopic],
     rows: &mut Vec<add_partitions_to_txn_response::AddPartitionsToTxnTopicResult>,
     error: i16,
 ) {
-    fill_each(requested, rows, |requested, topic| {
-        topic.name = requested.name.clone();
-        fill_each(&requested.partitions, &mut topic.results_by_partition, |index, row| {
-            (row.partition_index, row.partition_error_code) = (*index, error);
-        });
+    fill_response_rows(requested_topics, rows, |requested_topic, topic| {
+        topic.name = requested_topic.name.clone();
+        fill_response_rows(
+            &requested_topic.partitions,
+            &mut topic.results_by_partition,
+            |index, row| {
+                (row.partition_index, row.partition_error_code) = (*index, error);
+            },
+        );
     });
 }
 
@@ -77,12 +89,16 @@ impl ReadRequest for TxnOffsetCommitRequest {
         let authorizer = RequestAuthorizer::of(view, ApiKey::TxnOffsetCommit);
         let error = transaction_error(&authorizer, &self.transactional_id, Some(&self.group_id));
         let mut response = TxnOffsetCommitResponse::default();
-        fill_each(&self.topics, &mut response.topics, |requested, topic| {
-            topic.name = requested.name.clone();
-            fill_each(&requested.partitions, &mut topic.partitions, |requested, partition| {
-                partition.partition_index = requested.partition_index;
-                partition.error_code = error;
-            });
+        fill_response_rows(&self.topics, &mut response.topics, |requested_topic, topic| {
+            topic.name = requested_topic.name.clone();
+            fill_response_rows(
+                &requested_topic.partitions,
+                &mut topic.partitions,
+                |requested_partition, partition| {
+                    partition.partition_index = requested_partition.partition_index;
+                    partition.error_code = error;
+                },
+            );
         });
         response
     }

@@ -98,14 +98,14 @@ mod tests {
                 topic("b").with_configs(Some(custom_configs)),
             ];
             let response = CreateTopicsResponse::default().with_throttle_time_ms(7);
-            let created = SharedDefaultsResponse {
+            let shared_response = SharedDefaultsResponse {
                 response: response.with_topics(topics),
                 defaults: Some(Arc::new(TopicDefaults::of(&ConfigLayers::default()))),
             };
             let mut actual = BytesMut::new();
             let mut expected = BytesMut::new();
-            created.append_to(&mut actual, version).unwrap();
-            let full_response = created.into_response();
+            shared_response.append_to(&mut actual, version).unwrap();
+            let full_response = shared_response.into_response();
             assert!(
                 !has_configs
                     || full_response.topics[0]

@@ -10,9 +10,9 @@ use super::*;
 use crate::features::ELR_VERSION;
 use crate::ids::Uuid;
 use crate::rules::RECORDS_PER_DECISION_MAX;
-use crate::rules::test_cluster::{TestCluster, ids};
+use crate::rules::test_cluster::{TestCluster, broker_ids};
 
-fn topic(text: &str) -> CreatableTopic {
+fn parse_topic(text: &str) -> CreatableTopic {
     let mut tokens = text.split(' ');
     let name = StrBytes::from_string(tokens.next().unwrap_or_default().to_owned());
     let mut topic = CreatableTopic::default()
@@ -31,7 +31,7 @@ fn topic(text: &str) -> CreatableTopic {
                 let brokers: Vec<i32> = brokers.map(|id| id.parse().unwrap()).collect();
                 let assignment = CreatableReplicaAssignment::default()
                     .with_partition_index(index.parse().unwrap())
-                    .with_broker_ids(ids(&brokers));
+                    .with_broker_ids(broker_ids(&brokers));
                 topic.assignments.push(assignment);
             }
             (_, config) => {
@@ -46,14 +46,21 @@ fn topic(text: &str) -> CreatableTopic {
     topic
 }
 
-fn request(topics: &[&str]) -> CreateTopicsRequest {
-    CreateTopicsRequest::default().with_topics(topics.iter().map(|text| topic(text)).collect())
+fn topics_request(topics: &[&str]) -> CreateTopicsRequest {
+    CreateTopicsRequest::default()
+        .with_topics(topics.iter().map(|text| parse_topic(text)).collect())
 }
 
 /// Creates topics and checks the error codes, in the order of the response.
 #[track_caller]
-fn check(fixture: &TestCluster, topics: &[&str], codes: &[i16]) -> Vec<CreatableTopicResult> {
-    let decision = request(topics).decide(&fixture.ctx(7)).expect("not refused as a whole");
+fn assert_create_topics(
+    fixture: &TestCluster,
+    topics: &[&str],
+    codes: &[i16],
+) -> Vec<CreatableTopicResult> {
+    let decision = topics_request(topics)
+        .decide(&fixture.decision_context(7))
+        .expect("not refused as a whole");
     let results = decision.response.topics;
     let actual: Vec<i16> = results.iter().map(|result| result.error_code).collect();
     assert_eq!(actual, codes, "{topics:?}: {results:?}");
@@ -82,8 +89,8 @@ fn replicas_and_isrs(records: &[Record]) -> Vec<(Vec<i32>, Vec<i32>)> {
 #[test]
 fn invalid_topics_get_kafka_error_codes() {
     let no_brokers = TestCluster::new();
-    check(&no_brokers, &["a 1/1"], &[38]);
-    let fixture = TestCluster::new().brokers(2).topic("old", &[&[1, 2]]);
+    assert_create_topics(&no_brokers, &["a 1/1"], &[38]);
+    let fixture = TestCluster::new().with_brokers(2).with_topic("old", &[&[1, 2]]);
     for (text, code) in [
         ("a 1/3", 38),
         ("a 1/0", 38),
@@ -114,19 +121,19 @@ fn invalid_topics_get_kafka_error_codes() {
         ("new", 0),
         ("new 0=2,1 1=1,2 retention.ms=5", 0),
     ] {
-        check(&fixture, &[text], &[code]);
+        assert_create_topics(&fixture, &[text], &[code]);
     }
-    check(&fixture, &[], &[]);
+    assert_create_topics(&fixture, &[], &[]);
 }
 
 #[test]
 fn topics_are_evaluated_one_by_one() {
-    let fixture = TestCluster::new().brokers(2).topic("a_b", &[&[1]]);
+    let fixture = TestCluster::new().with_brokers(2).with_topic("a_b", &[&[1]]);
     // Duplicates are last, also if they are listed three times.
-    check(&fixture, &["x 1/1", "y 1/1", "x 1/1", "z 1/9", "x 1/1"], &[0, 38, 42]);
-    check(&fixture, &["a.b 1/1", "a-b 1/1"], &[17, 0]);
+    assert_create_topics(&fixture, &["x 1/1", "y 1/1", "x 1/1", "z 1/9", "x 1/1"], &[0, 38, 42]);
+    assert_create_topics(&fixture, &["a.b 1/1", "a-b 1/1"], &[17, 0]);
     // Kafka creates both of these; YAKt creates the first.
-    let results = check(&fixture, &["c.d 1/1", "c_d 1/1"], &[0, 17]);
+    let results = assert_create_topics(&fixture, &["c.d 1/1", "c_d 1/1"], &[0, 17]);
     let text = results[1].error_message.clone().unwrap();
     assert!(text.contains("collides with existing topic"), "{text}");
 }
@@ -135,10 +142,10 @@ fn topics_are_evaluated_one_by_one() {
 #[test]
 fn topic_records_encode_at_every_metadata_version() {
     for metadata_version in [7, 14, 16, 17, 30] {
-        let mut fixture = TestCluster::at_version(metadata_version).brokers(2).clear_records();
-        let response = fixture.send(&request(&["a 0=2,1"]), 7);
+        let mut fixture = TestCluster::at_version(metadata_version).with_brokers(2).clear_records();
+        let response = fixture.send_request(&topics_request(&["a 0=2,1"]), 7);
         assert_eq!(response.topics[0].error_code, 0, "{metadata_version}");
-        let decision = request(&["b 0=2,1"]).decide(&fixture.ctx(7)).unwrap();
+        let decision = topics_request(&["b 0=2,1"]).decide(&fixture.decision_context(7)).unwrap();
         for record in &decision.records {
             record.encode(metadata_version, &mut bytes::BytesMut::new()).unwrap();
         }
@@ -147,16 +154,16 @@ fn topic_records_encode_at_every_metadata_version() {
 
 #[test]
 fn empty_request_never_times_out() {
-    let empty = CreateTopicsRequest::default().with_timeout_ms(0);
-    assert_eq!(empty.timeout_ms(), None);
-    assert_eq!(request(&["a 1/1"]).with_timeout_ms(0).timeout_ms(), Some(0));
+    let empty_request = CreateTopicsRequest::default().with_timeout_ms(0);
+    assert_eq!(empty_request.timeout_ms(), None);
+    assert_eq!(topics_request(&["a 1/1"]).with_timeout_ms(0).timeout_ms(), Some(0));
 }
 
 #[test]
 fn records_come_in_kafkas_order() {
-    let mut fixture = TestCluster::new().brokers(3).clear_records();
+    let mut fixture = TestCluster::new().with_brokers(3).clear_records();
     let texts = ["a 2/2 retention.ms=5 min.insync.replicas=2", "b 0=2,1"];
-    let decision = request(&texts).decide(&fixture.ctx(7)).unwrap();
+    let decision = topics_request(&texts).decide(&fixture.decision_context(7)).unwrap();
     let kinds: Vec<&str> = decision
         .records
         .iter()
@@ -178,22 +185,24 @@ fn records_come_in_kafkas_order() {
         ["topic", "min isr", "config", "clear elr", "partition", "partition", "topic", "partition"];
     assert_eq!(kinds, expected);
     assert_eq!(replicas_and_isrs(&decision.records)[2], (vec![2, 1], vec![2, 1]));
-    fixture.apply(decision);
+    fixture.apply_decision(decision);
     assert_eq!(fixture.image.topic_by_name("a").unwrap().partition_count(), 2);
 
-    let without_elr = TestCluster::new().feature(ELR_VERSION, 0).brokers(3);
-    let decision = request(&texts).decide(&without_elr.ctx(7)).unwrap();
+    let without_elr = TestCluster::new().with_feature(ELR_VERSION, 0).with_brokers(3);
+    let decision = topics_request(&texts).decide(&without_elr.decision_context(7)).unwrap();
     assert!(!decision.records.iter().any(|record| matches!(record, Record::ClearElr(_))));
 }
 
 #[test]
 fn fenced_replicas_begin_outside_the_isr() {
-    let fixture = TestCluster::new().brokers(3).fenced(&[2]);
-    let decision = request(&["a 0=2,1,3", "b 0=2"]).decide(&fixture.ctx(7)).unwrap();
+    let fixture = TestCluster::new().with_brokers(3).with_fenced_brokers(&[2]);
+    let decision =
+        topics_request(&["a 0=2,1,3", "b 0=2"]).decide(&fixture.decision_context(7)).unwrap();
     assert_eq!(replicas_and_isrs(&decision.records), [(vec![2, 1, 3], vec![1, 3])]);
     assert_eq!(decision.response.topics[1].error_code, 39);
     // Automatic placement uses a fenced broker only if necessary, and never as the leader.
-    let decision = request(&["c 30/2", "d 30/3"]).decide(&fixture.ctx(7)).unwrap();
+    let decision =
+        topics_request(&["c 30/2", "d 30/3"]).decide(&fixture.decision_context(7)).unwrap();
     for (replicas, isr) in replicas_and_isrs(&decision.records) {
         assert!(isr.len() == 2 && !isr.contains(&2), "{isr:?}");
         assert!(replicas.len() == 3 || !replicas.contains(&2), "{replicas:?}");
@@ -203,36 +212,43 @@ fn fenced_replicas_begin_outside_the_isr() {
 #[test]
 fn shutting_down_brokers_get_no_replicas() {
     use crate::rules::SoftStateChange;
-    let mut fixture = TestCluster::new().brokers(2);
+    let mut fixture = TestCluster::new().with_brokers(2);
     let offset = fixture.image.end_offset();
     fixture.soft_state.apply(SoftStateChange::ShuttingDown { broker: BrokerId(2), offset });
-    let decision = request(&["a 20/1"]).decide(&fixture.ctx(7)).unwrap();
+    let decision = topics_request(&["a 20/1"]).decide(&fixture.decision_context(7)).unwrap();
     assert!(replicas_and_isrs(&decision.records).iter().all(|(replicas, _)| replicas == &[1]));
-    check(&fixture, &["b 1/2"], &[38]);
+    assert_create_topics(&fixture, &["b 1/2"], &[38]);
 }
 
 #[test]
 fn defaults_come_from_controller_settings() {
-    let mut fixture = TestCluster::new().brokers(3);
+    let mut fixture = TestCluster::new().with_brokers(3);
     fixture.settings.num_partitions = 4;
     fixture.settings.default_replication_factor = 2;
-    let result = check(&fixture, &["a"], &[0]).remove(0);
+    let result = assert_create_topics(&fixture, &["a"], &[0]).remove(0);
     assert_eq!((result.num_partitions, result.replication_factor), (4, 2));
-    let result = check(&fixture, &["a -1/3"], &[0]).remove(0);
+    let result = assert_create_topics(&fixture, &["a -1/3"], &[0]).remove(0);
     assert_eq!((result.num_partitions, result.replication_factor), (4, 3));
 }
 
 #[test]
 fn response_lists_all_topic_configs() {
     let mut fixture = TestCluster::new()
-        .brokers(1)
-        .config(ConfigResource::cluster(), "message.max.bytes", "7")
-        .config(ConfigResource::broker(crate::rules::test_cluster::NODE), "log.segment.bytes", "8");
+        .with_brokers(1)
+        .with_config(ConfigResource::cluster(), "message.max.bytes", "7")
+        .with_config(
+            ConfigResource::broker(crate::rules::test_cluster::NODE),
+            "log.segment.bytes",
+            "8",
+        );
     fixture.settings.given.insert("log.retention.hours".to_owned(), "2".to_owned());
-    let result = check(&fixture, &["a 1/1 flush.ms=9"], &[0]).remove(0);
+    let result = assert_create_topics(&fixture, &["a 1/1 flush.ms=9"], &[0]).remove(0);
     let configs = result.configs.unwrap();
     assert_eq!(configs.len(), 37);
-    assert!(configs.is_sorted_by(|previous, next| previous.name.as_str() < next.name.as_str()));
+    assert!(
+        configs.is_sorted_by(|previous_config, next_config| previous_config.name.as_str()
+            < next_config.name.as_str())
+    );
     let check = |name: &str, value: &str, source: i8| {
         let config = configs.iter().find(|config| &*config.name == name).unwrap();
         assert_eq!(config.value.as_deref(), Some(value), "{name}");
@@ -245,15 +261,15 @@ fn response_lists_all_topic_configs() {
     check("retention.ms", "7200000", 4);
     check("cleanup.policy", "delete", 5);
     // Versions before 5 have no fields for this.
-    let decision = request(&["a 1/1"]).decide(&fixture.ctx(4)).unwrap();
+    let decision = topics_request(&["a 1/1"]).decide(&fixture.decision_context(4)).unwrap();
     assert_eq!(decision.response.topics[0].configs, Some(Vec::new()));
 }
 
 #[test]
-fn validating_only_writes_nothing() {
-    let fixture = TestCluster::new().brokers(1);
-    let request = request(&["a 1/1", "b 1/2"]).with_validate_only(true);
-    let decision = request.decide(&fixture.ctx(7)).unwrap();
+fn validate_only_request_writes_nothing() {
+    let fixture = TestCluster::new().with_brokers(1);
+    let request = topics_request(&["a 1/1", "b 1/2"]).with_validate_only(true);
+    let decision = request.decide(&fixture.decision_context(7)).unwrap();
     assert!(decision.records.is_empty());
     let codes: Vec<i16> = decision.response.topics.iter().map(|result| result.error_code).collect();
     assert_eq!(codes, [0, 38]);
@@ -261,9 +277,9 @@ fn validating_only_writes_nothing() {
 
 #[test]
 fn huge_requests_are_refused_as_a_whole() {
-    let fixture = TestCluster::new().brokers(1);
+    let fixture = TestCluster::new().with_brokers(1);
     let check = |texts: &[&str], is_refused: bool| {
-        let outcome = request(texts).decide(&fixture.ctx(7));
+        let outcome = topics_request(texts).decide(&fixture.decision_context(7));
         let code = outcome.as_ref().err().map(|refusal| refusal.code);
         assert_eq!(code, is_refused.then_some(ResponseError::PolicyViolation), "{texts:?}");
         if let Ok(decision) = outcome {
@@ -277,26 +293,26 @@ fn huge_requests_are_refused_as_a_whole() {
     // Topics that will fail count; omitted ones do not.
     check(&["a 5000/9", "b 5001/1"], true);
     check(&["a 9000/1", "a 9000/1", "b 9000/1"], false);
-    let oversized = request(&["a 10001/1"]);
-    let response = oversized.refuse(&refusal::too_many_records());
+    let oversized_request = topics_request(&["a 10001/1"]);
+    let response = oversized_request.refuse(&refusal::too_many_records());
     assert_eq!(response.topics[0].error_code, 44);
 }
 
 #[test]
-fn creating_topics_above_the_mutation_quota_is_refused_or_throttled() {
-    let mut fixture = TestCluster::new().brokers(1).mutation_rate(1.0);
-    let dry_run = request(&["a 20/1"]).with_validate_only(true);
+fn creation_above_quota_is_refused_or_throttled() {
+    let mut fixture = TestCluster::new().with_brokers(1).with_mutation_rate(1.0);
+    let dry_run = topics_request(&["a 20/1"]).with_validate_only(true);
     let codes = |response: &CreateTopicsResponse| -> Vec<(i16, bool)> {
         let code =
             |result: &CreatableTopicResult| (result.error_code, result.error_message.is_some());
         response.topics.iter().map(code).collect()
     };
     // Validation uses the quota, too: it takes 20 of 11 tokens.
-    let response = fixture.send(&dry_run, 7);
+    let response = fixture.send_request(&dry_run, 7);
     assert_eq!((codes(&response), response.throttle_time_ms), (vec![(0, false)], 0));
-    let response = fixture.send(&request(&["b 1/1", "c 1/1", "d 0/1"]), 7);
+    let response = fixture.send_request(&topics_request(&["b 1/1", "c 1/1", "d 0/1"]), 7);
     let expected = vec![(89, false), (89, false), (37, true)];
     assert_eq!((codes(&response), response.throttle_time_ms), (expected, 9_000));
-    let response = fixture.send(&request(&["b 1/1"]), 5);
+    let response = fixture.send_request(&topics_request(&["b 1/1"]), 5);
     assert_eq!((codes(&response), response.throttle_time_ms), (vec![(0, false)], 10_000));
 }

@@ -30,21 +30,21 @@ impl SchemaField {
         Self {
             name,
             kind,
-            since: 0,
-            until: i16::MAX,
+            min_version: 0,
+            max_version: i16::MAX,
             nullable_since: i16::MAX,
             tag: None,
             has_no_response_elements: false,
         }
     }
-    pub(super) const fn since(self, since: i16) -> Self {
-        Self { since, ..self }
+    pub(super) const fn min_version(self, min_version: i16) -> Self {
+        Self { min_version, ..self }
     }
-    pub(super) const fn until(self, until: i16) -> Self {
-        Self { until, ..self }
+    pub(super) const fn max_version(self, max_version: i16) -> Self {
+        Self { max_version, ..self }
     }
-    pub(super) const fn between(self, since: i16, until: i16) -> Self {
-        Self { since, until, ..self }
+    pub(super) const fn between(self, min_version: i16, max_version: i16) -> Self {
+        Self { min_version, max_version, ..self }
     }
     pub(super) const fn nullable(self) -> Self {
         self.nullable_since(0)

@@ -23,24 +23,30 @@ fn schema_tables_match_kafka() {
     };
     let folder = Path::new(&folder).join("message");
     // The oldest supported versions need no `since`. Newer versions than the supported ones do no harm.
-    check(
+    assert_schema_file(
         expect_file!["request_bodies.rs"],
         REQUEST_SCHEMAS,
-        &schemas(&folder, "request"),
-        |key, valid| {
-            let supported = crate::api::find(key as i16).map(|row| row.versions.clone());
-            let supported = supported.unwrap_or_else(|| valid.clone());
-            assert!(valid.contains(supported.end()), "{key:?}: Kafka has no version {supported:?}");
-            *supported.start()..=*valid.end()
+        &read_schemas(&folder, "request"),
+        |key, valid_versions| {
+            let supported_versions = crate::api::find(key as i16).map(|row| row.versions.clone());
+            let supported_versions = supported_versions.unwrap_or_else(|| valid_versions.clone());
+            assert!(
+                valid_versions.contains(supported_versions.end()),
+                "{key:?}: Kafka has no version {supported_versions:?}"
+            );
+            *supported_versions.start()..=*valid_versions.end()
         },
     );
-    check(expect_file!["response_bodies.rs"], ANSWERS, &schemas(&folder, "response"), |key, _| {
-        newest_version(key)..=newest_version(key)
-    });
+    assert_schema_file(
+        expect_file!["response_bodies.rs"],
+        ANSWERS,
+        &read_schemas(&folder, "response"),
+        |key, _| newest_version(key)..=newest_version(key),
+    );
 }
 
 /// Compares the file with the rows that Kafka's schemas lead to.
-fn check(
+fn assert_schema_file(
     file: ExpectFile,
     table: &[MessageSchema],
     schemas: &BTreeMap<i64, Value>,
@@ -50,8 +56,9 @@ fn check(
     let (head, _) = text.split_once("= &[\n").expect("the file has a table");
     let rows = table.iter().map(|entry| {
         let schema = &schemas[&i64::from(entry.key as i16)];
-        let valid = range(&schema["validVersions"]).expect("it has versions");
-        row(entry.key, schema, &versions(entry.key, valid))
+        let valid_versions =
+            parse_version_range(&schema["validVersions"]).expect("it has versions");
+        render_schema_row(entry.key, schema, &versions(entry.key, valid_versions))
     });
     file.assert_eq(&format!("{head}= &[\n{}];\n", rows.collect::<String>()));
 }
@@ -91,10 +98,10 @@ const WITHOUT_RESPONSE_ELEMENTS: [(&str, &str); 5] = [
 const LINE_MAX: usize = 100;
 
 /// A row of [`MessageSchema`] with the fields that these versions have.
-fn row(key: ApiKey, schema: &Value, versions: &RangeInclusive<i16>) -> String {
+fn render_schema_row(key: ApiKey, schema: &Value, versions: &RangeInclusive<i16>) -> String {
     let flexible =
         schema["flexibleVersions"].as_str().and_then(|versions| versions.strip_suffix('+'));
-    let fields = fields(schema, schema, versions, 8);
+    let fields = render_fields(schema, schema, versions, 8);
     let row = format!(
         "    MessageSchema::of(ApiKey::{key:?}, {}, &[{fields}",
         flexible.unwrap_or("NEVER")
@@ -104,11 +111,17 @@ fn row(key: ApiKey, schema: &Value, versions: &RangeInclusive<i16>) -> String {
 }
 
 /// The fields of a struct, in one line if they fit, otherwise indented by `indent` blanks.
-fn fields(schema: &Value, parent: &Value, versions: &RangeInclusive<i16>, indent: usize) -> String {
-    let rendered = parent["fields"].as_array().expect("a struct has fields").iter();
-    let rendered = rendered.filter_map(|definition| field(schema, definition, versions, indent));
-    let rendered: Vec<String> = rendered.collect();
-    let line = rendered.join(", ");
+fn render_fields(
+    schema: &Value,
+    parent: &Value,
+    versions: &RangeInclusive<i16>,
+    indent: usize,
+) -> String {
+    let rendered_fields = parent["fields"].as_array().expect("a struct has fields").iter();
+    let rendered_fields =
+        rendered_fields.filter_map(|definition| render_field(schema, definition, versions, indent));
+    let rendered_fields: Vec<String> = rendered_fields.collect();
+    let line = rendered_fields.join(", ");
     // The line also has the name of the struct and its versions.
     if !line.contains('\n') && line.len() + indent + 44 <= LINE_MAX {
         return line;
@@ -116,9 +129,9 @@ fn fields(schema: &Value, parent: &Value, versions: &RangeInclusive<i16>, indent
     let blanks = " ".repeat(indent);
     let mut text = String::new();
     let mut length = LINE_MAX;
-    for field in rendered {
-        let first = field.find('\n').unwrap_or(field.len());
-        if length + first + 2 > LINE_MAX || field.contains('\n') {
+    for field in rendered_fields {
+        let first_line_length = field.find('\n').unwrap_or(field.len());
+        if length + first_line_length + 2 > LINE_MAX || field.contains('\n') {
             text += "\n";
             text += &blanks;
             length = indent;
@@ -133,33 +146,33 @@ fn fields(schema: &Value, parent: &Value, versions: &RangeInclusive<i16>, indent
 }
 
 /// One field as an expression of Rust; `None` if no version has it.
-fn field(
+fn render_field(
     schema: &Value,
     field: &Value,
     versions: &RangeInclusive<i16>,
     indent: usize,
 ) -> Option<String> {
-    let first = *versions.start();
-    let last = *versions.end();
+    let first_version = *versions.start();
+    let last_version = *versions.end();
     let clamped_range = |name: &str| {
-        let range = range(&field[name])?;
-        let since = first.max(*range.start());
-        let until = last.min(*range.end());
-        (since <= until).then_some((since, until))
+        let range = parse_version_range(&field[name])?;
+        let min_version = first_version.max(*range.start());
+        let max_version = last_version.min(*range.end());
+        (min_version <= max_version).then_some((min_version, max_version))
     };
-    let (since, until) = clamped_range("versions")?;
+    let (min_version, max_version) = clamped_range("versions")?;
     let name = snake_case(field["name"].as_str().expect("a name"));
     let (list, element) = match field["type"].as_str().expect("a type") {
         kind if kind.starts_with("[]") => (true, &kind[2..]),
         kind => (false, kind),
     };
-    let common = || {
+    let common_struct = || {
         schema["commonStructs"].as_array()?.iter().find(|definition| definition["name"] == element)
     };
-    let inner = if field["fields"].is_array() { Some(field) } else { common() };
+    let inner = if field["fields"].is_array() { Some(field) } else { common_struct() };
     let mut text = match (element, inner) {
         (_, Some(inner)) => {
-            let inner = fields(schema, inner, &(since..=until), indent + 4);
+            let inner = render_fields(schema, inner, &(min_version..=max_version), indent + 4);
             let end = if inner.starts_with('\n') { " ".repeat(indent) } else { String::new() };
             let kind = if list { "structs" } else { "structure" };
             format!("{kind}(\"{name}\", &[{inner}{end}])")
@@ -177,24 +190,24 @@ fn field(
     match clamped_range("nullableVersions") {
         None => {}
         Some((from, to)) => {
-            assert!(to >= until, "{message_name}: {name} may be null in older versions only");
-            text += &if from <= since {
+            assert!(to >= max_version, "{message_name}: {name} may be null in older versions only");
+            text += &if from <= min_version {
                 ".nullable()".to_owned()
             } else {
                 format!(".nullable_since({from})")
             };
         }
     }
-    text += &match (since > first, until < last) {
+    text += &match (min_version > first_version, max_version < last_version) {
         (false, false) => String::new(),
-        (true, false) => format!(".since({since})"),
-        (false, true) => format!(".until({until})"),
-        (true, true) => format!(".between({since}, {until})"),
+        (true, false) => format!(".since({min_version})"),
+        (false, true) => format!(".until({max_version})"),
+        (true, true) => format!(".between({min_version}, {max_version})"),
     };
-    if let Some(tagged) = clamped_range("taggedVersions") {
+    if let Some(tagged_versions) = clamped_range("taggedVersions") {
         assert_eq!(
-            tagged,
-            (since, until),
+            tagged_versions,
+            (min_version, max_version),
             "{message_name}: {name} is tagged in some versions only"
         );
         text += &format!(".tag({})", field["tag"]);
@@ -203,7 +216,7 @@ fn field(
 }
 
 /// A version range of a schema: `2`, `2-7`, `5+`; `None` for `none`.
-fn range(text: &Value) -> Option<RangeInclusive<i16>> {
+fn parse_version_range(text: &Value) -> Option<RangeInclusive<i16>> {
     let number = |text: &str| -> i16 { text.parse().expect("a version") };
     match text.as_str()? {
         "none" => None,
@@ -227,7 +240,7 @@ fn snake_case(name: &str) -> String {
 }
 
 /// Kafka's schemas of requests or responses, by API key.
-fn schemas(folder: &Path, message_type: &str) -> BTreeMap<i64, Value> {
+fn read_schemas(folder: &Path, message_type: &str) -> BTreeMap<i64, Value> {
     let mut by_api_key = BTreeMap::new();
     for entry in fs::read_dir(folder).expect("scripts/setup unpacks Kafka's message schemas") {
         let path = entry.expect("a file").path();

@@ -28,22 +28,22 @@ struct Codec {
     recode: fn(&[u8], i16) -> anyhow::Result<Recoded>,
 }
 
-fn codec<R: Request>() -> Codec {
-    fn recode<R: Request>(body: &[u8], version: i16) -> anyhow::Result<(Bytes, usize)> {
+fn request_codec<R: Request>() -> Codec {
+    fn decode_and_encode<R: Request>(body: &[u8], version: i16) -> anyhow::Result<(Bytes, usize)> {
         let mut body = Bytes::copy_from_slice(body);
         let request = <R as Decodable>::decode(&mut body, version)?;
-        let mut encoded = BytesMut::new();
-        Encodable::encode(&request, &mut encoded, version)?;
-        Ok((encoded.freeze(), body.remaining()))
+        let mut encoded_body = BytesMut::new();
+        Encodable::encode(&request, &mut encoded_body, version)?;
+        Ok((encoded_body.freeze(), body.remaining()))
     }
-    Codec { versions: <R as Message>::VERSIONS, recode: recode::<R> }
+    Codec { versions: <R as Message>::VERSIONS, recode: decode_and_encode::<R> }
 }
 
 macro_rules! requests {
     ($($key:ident $request:ident)*) => {
         fn codec_of(key: ApiKey) -> Codec {
             match key {
-                $(ApiKey::$key => codec::<$request>(),)*
+                $(ApiKey::$key => request_codec::<$request>(),)*
                 other => panic!("{other:?} has a shape and no codec here"),
             }
         }
@@ -76,107 +76,112 @@ impl Writer {
         let body = Vec::new();
         let lengths = Vec::new();
         let mut writer = Self { rng, version, flexible, elements, body, lengths };
-        writer.fields(schema.fields);
+        writer.write_fields(schema.fields);
         writer
     }
 
-    fn fields(&mut self, fields: &'static [SchemaField]) {
-        let present: Vec<_> = fields.iter().filter(|field| field.is_in(self.version)).collect();
-        present.iter().filter(|field| field.tag.is_none()).for_each(|field| self.field(field));
+    fn write_fields(&mut self, fields: &'static [SchemaField]) {
+        let present_fields: Vec<_> =
+            fields.iter().filter(|field| field.is_in(self.version)).collect();
+        present_fields
+            .iter()
+            .filter(|field| field.tag.is_none())
+            .for_each(|field| self.write_field(field));
         if !self.flexible {
             return;
         }
-        let mut tagged: Vec<_> = present.iter().filter(|field| field.tag.is_some()).collect();
-        tagged.retain(|_| self.rng.random());
-        let unknown = self.rng.random_range(0..2);
-        self.varint(tagged.len() as u32 + unknown);
-        for field in tagged {
-            self.varint(field.tag.unwrap());
-            let mut inner = Self {
+        let mut tagged_fields: Vec<_> =
+            present_fields.iter().filter(|field| field.tag.is_some()).collect();
+        tagged_fields.retain(|_| self.rng.random());
+        let unknown_tag_count = self.rng.random_range(0..2);
+        self.write_varint(tagged_fields.len() as u32 + unknown_tag_count);
+        for field in tagged_fields {
+            self.write_varint(field.tag.unwrap());
+            let mut field_writer = Self {
                 rng: SmallRng::seed_from_u64(self.rng.random()),
                 body: Vec::new(),
                 lengths: Vec::new(),
                 elements: self.elements.clone(),
                 ..*self
             };
-            inner.field(field);
-            self.varint(inner.body.len() as u32);
-            self.body.extend(inner.body);
+            field_writer.write_field(field);
+            self.write_varint(field_writer.body.len() as u32);
+            self.body.extend(field_writer.body);
         }
-        for _ in 0..unknown {
-            self.varint(77);
-            self.bytes(5, 4, false);
+        for _ in 0..unknown_tag_count {
+            self.write_varint(77);
+            self.write_bytes(5, 4, false);
         }
     }
 
-    fn field(&mut self, field: &SchemaField) {
+    fn write_field(&mut self, field: &SchemaField) {
         let may_be_null = field.may_be_null(self.version) && *self.elements.start() == 0;
         let null = may_be_null && self.rng.random_ratio(1, 4);
         match field.kind {
-            FieldType::Bool => self.fixed(1),
-            FieldType::Fixed(width) => self.fixed(width),
-            FieldType::Float => self.fixed(8),
-            FieldType::String if null => self.length(None, 2),
-            FieldType::String => self.string(),
-            FieldType::Bytes if null => self.length(None, 4),
-            FieldType::Bytes => self.bytes(9, 4, true),
+            FieldType::Bool => self.write_fixed_width(1),
+            FieldType::Fixed(width) => self.write_fixed_width(width),
+            FieldType::Float => self.write_fixed_width(8),
+            FieldType::String if null => self.write_length(None, 2),
+            FieldType::String => self.write_string(),
+            FieldType::Bytes if null => self.write_length(None, 4),
+            FieldType::Bytes => self.write_bytes(9, 4, true),
             FieldType::Struct(fields) => {
                 if field.may_be_null(self.version) {
                     self.body.push(if null { 0xff } else { 1 });
                 }
                 if !null {
-                    self.fields(fields);
+                    self.write_fields(fields);
                 }
             }
-            FieldType::Array(_) if null => self.length(None, 4),
+            FieldType::Array(_) if null => self.write_length(None, 4),
             FieldType::Array(item) => {
                 let count = self.rng.random_range(self.elements.clone());
-                self.length(Some(count), 4);
+                self.write_length(Some(count), 4);
                 for _ in 0..count {
                     match item {
-                        ElementType::Fixed(width) => self.fixed(width),
-                        ElementType::String => self.string(),
-                        ElementType::Struct(fields) => self.fields(fields),
+                        ElementType::Fixed(width) => self.write_fixed_width(width),
+                        ElementType::String => self.write_string(),
+                        ElementType::Struct(fields) => self.write_fields(fields),
                     }
                 }
             }
         }
     }
 
-    fn fixed(&mut self, width: usize) {
+    fn write_fixed_width(&mut self, width: usize) {
         // Small numbers, so that a boolean is 0 or 1 and survives the round trip.
         let start = self.body.len();
         self.body.resize(start + width, 0);
         *self.body.last_mut().unwrap() = self.rng.random_range(0..2);
     }
 
-    fn string(&mut self) {
+    fn write_string(&mut self) {
         let length = self.rng.random_range(0..12);
-        self.length(Some(length), 2);
+        self.write_length(Some(length), 2);
         self.body.extend(std::iter::repeat_n(b's', length));
     }
 
-    fn bytes(&mut self, max_length: usize, width: usize, is_field: bool) {
+    fn write_bytes(&mut self, max_length: usize, width: usize, is_field: bool) {
         let length = self.rng.random_range(0..max_length);
         if is_field {
-            self.length(Some(length), width)
+            self.write_length(Some(length), width)
         } else {
-            self.varint(length as u32)
+            self.write_varint(length as u32)
         }
         self.body.extend(std::iter::repeat_n(7, length));
     }
 
-    fn length(&mut self, length: Option<usize>, width: usize) {
+    fn write_length(&mut self, length: Option<usize>, width: usize) {
         let start = self.body.len();
         match (self.flexible, width) {
-            (true, _) => self.varint(length.map_or(0, |length| length as u32 + 1)),
-            (false, 2) => self.body.extend(length.map_or(-1, |n| n as i16).to_be_bytes()),
-            (false, _) => self.body.extend(length.map_or(-1, |n| n as i32).to_be_bytes()),
+            (true, _) => self.write_varint(length.map_or(0, |length| length as u32 + 1)),
+            (false, 2) => self.body.extend(length.map_or(-1, |length| length as i16).to_be_bytes()),
+            (false, _) => self.body.extend(length.map_or(-1, |length| length as i32).to_be_bytes()),
         }
         self.lengths.push((start, self.body.len() - start));
     }
 
-    fn varint(&mut self, mut value: u32) {
+    fn write_varint(&mut self, mut value: u32) {
         while value >= 0x80 {
             self.body.push(value as u8 | 0x80);
             value >>= 7;
@@ -227,32 +232,33 @@ fn encoded_requests_are_accepted_and_round_trip() {
     for_each_random_body(|schema, version, random, codec| {
         let context = || format!("{:?} {version}: {:02x?}", schema.key, random.body);
         check_body(schema.key, version, &random.body)
-            .unwrap_or_else(|e| panic!("{e}: {}", context()));
-        let (encoded, remaining) = (codec.recode)(&random.body, version)
-            .unwrap_or_else(|e| panic!("the crate cannot read it: {e}: {}", context()));
-        assert_eq!(remaining, 0, "the crate stopped early: {}", context());
-        check_body(schema.key, version, &encoded).unwrap_or_else(|e| panic!("{e}: {}", context()));
-        let (reencoded, _) = (codec.recode)(&encoded, version).unwrap();
-        assert_eq!(reencoded, encoded, "{}", context());
+            .unwrap_or_else(|error| panic!("{error}: {}", context()));
+        let (encoded_body, remaining_bytes) = (codec.recode)(&random.body, version)
+            .unwrap_or_else(|error| panic!("the crate cannot read it: {error}: {}", context()));
+        assert_eq!(remaining_bytes, 0, "the crate stopped early: {}", context());
+        check_body(schema.key, version, &encoded_body)
+            .unwrap_or_else(|error| panic!("{error}: {}", context()));
+        let (reencoded_body, _) = (codec.recode)(&encoded_body, version).unwrap();
+        assert_eq!(reencoded_body, encoded_body, "{}", context());
     });
 }
 
 #[test]
 fn truncation_is_rejected_and_trailing_bytes_ignored() {
     for_each_random_body(|schema, version, random, codec| {
-        let (encoded, _) = (codec.recode)(&random.body, version).unwrap();
-        for end in 0..encoded.len() {
-            let truncated = &encoded[..end];
+        let (encoded_body, _) = (codec.recode)(&random.body, version).unwrap();
+        for end in 0..encoded_body.len() {
+            let truncated_body = &encoded_body[..end];
             assert!(
-                check_body(schema.key, version, truncated).is_err(),
-                "{:?} {version} {truncated:x?}",
+                check_body(schema.key, version, truncated_body).is_err(),
+                "{:?} {version} {truncated_body:x?}",
                 schema.key
             );
         }
-        let longer = [&encoded[..], &[0]].concat();
+        let extended_body = [&encoded_body[..], &[0]].concat();
         assert_eq!(
-            check_body(schema.key, version, &longer),
-            check_body(schema.key, version, &encoded)
+            check_body(schema.key, version, &extended_body),
+            check_body(schema.key, version, &encoded_body)
         );
     });
 }
@@ -288,7 +294,7 @@ fn oversized_lengths_are_rejected() {
 /// If the check accepted a false count, kafka-protocol would reserve gigabytes here and abort.
 #[test]
 fn accepted_bodies_decode_safely() {
-    let mut accepted = 0;
+    let mut accepted_count = 0;
     for_each_random_body(|schema, version, mut random, codec| {
         for _ in 0..8 {
             let mut body = random.body.clone();
@@ -300,13 +306,13 @@ fn accepted_bodies_decode_safely() {
                 };
                 body[index] = *[0, 1, 2, 3, 0x7f, 0x80, 0xff].choose(&mut random.rng).unwrap();
             }
-            if let Ok((decoded, end)) = walk_to_end(schema.key, version, &body) {
+            if let Ok((memory_estimate, end)) = check_and_measure_body(schema.key, version, &body) {
                 // At worst, every byte is an element, or one of the three bytes of an unknown tagged field.
                 let element_bytes = STRUCT_BYTES + RESPONSE_ELEMENT_BYTES;
-                assert!(decoded <= STRUCT_BYTES + body.len() * element_bytes, "{body:x?}");
+                assert!(memory_estimate <= STRUCT_BYTES + body.len() * element_bytes, "{body:x?}");
                 // The decoder must not read beyond the checked bytes.
-                if let Ok((_, remaining)) = (codec.recode)(&body, version) {
-                    assert_eq!(body.len() - remaining, end, "{:?} {version}", schema.key);
+                if let Ok((_, remaining_bytes)) = (codec.recode)(&body, version) {
+                    assert_eq!(body.len() - remaining_bytes, end, "{:?} {version}", schema.key);
                 }
             }
         }
@@ -318,11 +324,14 @@ fn accepted_bodies_decode_safely() {
         let version = rng.random_range(codec.versions.min..=codec.versions.max);
         let body: Vec<u8> = (0..rng.random_range(0..24)).map(|_| rng.random::<u8>() >> 3).collect();
         if check_body(schema.key, version, &body).is_ok() {
-            accepted += 1;
+            accepted_count += 1;
             let _ = (codec.recode)(&body, version);
         }
     }
-    assert!(accepted > 100, "garbage hardly ever passes ({accepted}): this test shows nothing");
+    assert!(
+        accepted_count > 100,
+        "garbage hardly ever passes ({accepted_count}): this test shows nothing"
+    );
 }
 
 #[test]
@@ -397,7 +406,7 @@ fn heartbeat_v2_decodes_as_v1() {
     let body = [&[0; 22][..], &[1, 1, 1, 1]].concat();
     assert!(check_body(ApiKey::BrokerHeartbeat, 2, &body).is_ok());
     let mut bytes = Bytes::from(body);
-    let decoded = BrokerHeartbeatRequest::decode(&mut bytes, 1).unwrap();
+    let decoded_request = BrokerHeartbeatRequest::decode(&mut bytes, 1).unwrap();
     assert!(bytes.is_empty());
-    assert_eq!(decoded.unknown_tagged_fields.get(&1), Some(&Bytes::from_static(&[1])));
+    assert_eq!(decoded_request.unknown_tagged_fields.get(&1), Some(&Bytes::from_static(&[1])));
 }

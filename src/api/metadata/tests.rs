@@ -1,13 +1,15 @@
 use kafka_protocol::protocol::Decodable;
 
 use super::*;
-use crate::api::testing::{ReadFixture, broker, fence, partition, registration, topic};
+use crate::api::testing::{
+    ReadFixture, broker_record, fence_record, partition_record, registration_record, topic_record,
+};
 use crate::ids::directory;
 use crate::records::{PartitionRecord, Record, TopicRecord};
 use crate::time_and_random::RandomSource;
 
 /// Requests these topics; `*` means all.
-fn request(names: &[&str]) -> MetadataRequest {
+fn metadata_request(names: &[&str]) -> MetadataRequest {
     if names == ["*"] {
         return MetadataRequest::default().with_topics(None);
     }
@@ -46,7 +48,7 @@ fn response_text(fixture: &ReadFixture, request: &MetadataRequest, version: i16)
 }
 
 #[track_caller]
-fn check(fixture: &ReadFixture, request: &MetadataRequest, version: i16, expected: &str) {
+fn assert_response(fixture: &ReadFixture, request: &MetadataRequest, version: i16, expected: &str) {
     assert_eq!(response_text(fixture, request, version), expected, "in version {version}");
 }
 
@@ -62,12 +64,12 @@ fn both_brokers_text() -> String {
 
 fn two_brokers() -> ReadFixture {
     ReadFixture::from_records(vec![
-        broker(1),
-        broker(2),
-        topic("orders", 10),
-        partition(10, 0, &[1, 2]),
-        partition(10, 1, &[2, 1]),
-        topic("__consumer_offsets", 11),
+        broker_record(1),
+        broker_record(2),
+        topic_record("orders", 10),
+        partition_record(10, 0, &[1, 2]),
+        partition_record(10, 1, &[2, 1]),
+        topic_record("__consumer_offsets", 11),
     ])
 }
 
@@ -76,14 +78,19 @@ fn brokers_and_sorted_topics_are_listed() {
     let fixture = two_brokers();
     let topics = "__consumer_offsets!0\norders!0 0:1/1,2/1,2/!0 1:2/2,1/2,1/!0";
     let expected = format!("{}\n{topics}", both_brokers_text());
-    check(&fixture, &request(&["*"]), 12, &expected);
+    assert_response(&fixture, &metadata_request(&["*"]), 12, &expected);
     // Version 0 requests all topics with an empty list, and its response has no controller and no offline
     // replicas.
-    let expected_v0 = format!("1@host1:9092 2@host2:9092\ncontroller -1\n{topics}");
-    check(&fixture, &request(&[]), 0, &expected_v0);
-    check(&fixture, &request(&["orders"]), 13, &expected.replace("__consumer_offsets!0\n", ""));
-    check(&fixture, &request(&[]), 1, &both_brokers_text());
-    let response = fixture.respond(&request(&["*"]), 13);
+    let expected_v0_text = format!("1@host1:9092 2@host2:9092\ncontroller -1\n{topics}");
+    assert_response(&fixture, &metadata_request(&[]), 0, &expected_v0_text);
+    assert_response(
+        &fixture,
+        &metadata_request(&["orders"]),
+        13,
+        &expected.replace("__consumer_offsets!0\n", ""),
+    );
+    assert_response(&fixture, &metadata_request(&[]), 1, &both_brokers_text());
+    let response = fixture.respond(&metadata_request(&["*"]), 13);
     assert_eq!(response.brokers[0].rack.as_deref(), Some("r1"));
     assert_eq!(
         response.topics.iter().map(|topic| topic.is_internal).collect::<Vec<_>>(),
@@ -96,22 +103,22 @@ fn brokers_and_sorted_topics_are_listed() {
 #[test]
 fn incremental_encoding_matches_in_every_version() {
     let fixture = two_brokers();
-    let mut named_topics = request(&["orders", "nosuch", "a/b"]);
+    let mut named_topics = metadata_request(&["orders", "nosuch", "a/b"]);
     named_topics.include_topic_authorized_operations = true;
     for version in 0..=13 {
-        let mut cluster = request(&["*"]);
+        let mut cluster = metadata_request(&["*"]);
         cluster.include_cluster_authorized_operations = (8..=10).contains(&version);
         named_topics.include_topic_authorized_operations = version >= 8;
-        for request in [&cluster, &named_topics, &request(&[])] {
-            let mut sent = BytesMut::new();
-            let response = request.answer_untyped(&fixture.view(version));
-            response.append_to(&mut sent, version).expect("it can be said");
+        for request in [&cluster, &named_topics, &metadata_request(&[])] {
+            let mut sent_bytes = BytesMut::new();
+            let response = request.answer_untyped(&fixture.read_context(version));
+            response.append_to(&mut sent_bytes, version).expect("it can be said");
             let mut expected = BytesMut::new();
             request
-                .answer(&fixture.view(version))
+                .answer(&fixture.read_context(version))
                 .encode(&mut expected, version)
                 .expect("it can be said");
-            assert_eq!(sent, expected, "in version {version}");
+            assert_eq!(sent_bytes, expected, "in version {version}");
         }
     }
 }
@@ -119,10 +126,10 @@ fn incremental_encoding_matches_in_every_version() {
 #[test]
 fn topics_beyond_partition_limit_get_errors() {
     let fixture = two_brokers();
-    let request = request(&["*"]);
-    let view = fixture.view(12);
+    let request = metadata_request(&["*"]);
+    let view = fixture.read_context(12);
     let summarize = |partitions_max| {
-        let topics = topics(&request, &view, &ReachableBrokers::of(&view), partitions_max)
+        let topics = topic_rows(&request, &view, &ReachableBrokers::of(&view), partitions_max)
             .collect::<Vec<_>>();
         topics.iter().map(|topic| (topic.error_code, topic.partitions.len())).collect::<Vec<_>>()
     };
@@ -134,34 +141,39 @@ fn topics_beyond_partition_limit_get_errors() {
 fn unknown_topics_get_broker_error_codes() {
     let fixture = two_brokers();
     let nodes = both_brokers_text() + "\n";
-    let request = request(&["nosuch", "nosuch", "bad name", "orders"]);
+    let request = metadata_request(&["nosuch", "nosuch", "bad name", "orders"]);
     let topics = "bad name!17\nnosuch!3\norders!0 0:1/1,2/1,2/!0 1:2/2,1/2,1/!0";
-    check(&fixture, &request.with_allow_auto_topic_creation(true), 12, &format!("{nodes}{topics}"));
+    assert_response(
+        &fixture,
+        &request.with_allow_auto_topic_creation(true),
+        12,
+        &format!("{nodes}{topics}"),
+    );
 
     let by_id = |id: u128| MetadataRequestTopic::default().with_topic_id(Uuid::from_u128(id));
     let request = MetadataRequest::default().with_topics(Some(vec![by_id(11), by_id(99)]));
-    check(&fixture, &request, 12, &format!("{nodes}__consumer_offsets!0\nnull!100"));
+    assert_response(&fixture, &request, 12, &format!("{nodes}__consumer_offsets!0\nnull!100"));
     // Before version 12, the request has a field for ids, but ids and null names are refused.
     assert_eq!(response_text(&fixture, &request, 10), "\ncontroller -1\n!42\n!42");
 }
 
 #[test]
-fn a_fenced_broker_is_not_listed_and_its_replicas_are_offline() {
+fn fenced_broker_is_unlisted_with_offline_replicas() {
     let mut fixture = two_brokers();
-    fixture.write(vec![fence(2)]);
+    fixture.apply_records(vec![fence_record(2)]);
     let nodes = "1@host1:9092\ncontroller 1\n";
     // The controller also removes the leadership when it fences a broker; until then, a broker's response
     // names the fenced leader.
     let topic = "orders!0 0:1/1,2/1,2/2!0 1:2/2,1/2,1/2!0";
-    check(&fixture, &request(&["orders"]), 9, &format!("{nodes}{topic}"));
+    assert_response(&fixture, &metadata_request(&["orders"]), 9, &format!("{nodes}{topic}"));
     let nodes = nodes.replace("controller 1", "controller -1");
     let topic = "orders!0 0:1/1/1/!9 1:2/1/1/!9";
-    check(&fixture, &request(&["orders"]), 0, &format!("{nodes}{topic}"));
+    assert_response(&fixture, &metadata_request(&["orders"]), 0, &format!("{nodes}{topic}"));
 }
 
 #[test]
 fn missing_and_unreachable_leaders_get_distinct_errors() {
-    let leaderless = PartitionRecord {
+    let leaderless_partition = PartitionRecord {
         partition_id: 0,
         topic_id: Uuid::from_u128(10),
         replicas: vec![BrokerId(1)],
@@ -169,29 +181,39 @@ fn missing_and_unreachable_leaders_get_distinct_errors() {
         directories: vec![directory::LOST],
         ..PartitionRecord::default()
     };
-    let secure = registration(3, &[("SSL", 1)]);
+    let ssl_broker = registration_record(3, &[("SSL", 1)]);
     let fixture = ReadFixture::from_records(vec![
-        broker(1),
-        crate::records::RegisterBrokerRecord { fenced: false, ..secure }.into(),
-        topic("t", 10),
-        leaderless.into(),
-        partition(10, 1, &[3]),
+        broker_record(1),
+        crate::records::RegisterBrokerRecord { fenced: false, ..ssl_broker }.into(),
+        topic_record("t", 10),
+        leaderless_partition.into(),
+        partition_record(10, 1, &[3]),
     ]);
     let nodes = "1@host1:9092\ncontroller 1\n";
-    check(&fixture, &request(&["t"]), 6, &format!("{nodes}t!0 0:-1/1//1!5 1:-1/3/3/3!72"));
-    check(&fixture, &request(&["t"]), 5, &format!("{nodes}t!0 0:-1/1//1!5 1:-1/3/3/3!5"));
+    assert_response(
+        &fixture,
+        &metadata_request(&["t"]),
+        6,
+        &format!("{nodes}t!0 0:-1/1//1!5 1:-1/3/3/3!72"),
+    );
+    assert_response(
+        &fixture,
+        &metadata_request(&["t"]),
+        5,
+        &format!("{nodes}t!0 0:-1/1//1!5 1:-1/3/3/3!5"),
+    );
 }
 
 #[test]
-fn listener_name_match_beats_protocol_match() {
-    let matching_name = registration(1, &[("SSL", 1), ("PLAINTEXT", 0), ("CONTROLLER", 0)]);
-    let other = registration(2, &[("SSL", 1), ("INSIDE", 0), ("OUTSIDE", 0)]);
-    let no_endpoint = registration(3, &[]);
-    let unfenced = [matching_name, other, no_endpoint]
+fn listener_name_is_preferred_over_protocol() {
+    let matching_name = registration_record(1, &[("SSL", 1), ("PLAINTEXT", 0), ("CONTROLLER", 0)]);
+    let other_broker = registration_record(2, &[("SSL", 1), ("INSIDE", 0), ("OUTSIDE", 0)]);
+    let no_endpoint = registration_record(3, &[]);
+    let unfenced_records = [matching_name, other_broker, no_endpoint]
         .map(|record| crate::records::RegisterBrokerRecord { fenced: false, ..record }.into());
-    let fixture = ReadFixture::from_records(unfenced.to_vec());
+    let fixture = ReadFixture::from_records(unfenced_records.to_vec());
     let expected = format!("1@host1:9094 2@host2:9093\ncontroller {}", chosen_controller());
-    check(&fixture, &request(&[]), 12, &expected);
+    assert_response(&fixture, &metadata_request(&[]), 12, &expected);
 }
 
 #[test]
@@ -199,73 +221,89 @@ fn controller_address_is_advertised_or_local_address() {
     let mut fixture = ReadFixture::from_records(vec![]);
     fixture.set_leader(3000, "0.0.0.0");
     fixture.settings.listeners[0].host = "0.0.0.0".to_owned();
-    check(&fixture, &request(&[]), 12, "\ncontroller -1");
+    assert_response(&fixture, &metadata_request(&[]), 12, "\ncontroller -1");
     fixture.caller.local_addr = Some("[::ffff:192.168.1.5]:9093".parse().expect("an address"));
-    check(&fixture, &request(&[]), 12, "3000@192.168.1.5:9093\ncontroller 3000");
-    let advertised = crate::ids::Endpoint {
+    assert_response(&fixture, &metadata_request(&[]), 12, "3000@192.168.1.5:9093\ncontroller 3000");
+    let advertised_endpoint = crate::ids::Endpoint {
         name: "CONTROLLER".to_owned(),
         host: "yakt.example".to_owned(),
         port: 19093,
     };
-    fixture.settings.advertised_listeners = vec![advertised];
-    check(&fixture, &request(&[]), 12, "3000@yakt.example:19093\ncontroller 3000");
+    fixture.settings.advertised_listeners = vec![advertised_endpoint];
+    assert_response(
+        &fixture,
+        &metadata_request(&[]),
+        12,
+        "3000@yakt.example:19093\ncontroller 3000",
+    );
     // A follower returns the leader's address from the voter set, and no controller while the leader is
     // unknown.
     fixture.set_leader(3001, "10.0.0.7");
-    check(&fixture, &request(&[]), 12, "3001@10.0.0.7:9093\ncontroller 3001");
+    assert_response(&fixture, &metadata_request(&[]), 12, "3001@10.0.0.7:9093\ncontroller 3001");
     fixture.quorum.leader = None;
-    check(&fixture, &request(&[]), 12, "\ncontroller -1");
+    assert_response(&fixture, &metadata_request(&[]), 12, "\ncontroller -1");
 }
 
 /// Brokers do not list controllers either, and clients close connections to nodes that are gone from a list.
 #[test]
 fn controller_is_listed_only_without_usable_brokers() {
     let controller_only = "3000@127.0.0.1:9093\ncontroller 3000";
-    let mut fixture = ReadFixture::from_records(vec![registration(1, &[("PLAINTEXT", 0)]).into()]);
-    check(&fixture, &request(&[]), 12, controller_only);
-    let unreachable =
-        crate::records::RegisterBrokerRecord { fenced: false, ..registration(2, &[]) };
-    fixture.write(vec![unreachable.into()]);
-    check(&fixture, &request(&[]), 12, controller_only);
-    fixture.write(vec![broker(1)]);
-    check(&fixture, &request(&[]), 12, "1@host1:9092\ncontroller 1");
+    let mut fixture =
+        ReadFixture::from_records(vec![registration_record(1, &[("PLAINTEXT", 0)]).into()]);
+    assert_response(&fixture, &metadata_request(&[]), 12, controller_only);
+    let unreachable_broker =
+        crate::records::RegisterBrokerRecord { fenced: false, ..registration_record(2, &[]) };
+    fixture.apply_records(vec![unreachable_broker.into()]);
+    assert_response(&fixture, &metadata_request(&[]), 12, controller_only);
+    fixture.apply_records(vec![broker_record(1)]);
+    assert_response(&fixture, &metadata_request(&[]), 12, "1@host1:9092\ncontroller 1");
     // YAKt's own commands look for the active controller.
     fixture.caller.client_id = Some(COMMAND_CLIENT_ID.into());
-    check(&fixture, &request(&[]), 12, &format!("1@host1:9092 {controller_only}"));
+    assert_response(
+        &fixture,
+        &metadata_request(&[]),
+        12,
+        &format!("1@host1:9092 {controller_only}"),
+    );
 }
 
 #[test]
 fn sasl_client_is_directed_to_sasl_broker() {
-    let unfenced = |id, end_points: &[(&str, i16)]| -> Record {
-        let registration = registration(id, end_points);
+    let unfenced_broker = |id, end_points: &[(&str, i16)]| -> Record {
+        let registration = registration_record(id, end_points);
         crate::records::RegisterBrokerRecord { fenced: false, ..registration }.into()
     };
-    let mut fixture = ReadFixture::from_records(vec![unfenced(1, &[("PLAINTEXT", 0)])]);
+    let mut fixture = ReadFixture::from_records(vec![unfenced_broker(1, &[("PLAINTEXT", 0)])]);
     let map = crate::settings::listeners::parse_protocols("CONTROLLER:SASL_SSL").expect("valid");
     fixture.settings.listener_security_protocol_map = Some(map);
     let nodes = "1@host1:9092 3000@127.0.0.1:9093\ncontroller 3000";
-    check(&fixture, &request(&[]), 12, nodes);
-    fixture.write(vec![unfenced(2, &[("PLAINTEXT", 0), ("OUTSIDE", 3)])]);
-    check(&fixture, &request(&[]), 12, "1@host1:9092 2@host2:9093\ncontroller 2");
+    assert_response(&fixture, &metadata_request(&[]), 12, nodes);
+    fixture.apply_records(vec![unfenced_broker(2, &[("PLAINTEXT", 0), ("OUTSIDE", 3)])]);
+    assert_response(
+        &fixture,
+        &metadata_request(&[]),
+        12,
+        "1@host1:9092 2@host2:9093\ncontroller 2",
+    );
 }
 
 #[test]
 fn command_sees_brokers_of_any_security_protocol() {
-    let registration = registration(1, &[("OUTSIDE", 3)]);
+    let registration = registration_record(1, &[("OUTSIDE", 3)]);
     let record = crate::records::RegisterBrokerRecord { fenced: false, ..registration };
     let mut fixture = ReadFixture::from_records(vec![record.into()]);
     let controller = "3000@127.0.0.1:9093\ncontroller 3000";
-    check(&fixture, &request(&[]), 12, controller);
+    assert_response(&fixture, &metadata_request(&[]), 12, controller);
     fixture.caller.client_id = Some(COMMAND_CLIENT_ID.into());
-    check(&fixture, &request(&[]), 12, &format!("1@host1:9092 {controller}"));
+    assert_response(&fixture, &metadata_request(&[]), 12, &format!("1@host1:9092 {controller}"));
 }
 
 #[test]
 fn authorized_operations_are_reported_on_request() {
     let fixture = two_brokers();
-    let without_operations = fixture.respond(&request(&["orders"]), 9);
+    let without_operations = fixture.respond(&metadata_request(&["orders"]), 9);
     assert_eq!(without_operations.topics[0].topic_authorized_operations, i32::MIN);
-    let request = request(&["orders"])
+    let request = metadata_request(&["orders"])
         .with_include_topic_authorized_operations(true)
         .with_include_cluster_authorized_operations(true);
     let response = fixture.respond(&request, 9);
@@ -281,7 +319,7 @@ fn responses_match_recorded_broker_responses() {
     for line in frames.lines() {
         let frame: serde_json::Value = serde_json::from_str(line).expect("JSON");
         let version = frame["api_version"].as_i64().expect("a version") as i16;
-        let hex = |field: &str| unhex(frame[field].as_str().expect("hex"));
+        let hex = |field: &str| decode_hex(frame[field].as_str().expect("hex"));
         let mut request = hex("request_hex");
         let header_version = frame["header_version"].as_i64().expect("a version") as i16;
         kafka_protocol::messages::RequestHeader::decode(&mut request, header_version)
@@ -315,15 +353,15 @@ fn responses_match_recorded_broker_responses() {
 /// The brokers, topics and partitions of a response as records.
 fn fixture_from_response(response: &MetadataResponse) -> ReadFixture {
     let mut records: Vec<Record> = Vec::new();
-    let mut unfenced = Vec::new();
+    let mut unfenced_ids = Vec::new();
     for node in &response.brokers {
-        let mut record = registration(node.node_id.0, &[("PLAINTEXT", 0)]);
+        let mut record = registration_record(node.node_id.0, &[("PLAINTEXT", 0)]);
         record.fenced = false;
         record.rack = node.rack.as_ref().map(|rack| rack.to_string());
         record.end_points[0].host = node.host.to_string();
         record.end_points[0].port = node.port as u16;
         records.push(record.into());
-        unfenced.push(node.node_id);
+        unfenced_ids.push(node.node_id);
     }
     for (number, topic) in response.topics.iter().enumerate() {
         let name = topic.name.as_ref().expect("a name").to_string();
@@ -335,8 +373,9 @@ fn fixture_from_response(response: &MetadataResponse) -> ReadFixture {
         records.push(TopicRecord { name, topic_id }.into());
         for partition in &topic.partitions {
             let directory = |id: &BrokerId| {
-                let failed = unfenced.contains(id) && partition.offline_replicas.contains(id);
-                if failed { directory::LOST } else { directory::UNASSIGNED }
+                let has_failed_dir =
+                    unfenced_ids.contains(id) && partition.offline_replicas.contains(id);
+                if has_failed_dir { directory::LOST } else { directory::UNASSIGNED }
             };
             let record = PartitionRecord {
                 partition_id: partition.partition_index,
@@ -354,46 +393,51 @@ fn fixture_from_response(response: &MetadataResponse) -> ReadFixture {
     ReadFixture::from_records(records)
 }
 
-fn unhex(text: &str) -> Bytes {
+fn decode_hex(text: &str) -> Bytes {
     let digit =
         |offset: usize| u8::from_str_radix(&text[offset..offset + 2], 16).expect("hex digits");
     (0..text.len()).step_by(2).map(digit).collect()
 }
 
 #[test]
-fn a_metadata_request_creates_missing_topics_as_on_a_broker() {
-    let created = |fixture: &ReadFixture, request: &MetadataRequest, version| {
-        let missing = request.topics_to_create(&fixture.view(version));
+fn metadata_request_creates_missing_topics() {
+    let created_topics = |fixture: &ReadFixture, request: &MetadataRequest, version| {
+        let missing_topics = request.topics_to_create(&fixture.read_context(version));
         let format_topic = |topic: &CreatableTopic| {
             format!("{}:{}x{}", *topic.name, topic.num_partitions, topic.replication_factor)
         };
-        missing.iter().map(format_topic).collect::<Vec<_>>().join(" ")
+        missing_topics.iter().map(format_topic).collect::<Vec<_>>().join(" ")
     };
     let mut fixture = two_brokers();
-    let mixed_request = request(&["new", "orders", "a b", "", "new", "__cluster_metadata"]);
-    assert_eq!(created(&fixture, &mixed_request, 12), "new:-1x-1");
-    assert_eq!(created(&fixture, &mixed_request, 0), "new:-1x-1");
+    let mixed_request =
+        metadata_request(&["new", "orders", "a b", "", "new", "__cluster_metadata"]);
+    assert_eq!(created_topics(&fixture, &mixed_request, 12), "new:-1x-1");
+    assert_eq!(created_topics(&fixture, &mixed_request, 0), "new:-1x-1");
     assert_eq!(
-        created(&fixture, &request(&["__transaction_state"]), 9),
+        created_topics(&fixture, &metadata_request(&["__transaction_state"]), 9),
         "__transaction_state:50x2"
     );
     let many_topics: Vec<String> = (0..2_000).map(|index| format!("t{index}")).collect();
-    let many_topics = request(&many_topics.iter().map(String::as_str).collect::<Vec<_>>());
-    assert_eq!(created(&fixture, &many_topics, 9).split(' ').count(), CREATED_PARTITIONS_MAX);
+    let many_topics = metadata_request(&many_topics.iter().map(String::as_str).collect::<Vec<_>>());
+    assert_eq!(
+        created_topics(&fixture, &many_topics, 9).split(' ').count(),
+        CREATED_PARTITIONS_MAX
+    );
     fixture.settings.num_partitions = 300;
-    assert_eq!(created(&fixture, &many_topics, 9).split(' ').count(), 3);
+    assert_eq!(created_topics(&fixture, &many_topics, 9).split(' ').count(), 3);
     fixture.settings.num_partitions = 3_000;
-    assert_eq!(created(&fixture, &many_topics, 9), "t0:-1x-1");
+    assert_eq!(created_topics(&fixture, &many_topics, 9), "t0:-1x-1");
 
-    assert_eq!(created(&fixture, &request(&["*"]), 12), "");
-    assert_eq!(created(&fixture, &request(&[]), 0), "");
+    assert_eq!(created_topics(&fixture, &metadata_request(&["*"]), 12), "");
+    assert_eq!(created_topics(&fixture, &metadata_request(&[]), 0), "");
     let no_auto_create = mixed_request.clone().with_allow_auto_topic_creation(false);
-    assert_eq!(created(&fixture, &no_auto_create, 12), "");
+    assert_eq!(created_topics(&fixture, &no_auto_create, 12), "");
     let by_id = MetadataRequestTopic::default().with_topic_id(Uuid::from_u128(77));
     let by_id = MetadataRequest::default().with_topics(Some(vec![by_id]));
-    assert_eq!(created(&fixture, &by_id, 12), "");
+    assert_eq!(created_topics(&fixture, &by_id, 12), "");
     fixture.settings.auto_create_topics_enable = false;
-    assert_eq!(created(&fixture, &mixed_request, 12), "");
-    let all_fenced = ReadFixture::from_records(vec![registration(1, &[("PLAINTEXT", 0)]).into()]);
-    assert_eq!(created(&all_fenced, &mixed_request, 12), "");
+    assert_eq!(created_topics(&fixture, &mixed_request, 12), "");
+    let fenced_fixture =
+        ReadFixture::from_records(vec![registration_record(1, &[("PLAINTEXT", 0)]).into()]);
+    assert_eq!(created_topics(&fenced_fixture, &mixed_request, 12), "");
 }

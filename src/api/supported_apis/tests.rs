@@ -38,12 +38,12 @@ thread_local! {
     static FIXTURES: Vec<(AclOperation, AclResource<'static>, TestCluster)> =
         [TOPIC, GROUP, TRANSACTION, USER, CLUSTER]
             .into_iter()
-            .flat_map(|resource| OPERATIONS.map(|operation| (operation, resource, fixture(operation, resource))))
+            .flat_map(|resource| OPERATIONS.map(|operation| (operation, resource, cluster_with_permission(operation, resource))))
             .collect();
 }
 
 /// A cluster with a topic, and User:a, who has only this permission.
-fn fixture(operation: AclOperation, resource: AclResource<'_>) -> TestCluster {
+fn cluster_with_permission(operation: AclOperation, resource: AclResource<'_>) -> TestCluster {
     let (resource_type, resource_name) = match resource {
         AclResource::Topic(name) => (2, name),
         AclResource::Group(name) => (3, name),
@@ -52,8 +52,8 @@ fn fixture(operation: AclOperation, resource: AclResource<'_>) -> TestCluster {
         AclResource::DelegationToken(name) => (6, name),
         AclResource::User(name) => (7, name),
     };
-    let mut fixture = TestCluster::new().brokers(1).topic("t", &[&[1]]);
-    fixture.write([AccessControlEntryRecord {
+    let mut fixture = TestCluster::new().with_brokers(1).with_topic("t", &[&[1]]);
+    fixture.write_records([AccessControlEntryRecord {
         id: Uuid::from_u128(1),
         resource_type,
         resource_name: resource_name.to_owned(),
@@ -79,7 +79,7 @@ where
     let mut body = BytesMut::new();
     request.encode(&mut body, version).expect("the request can be said");
     let body = body.freeze();
-    let ctx = fixture.ctx(version);
+    let ctx = fixture.decision_context(version);
     let response = match (row.kind, row.check(&ctx)) {
         (ApiHandler::Write(decode), _) => {
             let write = decode(body, version).expect("it can be read");
@@ -107,7 +107,7 @@ fn is_denied(response: &str, code: i16) -> bool {
 
 /// Checks that callers with one of these permissions are allowed, and that all others get this error code.
 #[track_caller]
-fn check_in<R: Request>(
+fn assert_acls_at_version<R: Request>(
     version: i16,
     code: i16,
     permissions: &[(AclOperation, AclResource<'_>)],
@@ -115,7 +115,7 @@ fn check_in<R: Request>(
 ) where
     R::Response: std::fmt::Debug,
 {
-    let implied_by = |operation: AclOperation| match operation {
+    let implying_operations = |operation: AclOperation| match operation {
         Describe => {
             vec![Describe, AclOperation::Read, AclOperation::Write, AclOperation::Delete, Alter]
         }
@@ -124,98 +124,117 @@ fn check_in<R: Request>(
     };
     for resource in [TOPIC, GROUP, TRANSACTION, USER, CLUSTER] {
         for operation in OPERATIONS {
-            let response = response_text(&fixture(operation, resource), &request, version);
-            let expected = permissions.iter().any(|(required, target)| {
-                *target == resource && implied_by(*required).contains(&operation)
+            let response =
+                response_text(&cluster_with_permission(operation, resource), &request, version);
+            let expected = permissions.iter().any(|(required_operation, target)| {
+                *target == resource && implying_operations(*required_operation).contains(&operation)
             });
-            let denied = [29, 30, 31, 53, 65].into_iter().find(|code| is_denied(&response, *code));
+            let denial_code =
+                [29, 30, 31, 53, 65].into_iter().find(|code| is_denied(&response, *code));
             let expected = (!expected).then_some(code);
-            assert_eq!(denied, expected, "{operation:?} on {resource:?}: {response}");
+            assert_eq!(denial_code, expected, "{operation:?} on {resource:?}: {response}");
         }
     }
 }
 
 #[track_caller]
-fn check<R: Request>(code: i16, permissions: &[(AclOperation, AclResource<'_>)], request: R)
-where
+fn assert_required_acls<R: Request>(
+    code: i16,
+    permissions: &[(AclOperation, AclResource<'_>)],
+    request: R,
+) where
     R::Response: std::fmt::Debug,
 {
-    let newest = *find(R::KEY).expect("the API is in the table").versions.end();
-    check_in(newest.min(R::VERSIONS.max), code, permissions, request);
+    let newest_version = *find(R::KEY).expect("the API is in the table").versions.end();
+    assert_acls_at_version(newest_version.min(R::VERSIONS.max), code, permissions, request);
 }
 
-fn text<T: From<StrBytes>>(text: &'static str) -> T {
+fn protocol_string<T: From<StrBytes>>(text: &'static str) -> T {
     StrBytes::from_static_str(text).into()
 }
 
 #[test]
 fn cluster_apis_require_cluster_acls() {
     let action = [(ClusterAction, CLUSTER)];
-    check(31, &action, FetchRequest::default());
-    check(31, &action, FetchSnapshotRequest::default());
-    check(31, &action, EnvelopeRequest::default());
-    check(31, &action, UpdateRaftVoterRequest::default());
-    check(31, &action, BrokerRegistrationRequest::default());
-    check(31, &action, BrokerHeartbeatRequest::default());
-    check(31, &action, AlterPartitionRequest::default());
-    check(31, &action, AssignReplicasToDirsRequest::default());
-    check(31, &action, AllocateProducerIdsRequest::default());
-    check(31, &action, ControllerRegistrationRequest::default());
+    assert_required_acls(31, &action, FetchRequest::default());
+    assert_required_acls(31, &action, FetchSnapshotRequest::default());
+    assert_required_acls(31, &action, EnvelopeRequest::default());
+    assert_required_acls(31, &action, UpdateRaftVoterRequest::default());
+    assert_required_acls(31, &action, BrokerRegistrationRequest::default());
+    assert_required_acls(31, &action, BrokerHeartbeatRequest::default());
+    assert_required_acls(31, &action, AlterPartitionRequest::default());
+    assert_required_acls(31, &action, AssignReplicasToDirsRequest::default());
+    assert_required_acls(31, &action, AllocateProducerIdsRequest::default());
+    assert_required_acls(31, &action, ControllerRegistrationRequest::default());
     let describe = [(Describe, CLUSTER)];
-    check(31, &describe, DescribeQuorumRequest::default());
-    check(31, &describe, ListPartitionReassignmentsRequest::default());
-    check(31, &describe, DescribeAclsRequest::default());
-    check(31, &describe, DescribeUserScramCredentialsRequest::default());
-    check(31, &describe, DescribeLogDirsRequest::default());
+    assert_required_acls(31, &describe, DescribeQuorumRequest::default());
+    assert_required_acls(31, &describe, ListPartitionReassignmentsRequest::default());
+    assert_required_acls(31, &describe, DescribeAclsRequest::default());
+    assert_required_acls(31, &describe, DescribeUserScramCredentialsRequest::default());
+    assert_required_acls(31, &describe, DescribeLogDirsRequest::default());
     let configs = [(DescribeConfigs, CLUSTER)];
-    check(31, &configs, DescribeClientQuotasRequest::default());
-    check(31, &configs, ListConfigResourcesRequest::default());
+    assert_required_acls(31, &configs, DescribeClientQuotasRequest::default());
+    assert_required_acls(31, &configs, ListConfigResourcesRequest::default());
     let alter = [(Alter, CLUSTER)];
-    check(31, &alter, ElectLeadersRequest::default());
-    check(31, &alter, AlterPartitionReassignmentsRequest::default());
-    check(31, &alter, UpdateFeaturesRequest::default());
-    check(31, &alter, UnregisterBrokerRequest::default());
-    check(31, &alter, UnregisterControllerRequest::default());
-    check(31, &alter, AddRaftVoterRequest::default());
-    check(31, &alter, RemoveRaftVoterRequest::default());
-    check(31, &alter, DescribeClusterRequest::default().with_endpoint_type(2));
+    assert_required_acls(31, &alter, ElectLeadersRequest::default());
+    assert_required_acls(31, &alter, AlterPartitionReassignmentsRequest::default());
+    assert_required_acls(31, &alter, UpdateFeaturesRequest::default());
+    assert_required_acls(31, &alter, UnregisterBrokerRequest::default());
+    assert_required_acls(31, &alter, UnregisterControllerRequest::default());
+    assert_required_acls(31, &alter, AddRaftVoterRequest::default());
+    assert_required_acls(31, &alter, RemoveRaftVoterRequest::default());
+    assert_required_acls(31, &alter, DescribeClusterRequest::default().with_endpoint_type(2));
     let creations = vec![create_acls_request::AclCreation::default()];
-    check(31, &alter, CreateAclsRequest::default().with_creations(creations));
+    assert_required_acls(31, &alter, CreateAclsRequest::default().with_creations(creations));
     let filters = vec![delete_acls_request::DeleteAclsFilter::default()];
-    check(31, &alter, DeleteAclsRequest::default().with_filters(filters));
+    assert_required_acls(31, &alter, DeleteAclsRequest::default().with_filters(filters));
     let deletions = vec![alter_user_scram_credentials_request::ScramCredentialDeletion::default()];
-    check(31, &alter, AlterUserScramCredentialsRequest::default().with_deletions(deletions));
+    assert_required_acls(
+        31,
+        &alter,
+        AlterUserScramCredentialsRequest::default().with_deletions(deletions),
+    );
     let entries = vec![alter_client_quotas_request::EntryData::default()];
     let quotas = AlterClientQuotasRequest::default().with_entries(entries);
-    check(31, &[(AlterConfigs, CLUSTER)], quotas);
+    assert_required_acls(31, &[(AlterConfigs, CLUSTER)], quotas);
 }
 
 #[test]
 fn topic_apis_require_topic_acls() {
-    let topic = CreatableTopic::default().with_name(text("t")).with_num_partitions(1);
+    let topic = CreatableTopic::default().with_name(protocol_string("t")).with_num_partitions(1);
     let create = CreateTopicsRequest::default().with_topics(vec![topic]);
     let permissions = [(AclOperation::Create, CLUSTER), (AclOperation::Create, TOPIC)];
-    check_in(4, 29, &permissions, create);
+    assert_acls_at_version(4, 29, &permissions, create);
     let permissions = [(AclOperation::Delete, CLUSTER), (AclOperation::Delete, TOPIC)];
-    let by_name = DeleteTopicsRequest::default().with_topic_names(vec![text("t")]);
-    check_in(5, 29, &permissions, by_name);
+    let by_name = DeleteTopicsRequest::default().with_topic_names(vec![protocol_string("t")]);
+    assert_acls_at_version(5, 29, &permissions, by_name);
     let by_id = delete_topics_request::DeleteTopicState::default()
         .with_name(None)
         .with_topic_id(topic_id("t"));
-    check(29, &permissions, DeleteTopicsRequest::default().with_topics(vec![by_id]));
+    assert_required_acls(29, &permissions, DeleteTopicsRequest::default().with_topics(vec![by_id]));
     let partitions = create_partitions_request::CreatePartitionsTopic::default()
-        .with_name(text("t"))
+        .with_name(protocol_string("t"))
         .with_count(2);
     let partitions = CreatePartitionsRequest::default().with_topics(vec![partitions]);
-    check(29, &[(Alter, TOPIC)], partitions);
+    assert_required_acls(29, &[(Alter, TOPIC)], partitions);
     let describe = [(Describe, TOPIC)];
-    let metadata = metadata_request::MetadataRequestTopic::default().with_name(Some(text("t")));
-    check(29, &describe, MetadataRequest::default().with_topics(Some(vec![metadata])));
+    let metadata =
+        metadata_request::MetadataRequestTopic::default().with_name(Some(protocol_string("t")));
+    assert_required_acls(
+        29,
+        &describe,
+        MetadataRequest::default().with_topics(Some(vec![metadata])),
+    );
     let by_id = metadata_request::MetadataRequestTopic::default().with_topic_id(topic_id("t"));
     let by_id = by_id.with_name(None);
-    check(29, &describe, MetadataRequest::default().with_topics(Some(vec![by_id])));
-    let described = describe_topic_partitions_request::TopicRequest::default().with_name(text("t"));
-    check(29, &describe, DescribeTopicPartitionsRequest::default().with_topics(vec![described]));
+    assert_required_acls(29, &describe, MetadataRequest::default().with_topics(Some(vec![by_id])));
+    let topic_request =
+        describe_topic_partitions_request::TopicRequest::default().with_name(protocol_string("t"));
+    assert_required_acls(
+        29,
+        &describe,
+        DescribeTopicPartitionsRequest::default().with_topics(vec![topic_request]),
+    );
 }
 
 #[test]
@@ -225,159 +244,194 @@ fn config_apis_require_resource_acls() {
     for (kind, name, code, owner) in kinds {
         let resource = describe_configs_request::DescribeConfigsResource::default()
             .with_resource_type(kind)
-            .with_resource_name(text(name));
+            .with_resource_name(protocol_string(name));
         let describe = DescribeConfigsRequest::default().with_resources(vec![resource]);
-        check(code, &[(DescribeConfigs, owner)], describe);
-        let resource =
-            AlterConfigsResource::default().with_resource_type(kind).with_resource_name(text(name));
+        assert_required_acls(code, &[(DescribeConfigs, owner)], describe);
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(kind)
+            .with_resource_name(protocol_string(name));
         let alter = AlterConfigsRequest::default().with_resources(vec![resource]);
-        check(code, &[(AlterConfigs, owner)], alter);
+        assert_required_acls(code, &[(AlterConfigs, owner)], alter);
         let resource = incremental_alter_configs_request::AlterConfigsResource::default()
             .with_resource_type(kind)
-            .with_resource_name(text(name));
+            .with_resource_name(protocol_string(name));
         let alter = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-        check(code, &[(AlterConfigs, owner)], alter);
+        assert_required_acls(code, &[(AlterConfigs, owner)], alter);
     }
     let logger = incremental_alter_configs_request::AlterConfigsResource::default()
         .with_resource_type(8)
-        .with_resource_name(text("3000"));
+        .with_resource_name(protocol_string("3000"));
     let alter = IncrementalAlterConfigsRequest::default().with_resources(vec![logger]);
-    check(31, &[(ClusterAction, CLUSTER)], alter);
+    assert_required_acls(31, &[(ClusterAction, CLUSTER)], alter);
 }
 
 #[test]
 fn coordinator_producer_and_token_apis_require_acls() {
     let find = |kind, key| {
-        FindCoordinatorRequest::default().with_key_type(kind).with_coordinator_keys(vec![text(key)])
+        FindCoordinatorRequest::default()
+            .with_key_type(kind)
+            .with_coordinator_keys(vec![protocol_string(key)])
     };
-    check(30, &[(Describe, GROUP)], find(0, "g"));
-    check(53, &[(Describe, TRANSACTION)], find(1, "x"));
-    check(31, &[(ClusterAction, CLUSTER)], find(2, "g:AAAAAAAAAAAAAAAAAAAAAQ:0"));
+    assert_required_acls(30, &[(Describe, GROUP)], find(0, "g"));
+    assert_required_acls(53, &[(Describe, TRANSACTION)], find(1, "x"));
+    assert_required_acls(31, &[(ClusterAction, CLUSTER)], find(2, "g:AAAAAAAAAAAAAAAAAAAAAQ:0"));
     let producer = InitProducerIdRequest::default()
         .with_producer_id(ProducerId(-1))
         .with_producer_epoch(-1)
         .with_transactional_id(None);
     let permissions = [(AclOperation::IdempotentWrite, CLUSTER), (AclOperation::Write, TOPIC)];
-    check_in(5, 31, &permissions, producer.clone());
-    let producer = producer.with_transactional_id(Some(text("x")));
-    check_in(5, 53, &[(AclOperation::Write, TRANSACTION)], producer);
+    assert_acls_at_version(5, 31, &permissions, producer.clone());
+    let producer = producer.with_transactional_id(Some(protocol_string("x")));
+    assert_acls_at_version(5, 53, &[(AclOperation::Write, TRANSACTION)], producer);
     let token = CreateDelegationTokenRequest::default()
-        .with_owner_principal_type(Some(text("User")))
-        .with_owner_principal_name(Some(text("b")));
-    check(65, &[(AclOperation::CreateTokens, USER)], token);
+        .with_owner_principal_type(Some(protocol_string("User")))
+        .with_owner_principal_name(Some(protocol_string("b")));
+    assert_required_acls(65, &[(AclOperation::CreateTokens, USER)], token);
 }
 
 #[test]
 fn broker_only_apis_require_same_acls_as_brokers() {
     let partitions = vec![produce_request::PartitionProduceData::default()];
     let topic = produce_request::TopicProduceData::default()
-        .with_name(text("t"))
+        .with_name(protocol_string("t"))
         .with_partition_data(partitions);
     let produce = ProduceRequest::default().with_acks(1).with_topic_data(vec![topic.clone()]);
-    check_in(12, 29, &[(AclOperation::Write, TOPIC)], produce);
-    let topic = topic.with_name(text("")).with_topic_id(topic_id("t"));
+    assert_acls_at_version(12, 29, &[(AclOperation::Write, TOPIC)], produce);
+    let topic = topic.with_name(protocol_string("")).with_topic_id(topic_id("t"));
     let produce = ProduceRequest::default().with_acks(1).with_topic_data(vec![topic]);
-    check_in(13, 29, &[(AclOperation::Write, TOPIC)], produce);
+    assert_acls_at_version(13, 29, &[(AclOperation::Write, TOPIC)], produce);
     let topic = list_offsets_request::ListOffsetsTopic::default()
-        .with_name(text("t"))
+        .with_name(protocol_string("t"))
         .with_partitions(vec![list_offsets_request::ListOffsetsPartition::default()]);
-    check(29, &[(Describe, TOPIC)], ListOffsetsRequest::default().with_topics(vec![topic]));
+    assert_required_acls(
+        29,
+        &[(Describe, TOPIC)],
+        ListOffsetsRequest::default().with_topics(vec![topic]),
+    );
     let topic = delete_records_request::DeleteRecordsTopic::default()
-        .with_name(text("t"))
+        .with_name(protocol_string("t"))
         .with_partitions(vec![delete_records_request::DeleteRecordsPartition::default()]);
     let delete = DeleteRecordsRequest::default().with_topics(vec![topic]);
-    check(29, &[(AclOperation::Delete, TOPIC)], delete);
+    assert_required_acls(29, &[(AclOperation::Delete, TOPIC)], delete);
 
-    let read = [(AclOperation::Read, GROUP)];
-    check(30, &read, JoinGroupRequest::default().with_group_id(text("g")));
-    check(30, &read, SyncGroupRequest::default().with_group_id(text("g")));
-    check(30, &read, HeartbeatRequest::default().with_group_id(text("g")));
-    check(30, &read, LeaveGroupRequest::default().with_group_id(text("g")));
-    check(30, &read, ConsumerGroupHeartbeatRequest::default().with_group_id(text("g")));
-    check(
+    let read_permission = [(AclOperation::Read, GROUP)];
+    assert_required_acls(
+        30,
+        &read_permission,
+        JoinGroupRequest::default().with_group_id(protocol_string("g")),
+    );
+    assert_required_acls(
+        30,
+        &read_permission,
+        SyncGroupRequest::default().with_group_id(protocol_string("g")),
+    );
+    assert_required_acls(
+        30,
+        &read_permission,
+        HeartbeatRequest::default().with_group_id(protocol_string("g")),
+    );
+    assert_required_acls(
+        30,
+        &read_permission,
+        LeaveGroupRequest::default().with_group_id(protocol_string("g")),
+    );
+    assert_required_acls(
+        30,
+        &read_permission,
+        ConsumerGroupHeartbeatRequest::default().with_group_id(protocol_string("g")),
+    );
+    assert_required_acls(
         30,
         &[(AclOperation::Delete, GROUP)],
-        OffsetDeleteRequest::default().with_group_id(text("g")),
+        OffsetDeleteRequest::default().with_group_id(protocol_string("g")),
     );
-    let groups = DeleteGroupsRequest::default().with_groups_names(vec![text("g")]);
-    check(30, &[(AclOperation::Delete, GROUP)], groups);
-    let groups = DescribeGroupsRequest::default().with_groups(vec![text("g")]);
-    check(30, &[(Describe, GROUP)], groups);
-    let group = offset_fetch_request::OffsetFetchRequestGroup::default().with_group_id(text("g"));
-    check_in(9, 30, &[(Describe, GROUP)], OffsetFetchRequest::default().with_groups(vec![group]));
-    let end = EndTxnRequest::default().with_transactional_id(text("x"));
-    check(53, &[(AclOperation::Write, TRANSACTION)], end);
-    let described = DescribeTransactionsRequest::default().with_transactional_ids(vec![text("x")]);
-    check(53, &[(Describe, TRANSACTION)], described);
+    let groups = DeleteGroupsRequest::default().with_groups_names(vec![protocol_string("g")]);
+    assert_required_acls(30, &[(AclOperation::Delete, GROUP)], groups);
+    let groups = DescribeGroupsRequest::default().with_groups(vec![protocol_string("g")]);
+    assert_required_acls(30, &[(Describe, GROUP)], groups);
+    let group = offset_fetch_request::OffsetFetchRequestGroup::default()
+        .with_group_id(protocol_string("g"));
+    assert_acls_at_version(
+        9,
+        30,
+        &[(Describe, GROUP)],
+        OffsetFetchRequest::default().with_groups(vec![group]),
+    );
+    let end = EndTxnRequest::default().with_transactional_id(protocol_string("x"));
+    assert_required_acls(53, &[(AclOperation::Write, TRANSACTION)], end);
+    let describe_request =
+        DescribeTransactionsRequest::default().with_transactional_ids(vec![protocol_string("x")]);
+    assert_required_acls(53, &[(Describe, TRANSACTION)], describe_request);
 }
 
 /// Every version can encode a refusal, even without a field for the error code.
 #[test]
 fn whole_requests_can_be_refused_in_every_version() {
-    fn check<R: RefusableRequest + Default>() {
+    fn assert_refusable<R: RefusableRequest + Default>() {
         let row = find(R::KEY).expect("the API is in the table");
         for version in row.versions.clone() {
             let response = R::default().error_response(&CLUSTER.refusal(), version);
-            let encoded = AnyResponse::append_to(&response, &mut BytesMut::new(), version);
-            encoded.unwrap_or_else(|error| panic!("{:?} v{version}: {error}", row.key));
+            let encode_result = AnyResponse::append_to(&response, &mut BytesMut::new(), version);
+            encode_result.unwrap_or_else(|error| panic!("{:?} v{version}: {error}", row.key));
         }
     }
-    check::<AddRaftVoterRequest>();
-    check::<AlterReplicaLogDirsRequest>();
-    check::<DescribeAclsRequest>();
-    check::<DescribeClientQuotasRequest>();
-    check::<DescribeLogDirsRequest>();
-    check::<DescribeQuorumRequest>();
-    check::<DescribeUserScramCredentialsRequest>();
-    check::<EnvelopeRequest>();
-    check::<FetchRequest>();
-    check::<FetchSnapshotRequest>();
-    check::<ListConfigResourcesRequest>();
-    check::<ListPartitionReassignmentsRequest>();
-    check::<RemoveRaftVoterRequest>();
-    check::<UpdateRaftVoterRequest>();
-    check::<WriteTxnMarkersRequest>();
+    assert_refusable::<AddRaftVoterRequest>();
+    assert_refusable::<AlterReplicaLogDirsRequest>();
+    assert_refusable::<DescribeAclsRequest>();
+    assert_refusable::<DescribeClientQuotasRequest>();
+    assert_refusable::<DescribeLogDirsRequest>();
+    assert_refusable::<DescribeQuorumRequest>();
+    assert_refusable::<DescribeUserScramCredentialsRequest>();
+    assert_refusable::<EnvelopeRequest>();
+    assert_refusable::<FetchRequest>();
+    assert_refusable::<FetchSnapshotRequest>();
+    assert_refusable::<ListConfigResourcesRequest>();
+    assert_refusable::<ListPartitionReassignmentsRequest>();
+    assert_refusable::<RemoveRaftVoterRequest>();
+    assert_refusable::<UpdateRaftVoterRequest>();
+    assert_refusable::<WriteTxnMarkersRequest>();
 }
 
 /// Names and existence of topics are hidden from callers who may not describe them.
 #[test]
 fn unauthorized_topic_names_and_existence_are_hidden() {
-    let fixture = fixture(AclOperation::Read, AclResource::Topic("other"));
+    let fixture = cluster_with_permission(AclOperation::Read, AclResource::Topic("other"));
     let by_id = metadata_request::MetadataRequestTopic::default().with_name(None);
-    let request_for = |topic| MetadataRequest::default().with_topics(Some(vec![topic]));
+    let metadata_request = |topic| MetadataRequest::default().with_topics(Some(vec![topic]));
     let response =
-        response_text(&fixture, &request_for(by_id.clone().with_topic_id(topic_id("t"))), 12);
+        response_text(&fixture, &metadata_request(by_id.clone().with_topic_id(topic_id("t"))), 12);
     assert!(is_denied(&response, 29) && response.contains("name: None"), "{response}");
-    let by_name = |name| by_id.clone().with_name(Some(text(name)));
-    let [existing, missing] = ["t", "s"].map(|name| {
-        let response = response_text(&fixture, &request_for(by_name(name)), 12);
+    let by_name = |name| by_id.clone().with_name(Some(protocol_string(name)));
+    let [existing_topic_text, missing_topic_text] = ["t", "s"].map(|name| {
+        let response = response_text(&fixture, &metadata_request(by_name(name)), 12);
         response.replace(&format!("\"{name}\""), "NAME")
     });
-    assert_eq!(existing, missing);
+    assert_eq!(existing_topic_text, missing_topic_text);
     let response = response_text(&fixture, &MetadataRequest::default().with_topics(None), 12);
     assert!(!response.contains("\"t\""), "{response}");
 
     let delete = |name: Option<&'static str>, id| {
         let topic = delete_topics_request::DeleteTopicState::default();
-        let topic = topic.with_name(name.map(text)).with_topic_id(id);
+        let topic = topic.with_name(name.map(protocol_string)).with_topic_id(id);
         response_text(&fixture, &DeleteTopicsRequest::default().with_topics(vec![topic]), 6)
     };
     let response = delete(None, topic_id("t"));
     assert!(is_denied(&response, 29) && response.contains("name: None"), "{response}");
-    let [existing, missing] = ["t", "s"]
+    let [existing_topic_text, missing_topic_text] = ["t", "s"]
         .map(|name| delete(Some(name), Uuid::nil()).replace(&format!("\"{name}\""), "NAME"));
-    assert_eq!(existing, missing);
+    assert_eq!(existing_topic_text, missing_topic_text);
 }
 
 /// The response to a created topic shows its configurations only to callers who may describe them.
 #[test]
 fn created_topic_configs_require_describe_configs() {
     let topic = CreatableTopic::default()
-        .with_name(text("new"))
+        .with_name(protocol_string("new"))
         .with_num_partitions(1)
         .with_replication_factor(1);
     let request = CreateTopicsRequest::default().with_topics(vec![topic]);
-    let response = response_text(&fixture(AclOperation::Create, CLUSTER), &request, 7);
+    let response =
+        response_text(&cluster_with_permission(AclOperation::Create, CLUSTER), &request, 7);
     let expected = "error_code: 0, error_message: None, topic_config_error_code: 29, num_partitions: -1, \
                     replication_factor: -1, configs: Some([])";
     assert!(response.contains(expected), "{response}");

@@ -29,12 +29,12 @@ impl ChangeReplicas {
         &self,
         ctx: &DecisionContext<'_>,
     ) -> Result<Decision<YaktResponse>, Refusal> {
-        let view = self.partition(ctx)?;
-        let target = self.target(ctx, view)?;
+        let view = self.find_partition(ctx)?;
+        let target = self.target_replicas(ctx, view)?;
         let change = LeaderEligibility::of(ctx).reassign(view.topic(), &view.to_owned(), &target);
         let records = change.into_iter().map(Into::into).collect();
         let decision = Decision::write(records, YaktResponse::Partition { index: self.index });
-        let size = reassignment::target_of(view).len();
+        let size = reassignment::target_replicas(view).len();
         Ok(apply_policy(
             ctx,
             |guard| guard.check_replicas(view.topic_name(), size, target.len()),
@@ -43,7 +43,7 @@ impl ChangeReplicas {
     }
 
     /// The requested partition.
-    fn partition<'a>(&self, ctx: &DecisionContext<'a>) -> Result<PartitionView<'a>, Refusal> {
+    fn find_partition<'a>(&self, ctx: &DecisionContext<'a>) -> Result<PartitionView<'a>, Refusal> {
         let Some(topic_id) = self.topic_id else {
             return self.partition_by_index(ctx.image);
         };
@@ -58,39 +58,39 @@ impl ChangeReplicas {
         image: &'a Image,
     ) -> Result<PartitionView<'a>, Refusal> {
         let mut matches = image.topics().filter_map(|topic| topic.partition(self.index));
-        let first =
+        let first_match =
             matches.next().ok_or_else(|| refusal::no_such_partition("any topic", self.index))?;
         match matches.next() {
-            None => Ok(first),
-            Some(second) => Err(refusal::invalid_request(format!(
+            None => Ok(first_match),
+            Some(second_match) => Err(refusal::invalid_request(format!(
                 "Both {} and {} have a partition {}: say which by topicUUID.",
-                first.topic_name(),
-                second.topic_name(),
+                first_match.topic_name(),
+                second_match.topic_name(),
                 self.index
             ))),
         }
     }
 
     /// The replicas after the reassignment.
-    fn target(
+    fn target_replicas(
         &self,
         ctx: &DecisionContext<'_>,
         partition: PartitionView<'_>,
     ) -> Result<Vec<BrokerId>, Refusal> {
-        let mut target = reassignment::target_of(partition);
-        let invalid = |text: String| Err(new_partitions::assignment(text));
+        let mut target = reassignment::target_replicas(partition);
+        let invalid_assignment = |text: String| Err(new_partitions::assignment(text));
         if self.adding.is_empty() && self.removing.is_empty() {
-            return invalid("There is nothing to add or remove.".to_owned());
+            return invalid_assignment("There is nothing to add or remove.".to_owned());
         }
         for id in self.removing.iter().copied().map(BrokerId) {
             let Some(position) = target.iter().position(|replica| *replica == id) else {
-                return invalid(format!("Broker {} is not a replica.", id.0));
+                return invalid_assignment(format!("Broker {} is not a replica.", id.0));
             };
             target.remove(position);
         }
         for id in self.adding.iter().copied().map(BrokerId) {
             if target.contains(&id) {
-                return invalid(format!("Broker {} is a replica already.", id.0));
+                return invalid_assignment(format!("Broker {} is a replica already.", id.0));
             }
             target.push(id);
         }

@@ -33,7 +33,9 @@ impl AdmitDivergedBroker {
         let broker = BrokerId(self.broker_id);
         let strays = strays(ctx.image, broker, &self.holds);
         let admission = match &self.agreed {
-            Some(confirmed) if *confirmed != strays => return Err(stray_list_changed()),
+            Some(confirmed_strays) if *confirmed_strays != strays => {
+                return Err(stray_list_changed_error());
+            }
             Some(_) => Some(SoftStateChange::DivergedBrokerAdmitted {
                 broker,
                 directory_id: self.directory_id,
@@ -46,7 +48,7 @@ impl AdmitDivergedBroker {
 }
 
 /// The list of replicas has changed since the operator confirmed it.
-fn stray_list_changed() -> Refusal {
+fn stray_list_changed_error() -> Refusal {
     Refusal::new(
         ResponseError::InvalidRequest,
         "The replicas that the broker would lose have changed since they were listed. Run `yakt \
@@ -61,7 +63,8 @@ mod tests {
 
     #[test]
     fn admission_requires_confirmed_stray_list() {
-        let fixture = TestCluster::new().brokers(3).topic("a", &[&[1, 2], &[2, 3]]).clear_records();
+        let fixture =
+            TestCluster::new().with_brokers(3).with_topic("a", &[&[1, 2], &[2, 3]]).clear_records();
         let id = fixture.image.topic_by_name("a").expect("the fixture has it").id();
         let on_disk = |name: &str, topic_id, partitions: &[i32]| ReplicasOnDisk {
             name: name.to_owned(),
@@ -74,13 +77,14 @@ mod tests {
             deleted_topic.clone(),
             on_disk("a", Uuid::nil(), &[0]),
         ];
-        let request = |confirmed| AdmitDivergedBroker {
+        let request = |confirmed_strays| AdmitDivergedBroker {
             broker_id: 1,
             directory_id: Uuid::from_u128(5),
             holds: replicas.clone(),
-            agreed: confirmed,
+            agreed: confirmed_strays,
         };
-        let decide = |confirmed| request(confirmed).decide(&fixture.ctx(0));
+        let decide =
+            |confirmed_strays| request(confirmed_strays).decide(&fixture.decision_context(0));
         // Of topic `a`, the broker keeps the partition that has it as a replica.
         let strays =
             vec![on_disk("a", id, &[1, 2]), deleted_topic.clone(), on_disk("a", Uuid::nil(), &[0])];
@@ -89,13 +93,13 @@ mod tests {
             (&preview.response, preview.soft_state_changes.as_slice()),
             (&YaktResponse::StrayReplicas { strays: strays.clone() }, &[][..])
         );
-        let confirmed = decide(Some(strays)).expect("agreed");
-        let admitted = SoftStateChange::DivergedBrokerAdmitted {
+        let confirmed_decision = decide(Some(strays)).expect("agreed");
+        let admission_change = SoftStateChange::DivergedBrokerAdmitted {
             broker: BrokerId(1),
             directory_id: Uuid::from_u128(5),
         };
-        assert_eq!(confirmed.soft_state_changes, [admitted]);
+        assert_eq!(confirmed_decision.soft_state_changes, [admission_change]);
         let refusal = decide(Some(vec![deleted_topic])).expect_err("something else was shown");
-        assert_eq!(refusal, stray_list_changed());
+        assert_eq!(refusal, stray_list_changed_error());
     }
 }

@@ -19,7 +19,7 @@ use crate::rules::moves::intent::{Decommission, FactorChange, MoveIntent, Rebala
 use crate::rules::moves::round::MoveRound;
 use crate::rules::moves::throttles;
 use crate::rules::policy::guard::PolicyGuard;
-use crate::rules::reassignment::target_of;
+use crate::rules::reassignment::target_replicas;
 use crate::rules::{Decision, DecisionContext};
 
 /// Most brokers that are decommissioned at one time. With these limits the stored values stay below the 32,767 bytes of a
@@ -96,16 +96,20 @@ pub enum MovesAction {
 
 impl MovesAction {
     /// A rebalance. One without limits is the request that older releases know.
-    pub fn rebalance(topics: Vec<String>, excluded: Vec<String>, is_leaders_only: bool) -> Self {
-        if excluded.is_empty() && !is_leaders_only {
+    pub fn rebalance(
+        topics: Vec<String>,
+        excluded_topics: Vec<String>,
+        is_leaders_only: bool,
+    ) -> Self {
+        if excluded_topics.is_empty() && !is_leaders_only {
             Self::Rebalance(topics)
         } else {
-            Self::LimitedRebalance { topics, excluded, is_leaders_only }
+            Self::LimitedRebalance { topics, excluded: excluded_topics, is_leaders_only }
         }
     }
 
     /// Whether it begins an operation.
-    pub fn begins(&self) -> bool {
+    pub fn begins_operation(&self) -> bool {
         matches!(
             self,
             Self::Decommission { .. }
@@ -146,14 +150,14 @@ impl MovesRequest {
                 add_decommissions(&mut intent, image, brokers, options)?;
             }
             MovesAction::CancelDecommission(brokers) => {
-                let is_known = |id| intent.is_leaving(id) || intent.gone.contains(&id);
+                let is_known = |id| intent.is_leaving(id) || intent.removed_brokers.contains(&id);
                 if let Some(id) = brokers.iter().find(|id| !is_known(BrokerId(**id))) {
                     return Err(invalid_request(format!(
                         "Broker {id} is not being decommissioned."
                     )));
                 }
                 intent.decommissions.retain(|broker, _| !brokers.contains(&broker.0));
-                intent.gone.retain(|broker| !brokers.contains(&broker.0));
+                intent.removed_brokers.retain(|broker| !brokers.contains(&broker.0));
             }
             MovesAction::Rebalance(topics) => {
                 set_rebalance(&mut intent, image, topics, &[], false)?
@@ -162,7 +166,7 @@ impl MovesRequest {
                 set_rebalance(&mut intent, image, topics, excluded, *is_leaders_only)?;
             }
             MovesAction::ChangeReplicationFactor { topics, factor, allows_fewer_racks, .. } => {
-                add_factors(&mut intent, image, topics, *factor, *allows_fewer_racks)?;
+                add_replication_factors(&mut intent, image, topics, *factor, *allows_fewer_racks)?;
             }
             MovesAction::CancelReplicationFactor(topics) => {
                 if let Some(name) = topics.iter().find(|name| !intent.factors.contains_key(*name)) {
@@ -197,8 +201,8 @@ impl MovesRequest {
         let mut records = Vec::new();
         if let MovesAction::ChangeReplicationFactor { topics, factor, .. } = &self.action {
             self.intent(ctx.image)?;
-            if let Err(refusal) = check_factor(ctx, &mut guard, topics, *factor) {
-                return Ok(guard.save_unless(
+            if let Err(refusal) = check_replication_factor(ctx, &mut guard, topics, *factor) {
+                return Ok(guard.save_unless_validate_only(
                     self.is_dry_run,
                     Decision::answer(YaktResponse::refused(&refusal)),
                 ));
@@ -234,25 +238,27 @@ fn set_rebalance(
     intent: &mut MoveIntent,
     image: &Image,
     topics: &[String],
-    excluded: &[String],
+    excluded_topics: &[String],
     is_leaders_only: bool,
 ) -> Result<(), Refusal> {
-    if topics.len() + excluded.len() > TOPICS_MAX {
+    if topics.len() + excluded_topics.len() > TOPICS_MAX {
         return Err(invalid_request(format!("A rebalance can name at most {TOPICS_MAX} topics.")));
     }
-    topics.iter().chain(excluded).try_for_each(|name| find_topic(image, name).map(drop))?;
-    if let Some(name) = topics.iter().find(|name| excluded.contains(name)) {
+    topics.iter().chain(excluded_topics).try_for_each(|name| find_topic(image, name).map(drop))?;
+    if let Some(name) = topics.iter().find(|name| excluded_topics.contains(name)) {
         return Err(invalid_request(format!(
             "Topic {name} cannot be both rebalanced and excluded."
         )));
     }
     intent.rebalance = Some(topics.iter().cloned().collect());
-    intent.rebalance_limits =
-        RebalanceLimits { is_leaders_only, excluded: excluded.iter().cloned().collect() };
+    intent.rebalance_limits = RebalanceLimits {
+        is_leaders_only,
+        excluded_topics: excluded_topics.iter().cloned().collect(),
+    };
     Ok(())
 }
 
-fn add_factors(
+fn add_replication_factors(
     intent: &mut MoveIntent,
     image: &Image,
     topics: &[String],
@@ -279,19 +285,19 @@ fn add_factors(
 }
 
 /// Refuses a factor that `min.insync.replicas` or a topic policy forbids.
-fn check_factor(
+fn check_replication_factor(
     ctx: &DecisionContext<'_>,
     guard: &mut PolicyGuard<'_>,
     topics: &[String],
     factor: i16,
 ) -> Result<(), Refusal> {
     let layers = ConfigLayers::of(ctx);
-    let after = usize::try_from(factor).unwrap_or(0);
+    let new_count = usize::try_from(factor).unwrap_or(0);
     for name in topics.iter().collect::<BTreeSet<_>>() {
         let partitions = find_topic(ctx.image, name)?.partitions();
         let count = |partition: PartitionView<'_>| {
             if partition.is_reassigning() {
-                target_of(partition).len()
+                target_replicas(partition).len()
             } else {
                 partition.replica_count()
             }
@@ -299,14 +305,16 @@ fn check_factor(
         let counts: BTreeSet<_> = partitions.map(count).collect();
         let min_isr = layers
             .min_insync_replicas(&overrides(ctx.image, &ConfigResource::topic(name.as_str())));
-        if i32::from(factor) < min_isr && counts.last().is_some_and(|count| *count > after) {
+        if i32::from(factor) < min_isr && counts.last().is_some_and(|count| *count > new_count) {
             let text = format!(
                 "Topic {name} has min.insync.replicas={min_isr}, so its replication factor cannot be lowered to {factor}. \
                  Lower that setting first."
             );
             return Err(Refusal::new(ResponseError::InvalidReplicationFactor, text));
         }
-        counts.into_iter().try_for_each(|before| guard.check_replicas(name, before, after))?;
+        counts
+            .into_iter()
+            .try_for_each(|old_count| guard.check_replicas(name, old_count, new_count))?;
     }
     Ok(())
 }
@@ -317,7 +325,7 @@ fn add_decommissions(
     brokers: &[i32],
     options: Decommission,
 ) -> Result<(), Refusal> {
-    let not_registered = |id: BrokerId| {
+    let unregistered_error = |id: BrokerId| {
         Refusal::new(
             ResponseError::BrokerIdNotRegistered,
             format!("Broker {} is not registered.", id.0),
@@ -326,7 +334,7 @@ fn add_decommissions(
     for id in brokers.iter().copied().map(BrokerId) {
         // A broker that was unregistered with replicas is still in their lists.
         if image.broker(id).is_none() && image.replica_count(id) == 0 {
-            return Err(not_registered(id));
+            return Err(unregistered_error(id));
         }
         intent.decommissions.insert(id, options);
     }
@@ -334,14 +342,14 @@ fn add_decommissions(
         let text = format!("1 to {DECOMMISSIONS_MAX} brokers can be decommissioned at one time.");
         return Err(invalid_request(text));
     }
-    if intent.decommissions.len() + intent.gone.len() > DECOMMISSIONS_AND_GONE_MAX {
+    if intent.decommissions.len() + intent.removed_brokers.len() > DECOMMISSIONS_AND_GONE_MAX {
         return Err(invalid_request(format!(
             "At most {DECOMMISSIONS_AND_GONE_MAX} brokers can be decommissioned, including those that are unregistered. \
              Wait for yakt.moves.broker.timeout.ms, or cancel their decommissions."
         )));
     }
     match options.to {
-        Some(to) if image.broker(to).is_none() => Err(not_registered(to)),
+        Some(to) if image.broker(to).is_none() => Err(unregistered_error(to)),
         Some(to) if intent.is_leaving(to) => Err(invalid_request(format!(
             "Broker {} cannot be the replacement, because it is decommissioned itself.",
             to.0

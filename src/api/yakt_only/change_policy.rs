@@ -9,7 +9,7 @@ use kafka_protocol::error::ResponseError;
 use serde::{Deserialize, Serialize};
 
 use super::YaktResponse;
-use crate::api::check_records;
+use crate::api::check_record_count;
 use crate::ids::{ConfigKind, ConfigResource};
 use crate::records::{ConfigRecord, Record};
 use crate::refusal::{self, Refusal, invalid_request};
@@ -69,39 +69,39 @@ impl PolicyRequest {
         view: &ReadContext<'_>,
         listing: &PolicyListing,
     ) -> Result<PolicyReport, Refusal> {
-        let before = view.image;
+        let image_before = view.image;
         if self.action == PolicyAction::Show {
-            return Ok(PolicyReport::of(view, None, before, listing));
+            return Ok(PolicyReport::of(view, None, image_before, listing));
         }
-        let records = self.records(view)?;
-        let mut after = before.clone();
+        let records = self.policy_records(view)?;
+        let mut image_after = image_before.clone();
         if !records.is_empty() {
-            let offset = before.end_offset();
-            let epoch = before.last_epoch();
-            let time = before.last_time();
-            after
+            let offset = image_before.end_offset();
+            let epoch = image_before.last_epoch();
+            let time = image_before.last_time();
+            image_after
                 .apply_records(offset, epoch, time, &records, &[])
                 .map_err(|_| refusal::internal())?;
         }
-        Ok(PolicyReport::of(view, Some(before), &after, listing))
+        Ok(PolicyReport::of(view, Some(image_before), &image_after, listing))
     }
 
     pub(super) fn decide(
         &self,
         ctx: &DecisionContext<'_>,
     ) -> Result<Decision<YaktResponse>, Refusal> {
-        let records = if self.is_read() { Vec::new() } else { self.records(ctx)? };
+        let records = if self.is_read() { Vec::new() } else { self.policy_records(ctx)? };
         Ok(Decision::write(records, YaktResponse::Nothing))
     }
 
-    fn records(&self, view: &ReadContext<'_>) -> Result<Vec<Record>, Refusal> {
+    fn policy_records(&self, view: &ReadContext<'_>) -> Result<Vec<Record>, Refusal> {
         let changes = match &self.action {
             PolicyAction::Show => BTreeMap::new(),
-            PolicyAction::Replace(text) => replace(view, parse(text)?),
-            PolicyAction::Clear => replace(view, PolicyEntries::new()),
-            PolicyAction::Protect(topics) => protect(view, topics)?,
-            PolicyAction::Unprotect(topics) => unprotect(view, topics)?,
-            PolicyAction::Restore(keys) => restore(keys)?,
+            PolicyAction::Replace(text) => replace_policy(view, parse_policy(text)?),
+            PolicyAction::Clear => replace_policy(view, PolicyEntries::new()),
+            PolicyAction::Protect(topics) => protect_topics(view, topics)?,
+            PolicyAction::Unprotect(topics) => unprotect_topics(view, topics)?,
+            PolicyAction::Restore(keys) => restore_policy(keys)?,
         };
         let cluster = ConfigResource::cluster();
         let changes = changes.into_iter();
@@ -113,7 +113,7 @@ impl PolicyRequest {
             Record::from(ConfigRecord { resource_type, resource_name, name, value })
         };
         let records: Vec<_> = changes.map(record).collect();
-        check_records(&records)?;
+        check_record_count(&records)?;
         Ok(records)
     }
 }
@@ -122,12 +122,13 @@ impl PolicyRequest {
 type KeyChanges = BTreeMap<String, Option<String>>;
 
 /// An empty file is refused: it is more often the result of a failed command than the wish to delete all rules.
-fn parse(text: &str) -> Result<PolicyEntries, Refusal> {
+fn parse_policy(text: &str) -> Result<PolicyEntries, Refusal> {
     // The errors of a file have their own limits, and can be longer than other refusals.
-    let invalid = |text: String| Refusal { code: ResponseError::InvalidConfig, text: text.into() };
-    let entries = file::parse(text).map_err(invalid)?;
+    let invalid_config_error =
+        |text: String| Refusal { code: ResponseError::InvalidConfig, text: text.into() };
+    let entries = file::parse(text).map_err(invalid_config_error)?;
     if entries.is_empty() {
-        return Err(invalid(
+        return Err(invalid_config_error(
             "it has no rules. To delete all rules, use yakt policy --clear or DELETE /v1/policy"
                 .to_owned(),
         ));
@@ -135,18 +136,19 @@ fn parse(text: &str) -> Result<PolicyEntries, Refusal> {
     Ok(entries)
 }
 
-fn replace(view: &ReadContext<'_>, entries: PolicyEntries) -> KeyChanges {
-    let deleted = policy::stored_entries(view.image).into_keys().map(|key| (key, None));
-    let changes = deleted.chain(entries.into_iter().map(|(key, value)| (key, Some(value))));
+fn replace_policy(view: &ReadContext<'_>, entries: PolicyEntries) -> KeyChanges {
+    let deleted_keys = policy::stored_entries(view.image).into_keys().map(|key| (key, None));
+    let changes = deleted_keys.chain(entries.into_iter().map(|(key, value)| (key, Some(value))));
     changes.map(|(key, value)| (format!("{RULE_PREFIX}{key}"), value)).collect()
 }
 
-fn protect(view: &ReadContext<'_>, topics: &[String]) -> Result<KeyChanges, Refusal> {
+fn protect_topics(view: &ReadContext<'_>, topics: &[String]) -> Result<KeyChanges, Refusal> {
     if let Some(topic) = topics.iter().find(|name| view.image.topic_by_name(name).is_none()) {
-        return Err(unknown_topic(topic));
+        return Err(unknown_topic_error(topic));
     }
-    let protected = policy::protected_by_name(view.image).chain(topics.iter().map(String::as_str));
-    if protected.collect::<BTreeSet<_>>().len() > PROTECTED_MAX {
+    let protected_topics =
+        policy::topics_protected_by_name(view.image).chain(topics.iter().map(String::as_str));
+    if protected_topics.collect::<BTreeSet<_>>().len() > PROTECTED_MAX {
         return Err(invalid_request(format!(
             "At most {PROTECTED_MAX} topics can be protected by name: use a rule with protect=true."
         )));
@@ -155,11 +157,11 @@ fn protect(view: &ReadContext<'_>, topics: &[String]) -> Result<KeyChanges, Refu
 }
 
 /// A topic that is not protected at all is no error, so that the request can be repeated.
-fn unprotect(view: &ReadContext<'_>, topics: &[String]) -> Result<KeyChanges, Refusal> {
+fn unprotect_topics(view: &ReadContext<'_>, topics: &[String]) -> Result<KeyChanges, Refusal> {
     let policy = TopicPolicy::of(view);
     for topic in topics.iter().filter(|topic| !policy.is_protected_by_name(topic)) {
         if view.image.topic_by_name(topic).is_none() {
-            return Err(unknown_topic(topic));
+            return Err(unknown_topic_error(topic));
         }
         if let Some(rule) = policy.protecting_rules(topic).next() {
             return Err(invalid_request(format!(
@@ -170,7 +172,7 @@ fn unprotect(view: &ReadContext<'_>, topics: &[String]) -> Result<KeyChanges, Re
     Ok(topics.iter().map(|topic| (protection_key(topic), None)).collect())
 }
 
-fn restore(keys: &BTreeMap<String, String>) -> Result<KeyChanges, Refusal> {
+fn restore_policy(keys: &BTreeMap<String, String>) -> Result<KeyChanges, Refusal> {
     let cluster = ConfigResource::cluster();
     let is_valid = |(key, value): &(&String, &String)| {
         is_policy_key(&cluster, key) && key.len().max(value.len()) <= TEXT_BYTES_MAX
@@ -181,7 +183,7 @@ fn restore(keys: &BTreeMap<String, String>) -> Result<KeyChanges, Refusal> {
     }
 }
 
-fn unknown_topic(topic: &str) -> Refusal {
+fn unknown_topic_error(topic: &str) -> Refusal {
     Refusal::new(ResponseError::UnknownTopicOrPartition, format!("Topic {topic} does not exist."))
 }
 

@@ -23,7 +23,7 @@ impl CreateEmptyTopic {
         &self,
         ctx: &DecisionContext<'_>,
     ) -> Result<Decision<YaktResponse>, Refusal> {
-        create_topics::check_name(ctx.image, &self.name)?;
+        create_topics::check_new_topic_name(ctx.image, &self.name)?;
         let topic_id = ctx.random.uuid();
         let record = TopicRecord { name: self.name.clone(), topic_id };
         let decision = Decision::write(vec![record.into()], YaktResponse::Topic { topic_id });

@@ -5,7 +5,7 @@ use kafka_protocol::error::ResponseError;
 use serde::{Deserialize, Serialize};
 
 use super::change_policy::apply_policy;
-use super::{YaktResponse, ids};
+use super::{YaktResponse, broker_ids};
 use crate::ids::{BrokerId, PARTITION_INDEX_MAX, PartitionIndex, TopicId};
 use crate::records::PartitionRecord;
 use crate::refusal::{self, Refusal};
@@ -42,7 +42,7 @@ impl CreateOnePartition {
             let text = format!("Topic {} has a partition {index} already.", topic.name());
             return Err(Refusal::new(ResponseError::InvalidPartitions, text));
         }
-        let replicas = ids(&self.replicas);
+        let replicas = broker_ids(&self.replicas);
         new_partitions::check_assignment(ctx, &replicas, None)?;
         let record = new_partitions::record(ctx, self.topic_id, index, replicas);
         let record = record.ok_or_else(|| new_partitions::none_active_by_hand(index))?;
@@ -61,26 +61,29 @@ impl CreateOnePartition {
         ctx: &DecisionContext<'_>,
         mut record: PartitionRecord,
     ) -> Result<PartitionRecord, Refusal> {
-        let invalid = |text: String| Err(new_partitions::assignment(text));
+        let invalid_assignment = |text: String| Err(new_partitions::assignment(text));
         if !self.isr.is_empty() {
-            let isr = ids(&self.isr);
+            let isr = broker_ids(&self.isr);
             for (position, id) in isr.iter().enumerate() {
                 if !record.replicas.contains(id) || isr[..position].contains(id) {
-                    return invalid(format!(
+                    return invalid_assignment(format!(
                         "The ISR includes {}, which is not a replica, or twice.",
                         id.0
                     ));
                 }
                 if !is_active(ctx, *id) {
-                    return invalid(format!("The ISR includes broker {}, which is fenced.", id.0));
+                    return invalid_assignment(format!(
+                        "The ISR includes broker {}, which is fenced.",
+                        id.0
+                    ));
                 }
             }
-            record.leader = Demotions::of(ctx.image).first_choice(&isr).unwrap_or(isr[0]);
+            record.leader = Demotions::of(ctx.image).preferred_replica(&isr).unwrap_or(isr[0]);
             record.isr = isr;
         }
         if let Some(leader) = self.leader.map(BrokerId) {
             if !record.isr.contains(&leader) {
-                return invalid(format!("The leader {} is not in the ISR.", leader.0));
+                return invalid_assignment(format!("The leader {} is not in the ISR.", leader.0));
             }
             record.leader = leader;
         }

@@ -69,11 +69,11 @@ impl DryRunRequest {
         let Decision { mut records, plan, response, .. } = decision;
         let is_complete = plan.is_none();
         records.extend(plan.into_iter().flat_map(|plan| plan.last));
-        let mut encoded = BytesMut::new();
-        response.append_to(&mut encoded, self.version).map_err(|_| refusal::internal())?;
+        let mut encoded_body = BytesMut::new();
+        response.append_to(&mut encoded_body, self.version).map_err(|_| refusal::internal())?;
         let batch = (!records.is_empty()).then(|| encode_batch(ctx, &records)).transpose()?;
         let result =
-            DryRunResult { answer: STANDARD.encode(encoded), batch, is_whole: is_complete };
+            DryRunResult { answer: STANDARD.encode(encoded_body), batch, is_whole: is_complete };
         Ok(Decision::answer(YaktResponse::Planned(result)))
     }
 
@@ -82,8 +82,8 @@ impl DryRunRequest {
         let ApiHandler::Write(decode) = row.kind else { return None };
         ANSWERS.iter().find(|schema| schema.key == row.key)?;
         let body = STANDARD.decode(&self.body).ok()?;
-        let decoded = message_schemas::check_body(row.key, self.version, &body).ok()?;
-        (decoded <= DECODED_BYTES_MAX).then(|| decode(body.into(), self.version).ok())?
+        let decoded_bytes = message_schemas::check_body(row.key, self.version, &body).ok()?;
+        (decoded_bytes <= DECODED_BYTES_MAX).then(|| decode(body.into(), self.version).ok())?
     }
 }
 

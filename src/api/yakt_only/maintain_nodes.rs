@@ -80,36 +80,41 @@ impl MaintenanceRequest {
     ) -> Option<StopReport> {
         let nodes = self.node_ids();
         let demotions = Demotions::of(view.image);
-        let demoted = match self.action {
+        let demoted_brokers = match self.action {
             MaintenanceAction::CanStop => Vec::new(),
             MaintenanceAction::DemoteIfCanStop(request_id)
-                if !nodes.iter().all(|id| demotions.is_by_request(*id, request_id)) =>
+                if !nodes.iter().all(|id| demotions.is_demoted_by_request(*id, request_id)) =>
             {
-                demotions.demoted()
+                demotions.demoted_brokers()
             }
             _ => return None,
         };
-        let unresponsive = super::ids(&liveness.unresponsive);
+        let unresponsive_ids = super::broker_ids(&liveness.unresponsive);
         let nodes = &nodes;
         let start_time = liveness.now;
         Some(
-            StopCheck { nodes, unresponsive: &unresponsive, demoted: &demoted, began: start_time }
-                .report(view),
+            StopCheck {
+                nodes,
+                unresponsive_brokers: &unresponsive_ids,
+                demoted_brokers: &demoted_brokers,
+                began: start_time,
+            }
+            .report(view),
         )
     }
 
     /// The demotions as they would be after this request.
     pub fn preview(&self, view: &ReadContext<'_>) -> Result<DemotionReport, Refusal> {
-        let records = self.records(view.image);
-        let mut after = view.image.clone();
+        let records = self.demotion_records(view.image);
+        let mut image_after = view.image.clone();
         if !records.is_empty() {
-            let offset = after.end_offset();
-            let epoch = after.last_epoch();
-            let time = after.last_time();
-            let applied = after.apply_records(offset, epoch, time, &records, &[]);
-            applied.map_err(|_| refusal::internal())?;
+            let offset = image_after.end_offset();
+            let epoch = image_after.last_epoch();
+            let time = image_after.last_time();
+            let apply_result = image_after.apply_records(offset, epoch, time, &records, &[]);
+            apply_result.map_err(|_| refusal::internal())?;
         }
-        Ok(DemotionReport::of(&ReadContext { image: &after, ..*view }, &self.node_ids()))
+        Ok(DemotionReport::of(&ReadContext { image: &image_after, ..*view }, &self.node_ids()))
     }
 
     /// The response is [`YaktResponse::StopCheck`] if a check refuses the demotion, and else [`YaktResponse::Liveness`].
@@ -118,14 +123,16 @@ impl MaintenanceRequest {
         ctx: &DecisionContext<'_>,
     ) -> Result<Decision<YaktResponse>, Refusal> {
         self.check_nodes(ctx)?;
-        let unresponsive = unresponsive_brokers(ctx).iter().map(|id| id.0).collect();
-        let liveness = NodeLiveness { unresponsive, now: ctx.now };
+        let unresponsive_ids = unresponsive_brokers(ctx).iter().map(|id| id.0).collect();
+        let liveness = NodeLiveness { unresponsive: unresponsive_ids, now: ctx.now };
         if self.is_dry_run || self.is_read() {
             return Ok(Decision::answer(YaktResponse::Liveness(liveness)));
         }
         Ok(match self.check_stop(ctx, &liveness).filter(|report| !report.can_stop) {
             Some(report) => Decision::answer(YaktResponse::StopCheck(Box::new(report))),
-            None => Decision::write(self.records(ctx.image), YaktResponse::Liveness(liveness)),
+            None => {
+                Decision::write(self.demotion_records(ctx.image), YaktResponse::Liveness(liveness))
+            }
         })
     }
 
@@ -162,13 +169,13 @@ impl MaintenanceRequest {
         Ok(())
     }
 
-    fn records(&self, image: &Image) -> Vec<Record> {
+    fn demotion_records(&self, image: &Image) -> Vec<Record> {
         let demotions = Demotions::of(image);
         let record = |id| match self.action {
             MaintenanceAction::CanStop | MaintenanceAction::Show => None,
-            MaintenanceAction::Demote => demotions.demote(id, None),
+            MaintenanceAction::Demote => demotions.demotion_record(id, None),
             MaintenanceAction::DemoteIfCanStop(request_id) => {
-                demotions.demote(id, Some(request_id))
+                demotions.demotion_record(id, Some(request_id))
             }
             MaintenanceAction::Cancel if image.broker(id).is_none() => demotions.remove(id),
             MaintenanceAction::Cancel => demotions.cancel(id),

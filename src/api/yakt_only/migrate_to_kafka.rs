@@ -78,14 +78,15 @@ impl MigrateToKafka {
             is_done,
             ends_moves,
             has_policy: policy::is_in_use(ctx.image),
-            ends_demotions: !demotions.demoted().is_empty(),
+            ends_demotions: !demotions.demoted_brokers().is_empty(),
         });
         if is_done { Decision { records, new_controllers: voters, ..decision } } else { decision }
     }
 
     fn general_obstacles(&self, ctx: &DecisionContext<'_>) -> Vec<String> {
         let mut obstacles = Vec::new();
-        let is_duplicate = |(index, id)| self.to.iter().take(index).any(|earlier| earlier == id);
+        let is_duplicate =
+            |(index, id)| self.to.iter().take(index).any(|earlier_id| earlier_id == id);
         if self.to.is_empty() || self.to.len() > NEW_CONTROLLERS_MAX {
             obstacles.push(format!("1 to {NEW_CONTROLLERS_MAX} controllers have to be named"));
         }
@@ -122,8 +123,9 @@ impl<'a> ControllerCandidate<'a> {
     fn endpoints(&self, ctx: &DecisionContext<'_>) -> Vec<Endpoint> {
         let default = ctx.settings.controller_listener_names.first();
         let default = default.map_or("CONTROLLER", String::as_str);
-        let registered = self.registration.iter().flat_map(|registration| &registration.end_points);
-        let endpoint = registered.map(|listener| Endpoint {
+        let registered_endpoints =
+            self.registration.iter().flat_map(|registration| &registration.end_points);
+        let endpoint = registered_endpoints.map(|listener| Endpoint {
             name: listener.name.to_ascii_uppercase(),
             host: listener.host.clone(),
             port: listener.port,
@@ -173,10 +175,12 @@ impl<'a> ControllerCandidate<'a> {
         let Some(registration) = self.registration else {
             return Err("has not registered its listeners yet: wait".to_owned());
         };
-        let finalized = ctx.image.features().iter().map(|(name, level, _)| (name, level));
-        for (feature, level) in finalized.filter(|(_, level)| *level > 0) {
+        let finalized_levels = ctx.image.features().iter().map(|(name, level, _)| (name, level));
+        for (feature, level) in finalized_levels.filter(|(_, level)| *level > 0) {
             let supports = registration.supports(feature);
-            if !supports.is_some_and(|(min, max)| (min..=max).contains(&level)) {
+            if !supports
+                .is_some_and(|(min_level, max_level)| (min_level..=max_level).contains(&level))
+            {
                 return Err(format!(
                     "is too old for this cluster, whose {feature} is at level {level}: start it with a newer Kafka"
                 ));
@@ -199,11 +203,11 @@ mod tests {
     use crate::rules::test_cluster::{NODE, TestCluster};
 
     /// A cluster with broker 1 and the observers 41 to 43.
-    fn fixture() -> TestCluster {
-        let mut fixture = TestCluster::new().brokers(1).clear_records();
+    fn cluster_fixture() -> TestCluster {
+        let mut fixture = TestCluster::new().with_brokers(1).clear_records();
         fixture.soft_state.broker_logs.supports_handover = true;
         for id in [41, 42, 43] {
-            register(&mut fixture, id, 30);
+            register_controller(&mut fixture, id, 30);
             let end_offset = fixture.image.end_offset();
             fixture.soft_state.broker_logs.followers.push(ReplicaState {
                 id: BrokerId(id),
@@ -216,7 +220,7 @@ mod tests {
         fixture
     }
 
-    fn register(fixture: &mut TestCluster, id: i32, metadata_version: i16) {
+    fn register_controller(fixture: &mut TestCluster, id: i32, metadata_version: i16) {
         let features = fixture.image.features().iter().map(|(name, level, _)| ControllerFeature {
             name: name.to_owned(),
             min_supported_version: 0,
@@ -234,12 +238,13 @@ mod tests {
             end_points: vec![end_point("OTHER", 1), end_point("CONTROLLER", 9093)],
             ..RegisterControllerRecord::default()
         };
-        fixture.write(vec![record]);
+        fixture.write_records(vec![record]);
     }
 
     /// The obstacles, and the new voters.
     fn decide(fixture: &TestCluster, to: &[i32], is_agreed: bool) -> (Vec<String>, Vec<Voter>) {
-        let decision = MigrateToKafka { to: to.to_vec(), is_agreed }.decide(&fixture.ctx(0));
+        let decision =
+            MigrateToKafka { to: to.to_vec(), is_agreed }.decide(&fixture.decision_context(0));
         let YaktResponse::MigrationToKafka { successors, obstacles, is_done, .. } =
             decision.response
         else {
@@ -252,8 +257,8 @@ mod tests {
     }
 
     #[test]
-    fn following_controllers_get_the_quorum_only_after_confirmation() {
-        let fixture = fixture();
+    fn quorum_is_migrated_only_after_confirmation() {
+        let fixture = cluster_fixture();
         assert_eq!(decide(&fixture, &[41, 42, 43], false), (Vec::new(), Vec::new()));
         let (obstacles, voters) = decide(&fixture, &[41, 42, 43], true);
         assert_eq!((obstacles.len(), voters.len()), (0, 3));
@@ -265,17 +270,18 @@ mod tests {
     #[test]
     fn the_migration_ends_all_demotions() {
         let cluster = crate::ids::ConfigResource::cluster;
-        let fixture = fixture().config(cluster(), "yakt.demoted.1", "true");
-        let mut fixture = fixture.config(cluster(), "yakt.demoted.2", "returning");
-        let decision = MigrateToKafka { to: vec![41], is_agreed: true }.decide(&fixture.ctx(0));
-        let response = fixture.apply(decision);
+        let fixture = cluster_fixture().with_config(cluster(), "yakt.demoted.1", "true");
+        let mut fixture = fixture.with_config(cluster(), "yakt.demoted.2", "returning");
+        let decision =
+            MigrateToKafka { to: vec![41], is_agreed: true }.decide(&fixture.decision_context(0));
+        let response = fixture.apply_decision(decision);
         assert!(matches!(response, YaktResponse::MigrationToKafka { ends_demotions: true, .. }));
         assert!(Demotions::of(&fixture.image).brokers().is_empty());
     }
 
     #[track_caller]
-    fn check(to: &[i32], change: impl FnOnce(&mut TestCluster), expected: &str) {
-        let mut fixture = fixture();
+    fn assert_obstacle(to: &[i32], change: impl FnOnce(&mut TestCluster), expected: &str) {
+        let mut fixture = cluster_fixture();
         change(&mut fixture);
         let (obstacles, voters) = decide(&fixture, to, true);
         assert!(obstacles.join("; ").contains(expected), "{obstacles:?}");
@@ -284,23 +290,32 @@ mod tests {
 
     #[test]
     fn obstacles_are_reported_and_block_migration() {
-        check(&[], |_| {}, "have to be named");
-        check(&[41, 41], |_| {}, "named twice");
-        check(&[41, 1], |_| {}, "controller 1 has the id of a broker");
-        check(&[NODE.0], |_| {}, "the id of a node of this quorum");
-        check(&[41, 44], |_| {}, "controller 44 does not follow");
-        check(
+        assert_obstacle(&[], |_| {}, "have to be named");
+        assert_obstacle(&[41, 41], |_| {}, "named twice");
+        assert_obstacle(&[41, 1], |_| {}, "controller 1 has the id of a broker");
+        assert_obstacle(&[NODE.0], |_| {}, "the id of a node of this quorum");
+        assert_obstacle(&[41, 44], |_| {}, "controller 44 does not follow");
+        assert_obstacle(
             &[41],
             |fixture| fixture.soft_state.broker_logs.supports_handover = false,
             "does not support the migration",
         );
-        check(&[41], |fixture| fixture.now += 3_001, "controller 41 has not caught up yet");
-        check(&[42], |fixture| register(fixture, 42, 29), "metadata.version is at level 30");
+        assert_obstacle(
+            &[41],
+            |fixture| fixture.now += 3_001,
+            "controller 41 has not caught up yet",
+        );
+        assert_obstacle(
+            &[42],
+            |fixture| register_controller(fixture, 42, 29),
+            "metadata.version is at level 30",
+        );
         let without_directory = |fixture: &mut TestCluster| {
             fixture.soft_state.broker_logs.followers[0].directory_id = Uuid::nil()
         };
-        check(&[41], without_directory, "Kafka 3.9");
-        let at_3_6 = |fixture: &mut TestCluster| fixture.image = TestCluster::at_version(14).image;
-        check(&[41], at_3_6, "below metadata.version 3.7-IV0");
+        assert_obstacle(&[41], without_directory, "Kafka 3.9");
+        let use_version_3_6 =
+            |fixture: &mut TestCluster| fixture.image = TestCluster::at_version(14).image;
+        assert_obstacle(&[41], use_version_3_6, "below metadata.version 3.7-IV0");
     }
 }

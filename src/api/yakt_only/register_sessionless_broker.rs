@@ -3,8 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{YaktResponse, end_points};
-use crate::api::broker_registration::check_id;
+use super::{YaktResponse, broker_endpoints};
+use crate::api::broker_registration::check_broker_id;
 use crate::features::{FEATURES, gate};
 use crate::ids::{BrokerId, Uuid};
 use crate::records::{BrokerFeature, RegisterBrokerRecord};
@@ -37,7 +37,7 @@ impl RegisterSessionlessBroker {
         ctx: &DecisionContext<'_>,
     ) -> Result<Decision<YaktResponse>, Refusal> {
         let broker_id = BrokerId(self.broker_id);
-        check_id(&ctx.view, broker_id)?;
+        check_broker_id(&ctx.view, broker_id)?;
         if ctx.soft_state.is_busy(broker_id) {
             return Err(refusal::broker_is_busy(broker_id));
         }
@@ -48,7 +48,7 @@ impl RegisterSessionlessBroker {
             broker_id,
             incarnation_id: ctx.random.uuid(),
             broker_epoch: ctx.image.end_offset(),
-            end_points: end_points(self.host.as_deref(), self.port, self.security_protocol)?,
+            end_points: broker_endpoints(self.host.as_deref(), self.port, self.security_protocol)?,
             features: supported_features(),
             rack: self.rack.clone(),
             fenced: self.fenced,
@@ -67,11 +67,11 @@ fn log_dirs(ctx: &DecisionContext<'_>, broker: BrokerId) -> Vec<Uuid> {
     if metadata_version(ctx.image) < gate::DIRECTORIES {
         return Vec::new();
     }
-    let closed = ctx.image.closed_brokers();
-    let previous = closed
+    let closed_brokers = ctx.image.closed_brokers();
+    let previous_incarnation = closed_brokers
         .filter(|(incarnation, _)| incarnation.broker_id == broker && incarnation.sessionless)
         .last();
-    match previous {
+    match previous_incarnation {
         Some((_, registration)) if !registration.log_dirs.is_empty() => {
             registration.log_dirs.clone()
         }
@@ -81,12 +81,12 @@ fn log_dirs(ctx: &DecisionContext<'_>, broker: BrokerId) -> Vec<Uuid> {
 
 /// All features of this release: a sessionless broker must not block an upgrade of features.
 fn supported_features() -> Vec<BrokerFeature> {
-    let supported = FEATURES.iter().map(|feature| BrokerFeature {
+    let broker_features = FEATURES.iter().map(|feature| BrokerFeature {
         name: feature.name.to_owned(),
         min_supported_version: feature.min,
         max_supported_version: feature.max,
     });
-    supported.collect()
+    broker_features.collect()
 }
 
 /// Writes the registration of a sessionless broker. If it unfences the broker, leaders for waiting partitions
@@ -97,18 +97,25 @@ pub(super) fn decide_registration(
     response: YaktResponse,
 ) -> Result<Decision<YaktResponse>, Refusal> {
     let broker = record.broker_id;
-    let sessionless = vec![broker];
-    let unfenced = !record.fenced;
+    let sessionless_brokers = vec![broker];
+    let is_unfenced = !record.fenced;
     let records = vec![record.into()];
     let mut image = ctx.image.clone();
     image
-        .apply_records(image.end_offset(), image.last_epoch(), ctx.now, &records, &sessionless)
+        .apply_records(
+            image.end_offset(),
+            image.last_epoch(),
+            ctx.now,
+            &records,
+            &sessionless_brokers,
+        )
         .map_err(|error| refusal::invalid_registration(error.to_string()))?;
 
-    let mut decision = Decision { sessionless, ..Decision::write(records, response) }
-        .with_live(SoftStateChange::Forgotten { broker });
-    if let Some(registered) = image.broker(broker).filter(|_| unfenced) {
-        let mut plan = BrokerChangePlan::unfence(registered);
+    let mut decision =
+        Decision { sessionless: sessionless_brokers, ..Decision::write(records, response) }
+            .with_live(SoftStateChange::Forgotten { broker });
+    if let Some(registration) = image.broker(broker).filter(|_| is_unfenced) {
+        let mut plan = BrokerChangePlan::unfence(registration);
         plan.last.clear();
         let updated_ctx =
             DecisionContext { view: ReadContext { image: &image, ..ctx.view }, ..*ctx };

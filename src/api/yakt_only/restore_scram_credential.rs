@@ -85,17 +85,18 @@ mod tests {
         let credential = ScramHash::Sha256.credential("alice", vec![1; 8], b"salted", 4_096);
         let request = RestoreScramCredential::from(credential.clone());
         assert_eq!(format!("{request:?}"), r#"SetUser("alice")"#);
-        let decision = request.decide(&fixture.ctx(0)).expect("it may");
-        fixture.apply(decision);
-        let stored = fixture.image.scram_credential(credential.mechanism, "alice");
-        assert_eq!(stored.map(|entry| &entry.value), Some(&credential));
-        for invalid in [
+        let decision = request.decide(&fixture.decision_context(0)).expect("it may");
+        fixture.apply_decision(decision);
+        let stored_credential = fixture.image.scram_credential(credential.mechanism, "alice");
+        assert_eq!(stored_credential.map(|entry| &entry.value), Some(&credential));
+        for invalid_request in [
             RestoreScramCredential { mechanism: 7, ..request.clone() },
             RestoreScramCredential { iterations: 1, ..request.clone() },
             RestoreScramCredential { stored_key: Vec::new(), ..request.clone() },
             RestoreScramCredential::default(),
         ] {
-            let refusal = invalid.decide(&fixture.ctx(0)).expect_err("it is refused");
+            let refusal =
+                invalid_request.decide(&fixture.decision_context(0)).expect_err("it is refused");
             assert_eq!(refusal.code, ResponseError::UnacceptableCredential);
         }
     }

@@ -14,8 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use kafka_protocol::error::ResponseError;
 use serde::{Deserialize, Serialize};
 
-use super::{YaktResponse, ids};
-use crate::api::{check_records, create_topics};
+use super::{YaktResponse, broker_ids};
+use crate::api::{check_record_count, create_topics};
 use crate::ids::{
     BrokerId, ConfigResource, Epoch, METADATA_TOPIC_ID, NO_BROKER, PARTITION_INDEX_MAX,
     PartitionIndex, TopicId, base64,
@@ -67,13 +67,13 @@ impl RestoreTopic {
         &self,
         ctx: &DecisionContext<'_>,
     ) -> Result<Decision<YaktResponse>, Refusal> {
-        let existing = ctx.image.topic(self.topic_id);
+        let existing_topic = ctx.image.topic(self.topic_id);
         let is_missing = |partition: &&RestoredPartition| {
-            existing.is_none_or(|topic| topic.partition(partition.index).is_none())
+            existing_topic.is_none_or(|topic| topic.partition(partition.index).is_none())
         };
-        let missing: Vec<_> = self.partitions.iter().filter(is_missing).collect();
-        let has_records = missing.iter().any(|partition| !partition.holders.is_empty());
-        let mut records = match existing {
+        let missing_partitions: Vec<_> = self.partitions.iter().filter(is_missing).collect();
+        let has_records = missing_partitions.iter().any(|partition| !partition.holders.is_empty());
+        let mut records = match existing_topic {
             Some(topic) if topic.name() == self.name => Vec::new(),
             Some(topic) => {
                 return Err(refusal::invalid_request(format!(
@@ -85,18 +85,18 @@ impl RestoreTopic {
             None => self.topic_records(ctx)?,
         };
         if has_records {
-            records.extend(self.disable_unclean_elections(ctx, existing.is_some()));
+            records.extend(self.disable_unclean_elections(ctx, existing_topic.is_some()));
         }
-        let mut created = BTreeSet::new();
-        for partition in missing {
-            if !created.insert(partition.index) {
+        let mut created_indexes = BTreeSet::new();
+        for partition in missing_partitions {
+            if !created_indexes.insert(partition.index) {
                 let text = format!("Partition {} is named twice.", partition.index);
                 return Err(refusal::invalid_request(text));
             }
-            records.push(partition.record(ctx, self.topic_id)?.into());
+            records.push(partition.partition_record(ctx, self.topic_id)?.into());
         }
-        check_records(&records)?;
-        let partitions = created.into_iter().collect();
+        check_record_count(&records)?;
+        let partitions = created_indexes.into_iter().collect();
         Ok(Decision::write(records, YaktResponse::RestoredTopic { partitions }))
     }
 
@@ -124,14 +124,14 @@ impl RestoreTopic {
         if topic_id.is_nil() || topic_id == METADATA_TOPIC_ID {
             return Err(refusal::invalid_request("No topic of a broker has this id."));
         }
-        if let Some(other) = ctx.image.topic_by_name(&name) {
+        if let Some(other_topic) = ctx.image.topic_by_name(&name) {
             let text = format!(
                 "A new topic {name} exists, with the id {}: delete it before you restore the old one.",
-                base64(other.id())
+                base64(other_topic.id())
             );
             return Err(Refusal::new(ResponseError::TopicAlreadyExists, text));
         }
-        create_topics::check_name(ctx.image, &name)?;
+        create_topics::check_new_topic_name(ctx.image, &name)?;
         let resource = ConfigResource::topic(&name);
         let layers = ConfigLayers::of(ctx);
         // A topic from ZooKeeper or an older release can have keys that these brokers ignore.
@@ -149,7 +149,7 @@ impl RestoreTopic {
 }
 
 impl RestoredPartition {
-    fn record(
+    fn partition_record(
         &self,
         ctx: &DecisionContext<'_>,
         topic_id: TopicId,
@@ -158,36 +158,37 @@ impl RestoredPartition {
         if !(0..=PARTITION_INDEX_MAX).contains(&index) {
             return Err(refusal::invalid_request("A partition's id cannot be negative."));
         }
-        let replicas = ids(&self.replicas);
+        let replicas = broker_ids(&self.replicas);
         new_partitions::check_assignment(ctx, &replicas, None)?;
-        let mut isr = ids(&self.holders);
-        if let Some(other) = isr.iter().find(|id| !replicas.contains(id)) {
+        let mut isr = broker_ids(&self.holders);
+        if let Some(non_replica) = isr.iter().find(|id| !replicas.contains(id)) {
             return Err(new_partitions::assignment(format!(
                 "Broker {} is listed with records of partition {index}, but is not one of its \
                  replicas.",
-                other.0
+                non_replica.0
             )));
         }
         if isr.is_empty() {
-            if let Some(inactive) = replicas.iter().find(|id| !is_active(ctx, **id)) {
-                return Err(inactive_replica_error(*inactive, index));
+            if let Some(inactive_replica) = replicas.iter().find(|id| !is_active(ctx, **id)) {
+                return Err(inactive_replica_error(*inactive_replica, index));
             }
             isr.clone_from(&replicas);
         }
-        let active: Vec<BrokerId> = isr.iter().copied().filter(|id| is_active(ctx, *id)).collect();
-        let leader = active.first().copied().unwrap_or(NO_BROKER);
+        let active_replicas: Vec<BrokerId> =
+            isr.iter().copied().filter(|id| is_active(ctx, *id)).collect();
+        let leader = active_replicas.first().copied().unwrap_or(NO_BROKER);
         let bump_epoch = |epoch: i32| {
-            let bumped = epoch.checked_add(EPOCH_GAP).filter(|_| epoch >= 0);
-            bumped.ok_or_else(|| {
+            let bumped_epoch = epoch.checked_add(EPOCH_GAP).filter(|_| epoch >= 0);
+            bumped_epoch.ok_or_else(|| {
                 refusal::invalid_request(format!("No partition is in epoch {epoch}."))
             })
         };
         // With ELR, a broker that was killed leaves the ISR when it registers. Only the last known leader is
         // elected then.
-        let is_waiting = active.is_empty() && ctx.image.features().elr_enabled();
+        let is_waiting = active_replicas.is_empty() && ctx.image.features().elr_enabled();
         Ok(PartitionRecord {
             last_known_elr: isr.first().filter(|_| is_waiting).map(|holder| vec![*holder]),
-            isr: if active.is_empty() { isr } else { active },
+            isr: if active_replicas.is_empty() { isr } else { active_replicas },
             leader,
             leader_epoch: bump_epoch(self.leader_epoch)?,
             partition_epoch: bump_epoch(self.partition_epoch)?,
@@ -197,11 +198,11 @@ impl RestoredPartition {
 }
 
 /// The absent broker might have records, and would truncate them to follow a leader without any.
-fn inactive_replica_error(inactive: BrokerId, index: PartitionIndex) -> Refusal {
+fn inactive_replica_error(inactive_replica: BrokerId, index: PartitionIndex) -> Refusal {
     new_partitions::assignment(format!(
         "Broker {} is not running. It may still have records of partition {index}, and would \
          delete them: start it first, or unregister it.",
-        inactive.0
+        inactive_replica.0
     ))
 }
 
@@ -213,7 +214,7 @@ mod tests {
     use crate::api::WriteRequest;
     use crate::rules::test_cluster::{TestCluster, topic_id};
 
-    fn partition(index: i32, replicas: &[i32], holders: &[i32]) -> RestoredPartition {
+    fn restored_partition(index: i32, replicas: &[i32], holders: &[i32]) -> RestoredPartition {
         RestoredPartition {
             index,
             replicas: replicas.to_vec(),
@@ -229,18 +230,18 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_kafka_has_removed_do_not_prevent_a_restore() {
-        let mut fixture = TestCluster::new().brokers(1);
-        let mut topic = restore_request("old", vec![partition(0, &[1], &[])]);
+    fn removed_config_keys_do_not_block_restore() {
+        let mut fixture = TestCluster::new().with_brokers(1);
+        let mut topic = restore_request("old", vec![restored_partition(0, &[1], &[])]);
         topic.configs.insert("message.format.version".to_owned(), "0.10.2".to_owned());
-        let decision = topic.decide(&fixture.ctx(0)).expect("the topic is restored");
-        fixture.apply(decision);
+        let decision = topic.decide(&fixture.decision_context(0)).expect("the topic is restored");
+        fixture.apply_decision(decision);
         let config = fixture.image.config(&ConfigResource::topic("old")).expect("it has one key");
         assert_eq!(config.iter().collect::<Vec<_>>(), [("retention.ms", "5")]);
     }
 
     /// Leader, ISR and both epochs of a partition.
-    fn state(fixture: &TestCluster, index: i32) -> (Option<i32>, Vec<i32>, i32, i32) {
+    fn partition_state(fixture: &TestCluster, index: i32) -> (Option<i32>, Vec<i32>, i32, i32) {
         let partition =
             fixture.image.partition(topic_id("old"), index).expect("it is there").to_owned();
         let isr = partition.isr.iter().map(|id| id.0).collect();
@@ -249,68 +250,101 @@ mod tests {
 
     #[test]
     fn restored_topic_keeps_id_and_bumps_epochs() {
-        let mut fixture = TestCluster::new().brokers(3).fenced(&[3]);
+        let mut fixture = TestCluster::new().with_brokers(3).with_fenced_brokers(&[3]);
         let partitions = vec![
-            partition(0, &[1, 2], &[]),
-            partition(2, &[1, 2], &[2]),
-            partition(1, &[1, 3], &[3]),
+            restored_partition(0, &[1, 2], &[]),
+            restored_partition(2, &[1, 2], &[2]),
+            restored_partition(1, &[1, 3], &[3]),
         ];
-        let decision = restore_request("old", partitions).decide(&fixture.ctx(0)).expect("it may");
+        let decision = restore_request("old", partitions)
+            .decide(&fixture.decision_context(0))
+            .expect("it may");
         assert_eq!(
-            fixture.apply(decision),
+            fixture.apply_decision(decision),
             YaktResponse::RestoredTopic { partitions: vec![0, 1, 2] }
         );
-        assert_eq!(state(&fixture, 0), (Some(1), vec![1, 2], 1_007, 1_009));
-        assert_eq!(state(&fixture, 2), (Some(2), vec![2], 1_007, 1_009));
+        assert_eq!(partition_state(&fixture, 0), (Some(1), vec![1, 2], 1_007, 1_009));
+        assert_eq!(partition_state(&fixture, 2), (Some(2), vec![2], 1_007, 1_009));
         // Only broker 3 has the partition's records, so there is no leader until it is available.
-        assert_eq!(state(&fixture, 1), (None, vec![3], 1_007, 1_009));
+        assert_eq!(partition_state(&fixture, 1), (None, vec![3], 1_007, 1_009));
         let retention = ConfigResource::topic("old");
         assert_eq!(fixture.image.config_value(&retention, "retention.ms"), Some("5"));
 
         // Another broker has another partition of the topic.
-        let more_partitions = vec![partition(0, &[3], &[3]), partition(5, &[2], &[])];
-        let decision =
-            restore_request("old", more_partitions).decide(&fixture.ctx(0)).expect("it may");
-        assert_eq!(fixture.apply(decision), YaktResponse::RestoredTopic { partitions: vec![5] });
-        assert_eq!(state(&fixture, 0).1, [1, 2], "what is there stays as it is");
+        let more_partitions =
+            vec![restored_partition(0, &[3], &[3]), restored_partition(5, &[2], &[])];
+        let decision = restore_request("old", more_partitions)
+            .decide(&fixture.decision_context(0))
+            .expect("it may");
+        assert_eq!(
+            fixture.apply_decision(decision),
+            YaktResponse::RestoredTopic { partitions: vec![5] }
+        );
+        assert_eq!(partition_state(&fixture, 0).1, [1, 2], "what is there stays as it is");
     }
 
     #[test]
-    fn names_ids_and_brokers_are_checked() {
-        let fixture = TestCluster::new().brokers(2).topic("a", &[&[1]]).topic("old", &[&[1]]);
-        let with_fenced = TestCluster::new().brokers(2).fenced(&[2]);
-        let fresh = TestCluster::new().brokers(2).topic("a", &[&[1]]);
-        let one_partition = || vec![partition(0, &[1], &[])];
-        let epoch = |leader_epoch| RestoredPartition { leader_epoch, ..partition(0, &[1], &[]) };
+    fn restore_validates_names_ids_and_brokers() {
+        let fixture =
+            TestCluster::new().with_brokers(2).with_topic("a", &[&[1]]).with_topic("old", &[&[1]]);
+        let fenced_cluster = TestCluster::new().with_brokers(2).with_fenced_brokers(&[2]);
+        let cluster_with_topic = TestCluster::new().with_brokers(2).with_topic("a", &[&[1]]);
+        let one_partition = || vec![restored_partition(0, &[1], &[])];
+        let epoch =
+            |leader_epoch| RestoredPartition { leader_epoch, ..restored_partition(0, &[1], &[]) };
         let nil =
             RestoreTopic { topic_id: TopicId::nil(), ..restore_request("b", one_partition()) };
         let assignment = ResponseError::InvalidReplicaAssignment;
         for (fixture, request, code) in [
-            (&fresh, restore_request("a", one_partition()), ResponseError::TopicAlreadyExists),
             (
-                &fresh,
+                &cluster_with_topic,
+                restore_request("a", one_partition()),
+                ResponseError::TopicAlreadyExists,
+            ),
+            (
+                &cluster_with_topic,
                 restore_request("no name", one_partition()),
                 ResponseError::InvalidTopicException,
             ),
             (&fixture, restore_request("b", one_partition()), ResponseError::InvalidRequest),
-            (&fresh, nil, ResponseError::InvalidRequest),
+            (&cluster_with_topic, nil, ResponseError::InvalidRequest),
             (
-                &fresh,
+                &cluster_with_topic,
                 restore_request("b", [one_partition(), one_partition()].concat()),
                 ResponseError::InvalidRequest,
             ),
             (
-                &fresh,
-                restore_request("b", vec![partition(-1, &[1], &[])]),
+                &cluster_with_topic,
+                restore_request("b", vec![restored_partition(-1, &[1], &[])]),
                 ResponseError::InvalidRequest,
             ),
-            (&fresh, restore_request("b", vec![epoch(-1)]), ResponseError::InvalidRequest),
-            (&fresh, restore_request("b", vec![epoch(i32::MAX)]), ResponseError::InvalidRequest),
-            (&fresh, restore_request("b", vec![partition(0, &[1, 9], &[])]), assignment),
-            (&fresh, restore_request("b", vec![partition(0, &[1], &[2])]), assignment),
-            (&with_fenced, restore_request("b", vec![partition(0, &[1, 2], &[])]), assignment),
+            (
+                &cluster_with_topic,
+                restore_request("b", vec![epoch(-1)]),
+                ResponseError::InvalidRequest,
+            ),
+            (
+                &cluster_with_topic,
+                restore_request("b", vec![epoch(i32::MAX)]),
+                ResponseError::InvalidRequest,
+            ),
+            (
+                &cluster_with_topic,
+                restore_request("b", vec![restored_partition(0, &[1, 9], &[])]),
+                assignment,
+            ),
+            (
+                &cluster_with_topic,
+                restore_request("b", vec![restored_partition(0, &[1], &[2])]),
+                assignment,
+            ),
+            (
+                &fenced_cluster,
+                restore_request("b", vec![restored_partition(0, &[1, 2], &[])]),
+                assignment,
+            ),
         ] {
-            let refusal = request.decide(&fixture.ctx(0)).expect_err("it is refused");
+            let refusal = request.decide(&fixture.decision_context(0)).expect_err("it is refused");
             assert_eq!(refusal.code, code, "{refusal}");
         }
     }
@@ -319,34 +353,36 @@ mod tests {
     fn a_topic_with_records_allows_no_unclean_elections() {
         let key = UNCLEAN_LEADER_ELECTION_ENABLE;
         let restore = |cluster: &mut TestCluster, index, holders: &[i32]| {
-            let decision = restore_request("old", vec![partition(index, &[1, 2], holders)])
-                .decide(&cluster.ctx(0));
-            cluster.apply(decision.expect("it may"));
+            let decision =
+                restore_request("old", vec![restored_partition(index, &[1, 2], holders)])
+                    .decide(&cluster.decision_context(0));
+            cluster.apply_decision(decision.expect("it may"));
             cluster.image.config_value(&ConfigResource::topic("old"), key).map(str::to_owned)
         };
-        let unclean =
-            || TestCluster::new().brokers(2).config(ConfigResource::cluster(), key, "true");
-        assert_eq!(restore(&mut TestCluster::new().brokers(2), 0, &[1]), None);
-        assert_eq!(restore(&mut unclean(), 0, &[1]).as_deref(), Some("false"));
-        let mut cluster = unclean();
+        let unclean_cluster = || {
+            TestCluster::new().with_brokers(2).with_config(ConfigResource::cluster(), key, "true")
+        };
+        assert_eq!(restore(&mut TestCluster::new().with_brokers(2), 0, &[1]), None);
+        assert_eq!(restore(&mut unclean_cluster(), 0, &[1]).as_deref(), Some("false"));
+        let mut cluster = unclean_cluster();
         assert_eq!(restore(&mut cluster, 0, &[]), None);
         assert_eq!(restore(&mut cluster, 1, &[1]).as_deref(), Some("false"));
     }
 
     #[test]
     fn replica_with_data_leads_once_unfenced() {
-        let mut fixture = TestCluster::new().brokers(2).fenced(&[1]);
-        let request = restore_request("old", vec![partition(0, &[1, 2], &[1])]);
-        let decision = request.decide(&fixture.ctx(0)).expect("it may");
-        fixture.apply(decision);
-        assert_eq!(state(&fixture, 0).0, None);
+        let mut fixture = TestCluster::new().with_brokers(2).with_fenced_brokers(&[1]);
+        let request = restore_request("old", vec![restored_partition(0, &[1, 2], &[1])]);
+        let decision = request.decide(&fixture.decision_context(0)).expect("it may");
+        fixture.apply_decision(decision);
+        assert_eq!(partition_state(&fixture, 0).0, None);
         let broker = fixture.image.broker(BrokerId(1)).expect("it is there");
         let heartbeat = BrokerHeartbeatRequest::default()
             .with_broker_id(broker.id)
             .with_broker_epoch(broker.epoch)
             .with_current_metadata_offset(fixture.image.end_offset() - 1);
-        let decision = heartbeat.decide(&fixture.ctx(1)).expect("it may come");
-        fixture.apply(decision);
-        assert_eq!(state(&fixture, 0), (Some(1), vec![1], 1_008, 1_010));
+        let decision = heartbeat.decide(&fixture.decision_context(1)).expect("it may come");
+        fixture.apply_decision(decision);
+        assert_eq!(partition_state(&fixture, 0), (Some(1), vec![1], 1_008, 1_010));
     }
 }

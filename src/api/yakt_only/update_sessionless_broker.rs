@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::register_sessionless_broker::decide_registration;
-use super::{YaktResponse, end_points, registered_broker};
+use super::{YaktResponse, broker_endpoints, registered_broker};
 use crate::ids::Uuid;
 use crate::image::BrokerRegistration;
 use crate::records::RegisterBrokerRecord;
@@ -53,7 +53,7 @@ impl UpdateSessionlessBroker {
         }
         let response =
             YaktResponse::Broker { incarnation_id: incarnation.id, broker_id: broker.id.0 };
-        let fenced = match self.status {
+        let is_fenced = match self.status {
             Some(SessionlessStatus::Closed) => {
                 return Ok(broker_changes::add_plan(
                     Decision::answer(response),
@@ -66,14 +66,14 @@ impl UpdateSessionlessBroker {
         };
         if self.host.is_none() && self.port.is_none() && self.security_protocol.is_none() {
             // A record is written even if the status is the same, so that the change is counted.
-            let plan = if fenced {
+            let plan = if is_fenced {
                 BrokerChangePlan::fence(broker)
             } else {
                 BrokerChangePlan::unfence(broker)
             };
             return Ok(broker_changes::add_plan(Decision::answer(response), ctx, plan));
         }
-        self.update_address_and_status(ctx, broker, fenced, response)
+        self.update_address_and_status(ctx, broker, is_fenced, response)
     }
 
     /// Only a whole registration can change the address, so one is written with the same incarnation and
@@ -82,28 +82,30 @@ impl UpdateSessionlessBroker {
         &self,
         ctx: &DecisionContext<'_>,
         broker: &BrokerRegistration,
-        fenced: bool,
+        is_fenced: bool,
         response: YaktResponse,
     ) -> Result<Decision<YaktResponse>, Refusal> {
-        let current = broker.end_points.first();
-        let host = self.host.as_deref().or_else(|| current.map(|endpoint| &*endpoint.host));
-        let port = self.port.or_else(|| current.map(|endpoint| endpoint.port));
-        let current_protocol = || current.map(|endpoint| endpoint.security_protocol);
+        let current_endpoint = broker.end_points.first();
+        let host =
+            self.host.as_deref().or_else(|| current_endpoint.map(|endpoint| &*endpoint.host));
+        let port = self.port.or_else(|| current_endpoint.map(|endpoint| endpoint.port));
+        let current_protocol = || current_endpoint.map(|endpoint| endpoint.security_protocol);
         let security_protocol =
             self.security_protocol.or_else(current_protocol).unwrap_or_default();
         let record = RegisterBrokerRecord {
-            end_points: end_points(host, port, security_protocol)?,
-            fenced,
+            end_points: broker_endpoints(host, port, security_protocol)?,
+            fenced: is_fenced,
             ..broker.to_record()
         };
-        if broker.fenced || !fenced {
+        if broker.fenced || !is_fenced {
             return decide_registration(ctx, record, response);
         }
         // Fencing first moves its leaderships; the registration is the last record.
-        let sessionless = vec![broker.id];
+        let sessionless_brokers = vec![broker.id];
         let mut plan = BrokerChangePlan::fence(broker);
         plan.last = vec![record.clone().into()];
-        let decision = Decision { sessionless, ..Decision::answer(response.clone()) };
+        let decision =
+            Decision { sessionless: sessionless_brokers, ..Decision::answer(response.clone()) };
         let decision = broker_changes::add_plan(decision, ctx, plan);
         if decision.plan.is_none() {
             return Ok(decision);

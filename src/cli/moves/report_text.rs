@@ -38,8 +38,8 @@ pub(super) fn format_response(
         lines.push(format!("Operation: {}", report.operations.join("; ")));
     }
     lines.extend(report.reasons.iter().chain(&report.notes).map(|text| format!("  {text}.")));
-    let last = report.last.iter().filter(|_| report.state == MoveState::Empty && !is_plan);
-    lines.extend(last.flat_map(format_summary));
+    let last_summary = report.last.iter().filter(|_| report.state == MoveState::Empty && !is_plan);
+    lines.extend(last_summary.flat_map(format_summary));
     lines.push(String::new());
     let header = ["Broker", "Rack", "Replicas", "Leaders", "Size", "Decommission"];
     lines.extend(format_table(
@@ -50,14 +50,14 @@ pub(super) fn format_response(
         lines.push(String::new());
         let rows = report.moves.iter().take(limit).map(partition_row);
         lines.extend(format_table(["Partition", "From", "To", "Size", "Left", "State"], rows));
-        let more = report.partitions_left.saturating_sub(report.moves.len().min(limit));
-        lines.extend((more > 0).then(|| format!("and {more} more")));
+        let omitted_count = report.partitions_left.saturating_sub(report.moves.len().min(limit));
+        lines.extend((omitted_count > 0).then(|| format!("and {omitted_count} more")));
     }
-    let empty = report
+    let empty_brokers = report
         .brokers
         .iter()
         .filter(|broker| !is_plan && broker.decommission == Some(MoveState::Empty));
-    lines.extend(empty.map(|broker| {
+    lines.extend(empty_brokers.map(|broker| {
         format!(
             "\nBroker {} is empty and can be stopped. It is unregistered when it has stopped.",
             broker.id
@@ -78,10 +78,11 @@ fn format_summary(summary: &MoveSummary) -> Vec<String> {
             .filter(|bytes| *bytes > 0)
             .map(|bytes| format!("{} copied", size_text(bytes))),
     );
-    let since = if summary.is_partial { " since the active controller changed" } else { "" };
+    let since_suffix = if summary.is_partial { " since the active controller changed" } else { "" };
     let header =
         format!("Last operation: the {} {result} at {}.", summary.operation, utc(summary.ended_ms));
-    let figures = format!("  {} in {}{since}.", parts.join(", "), format_seconds(summary.seconds));
+    let figures =
+        format!("  {} in {}{since_suffix}.", parts.join(", "), format_seconds(summary.seconds));
     [header, figures]
         .into_iter()
         .chain(summary.notes.iter().map(|text| format!("  {text}.")))
@@ -135,8 +136,12 @@ fn format_seconds(seconds: u64) -> String {
 }
 
 fn broker_row(broker: &BrokerMoves, is_plan: bool) -> [String; 6] {
-    let change = |current: String, after: String| {
-        if current == after { current } else { format!("{current} -> {after}") }
+    let change = |current_value: String, new_value: String| {
+        if current_value == new_value {
+            current_value
+        } else {
+            format!("{current_value} -> {new_value}")
+        }
     };
     let state = broker.decommission.map(|state| match state {
         MoveState::Moving if is_plan => MoveState::Planned.name(),
@@ -147,7 +152,7 @@ fn broker_row(broker: &BrokerMoves, is_plan: bool) -> [String; 6] {
         broker.rack.clone().unwrap_or_else(|| "-".to_owned()),
         change(broker.replicas.to_string(), broker.replicas_after.to_string()),
         change(broker.leaders.to_string(), broker.leaders_after.to_string()),
-        change(optional_size(broker.bytes), optional_size(broker.bytes_after)),
+        change(format_optional_size(broker.bytes), format_optional_size(broker.bytes_after)),
         state.unwrap_or_default().to_owned(),
     ]
 }
@@ -155,7 +160,7 @@ fn broker_row(broker: &BrokerMoves, is_plan: bool) -> [String; 6] {
 fn partition_row(partition: &PartitionMove) -> [String; 6] {
     let ids = |list: &[i32]| list.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
     let copies = partition.to.iter().any(|broker| !partition.from.contains(broker));
-    let size = |bytes| if copies { optional_size(bytes) } else { "-".to_owned() };
+    let size = |bytes| if copies { format_optional_size(bytes) } else { "-".to_owned() };
     let state = match partition.to.first() {
         _ if partition.to.len() < partition.from.len() => {
             format!("{} (fewer replicas)", partition.state.name())
@@ -175,7 +180,7 @@ fn partition_row(partition: &PartitionMove) -> [String; 6] {
     ]
 }
 
-fn optional_size(bytes: Option<u64>) -> String {
+fn format_optional_size(bytes: Option<u64>) -> String {
     bytes.map_or_else(|| "unknown".to_owned(), size_text)
 }
 
@@ -202,7 +207,7 @@ mod tests {
 
     #[test]
     fn plan_separates_copies_removals_and_leader_changes() {
-        let planned = |partition, from: &[i32], to: &[i32]| PartitionMove {
+        let planned_move = |partition, from: &[i32], to: &[i32]| PartitionMove {
             topic: "a".to_owned(),
             partition,
             from: from.to_vec(),
@@ -218,9 +223,9 @@ mod tests {
             bytes_left: Some(0),
             bytes_done: Some(5_000),
             moves: vec![
-                planned(0, &[1, 2], &[1]),
-                planned(1, &[1, 2], &[2, 1]),
-                planned(2, &[3, 1], &[3, 1]),
+                planned_move(0, &[1, 2], &[1]),
+                planned_move(1, &[1, 2], &[2, 1]),
+                planned_move(2, &[3, 1], &[3, 1]),
             ],
             ..MovesReport::default()
         };
@@ -235,11 +240,11 @@ mod tests {
             a-2        3,1   same  -     -     planned (broker 3 becomes leader)
         "#]]
         .assert_eq(&format_response(&MovesAction::Show, &report, true, 20));
-        let copying =
+        let copying_report =
             MovesReport { partitions_left: 4, bytes_left: Some(7), throttle: 9, ..report };
-        assert!(!format_totals(&copying, true).contains("done"));
+        assert!(!format_totals(&copying_report, true).contains("done"));
         assert!(
-            format_totals(&copying, false)
+            format_totals(&copying_report, false)
                 .contains("7 B to copy, 5.0 kB done, the copies come no closer")
         );
     }

@@ -39,11 +39,11 @@ pub(super) async fn wait_for_completion(
         }
         if is_terminal {
             // Line wrapping is off meanwhile, so that the next bar replaces all of this one.
-            write!(io::stderr(), "\r\x1b[K\x1b[?7l{}\x1b[?7h", format_bar(&report)).ok();
+            write!(io::stderr(), "\r\x1b[K\x1b[?7l{}\x1b[?7h", format_progress_bar(&report)).ok();
         } else if printed_state.replace(report.state) != Some(report.state)
             || reports % REPORTS_PER_LINE == 0
         {
-            print_to_stderr(&format_bar(&report));
+            print_to_stderr(&format_progress_bar(&report));
         }
         (report, reports) = (next_report(controllers).await?, reports + 1);
     };
@@ -81,7 +81,7 @@ async fn next_report(controllers: &BootstrapControllers) -> anyhow::Result<Moves
 /// Decides from consecutive reports whether the wait is over.
 #[derive(Default)]
 struct WaitOutcome {
-    previous: Option<MovesReport>,
+    previous_report: Option<MovesReport>,
     /// Whether the newest summary is of an operation that ended during the wait.
     has_summary: bool,
     was_cancelled: bool,
@@ -93,19 +93,23 @@ struct WaitOutcome {
 impl WaitOutcome {
     /// `None` to go on; else whether the moves are complete.
     fn update(&mut self, report: &MovesReport) -> Option<bool> {
-        let previous = self.previous.replace(report.clone());
-        if let Some(last) = report.last.as_ref().filter(|summary| {
-            previous.as_ref().is_some_and(|old| old.last.as_ref() != Some(summary))
+        let previous_report = self.previous_report.replace(report.clone());
+        if let Some(last_summary) = report.last.as_ref().filter(|summary| {
+            previous_report
+                .as_ref()
+                .is_some_and(|old_report| old_report.last.as_ref() != Some(summary))
         }) {
             self.has_summary = true;
-            self.was_cancelled |= last.is_cancelled;
+            self.was_cancelled |= last_summary.is_cancelled;
         }
         let is_moving = report.moves.iter().any(|partition| partition.state == MoveState::Moving)
-            || previous.as_ref().is_some_and(|old| old.partitions_left != report.partitions_left);
+            || previous_report
+                .as_ref()
+                .is_some_and(|old_report| old_report.partitions_left != report.partitions_left);
         match report.state {
             MoveState::Empty => return Some(!self.was_cancelled),
             MoveState::Idle => {
-                self.is_unknown = previous.is_some() && !self.has_summary;
+                self.is_unknown = previous_report.is_some() && !self.has_summary;
                 return Some(!self.was_cancelled && !self.is_unknown);
             }
             MoveState::Blocked | MoveState::Paused if !is_moving => self.stalled_reports += 1,
@@ -116,12 +120,15 @@ impl WaitOutcome {
 }
 
 /// The part that is done: of the bytes, or of the partitions if there is nothing to copy or the sizes are unknown.
-fn format_bar(report: &MovesReport) -> String {
-    let bytes = report.bytes_done.zip(report.bytes_left).filter(|(_, remaining)| *remaining > 0);
-    let (done, remaining) =
+fn format_progress_bar(report: &MovesReport) -> String {
+    let bytes = report
+        .bytes_done
+        .zip(report.bytes_left)
+        .filter(|(_, remaining_bytes)| *remaining_bytes > 0);
+    let (done_count, remaining_count) =
         bytes.unwrap_or((report.partitions_done as u64, report.partitions_left as u64));
-    let percent =
-        (u128::from(done) * 100 / (u128::from(done) + u128::from(remaining)).max(1)) as usize;
+    let percent = (u128::from(done_count) * 100
+        / (u128::from(done_count) + u128::from(remaining_count)).max(1)) as usize;
     let bar = "#".repeat(percent * BAR_WIDTH / 100);
     format!(
         "[{bar:-<BAR_WIDTH$}] {percent:3}% {}: {}",
@@ -142,8 +149,9 @@ mod tests {
         let outcome = |reports: &[(MoveState, i64, bool)]| {
             let mut outcome = WaitOutcome::default();
             let results = reports.iter().map(|&(state, ended_ms, is_cancelled)| {
-                let last = Some(MoveSummary { ended_ms, is_cancelled, ..MoveSummary::default() });
-                outcome.update(&MovesReport { state, last, ..MovesReport::default() })
+                let last_summary =
+                    Some(MoveSummary { ended_ms, is_cancelled, ..MoveSummary::default() });
+                outcome.update(&MovesReport { state, last: last_summary, ..MovesReport::default() })
             });
             results.last().flatten()
         };
@@ -169,10 +177,10 @@ mod tests {
             ..MovesReport::default()
         };
         assert!(
-            format_bar(&report)
+            format_progress_bar(&report)
                 .starts_with("[#####---------------]  25% moving: 3 partitions to move")
         );
         let report = MovesReport { bytes_done: Some(90), bytes_left: Some(10), ..report };
-        assert!(format_bar(&report).starts_with("[##################--]  90%"));
+        assert!(format_progress_bar(&report).starts_with("[##################--]  90%"));
     }
 }

@@ -13,11 +13,11 @@ use crate::text_escaping::escape_line;
 const SHOWN_MAX: usize = 50;
 
 /// Which brokers still have records of deleted topics, for how long, and how to save them.
-pub(super) fn records_to_save(topics: &[RecordsToSave]) -> Vec<String> {
+pub(super) fn format_records_to_save(topics: &[RecordsToSave]) -> Vec<String> {
     let mut topics: Vec<_> = topics.iter().collect();
     topics.sort_by_key(|topic| topic.remaining_ms.unwrap_or(Millis::MAX));
     let mut lines = Vec::new();
-    for RecordsToSave { name, topic_id, running, stopped, remaining_ms: left_ms } in
+    for RecordsToSave { name, topic_id, running_brokers, stopped_brokers, remaining_ms: left_ms } in
         topics.iter().take(SHOWN_MAX)
     {
         lines.push(match left_ms {
@@ -25,19 +25,19 @@ pub(super) fn records_to_save(topics: &[RecordsToSave]) -> Vec<String> {
             Some(ms) => format!(
                 "Brokers still have the records of {name}, and delete them in {} (log.segment.delete.delay.ms). To \
                  save them:",
-                time_left(*ms)
+                format_time_left(*ms)
             ),
             None => format!("Brokers may still have records of {name}. To save them:"),
         });
-        if !running.is_empty() {
+        if !running_brokers.is_empty() {
             let urgency = if left_ms.is_some() { " now" } else { "" };
-            lines.push(format!("  Stop {}{urgency}.", format_brokers(running)));
+            lines.push(format!("  Stop {}{urgency}.", format_brokers(running_brokers)));
         }
         let is_unique = topics.iter().filter(|topic| topic.name == *name).count() == 1;
         let topic = if is_unique { name.clone() } else { base64(*topic_id).to_string() };
         lines.push(format!(
             "  Before you start {}, run there: yakt strays -c server.properties --topic {topic}",
-            format_brokers(&(running | stopped))
+            format_brokers(&(running_brokers | stopped_brokers))
         ));
     }
     if topics.len() > SHOWN_MAX {
@@ -54,7 +54,7 @@ fn format_brokers(ids: &BTreeSet<BrokerId>) -> String {
 }
 
 /// Rounded down, in the largest unit of which there are two.
-fn time_left(ms: Millis) -> String {
+fn format_time_left(ms: Millis) -> String {
     let units = [("hour", 3_600_000), ("minute", 60_000)];
     let (unit, unit_ms) =
         units.into_iter().find(|(_, unit_ms)| ms >= 2 * unit_ms).unwrap_or(("second", 1_000));
@@ -64,46 +64,50 @@ fn time_left(ms: Millis) -> String {
 /// The plan, and the other differences from a backup.
 pub(super) fn format_plan(
     backup: Option<&Image>,
-    current: &Image,
+    current_image: &Image,
     selection: &RestoreSelection,
     plan: &RestorePlan,
 ) -> Vec<String> {
-    let mut restored: Vec<_> = plan.topics.iter().map(|topic| topic_text(topic, current)).collect();
-    let mut other = Vec::new();
-    let mut new = Vec::new();
-    let planned: BTreeSet<_> = plan.topics.iter().map(|topic| &topic.name).collect();
+    let mut restored_lines: Vec<_> =
+        plan.topics.iter().map(|topic| topic_text(topic, current_image)).collect();
+    let mut other_lines = Vec::new();
+    let mut new_object_lines = Vec::new();
+    let planned_names: BTreeSet<_> = plan.topics.iter().map(|topic| &topic.name).collect();
     let acls =
-        backup.iter().flat_map(|image| image.acls()).filter(|image| selection.has_acl(image));
+        backup.iter().flat_map(|image| image.acls()).filter(|image| selection.includes_acl(image));
     let acls: BTreeSet<_> = acls.map(|acl| base64(acl.id).to_string()).collect();
-    let changes = backup.map(|image| diff_states(current, image)).unwrap_or_default();
-    for change in changes.iter().filter(|change| selection.covers(change.topic.as_deref())) {
+    let changes = backup.map(|image| diff_states(current_image, image)).unwrap_or_default();
+    for change in changes.iter().filter(|change| selection.includes_topic(change.topic.as_deref()))
+    {
         let ChangeDescription { action, key, text, .. } = change;
         let strip_prefix = |prefix| text.strip_prefix(prefix).unwrap_or(text).to_owned();
         match *action {
-            "topic.create" if planned.contains(key) => {}
-            "topic.create" => other.push(strip_prefix("created ")),
-            "acl.add" if acls.contains(key) => restored.push(text.clone()),
-            "config.set" if selection.configs => restored.push(values_text(change, "becomes")),
-            "quota.set" if selection.users => restored.push(values_text(change, "becomes")),
-            "credential.set" if selection.users => restored.push(text.clone()),
-            "config.set" | "quota.set" => other.push(values_text(change, "in the backup")),
-            "topic.protect" if selection.configs && selection.covers(None) => {
-                restored.push(text.clone())
+            "topic.create" if planned_names.contains(key) => {}
+            "topic.create" => other_lines.push(strip_prefix("created ")),
+            "acl.add" if acls.contains(key) => restored_lines.push(text.clone()),
+            "config.set" if selection.configs => {
+                restored_lines.push(values_text(change, "becomes"))
+            }
+            "quota.set" if selection.users => restored_lines.push(values_text(change, "becomes")),
+            "credential.set" if selection.users => restored_lines.push(text.clone()),
+            "config.set" | "quota.set" => other_lines.push(values_text(change, "in the backup")),
+            "topic.protect" if selection.configs && selection.includes_topic(None) => {
+                restored_lines.push(text.clone())
             }
             "acl.add" | "credential.set" | "topic.protect" | "broker.demote" => {
-                other.push(text.clone())
+                other_lines.push(text.clone())
             }
-            "topic.delete" => new.push(strip_prefix("deleted ")),
-            "acl.remove" => new.push(strip_prefix("deleted ACL: ")),
+            "topic.delete" => new_object_lines.push(strip_prefix("deleted ")),
+            "acl.remove" => new_object_lines.push(strip_prefix("deleted ACL: ")),
             _ => {}
         }
     }
     let mut lines = Vec::new();
     for (title, items) in [
-        ("To be restored:", &restored),
-        ("Different from the backup, and not restored:", &other),
+        ("To be restored:", &restored_lines),
+        ("Different from the backup, and not restored:", &other_lines),
         ("Not possible:", &plan.obstacles),
-        ("Created since the backup, and kept:", &new),
+        ("Created since the backup, and kept:", &new_object_lines),
     ] {
         if !items.is_empty() {
             lines.extend(format_list(title, items));
@@ -115,9 +119,9 @@ pub(super) fn format_plan(
         .flat_map(|partition| &partition.partitions)
         .any(|partition| partition.holders.is_empty())
     {
-        lines.push(empty_topics(selection, plan).to_owned());
+        lines.push(empty_topics_note(selection, plan).to_owned());
     }
-    lines.extend(holders(&plan.holders));
+    lines.extend(format_brokers_to_start(&plan.holders));
     if plan.may_delete_records() {
         lines.push(
             "Brokers may delete records at once because retention or cleanup.policy changes."
@@ -127,7 +131,7 @@ pub(super) fn format_plan(
     lines
 }
 
-fn empty_topics(selection: &RestoreSelection, plan: &RestorePlan) -> &'static str {
+fn empty_topics_note(selection: &RestoreSelection, plan: &RestorePlan) -> &'static str {
     match (selection.is_empty_accepted, plan.holders.is_empty()) {
         (true, _) => "Restored topics are empty.",
         (false, false) => "Partitions that none of these brokers has are restored empty.",
@@ -140,10 +144,10 @@ fn empty_topics(selection: &RestoreSelection, plan: &RestorePlan) -> &'static st
 
 fn topic_text(
     RestoreTopic { name, topic_id, configs, partitions }: &RestoreTopic,
-    current: &Image,
+    current_image: &Image,
 ) -> String {
     let count = many(partitions.len(), "partition");
-    if current.topic(*topic_id).is_some() {
+    if current_image.topic(*topic_id).is_some() {
         return format!("{name}: {count} that an earlier restore left out");
     }
     let replicas = partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(0);
@@ -156,12 +160,12 @@ fn values_text(
     ChangeDescription { text, values, before, .. }: &ChangeDescription,
     verb: &str,
 ) -> String {
-    let first = values.keys().next().and_then(|name| text.split_once(&format!(": {name}")));
-    let Some((subject, _)) = first else { return text.clone() };
+    let split_text = values.keys().next().and_then(|name| text.split_once(&format!(": {name}")));
+    let Some((subject, _)) = split_text else { return text.clone() };
     let value = |(name, value): (&String, &Option<String>)| {
-        let current = before.get(name).and_then(Option::as_deref).unwrap_or("not set");
+        let current_value = before.get(name).and_then(Option::as_deref).unwrap_or("not set");
         match value {
-            Some(value) => format!("{name} now {current}, {verb} {value}"),
+            Some(value) => format!("{name} now {current_value}, {verb} {value}"),
             None => format!("{name} (secret)"),
         }
     };
@@ -169,7 +173,7 @@ fn values_text(
 }
 
 /// Which brokers must start before restored topics have leaders.
-fn holders(holders: &BTreeMap<BrokerId, RecordHolder>) -> Vec<String> {
+fn format_brokers_to_start(holders: &BTreeMap<BrokerId, RecordHolder>) -> Vec<String> {
     let line = |(broker, holder): (&BrokerId, &RecordHolder)| {
         let topics: Vec<_> = holder.topics.iter().take(SHOWN_MAX).map(String::as_str).collect();
         let hint = if holder.has_strays {

@@ -27,15 +27,15 @@ impl ActiveController<'_> {
     }
 
     /// After a crash, writes the record that the other brokers must receive (`rules/crashed_brokers.rs`).
-    pub(super) fn on_disconnected(&mut self, disconnected: &DisconnectedBroker) {
-        let was_known = self.leader.soft_state.has_crashed(disconnected.broker);
-        self.leader.soft_state.disconnect(disconnected);
-        if was_known || !self.leader.soft_state.has_crashed(disconnected.broker) {
+    pub(super) fn on_disconnected(&mut self, disconnected_broker: &DisconnectedBroker) {
+        let was_known = self.leader.soft_state.has_crashed(disconnected_broker.broker);
+        self.leader.soft_state.disconnect(disconnected_broker);
+        if was_known || !self.leader.soft_state.has_crashed(disconnected_broker.broker) {
             return;
         }
         self.leader
             .soft_state
-            .set_crash_offset(disconnected.broker, self.leader.ahead.end_offset());
+            .set_crash_offset(disconnected_broker.broker, self.leader.ahead.end_offset());
         if !self.leader.is_resyncing() {
             self.run_periodic_task(DueTask::Idle);
         }
@@ -46,14 +46,14 @@ impl ActiveController<'_> {
         if !self.leader.may_begin_slice() {
             return;
         }
-        let Some(mut operation) = self.leader.operations.take() else {
+        let Some(mut operation) = self.leader.operations.take_oldest() else {
             return;
         };
-        let ctx = self.ctx(&self.node.task_caller, 0);
-        let slice =
-            catch_panic(operation.origin.source, || operation.slice(&ctx)).filter(|slice| {
+        let ctx = self.decision_context(&self.node.task_caller, 0);
+        let slice = catch_panic(operation.origin.source, || operation.decide_next_slice(&ctx))
+            .filter(|slice| {
                 slice.records.is_empty()
-                    || self.propose(&slice.records, &[], &operation.origin).is_ok()
+                    || self.propose_records(&slice.records, &[], &operation.origin).is_ok()
             });
         let is_proposed = slice.is_some();
         if let Some(slice) = slice {
@@ -63,8 +63,8 @@ impl ActiveController<'_> {
             for change in slice.live {
                 self.leader.soft_state.apply(change);
             }
-            if let Some(next) = slice.next {
-                operation.plan.from = next;
+            if let Some(next_cursor) = slice.next {
+                operation.plan.from = next_cursor;
                 self.leader.operations.push(operation);
                 return;
             }
@@ -78,12 +78,16 @@ impl ActiveController<'_> {
         }
         self.leader.soft_state.apply(SoftStateChange::PlanOver { broker: operation.plan.broker });
         match operation.response {
-            Some((waiting, result)) if is_proposed => self.defer(waiting, result),
-            Some((waiting, _)) => self.effects.refuse(waiting, refusal::internal()),
+            Some((waiting_request, result)) if is_proposed => {
+                self.defer_response(waiting_request, result)
+            }
+            Some((waiting_request, _)) => {
+                self.effects.refuse_request(waiting_request, refusal::internal())
+            }
             None => {}
         }
-        for queued in operation.held_requests {
-            self.on_request(queued);
+        for queued_request in operation.held_requests {
+            self.on_request(queued_request);
         }
     }
 
@@ -92,12 +96,14 @@ impl ActiveController<'_> {
     pub(super) fn run_background_tasks(&mut self) {
         let expiry_ms = self.node.settings.broker_session_timeout_ms;
         while !self.leader.is_resyncing() && self.leader.tasks_paused_until <= self.now.ticks {
-            let expiry = self.leader.next_fence(expiry_ms);
+            let expiry = self.leader.next_fence_time(expiry_ms);
             let may_scan = self.leader.may_begin_slice();
-            let Some(due) = self.leader.schedule.take_due(expiry, may_scan, self.now.ticks) else {
+            let Some(due_task) =
+                self.leader.schedule.take_due_task(expiry, may_scan, self.now.ticks)
+            else {
                 return;
             };
-            self.run_periodic_task(due);
+            self.run_periodic_task(due_task);
         }
     }
 
@@ -109,22 +115,25 @@ impl ActiveController<'_> {
         }
         let may_scan =
             self.leader.may_begin_slice() && self.leader.tasks_paused_until <= self.now.ticks;
-        if let Some(due) = self.leader.schedule.take_unfenced(may_scan, self.now.ticks) {
-            self.run_periodic_task(due);
+        if let Some(due_task) =
+            self.leader.schedule.take_task_after_unfencing(may_scan, self.now.ticks)
+        {
+            self.run_periodic_task(due_task);
         }
     }
 
-    fn run_periodic_task(&mut self, due: DueTask) {
-        let task = match due {
+    fn run_periodic_task(&mut self, due_task: DueTask) {
+        let task = match due_task {
             DueTask::Expiry if self.leader.can_fence_crashed_broker() => {
                 BackgroundTask::CrashedBroker
             }
-            _ => due.background_task(),
+            _ => due_task.background_task(),
         };
-        let result =
-            catch_panic(ChangeSource::BackgroundTask(task), || self.decide_background_task(due));
+        let result = catch_panic(ChangeSource::BackgroundTask(task), || {
+            self.decide_background_task(due_task)
+        });
         let is_proposed = result.flatten().is_some_and(|decision| {
-            let is_slice = due.scans_partitions() && !decision.records.is_empty();
+            let is_slice = due_task.scans_partitions() && !decision.records.is_empty();
             let is_proposed =
                 self.propose_decision(decision.map(|()| None), RecordOrigin::background_task(task));
             if is_slice && is_proposed {
@@ -137,9 +146,9 @@ impl ActiveController<'_> {
         }
     }
 
-    pub(super) fn decide_background_task(&mut self, due: DueTask) -> Option<Decision<()>> {
-        let ctx = self.ctx(&self.node.task_caller, 0);
-        Some(match due {
+    pub(super) fn decide_background_task(&mut self, due_task: DueTask) -> Option<Decision<()>> {
+        let ctx = self.decision_context(&self.node.task_caller, 0);
+        Some(match due_task {
             DueTask::Expiry => {
                 crashed_brokers::fence(&ctx).or_else(|| periodic_tasks::fence_silent(&ctx))?
             }

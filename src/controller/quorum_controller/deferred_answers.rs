@@ -27,8 +27,8 @@ pub(in crate::controller) struct WaitingRequest {
 }
 
 impl From<QueuedRequest> for WaitingRequest {
-    fn from(queued: QueuedRequest) -> Self {
-        Self { request: queued.request, reply: queued.reply }
+    fn from(queued_request: QueuedRequest) -> Self {
+        Self { request: queued_request.request, reply: queued_request.reply }
     }
 }
 
@@ -62,18 +62,25 @@ impl WaitingRequest {
 
 impl ActiveController<'_> {
     /// Defers a response. One without records waits for all proposals that its decision was based on.
-    pub(super) fn defer(&mut self, waiting: WaitingRequest, result: DecisionResult) {
-        match self.leader.deferred.back_mut() {
-            Some(deferred) => deferred.responses.push((waiting, result)),
-            None => {
-                self.effects.replies.push(waiting.release(result, self.leader.ahead.end_offset()))
+    pub(super) fn defer_response(
+        &mut self,
+        waiting_request: WaitingRequest,
+        result: DecisionResult,
+    ) {
+        match self.leader.deferred_responses.back_mut() {
+            Some(deferred_responses) => {
+                deferred_responses.responses.push((waiting_request, result))
             }
+            None => self
+                .effects
+                .replies
+                .push(waiting_request.release(result, self.leader.ahead.end_offset())),
         }
     }
 
     /// Creates the list of responses that will wait for the next proposal.
     pub(super) fn push_deferred_responses(&mut self) {
-        self.leader.deferred.push_back(DeferredResponses {
+        self.leader.deferred_responses.push_back(DeferredResponses {
             ticket: self.node.next_ticket,
             has_outcome: false,
             end_offset: self.leader.ahead.end_offset(),
@@ -86,24 +93,35 @@ impl ActiveController<'_> {
     pub(super) fn on_outcome(&mut self, ticket: u64, outcome: ProposalOutcome) {
         // Tickets have no gaps, so the index follows from the first one. A missing ticket is of an earlier
         // leadership of this node, whose responses are already sent.
-        let first = self.leader.deferred.front().map_or(ticket, |deferred| deferred.ticket);
-        let index = ticket.checked_sub(first).and_then(|index| usize::try_from(index).ok());
-        let Some(deferred) = index.and_then(|index| self.leader.deferred.get_mut(index)) else {
+        let first_ticket = self
+            .leader
+            .deferred_responses
+            .front()
+            .map_or(ticket, |deferred_responses| deferred_responses.ticket);
+        let index = ticket.checked_sub(first_ticket).and_then(|index| usize::try_from(index).ok());
+        let Some(deferred_responses) =
+            index.and_then(|index| self.leader.deferred_responses.get_mut(index))
+        else {
             return;
         };
-        deferred.has_outcome = true;
-        let end_offset = deferred.end_offset;
-        for (waiting, result) in std::mem::take(&mut deferred.responses) {
+        deferred_responses.has_outcome = true;
+        let end_offset = deferred_responses.end_offset;
+        for (waiting_request, result) in std::mem::take(&mut deferred_responses.responses) {
             self.effects.replies.push(match outcome {
-                ProposalOutcome::Applied => waiting.release(result, end_offset),
+                ProposalOutcome::Applied => waiting_request.release(result, end_offset),
                 ProposalOutcome::Void | ProposalOutcome::NotAppended => {
-                    waiting.refuse(refusal::not_controller(None))
+                    waiting_request.refuse(refusal::not_controller(None))
                 }
-                ProposalOutcome::Unknown => waiting.refuse(refusal::outcome_unknown()),
+                ProposalOutcome::Unknown => waiting_request.refuse(refusal::outcome_unknown()),
             });
         }
-        while self.leader.deferred.front().is_some_and(|deferred| deferred.has_outcome) {
-            self.leader.deferred.pop_front();
+        while self
+            .leader
+            .deferred_responses
+            .front()
+            .is_some_and(|deferred_responses| deferred_responses.has_outcome)
+        {
+            self.leader.deferred_responses.pop_front();
         }
         if outcome != ProposalOutcome::Applied {
             self.begin_resync();

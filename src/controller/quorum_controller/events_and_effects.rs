@@ -137,14 +137,14 @@ pub struct FenceCounts {
 
 impl StepEffects {
     /// Answers this request with a refusal.
-    pub(super) fn refuse(&mut self, waiting: WaitingRequest, refusal: Refusal) {
-        self.replies.push(waiting.refuse(refusal));
+    pub(super) fn refuse_request(&mut self, waiting_request: WaitingRequest, refusal: Refusal) {
+        self.replies.push(waiting_request.refuse(refusal));
     }
 }
 
 impl FenceCounts {
     /// Counts the record if it fences a broker.
-    pub(super) fn count(&mut self, record: &Record, source: ChangeSource) {
+    pub(super) fn count_fencing(&mut self, record: &Record, source: ChangeSource) {
         if !matches!(record, Record::BrokerRegistrationChange(change) if change.fenced == 1) {
             return;
         }
@@ -158,7 +158,7 @@ impl FenceCounts {
 
 impl ElectionCounts {
     /// Counts the election in this record, if any.
-    pub(super) fn count(&mut self, image: &Image, record: &Record) {
+    pub(super) fn count_election(&mut self, image: &Image, record: &Record) {
         let Record::PartitionChange(change) = record else {
             return;
         };
@@ -170,13 +170,13 @@ impl ElectionCounts {
         if leader.0 < 0 || !may_be_outside_isr {
             return;
         }
-        let Some(before) = image.partition(change.topic_id, change.partition_id) else {
+        let Some(partition_before) = image.partition(change.topic_id, change.partition_id) else {
             return;
         };
-        if before.isr().contains(&leader) {
+        if partition_before.isr().contains(&leader) {
             return;
         }
-        if before.elr().contains(&leader) {
+        if partition_before.elr().contains(&leader) {
             self.eligible += 1;
         } else if change.leader_recovery_state == 1 {
             self.unclean += 1;

@@ -66,7 +66,7 @@ impl QuorumController {
             ahead: image,
             batch: None,
             soft_state,
-            deferred: VecDeque::new(),
+            deferred_responses: VecDeque::new(),
             operations: MultiBatchOperations::default(),
             schedule: TaskSchedule::new(&self.node.settings, now.ticks),
             pending_resync: None,
@@ -91,8 +91,8 @@ impl QuorumController {
         let Some(mut leader) = self.leader.take() else {
             return;
         };
-        for waiting in leader.take_waiting() {
-            effects.refuse(waiting, refusal::outcome_unknown());
+        for waiting_request in leader.take_waiting_requests() {
+            effects.refuse_request(waiting_request, refusal::outcome_unknown());
         }
     }
 
@@ -128,7 +128,7 @@ impl ActiveController<'_> {
             granting_voters: voters.iter().map(|voter| voter.id).collect(),
         }];
         records.extend(self.unwritten_voters());
-        self.propose_control(&records);
+        self.propose_control_records(&records);
     }
 
     /// The voter records that the log lacks. Brokers find the controllers' addresses only through them.
@@ -152,27 +152,27 @@ impl ActiveController<'_> {
         old_voters.sort_by_key(|voter| voter.id != self.node.settings.node_id);
         let records =
             [ControlRecord::KRaftVoters(old_voters), ControlRecord::KRaftVoters(new_controllers)];
-        self.propose_control(&records);
+        self.propose_control_records(&records);
         let is_proposed = is_migrated(&self.leader.ahead);
         self.begin_resync();
         if is_proposed { Ok(()) } else { Err(refusal::internal()) }
     }
 
     /// Proposes control records. They never share a batch with other records.
-    fn propose_control(&mut self, records: &[ControlRecord]) {
+    fn propose_control_records(&mut self, records: &[ControlRecord]) {
         self.submit_batch();
         if self.leader.is_resyncing() {
             return;
         }
-        match batch_accumulator::control(
+        match batch_accumulator::encode_control_batch(
             &mut self.leader.ahead,
             self.leader.epoch,
             self.now.millis,
             records,
         ) {
-            Ok(accumulated) => {
+            Ok(accumulated_batch) => {
                 self.push_deferred_responses();
-                self.submit(accumulated);
+                self.submit_proposal(accumulated_batch);
             }
             Err(Rejected::Unencodable(error)) => {
                 tracing::error!(%error, "a control batch could not be written");
@@ -192,9 +192,11 @@ impl ActiveController<'_> {
         if records.is_empty() {
             return;
         }
-        if let Err(refusal) =
-            self.propose(&records, &[], &RecordOrigin::background_task(BackgroundTask::Term))
-        {
+        if let Err(refusal) = self.propose_records(
+            &records,
+            &[],
+            &RecordOrigin::background_task(BackgroundTask::Term),
+        ) {
             tracing::error!(%refusal, "the bootstrap records could not be written");
         }
     }
@@ -203,7 +205,7 @@ impl ActiveController<'_> {
     pub(super) fn write_voters(&mut self) {
         let records = self.unwritten_voters();
         if !self.leader.is_resyncing() && !records.is_empty() {
-            self.propose_control(&records);
+            self.propose_control_records(&records);
         }
     }
 }

@@ -49,7 +49,7 @@ impl MultiBatchOperation {
     }
 
     /// Decides the next slice.
-    pub(super) fn slice(&self, ctx: &DecisionContext<'_>) -> PlanSlice {
+    pub(super) fn decide_next_slice(&self, ctx: &DecisionContext<'_>) -> PlanSlice {
         slice(ctx, &self.plan, self.plan.from, RECORDS_PER_SLICE_MAX)
     }
 }
@@ -69,7 +69,7 @@ impl MultiBatchOperations {
     }
 
     /// Removes the oldest operation, to decide its next slice.
-    pub(super) fn take(&mut self) -> Option<MultiBatchOperation> {
+    pub(super) fn take_oldest(&mut self) -> Option<MultiBatchOperation> {
         self.0.pop_front().map(|operation| MultiBatchOperation { is_running: true, ..operation })
     }
 
@@ -77,25 +77,25 @@ impl MultiBatchOperations {
     pub(super) fn hold_request(
         &mut self,
         broker: BrokerId,
-        queued: QueuedRequest,
+        queued_request: QueuedRequest,
     ) -> Option<QueuedRequest> {
         match self.0.iter_mut().find(|operation| operation.plan.broker == broker) {
             Some(operation) if operation.held_requests.len() < HELD_MAX => {
-                operation.held_requests.push(queued);
+                operation.held_requests.push(queued_request);
                 None
             }
-            _ => Some(queued),
+            _ => Some(queued_request),
         }
     }
 
     /// Drops all operations and returns the requests that waited for them.
     pub(super) fn cancel_all(&mut self, soft_state: &mut LeaderSoftState) -> Vec<WaitingRequest> {
-        let mut waiting = Vec::new();
+        let mut waiting_requests = Vec::new();
         for operation in self.0.drain(..) {
             soft_state.apply(SoftStateChange::PlanOver { broker: operation.plan.broker });
-            waiting.extend(operation.response.map(|(waiting, _)| waiting));
-            waiting.extend(operation.held_requests.into_iter().map(WaitingRequest::from));
+            waiting_requests.extend(operation.response.map(|(waiting, _)| waiting));
+            waiting_requests.extend(operation.held_requests.into_iter().map(WaitingRequest::from));
         }
-        waiting
+        waiting_requests
     }
 }

@@ -10,26 +10,28 @@ use crate::rules::maintenance::demotions::is_demotion_record;
 
 impl ActiveController<'_> {
     /// Adds these records to the batch of this step and applies them to `ahead`.
-    pub(super) fn propose(
+    pub(super) fn propose_records(
         &mut self,
         records: &[Record],
-        sessionless: &[BrokerId],
+        sessionless_brokers: &[BrokerId],
         origin: &RecordOrigin,
     ) -> Result<(), Refusal> {
         if self.leader.is_resyncing() {
             return Err(refusal::not_controller(None));
         }
         let mut elections = self.effects.elections;
-        records.iter().for_each(|record| elections.count(&self.leader.ahead, record));
+        records.iter().for_each(|record| elections.count_election(&self.leader.ahead, record));
         let open_batch = self.leader.batch.take();
         let mut batch = open_batch.unwrap_or_else(|| {
             BatchAccumulator::begin(&self.leader.ahead, self.leader.epoch, self.now.millis)
         });
         let is_first = batch.is_empty();
-        match batch.add(records, sessionless, origin, &mut self.leader.ahead) {
+        match batch.add(records, sessionless_brokers, origin, &mut self.leader.ahead) {
             Ok(()) => {
                 operator_log::log_broker_changes(records, origin.source);
-                records.iter().for_each(|record| self.effects.fences.count(record, origin.source));
+                records
+                    .iter()
+                    .for_each(|record| self.effects.fences.count_fencing(record, origin.source));
                 operator_log::warn_outdated_passwords(records, &self.node.settings);
                 if records.iter().any(is_demotion_record) {
                     self.leader.schedule.restart_demotions(&self.leader.ahead, self.now.ticks);
@@ -39,13 +41,13 @@ impl ActiveController<'_> {
                 }
             }
             Err(Rejected::Unencodable(error)) if is_first => {
-                return Err(unencodable(&error));
+                return Err(unencodable_record_error(&error));
             }
             Err(Rejected::Unencodable(_)) => {
                 // The decision may fit into a batch of its own.
                 self.leader.batch = Some(batch);
                 self.submit_batch();
-                return self.propose(records, sessionless, origin);
+                return self.propose_records(records, sessionless_brokers, origin);
             }
             Err(Rejected::BatchAborted(error)) => {
                 self.abort_batch(!is_first, &error);
@@ -70,25 +72,25 @@ impl ActiveController<'_> {
             return;
         };
         match batch.finish() {
-            Ok(accumulated) => self.submit(accumulated),
+            Ok(accumulated_batch) => self.submit_proposal(accumulated_batch),
             Err(error) => self.abort_batch(true, &error),
         }
     }
 
-    /// Proposes a batch that is already applied to `ahead`. Its responses are the last of `deferred`.
-    pub(super) fn submit(&mut self, accumulated: AccumulatedBatch) {
-        let Some(deferred) = self.leader.deferred.back_mut() else {
+    /// Proposes a batch that is already applied to `ahead`. Its responses are the last of `deferred_responses`.
+    pub(super) fn submit_proposal(&mut self, accumulated_batch: AccumulatedBatch) {
+        let Some(deferred_responses) = self.leader.deferred_responses.back_mut() else {
             return;
         };
-        deferred.end_offset = self.leader.ahead.end_offset();
+        deferred_responses.end_offset = self.leader.ahead.end_offset();
         self.leader.schedule.note_write(self.now.ticks);
         self.effects.proposals.push(Proposal {
-            ticket: deferred.ticket,
+            ticket: deferred_responses.ticket,
             epoch: self.leader.epoch,
             run: self.leader.run,
-            batch: accumulated.batch,
-            sessionless: accumulated.sessionless,
-            origins: accumulated.origins,
+            batch: accumulated_batch.batch,
+            sessionless: accumulated_batch.sessionless_brokers,
+            origins: accumulated_batch.origins,
             after: self.leader.ahead.clone(),
         });
     }
@@ -98,11 +100,12 @@ impl ActiveController<'_> {
     /// (`has_responses`) fail.
     pub(super) fn abort_batch(&mut self, has_responses: bool, error: &str) {
         tracing::error!(%error, "a request produced records that cannot be applied; they are dropped");
-        if has_responses && let Some(deferred) = self.leader.deferred.pop_back() {
+        if has_responses && let Some(deferred_responses) = self.leader.deferred_responses.pop_back()
+        {
             // It was not proposed, so its ticket can be used again.
-            self.node.next_ticket = deferred.ticket;
-            for (waiting, _) in deferred.responses {
-                self.effects.refuse(waiting, refusal::internal());
+            self.node.next_ticket = deferred_responses.ticket;
+            for (waiting_request, _) in deferred_responses.responses {
+                self.effects.refuse_request(waiting_request, refusal::internal());
             }
         }
         self.begin_resync();
@@ -115,6 +118,6 @@ fn is_unfence_record(record: &Record) -> bool {
 
 /// The request needs a record that brokers could not read (a string longer than 32,767 bytes, or a batch over
 /// 8 MiB).
-fn unencodable(reason: &str) -> Refusal {
+fn unencodable_record_error(reason: &str) -> Refusal {
     refusal::invalid_request(format!("The change cannot be written: {reason}."))
 }

@@ -11,29 +11,31 @@ use crate::refusal::{self, Refusal};
 use crate::rules::{Decision, SoftStateChange};
 
 impl ActiveController<'_> {
-    pub(super) fn on_request(&mut self, queued: QueuedRequest) {
-        if let Err(refusal) = self.check_can_decide(&queued) {
-            return self.effects.refuse(queued.into(), refusal);
+    pub(super) fn on_request(&mut self, queued_request: QueuedRequest) {
+        if let Err(refusal) = self.check_can_decide(&queued_request) {
+            return self.effects.refuse_request(queued_request.into(), refusal);
         }
-        match queued.request.broker() {
+        match queued_request.request.broker() {
             Some(broker) if self.leader.soft_state.is_busy(broker) => {
-                if let Some(queued) = self.leader.operations.hold_request(broker, queued) {
-                    self.effects.refuse(queued.into(), refusal::overloaded());
+                if let Some(queued_request) =
+                    self.leader.operations.hold_request(broker, queued_request)
+                {
+                    self.effects.refuse_request(queued_request.into(), refusal::overloaded());
                 }
             }
-            _ => self.decide(queued),
+            _ => self.decide(queued_request),
         }
     }
 
     /// Refuses a request during a resync, and one for which the client no longer waits.
-    fn check_can_decide(&self, queued: &QueuedRequest) -> Result<(), Refusal> {
+    fn check_can_decide(&self, queued_request: &QueuedRequest) -> Result<(), Refusal> {
         if self.leader.is_resyncing() {
             return Err(refusal::not_controller(None));
         }
-        match queued.request.timeout_ms() {
+        match queued_request.request.timeout_ms() {
             Some(ms)
-                if queued.arrived.plus_ms(i64::from(ms)) <= self.now.ticks
-                    && queued.request.can_be_late() =>
+                if queued_request.arrived.plus_ms(i64::from(ms)) <= self.now.ticks
+                    && queued_request.request.can_be_late() =>
             {
                 Err(refusal::timed_out())
             }
@@ -41,31 +43,37 @@ impl ActiveController<'_> {
         }
     }
 
-    fn decide(&mut self, queued: QueuedRequest) {
-        let ctx = self.ctx(&queued.caller, queued.version);
-        let Some(result) = catch_panic(queued.source, || queued.request.decide(&ctx)) else {
-            return self.effects.refuse(queued.into(), refusal::internal());
+    fn decide(&mut self, queued_request: QueuedRequest) {
+        let ctx = self.decision_context(&queued_request.caller, queued_request.version);
+        let Some(result) =
+            catch_panic(queued_request.source, || queued_request.request.decide(&ctx))
+        else {
+            return self.effects.refuse_request(queued_request.into(), refusal::internal());
         };
-        if let (Some(broker), ChangeSource::Kafka(api)) = (queued.request.broker(), queued.source) {
+        if let (Some(broker), ChangeSource::Kafka(api)) =
+            (queued_request.request.broker(), queued_request.source)
+        {
             match &result {
                 Ok(_) => self.leader.refusal_log.forget(broker, api as i16),
                 Err(refusal) => {
-                    let requester = format_args!("broker {} at {}", broker.0, queued.caller.host);
+                    let requester =
+                        format_args!("broker {} at {}", broker.0, queued_request.caller.host);
                     self.leader.refusal_log.note(broker, api as i16, requester, refusal);
                 }
             }
         }
         match result {
-            Err(refusal) => self.defer(queued.into(), Err(refusal)),
+            Err(refusal) => self.defer_response(queued_request.into(), Err(refusal)),
             Ok(decision) => {
                 let origin = RecordOrigin {
-                    principal: queued.caller.principal.clone(),
-                    client_id: queued.caller.client_id.clone().unwrap_or_default(),
-                    host: queued.caller.host.as_str().into(),
-                    source: queued.source,
+                    principal: queued_request.caller.principal.clone(),
+                    client_id: queued_request.caller.client_id.clone().unwrap_or_default(),
+                    host: queued_request.caller.host.as_str().into(),
+                    source: queued_request.source,
                 };
-                let waiting = WaitingRequest { request: queued.request, reply: queued.reply };
-                let decision = decision.map(|response| Some((waiting, Ok(response))));
+                let waiting_request =
+                    WaitingRequest { request: queued_request.request, reply: queued_request.reply };
+                let decision = decision.map(|response| Some((waiting_request, Ok(response))));
                 self.propose_decision(decision, origin);
             }
         }
@@ -92,11 +100,11 @@ impl ActiveController<'_> {
             records.push(NoOpRecord {}.into());
         }
         if !records.is_empty()
-            && let Err(refusal) = self.propose(&records, &sessionless, &origin)
+            && let Err(refusal) = self.propose_records(&records, &sessionless, &origin)
         {
             // The decision failed, so its changes of soft state are dropped too.
-            if let Some((waiting, _)) = response {
-                self.effects.refuse(waiting, refusal);
+            if let Some((waiting_request, _)) = response {
+                self.effects.refuse_request(waiting_request, refusal);
             }
             return false;
         }
@@ -124,13 +132,13 @@ impl ActiveController<'_> {
         if !new_controllers.is_empty()
             && let Err(refusal) = self.propose_migration_to_kafka(new_controllers)
         {
-            if let Some((waiting, _)) = response {
-                self.effects.refuse(waiting, refusal);
+            if let Some((waiting_request, _)) = response {
+                self.effects.refuse_request(waiting_request, refusal);
             }
             return false;
         }
-        if let Some((waiting, result)) = response {
-            self.defer(waiting, result);
+        if let Some((waiting_request, result)) = response {
+            self.defer_response(waiting_request, result);
         }
         true
     }

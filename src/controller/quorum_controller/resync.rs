@@ -17,7 +17,7 @@ pub(super) struct Resync {
     pub(super) resign_at: Ticks,
     /// Whether the time limit has passed once. Leadership was offered to other voters then, and requests no
     /// longer wait.
-    pub(super) timed_out: bool,
+    pub(super) has_timed_out: bool,
 }
 
 impl ActiveController<'_> {
@@ -29,7 +29,7 @@ impl ActiveController<'_> {
                 barrier_requested: false,
                 retry_at: self.now.ticks,
                 resign_at: self.now.ticks.plus_ms(time_limit_ms),
-                timed_out: false,
+                has_timed_out: false,
             });
         }
     }
@@ -37,7 +37,7 @@ impl ActiveController<'_> {
     /// Asks for a barrier once no proposal is in flight.
     pub(super) fn continue_resync(&mut self) {
         if let Some(pending_resync) = &mut self.leader.pending_resync
-            && self.leader.deferred.is_empty()
+            && self.leader.deferred_responses.is_empty()
             && !pending_resync.barrier_requested
             && pending_resync.retry_at <= self.now.ticks
         {
@@ -63,13 +63,13 @@ impl ActiveController<'_> {
             .leader
             .pending_resync
             .take()
-            .is_some_and(|pending_resync| pending_resync.timed_out);
+            .is_some_and(|pending_resync| pending_resync.has_timed_out);
         self.leader.run += 1;
         self.leader.ahead = image;
         // Multi-batch operations begin again from the committed image: the broker is still silent, or repeats
         // its request.
-        for waiting in self.leader.operations.cancel_all(&mut self.leader.soft_state) {
-            self.effects.refuse(waiting, refusal::outcome_unknown());
+        for waiting_request in self.leader.operations.cancel_all(&mut self.leader.soft_state) {
+            self.effects.refuse_request(waiting_request, refusal::outcome_unknown());
         }
         // Soft state can depend on records that were not committed, such as a registration or a block of
         // producer ids. Heartbeats remain valid, unless this node has sent brokers to other controllers
@@ -98,7 +98,7 @@ impl ActiveController<'_> {
         }
         self.begin_resync();
         if let Some(pending_resync) = &mut self.leader.pending_resync
-            && !pending_resync.timed_out
+            && !pending_resync.has_timed_out
         {
             pending_resync.resign_at = self.now.ticks;
             self.resign_if_stuck();
@@ -115,10 +115,10 @@ impl ActiveController<'_> {
         };
         let time_limit_ms = 2 * self.node.settings.raft_election_max_ms as i64;
         pending_resync.resign_at = self.now.ticks.plus_ms(time_limit_ms);
-        pending_resync.timed_out = true;
+        pending_resync.has_timed_out = true;
         self.effects.resign = Some(self.leader.epoch);
-        for waiting in self.leader.take_waiting() {
-            self.effects.refuse(waiting, refusal::outcome_unknown());
+        for waiting_request in self.leader.take_waiting_requests() {
+            self.effects.refuse_request(waiting_request, refusal::outcome_unknown());
         }
     }
 }

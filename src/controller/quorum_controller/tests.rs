@@ -31,14 +31,14 @@ const EPOCH: Epoch = 3;
 struct Leader {
     controller: QuorumController,
     now: StepTime,
-    proposed: Vec<Proposal>,
+    proposals: Vec<Proposal>,
     effects: StepEffects,
     results: Arc<Mutex<Vec<Result<(), Refusal>>>>,
 }
 
 impl Leader {
     /// Elected with this image and these voters. None of its proposals is applied yet.
-    fn elected(image: Image, voters: Vec<Voter>) -> Self {
+    fn newly_elected(image: Image, voters: Vec<Voter>) -> Self {
         let settings = Settings::default();
         let now = StepTime { millis: 1_000, ticks: Ticks(1_000_000) };
         let mut leader = Self {
@@ -48,7 +48,7 @@ impl Leader {
                 RandomSource::seeded(1),
             ),
             now,
-            proposed: Vec::new(),
+            proposals: Vec::new(),
             effects: StepEffects::default(),
             results: Arc::default(),
         };
@@ -66,25 +66,25 @@ impl Leader {
 
     fn step(&mut self, event: ControllerEvent) {
         let mut effects = self.controller.step(event, self.now);
-        self.proposed.append(&mut effects.proposals);
+        self.proposals.append(&mut effects.proposals);
         for (reply, response) in effects.replies.drain(..) {
             reply(response);
         }
         self.effects = effects;
     }
 
-    fn outcome(&mut self, ticket: u64, outcome: ProposalOutcome) {
+    fn report_outcome(&mut self, ticket: u64, outcome: ProposalOutcome) {
         self.on_quorum_event(QuorumEvent::Outcome { ticket, outcome });
     }
 
     /// Applies all proposals.
-    fn apply(&mut self) {
-        self.apply_oldest(self.proposed.len());
+    fn apply_all_proposals(&mut self) {
+        self.apply_oldest_proposals(self.proposals.len());
     }
 
-    fn apply_oldest(&mut self, count: usize) {
-        for proposal in self.proposed.drain(..count).collect::<Vec<_>>() {
-            self.outcome(proposal.ticket, ProposalOutcome::Applied);
+    fn apply_oldest_proposals(&mut self, count: usize) {
+        for proposal in self.proposals.drain(..count).collect::<Vec<_>>() {
+            self.report_outcome(proposal.ticket, ProposalOutcome::Applied);
         }
     }
 
@@ -94,7 +94,7 @@ impl Leader {
     }
 
     /// Sends a request for producer ids, which writes a record.
-    fn request(&mut self, request: Box<dyn AnyWriteRequest>) {
+    fn send_request(&mut self, request: Box<dyn AnyWriteRequest>) {
         let results = Arc::clone(&self.results);
         let reply = Box::new(move |response: RequestResult| {
             let result = response.result.map(drop).map_err(|(refusal, _response)| refusal);
@@ -116,12 +116,12 @@ impl Leader {
 
     /// The control records of each proposed batch.
     fn control_records(&self) -> Vec<Vec<ControlRecord>> {
-        let batches = self.proposed.iter().filter(|proposal| proposal.batch.is_control());
+        let batches = self.proposals.iter().filter(|proposal| proposal.batch.is_control());
         batches.map(|proposal| proposal.batch.decode_control().unwrap()).collect()
     }
 }
 
-fn voters() -> Vec<Voter> {
+fn test_voters() -> Vec<Voter> {
     vec![Voter {
         id: Settings::default().node_id,
         directory_id: Uuid::from_u128(7),
@@ -130,11 +130,11 @@ fn voters() -> Vec<Voter> {
 }
 
 /// A cluster with one broker, which requests producer ids.
-fn fixture() -> TestCluster {
-    TestCluster::new().brokers(1)
+fn cluster_fixture() -> TestCluster {
+    TestCluster::new().with_brokers(1)
 }
 
-fn producer_ids(fixture: &TestCluster) -> Box<dyn AnyWriteRequest> {
+fn producer_ids_request(fixture: &TestCluster) -> Box<dyn AnyWriteRequest> {
     let broker = fixture.image.broker(BrokerId(1)).unwrap();
     erase(
         AllocateProducerIdsRequest::default()
@@ -145,55 +145,55 @@ fn producer_ids(fixture: &TestCluster) -> Box<dyn AnyWriteRequest> {
 
 #[test]
 fn term_begins_with_leader_change_and_voters() {
-    let leader = Leader::elected(Image::default(), voters());
-    let [first] = leader.control_records().try_into().unwrap();
+    let leader = Leader::newly_elected(Image::default(), test_voters());
+    let [first_batch] = leader.control_records().try_into().unwrap();
     assert!(matches!(
-        &first[..],
+        &first_batch[..],
         [
             ControlRecord::LeaderChange { .. },
             ControlRecord::KRaftVersion(1),
             ControlRecord::KRaftVoters(written)
-        ] if *written == voters()
+        ] if *written == test_voters()
     ));
-    assert!(leader.proposed[0].batch.is_control(), "it comes first");
+    assert!(leader.proposals[0].batch.is_control(), "it comes first");
 }
 
 /// An empty voter set in the log would tell brokers that there are no controllers.
 #[test]
 fn unknown_voter_set_is_not_written() {
-    let mut leader = Leader::elected(Image::default(), Vec::new());
+    let mut leader = Leader::newly_elected(Image::default(), Vec::new());
     assert_eq!(leader.control_records()[0].len(), 1);
-    leader.proposed.clear();
-    leader.on_quorum_event(QuorumEvent::Voters(voters()));
-    let expected = [ControlRecord::KRaftVersion(1), ControlRecord::KRaftVoters(voters())];
+    leader.proposals.clear();
+    leader.on_quorum_event(QuorumEvent::Voters(test_voters()));
+    let expected = [ControlRecord::KRaftVersion(1), ControlRecord::KRaftVoters(test_voters())];
     assert_eq!(leader.control_records(), [expected]);
 }
 
 #[test]
 fn lost_first_batch_is_proposed_again() {
-    let mut leader = Leader::elected(Image::default(), voters());
-    for proposal in std::mem::take(&mut leader.proposed) {
-        leader.outcome(proposal.ticket, ProposalOutcome::NotAppended);
+    let mut leader = Leader::newly_elected(Image::default(), test_voters());
+    for proposal in std::mem::take(&mut leader.proposals) {
+        leader.report_outcome(proposal.ticket, ProposalOutcome::NotAppended);
     }
     assert_eq!(leader.effects.barrier, Some(EPOCH));
     let image = Some(Image::default());
     let epoch = EPOCH;
     leader.on_quorum_event(QuorumEvent::Barrier { epoch, image });
     assert_eq!(leader.control_records()[0].len(), 3);
-    assert_eq!(leader.proposed[0].run, 2);
-    assert_eq!(leader.proposed[0].batch.base_offset(), 0);
+    assert_eq!(leader.proposals[0].run, 2);
+    assert_eq!(leader.proposals[0].batch.base_offset(), 0);
 }
 
 #[test]
 fn resync_timeout_fails_waiting_requests() {
-    let fixture = fixture();
-    let mut leader = Leader::elected(fixture.image.clone(), voters());
-    leader.apply();
+    let fixture = cluster_fixture();
+    let mut leader = Leader::newly_elected(fixture.image.clone(), test_voters());
+    leader.apply_all_proposals();
     for _ in 0..2 {
-        leader.request(producer_ids(&fixture));
+        leader.send_request(producer_ids_request(&fixture));
     }
-    let [stuck, lost] = std::mem::take(&mut leader.proposed).try_into().unwrap();
-    leader.outcome(lost.ticket, ProposalOutcome::NotAppended);
+    let [stuck_proposal, lost_proposal] = std::mem::take(&mut leader.proposals).try_into().unwrap();
+    leader.report_outcome(lost_proposal.ticket, ProposalOutcome::NotAppended);
     assert_eq!(leader.take_results().len(), 1, "the lost one is answered");
     assert!(!leader.controller.takes_requests(), "others wait");
     leader.advance_ms(2 * Settings::default().raft_election_max_ms as i64);
@@ -202,23 +202,23 @@ fn resync_timeout_fails_waiting_requests() {
     assert_eq!(leader.effects.resign, Some(EPOCH));
     assert_eq!(leader.take_results(), [Err(refusal::outcome_unknown())]);
     assert!(leader.controller.takes_requests(), "to send them elsewhere");
-    leader.request(producer_ids(&fixture));
+    leader.send_request(producer_ids_request(&fixture));
     assert_eq!(leader.take_results(), [Err(refusal::not_controller(None))]);
 
     // No other leader was elected and the majority responds again, so this leader continues with the log.
-    leader.outcome(stuck.ticket, ProposalOutcome::Applied);
+    leader.report_outcome(stuck_proposal.ticket, ProposalOutcome::Applied);
     assert_eq!(leader.effects.barrier, Some(EPOCH));
     let epoch = EPOCH;
-    let image = Some(stuck.after);
+    let image = Some(stuck_proposal.after);
     leader.on_quorum_event(QuorumEvent::Barrier { epoch, image });
-    leader.request(producer_ids(&fixture));
-    leader.apply();
+    leader.send_request(producer_ids_request(&fixture));
+    leader.apply_all_proposals();
     assert_eq!(leader.take_results(), [Ok(())]);
 }
 
 /// A leader with follower 41, which is asked to migrate to that controller after another client's write.
 fn migrating_leader() -> Leader {
-    let mut fixture = fixture();
+    let mut fixture = cluster_fixture();
     let features = fixture.image.features().iter().map(|(name, level, _)| ControllerFeature {
         name: name.to_owned(),
         min_supported_version: 0,
@@ -235,9 +235,9 @@ fn migrating_leader() -> Leader {
         }],
         ..RegisterControllerRecord::default()
     };
-    fixture.write([record]);
-    let mut leader = Leader::elected(fixture.image.clone(), voters());
-    leader.apply();
+    fixture.write_records([record]);
+    let mut leader = Leader::newly_elected(fixture.image.clone(), test_voters());
+    leader.apply_all_proposals();
     let follower = ReplicaState {
         id: BrokerId(41),
         directory_id: Uuid::from_u128(41),
@@ -252,26 +252,26 @@ fn migrating_leader() -> Leader {
         supports_handover: supports_migration,
         ..BrokerLogPositions::default()
     }));
-    leader.request(producer_ids(&fixture));
-    leader.request(Box::new(YaktRequest::MigrateToKafka(MigrateToKafka {
+    leader.send_request(producer_ids_request(&fixture));
+    leader.send_request(Box::new(YaktRequest::MigrateToKafka(MigrateToKafka {
         to: vec![41],
         is_agreed: true,
     })));
-    leader.request(producer_ids(&fixture));
+    leader.send_request(producer_ids_request(&fixture));
     assert_eq!(
         leader.take_results(),
         [Err(refusal::not_controller(None))],
         "nothing comes behind it"
     );
-    let [last] = leader.control_records().try_into().unwrap();
+    let [last_batch] = leader.control_records().try_into().unwrap();
     let [ControlRecord::KRaftVoters(old_voters), ControlRecord::KRaftVoters(new_controllers)] =
-        &last[..]
+        &last_batch[..]
     else {
-        panic!("{last:?}")
+        panic!("{last_batch:?}")
     };
     assert_eq!(
         (old_voters, new_controllers[0].id, new_controllers.len()),
-        (&voters(), BrokerId(41), 1)
+        (&test_voters(), BrokerId(41), 1)
     );
     leader
 }
@@ -279,8 +279,8 @@ fn migrating_leader() -> Leader {
 #[test]
 fn controller_never_leads_after_migration_to_kafka() {
     let mut leader = migrating_leader();
-    let migrated_image = leader.proposed.last().unwrap().after.clone();
-    leader.apply();
+    let migrated_image = leader.proposals.last().unwrap().after.clone();
+    leader.apply_all_proposals();
     assert_eq!(leader.take_results(), [Ok(()), Ok(())]);
     assert_eq!(leader.effects.barrier, Some(EPOCH));
     leader.on_quorum_event(QuorumEvent::Barrier {
@@ -290,32 +290,32 @@ fn controller_never_leads_after_migration_to_kafka() {
     assert!(leader.controller.ahead().is_none() && leader.controller.wake_at().is_none());
     let epoch = EPOCH + 1;
     leader.on_quorum_event(QuorumEvent::Leading { epoch, image: migrated_image });
-    assert!(leader.controller.ahead().is_none() && leader.proposed.is_empty());
-    leader.request(producer_ids(&fixture()));
+    assert!(leader.controller.ahead().is_none() && leader.proposals.is_empty());
+    leader.send_request(producer_ids_request(&cluster_fixture()));
     assert_eq!(leader.take_results(), [Err(refusal::not_controller(None))]);
 }
 
 #[test]
 fn leader_continues_if_migration_is_not_appended() {
     let mut leader = migrating_leader();
-    let last = leader.proposed.pop().unwrap();
-    let before = leader.proposed.last().unwrap().after.clone();
-    leader.apply();
-    leader.outcome(last.ticket, ProposalOutcome::NotAppended);
-    leader.on_quorum_event(QuorumEvent::Barrier { epoch: EPOCH, image: Some(before) });
+    let last_proposal = leader.proposals.pop().unwrap();
+    let image_before = leader.proposals.last().unwrap().after.clone();
+    leader.apply_all_proposals();
+    leader.report_outcome(last_proposal.ticket, ProposalOutcome::NotAppended);
+    leader.on_quorum_event(QuorumEvent::Barrier { epoch: EPOCH, image: Some(image_before) });
     assert_eq!(leader.take_results(), [Ok(()), Err(refusal::not_controller(None))]);
-    leader.request(producer_ids(&fixture()));
-    leader.apply();
+    leader.send_request(producer_ids_request(&cluster_fixture()));
+    leader.apply_all_proposals();
     assert_eq!(leader.take_results(), [Ok(())]);
 }
 
 /// Proposals in flight may never end, and no further requests arrive.
 #[test]
 fn lost_quorum_contact_fails_requests_immediately() {
-    let fixture = fixture();
-    let mut leader = Leader::elected(fixture.image.clone(), voters());
-    leader.apply();
-    leader.request(producer_ids(&fixture));
+    let fixture = cluster_fixture();
+    let mut leader = Leader::newly_elected(fixture.image.clone(), test_voters());
+    leader.apply_all_proposals();
+    leader.send_request(producer_ids_request(&fixture));
     let epoch = EPOCH;
     leader.on_quorum_event(QuorumEvent::OutOfContact { epoch: epoch - 1 });
     assert_eq!(leader.take_results(), [], "that was another term");
@@ -323,10 +323,10 @@ fn lost_quorum_contact_fails_requests_immediately() {
     assert_eq!(leader.take_results(), [Err(refusal::outcome_unknown())]);
     assert_eq!(leader.effects.resign, Some(epoch));
     assert!(leader.controller.takes_requests());
-    leader.request(producer_ids(&fixture));
+    leader.send_request(producer_ids_request(&fixture));
     assert_eq!(leader.take_results(), [Err(refusal::not_controller(None))]);
     // The majority responds again.
-    leader.apply();
+    leader.apply_all_proposals();
     assert_eq!(leader.effects.barrier, Some(epoch));
 }
 
@@ -334,31 +334,31 @@ fn lost_quorum_contact_fails_requests_immediately() {
 /// not receive.
 #[test]
 fn controller_pause_extends_broker_sessions() {
-    let mut fixture = fixture();
-    fixture = fixture.topic("a", &[&[1]]);
-    let mut leader = Leader::elected(fixture.image.clone(), voters());
-    leader.apply();
-    let fenced =
+    let mut fixture = cluster_fixture();
+    fixture = fixture.with_topic("a", &[&[1]]);
+    let mut leader = Leader::newly_elected(fixture.image.clone(), test_voters());
+    leader.apply_all_proposals();
+    let is_fenced =
         |leader: &Leader| leader.controller.ahead().unwrap().broker(BrokerId(1)).unwrap().fenced;
     let timeout_ms = Settings::default().broker_session_timeout_ms;
     leader.advance_ms(timeout_ms - 100);
     leader.step(ControllerEvent::Tick);
-    leader.apply();
+    leader.apply_all_proposals();
     for _ in 0..20 {
         leader.advance_ms(timeout_ms / 20 - 1);
         leader.step(ControllerEvent::Tick);
-        leader.apply();
-        assert!(!fenced(&leader), "it still has what it missed");
+        leader.apply_all_proposals();
+        assert!(!is_fenced(&leader), "it still has what it missed");
     }
     leader.advance_ms(200);
     leader.step(ControllerEvent::Tick);
-    assert!(fenced(&leader), "now it has had its whole session");
+    assert!(is_fenced(&leader), "now it has had its whole session");
 }
 
 /// All brokers are silent, but the controller wakes often enough to detect its own pause.
 #[test]
 fn leader_with_sessions_ticks_often() {
-    let leader = Leader::elected(fixture().image, voters());
+    let leader = Leader::newly_elected(cluster_fixture().image, test_voters());
     let deadline = leader.controller.wake_at().unwrap();
     let timeout_ms = Settings::default().broker_session_timeout_ms;
     assert!(deadline.ms_since(leader.now.ticks) < timeout_ms / 8);
@@ -379,13 +379,13 @@ fn panic_fails_only_its_request() {
             self.0.refuse(refusal)
         }
     }
-    let fixture = fixture();
-    let mut leader = Leader::elected(fixture.image.clone(), voters());
-    leader.apply();
-    leader.request(Box::new(Panics(erase(BrokerHeartbeatRequest::default()))));
+    let fixture = cluster_fixture();
+    let mut leader = Leader::newly_elected(fixture.image.clone(), test_voters());
+    leader.apply_all_proposals();
+    leader.send_request(Box::new(Panics(erase(BrokerHeartbeatRequest::default()))));
     assert_eq!(leader.take_results(), [Err(refusal::internal())]);
-    leader.request(producer_ids(&fixture));
-    leader.apply();
+    leader.send_request(producer_ids_request(&fixture));
+    leader.apply_all_proposals();
     assert_eq!(leader.take_results(), [Ok(())]);
 }
 
@@ -394,19 +394,19 @@ fn panic_fails_only_its_request() {
 fn multi_batch_operation_interleaves_with_requests() {
     const SLICES: usize = 5;
     let replicas: Vec<&[i32]> = vec![&[1, 2]; SLICES * RECORDS_PER_SLICE_MAX];
-    let fixture = TestCluster::new().brokers(2).topic("a", &replicas);
-    let mut leader = Leader::elected(fixture.image.clone(), voters());
-    leader.apply();
-    leader.request(erase(UnregisterBrokerRequest::default().with_broker_id(BrokerId(2))));
+    let fixture = TestCluster::new().with_brokers(2).with_topic("a", &replicas);
+    let mut leader = Leader::newly_elected(fixture.image.clone(), test_voters());
+    leader.apply_all_proposals();
+    leader.send_request(erase(UnregisterBrokerRequest::default().with_broker_id(BrokerId(2))));
     for _ in 0..2 * SLICES {
         while leader.controller.takes_requests() {
-            leader.request(producer_ids(&fixture));
+            leader.send_request(producer_ids_request(&fixture));
         }
         if leader.controller.busy() {
             leader.step(ControllerEvent::Tick);
         }
         // There are always client proposals in flight.
-        leader.apply_oldest(2);
+        leader.apply_oldest_proposals(2);
         assert!(!leader.take_results().is_empty());
     }
     assert!(leader.controller.ahead().unwrap().broker(BrokerId(2)).is_none());
@@ -416,22 +416,22 @@ fn multi_batch_operation_interleaves_with_requests() {
 #[test]
 fn background_elections_do_not_block_requests() {
     let replicas: Vec<&[i32]> = vec![&[1]; 5 * ELECTIONS_PER_RUN_MAX];
-    let mut fixture = TestCluster::new().brokers(1).topic("a", &replicas);
+    let mut fixture = TestCluster::new().with_brokers(1).with_topic("a", &replicas);
     let topic = fixture.image.topic_by_name("a").expect("the fixture has it");
-    let leaderless = topic.partitions().map(|partition| {
+    let leaderless_records = topic.partitions().map(|partition| {
         Record::from(PartitionRecord { leader: NO_BROKER, ..partition.to_owned().to_record() })
     });
-    let leaderless: Vec<_> = leaderless.collect();
-    fixture.write(leaderless);
-    let mut leader = Leader::elected(fixture.image, voters());
+    let leaderless_records: Vec<_> = leaderless_records.collect();
+    fixture.write_records(leaderless_records);
+    let mut leader = Leader::newly_elected(fixture.image, test_voters());
     for _ in 0..10 {
         leader.advance_ms(10);
         leader.step(ControllerEvent::Tick);
     }
     assert!(leader.controller.takes_requests());
     while leader.controller.ahead().unwrap().counts().leaderless > 0 {
-        assert!(!leader.proposed.is_empty(), "it goes on when something is written");
-        leader.apply();
+        assert!(!leader.proposals.is_empty(), "it goes on when something is written");
+        leader.apply_all_proposals();
         leader.advance_ms(10);
         leader.step(ControllerEvent::Tick);
     }
@@ -442,23 +442,23 @@ fn background_elections_do_not_block_requests() {
 #[test]
 fn unfencing_elects_leaders_for_leaderless_partitions() {
     let fixture = TestCluster::new()
-        .feature(crate::features::ELR_VERSION, 0)
-        .brokers(3)
-        .topic("a", &[&[1, 3]])
-        .topic("b", &[&[3]])
-        .partition("a", 0, &[1], -1, &[])
-        .partition("b", 0, &[3], -1, &[])
-        .config(ConfigResource::topic("a"), UNCLEAN_LEADER_ELECTION_ENABLE, "true")
-        .fenced(&[1, 2]);
-    let mut leader = Leader::elected(fixture.image.clone(), voters());
-    leader.apply();
+        .with_feature(crate::features::ELR_VERSION, 0)
+        .with_brokers(3)
+        .with_topic("a", &[&[1, 3]])
+        .with_topic("b", &[&[3]])
+        .with_partition_state("a", 0, &[1], -1, &[])
+        .with_partition_state("b", 0, &[3], -1, &[])
+        .with_config(ConfigResource::topic("a"), UNCLEAN_LEADER_ELECTION_ENABLE, "true")
+        .with_fenced_brokers(&[1, 2]);
+    let mut leader = Leader::newly_elected(fixture.image.clone(), test_voters());
+    leader.apply_all_proposals();
     let broker = fixture.image.broker(BrokerId(2)).expect("the fixture has it");
     let heartbeat = BrokerHeartbeatRequest::default()
         .with_broker_id(broker.id)
         .with_broker_epoch(broker.epoch)
         .with_current_metadata_offset(broker.registered_at);
-    leader.request(erase(heartbeat));
-    let [proposal] = std::mem::take(&mut leader.proposed).try_into().unwrap();
+    leader.send_request(erase(heartbeat));
+    let [proposal] = std::mem::take(&mut leader.proposals).try_into().unwrap();
     let records = proposal.batch.decode().unwrap();
     let records: Vec<_> = records.iter().map(|record| fixture.record_text(record)).collect();
     assert_eq!(records, ["broker 2 fenced=-1", "a-0 isr=[3] leader=3 recovery=1", "b-0 leader=3"]);
@@ -468,16 +468,16 @@ fn unfencing_elects_leaders_for_leaderless_partitions() {
 #[test]
 fn expired_broker_is_fenced_after_failed_slice() {
     let replicas: Vec<&[i32]> = vec![&[1]; RECORDS_PER_SLICE_MAX + 1];
-    let fixture = TestCluster::new().brokers(1).topic("a", &replicas);
-    let mut leader = Leader::elected(fixture.image.clone(), voters());
-    leader.apply();
+    let fixture = TestCluster::new().with_brokers(1).with_topic("a", &replicas);
+    let mut leader = Leader::newly_elected(fixture.image.clone(), test_voters());
+    leader.apply_all_proposals();
     while !leader.controller.busy() {
         leader.advance_ms(500);
         leader.step(ControllerEvent::Tick);
-        leader.apply();
+        leader.apply_all_proposals();
     }
     let operations = &mut leader.controller.leader.as_mut().unwrap().operations;
-    let mut operation = operations.take().unwrap();
+    let mut operation = operations.take_oldest().unwrap();
     let name = "too long to write ".repeat(10_000);
     let topic_id = Uuid::from_u128(1);
     operation.plan.last = vec![TopicRecord { name, topic_id }.into()];
@@ -488,8 +488,8 @@ fn expired_broker_is_fenced_after_failed_slice() {
 
 #[test]
 fn sessionless_broker_never_expires() {
-    let mut leader = Leader::elected(fixture().image, voters());
-    leader.apply();
+    let mut leader = Leader::newly_elected(cluster_fixture().image, test_voters());
+    leader.apply_all_proposals();
     let request = RegisterSessionlessBroker {
         broker_id: 7,
         host: None,
@@ -498,16 +498,16 @@ fn sessionless_broker_never_expires() {
         rack: None,
         fenced: false,
     };
-    leader.request(Box::new(YaktRequest::RegisterBroker(request)));
-    let registered = leader.proposed.last().unwrap().after.clone();
-    leader.apply();
-    let image = expire_sessions(&mut leader, registered);
+    leader.send_request(Box::new(YaktRequest::RegisterBroker(request)));
+    let registered_image = leader.proposals.last().unwrap().after.clone();
+    leader.apply_all_proposals();
+    let image = expire_sessions(&mut leader, registered_image);
     let is_fenced = |image: &Image, id| image.broker(BrokerId(id)).unwrap().fenced;
     assert!(is_fenced(&image, 1) && !is_fenced(&image, 7));
 
-    let mut next = Leader::elected(image.clone(), voters());
-    next.apply();
-    let image = expire_sessions(&mut next, image);
+    let mut next_leader = Leader::newly_elected(image.clone(), test_voters());
+    next_leader.apply_all_proposals();
+    let image = expire_sessions(&mut next_leader, image);
     assert!(!is_fenced(&image, 7), "the next leader knows it, too");
 }
 
@@ -515,13 +515,13 @@ fn sessionless_broker_never_expires() {
 #[test]
 fn resync_keeps_broker_session_deadlines() {
     let session_ms = Settings::default().broker_session_timeout_ms;
-    let fixture = fixture();
-    let mut leader = Leader::elected(fixture.image.clone(), voters());
-    leader.apply();
+    let fixture = cluster_fixture();
+    let mut leader = Leader::newly_elected(fixture.image.clone(), test_voters());
+    leader.apply_all_proposals();
     let image = run_without_heartbeats(&mut leader, fixture.image.clone(), session_ms * 2 / 3);
-    leader.request(producer_ids(&fixture));
-    let [lost] = std::mem::take(&mut leader.proposed).try_into().unwrap();
-    leader.outcome(lost.ticket, ProposalOutcome::NotAppended);
+    leader.send_request(producer_ids_request(&fixture));
+    let [lost_proposal] = std::mem::take(&mut leader.proposals).try_into().unwrap();
+    leader.report_outcome(lost_proposal.ticket, ProposalOutcome::NotAppended);
     leader.on_quorum_event(QuorumEvent::Barrier { epoch: EPOCH, image: Some(image.clone()) });
     let image = run_without_heartbeats(&mut leader, image, session_ms / 4);
     assert!(!image.broker(BrokerId(1)).unwrap().fenced);
@@ -534,26 +534,26 @@ fn resync_keeps_broker_session_deadlines() {
 fn mass_fencing_limits_proposals_in_flight() {
     const BROKERS: usize = 20;
     let ids: Vec<[i32; 1]> = (1..=BROKERS as i32).map(|id| [id]).collect();
-    let replicas_of = |id| std::iter::repeat_n(id, RECORDS_PER_SLICE_MAX - 1);
-    let replicas: Vec<&[i32]> = ids.iter().flat_map(|id| replicas_of(&id[..])).collect();
-    let fixture = TestCluster::new().brokers(BROKERS as i32).topic("a", &replicas);
-    let mut leader = Leader::elected(fixture.image, voters());
-    leader.apply();
-    let unfenced = |leader: &Leader| {
+    let repeat_replica = |id| std::iter::repeat_n(id, RECORDS_PER_SLICE_MAX - 1);
+    let replicas: Vec<&[i32]> = ids.iter().flat_map(|id| repeat_replica(&id[..])).collect();
+    let fixture = TestCluster::new().with_brokers(BROKERS as i32).with_topic("a", &replicas);
+    let mut leader = Leader::newly_elected(fixture.image, test_voters());
+    leader.apply_all_proposals();
+    let unfenced_count = |leader: &Leader| {
         let image = leader.controller.ahead().unwrap();
         image.brokers().filter(|broker| !broker.fenced).count()
     };
-    while unfenced(&leader) == BROKERS {
-        leader.apply();
+    while unfenced_count(&leader) == BROKERS {
+        leader.apply_all_proposals();
         leader.advance_ms(500);
         leader.step(ControllerEvent::Tick);
     }
     leader.step(ControllerEvent::Tick);
-    assert!(unfenced(&leader) > 0);
-    assert_eq!(leader.proposed.len(), PROPOSALS_BEFORE_FENCES_MAX);
-    while unfenced(&leader) > 0 {
-        assert!(!leader.proposed.is_empty(), "it goes on when something is written");
-        leader.apply();
+    assert!(unfenced_count(&leader) > 0);
+    assert_eq!(leader.proposals.len(), PROPOSALS_BEFORE_FENCES_MAX);
+    while unfenced_count(&leader) > 0 {
+        assert!(!leader.proposals.is_empty(), "it goes on when something is written");
+        leader.apply_all_proposals();
         leader.step(ControllerEvent::Tick);
     }
 }
@@ -567,18 +567,18 @@ fn brokers_leave_isr_in_failure_order() {
             let mut replicas: Vec<&[i32]> = vec![&[2]; own_partitions];
             replicas.extend(vec![&[1][..]; 5 * RECORDS_PER_SLICE_MAX]);
             replicas.extend([&[1, 2][..], &[2, 1]]);
-            let fixture = TestCluster::new().feature(crate::features::ELR_VERSION, elr);
-            let fixture = fixture.brokers(2).topic("a", &replicas);
-            let mut leader = Leader::elected(fixture.image.clone(), voters());
-            leader.apply();
+            let fixture = TestCluster::new().with_feature(crate::features::ELR_VERSION, elr);
+            let fixture = fixture.with_brokers(2).with_topic("a", &replicas);
+            let mut leader = Leader::newly_elected(fixture.image.clone(), test_voters());
+            leader.apply_all_proposals();
             let image = expire_sessions(&mut leader, fixture.image);
             assert!(image.brokers().all(|broker| broker.fenced));
             for partition in image.partitions().filter(|partition| partition.replica_count() == 2) {
                 let state = partition.to_owned();
-                let last = vec![BrokerId(2)];
+                let last_replicas = vec![BrokerId(2)];
                 let expected = match elr {
-                    0 => (last, Vec::new(), Vec::new()),
-                    _ => (Vec::new(), last.clone(), last),
+                    0 => (last_replicas, Vec::new(), Vec::new()),
+                    _ => (Vec::new(), last_replicas.clone(), last_replicas),
                 };
                 assert_eq!((state.isr, state.elr, state.last_known_elr), expected);
             }
@@ -598,10 +598,10 @@ fn run_without_heartbeats(leader: &mut Leader, mut image: Image, ms: i64) -> Ima
     for _ in 0..STEPS {
         leader.advance_ms(ms / STEPS);
         leader.step(ControllerEvent::Tick);
-        if let Some(last) = leader.proposed.last() {
-            image = last.after.clone();
+        if let Some(last_proposal) = leader.proposals.last() {
+            image = last_proposal.after.clone();
         }
-        leader.apply();
+        leader.apply_all_proposals();
     }
     image
 }

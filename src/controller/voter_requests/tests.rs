@@ -33,7 +33,7 @@ impl RaftClient for AcceptingRaftClient {
     }
 }
 
-fn voter(id: i32, directory: u128) -> Voter {
+fn test_voter(id: i32, directory: u128) -> Voter {
     let endpoint =
         Endpoint { name: "CONTROLLER".to_owned(), host: "localhost".to_owned(), port: 9093 };
     Voter { id: BrokerId(id), directory_id: Uuid::from_u128(directory), endpoints: vec![endpoint] }
@@ -41,50 +41,54 @@ fn voter(id: i32, directory: u128) -> Voter {
 
 /// Node 3000 leads voters 3000 and 3001; broker 1 is registered.
 fn leader_state() -> PublishedState {
-    let voters = vec![voter(3000, LOCAL_DIRECTORY), voter(3001, 301)];
-    let mut image = TestCluster::new().brokers(1).image;
+    let voters = vec![test_voter(3000, LOCAL_DIRECTORY), test_voter(3001, 301)];
+    let mut image = TestCluster::new().with_brokers(1).image;
     let records = [ControlRecord::KRaftVersion(1), ControlRecord::KRaftVoters(voters.clone())];
     let batch = Batch::control(image.end_offset(), EPOCH, 0, &records).unwrap();
     image.apply_batch(&batch, &[]).unwrap();
-    let mut published = PublishedState { image, ..PublishedState::default() };
-    let quorum = &mut published.quorum;
+    let mut published_state = PublishedState { image, ..PublishedState::default() };
+    let quorum = &mut published_state.quorum;
     (quorum.node_id, quorum.epoch) = (3000, EPOCH);
     (quorum.leader, quorum.active) = (Some(BrokerId(3000)), true);
     quorum.voters = Arc::new(voters);
-    published
+    published_state
 }
 
 fn follower_state() -> PublishedState {
-    let mut published = leader_state();
-    published.quorum.leader = Some(BrokerId(3001));
-    published.quorum.active = false;
-    published
+    let mut published_state = leader_state();
+    published_state.quorum.leader = Some(BrokerId(3001));
+    published_state.quorum.active = false;
+    published_state
 }
 
 /// The voter set changed, and the log does not contain it yet.
 fn pending_voter_change() -> PublishedState {
-    let mut published = leader_state();
-    published.quorum.voters = Arc::new(vec![voter(3000, LOCAL_DIRECTORY)]);
-    published
+    let mut published_state = leader_state();
+    published_state.quorum.voters = Arc::new(vec![test_voter(3000, LOCAL_DIRECTORY)]);
+    published_state
 }
 
-fn settings() -> Settings {
+fn test_settings() -> Settings {
     Settings { cluster_id: "here".to_owned(), ..Settings::default() }
 }
 
 /// Runs a request; the quorum responds at once.
 fn with_voter_requests<T>(
-    published: &PublishedState,
+    published_state: &PublishedState,
     send: impl AsyncFnOnce(&VoterRequests<'_>) -> T,
 ) -> T {
-    let settings = settings();
-    let voters = VoterRequests { published, settings: &settings, propose: &AcceptingRaftClient };
+    let settings = test_settings();
+    let voters = VoterRequests {
+        published: published_state,
+        settings: &settings,
+        propose: &AcceptingRaftClient,
+    };
     send(&voters).now_or_never().expect("nothing waits")
 }
 
 #[track_caller]
-fn add(
-    published: &PublishedState,
+fn assert_add_voter(
+    published_state: &PublishedState,
     id: i32,
     directory: u128,
     listener: &str,
@@ -100,7 +104,7 @@ fn add(
         .with_voter_id(id)
         .with_voter_directory_id(Uuid::from_u128(directory))
         .with_listeners(vec![listener]);
-    let response = with_voter_requests(published, async |voters| voters.add(&request).await);
+    let response = with_voter_requests(published_state, async |voters| voters.add(&request).await);
     assert_eq!(response.error_code, expected);
     if cluster != "here" {
         let text = format!("Expected cluster ID here, but got cluster ID {cluster}");
@@ -110,20 +114,24 @@ fn add(
 
 #[test]
 fn add_voter_validates_request() {
-    add(&leader_state(), 3002, 302, "controller", "here", 0);
-    add(&follower_state(), 3002, 302, "CONTROLLER", "there", 104);
-    add(&follower_state(), -1, 0, "OTHER", "here", 6);
-    add(&pending_voter_change(), -1, 302, "CONTROLLER", "here", 42);
-    add(&pending_voter_change(), 3002, 0, "CONTROLLER", "here", 42);
-    add(&pending_voter_change(), 3002, 302, "OTHER", "here", 42);
-    add(&pending_voter_change(), 3002, 302, "CONTROLLER", "here", 7);
-    add(&leader_state(), 1, 302, "CONTROLLER", "here", 42);
+    assert_add_voter(&leader_state(), 3002, 302, "controller", "here", 0);
+    assert_add_voter(&follower_state(), 3002, 302, "CONTROLLER", "there", 104);
+    assert_add_voter(&follower_state(), -1, 0, "OTHER", "here", 6);
+    assert_add_voter(&pending_voter_change(), -1, 302, "CONTROLLER", "here", 42);
+    assert_add_voter(&pending_voter_change(), 3002, 0, "CONTROLLER", "here", 42);
+    assert_add_voter(&pending_voter_change(), 3002, 302, "OTHER", "here", 42);
+    assert_add_voter(&pending_voter_change(), 3002, 302, "CONTROLLER", "here", 7);
+    assert_add_voter(&leader_state(), 1, 302, "CONTROLLER", "here", 42);
 }
 
 #[test]
 fn voter_listener_count_is_limited() {
-    let listener = |n: usize| {
-        let name = if n == 0 { "CONTROLLER".to_owned() } else { format!("L{n}") };
+    let listener = |listener_index: usize| {
+        let name = if listener_index == 0 {
+            "CONTROLLER".to_owned()
+        } else {
+            format!("L{listener_index}")
+        };
         add_raft_voter_request::Listener::default()
             .with_name(name.into())
             .with_host("localhost".into())
@@ -142,27 +150,34 @@ fn voter_listener_count_is_limited() {
 }
 
 #[track_caller]
-fn remove(published: &PublishedState, id: i32, directory: u128, expected: i16) {
+fn assert_remove_voter(published_state: &PublishedState, id: i32, directory: u128, expected: i16) {
     let request = RemoveRaftVoterRequest::default()
         .with_cluster_id(None)
         .with_voter_id(id)
         .with_voter_directory_id(Uuid::from_u128(directory));
-    let response = with_voter_requests(published, async |voters| voters.remove(&request).await);
+    let response =
+        with_voter_requests(published_state, async |voters| voters.remove(&request).await);
     assert_eq!(response.error_code, expected);
 }
 
 #[test]
 fn remove_voter_validates_request() {
-    remove(&leader_state(), 3001, 301, 0);
-    remove(&leader_state(), 3000, LOCAL_DIRECTORY, 0);
-    remove(&follower_state(), 3001, 301, 6);
-    remove(&leader_state(), -1, 301, 42);
-    remove(&pending_voter_change(), 3001, 301, 7);
-    remove(&leader_state(), 3002, 302, 0);
+    assert_remove_voter(&leader_state(), 3001, 301, 0);
+    assert_remove_voter(&leader_state(), 3000, LOCAL_DIRECTORY, 0);
+    assert_remove_voter(&follower_state(), 3001, 301, 6);
+    assert_remove_voter(&leader_state(), -1, 301, 42);
+    assert_remove_voter(&pending_voter_change(), 3001, 301, 7);
+    assert_remove_voter(&leader_state(), 3002, 302, 0);
 }
 
 #[track_caller]
-fn update(published: &PublishedState, epoch: Epoch, id: i32, range: (i16, i16), expected: i16) {
+fn assert_update_voter(
+    published_state: &PublishedState,
+    epoch: Epoch,
+    id: i32,
+    range: (i16, i16),
+    expected: i16,
+) {
     let listener = update_raft_voter_request::Listener::default()
         .with_name("CONTROLLER".into())
         .with_host("elsewhere".into())
@@ -177,21 +192,22 @@ fn update(published: &PublishedState, epoch: Epoch, id: i32, range: (i16, i16), 
         .with_voter_directory_id(Uuid::from_u128(301))
         .with_listeners(vec![listener])
         .with_k_raft_version_feature(feature);
-    let response = with_voter_requests(published, async |voters| voters.update(&request).await);
+    let response =
+        with_voter_requests(published_state, async |voters| voters.update(&request).await);
     assert_eq!(response.error_code, expected);
-    let leader = published.quorum.leader.unwrap();
+    let leader = published_state.quorum.leader.unwrap();
     assert_eq!(response.current_leader.leader_id, leader);
     assert_eq!(response.current_leader.leader_epoch, EPOCH);
 }
 
 #[test]
 fn update_voter_validates_epoch_and_version() {
-    update(&leader_state(), EPOCH, 3001, (0, 1), 0);
-    update(&follower_state(), EPOCH - 1, 3001, (0, 1), 74);
-    update(&follower_state(), EPOCH + 1, 3001, (0, 1), 75);
-    update(&follower_state(), EPOCH, 3001, (0, 1), 6);
-    update(&pending_voter_change(), EPOCH, 3001, (1, 0), 42);
-    update(&pending_voter_change(), EPOCH, 3001, (0, 1), 7);
-    update(&leader_state(), EPOCH, 3001, (0, 0), 42);
-    update(&leader_state(), EPOCH, 3002, (0, 1), 127);
+    assert_update_voter(&leader_state(), EPOCH, 3001, (0, 1), 0);
+    assert_update_voter(&follower_state(), EPOCH - 1, 3001, (0, 1), 74);
+    assert_update_voter(&follower_state(), EPOCH + 1, 3001, (0, 1), 75);
+    assert_update_voter(&follower_state(), EPOCH, 3001, (0, 1), 6);
+    assert_update_voter(&pending_voter_change(), EPOCH, 3001, (1, 0), 42);
+    assert_update_voter(&pending_voter_change(), EPOCH, 3001, (0, 1), 7);
+    assert_update_voter(&leader_state(), EPOCH, 3001, (0, 0), 42);
+    assert_update_voter(&leader_state(), EPOCH, 3002, (0, 1), 127);
 }

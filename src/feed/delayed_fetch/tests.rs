@@ -7,32 +7,32 @@ use kafka_protocol::messages::fetch_snapshot_request::{
 use kafka_protocol::messages::{BrokerId, TopicName};
 
 use super::*;
-use crate::feed::metadata_log::tests::batch;
-use crate::feed::testing::{CLUSTER, OTHER_ID, follower, leader, with_snapshots};
+use crate::feed::metadata_log::tests::test_batch;
+use crate::feed::testing::{CLUSTER, OTHER_ID, follower_state, leader_state, with_snapshots};
 use crate::ids::{METADATA_TOPIC, METADATA_TOPIC_ID};
 use crate::records::batch::{Batch, CutTail};
 use crate::time_and_random::ManualClock;
 
 struct Node {
-    published: watch::Sender<Arc<PublishedState>>,
+    published_state: watch::Sender<Arc<PublishedState>>,
     clock: Arc<ManualClock>,
     fetch_server: FetchServer,
 }
 
-fn node(initial: PublishedState) -> Node {
-    let (published, receiver) = watch::channel(Arc::new(initial));
+fn test_node(initial_state: PublishedState) -> Node {
+    let (published_state, receiver) = watch::channel(Arc::new(initial_state));
     let clock = Arc::new(ManualClock::at(1_000));
     let fetch_server = FetchServer::new(receiver, clock.clone(), CLUSTER, 2_000);
-    Node { published, clock, fetch_server }
+    Node { published_state, clock, fetch_server }
 }
 
 impl Node {
     fn publish(&self, edit: impl FnOnce(&mut PublishedState)) {
-        self.published.send_modify(|published| edit(Arc::make_mut(published)));
+        self.published_state.send_modify(|published_state| edit(Arc::make_mut(published_state)));
     }
 }
 
-fn request(epoch: i32, offset: i64, max_wait_ms: i32) -> FetchRequest {
+fn fetch_request(epoch: i32, offset: i64, max_wait_ms: i32) -> FetchRequest {
     let partition = FetchPartition::default()
         .with_current_leader_epoch(epoch)
         .with_fetch_offset(offset)
@@ -48,7 +48,7 @@ fn request(epoch: i32, offset: i64, max_wait_ms: i32) -> FetchRequest {
 }
 
 /// Error, high watermark and base offsets of the batches in a response.
-fn summarize(response: Option<FetchResponse>) -> (i16, i64, Vec<i64>) {
+fn summarize_response(response: Option<FetchResponse>) -> (i16, i64, Vec<i64>) {
     let response = response.expect("an answer");
     let partition = &response.responses[0].partitions[0];
     let records = partition.records.clone().unwrap();
@@ -59,40 +59,40 @@ fn summarize(response: Option<FetchResponse>) -> (i16, i64, Vec<i64>) {
 
 #[tokio::test]
 async fn delayed_fetch_gets_next_committed_batch() {
-    let node = node(leader());
-    let request = request(5, 24, 60_000);
+    let node = test_node(leader_state());
+    let request = fetch_request(5, 24, 60_000);
     let fetch = node.fetch_server.fetch(&request, 18, "CONTROLLER");
     let commit = async {
         tokio::task::yield_now().await;
-        node.publish(|published| published.log.push(batch(24, 5, 3)));
+        node.publish(|published_state| published_state.log.push(test_batch(24, 5, 3)));
     };
     let (response, ()) = tokio::join!(fetch, commit);
-    assert_eq!(summarize(response), (0, 27, vec![24]));
+    assert_eq!(summarize_response(response), (0, 27, vec![24]));
     let rows = node.fetch_server.observers().rows(5, node.clock.ticks());
     assert_eq!((rows[0].id, rows[0].end_offset, rows[0].last_fetch_ms), (BrokerId(1), 24, 1_000));
 }
 
 #[tokio::test]
 async fn delayed_fetch_returns_empty_on_timeout() {
-    let node = node(leader());
-    let request = request(5, 24, 1);
+    let node = test_node(leader_state());
+    let request = fetch_request(5, 24, 1);
     let fetch = node.fetch_server.fetch(&request, 18, "CONTROLLER");
     let advance_clock = async {
         tokio::task::yield_now().await;
         node.clock.advance_ms(1);
     };
     let (response, ()) = tokio::join!(fetch, advance_clock);
-    assert_eq!(summarize(response), (0, 24, vec![]));
+    assert_eq!(summarize_response(response), (0, 24, vec![]));
 }
 
 #[tokio::test]
 async fn immediate_empty_fetch_updates_caught_up_time() {
-    let node = node(leader());
-    let mut stale_request = request(5, 24, 500);
+    let node = test_node(leader_state());
+    let mut stale_request = fetch_request(5, 24, 500);
     stale_request.topics[0].partitions[0].high_watermark = 22;
-    for (at_ms, request) in [(1_000, request(5, 24, 0)), (1_001, stale_request)] {
+    for (at_ms, request) in [(1_000, fetch_request(5, 24, 0)), (1_001, stale_request)] {
         assert_eq!(
-            summarize(node.fetch_server.fetch(&request, 18, "CONTROLLER").await),
+            summarize_response(node.fetch_server.fetch(&request, 18, "CONTROLLER").await),
             (0, 24, vec![])
         );
         let caught_up_times: Vec<_> =
@@ -104,64 +104,64 @@ async fn immediate_empty_fetch_updates_caught_up_time() {
 
 #[tokio::test]
 async fn delayed_fetch_resumes_after_leader_barrier() {
-    let mut before = leader();
-    before.quorum.active = false;
-    let node = node(before);
-    let request = request(5, 22, 60_000);
+    let mut state_before = leader_state();
+    state_before.quorum.active = false;
+    let node = test_node(state_before);
+    let request = fetch_request(5, 22, 60_000);
     let fetch = node.fetch_server.fetch(&request, 18, "CONTROLLER");
     let pass_barrier = async {
         tokio::task::yield_now().await;
-        node.publish(|published| published.quorum.active = true);
+        node.publish(|published_state| published_state.quorum.active = true);
     };
     let (response, ()) = tokio::join!(fetch, pass_barrier);
-    assert_eq!(summarize(response), (0, 24, vec![22]));
+    assert_eq!(summarize_response(response), (0, 24, vec![22]));
 }
 
 #[tokio::test]
 async fn delayed_error_completes_on_leader_election() {
-    let node = node(follower(None));
-    let request = request(5, 24, 60_000);
+    let node = test_node(follower_state(None));
+    let request = fetch_request(5, 24, 60_000);
     let fetch = node.fetch_server.fetch(&request, 18, "CONTROLLER");
     let elect = async {
         tokio::task::yield_now().await;
-        node.publish(|published| {
-            published.quorum.epoch = 6;
-            published.quorum.leader = Some(BrokerId(OTHER_ID));
-            published.log.push(batch(24, 6, 1));
+        node.publish(|published_state| {
+            published_state.quorum.epoch = 6;
+            published_state.quorum.leader = Some(BrokerId(OTHER_ID));
+            published_state.log.push(test_batch(24, 6, 1));
         });
     };
     let (response, ()) = tokio::join!(fetch, elect);
-    assert_eq!(summarize(response), (74, -1, vec![]));
+    assert_eq!(summarize_response(response), (74, -1, vec![]));
 }
 
 #[tokio::test]
 async fn delayed_fetch_closes_on_quorum_loss_or_shutdown() {
-    let isolated = node(leader());
-    let request = request(5, 24, 60_000);
-    let fetch = isolated.fetch_server.fetch(&request, 18, "CONTROLLER");
+    let isolated_node = test_node(leader_state());
+    let request = fetch_request(5, 24, 60_000);
+    let fetch = isolated_node.fetch_server.fetch(&request, 18, "CONTROLLER");
     let lose_contact = async {
         tokio::task::yield_now().await;
-        isolated.clock.advance_ms(3_001);
-        isolated.publish(|_| {});
+        isolated_node.clock.advance_ms(3_001);
+        isolated_node.publish(|_| {});
     };
     assert_eq!(tokio::join!(fetch, lose_contact).0, None);
 
-    let Node { published, fetch_server, clock: _clock } = node(leader());
+    let Node { published_state, fetch_server, clock: _clock } = test_node(leader_state());
     let fetch = fetch_server.fetch(&request, 18, "CONTROLLER");
     let stop = async {
         tokio::task::yield_now().await;
-        drop(published);
+        drop(published_state);
     };
     assert_eq!(tokio::join!(fetch, stop).0, None);
 }
 
 #[tokio::test]
 async fn diverged_broker_is_tracked_until_logs_match() {
-    let node = node(leader());
-    let mut request = request(5, 30, 0);
+    let node = test_node(leader_state());
+    let mut request = fetch_request(5, 30, 0);
     request.topics[0].partitions[0].high_watermark = 30;
     let response = node.fetch_server.fetch(&request, 18, "CONTROLLER").await;
-    assert_eq!(summarize(response), (0, -1, vec![]));
+    assert_eq!(summarize_response(response), (0, -1, vec![]));
     let diverged_brokers = node.fetch_server.observers().diverged_brokers();
     let [diverged_broker] = diverged_brokers.all()[..] else { panic!("one broker knows more") };
     assert_eq!((diverged_broker.end_offset, diverged_broker.divergence_offset), (30, 24));
@@ -169,14 +169,16 @@ async fn diverged_broker_is_tracked_until_logs_match() {
     node.clock.advance_ms(1_000_000);
     assert_eq!(diverged_brokers.all(), [diverged_broker]);
     request.topics[0].partitions[0].fetch_offset = 22;
-    node.publish(|published| published.contact.note_acknowledgement(node.clock.ticks()));
+    node.publish(|published_state| {
+        published_state.contact.note_acknowledgement(node.clock.ticks())
+    });
     node.fetch_server.fetch(&request, 17, "CONTROLLER").await.unwrap();
     assert!(diverged_brokers.all().is_empty());
 }
 
 #[tokio::test]
 async fn snapshot_is_fetched_in_chunks() {
-    let node = node(with_snapshots(leader(), &[(2, 4)]));
+    let node = test_node(with_snapshots(leader_state(), &[(2, 4)]));
     let mut file = Vec::new();
     while file.len() < 10 {
         let id = SnapshotId::default().with_epoch(2).with_end_offset(4);
@@ -194,5 +196,5 @@ async fn snapshot_is_fetched_in_chunks() {
         file.extend_from_slice(&partition.unaligned_records);
     }
     assert_eq!(file, b"0123456789");
-    assert!(node.published.borrow().snapshots[0].is_being_downloaded(node.clock.ticks()));
+    assert!(node.published_state.borrow().snapshots[0].is_being_downloaded(node.clock.ticks()));
 }

@@ -17,43 +17,43 @@ use crate::ids::METADATA_TOPIC_ID;
 /// Creates responses that contain a partition. All of them name the leader.
 #[derive(Clone, Copy)]
 pub(super) struct FetchResponses<'a> {
-    pub(super) published: &'a PublishedState,
+    pub(super) published_state: &'a PublishedState,
     pub(super) ctx: &'a FetchContext<'a>,
 }
 
 impl FetchResponses<'_> {
-    pub(super) fn error(self, error: ResponseError) -> FetchResponse {
-        self.response(|partition| partition.error_code = error.code())
+    pub(super) fn error_response(self, error: ResponseError) -> FetchResponse {
+        self.build_response(|partition| partition.error_code = error.code())
     }
     /// No error and no content, not even a high watermark.
-    pub(super) fn empty(self) -> FetchResponse {
-        self.response(|_| {})
+    pub(super) fn empty_response(self) -> FetchResponse {
+        self.build_response(|_| {})
     }
-    pub(super) fn records(self) -> FetchResponse {
-        self.response(|partition| partition.high_watermark = self.published.log.end())
+    pub(super) fn records_response(self) -> FetchResponse {
+        self.build_response(|partition| partition.high_watermark = self.published_state.log.end())
     }
-    pub(super) fn snapshot(self, id: SnapshotId) -> FetchResponse {
-        self.response(|partition| {
-            partition.high_watermark = self.published.log.end();
+    pub(super) fn snapshot_response(self, id: SnapshotId) -> FetchResponse {
+        self.build_response(|partition| {
+            partition.high_watermark = self.published_state.log.end();
             partition.snapshot_id =
                 SnapshotIdOnWire::default().with_end_offset(id.end_offset).with_epoch(id.epoch);
         })
     }
-    pub(super) fn diverging(self, end: EpochEnd) -> FetchResponse {
-        self.response(|partition| {
-            partition.high_watermark = self.published.log.end();
+    pub(super) fn diverging_response(self, end: EpochEnd) -> FetchResponse {
+        self.build_response(|partition| {
+            partition.high_watermark = self.published_state.log.end();
             partition.diverging_epoch =
                 EpochEndOffset::default().with_epoch(end.epoch).with_end_offset(end.offset);
         })
     }
 
-    fn response(self, fill: impl FnOnce(&mut PartitionData)) -> FetchResponse {
-        let leader = advertised_leader(self.published, self.ctx.listener);
+    fn build_response(self, fill: impl FnOnce(&mut PartitionData)) -> FetchResponse {
+        let leader = advertised_leader(self.published_state, self.ctx.listener);
         let current_leader =
             LeaderIdAndEpoch::default().with_leader_id(leader.id).with_leader_epoch(leader.epoch);
         let mut partition = PartitionData::default()
             .with_high_watermark(-1)
-            .with_log_start_offset(self.published.log_start())
+            .with_log_start_offset(self.published_state.log_start())
             .with_current_leader(current_leader);
         fill(&mut partition);
         let topic = FetchableTopicResponse::default()

@@ -5,11 +5,11 @@ use kafka_protocol::messages::fetch_snapshot_request::{
 };
 
 use super::*;
-use crate::feed::testing::{OTHER_ID, fetch_context, follower, leader, with_snapshots};
+use crate::feed::testing::{OTHER_ID, fetch_context, follower_state, leader_state, with_snapshots};
 use crate::ids::{Epoch, Offset};
 use crate::time_and_random::Ticks;
 
-fn request(
+fn snapshot_request(
     epoch: Epoch,
     (id_epoch, end_offset): (Epoch, Offset),
     position: i64,
@@ -25,7 +25,7 @@ fn request(
 }
 
 /// A decision in one line.
-fn describe(decision: &FetchSnapshotDecision) -> String {
+fn describe_decision(decision: &FetchSnapshotDecision) -> String {
     let (action, response) = match decision {
         FetchSnapshotDecision::Answer(response) => ("answer".to_owned(), response),
         FetchSnapshotDecision::Piece { response, position, bytes_max, .. } => {
@@ -57,45 +57,54 @@ fn describe(decision: &FetchSnapshotDecision) -> String {
 
 #[test]
 fn checks_run_in_kafka_order() {
-    let published = with_snapshots(leader(), &[(0, 0), (2, 4)]);
+    let published_state = with_snapshots(leader_state(), &[(0, 0), (2, 4)]);
     let check = |request: &FetchSnapshotRequest, expected: &str| {
-        assert_eq!(describe(&decide(request, &published, &fetch_context())), expected);
+        assert_eq!(
+            describe_decision(&decide(request, &published_state, &fetch_context())),
+            expected
+        );
     };
-    let valid_request = request(5, (2, 4), 3);
+    let valid_request = snapshot_request(5, (2, 4), 3);
     check(&valid_request, "piece 3+4, error 0 4@2 size 10 position 3 leader 3000@5");
     let other_cluster = valid_request.clone().with_cluster_id(Some("other".into()));
     check(&other_cluster.with_topics(vec![]), "answer, top level 104");
     check(&valid_request.clone().with_topics(vec![]), "answer, top level 42");
     let error_line =
         |error, id: &str| format!("answer, error {error} {id} size 0 position 0 leader 3000@5");
-    let mut other_topic = request(4, (2, 4), 3);
+    let mut other_topic = snapshot_request(4, (2, 4), 3);
     other_topic.topics[0].name = TopicName("orders".into());
     check(&other_topic, &error_line(3, "4@2"));
     let mut other_partition = valid_request.clone();
     other_partition.topics[0].partitions[0].partition = 1;
     check(&other_partition, &error_line(3, "4@2"));
-    check(&request(4, (9, 9), 3), &error_line(74, "9@9"));
-    check(&request(5, (9, 9), 99), &error_line(98, "9@9"));
-    check(&request(5, (0, 0), 0), &error_line(98, "0@0"));
-    check(&request(5, (2, 4), -1), &error_line(99, "4@2"));
-    check(&request(5, (2, 4), 10), &error_line(99, "4@2"));
-    check(&request(6, (2, 4), 3), "hold 500, error 75 4@2 size 0 position 0 leader 3000@5");
+    check(&snapshot_request(4, (9, 9), 3), &error_line(74, "9@9"));
+    check(&snapshot_request(5, (9, 9), 99), &error_line(98, "9@9"));
+    check(&snapshot_request(5, (0, 0), 0), &error_line(98, "0@0"));
+    check(&snapshot_request(5, (2, 4), -1), &error_line(99, "4@2"));
+    check(&snapshot_request(5, (2, 4), 10), &error_line(99, "4@2"));
+    check(
+        &snapshot_request(6, (2, 4), 3),
+        "hold 500, error 75 4@2 size 0 position 0 leader 3000@5",
+    );
 }
 
 #[test]
 fn only_active_leader_serves_chunks() {
-    let with_snapshot = |published| with_snapshots(published, &[(2, 4)]);
-    let decide_at = |published: &PublishedState, ms| {
+    let with_snapshot = |published_state| with_snapshots(published_state, &[(2, 4)]);
+    let decide_at = |published_state: &PublishedState, ms| {
         let ctx = FetchContext { now: Ticks(0).plus_ms(ms), ..fetch_context() };
-        describe(&decide(&request(5, (2, 4), 0), published, &ctx))
+        describe_decision(&decide(&snapshot_request(5, (2, 4), 0), published_state, &ctx))
     };
-    assert_eq!(decide_at(&with_snapshot(leader()), 3_001), "close");
-    let mut before_barrier = with_snapshot(leader());
+    assert_eq!(decide_at(&with_snapshot(leader_state()), 3_001), "close");
+    let mut before_barrier = with_snapshot(leader_state());
     before_barrier.quorum.active = false;
     assert_eq!(decide_at(&before_barrier, 0), "hold 500, close");
-    let mut non_voter = with_snapshot(leader());
+    let mut non_voter = with_snapshot(leader_state());
     non_voter.quorum.voters = Arc::default();
     assert_eq!(decide_at(&non_voter, 0), "close");
-    let other = with_snapshot(follower(Some(OTHER_ID)));
-    assert_eq!(decide_at(&other, 0), "hold 50, error 6 4@2 size 0 position 0 leader 3001@5");
+    let follower_state = with_snapshot(follower_state(Some(OTHER_ID)));
+    assert_eq!(
+        decide_at(&follower_state, 0),
+        "hold 50, error 6 4@2 size 0 position 0 leader 3001@5"
+    );
 }

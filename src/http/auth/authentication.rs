@@ -85,7 +85,7 @@ impl HttpAuthenticator {
 
     /// The principal that this header proves. A failure is delayed as on the Kafka listeners, and the
     /// response does not tell what was wrong.
-    pub(crate) async fn check(
+    pub(crate) async fn authenticate_header(
         &self,
         context: &HttpContext,
         header: &HeaderValue,
@@ -179,14 +179,14 @@ impl HttpAuthenticator {
 
     fn is_cached(&self, image: &Image, user: &str, password_hmac: &[u8]) -> bool {
         let mut cache = lock(&self.login_cache);
-        let Some(cached) = cache.get(user) else { return false };
-        let is_current = match &cached.credential {
+        let Some(cached_login) = cache.get(user) else { return false };
+        let is_current = match &cached_login.credential {
             MatchedCredential::Entry => true,
             MatchedCredential::Credential(credential) => image
                 .scram_credential(credential.mechanism, user)
-                .is_some_and(|current| current.value == *credential),
+                .is_some_and(|current_credential| current_credential.value == *credential),
         };
-        let is_match = is_same(&cached.password_hmac, password_hmac);
+        let is_match = is_same_bytes(&cached_login.password_hmac, password_hmac);
         if !is_current {
             cache.remove(user);
         }
@@ -199,14 +199,15 @@ fn parse_header(
     header: &HeaderValue,
     accepts_tokens: bool,
 ) -> Result<AuthorizationHeader, LoginFailure> {
-    let (scheme, rest) = header.to_str().unwrap_or_default().split_once(' ').unwrap_or_default();
+    let (scheme, credentials_text) =
+        header.to_str().unwrap_or_default().split_once(' ').unwrap_or_default();
     if accepts_tokens && scheme.eq_ignore_ascii_case("Bearer") {
-        return Ok(AuthorizationHeader::Token(rest.trim().to_owned()));
+        return Ok(AuthorizationHeader::Token(credentials_text.trim().to_owned()));
     }
     if !scheme.eq_ignore_ascii_case("Basic") {
         return Err(LoginFailure::Mechanism);
     }
-    let bytes = STANDARD.decode(rest.trim()).map_err(|_| LoginFailure::Malformed)?;
+    let bytes = STANDARD.decode(credentials_text.trim()).map_err(|_| LoginFailure::Malformed)?;
     let colon = bytes.iter().position(|byte| *byte == b':').ok_or(LoginFailure::Malformed)?;
     let (user, password) = (String::from_utf8(bytes[..colon].to_vec()), &bytes[colon + 1..]);
     match user {
@@ -225,8 +226,8 @@ fn find_matching_credential(
     password: &Secret,
 ) -> Option<MatchedCredential> {
     let logins = settings.listener_security.values().filter_map(|security| security.sasl.as_ref());
-    let plain = logins.filter_map(|keys| keys.of(sasl::Mechanism::Plain));
-    let mut passwords = plain.filter_map(|enabled| enabled.users.get(user));
+    let plain_logins = logins.filter_map(|keys| keys.of(sasl::Mechanism::Plain));
+    let mut passwords = plain_logins.filter_map(|plain_login| plain_login.users.get(user));
     if passwords.any(|expected| is_same_password(expected, password)) {
         return Some(MatchedCredential::Entry);
     }
@@ -243,23 +244,30 @@ fn verify_scram_password(
     user: &str,
     password: &Secret,
 ) -> Option<UserScramCredentialRecord> {
-    let stored = image.scram_credential(mechanism as i8, user).map(|credential| &credential.value);
-    let stored = stored.filter(|credential| credential.iterations >= *ITERATIONS.start());
-    let (salt, iterations) = match stored {
-        Some(stored) => (&*stored.salt.0, stored.iterations),
+    let stored_credential =
+        image.scram_credential(mechanism as i8, user).map(|credential| &credential.value);
+    let stored_credential =
+        stored_credential.filter(|credential| credential.iterations >= *ITERATIONS.start());
+    let (salt, iterations) = match stored_credential {
+        Some(stored_credential) => (&*stored_credential.salt.0, stored_credential.iterations),
         None => (DUMMY_SALT, *ITERATIONS.start()),
     };
-    let salted = mechanism.salted_password(&password.0, salt, iterations);
-    let derived = mechanism.credential(user, salt.to_vec(), &salted, iterations);
-    stored.filter(|stored| is_same(&stored.stored_key.0, &derived.stored_key.0)).cloned()
+    let salted_password = mechanism.salted_password(&password.0, salt, iterations);
+    let derived_credential =
+        mechanism.credential(user, salt.to_vec(), &salted_password, iterations);
+    stored_credential
+        .filter(|stored_credential| {
+            is_same_bytes(&stored_credential.stored_key.0, &derived_credential.stored_key.0)
+        })
+        .cloned()
 }
 
 /// Compares hashes, so that the time does not even tell the length of a password.
 fn is_same_password(a: &Secret, b: &Secret) -> bool {
-    is_same(&ScramHash::Sha256.hash(&a.0), &ScramHash::Sha256.hash(&b.0))
+    is_same_bytes(&ScramHash::Sha256.hash(&a.0), &ScramHash::Sha256.hash(&b.0))
 }
 
-fn is_same(a: &[u8], b: &[u8]) -> bool {
+fn is_same_bytes(a: &[u8], b: &[u8]) -> bool {
     verify_slices_are_equal(a, b).is_ok()
 }
 
@@ -287,20 +295,21 @@ mod tests {
         {
             assert!(login(wrong).is_err(), "{wrong}");
         }
-        for other in ["Digest x=y", "Bearer x"] {
-            assert_eq!(login(other), Err(LoginFailure::Mechanism));
+        for other_header in ["Digest x=y", "Bearer x"] {
+            assert_eq!(login(other_header), Err(LoginFailure::Mechanism));
         }
     }
 
     #[test]
     fn cached_login_expires_when_credential_changes() {
-        let credential_for = |password: &str| {
-            let salted = ScramHash::Sha512.salted_password(password.as_bytes(), b"salt", 4096);
-            ScramHash::Sha512.credential("a", b"salt".to_vec(), &salted, 4096)
+        let scram_credential = |password: &str| {
+            let salted_password =
+                ScramHash::Sha512.salted_password(password.as_bytes(), b"salt", 4096);
+            ScramHash::Sha512.credential("a", b"salt".to_vec(), &salted_password, 4096)
         };
         let mut fixture = TestCluster::new();
         let settings = Settings::default();
-        fixture.write([Record::from(credential_for("old"))]);
+        fixture.write_records([Record::from(scram_credential("old"))]);
         let verify = |image: &Image, password: &str| {
             find_matching_credential(image, &settings, "a", &password.as_bytes().to_vec().into())
         };
@@ -315,7 +324,7 @@ mod tests {
             authenticator.is_cached(&fixture.image, "a", b"seal"),
             "another's mistake is nobody else's"
         );
-        fixture.write([Record::from(credential_for("new"))]);
+        fixture.write_records([Record::from(scram_credential("new"))]);
         assert!(!authenticator.is_cached(&fixture.image, "a", b"seal"));
         assert!(lock(&authenticator.login_cache).is_empty());
     }

@@ -111,7 +111,7 @@ impl HttpCaller {
     }
 
     /// The context in which the caller's reads are authorized.
-    pub(crate) fn view<'a>(
+    pub(crate) fn read_view<'a>(
         &'a self,
         state: &'a PublishedState,
         settings: &'a Settings,
@@ -125,7 +125,7 @@ impl HttpCaller {
     }
 
     /// Refuses callers that may not read salted passwords and the like.
-    pub(crate) fn check_secrets(&self) -> Result<(), HttpError> {
+    pub(crate) fn check_may_read_secrets(&self) -> Result<(), HttpError> {
         self.check_may_write("Snapshots contain credentials and cannot be downloaded over HTTP")?;
         if self.may_read_secrets {
             return Ok(());
@@ -175,23 +175,23 @@ impl AuthLayer {
     pub(crate) async fn authorize(
         State(layer): State<Self>,
         request: Request,
-        next: Next,
+        next_handler: Next,
     ) -> Response {
         let connection_info = request.extensions().get::<Arc<ConnectionInfo>>().cloned();
         let connection_info =
             connection_info.unwrap_or_else(|| Arc::new(ConnectionInfo::loopback()));
-        let mut response = layer.handle(&connection_info, request, next).await;
+        let mut response = layer.handle_request(&connection_info, request, next_handler).await;
         if response.status() == StatusCode::UNAUTHORIZED && layer.authenticator.accepts_tokens() {
-            super::super::response::challenge_for_token(&mut response);
+            super::super::response::add_bearer_challenge(&mut response);
         }
         response
     }
 
-    async fn handle(
+    async fn handle_request(
         &self,
         connection_info: &ConnectionInfo,
         mut request: Request,
-        next: Next,
+        next_handler: Next,
     ) -> Response {
         let client = match self.authenticate(connection_info, request.headers()).await {
             Ok(principal) => principal,
@@ -200,16 +200,16 @@ impl AuthLayer {
             Err(error) => return error.into_response(),
         };
         let client = Arc::new(HttpCaller::new(&self.context.settings, connection_info, client));
-        let mut response = match self.check(&client) {
+        let mut response = match self.check_access(&client) {
             Ok(()) => {
                 request.extensions_mut().insert(Arc::clone(&client));
-                next.run(request).await
+                next_handler.run(request).await
             }
             Err(error) => error.into_response(),
         };
         if client.could_log_in() && response.extensions().get::<MissingPermission>().is_some() {
             // Browsers ask for a user and a password only after this status.
-            super::super::response::challenge(&mut response);
+            super::super::response::add_basic_challenge(&mut response);
         }
         response
     }
@@ -235,7 +235,7 @@ impl AuthLayer {
                             unencrypted: change it, and use https.";
                 return Err(HttpError::new(StatusCode::FORBIDDEN, text));
             }
-            return self.authenticator.check(context, header, host).await.map(Some);
+            return self.authenticator.authenticate_header(context, header, host).await.map(Some);
         }
         match connection_info.certificate.get() {
             None => Ok(None),
@@ -249,7 +249,7 @@ impl AuthLayer {
         }
     }
 
-    fn check(&self, client: &HttpCaller) -> Result<(), HttpError> {
+    fn check_access(&self, client: &HttpCaller) -> Result<(), HttpError> {
         let settings = &self.context.settings;
         // As on Kafka's listeners, callers have to log in even for what the ACLs allow everyone.
         let requires_login =
@@ -261,7 +261,7 @@ impl AuthLayer {
         let RouteAccess::Cluster(api, operation) = self.access else { return Ok(()) };
         let state = self.context.current_state();
         Ok(check_permission(
-            &client.view(&state, &self.context.settings),
+            &client.read_view(&state, &self.context.settings),
             api,
             operation,
             AclResource::Cluster,

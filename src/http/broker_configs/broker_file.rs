@@ -28,12 +28,12 @@ pub(crate) struct BrokerFile {
     /// The defaults of its release that differ from those of [`BROKER`].
     other_defaults: BTreeMap<&'static str, String>,
     /// The keys of [`BROKER`] that it did not report.
-    unreported: BTreeSet<&'static str>,
+    unreported_keys: BTreeSet<&'static str>,
 }
 
 impl BrokerFile {
     /// Sends the request to this broker.
-    pub(super) async fn request(client: &mut KafkaClient, id: BrokerId) -> Result<Self> {
+    pub(super) async fn fetch_from_broker(client: &mut KafkaClient, id: BrokerId) -> Result<Self> {
         let resource = DescribeConfigsResource::default()
             .with_resource_type(ConfigKind::Broker as i8)
             .with_resource_name(id.0.to_string().into())
@@ -58,8 +58,8 @@ impl BrokerFile {
     }
 
     fn from_configs(configs: &[DescribeConfigsResourceResult]) -> Result<Self> {
-        let unreported = BROKER.iter().map(|key| key.name).collect();
-        let mut file = Self { unreported, ..Self::default() };
+        let unreported_keys = BROKER.iter().map(|key| key.name).collect();
+        let mut file = Self { unreported_keys, ..Self::default() };
         for config in configs {
             let name = config.name.as_str();
             let key = config_keys::find(BROKER, name);
@@ -73,7 +73,7 @@ impl BrokerFile {
             if let Some(value) = value_from(ConfigSource::StaticBroker) {
                 file.entries.insert(name.to_owned(), value);
             }
-            file.unreported.remove(name);
+            file.unreported_keys.remove(name);
             if let Some(key) = key
                 && let Some(Some(default)) = value_from(ConfigSource::Default)
                 && key.default != Some(&default)
@@ -97,7 +97,7 @@ impl BrokerFile {
     }
 
     /// Whether the broker's release lacks this key.
-    pub(crate) fn lacks(&self, name: &str) -> bool {
-        self.unreported.contains(name)
+    pub(crate) fn lacks_key(&self, name: &str) -> bool {
+        self.unreported_keys.contains(name)
     }
 }

@@ -60,21 +60,23 @@ impl BrokerFileCache {
     }
 
     /// The files of the brokers that are unfenced in the requested state.
-    pub(crate) async fn unfenced_files(&self, requested: &RequestedState) -> BrokerFiles {
-        self.files(requested, |broker| !broker.fenced).await
+    pub(crate) async fn unfenced_files(&self, requested_state: &RequestedState) -> BrokerFiles {
+        self.broker_files(requested_state, |broker| !broker.fenced).await
     }
 
     /// The files of these brokers of the requested state.
-    pub(crate) async fn files(
+    pub(crate) async fn broker_files(
         &self,
-        requested: &RequestedState,
+        requested_state: &RequestedState,
         is_selected: impl Fn(&BrokerRegistration) -> bool,
     ) -> BrokerFiles {
-        let latest = &requested.latest.image;
-        lock(&self.attempts).retain(|id, _| latest.broker(*id).is_some());
-        let selected = requested.image().brokers().filter(|broker| is_selected(broker));
-        let attempts: Vec<_> =
-            selected.map(|broker| (broker.id, self.attempt(broker, latest))).collect();
+        let latest_image = &requested_state.latest_state.image;
+        lock(&self.attempts).retain(|id, _| latest_image.broker(*id).is_some());
+        let selected_brokers =
+            requested_state.image().brokers().filter(|broker| is_selected(broker));
+        let attempts: Vec<_> = selected_brokers
+            .map(|broker| (broker.id, self.get_or_start_attempt(broker, latest_image)))
+            .collect();
         let mut files = BrokerFiles::new();
         for (id, attempt) in attempts {
             let file = match attempt {
@@ -89,39 +91,44 @@ impl BrokerFileCache {
     }
 
     /// The request for this registration, which starts if it is due; or the reason why there is none.
-    fn attempt(
+    fn get_or_start_attempt(
         &self,
         broker: &BrokerRegistration,
-        latest: &Image,
+        latest_image: &Image,
     ) -> Result<FileAttempt, &'static str> {
         let connector = self.connector.clone().ok_or("yakt.moves.sizes is false")?;
         let mut attempts = lock(&self.attempts);
-        let last = attempts.get(&broker.id).filter(|attempt| attempt.epoch == broker.epoch);
-        if let Some(last) = last {
-            let has_failed = matches!(last.result.peek(), Some(Err(_)));
-            if !has_failed || last.started_at.elapsed() < last.retry_delay {
-                return Ok(last.clone());
+        let last_attempt = attempts.get(&broker.id).filter(|attempt| attempt.epoch == broker.epoch);
+        if let Some(last_attempt) = last_attempt {
+            let has_failed = matches!(last_attempt.result.peek(), Some(Err(_)));
+            if !has_failed || last_attempt.started_at.elapsed() < last_attempt.retry_delay {
+                return Ok(last_attempt.clone());
             }
         }
-        let current =
-            latest.broker(broker.id).filter(|registration| registration.epoch == broker.epoch);
-        let current = current.ok_or("it has been restarted or unregistered since")?;
-        if latest.is_sessionless(broker.id) {
+        let current_broker = latest_image
+            .broker(broker.id)
+            .filter(|registration| registration.epoch == broker.epoch);
+        let current_broker = current_broker.ok_or("it has been restarted or unregistered since")?;
+        if latest_image.is_sessionless(broker.id) {
             return Err("it was registered over HTTP");
         }
-        if current.fenced {
+        if current_broker.fenced {
             return Err("it is down");
         }
-        let retry_delay =
-            last.map_or(RETRY_DELAY_MIN, |attempt| (attempt.retry_delay * 2).min(RETRY_DELAY_MAX));
+        let retry_delay = last_attempt
+            .map_or(RETRY_DELAY_MIN, |attempt| (attempt.retry_delay * 2).min(RETRY_DELAY_MAX));
         let id = broker.id;
-        let listeners = current.end_points.clone();
+        let listeners = current_broker.end_points.clone();
         let connections = Arc::clone(&self.connections);
         let request = async move {
             let _permit = connections.acquire().await?;
             let exchange = async {
                 let security = connector.security().await?;
-                BrokerFile::request(&mut connector.connect(&listeners, &security).await?, id).await
+                BrokerFile::fetch_from_broker(
+                    &mut connector.connect(&listeners, &security).await?,
+                    id,
+                )
+                .await
             };
             timeout(RESPONSE_TIMEOUT, exchange).await.context("it did not respond in time")?
         };

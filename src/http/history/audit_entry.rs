@@ -59,7 +59,7 @@ pub(crate) struct EntryJson {
 
 impl EntryJson {
     /// Whether a batch of this time may belong to the same event, and come before this entry.
-    pub(super) fn may_fold_batch_at(&self, time: Millis) -> bool {
+    pub(super) fn can_merge_batch_at_time(&self, time: Millis) -> bool {
         let start_time = self.began.map_or(self.time, |start| start.time);
         let is_event = |change: &ChangeDescription| {
             change.action.starts_with("broker.") || is_election(change)
@@ -71,19 +71,25 @@ impl EntryJson {
 
     /// Takes in the entry before this one, if that is a part of the same event: the controller changes the partitions
     /// of a broker in several batches, and the broker in the last one. Returns any other entry.
-    pub(super) fn fold(&mut self, older: Self) -> Option<Self> {
-        let is_part = self.may_fold_batch_at(older.time)
-            && older.records >= SLICE_RECORDS_MIN
-            && older.changes.iter().all(is_election)
-            && (older.epoch, &older.host) == (self.epoch, &self.host)
-            && (&older.principal, &older.client_id, &older.api, older.because)
-                == (&self.principal, &self.client_id, &self.api, self.because);
-        let Some(effects) = self.effects.as_mut().filter(|_| is_part) else { return Some(older) };
-        effects.add(older.effects.unwrap_or_default());
-        self.changes.extend(older.changes);
+    pub(super) fn merge_older_entry(&mut self, older_entry: Self) -> Option<Self> {
+        let is_part = self.can_merge_batch_at_time(older_entry.time)
+            && older_entry.records >= SLICE_RECORDS_MIN
+            && older_entry.changes.iter().all(is_election)
+            && (older_entry.epoch, &older_entry.host) == (self.epoch, &self.host)
+            && (
+                &older_entry.principal,
+                &older_entry.client_id,
+                &older_entry.api,
+                older_entry.because,
+            ) == (&self.principal, &self.client_id, &self.api, self.because);
+        let Some(effects) = self.effects.as_mut().filter(|_| is_part) else {
+            return Some(older_entry);
+        };
+        effects.add(older_entry.effects.unwrap_or_default());
+        self.changes.extend(older_entry.changes);
         self.summary = effects.summary(&self.changes);
         self.truncate_changes();
-        self.began = Some(Stamp { offset: older.offset, time: older.time }.into());
+        self.began = Some(Stamp { offset: older_entry.offset, time: older_entry.time }.into());
         None
     }
 
@@ -105,7 +111,7 @@ impl EntryJson {
     ) -> Self {
         let summary = effects.as_ref().and_then(|effects| effects.summary(&changes));
         let cause = match origin.source {
-            ChangeSource::BackgroundTask(task) => Some(reason(task)),
+            ChangeSource::BackgroundTask(task) => Some(task_reason(task)),
             _ => None,
         };
         let non_empty = |text: &str| (!text.is_empty()).then(|| text.to_owned());
@@ -149,7 +155,7 @@ pub(crate) fn api_name(source: ChangeSource) -> Option<String> {
     }
 }
 
-fn reason(task: BackgroundTask) -> &'static str {
+fn task_reason(task: BackgroundTask) -> &'static str {
     match task {
         BackgroundTask::Unknown => "periodic task of the controller",
         BackgroundTask::Term => "controller failover",

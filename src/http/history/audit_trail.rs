@@ -20,10 +20,10 @@ use super::work_queue::WorkQueue;
 use crate::describe::ChangeDescription;
 use crate::http::HttpContext;
 use crate::http::csv_format::{AUDIT, CsvRequested};
-use crate::http::extractors::{CheckedExtractor, KnownHost, flag};
+use crate::http::extractors::{CheckedExtractor, KnownHost, parse_flag};
 use crate::http::query_parameters::query_parameters;
 use crate::http::query_warnings::QueryWarnings;
-use crate::http::response::{HttpError, JsonReply, end_of, set_state_headers};
+use crate::http::response::{HttpError, JsonReply, end_stamp, set_state_headers};
 use crate::ids::Offset;
 use crate::refusal;
 use crate::time_and_random::utc;
@@ -88,7 +88,7 @@ impl Default for SearchQueue {
 }
 
 /// `GET /v1/audit`.
-pub(crate) async fn audit(
+pub(crate) async fn get_audit(
     State(context): State<HttpContext>,
     Extension(states): Extension<PastStates>,
     Extension(index): Extension<LogIndex>,
@@ -98,11 +98,11 @@ pub(crate) async fn audit(
     positions: PositionParser,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<AuditQuery>>,
 ) -> Result<Response, HttpError> {
-    let AuditQuery { from, to, order, limit, before, fold, filter } = query;
-    filter.check()?;
-    let has_before = flag("before", before)?.unwrap_or_else(|| csv.is_some());
+    let AuditQuery { from, to, order, limit, before: before_parameter, fold, filter } = query;
+    filter.validate()?;
+    let has_before = parse_flag("before", before_parameter)?.unwrap_or_else(|| csv.is_some());
     // A file has no field for the changes that are left out.
-    let folds = flag("fold", fold)?.unwrap_or(false) && csv.is_none();
+    let folds = parse_flag("fold", fold)?.unwrap_or(false) && csv.is_none();
     let (from, to) = (positions.parse_optional("from", from)?, positions.parse_optional("to", to)?);
     let is_ascending = match order.as_deref() {
         None | Some("desc") => false,
@@ -121,8 +121,8 @@ pub(crate) async fn audit(
             return Err(HttpError::bad_request(format!("limit must be from 1 to {ENTRIES_MAX}.")));
         }
     };
-    let published = context.current_state();
-    let log = Arc::new(CommittedLog::from_state(&published)?);
+    let published_state = context.current_state();
+    let log = Arc::new(CommittedLog::from_state(&published_state)?);
     log.wait_until_written().await;
     let warnings = positions.warnings;
     let resolve = {
@@ -130,12 +130,13 @@ pub(crate) async fn audit(
         let warnings = warnings.clone();
         move || {
             warn_of_deleted_history(&log, from, &warnings)?;
-            let from = from.map_or_else(|| Ok(log.first()), |from| log.offset_of(from))?;
-            Ok((from, to.map_or_else(|| Ok(log.end()), |to| log.offset_of(to))?))
+            let from =
+                from.map_or_else(|| Ok(log.first_offset()), |from| log.resolve_offset(from))?;
+            Ok((from, to.map_or_else(|| Ok(log.end_offset()), |to| log.resolve_offset(to))?))
         }
     };
     let (from, to) = read_log(resolve).await?;
-    let previous = has_before.then(|| PreviousValues {
+    let previous_values = has_before.then(|| PreviousValues {
         context,
         states,
         published_image: None,
@@ -143,16 +144,16 @@ pub(crate) async fn audit(
         folds,
     });
     let range = AuditRange { from, to, limit, is_ascending, folds };
-    let mut pages = AuditPages { log, index, queue, filter, range, previous, warnings };
-    let first = pages.next().await?;
-    let stamp = end_of(&published.image);
+    let mut pages = AuditPages { log, index, queue, filter, range, previous_values, warnings };
+    let first_page = pages.next_page().await?;
+    let stamp = end_stamp(&published_state.image);
     if !is_streamed {
-        return Ok(JsonReply { body: first, stamp }.into_response());
+        return Ok(JsonReply { body: first_page, stamp }.into_response());
     }
-    let others = stream::try_unfold(pages, async |mut pages| match pages.records_left() {
+    let later_pages = stream::try_unfold(pages, async |mut pages| match pages.records_left() {
         0 => Ok(None),
         remaining => {
-            let page = pages.next().await?;
+            let page = pages.next_page().await?;
             // A log that cannot be read on must not cause an endless response.
             if pages.records_left() < remaining {
                 Ok(Some((page, pages)))
@@ -161,7 +162,7 @@ pub(crate) async fn audit(
             }
         }
     });
-    let mut response = AUDIT.stream(stream::iter([Ok(first)]).chain(others));
+    let mut response = AUDIT.stream_pages(stream::iter([Ok(first_page)]).chain(later_pages));
     set_state_headers(response.headers_mut(), stamp);
     Ok(response)
 }
@@ -171,15 +172,15 @@ fn warn_of_deleted_history(
     from: Option<OffsetOrTime>,
     warnings: &QueryWarnings,
 ) -> anyhow::Result<()> {
-    let first = log.first();
-    let Some(from) = from.filter(|_| first > 0) else { return Ok(()) };
+    let first_offset = log.first_offset();
+    let Some(from) = from.filter(|_| first_offset > 0) else { return Ok(()) };
     let is_earlier = match from {
-        OffsetOrTime::Offset(offset) => offset < first,
-        OffsetOrTime::Time(time) => time < log.time_at(first)?,
+        OffsetOrTime::Offset(offset) => offset < first_offset,
+        OffsetOrTime::Time(time) => time < log.time_at_offset(first_offset)?,
     };
     if is_earlier {
-        let time = utc(log.time_at(first)?);
-        warnings.add(format!("This node has no changes before offset {first} ({time})."));
+        let time = utc(log.time_at_offset(first_offset)?);
+        warnings.add(format!("This node has no changes before offset {first_offset} ({time})."));
     }
     Ok(())
 }
@@ -202,7 +203,7 @@ struct AuditPages {
     filter: ChangeFilter,
     /// What is left to read.
     range: AuditRange,
-    previous: Option<PreviousValues>,
+    previous_values: Option<PreviousValues>,
     warnings: QueryWarnings,
 }
 
@@ -211,7 +212,7 @@ impl AuditPages {
         (self.range.to - self.range.from).max(0)
     }
 
-    async fn next(&mut self) -> Result<AuditJson, HttpError> {
+    async fn next_page(&mut self) -> Result<AuditJson, HttpError> {
         let log = Arc::clone(&self.log);
         let index = self.index.clone();
         let filter = self.filter.clone();
@@ -221,16 +222,16 @@ impl AuditPages {
         let mut page =
             if is_small { read_log(search).await } else { self.queue.run(search).await }?;
         match page.next {
-            Some(next) if range.is_ascending => self.range.from = next,
-            next => self.range.to = next.unwrap_or(range.from),
+            Some(next_offset) if range.is_ascending => self.range.from = next_offset,
+            next_offset => self.range.to = next_offset.unwrap_or(range.from),
         }
-        if let Some(previous) = &mut self.previous {
-            let missing;
-            (page.entries, missing) =
-                previous.add_to(page.entries, &self.log, &self.filter).await?;
-            if missing > 0 {
+        if let Some(previous_values) = &mut self.previous_values {
+            let missing_count;
+            (page.entries, missing_count) =
+                previous_values.add_to_entries(page.entries, &self.log, &self.filter).await?;
+            if missing_count > 0 {
                 self.warnings.add(format!(
-                    "Entries without old values: {missing}. This node has no state of that time, or could not build it in time."
+                    "Entries without old values: {missing_count}. This node has no state of that time, or could not build it in time."
                 ));
             }
         }
@@ -246,11 +247,11 @@ fn search_log(
 ) -> anyhow::Result<AuditJson> {
     let AuditRange { mut from, mut to, limit, is_ascending, folds } = range;
     let mut entries = Vec::<EntryJson>::new();
-    let oldest = log.first();
+    let oldest_offset = log.first_offset();
     let mut budget = ReadBudget::default();
-    let newest = to;
+    let newest_offset = to;
     let mut size = 0;
-    'search: while from < to && budget.has_remaining() {
+    'search: while from < to && budget.has_budget_left() {
         let batches = if is_ascending {
             if let Some(part) = index.cached_part(log, from).filter(|part| !part.may_match(filter))
             {
@@ -260,7 +261,7 @@ fn search_log(
             log.read_chunk(from, to)?
         } else {
             // Most requests end in the newest entries, and need not wait for the index. Nor does an open event.
-            let start = if to == newest {
+            let start = if to == newest_offset {
                 log.offset_before(to, NEWEST_BYTES)
             } else if entries.len() >= limit {
                 log.offset_before(to, PART_BYTES)
@@ -272,31 +273,33 @@ fn search_log(
                 }
                 part.from
             };
-            log.read(start.max(from), to)?.into_iter().rev().collect()
+            log.read_batches(start.max(from), to)?.into_iter().rev().collect()
         };
         if batches.is_empty() {
             break;
         }
         budget.record_search();
-        for logged in &batches {
+        for logged_batch in &batches {
             let is_full = entries.len() >= limit || size >= PAGE_SIZE_MAX;
-            let is_open = |last: &EntryJson| folds && last.may_fold_batch_at(logged.batch.time());
+            let is_open = |last_entry: &EntryJson| {
+                folds && last_entry.can_merge_batch_at_time(logged_batch.batch.time())
+            };
             if is_full && !entries.last().is_some_and(is_open) {
                 break 'search;
             }
-            let mut batch_entries = log.entries(logged, filter)?;
+            let mut batch_entries = log.matching_entries(logged_batch, filter)?;
             if !is_ascending {
                 batch_entries.reverse();
             }
             for (position, entry) in batch_entries.into_iter().enumerate() {
-                let rest = match entries.last_mut().filter(|_| folds) {
-                    Some(newer) => newer.fold(entry),
+                let unmerged_entry = match entries.last_mut().filter(|_| folds) {
+                    Some(newer_entry) => newer_entry.merge_older_entry(entry),
                     None => Some(entry),
                 };
-                if rest.is_some() && is_full && position == 0 {
+                if unmerged_entry.is_some() && is_full && position == 0 {
                     break 'search;
                 }
-                let Some(mut entry) = rest else { continue };
+                let Some(mut entry) = unmerged_entry else { continue };
                 if folds {
                     entry.truncate_changes();
                 } else {
@@ -312,12 +315,12 @@ fn search_log(
                 entries.push(entry);
             }
             if is_ascending {
-                from = logged.batch.next_offset()
+                from = logged_batch.batch.next_offset()
             } else {
-                to = logged.batch.base_offset()
+                to = logged_batch.batch.base_offset()
             }
         }
     }
-    let next = (from < to).then_some(if is_ascending { from } else { to });
-    Ok(AuditJson { entries, next, oldest })
+    let next_offset = (from < to).then_some(if is_ascending { from } else { to });
+    Ok(AuditJson { entries, next: next_offset, oldest: oldest_offset })
 }

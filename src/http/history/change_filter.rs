@@ -6,7 +6,7 @@ use serde::Deserialize;
 use super::audit_entry::{EntryJson, api_name};
 use crate::controller::{BackgroundTask, ChangeSource, RecordOrigin};
 use crate::describe::{ACTIONS, ChangeDescription, is_routine};
-use crate::http::extractors::flag;
+use crate::http::extractors::parse_flag;
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::HttpError;
 use crate::ids::ApiKey;
@@ -77,17 +77,17 @@ impl ChangeFilter {
     }
 
     /// A warning if no change can have this value of a filter's parameter.
-    pub(crate) fn unknown_value(name: &str, value: &str) -> Option<String> {
+    pub(crate) fn unknown_value_warning(name: &str, value: &str) -> Option<String> {
         match name {
             "action" => {
                 let is_known =
-                    |selector: &&str| ACTIONS.iter().any(|action| selects(selector, action));
-                let unknown =
+                    |selector: &&str| ACTIONS.iter().any(|action| selects_action(selector, action));
+                let unknown_selector =
                     value.split(',').map(str::trim).find(|selector| !is_known(selector))?;
-                let kind = unknown.split('.').next().filter(is_known);
+                let kind = unknown_selector.split('.').next().filter(is_known);
                 let mut known_actions = match kind {
                     Some(kind) => {
-                        ACTIONS.into_iter().filter(|action| selects(kind, action)).collect()
+                        ACTIONS.into_iter().filter(|action| selects_action(kind, action)).collect()
                     }
                     None => ACTIONS
                         .iter()
@@ -96,7 +96,7 @@ impl ChangeFilter {
                 };
                 known_actions.dedup();
                 Some(format!(
-                    "Unknown action {unknown:?} matches nothing. Known: {}.",
+                    "Unknown action {unknown_selector:?} matches nothing. Known: {}.",
                     known_actions.join(", ")
                 ))
             }
@@ -123,8 +123,8 @@ impl ChangeFilter {
     }
 
     /// An error names the invalid value.
-    pub(crate) fn check(&self) -> Result<(), HttpError> {
-        self.what.check()
+    pub(crate) fn validate(&self) -> Result<(), HttpError> {
+        self.what.validate()
     }
 
     /// Whether changes with this origin may match.
@@ -171,9 +171,9 @@ impl ChangeFilter {
 
 impl ActionFilter {
     /// An error names the invalid value.
-    pub(crate) fn check(&self) -> Result<(), HttpError> {
-        flag("routine", self.routine.clone())?;
-        flag("chatter", self.chatter.clone()).map(drop)
+    pub(crate) fn validate(&self) -> Result<(), HttpError> {
+        parse_flag("routine", self.routine.clone())?;
+        parse_flag("chatter", self.chatter.clone()).map(drop)
     }
 
     /// Whether this change matches, including the search text.
@@ -195,7 +195,9 @@ impl ActionFilter {
     /// Whether changes with this action may match.
     pub(crate) fn matches_action(&self, action: &str) -> bool {
         match &self.action {
-            Some(selector) => selector.split(',').any(|selector| selects(selector.trim(), action)),
+            Some(selector) => {
+                selector.split(',').any(|selector| selects_action(selector.trim(), action))
+            }
             None => {
                 !is_routine(action)
                     || self.routine.as_deref().or(self.chatter.as_deref()) == Some("true")
@@ -205,8 +207,8 @@ impl ActionFilter {
 }
 
 /// Whether this is the action, or its first word: `topic` selects all actions on topics.
-fn selects(selector: &str, action: &str) -> bool {
-    action.strip_prefix(selector).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+fn selects_action(selector: &str, action: &str) -> bool {
+    action.strip_prefix(selector).is_some_and(|suffix| suffix.is_empty() || suffix.starts_with('.'))
 }
 
 /// Whether only brokers and controllers use this API. `None`: the controller's own work.

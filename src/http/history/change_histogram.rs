@@ -15,7 +15,7 @@ use super::work_queue::WorkQueue;
 use crate::http::HttpContext;
 use crate::http::extractors::{CheckedExtractor, KnownHost};
 use crate::http::query_parameters::query_parameters;
-use crate::http::response::{HttpError, JsonReply, end_of};
+use crate::http::response::{HttpError, JsonReply, end_stamp};
 use crate::ids::{Millis, Offset};
 
 /// Default number of slots.
@@ -80,7 +80,7 @@ struct TimelineRange {
 }
 
 /// `GET /v1/timeline`.
-pub(crate) async fn timeline(
+pub(crate) async fn get_timeline(
     State(context): State<HttpContext>,
     Extension(TimelineCounter(queue)): Extension<TimelineCounter>,
     Extension(index): Extension<LogIndex>,
@@ -89,7 +89,7 @@ pub(crate) async fn timeline(
     CheckedExtractor(Query(query)): CheckedExtractor<Query<TimelineQuery>>,
 ) -> Result<JsonReply<TimelineJson>, HttpError> {
     let TimelineQuery { from, to, slots, filter } = query;
-    filter.check()?;
+    filter.validate()?;
     let slots = match slots.as_deref().map(str::parse) {
         None => DEFAULT_SLOTS,
         Some(Ok(slots)) if (1..=SLOTS_MAX).contains(&slots) => slots,
@@ -100,23 +100,25 @@ pub(crate) async fn timeline(
     let now_ms = context.clock.now();
     let (from, to) = (positions.parse_optional("from", from)?, positions.parse_optional("to", to)?);
     let state = context.current_state();
-    let stamp = end_of(&state.image);
+    let stamp = end_stamp(&state.image);
     let log = CommittedLog::from_state(&state)?;
     log.wait_until_written().await;
     let count = move || {
         let time = |position| match position {
-            OffsetOrTime::Offset(offset) => log.time_at(offset.clamp(log.first(), log.end())),
+            OffsetOrTime::Offset(offset) => {
+                log.time_at_offset(offset.clamp(log.first_offset(), log.end_offset()))
+            }
             OffsetOrTime::Time(time) => Ok(time),
         };
         let to = to.map_or(Ok(now_ms), time)?;
         let from = from.map_or(Ok(to - DEFAULT_RANGE_MS), time)?;
-        count(&log, &TimelineRange { from, to: to.max(from + 1), slots }, &filter, &index)
+        count_changes(&log, &TimelineRange { from, to: to.max(from + 1), slots }, &filter, &index)
     };
     Ok(JsonReply { body: queue.run(count).await?, stamp })
 }
 
 /// Counts the newest parts of the log first, up to the limit for one response.
-fn count(
+fn count_changes(
     log: &CommittedLog,
     range: &TimelineRange,
     filter: &ChangeFilter,
@@ -124,23 +126,25 @@ fn count(
 ) -> anyhow::Result<TimelineJson> {
     let TimelineRange { from, to, slots } = *range;
     let slot_ms = ((to - from) / slots).max(1);
-    let first: Offset = log.offset_of(OffsetOrTime::Time(from))?;
-    let mut cursor = log.offset_of(OffsetOrTime::Time(to))?;
+    let first_offset: Offset = log.resolve_offset(OffsetOrTime::Time(from))?;
+    let mut cursor = log.resolve_offset(OffsetOrTime::Time(to))?;
     let mut counts: BTreeMap<Millis, BTreeMap<&'static str, u32>> = BTreeMap::new();
     let mut budget = ReadBudget::default();
-    while cursor > first && budget.has_remaining() {
+    while cursor > first_offset && budget.has_budget_left() {
         let part = index.part_before(log, cursor, &mut budget)?;
-        let start = part.from.max(first);
-        let mut filtered = ChangeCounts::default();
+        let start = part.from.max(first_offset);
+        let mut filtered_counts = ChangeCounts::default();
         let is_filtered = *filter != ChangeFilter::default();
         if is_filtered && part.may_match(filter) {
             budget.record_search();
-            for logged in log.read(start, cursor)? {
-                let entries = log.entries(&logged, filter)?;
-                entries.iter().for_each(|entry| filtered.add(entry.time, entry.changes.iter()));
+            for logged_batch in log.read_batches(start, cursor)? {
+                let entries = log.matching_entries(&logged_batch, filter)?;
+                entries
+                    .iter()
+                    .for_each(|entry| filtered_counts.add(entry.time, entry.changes.iter()));
             }
         }
-        let part_counts = if is_filtered { &filtered } else { &part.counts };
+        let part_counts = if is_filtered { &filtered_counts } else { &part.counts };
         for (time, kind, count) in part_counts.iter().filter(|(time, ..)| (from..to).contains(time))
         {
             let slot = from + (time - from) / slot_ms * slot_ms;
@@ -148,8 +152,9 @@ fn count(
         }
         cursor = start;
     }
-    let is_complete = cursor <= first && (first > log.first() || first == 0);
-    let counted_from = if is_complete { from } else { log.time_at(cursor)?.max(from) };
+    let is_complete =
+        cursor <= first_offset && (first_offset > log.first_offset() || first_offset == 0);
+    let counted_from = if is_complete { from } else { log.time_at_offset(cursor)?.max(from) };
     let slots = counts.into_iter().map(|(time, changes)| SlotJson { time, changes }).collect();
     Ok(TimelineJson { from, to, slot_ms, counted_from, slots })
 }

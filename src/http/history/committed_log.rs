@@ -30,7 +30,7 @@ pub(crate) struct CommittedLog {
     /// The published image.
     pub(crate) image: Image,
     epochs: Vector<EpochStart>,
-    first: Offset,
+    first_offset: Offset,
     end: Stamp,
 }
 
@@ -43,44 +43,44 @@ impl CommittedLog {
             HttpError::new(status, "This node has no log yet.")
         })?;
         let end = Stamp { offset: state.log.end(), time: state.image.last_time() };
-        let first = history.first_offset().min(end.offset);
+        let first_offset = history.first_offset().min(end.offset);
         let names = ResourceNames::new(state.image.clone());
         let epochs = state.log.epochs().clone();
-        Ok(Self { history, names, image: state.image.clone(), epochs, first, end })
+        Ok(Self { history, names, image: state.image.clone(), epochs, first_offset, end })
     }
 
     /// The first offset that is kept.
-    pub(crate) fn first(&self) -> Offset {
-        self.first
+    pub(crate) fn first_offset(&self) -> Offset {
+        self.first_offset
     }
 
     /// The offset behind the last record.
-    pub(crate) fn end(&self) -> Offset {
+    pub(crate) fn end_offset(&self) -> Offset {
         self.end.offset
     }
 
     /// The first offset that was not in the log yet at this moment.
-    pub(crate) fn offset_of(&self, position: OffsetOrTime) -> Result<Offset> {
-        let resolved = match position {
+    pub(crate) fn resolve_offset(&self, position: OffsetOrTime) -> Result<Offset> {
+        let resolved_offset = match position {
             OffsetOrTime::Offset(offset) => Some(offset),
             OffsetOrTime::Time(time) => self.history.offset_for_time(time)?,
         };
-        Ok(resolved.unwrap_or(Offset::MAX).clamp(self.first, self.end.offset))
+        Ok(resolved_offset.unwrap_or(Offset::MAX).clamp(self.first_offset, self.end.offset))
     }
 
     /// The beginning of a batch, about this many bytes before this offset.
     pub(crate) fn offset_before(&self, offset: Offset, bytes: u64) -> Offset {
-        self.history.back(offset, bytes).max(self.first)
+        self.history.back(offset, bytes).max(self.first_offset)
     }
 
     /// Whole batches from the one that holds `from` to the last one that begins before `to`.
-    pub(crate) fn read(&self, from: Offset, to: Offset) -> Result<Vec<LoggedBatch>> {
+    pub(crate) fn read_batches(&self, from: Offset, to: Offset) -> Result<Vec<LoggedBatch>> {
         let mut batches = Vec::new();
         let mut offset = from;
         while offset < to {
             let chunk = self.read_chunk(offset, to)?;
-            let Some(last) = chunk.last() else { break };
-            offset = last.batch.next_offset();
+            let Some(last_batch) = chunk.last() else { break };
+            offset = last_batch.batch.next_offset();
             batches.extend(chunk);
         }
         Ok(batches)
@@ -100,7 +100,7 @@ impl CommittedLog {
         bytes: usize,
     ) -> Result<Vec<LoggedBatch>> {
         let mut batches = self.history.logged(from, bytes)?;
-        batches.retain(|logged| logged.batch.base_offset() < to);
+        batches.retain(|logged_batch| logged_batch.batch.base_offset() < to);
         Ok(batches)
     }
 
@@ -108,8 +108,8 @@ impl CommittedLog {
     pub(crate) async fn wait_until_written(&self) {
         for _ in 0..POLL_ATTEMPTS_MAX {
             let history = Arc::clone(&self.history);
-            let last = self.end.offset - 1;
-            let is_written = move || last < 0 || history.logged(last, 1).is_ok();
+            let last_offset = self.end.offset - 1;
+            let is_written = move || last_offset < 0 || history.logged(last_offset, 1).is_ok();
             if tokio::task::spawn_blocking(is_written).await.unwrap_or(true) {
                 return;
             }
@@ -118,34 +118,45 @@ impl CommittedLog {
     }
 
     /// The end offset of the oldest state that is available.
-    pub(crate) fn oldest_state(&self) -> Offset {
+    pub(crate) fn oldest_state_offset(&self) -> Offset {
         self.history.oldest_state().min(self.end.offset)
     }
 
-    /// The newest stored state with an end offset after `after`, up to `last`.
-    pub(crate) fn stored_state(&self, after: Offset, last: Offset) -> Result<Option<Image>> {
-        self.history.state(after, last)
+    /// The newest stored state with an end offset after `after_offset`, up to `last_offset`.
+    pub(crate) fn stored_state(
+        &self,
+        after_offset: Offset,
+        last_offset: Offset,
+    ) -> Result<Option<Image>> {
+        self.history.state(after_offset, last_offset)
     }
 
     /// The size of the snapshot that [`Self::stored_state`] would load.
-    pub(crate) fn stored_state_bytes(&self, after: Offset, last: Offset) -> Option<u64> {
+    pub(crate) fn stored_state_bytes(
+        &self,
+        after_offset: Offset,
+        last_offset: Offset,
+    ) -> Option<u64> {
         let snapshots = self.history.snapshots();
-        let newest = snapshots.iter().rfind(|snapshot| snapshot.id().end_offset <= last)?;
-        (newest.id().end_offset > after).then(|| newest.bytes())
+        let newest_snapshot =
+            snapshots.iter().rfind(|snapshot| snapshot.id().end_offset <= last_offset)?;
+        (newest_snapshot.id().end_offset > after_offset).then(|| newest_snapshot.bytes())
     }
 
     /// The beginning of the batch that holds this offset; at the end of the log, the end.
     pub(crate) fn batch_start(&self, offset: Offset) -> Result<Offset> {
         let batches =
             if offset < self.end.offset { self.history.logged(offset, 1)? } else { Vec::new() };
-        Ok(batches.first().map_or(offset, |logged| logged.batch.base_offset().min(offset)))
+        Ok(batches
+            .first()
+            .map_or(offset, |logged_batch| logged_batch.batch.base_offset().min(offset)))
     }
 
     /// The log time of the batch that begins here; at the end of the log, that of the last batch.
-    pub(crate) fn time_at(&self, offset: Offset) -> Result<Millis> {
+    pub(crate) fn time_at_offset(&self, offset: Offset) -> Result<Millis> {
         let batches =
             if offset < self.end.offset { self.history.logged(offset, 1)? } else { Vec::new() };
-        Ok(batches.first().map_or(self.end.time, |logged| logged.batch.time()))
+        Ok(batches.first().map_or(self.end.time, |logged_batch| logged_batch.batch.time()))
     }
 
     /// Where this epoch began.

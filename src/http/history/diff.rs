@@ -15,9 +15,9 @@ use super::state_builder::StateBuilder;
 use crate::describe;
 use crate::describe::ChangeDescription;
 use crate::http::HttpContext;
-use crate::http::extractors::{CheckedExtractor, KnownHost, required};
+use crate::http::extractors::{CheckedExtractor, KnownHost, require_field};
 use crate::http::query_parameters::query_parameters;
-use crate::http::response::{HttpError, JsonReply, end_of};
+use crate::http::response::{HttpError, JsonReply, end_stamp};
 
 /// Default number of changes in a response.
 const DEFAULT_LIMIT: usize = 1_000;
@@ -54,7 +54,7 @@ pub(crate) struct DiffJson {
 }
 
 /// `GET /v1/diff`.
-pub(crate) async fn diff(
+pub(crate) async fn get_diff(
     State(context): State<HttpContext>,
     Extension(states): Extension<PastStates>,
     _: KnownHost,
@@ -62,7 +62,7 @@ pub(crate) async fn diff(
     CheckedExtractor(Query(query)): CheckedExtractor<Query<DiffQuery>>,
 ) -> Result<Response, HttpError> {
     let DiffQuery { from, to, skip, limit, what: filter } = query;
-    filter.check()?;
+    filter.validate()?;
     let limit = match limit.as_deref().map(str::parse) {
         None => DEFAULT_LIMIT,
         Some(Ok(limit)) if (1..=CHANGES_MAX).contains(&limit) => limit,
@@ -74,28 +74,32 @@ pub(crate) async fn diff(
         .as_deref()
         .map_or(Ok(0), str::parse)
         .map_err(|_| HttpError::bad_request("skip must be a number."))?;
-    let (from, to) =
-        (positions.parse("from", &required("from", from)?)?, positions.parse_optional("to", to)?);
+    let (from, to) = (
+        positions.parse("from", &require_field("from", from)?)?,
+        positions.parse_optional("to", to)?,
+    );
     let log = CommittedLog::from_state(&context.current_state())?;
     log.wait_until_written().await;
     let compare = move |builder: &StateBuilder| {
-        let first = match state_at(builder, &log, from)? {
-            Ok(first) => first,
+        let from_state = match state_at(builder, &log, from)? {
+            Ok(from_state) => from_state,
             Err(error) => return Ok(Err(error)),
         };
-        let second = match to.map(|to| state_at(builder, &log, to)).transpose()?.transpose() {
-            Ok(second) => second,
+        let to_state = match to.map(|to| state_at(builder, &log, to)).transpose()?.transpose() {
+            Ok(to_state) => to_state,
             Err(error) => return Ok(Err(error)),
         };
-        let (from, to) = (&first.image, second.as_ref().map_or(&log.image, |past| &past.image));
+        let (from, to) =
+            (&from_state.image, to_state.as_ref().map_or(&log.image, |past| &past.image));
         let mut changes =
             describe::diff_states_of_one_log(from, to, &|action| filter.matches_action(action));
         changes.retain(|change| filter.matches_with_text(change));
         changes.drain(..skip.min(changes.len()));
         let more = changes.len().saturating_sub(limit);
         changes.truncate(limit);
-        let body = DiffJson { from: end_of(from).into(), to: end_of(to).into(), changes, more };
-        Ok(Ok(JsonReply::at_end(to, body).into_response()))
+        let body =
+            DiffJson { from: end_stamp(from).into(), to: end_stamp(to).into(), changes, more };
+        Ok(Ok(JsonReply::at_image_end(to, body).into_response()))
     };
     states.run(compare).await?
 }

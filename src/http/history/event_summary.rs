@@ -15,8 +15,8 @@ const SUMMARY_THRESHOLD: usize = 3;
 pub(crate) struct PartitionEffects {
     /// Topics with a new leader of a partition.
     leader_changed_topics: FxHashSet<TopicId>,
-    offline: usize,
-    moved: usize,
+    offline_count: usize,
+    moved_count: usize,
 }
 
 impl PartitionEffects {
@@ -29,9 +29,9 @@ impl PartitionEffects {
                 || change.adding_replicas.is_some()
                 || change.removing_replicas.is_some()
             {
-                effects.moved += 1;
+                effects.moved_count += 1;
             } else if change.leader == NO_BROKER.0 {
-                effects.offline += 1;
+                effects.offline_count += 1;
             } else if change.leader >= 0 {
                 effects.leader_changed_topics.insert(change.topic_id);
             }
@@ -40,10 +40,10 @@ impl PartitionEffects {
     }
 
     /// Adds those of another batch of the same event.
-    pub(super) fn add(&mut self, other: Self) {
-        self.leader_changed_topics.extend(other.leader_changed_topics);
-        self.offline += other.offline;
-        self.moved += other.moved;
+    pub(super) fn add(&mut self, other_effects: Self) {
+        self.leader_changed_topics.extend(other_effects.leader_changed_topics);
+        self.offline_count += other_effects.offline_count;
+        self.moved_count += other_effects.moved_count;
     }
 
     /// The summary, if these changes are one event with effects on partitions.
@@ -58,8 +58,8 @@ impl PartitionEffects {
         }
         let effects = [
             (self.leader_changed_topics.len(), "topic", " changed leader"),
-            (self.offline, "partition", " offline"),
-            (self.moved, "partition", " with new replicas"),
+            (self.offline_count, "partition", " offline"),
+            (self.moved_count, "partition", " with new replicas"),
         ];
         let effects = effects.into_iter().filter(|(count, _, _)| *count > 0);
         let effects: Vec<_> =

@@ -19,28 +19,28 @@ use crate::records::Record;
 
 impl CommittedLog {
     /// The entries of a batch that match the filter, in the order of the log.
-    pub(crate) fn entries(
+    pub(crate) fn matching_entries(
         &self,
-        logged: &LoggedBatch,
+        logged_batch: &LoggedBatch,
         filter: &ChangeFilter,
     ) -> Result<Vec<EntryJson>> {
-        entries_of_batch(logged, &self.names, filter, None)
+        entries_of_batch(logged_batch, &self.names, filter, None)
     }
 }
 
 /// The same; with old values if the state before the batch is given.
 pub(super) fn entries_of_batch(
-    logged: &LoggedBatch,
+    logged_batch: &LoggedBatch,
     names: &ResourceNames,
     filter: &ChangeFilter,
-    before: Option<&Image>,
+    image_before: Option<&Image>,
 ) -> Result<Vec<EntryJson>> {
     let mut entries = Vec::new();
     let is_selected = |origin: &RecordOrigin| filter.matches_origin(origin);
     describe_by_origin(
-        logged,
+        logged_batch,
         names,
-        before,
+        image_before,
         is_selected,
         |OriginChanges { offset, count, origin, records, mut changes }| {
             changes.retain(|change| filter.matches_change(change));
@@ -48,7 +48,7 @@ pub(super) fn entries_of_batch(
                 let effects =
                     (!filter.selects_resource()).then(|| PartitionEffects::from_records(records));
                 entries.push(EntryJson::new(
-                    &logged.batch,
+                    &logged_batch.batch,
                     offset,
                     count,
                     origin,
@@ -74,38 +74,43 @@ pub(super) struct OriginChanges<'a> {
 
 /// Describes the records of each wanted origin of a batch.
 pub(super) fn describe_by_origin(
-    logged: &LoggedBatch,
+    logged_batch: &LoggedBatch,
     names: &ResourceNames,
-    before: Option<&Image>,
+    image_before: Option<&Image>,
     is_selected: impl Fn(&RecordOrigin) -> bool,
     mut visit: impl FnMut(OriginChanges<'_>),
 ) -> Result<()> {
-    let LoggedBatch { batch, origins, .. } = logged;
+    let LoggedBatch { batch, origins, .. } = logged_batch;
     if !origins.iter().any(|(_, origin)| is_selected(origin)) {
         return Ok(());
     }
     let records = batch.decode()?;
     let control = batch.decode_control()?;
-    let mut previous = before.map(PreviousState::new);
-    let mut rest = &*records;
+    let mut previous_state = image_before.map(PreviousState::new);
+    let mut remaining_records = &*records;
     let mut offset = batch.base_offset();
     for (count, origin) in origins {
-        let origin_records = rest.get(..*count as usize).unwrap_or(rest);
-        rest = rest.get(origin_records.len()..).unwrap_or_default();
-        let first = offset;
+        let origin_records = remaining_records.get(..*count as usize).unwrap_or(remaining_records);
+        remaining_records = remaining_records.get(origin_records.len()..).unwrap_or_default();
+        let first_offset = offset;
         offset += i64::from(*count);
-        if !is_selected(origin) && previous.is_none() {
+        if !is_selected(origin) && previous_state.is_none() {
             continue;
         }
         let mut changes = describe::describe_control_records(&control);
         // The registration of a broker with many partitions takes several entries, and its epoch is as old as
         // the first of them.
         let is_http = matches!(origin.source, ChangeSource::Http);
-        let since = if is_http { first } else { 0 };
-        changes.extend(describe::describe_changes(since, origin_records, names, previous.as_mut()));
+        let since_offset = if is_http { first_offset } else { 0 };
+        changes.extend(describe::describe_changes(
+            since_offset,
+            origin_records,
+            names,
+            previous_state.as_mut(),
+        ));
         if is_selected(origin) {
             visit(OriginChanges {
-                offset: first,
+                offset: first_offset,
                 count: *count,
                 records: origin_records,
                 origin,
@@ -117,27 +122,30 @@ pub(super) fn describe_by_origin(
 }
 
 /// The entries of a batch, in the format of `/v1/audit`. Apache's logs do not have origins.
-pub fn audit_entries(logged: &LoggedBatch, names: &ResourceNames) -> Result<Vec<Value>> {
-    matching_audit_entries(logged, names, &ChangeFilter::default(), None)
+pub fn audit_entries(logged_batch: &LoggedBatch, names: &ResourceNames) -> Result<Vec<Value>> {
+    matching_audit_entries(logged_batch, names, &ChangeFilter::default(), None)
 }
 
 /// The same with a filter, and with old values if the state before the batch is given.
 pub(crate) fn matching_audit_entries(
-    logged: &LoggedBatch,
+    logged_batch: &LoggedBatch,
     names: &ResourceNames,
     filter: &ChangeFilter,
-    before: Option<&Image>,
+    image_before: Option<&Image>,
 ) -> Result<Vec<Value>> {
-    let has_origins = !logged.origins.is_empty();
-    let count = u32::try_from(logged.batch.record_count()).unwrap_or(0);
+    let has_origins = !logged_batch.origins.is_empty();
+    let count = u32::try_from(logged_batch.batch.record_count()).unwrap_or(0);
     let without_origin = || LoggedBatch {
         origins: vec![(count, RecordOrigin::background_task(BackgroundTask::Unknown))],
-        ..logged.clone()
+        ..logged_batch.clone()
     };
-    let logged = if has_origins { Cow::Borrowed(logged) } else { Cow::Owned(without_origin()) };
-    let entries = entries_of_batch(&logged, names, filter, before)?.into_iter().map(|mut entry| {
-        entry.because = entry.because.filter(|_| has_origins);
-        Ok(serde_json::to_value(entry)?)
-    });
+    let logged_batch =
+        if has_origins { Cow::Borrowed(logged_batch) } else { Cow::Owned(without_origin()) };
+    let entries = entries_of_batch(&logged_batch, names, filter, image_before)?.into_iter().map(
+        |mut entry| {
+            entry.because = entry.because.filter(|_| has_origins);
+            Ok(serde_json::to_value(entry)?)
+        },
+    );
     entries.collect()
 }

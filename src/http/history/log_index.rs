@@ -29,17 +29,17 @@ const ORIGINS_MAX: usize = 32;
 /// How much of the log one request has read. At the limits it ends, and says where to continue.
 #[derive(Default)]
 pub(super) struct ReadBudget {
-    indexed: usize,
-    searched: usize,
+    indexed_parts: usize,
+    searched_parts: usize,
 }
 
 impl ReadBudget {
-    pub(super) fn has_remaining(&self) -> bool {
-        self.indexed < INDEXED_MAX && self.searched < SEARCHED_MAX
+    pub(super) fn has_budget_left(&self) -> bool {
+        self.indexed_parts < INDEXED_MAX && self.searched_parts < SEARCHED_MAX
     }
 
     pub(super) fn record_search(&mut self) {
-        self.searched += 1;
+        self.searched_parts += 1;
     }
 }
 
@@ -85,7 +85,7 @@ impl LogIndex {
     pub(super) fn cached_part(&self, log: &CommittedLog, offset: Offset) -> Option<Arc<LogPart>> {
         let parts = lock(&self.0);
         let (_, part) = parts.range(..=offset).next_back()?;
-        (part.from >= log.first() && offset < part.to).then(|| Arc::clone(part))
+        (part.from >= log.first_offset() && offset < part.to).then(|| Arc::clone(part))
     }
 
     /// The part with the last record before `to`. Blocks, also while another request indexes a part: that is mostly the
@@ -97,23 +97,23 @@ impl LogIndex {
         budget: &mut ReadBudget,
     ) -> Result<Arc<LogPart>> {
         let mut parts = lock(&self.0);
-        *parts = parts.split_off(&log.first());
-        let previous = parts.range(..to).next_back().map(|(_, part)| part);
-        if let Some(part) = previous.filter(|part| part.to >= to) {
+        *parts = parts.split_off(&log.first_offset());
+        let previous_part = parts.range(..to).next_back().map(|(_, part)| part);
+        if let Some(part) = previous_part.filter(|part| part.to >= to) {
             return Ok(Arc::clone(part));
         }
         let full_start = log.offset_before(to, PART_BYTES);
-        let gap_from = previous.map_or_else(|| log.first(), |part| part.to);
+        let gap_from = previous_part.map_or_else(|| log.first_offset(), |part| part.to);
         let part = Arc::new(LogPart::read(log, full_start.max(gap_from), to)?);
-        budget.indexed += 1;
+        budget.indexed_parts += 1;
         // The short end of the log is read again next time. Otherwise each request would add a part.
         if full_start > gap_from || parts.contains_key(&part.to) {
             parts.insert(part.from, Arc::clone(&part));
             let mut bytes: usize = parts.values().map(|part| part.memory_bytes).sum();
             while bytes > INDEX_BYTES_MAX
-                && let Some((_, oldest)) = parts.pop_first()
+                && let Some((_, oldest_part)) = parts.pop_first()
             {
-                bytes -= oldest.memory_bytes;
+                bytes -= oldest_part.memory_bytes;
             }
         }
         Ok(part)
@@ -122,18 +122,18 @@ impl LogIndex {
 
 impl LogPart {
     fn read(log: &CommittedLog, from: Offset, to: Offset) -> Result<Self> {
-        let batches = log.read(from, to)?;
+        let batches = log.read_batches(from, to)?;
         let ends = batches.first().zip(batches.last());
-        let (first, last) =
+        let (first_batch, last_batch) =
             ends.with_context(|| format!("the log has no batch at offset {from}"))?;
         let mut counts = ChangeCounts::default();
         let mut origins = Vec::new();
         let mut topics: BTreeMap<_, BTreeSet<Box<str>>> = BTreeMap::new();
         let default_filter = ChangeFilter::default();
-        for logged in &batches {
+        for logged_batch in &batches {
             let add = |OriginChanges { origin, changes, .. }: OriginChanges<'_>| {
                 counts.add(
-                    logged.batch.time(),
+                    logged_batch.batch.time(),
                     changes.iter().filter(|change| default_filter.matches_change(change)),
                 );
                 if origins.len() <= ORIGINS_MAX && !origins.contains(origin) {
@@ -145,7 +145,7 @@ impl LogPart {
                 }
             };
             describe_by_origin(
-                logged,
+                logged_batch,
                 &log.names,
                 None,
                 |origin| default_filter.matches_origin(origin),
@@ -160,8 +160,8 @@ impl LogPart {
             .map(|origin| origin.principal.len() + origin.client_id.len() + origin.host.len());
         let texts: usize = names.chain(callers).map(|bytes| bytes + ITEM_BYTES).sum();
         Ok(Self {
-            from: first.batch.base_offset(),
-            to: last.batch.next_offset(),
+            from: first_batch.batch.base_offset(),
+            to: last_batch.batch.next_offset(),
             memory_bytes: size_of::<Self>() + texts + counts.0.len() * ITEM_BYTES,
             counts,
             origins,
@@ -190,7 +190,7 @@ mod tests {
     use crate::records::batch::Batch;
 
     /// A log with this many batches. Each changes the configuration of the topic `tOFFSET`, and a part has about thirty of them.
-    fn log(batches: Offset) -> CommittedLog {
+    fn test_log(batches: Offset) -> CommittedLog {
         let value = "a".repeat(30_000);
         let batch = |offset: Offset| {
             let resource_name = format!("t{offset}");
@@ -208,7 +208,11 @@ mod tests {
     }
 
     /// The parts from the end of the log to its beginning, and how many of them had to be read.
-    fn parts(index: &LogIndex, log: &CommittedLog, mut to: Offset) -> (Vec<Arc<LogPart>>, usize) {
+    fn read_parts(
+        index: &LogIndex,
+        log: &CommittedLog,
+        mut to: Offset,
+    ) -> (Vec<Arc<LogPart>>, usize) {
         let mut log_parts = Vec::new();
         let mut budget = ReadBudget::default();
         while to > 0 {
@@ -217,7 +221,7 @@ mod tests {
             to = part.from;
             log_parts.push(part);
         }
-        (log_parts, budget.indexed)
+        (log_parts, budget.indexed_parts)
     }
 
     #[test]
@@ -226,23 +230,23 @@ mod tests {
         for (end, to) in
             [(20, 20), (45, 45), (46, 46), (170, 100), (170, 170), (171, 171), (220, 220)]
         {
-            let (log_parts, _) = parts(&index, &log(end), to);
+            let (log_parts, _) = read_parts(&index, &test_log(end), to);
             let counts = log_parts.iter().flat_map(|part| part.counts.iter());
             // The time of a batch is its offset.
             let sum: u32 = counts.filter(|(time, ..)| *time < to).map(|(.., count)| count).sum();
             assert_eq!(i64::from(sum), to, "up to {to} of {end}");
         }
-        let (log_parts, indexed) = parts(&index, &log(221), 221);
+        let (log_parts, indexed_count) = read_parts(&index, &test_log(221), 221);
         assert!(
-            log_parts.len() > 5 && indexed == 1,
-            "{indexed} of {} parts were read",
+            log_parts.len() > 5 && indexed_count == 1,
+            "{indexed_count} of {} parts were read",
             log_parts.len()
         );
     }
 
     #[test]
     fn log_part_matches_only_its_contents() {
-        let (log_parts, _) = parts(&LogIndex::default(), &log(100), 100);
+        let (log_parts, _) = read_parts(&LogIndex::default(), &test_log(100), 100);
         for (query, expected) in [
             (serde_json::json!({}), log_parts.len()),
             (serde_json::json!({"topic": "t50"}), 1),

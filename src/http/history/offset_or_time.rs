@@ -106,9 +106,9 @@ impl FromRequestParts<HttpContext> for PositionParser {
 
 impl PositionParser {
     pub(crate) fn parse(&self, name: &str, text: &str) -> Result<OffsetOrTime, HttpError> {
-        let parsed = OffsetOrTime::parse(text, self.now, self.log_end);
-        let (position, warning) =
-            parsed.map_err(|reason| HttpError::bad_request(format!("{name}={text}: {reason}.")))?;
+        let parse_result = OffsetOrTime::parse(text, self.now, self.log_end);
+        let (position, warning) = parse_result
+            .map_err(|reason| HttpError::bad_request(format!("{name}={text}: {reason}.")))?;
         if let Some(warning) = warning {
             self.warnings.add(format!("{warning}."));
         }
@@ -144,7 +144,7 @@ pub(crate) struct TimeJson {
 }
 
 /// `GET /v1/time`, with which the console reads what users type.
-pub(crate) async fn time(
+pub(crate) async fn get_time(
     State(context): State<HttpContext>,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<TimeQuery>>,
 ) -> Result<JsonReply<TimeJson>, HttpError> {
@@ -152,13 +152,13 @@ pub(crate) async fn time(
     let zone = parse_zone(query.zone.as_deref().unwrap_or_default());
     let zone = zone
         .ok_or_else(|| HttpError::bad_request("zone must be UTC or an offset such as +01:00."))?;
-    let parsed = parse_time(&text, context.clock.now(), zone);
-    let parsed = parsed.map_err(|reason| {
+    let parse_result = parse_time(&text, context.clock.now(), zone);
+    let parsed_time = parse_result.map_err(|reason| {
         HttpError::bad_request(format!("{text} is not a valid time: {reason}."))
     })?;
-    Ok(JsonReply::at_end(
+    Ok(JsonReply::at_image_end(
         &context.current_state().image,
-        TimeJson { time: parsed.time, is_relative: parsed.is_relative },
+        TimeJson { time: parsed_time.time, is_relative: parsed_time.is_relative },
     ))
 }
 

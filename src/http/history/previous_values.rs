@@ -9,7 +9,7 @@ use super::change_filter::ChangeFilter;
 use super::committed_log::CommittedLog;
 use super::group_by_origin::entries_of_batch;
 use super::state_at::{PastState, PastStates};
-use super::state_builder::{REPLAYED_RECORDS_MAX, StateBuilder, replay};
+use super::state_builder::{REPLAYED_RECORDS_MAX, StateBuilder, replay_batches};
 use crate::api::describe_configs::effective_layers;
 use crate::describe::ChangeDescription;
 use crate::describe::resource_name_format::parse_config_key;
@@ -42,7 +42,7 @@ pub(super) struct PreviousValues {
 impl PreviousValues {
     /// Adds old values to the entries of this filter. Also returns the number of entries for which this node has no
     /// state, or could not build it in time.
-    pub(super) async fn add_to(
+    pub(super) async fn add_to_entries(
         &mut self,
         mut entries: Vec<EntryJson>,
         log: &Arc<CommittedLog>,
@@ -55,12 +55,12 @@ impl PreviousValues {
         let log = Arc::clone(log);
         let filter = filter.clone();
         let add = move |builder: &StateBuilder| {
-            let missing = lookup.fill_old_values(builder, &mut entries, &log, &filter)?;
-            Ok((std::mem::take(&mut entries), missing, lookup.built_offset))
+            let missing_count = lookup.fill_old_values(builder, &mut entries, &log, &filter)?;
+            Ok((std::mem::take(&mut entries), missing_count, lookup.built_offset))
         };
-        let (entries, missing, built_offset) = self.states.run(add).await?;
+        let (entries, missing_count, built_offset) = self.states.run(add).await?;
         self.built_offset = built_offset;
-        Ok((entries, missing))
+        Ok((entries, missing_count))
     }
 
     fn needs_old_values(&self, entry: &EntryJson) -> bool {
@@ -80,63 +80,66 @@ impl PreviousValues {
         log: &CommittedLog,
         filter: &ChangeFilter,
     ) -> Result<usize> {
-        let mut selected: Vec<_> =
+        let mut selected_entries: Vec<_> =
             entries.iter_mut().filter(|entry| self.needs_old_values(entry)).collect();
-        selected.sort_by_key(|entry| entry.offset);
+        selected_entries.sort_by_key(|entry| entry.offset);
         let clock = Arc::clone(&self.context.clock);
         let timeout_ms = if self.folds { FOLDED_LOOKUP_TIMEOUT_MS } else { LOOKUP_TIMEOUT_MS };
-        let mut missing = selected.len();
+        let mut missing_count = selected_entries.len();
         let started_at = clock.ticks();
         let mut state = None;
-        for batch_entries in selected.chunk_by_mut(|a, b| a.batch_offset == b.batch_offset) {
+        for batch_entries in selected_entries.chunk_by_mut(|a, b| a.batch_offset == b.batch_offset)
+        {
             let offset = batch_entries[0].batch_offset;
             if clock.ticks().ms_since(started_at) > timeout_ms {
                 break;
             }
-            state = self.state_at(builder, log, offset, state)?;
-            let Some(PastState { image: before, .. }) = &state else { continue };
-            let Some(logged) = log.read_bytes(offset, offset + 1, 1)?.pop() else { continue };
-            for described in entries_of_batch(&logged, &log.names, filter, Some(before))? {
+            state = self.state_at_offset(builder, log, offset, state)?;
+            let Some(PastState { image: image_before, .. }) = &state else { continue };
+            let Some(logged_batch) = log.read_bytes(offset, offset + 1, 1)?.pop() else { continue };
+            for described_entry in
+                entries_of_batch(&logged_batch, &log.names, filter, Some(image_before))?
+            {
                 let Some(entry) =
-                    batch_entries.iter_mut().find(|entry| entry.offset == described.offset)
+                    batch_entries.iter_mut().find(|entry| entry.offset == described_entry.offset)
                 else {
                     continue;
                 };
-                entry.changes = described.changes;
+                entry.changes = described_entry.changes;
                 entry
                     .changes
                     .iter_mut()
-                    .for_each(|change| self.add_defaults(before.visible(), change));
+                    .for_each(|change| self.add_defaults(image_before.visible(), change));
                 if self.folds {
                     entry.more = 0;
                     entry.truncate_changes();
                 }
-                missing -= 1;
+                missing_count -= 1;
             }
         }
-        Ok(missing)
+        Ok(missing_count)
     }
 
-    /// The state before the batch at this offset. `earlier`: the one that this returned last.
-    fn state_at(
+    /// The state before the batch at this offset. `earlier_state`: the one that this returned last.
+    fn state_at_offset(
         &mut self,
         builder: &StateBuilder,
         log: &CommittedLog,
         offset: Offset,
-        earlier: Option<PastState>,
+        earlier_state: Option<PastState>,
     ) -> Result<Option<PastState>> {
-        let replay_range = log.first().max(offset - REPLAYED_RECORDS_MAX)..=offset;
+        let replay_range = log.first_offset().max(offset - REPLAYED_RECORDS_MAX)..=offset;
         let is_near = |image: &&Image| replay_range.contains(&image.end_offset());
-        let state = if let Some(published) = self.published_image.as_ref().filter(is_near) {
-            let base = earlier.map(|past| past.image);
-            let base = base.filter(|image| image.end_offset() >= published.end_offset());
-            let base = base.unwrap_or_else(|| published.clone());
-            let (image, _) = replay(log, base, offset, builder.clock(), |_| Ok(()))?;
-            Some(PastState::published(image, None))
-        } else if offset < log.oldest_state() {
+        let state = if let Some(published_image) = self.published_image.as_ref().filter(is_near) {
+            let base = earlier_state.map(|past| past.image);
+            let base = base.filter(|image| image.end_offset() >= published_image.end_offset());
+            let base = base.unwrap_or_else(|| published_image.clone());
+            let (image, _) = replay_batches(log, base, offset, builder.clock(), |_| Ok(()))?;
+            Some(PastState::from_published_image(image, None))
+        } else if offset < log.oldest_state_offset() {
             None
         } else {
-            drop(earlier);
+            drop(earlier_state);
             let state = builder.build(log, offset, self.built_offset)?;
             self.built_offset = Some(offset);
             state
@@ -144,12 +147,12 @@ impl PreviousValues {
         Ok(state.filter(|past| past.image.end_offset() == offset))
     }
 
-    fn add_defaults(&self, before: &Image, change: &mut ChangeDescription) {
+    fn add_defaults(&self, image_before: &Image, change: &mut ChangeDescription) {
         let is_config = change.action.starts_with("config.");
         let Some(resource) = parse_config_key(&change.key).filter(|_| is_config) else { return };
         for name in change.values.keys() {
             if !change.before.contains_key(name) || change.action == "config.unset" {
-                let default = self.default(before, &resource, name);
+                let default = self.default(image_before, &resource, name);
                 change.defaults.extend(default.map(|default| (name.clone(), default)));
             }
         }

@@ -28,7 +28,7 @@ use crate::feed::PublishedState;
 use crate::http::HttpContext;
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::HttpError;
-use crate::http::site_check::check_name;
+use crate::http::site_check::check_host_name;
 use crate::ids::{Millis, Stamp};
 use crate::image::Image;
 use crate::refusal;
@@ -43,7 +43,7 @@ const CLOCK_SKEW_MAX_MS: Millis = 60_000;
 /// The state for a response. Permissions are always checked against the newest state.
 pub(crate) struct RequestedState {
     /// The newest state.
-    pub(crate) latest: Arc<PublishedState>,
+    pub(crate) latest_state: Arc<PublishedState>,
     /// The state that `at` selects; `None`: the newest.
     past: Option<PastState>,
 }
@@ -51,11 +51,11 @@ pub(crate) struct RequestedState {
 impl RequestedState {
     /// The requested state.
     pub(crate) fn image(&self) -> &Image {
-        self.past.as_ref().map_or(&self.latest.image, |past| &past.image)
+        self.past.as_ref().map_or(&self.latest_state.image, |past| &past.image)
     }
 
     /// The requested state, if it is not the newest.
-    pub(crate) fn past(&self) -> Option<&PastState> {
+    pub(crate) fn past_state(&self) -> Option<&PastState> {
         self.past.as_ref()
     }
 }
@@ -77,18 +77,18 @@ impl FromRequestParts<HttpContext> for RequestedState {
         context: &HttpContext,
     ) -> Result<Self, HttpError> {
         let query = Query::<StateAtQuery>::try_from_uri(&parts.uri);
-        let Query(StateAtQuery { at }) =
+        let Query(StateAtQuery { at: at_parameter }) =
             query.map_err(|error| HttpError::bad_request(format!("{error}.")))?;
-        let latest = context.current_state();
-        let Some(at) = at else { return Ok(Self { latest, past: None }) };
-        check_name(&parts.headers, &parts.extensions)?;
+        let latest_state = context.current_state();
+        let Some(at_parameter) = at_parameter else { return Ok(Self { latest_state, past: None }) };
+        check_host_name(&parts.headers, &parts.extensions)?;
         let Ok(positions) = PositionParser::from_request_parts(parts, context).await;
-        let position = positions.parse("at", &at)?;
+        let position = positions.parse("at", &at_parameter)?;
         let states = parts.extensions.get::<PastStates>().ok_or_else(refusal::internal)?;
-        let log = CommittedLog::from_state(&latest)?;
+        let log = CommittedLog::from_state(&latest_state)?;
         log.wait_until_written().await;
         let past = states.run(move |builder| state_at(builder, &log, position)).await??;
-        Ok(Self { latest, past: Some(past) })
+        Ok(Self { latest_state, past: Some(past) })
     }
 }
 
@@ -137,7 +137,7 @@ impl PastStates {
                 let builder = StateBuilder::new(Arc::clone(&states.cache));
                 let result = work(&builder);
                 // Not after the wait for the result: the client may have gone by then.
-                states.expire_later(&runtime);
+                states.start_expiry_task(&runtime);
                 match result {
                     Err(error) if error.is::<NoMemoryForState>() => {
                         Ok(Err((work, builder.bytes_used_by_others)))
@@ -152,8 +152,8 @@ impl PastStates {
             };
             let deadline = *deadline.get_or_insert_with(|| Instant::now() + MEMORY_TIMEOUT);
             let mut used_bytes = self.cache.used_bytes.subscribe();
-            let released = used_bytes.wait_for(|bytes| *bytes < blocking_bytes);
-            if Instant::now() >= deadline || timeout_at(deadline, released).await.is_err() {
+            let memory_release = used_bytes.wait_for(|bytes| *bytes < blocking_bytes);
+            if Instant::now() >= deadline || timeout_at(deadline, memory_release).await.is_err() {
                 let text = format!(
                     "Other requests use the memory for past states. Try again later, or raise \
                      yakt.history.memory.bytes ({}).",
@@ -165,7 +165,7 @@ impl PastStates {
     }
 
     /// Starts the task that removes unused states, unless it runs. It ends with the last state.
-    fn expire_later(&self, runtime: &tokio::runtime::Handle) {
+    fn start_expiry_task(&self, runtime: &tokio::runtime::Handle) {
         let Ok(permit) = Arc::clone(&self.expiry_permit).try_acquire_owned() else { return };
         let states = self.clone();
         runtime.spawn(async move {
@@ -176,7 +176,7 @@ impl PastStates {
             let expire = move || {
                 states.cache.remove_expired();
                 if !states.cache.is_empty() {
-                    states.expire_later(&runtime);
+                    states.start_expiry_task(&runtime);
                 }
                 Ok(())
             };
@@ -192,7 +192,7 @@ pub(super) fn state_at(
     log: &CommittedLog,
     position: OffsetOrTime,
 ) -> Result<Result<PastState, HttpError>> {
-    let (oldest, end) = (log.oldest_state(), log.end());
+    let (oldest_offset, end) = (log.oldest_state_offset(), log.end_offset());
     let offset = match position {
         OffsetOrTime::Offset(offset) if offset > end => {
             let text = format!("Offset {offset} is beyond the end, {end}.");
@@ -202,19 +202,21 @@ pub(super) fn state_at(
             return Ok(Err(HttpError::bad_request("That time is in the future.")));
         }
         OffsetOrTime::Offset(offset) => offset,
-        OffsetOrTime::Time(time) => log.offset_of(OffsetOrTime::Time(time.saturating_add(1)))?,
+        OffsetOrTime::Time(time) => {
+            log.resolve_offset(OffsetOrTime::Time(time.saturating_add(1)))?
+        }
     };
     let is_older = |past: &PastState| match position {
         OffsetOrTime::Offset(_) => false,
         OffsetOrTime::Time(time) => past.image.last_time() > time,
     };
-    let deleted_error = |time| HttpError::history_deleted(Stamp { offset: oldest, time });
-    if offset < oldest {
-        return Ok(Err(deleted_error(log.time_at(oldest)?)));
+    let deleted_error = |time| HttpError::history_deleted(Stamp { offset: oldest_offset, time });
+    if offset < oldest_offset {
+        return Ok(Err(deleted_error(log.time_at_offset(oldest_offset)?)));
     }
-    let past = builder.build(log, log.batch_start(offset)?.max(oldest), None)?;
-    Ok(match past.map(PastState::visible) {
-        Some(past) if is_older(&past) => Err(deleted_error(log.time_at(oldest)?)),
+    let past = builder.build(log, log.batch_start(offset)?.max(oldest_offset), None)?;
+    Ok(match past.map(PastState::without_open_transaction) {
+        Some(past) if is_older(&past) => Err(deleted_error(log.time_at_offset(oldest_offset)?)),
         Some(past) => Ok(past),
         None => {
             let text = "The state at that moment is still being computed. Repeat the request \

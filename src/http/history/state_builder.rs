@@ -45,18 +45,21 @@ impl StateBuilder {
     }
 
     /// The state before the batch that begins at this offset; `None`: the replay took too long. The new state takes the
-    /// place of the one that ends at `replaced`, if it is built from that.
+    /// place of the one that ends at `replaced_offset`, if it is built from that.
     pub(super) fn build(
         &self,
         log: &CommittedLog,
         offset: Offset,
-        replaced: Option<Offset>,
+        replaced_offset: Option<Offset>,
     ) -> Result<Option<PastState>> {
         if offset == log.image.end_offset() {
-            return Ok(Some(PastState::published(log.image.clone(), leader(log, &log.image))));
+            return Ok(Some(PastState::from_published_image(
+                log.image.clone(),
+                leader_at_state(log, &log.image),
+            )));
         }
         // The log does not continue from a state before its first offset.
-        let nearest = self.cache.newest_in(log.first()..=offset).filter(|past| {
+        let nearest = self.cache.newest_in_range(log.first_offset()..=offset).filter(|past| {
             let end_offset = past.image.end_offset();
             offset - end_offset <= REPLAYED_RECORDS_MAX
                 || log.stored_state_bytes(end_offset, offset).is_none()
@@ -64,63 +67,63 @@ impl StateBuilder {
         let known_leader = nearest.as_ref().map(|past| (past.image.last_epoch(), past.leader));
         let base = match nearest {
             Some(past) if past.image.end_offset() == offset => return Ok(Some(past)),
-            Some(past) => self.continue_from(past, log, replaced)?,
-            None => self.load(log, offset)?,
+            Some(past) => self.image_for_replay(past, log, replaced_offset)?,
+            None => self.load_stored_state(log, offset)?,
         };
-        let reserve = |image: &Image| self.reserve(image.estimated_bytes());
-        let (image, is_complete) = replay(log, base, offset, self.clock(), reserve)?;
+        let reserve = |image: &Image| self.reserve_memory(image.estimated_bytes());
+        let (image, is_complete) = replay_batches(log, base, offset, self.clock(), reserve)?;
         let leader = match known_leader {
             Some((epoch, leader)) if epoch == image.last_epoch() => leader,
-            _ => leader(log, &image),
+            _ => leader_at_state(log, &image),
         };
         Ok(Some(self.cache.insert(image, leader)).filter(|_| is_complete))
     }
 
     /// The image of this state for a replay. The state stays in the cache if there is room for both.
-    fn continue_from(
+    fn image_for_replay(
         &self,
         past: PastState,
         log: &CommittedLog,
-        replaced: Option<Offset>,
+        replaced_offset: Option<Offset>,
     ) -> Result<Image> {
         let image = past.image.clone();
         let expected_bytes = image.estimated_bytes().max(log.image.estimated_bytes());
-        if replaced != Some(image.end_offset()) && self.cache.has_room_for(expected_bytes) {
-            self.cache.make_room_for(expected_bytes);
+        if replaced_offset != Some(image.end_offset()) && self.cache.can_fit(expected_bytes) {
+            self.cache.evict_to_fit(expected_bytes);
             return Ok(image);
         }
         drop(past);
-        self.check_room(expected_bytes)?;
+        self.check_memory_available(expected_bytes)?;
         self.cache.remove_unused(image.end_offset());
-        self.cache.make_room_for(expected_bytes);
+        self.cache.evict_to_fit(expected_bytes);
         Ok(image)
     }
 
     /// The newest stored state up to this offset.
-    fn load(&self, log: &CommittedLog, offset: Offset) -> Result<Image> {
+    fn load_stored_state(&self, log: &CommittedLog, offset: Offset) -> Result<Image> {
         let snapshot_bytes = log.stored_state_bytes(-1, offset).unwrap_or(0);
         let loaded_bytes = usize::try_from(snapshot_bytes / SNAPSHOT_SIZE_FACTOR)?;
-        self.reserve(loaded_bytes.max(log.image.estimated_bytes()))?;
+        self.reserve_memory(loaded_bytes.max(log.image.estimated_bytes()))?;
         let image = log.stored_state(-1, offset)?;
         image.with_context(|| format!("no state before offset {offset} is available"))
     }
 
     /// Makes room for a state of this size that is being built.
-    fn reserve(&self, bytes: usize) -> Result<()> {
-        self.check_room(bytes)?;
-        self.cache.make_room_for(bytes);
+    fn reserve_memory(&self, bytes: usize) -> Result<()> {
+        self.check_memory_available(bytes)?;
+        self.cache.evict_to_fit(bytes);
         Ok(())
     }
 
-    fn check_room(&self, bytes: usize) -> Result<()> {
-        ensure!(self.bytes_used_by_others == 0 || self.cache.has_room_for(bytes), NoMemoryForState);
+    fn check_memory_available(&self, bytes: usize) -> Result<()> {
+        ensure!(self.bytes_used_by_others == 0 || self.cache.can_fit(bytes), NoMemoryForState);
         Ok(())
     }
 }
 
 /// Applies the whole batches that end at `to` or before. Returns whether it applied all of them. `check` sees the image at
 /// the beginning and after each chunk of the log.
-pub(super) fn replay(
+pub(super) fn replay_batches(
     log: &CommittedLog,
     mut image: Image,
     to: Offset,
@@ -131,11 +134,11 @@ pub(super) fn replay(
     check(&image)?;
     let mut is_complete = image.end_offset() >= to;
     while !is_complete && clock.ticks().ms_since(started_at) <= REPLAY_TIMEOUT_MS {
-        for logged in log.read_chunk(image.end_offset(), to)? {
-            is_complete = logged.batch.next_offset() >= to;
-            if logged.batch.next_offset() <= to {
-                logged.batch.verify()?;
-                image.apply_batch(&logged.batch, &logged.sessionless)?;
+        for logged_batch in log.read_chunk(image.end_offset(), to)? {
+            is_complete = logged_batch.batch.next_offset() >= to;
+            if logged_batch.batch.next_offset() <= to {
+                logged_batch.batch.verify()?;
+                image.apply_batch(&logged_batch.batch, &logged_batch.sessionless)?;
             }
         }
         check(&image)?;
@@ -144,10 +147,10 @@ pub(super) fn replay(
 }
 
 /// The leader at the time of this state: the first record of each epoch names it.
-fn leader(log: &CommittedLog, image: &Image) -> Option<i32> {
+fn leader_at_state(log: &CommittedLog, image: &Image) -> Option<i32> {
     let epoch_start = log.epoch_start(image.last_epoch())?;
-    let first = log.read_bytes(epoch_start, epoch_start + 1, 1).ok()?;
-    let records = first.first()?.batch.decode_control().ok()?;
+    let first_batches = log.read_bytes(epoch_start, epoch_start + 1, 1).ok()?;
+    let records = first_batches.first()?.batch.decode_control().ok()?;
     records.iter().find_map(|record| match record {
         ControlRecord::LeaderChange { leader, .. } => Some(leader.0),
         _ => None,

@@ -31,12 +31,12 @@ pub(crate) struct PastState {
 
 impl PastState {
     /// A state that shares its memory with a published one.
-    pub(super) fn published(image: Image, leader: Option<i32>) -> Self {
+    pub(super) fn from_published_image(image: Image, leader: Option<i32>) -> Self {
         Self { image, leader, _lease: None }
     }
 
     /// Leaves out an unfinished metadata transaction.
-    pub(super) fn visible(self) -> Self {
+    pub(super) fn without_open_transaction(self) -> Self {
         Self { image: self.image.visible().clone(), ..self }
     }
 }
@@ -55,7 +55,7 @@ struct CachedState {
     image: Image,
     leader: Option<i32>,
     leases: usize,
-    last_used: Ticks,
+    last_used_at: Ticks,
 }
 
 /// Keeps the state with this end offset in the cache.
@@ -69,7 +69,7 @@ impl Drop for StateLease {
         let mut states = lock(&self.cache.states);
         for state in states.iter_mut().filter(|state| state.image.end_offset() == self.end_offset) {
             state.leases -= 1;
-            state.last_used = self.cache.clock.ticks();
+            state.last_used_at = self.cache.clock.ticks();
         }
         self.cache.publish_used_bytes(&states);
     }
@@ -82,7 +82,10 @@ impl PastStateCache {
     }
 
     /// The newest state with an end offset in this range.
-    pub(super) fn newest_in(self: &Arc<Self>, range: RangeInclusive<Offset>) -> Option<PastState> {
+    pub(super) fn newest_in_range(
+        self: &Arc<Self>,
+        range: RangeInclusive<Offset>,
+    ) -> Option<PastState> {
         let mut states = lock(&self.states);
         let candidates =
             states.iter_mut().filter(|state| range.contains(&state.image.end_offset()));
@@ -98,23 +101,23 @@ impl PastStateCache {
     /// Adds a state, unless there is one with its end offset.
     pub(super) fn insert(self: &Arc<Self>, image: Image, leader: Option<i32>) -> PastState {
         let end_offset = image.end_offset();
-        self.newest_in(end_offset..=end_offset).unwrap_or_else(|| {
+        self.newest_in_range(end_offset..=end_offset).unwrap_or_else(|| {
             self.evict_while(|states| {
                 states.iter().filter(|state| state.leases == 0).count() >= UNUSED_STATES_MAX
             });
-            let last_used = self.clock.ticks();
-            lock(&self.states).push(CachedState { image, leader, leases: 0, last_used });
-            self.newest_in(end_offset..=end_offset).expect("only this thread removes states")
+            let last_used_at = self.clock.ticks();
+            lock(&self.states).push(CachedState { image, leader, leases: 0, last_used_at });
+            self.newest_in_range(end_offset..=end_offset).expect("only this thread removes states")
         })
     }
 
     /// Whether a new state of this size fits beside those that requests use.
-    pub(super) fn has_room_for(&self, bytes: usize) -> bool {
+    pub(super) fn can_fit(&self, bytes: usize) -> bool {
         self.used_bytes.borrow().saturating_add(bytes) <= self.bytes_max
     }
 
     /// Removes unused states until a new one of this size fits, or none is left.
-    pub(super) fn make_room_for(&self, bytes: usize) {
+    pub(super) fn evict_to_fit(&self, bytes: usize) {
         self.evict_while(|states| {
             total_bytes(states.iter()).saturating_add(bytes) > self.bytes_max
         });
@@ -122,7 +125,7 @@ impl PastStateCache {
 
     /// Removes the state with this end offset, unless a request uses it.
     pub(super) fn remove_unused(&self, end_offset: Offset) {
-        self.remove_first(|states| {
+        self.remove_selected_state(|states| {
             let is_match = |state: &CachedState| state.image.end_offset() == end_offset;
             states.iter().position(|state| state.leases == 0 && is_match(state))
         });
@@ -132,7 +135,7 @@ impl PastStateCache {
     pub(super) fn remove_expired(&self) {
         let now = self.clock.ticks();
         self.evict_while(|states| {
-            let is_old = |state: &CachedState| now.ms_since(state.last_used) >= UNUSED_MS_MAX;
+            let is_old = |state: &CachedState| now.ms_since(state.last_used_at) >= UNUSED_MS_MAX;
             states.iter().any(|state| state.leases == 0 && is_old(state))
         });
     }
@@ -144,19 +147,19 @@ impl PastStateCache {
     /// Removes unused states, the least recently used one first.
     fn evict_while(&self, must_evict: impl Fn(&[CachedState]) -> bool) {
         let select = |states: &[CachedState]| {
-            let unused = states.iter().enumerate().filter(|(_, state)| state.leases == 0);
-            let oldest = unused.min_by_key(|(_, state)| state.last_used);
-            oldest.filter(|_| must_evict(states)).map(|(index, _)| index)
+            let unused_states = states.iter().enumerate().filter(|(_, state)| state.leases == 0);
+            let oldest_state = unused_states.min_by_key(|(_, state)| state.last_used_at);
+            oldest_state.filter(|_| must_evict(states)).map(|(index, _)| index)
         };
-        while self.remove_first(select) {}
+        while self.remove_selected_state(select) {}
     }
 
-    fn remove_first(&self, select: impl FnOnce(&[CachedState]) -> Option<usize>) -> bool {
+    fn remove_selected_state(&self, select: impl FnOnce(&[CachedState]) -> Option<usize>) -> bool {
         let mut states = lock(&self.states);
-        let removed = select(&states).map(|index| states.remove(index));
+        let removed_state = select(&states).map(|index| states.remove(index));
         // Freeing the state takes long, and the HTTP thread needs the lock.
         drop(states);
-        removed.is_some()
+        removed_state.is_some()
     }
 
     fn publish_used_bytes(&self, states: &[CachedState]) {
@@ -190,7 +193,7 @@ mod tests {
     }
 
     /// All such images have the same size.
-    fn image(end_offset: Offset) -> Image {
+    fn image_ending_at(end_offset: Offset) -> Image {
         let mut image = Image::default();
         let topic = TopicRecord { name: "orders".to_owned(), topic_id: Uuid::from_u128(42) };
         image.apply(&Record::Topic(topic), Stamp { offset: end_offset - 1, time: 0 }).unwrap();
@@ -202,35 +205,39 @@ mod tests {
     }
 
     #[test]
-    fn unused_states_make_room_and_used_ones_count_once() {
-        let bytes = image(1).estimated_bytes();
+    fn unused_states_are_evicted_and_shared_counted_once() {
+        let bytes = image_ending_at(1).estimated_bytes();
         let cache = PastStateCache::new(3 * bytes, Arc::new(SteppingClock::default()));
-        let first = cache.insert(image(1), None);
-        let shared = cache.newest_in(0..=1);
-        drop((cache.insert(image(2), None), cache.insert(image(3), None), cache.newest_in(2..=2)));
-        assert!(cache.has_room_for(2 * bytes) && !cache.has_room_for(2 * bytes + 1));
-        cache.make_room_for(bytes);
+        let first_state = cache.insert(image_ending_at(1), None);
+        let shared_state = cache.newest_in_range(0..=1);
+        drop((
+            cache.insert(image_ending_at(2), None),
+            cache.insert(image_ending_at(3), None),
+            cache.newest_in_range(2..=2),
+        ));
+        assert!(cache.can_fit(2 * bytes) && !cache.can_fit(2 * bytes + 1));
+        cache.evict_to_fit(bytes);
         assert_eq!(end_offsets(&cache), [1, 2]);
-        drop(first);
+        drop(first_state);
         cache.remove_unused(1);
-        cache.make_room_for(3 * bytes);
+        cache.evict_to_fit(3 * bytes);
         assert_eq!(end_offsets(&cache), [1]);
-        drop(shared);
-        cache.make_room_for(3 * bytes);
+        drop(shared_state);
+        cache.evict_to_fit(3 * bytes);
         assert!(cache.is_empty());
     }
 
     #[test]
-    fn few_unused_states_are_kept_for_a_while() {
+    fn unused_states_are_limited_and_expire() {
         let clock = Arc::new(SteppingClock::default());
         let cache = PastStateCache::new(usize::MAX, Arc::clone(&clock) as Arc<dyn Clock>);
-        let used = cache.insert(image(1), None);
-        (2..=6).for_each(|end_offset| drop(cache.insert(image(end_offset), None)));
+        let used_state = cache.insert(image_ending_at(1), None);
+        (2..=6).for_each(|end_offset| drop(cache.insert(image_ending_at(end_offset), None)));
         cache.remove_expired();
         assert_eq!(end_offsets(&cache), [1, 4, 5, 6]);
         clock.0.fetch_add(UNUSED_MS_MAX * 1_000, Ordering::Relaxed);
         cache.remove_expired();
-        drop(used);
+        drop(used_state);
         cache.remove_expired();
         assert_eq!(end_offsets(&cache), [1], "its time counts from the end of its use");
     }

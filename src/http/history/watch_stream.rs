@@ -27,7 +27,7 @@ use super::previous_values::PreviousValues;
 use super::state_at::PastStates;
 use crate::http::HttpContext;
 use crate::http::connections::{ShortConnection, ShutdownSignal};
-use crate::http::extractors::{CheckedExtractor, KnownHost, flag};
+use crate::http::extractors::{CheckedExtractor, KnownHost, parse_flag};
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::HttpError;
 use crate::ids::Offset;
@@ -59,7 +59,7 @@ query_parameters! {
 }
 
 /// `GET /v1/watch`.
-pub(crate) async fn watch(
+pub(crate) async fn get_watch_stream(
     State(context): State<HttpContext>,
     Extension(reader): Extension<SharedLogReader>,
     Extension(states): Extension<PastStates>,
@@ -69,26 +69,28 @@ pub(crate) async fn watch(
     headers: HeaderMap,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<WatchQuery>>,
 ) -> Result<Response, HttpError> {
-    query.filter.check()?;
-    let has_before = flag("before", query.before)?;
-    let folds = flag("fold", query.fold)?.unwrap_or(false);
-    let last = headers.get("last-event-id").and_then(|id| id.to_str().ok().map(str::to_owned));
-    let after = last.or(query.after);
-    let after = after.map(|text| text.parse::<Offset>().ok().filter(|offset| *offset >= 0));
-    let after = match after {
+    query.filter.validate()?;
+    let has_before = parse_flag("before", query.before)?;
+    let folds = parse_flag("fold", query.fold)?.unwrap_or(false);
+    let last_event_id =
+        headers.get("last-event-id").and_then(|id| id.to_str().ok().map(str::to_owned));
+    let after_offset = last_event_id.or(query.after);
+    let after_offset =
+        after_offset.map(|text| text.parse::<Offset>().ok().filter(|offset| *offset >= 0));
+    let after_offset = match after_offset {
         Some(None) => return Err(HttpError::bad_request("after must be an end offset.")),
         parsed => parsed.flatten(),
     };
-    if let Some(after) = after {
+    if let Some(after_offset) = after_offset {
         // The client may have changes from another node that this one does not have yet.
-        context.wait_for_offset(after, CATCH_UP_TIMEOUT).await;
+        context.wait_for_offset(after_offset, CATCH_UP_TIMEOUT).await;
     }
     let state = context.published_for_users();
     let end = state.log.end();
     let quorum = QuorumUpdate::from(&*state);
-    let position = after.unwrap_or(end);
+    let position = after_offset.unwrap_or(end);
     let retry = if short_connection.is_some() { OVERLOAD_RECONNECT_DELAY } else { RECONNECT_DELAY };
-    let hello = event("hello", position, &quorum);
+    let hello = encode_event("hello", position, &quorum);
     let updates = reader.subscribe(&context);
     // This update may be slightly older than `hello`. The next event may then repeat something, but never
     // contradicts it.
@@ -99,7 +101,7 @@ pub(crate) async fn watch(
         reader,
         filter: query.filter,
         folds,
-        previous: (has_before == Some(true)).then(|| PreviousValues {
+        previous_values: (has_before == Some(true)).then(|| PreviousValues {
             context,
             states,
             published_image: Some(state.image.clone()),
@@ -114,7 +116,7 @@ pub(crate) async fn watch(
     });
     let change_events = stream::unfold(watcher, async |watcher| {
         let mut watcher = watcher?;
-        watcher.next().await.map(|next_event| (next_event, Some(watcher)))
+        watcher.next_event().await.map(|next_event| (next_event, Some(watcher)))
     });
     // A response without an end would delay the shutdown of the node.
     let stop = async {
@@ -134,7 +136,7 @@ pub(crate) async fn watch(
 }
 
 /// An event in the format of the stream.
-fn event(name: &str, id: Offset, data: &impl Serialize) -> Bytes {
+fn encode_event(name: &str, id: Offset, data: &impl Serialize) -> Bytes {
     // JSON without line breaks is one line of data.
     let data = serde_json::to_string(data).expect("it has no keys but text");
     format!("event: {name}\nid: {id}\ndata: {data}\n\n").into()
@@ -153,7 +155,7 @@ struct Watcher {
     filter: ChangeFilter,
     folds: bool,
     /// `None`: the client wants no old values.
-    previous: Option<PreviousValues>,
+    previous_values: Option<PreviousValues>,
     /// The last state of the quorum that was sent.
     quorum: QuorumUpdate,
     /// Updates that end before this offset are older than the client's position.
@@ -167,7 +169,7 @@ struct Watcher {
 
 impl Watcher {
     /// The next event, as soon as there is one. `None`: the stream ends.
-    async fn next(&mut self) -> Option<Bytes> {
+    async fn next_event(&mut self) -> Option<Bytes> {
         let next_event = loop {
             let update = self
                 .updates
@@ -177,24 +179,33 @@ impl Watcher {
                 .clone();
             if update.quorum != self.quorum {
                 self.quorum.clone_from(&update.quorum);
-                break event("quorum", self.position, &self.quorum);
+                break encode_event("quorum", self.position, &self.quorum);
             }
             if let Some(log) = &update.log {
-                if !(log.first()..=update.end).contains(&self.position) {
+                if !(log.first_offset()..=update.end).contains(&self.position) {
                     // The client's position is too old, or from another cluster.
                     (self.position, self.min_update_end) = (update.end, update.end);
-                    break event("reset", self.position, &Reset { oldest: log.first() });
+                    break encode_event(
+                        "reset",
+                        self.position,
+                        &Reset { oldest: log.first_offset() },
+                    );
                 }
                 if self.position < update.end {
-                    let (text, end) = match &mut self.previous {
-                        Some(previous) => {
+                    let (text, end) = match &mut self.previous_values {
+                        Some(previous_values) => {
                             self.reader
-                                .render_with_old_values(self.position, log, &self.filter, previous)
+                                .render_with_old_values(
+                                    self.position,
+                                    log,
+                                    &self.filter,
+                                    previous_values,
+                                )
                                 .await?
                         }
                         None => {
                             self.reader
-                                .render_next(self.position, log, &self.filter, self.folds)
+                                .render_next_part(self.position, log, &self.filter, self.folds)
                                 .await?
                         }
                     };
@@ -210,13 +221,13 @@ impl Watcher {
                     break id_event(self.position);
                 }
             }
-            if let Some(previous) = &mut self.previous {
-                previous.published_image = Some(update.image.clone());
+            if let Some(previous_values) = &mut self.previous_values {
+                previous_values.published_image = Some(update.image.clone());
             }
             drop(update);
             // A leader writes regularly, but the client does not see what the filter removes.
             match timeout_at(self.next_heartbeat, self.updates.changed()).await {
-                Ok(changed) => changed.ok()?,
+                Ok(change_result) => change_result.ok()?,
                 Err(_) => break id_event(self.position),
             }
         };
@@ -237,7 +248,7 @@ mod tests {
 
     use super::*;
     use crate::feed::PublishedState;
-    use crate::feed::metadata_log::tests::{Store, batch};
+    use crate::feed::metadata_log::tests::{Store, test_batch};
     use crate::feed::metadata_log::{LogHistory, MetadataLog};
     use crate::ids::Epoch;
 
@@ -245,13 +256,13 @@ mod tests {
 
     /// An idle log with this many records, for a client that knows it up to `end`.
     fn idle_update(records: Offset, end: Offset) -> Arc<WatchUpdate> {
-        let batches = (0..records).map(|offset| batch(offset, EPOCH, 1)).collect();
+        let batches = (0..records).map(|offset| test_batch(offset, EPOCH, 1)).collect();
         let history = Arc::new(Store(batches)) as Arc<dyn LogHistory>;
         let tail = MetadataLog::new(end, [], history);
         Arc::new(WatchUpdate::from(&PublishedState { log: tail, ..PublishedState::default() }))
     }
 
-    fn watcher(
+    fn test_watcher(
         updates: watch_channel::Receiver<Arc<WatchUpdate>>,
         heartbeat_interval: Duration,
     ) -> Watcher {
@@ -264,7 +275,7 @@ mod tests {
             updates,
             filter,
             folds: false,
-            previous: None,
+            previous_values: None,
             quorum,
             min_update_end: 0,
             position: 0,
@@ -279,7 +290,7 @@ mod tests {
     async fn watcher_without_matches_still_receives_offsets() {
         let heartbeat_interval = Duration::from_millis(30);
         let (update_sender, updates) = watch_channel::channel(idle_update(7, 7));
-        let mut watcher = watcher(updates, heartbeat_interval);
+        let mut watcher = test_watcher(updates, heartbeat_interval);
         let commits = async {
             for end in 8.. {
                 tokio::time::sleep(heartbeat_interval / 10).await;
@@ -288,7 +299,7 @@ mod tests {
         };
         let heartbeat = tokio::select! {
             () = commits => panic!("it has no end"),
-            heartbeat = watcher.next() => heartbeat.expect("nobody has ended it"),
+            heartbeat = watcher.next_event() => heartbeat.expect("nobody has ended it"),
         };
         let heartbeat = std::str::from_utf8(&heartbeat).expect("text");
         let offset = heartbeat.strip_prefix("id: ").expect("a mark that wakes nobody").trim_end();
@@ -299,23 +310,23 @@ mod tests {
     #[tokio::test]
     async fn watcher_ahead_of_update_waits_for_next() {
         let (update_sender, updates) = watch_channel::channel(idle_update(10, 4));
-        let mut watcher = watcher(updates, Duration::from_millis(30));
-        let newer = idle_update(10, 10);
-        let log = newer.log.as_ref().expect("it has a log");
-        let rendered = watcher
+        let mut watcher = test_watcher(updates, Duration::from_millis(30));
+        let newer_update = idle_update(10, 10);
+        let log = newer_update.log.as_ref().expect("it has a log");
+        let rendered_text = watcher
             .reader
-            .render_next(0, log, &ChangeFilter::default(), false)
+            .render_next_part(0, log, &ChangeFilter::default(), false)
             .await
             .expect("it can be read");
-        assert_eq!(rendered.1, 10);
+        assert_eq!(rendered_text.1, 10);
         let commits = async {
             tokio::task::yield_now().await;
-            update_sender.send_replace(Arc::clone(&newer));
+            update_sender.send_replace(Arc::clone(&newer_update));
             future::pending::<()>().await;
         };
         let next_event = tokio::select! {
             () = commits => None,
-            next_event = watcher.next() => next_event,
+            next_event = watcher.next_event() => next_event,
         };
         assert_eq!(next_event.as_deref(), Some(&b"id: 10\n\n"[..]));
     }

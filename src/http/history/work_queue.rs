@@ -25,7 +25,7 @@ pub(crate) const ITEMS_PER_ELEMENT: usize = 5;
 /// A queue for one kind of work. Clones share it.
 #[derive(Clone)]
 pub(crate) struct WorkQueue {
-    waiting: Arc<Semaphore>,
+    waiting_permits: Arc<Semaphore>,
     reads: LargeReadQueue,
 }
 
@@ -41,8 +41,8 @@ impl Default for ListQueue {
 
 impl WorkQueue {
     pub(crate) fn new(thread_name: &str) -> Self {
-        let waiting = Arc::new(Semaphore::new(WAITING_MAX));
-        Self { waiting, reads: LargeReadQueue::new(thread_name) }
+        let waiting_permits = Arc::new(Semaphore::new(WAITING_MAX));
+        Self { waiting_permits, reads: LargeReadQueue::new(thread_name) }
     }
 
     /// Runs this on the thread of the queue when all earlier work is done.
@@ -50,7 +50,7 @@ impl WorkQueue {
         &self,
         work: impl FnOnce() -> Result<T> + Send + 'static,
     ) -> Result<T, HttpError> {
-        let Ok(_waiting) = self.waiting.try_acquire() else {
+        let Ok(_waiting) = self.waiting_permits.try_acquire() else {
             let text = "Too many long requests are running. Try again later.";
             return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, text));
         };
@@ -64,50 +64,50 @@ impl WorkQueue {
     pub(crate) async fn respond<R: IntoResponse>(
         &self,
         items: usize,
-        reply: impl FnOnce() -> R + Send + 'static,
+        build_response: impl FnOnce() -> R + Send + 'static,
     ) -> Response {
         if items <= INLINE_ITEMS_MAX {
-            return reply().into_response();
+            return build_response().into_response();
         }
-        self.run(move || Ok(reply().into_response())).await.into_response()
+        self.run(move || Ok(build_response().into_response())).await.into_response()
     }
 
     /// The same if only the read itself shows how many items it looks at. If it exceeds the budget of a small read, its
     /// result is dropped, and it begins again in this queue.
     pub(crate) async fn respond_with_budget<R: IntoResponse>(
         &self,
-        reply: impl Fn(&ItemBudget) -> R + Send + 'static,
+        build_response: impl Fn(&ItemBudget) -> R + Send + 'static,
     ) -> Response {
         {
             let budget = ItemBudget::new(INLINE_ITEMS_MAX);
-            let small_reply = reply(&budget);
+            let inline_response = build_response(&budget);
             if !budget.is_exceeded() {
-                return small_reply.into_response();
+                return inline_response.into_response();
             }
         }
-        self.respond(usize::MAX, move || reply(&ItemBudget::new(usize::MAX))).await
+        self.respond(usize::MAX, move || build_response(&ItemBudget::new(usize::MAX))).await
     }
 }
 
 /// Counts the topics, partitions and other objects that a read looks at.
 pub(crate) struct ItemBudget {
-    spent: Cell<usize>,
+    spent_items: Cell<usize>,
     items_max: usize,
 }
 
 impl ItemBudget {
     pub(crate) fn new(items_max: usize) -> Self {
-        Self { spent: Cell::new(0), items_max }
+        Self { spent_items: Cell::new(0), items_max }
     }
 
     /// Counts these items before the read looks at them. `false`: the read should end, since its result is dropped.
     pub(crate) fn spend(&self, items: usize) -> bool {
-        self.spent.set(self.spent.get().saturating_add(items));
+        self.spent_items.set(self.spent_items.get().saturating_add(items));
         !self.is_exceeded()
     }
 
     pub(crate) fn is_exceeded(&self) -> bool {
-        self.spent.get() > self.items_max
+        self.spent_items.get() > self.items_max
     }
 }
 
@@ -131,33 +131,36 @@ mod tests {
             axum::body::to_bytes(response.into_body(), usize::MAX).await.expect("it is complete")
         };
         let permit = queue.reads.permits().acquire_owned().await;
-        let mut large = count(INLINE_ITEMS_MAX + 1);
-        assert!((&mut large).now_or_never().is_none());
+        let mut large_read = count(INLINE_ITEMS_MAX + 1);
+        assert!((&mut large_read).now_or_never().is_none());
         assert_eq!(text(count(INLINE_ITEMS_MAX).await).await, INLINE_ITEMS_MAX.to_string());
         drop(permit);
-        assert_eq!(text(large.await).await, (INLINE_ITEMS_MAX + 1).to_string());
+        assert_eq!(text(large_read.await).await, (INLINE_ITEMS_MAX + 1).to_string());
     }
 
     #[tokio::test]
     async fn full_queue_rejects_further_work() {
         let queue = WorkQueue::new("reads");
-        let (release, released) = mpsc::channel::<()>();
+        let (release, release_receiver) = mpsc::channel::<()>();
         let submit = |work: Box<dyn FnOnce() -> Result<()> + Send>| {
             let queue = queue.clone();
             tokio::spawn(async move { queue.run(work).await.is_ok() })
         };
-        let first = submit(Box::new(move || Ok(released.recv()?)));
-        let others: Vec<_> = (0..WAITING_MAX).map(|_| submit(Box::new(|| Ok(())))).collect();
+        let first_task = submit(Box::new(move || Ok(release_receiver.recv()?)));
+        let other_tasks: Vec<_> = (0..WAITING_MAX).map(|_| submit(Box::new(|| Ok(())))).collect();
         // They run in the order of arrival, and the last one is refused.
         let mut results = Vec::new();
-        for (index, other) in others.into_iter().enumerate().rev() {
+        for (index, other_task) in other_tasks.into_iter().enumerate().rev() {
             if index == WAITING_MAX - 1 {
-                assert!(!other.await.expect("it ends"));
+                assert!(!other_task.await.expect("it ends"));
                 release.send(()).expect("it waits");
             } else {
-                results.push(other.await.expect("it ends"));
+                results.push(other_task.await.expect("it ends"));
             }
         }
-        assert!(first.await.expect("it ends") && results.iter().all(|succeeded| *succeeded));
+        assert!(
+            first_task.await.expect("it ends")
+                && results.iter().all(|has_succeeded| *has_succeeded)
+        );
     }
 }

@@ -6,12 +6,14 @@ use axum::extract::{Extension, State};
 use axum::response::Response;
 
 use crate::http::HttpContext;
-use crate::http::extractors::{JsonObject, LenientFields, required};
+use crate::http::extractors::{JsonObject, LenientFields, require_field};
 use crate::http::legacy::record_json::{self, RecordJson};
 use crate::http::response;
-use crate::http::response::{BodyStream, HttpError, end_of};
+use crate::http::response::{BodyStream, HttpError, end_stamp};
 use crate::http::v1::deltas::poll_scheduler::{PollScheduler, SHORT_SEARCH_MAX};
-use crate::http::v1::deltas::{DeltaCursor, Since, cursor_from_offset, cursor_from_time, json};
+use crate::http::v1::deltas::{
+    DeltaCursor, Since, cursor_from_offset, cursor_from_time, to_json_bytes,
+};
 use crate::ids::Millis;
 use crate::image::{ChangedObject, DeletedObject, Image, ObjectChange, ObjectKinds};
 
@@ -19,7 +21,7 @@ use crate::image::{ChangedObject, DeletedObject, Image, ObjectChange, ObjectKind
 const LAG_MAX_MS: Millis = 10 * 60 * 1000;
 
 /// `POST broker_mgmt`.
-pub(in crate::http) async fn broker_mgmt(
+pub(in crate::http) async fn post_broker_mgmt(
     State(context): State<HttpContext>,
     Extension(scheduler): Extension<PollScheduler>,
     JsonObject(body): JsonObject,
@@ -39,7 +41,7 @@ pub(in crate::http) async fn broker_mgmt(
 }
 
 /// `POST client_mgmt`.
-pub(in crate::http) async fn client_mgmt(
+pub(in crate::http) async fn post_client_mgmt(
     State(context): State<HttpContext>,
     Extension(scheduler): Extension<PollScheduler>,
     JsonObject(body): JsonObject,
@@ -62,10 +64,10 @@ async fn parse_cursor(
     context: &HttpContext,
     body: &LenientFields,
 ) -> Result<DeltaCursor, HttpError> {
-    if let Some(offset) = body.number("offset")? {
+    if let Some(offset) = body.get_number("offset")? {
         return cursor_from_offset(context, offset).await;
     }
-    let time = required("timestamp", body.seconds("timestamp")?)?;
+    let time = require_field("timestamp", body.get_seconds_as_ms("timestamp")?)?;
     cursor_from_time(context, "timestamp", time)
 }
 
@@ -78,18 +80,19 @@ pub(crate) async fn changed_records_by_key(
     small_kinds: ObjectKinds,
     is_selected: fn(&str) -> bool,
 ) -> Result<Response, HttpError> {
-    let mut since = Since::new(&image, cursor)?;
-    if let (DeltaCursor::Time(time), false) = (cursor, since.full)
-        && is_too_far_behind(&image, since, small_kinds | large_kinds(), time, now)
+    let mut start_position = Since::new(&image, cursor)?;
+    if let (DeltaCursor::Time(time), false) = (cursor, start_position.full)
+        && is_too_far_behind(&image, start_position, small_kinds | large_kinds(), time, now)
     {
-        since = Since::FULL;
+        start_position = Since::FULL;
     }
-    let is_short = since.deleted(&image, large_kinds()).nth(SHORT_SEARCH_MAX).is_none();
-    let search = move || (sorted_records(&image, since, small_kinds, is_selected), image);
-    let (sorted, image) = scheduler.run_search(is_short, search).await?;
-    let stamp = end_of(&image);
-    let write = async move |body| write_map(&image, since, sorted, body).await;
-    Ok(scheduler.send_in_turns(response::stream_json(since.full, stamp, write)))
+    let is_short =
+        start_position.deleted_objects(&image, large_kinds()).nth(SHORT_SEARCH_MAX).is_none();
+    let search = move || (sorted_records(&image, start_position, small_kinds, is_selected), image);
+    let (records_by_key, image) = scheduler.run_search(is_short, search).await?;
+    let stamp = end_stamp(&image);
+    let write = async move |body| write_map(&image, start_position, records_by_key, body).await;
+    Ok(scheduler.send_in_turns(response::stream_json(start_position.full, stamp, write)))
 }
 
 /// Whether an object of these kinds changed more than [`LAG_MAX_MS`] after the caller's time.
@@ -100,13 +103,15 @@ fn is_too_far_behind(
     time: Millis,
     now: Millis,
 ) -> bool {
-    let latest_allowed = time.saturating_add(LAG_MAX_MS);
+    let latest_allowed_time = time.saturating_add(LAG_MAX_MS);
     // If a leader's clock was wrong, the log has times in the future.
-    if now <= latest_allowed {
+    if now <= latest_allowed_time {
         return false;
     }
-    let after = since.after.max(image.offset_before(latest_allowed + 1));
-    Since { after, ..since }.changes(image, kinds).any(|change| change.stamp.time > latest_allowed)
+    let after_offset = since.after.max(image.offset_before(latest_allowed_time + 1));
+    Since { after: after_offset, ..since }
+        .changes(image, kinds)
+        .any(|change| change.stamp.time > latest_allowed_time)
 }
 
 /// The kinds with up to millions of objects.
@@ -117,14 +122,16 @@ fn large_kinds() -> ObjectKinds {
 /// The records that are few enough to look for repeated keys: those of the `small_kinds`, and deletions.
 fn sorted_records(
     image: &Image,
-    since: Since,
+    start_position: Since,
     small_kinds: ObjectKinds,
     is_selected: fn(&str) -> bool,
 ) -> BTreeMap<String, RecordJson> {
     // Of an object that was deleted several times, the last deletion counts. One that exists again is left
     // out.
-    let deleted = since.deleted(image, large_kinds()).filter(|change| !is_recreated(image, change));
-    let changes = image.changed_since(since.after, small_kinds).chain(deleted);
+    let deletions = start_position
+        .deleted_objects(image, large_kinds())
+        .filter(|change| !is_recreated(image, change));
+    let changes = image.changed_since(start_position.after, small_kinds).chain(deletions);
     let records = changes.flat_map(|change| record_json::change_records(image, &change));
     records.filter(|(key, _)| is_selected(key)).collect()
 }
@@ -133,23 +140,23 @@ fn sorted_records(
 async fn write_map(
     image: &Image,
     since: Since,
-    sorted: BTreeMap<String, RecordJson>,
+    records_by_key: BTreeMap<String, RecordJson>,
     body: BodyStream,
 ) {
     let records = |change: ObjectChange<'_>| record_json::change_records(image, &change);
     let rows = image.changed_since(since.after, large_kinds()).flat_map(records);
-    let entries = sorted.into_iter().chain(rows).map(|(key, record)| {
-        let mut entry = json(&key);
+    let entries = records_by_key.into_iter().chain(rows).map(|(key, record)| {
+        let mut entry = to_json_bytes(&key);
         entry.push(b':');
-        entry.extend(json(&record));
+        entry.extend(to_json_bytes(&record));
         entry
     });
     body.write(b"{", entries, b"}").await;
 }
 
 /// Whether a topic or a partition of the same name exists now.
-fn is_recreated(image: &Image, deleted: &ObjectChange<'_>) -> bool {
-    match deleted.what {
+fn is_recreated(image: &Image, deleted_object: &ObjectChange<'_>) -> bool {
+    match deleted_object.what {
         ChangedObject::Deleted(DeletedObject::Topic { name, .. }) => {
             image.topic_by_name(name).is_some()
         }

@@ -22,7 +22,7 @@ use crate::controller::read_context::view;
 use crate::feed::PublishedState;
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
-use crate::http::extractors::{JsonObject, LenientFields, required};
+use crate::http::extractors::{JsonObject, LenientFields, require_field};
 use crate::http::query_parameters::{Parameter, ParameterKind};
 use crate::http::response::{HttpError, JsonReply};
 use crate::http::v1::deltas::poll_scheduler::PollScheduler;
@@ -87,23 +87,24 @@ pub(crate) async fn node_info(State(context): State<HttpContext>) -> JsonReply<N
     let caller = Caller::internal().with_kind(CallerKind::KafkaClient(""));
     let view = view(&state, &context.settings, &caller, 0);
     let (ip, port) = client_endpoints::own_address(&view).unwrap_or_else(|| {
-        let bound = context.settings.controller_endpoint();
-        let host = if bound.is_wildcard() { sockets::host_name() } else { &bound.host };
-        (host.to_owned(), bound.port)
+        let bound_endpoint = context.settings.controller_endpoint();
+        let host =
+            if bound_endpoint.is_wildcard() { sockets::host_name() } else { &bound_endpoint.host };
+        (host.to_owned(), bound_endpoint.port)
     });
     let info = NodeInfo {
         nid: quorum.node_id,
         ip,
         port,
-        role: role(&state),
+        role: quorum_role(&state),
         leader: quorum.leader.map(|leader| leader.0),
         term: quorum.epoch,
     };
-    JsonReply::at_end(&state.image, info)
+    JsonReply::at_image_end(&state.image, info)
 }
 
 /// The role of this node in its quorum.
-pub(crate) fn role(state: &PublishedState) -> &'static str {
+pub(crate) fn quorum_role(state: &PublishedState) -> &'static str {
     let quorum = &state.quorum;
 
     match quorum.leader {
@@ -134,12 +135,12 @@ impl FromRequest<HttpContext> for LegacyRequest {
 
 impl LegacyRequest {
     /// Sends a write to the leader, if the listener accepts writes from this caller.
-    async fn write(
+    async fn submit_write(
         &self,
         change: YaktRequest,
     ) -> Result<(YaktResponse, Arc<PublishedState>), HttpError> {
-        check_writes(&self.client)?;
-        Ok(self.context.write(change, self.client.caller.clone()).await?)
+        check_may_write(&self.client)?;
+        Ok(self.context.submit_write(change, self.client.caller.clone()).await?)
     }
 }
 
@@ -160,12 +161,12 @@ pub(crate) async fn register_broker(
 ) -> Result<JsonReply<Registered>, HttpError> {
     let fields = http_request.body.record_fields(&["RegisterBrokerRecord"])?;
     let request = RegisterSessionlessBroker {
-        broker_id: required("brokerId", fields.number("brokerId")?)?,
-        host: fields.text("brokerHost")?,
-        port: fields.number("brokerPort")?,
-        security_protocol: security_protocol(&fields)?.unwrap_or(0),
-        rack: fields.text("rackId")?,
-        fenced: match status(&fields)? {
+        broker_id: require_field("brokerId", fields.get_number("brokerId")?)?,
+        host: fields.get_text("brokerHost")?,
+        port: fields.get_number("brokerPort")?,
+        security_protocol: parse_security_protocol(&fields)?.unwrap_or(0),
+        rack: fields.get_text("rackId")?,
+        fenced: match parse_status(&fields)? {
             None | Some(SessionlessStatus::Alive) => false,
             Some(SessionlessStatus::Fenced) => true,
             Some(SessionlessStatus::Closed) => {
@@ -173,12 +174,12 @@ pub(crate) async fn register_broker(
             }
         },
     };
-    let (response, state) = http_request.write(YaktRequest::RegisterBroker(request)).await?;
+    let (response, state) = http_request.submit_write(YaktRequest::RegisterBroker(request)).await?;
     let YaktResponse::Broker { incarnation_id, broker_id } = response else {
         return Err(unexpected_response());
     };
     let body = Registered { internal_uuid: json_views::id(incarnation_id), broker_id };
-    Ok(JsonReply::at_end(&state.image, body))
+    Ok(JsonReply::at_image_end(&state.image, body))
 }
 
 /// The brokers that are ALIVE.
@@ -191,9 +192,9 @@ pub(crate) struct ActiveBrokers {
 /// `GET get_active_brokers`.
 pub(crate) async fn active_brokers(State(context): State<HttpContext>) -> JsonReply<ActiveBrokers> {
     let state = context.current_state();
-    let unfenced = state.image.brokers().filter(|broker| !broker.fenced);
-    let ids = unfenced.map(|broker| json_views::id(broker.incarnation_id)).collect();
-    JsonReply::at_end(&state.image, ActiveBrokers { active_brokers_ids: ids })
+    let unfenced_brokers = state.image.brokers().filter(|broker| !broker.fenced);
+    let ids = unfenced_brokers.map(|broker| json_views::id(broker.incarnation_id)).collect();
+    JsonReply::at_image_end(&state.image, ActiveBrokers { active_brokers_ids: ids })
 }
 
 /// `POST get_broker_by_id`.
@@ -204,7 +205,7 @@ pub(crate) async fn broker_by_id(
     let id = required_id(&body, "internalUUID")?;
     let state = context.current_state();
     let record = broker_record(&state.image, id)?;
-    Ok(JsonReply::at_end(&state.image, record))
+    Ok(JsonReply::at_image_end(&state.image, record))
 }
 
 fn broker_record(image: &Image, id: Uuid) -> Result<RecordJson, HttpError> {
@@ -213,7 +214,7 @@ fn broker_record(image: &Image, id: Uuid) -> Result<RecordJson, HttpError> {
         .and_then(|incarnation| Some((incarnation, image.broker_of(incarnation)?)));
     let (incarnation, broker) =
         registration.ok_or_else(|| HttpError::from(refusal::no_incarnation(id)))?;
-    Ok(record_json::broker(image, broker, incarnation))
+    Ok(record_json::broker_json(image, broker, incarnation))
 }
 
 /// A topic that was created.
@@ -231,14 +232,14 @@ pub(crate) async fn create_topic(
     http_request: LegacyRequest,
 ) -> Result<JsonReply<TopicCreated>, HttpError> {
     let fields = http_request.body.record_fields(&["TopicRecord"])?;
-    let name = required("name", fields.text("name")?)?;
+    let name = require_field("name", fields.get_text("name")?)?;
     let request = CreateEmptyTopic { name: name.clone() };
-    let (response, state) = http_request.write(YaktRequest::CreateTopic(request)).await?;
+    let (response, state) = http_request.submit_write(YaktRequest::CreateTopic(request)).await?;
     let YaktResponse::Topic { topic_id } = response else {
         return Err(unexpected_response());
     };
     let body = TopicCreated { topic_name: name, topic_uuid: json_views::id(topic_id) };
-    Ok(JsonReply::at_end(&state.image, body))
+    Ok(JsonReply::at_image_end(&state.image, body))
 }
 
 /// `POST get_topic_by_name`.
@@ -247,13 +248,13 @@ pub(crate) async fn topic_by_name(
     Extension(client): Extension<Arc<HttpCaller>>,
     JsonObject(body): JsonObject,
 ) -> Result<JsonReply<RecordJson>, HttpError> {
-    let name = required("topic_name", body.text("topic_name")?)?;
+    let name = require_field("topic_name", body.get_text("topic_name")?)?;
     let state = context.current_state();
-    let view = client.view(&state, &context.settings);
+    let view = client.read_view(&state, &context.settings);
     check_permission(&view, ApiKey::Metadata, AclOperation::Describe, AclResource::Topic(&name))?;
     let topic = state.image.topic_by_name(&name);
     let topic = topic.ok_or_else(|| HttpError::not_found(format!("There is no topic {name}.")))?;
-    Ok(JsonReply::at_end(&state.image, record_json::topic(topic)))
+    Ok(JsonReply::at_image_end(&state.image, record_json::topic_json(topic)))
 }
 
 /// A partition that was created or changed.
@@ -270,14 +271,14 @@ pub(crate) async fn create_partition(
 ) -> Result<JsonReply<PartitionChanged>, HttpError> {
     let fields = http_request.body.record_fields(&["PartitionRecord"])?;
     let request = CreateOnePartition {
-        topic_id: topic_id(&fields)?
+        topic_id: parse_topic_id(&fields)?
             .ok_or_else(|| HttpError::bad_request("topicUUID is missing."))?,
-        index: required("partitionId", fields.number("partitionId")?)?,
-        replicas: fields.numbers("replicas")?,
-        isr: fields.numbers("ISR")?,
-        leader: fields.number("leader")?,
+        index: require_field("partitionId", fields.get_number("partitionId")?)?,
+        replicas: fields.get_numbers("replicas")?,
+        isr: fields.get_numbers("ISR")?,
+        leader: fields.get_number("leader")?,
     };
-    partition_changed(&http_request, YaktRequest::CreatePartition(request)).await
+    change_partition(&http_request, YaktRequest::CreatePartition(request)).await
 }
 
 /// `POST add_replica`.
@@ -285,8 +286,8 @@ pub(crate) async fn add_replica(
     http_request: LegacyRequest,
 ) -> Result<JsonReply<PartitionChanged>, HttpError> {
     let fields = http_request.body.record_fields(&["PartitionRecord"])?;
-    let adding = fields.numbers("addingReplicas")?;
-    move_replicas(&http_request, &fields, adding, Vec::new()).await
+    let adding_replicas = fields.get_numbers("addingReplicas")?;
+    move_replicas(&http_request, &fields, adding_replicas, Vec::new()).await
 }
 
 /// `POST remove_replica`.
@@ -294,45 +295,45 @@ pub(crate) async fn remove_replica(
     http_request: LegacyRequest,
 ) -> Result<JsonReply<PartitionChanged>, HttpError> {
     let fields = http_request.body.record_fields(&["PartitionRecord"])?;
-    let removing = fields.numbers("removingReplicas")?;
-    move_replicas(&http_request, &fields, Vec::new(), removing).await
+    let removing_replicas = fields.get_numbers("removingReplicas")?;
+    move_replicas(&http_request, &fields, Vec::new(), removing_replicas).await
 }
 
 async fn move_replicas(
     http_request: &LegacyRequest,
     fields: &LenientFields,
-    adding: Vec<i32>,
-    removing: Vec<i32>,
+    adding_replicas: Vec<i32>,
+    removing_replicas: Vec<i32>,
 ) -> Result<JsonReply<PartitionChanged>, HttpError> {
     let mut request = ChangeReplicas {
-        topic_id: topic_id(fields)?,
-        index: required("partitionId", fields.number("partitionId")?)?,
-        adding,
-        removing,
+        topic_id: parse_topic_id(fields)?,
+        index: require_field("partitionId", fields.get_number("partitionId")?)?,
+        adding: adding_replicas,
+        removing: removing_replicas,
     };
     let context = &http_request.context;
     if request.topic_id.is_none()
         && context.current_state().image.counts().topics > CONTROLLER_SEARCH_TOPICS_MAX
     {
-        check_writes(&http_request.client)?;
+        check_may_write(&http_request.client)?;
         context.catch_up().await?;
-        let (state, unresolved) = (context.current_state(), request.clone());
+        let (state, unresolved_request) = (context.current_state(), request.clone());
         let search =
-            move || unresolved.partition_by_index(&state.image).map(|view| view.topic_id());
+            move || unresolved_request.partition_by_index(&state.image).map(|view| view.topic_id());
         request.topic_id = Some(http_request.scheduler.run_search(false, search).await??);
     }
-    partition_changed(http_request, YaktRequest::MoveReplicas(request)).await
+    change_partition(http_request, YaktRequest::MoveReplicas(request)).await
 }
 
-async fn partition_changed(
+async fn change_partition(
     http_request: &LegacyRequest,
     change: YaktRequest,
 ) -> Result<JsonReply<PartitionChanged>, HttpError> {
-    let (response, state) = http_request.write(change).await?;
+    let (response, state) = http_request.submit_write(change).await?;
     let YaktResponse::Partition { index } = response else {
         return Err(unexpected_response());
     };
-    Ok(JsonReply::at_end(&state.image, PartitionChanged { partition_id: index }))
+    Ok(JsonReply::at_image_end(&state.image, PartitionChanged { partition_id: index }))
 }
 
 /// A block of producer ids that was given.
@@ -353,12 +354,15 @@ pub(crate) async fn record_producer(
     let fields = http_request.body.record_fields(&["ProducerIdsRecord", "ProducerIDsRecord"])?;
     let incarnation_id = required_id(&fields, "brokerId")?;
     let (response, state) =
-        http_request.write(YaktRequest::AllocateProducerIds { incarnation_id }).await?;
-    let YaktResponse::ProducerIds { first } = response else {
+        http_request.submit_write(YaktRequest::AllocateProducerIds { incarnation_id }).await?;
+    let YaktResponse::ProducerIds { first: first_producer_id } = response else {
         return Err(unexpected_response());
     };
-    let body = ProducerRecorded { producer_id: first, broker_uuid: json_views::id(incarnation_id) };
-    Ok(JsonReply::at_end(&state.image, body))
+    let body = ProducerRecorded {
+        producer_id: first_producer_id,
+        broker_uuid: json_views::id(incarnation_id),
+    };
+    Ok(JsonReply::at_image_end(&state.image, body))
 }
 
 /// `POST register_broker_change`.
@@ -369,16 +373,16 @@ pub(crate) async fn register_broker_change(
     let fields = http_request.body.record_fields(&names)?;
     let request = UpdateSessionlessBroker {
         incarnation_id: required_id(&fields, "brokerId")?,
-        host: fields.text("brokerHost")?,
-        port: fields.number("brokerPort")?,
-        security_protocol: security_protocol(&fields)?,
-        status: status(&fields)?,
+        host: fields.get_text("brokerHost")?,
+        port: fields.get_number("brokerPort")?,
+        security_protocol: parse_security_protocol(&fields)?,
+        status: parse_status(&fields)?,
     };
-    let (response, state) = http_request.write(YaktRequest::ChangeBroker(request)).await?;
+    let (response, state) = http_request.submit_write(YaktRequest::ChangeBroker(request)).await?;
     let YaktResponse::Broker { incarnation_id, .. } = response else {
         return Err(unexpected_response());
     };
-    Ok(JsonReply::at_end(&state.image, broker_record(&state.image, incarnation_id)?))
+    Ok(JsonReply::at_image_end(&state.image, broker_record(&state.image, incarnation_id)?))
 }
 
 /// A sentence for people.
@@ -394,14 +398,15 @@ pub(crate) async fn unregister_broker(
     http_request: LegacyRequest,
 ) -> Result<JsonReply<MessageJson>, HttpError> {
     let incarnation_id = required_id(&http_request.body, "brokerId")?;
-    let (_, state) = http_request.write(YaktRequest::UnregisterBroker { incarnation_id }).await?;
+    let (_, state) =
+        http_request.submit_write(YaktRequest::UnregisterBroker { incarnation_id }).await?;
     let id = json_views::id(incarnation_id);
     let message = format!("Broker with ID {id} has been marked as CLOSED.");
-    Ok(JsonReply::at_end(&state.image, MessageJson { message }))
+    Ok(JsonReply::at_image_end(&state.image, MessageJson { message }))
 }
 
 /// Refuses callers whose writes the listener does not accept.
-pub(crate) fn check_writes(client: &HttpCaller) -> Result<(), HttpError> {
+pub(crate) fn check_may_write(client: &HttpCaller) -> Result<(), HttpError> {
     client.check_may_write("This node takes no writes over HTTP")
 }
 
@@ -410,8 +415,8 @@ fn unexpected_response() -> HttpError {
     HttpError::from(refusal::internal())
 }
 
-fn security_protocol(fields: &LenientFields) -> Result<Option<i16>, HttpError> {
-    let Some(name) = fields.text("securityProtocol")? else {
+fn parse_security_protocol(fields: &LenientFields) -> Result<Option<i16>, HttpError> {
+    let Some(name) = fields.get_text("securityProtocol")? else {
         return Ok(None);
     };
     let number = PROTOCOLS.iter().position(|protocol| protocol.eq_ignore_ascii_case(&name));
@@ -425,8 +430,8 @@ fn security_protocol(fields: &LenientFields) -> Result<Option<i16>, HttpError> {
 }
 
 /// INIT is the state of a broker before its first heartbeat: fenced. UNFENCED is ALIVE.
-fn status(fields: &LenientFields) -> Result<Option<SessionlessStatus>, HttpError> {
-    let Some(name) = fields.text("brokerStatus")? else {
+fn parse_status(fields: &LenientFields) -> Result<Option<SessionlessStatus>, HttpError> {
+    let Some(name) = fields.get_text("brokerStatus")? else {
         return Ok(None);
     };
     match name.to_ascii_uppercase().as_str() {
@@ -441,12 +446,12 @@ fn status(fields: &LenientFields) -> Result<Option<SessionlessStatus>, HttpError
 
 /// A required id. Invalid text refers to no object, so it is a 404 like an unknown id.
 fn required_id(fields: &LenientFields, name: &str) -> Result<Uuid, HttpError> {
-    let text = required(name, fields.text(name)?)?;
+    let text = require_field(name, fields.get_text(name)?)?;
     parse_id(&text).ok_or_else(|| HttpError::not_found(format!("No broker has the id {text}.")))
 }
 
-fn topic_id(fields: &LenientFields) -> Result<Option<Uuid>, HttpError> {
-    let Some(text) = fields.text("topicUUID")? else {
+fn parse_topic_id(fields: &LenientFields) -> Result<Option<Uuid>, HttpError> {
+    let Some(text) = fields.get_text("topicUUID")? else {
         return Ok(None);
     };
     let id = parse_id(&text);

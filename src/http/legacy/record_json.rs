@@ -4,7 +4,7 @@
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::http::v1::json_views::{StatusJson, id, ids, protocol};
+use crate::http::v1::json_views::{StatusJson, id, protocol_name, raw_broker_ids};
 use crate::ids::{Millis, Stamp, Uuid};
 use crate::image::{
     BrokerRegistration, ChangedObject, DeletedObject, Image, Incarnation, ObjectChange, Partition,
@@ -137,7 +137,7 @@ struct ProducerFields {
 pub(crate) type KeyedRecordJson = (String, RecordJson);
 
 /// A broker's record.
-pub(crate) fn broker(
+pub(crate) fn broker_json(
     image: &Image,
     registration: &BrokerRegistration,
     incarnation: &Incarnation,
@@ -148,17 +148,17 @@ pub(crate) fn broker(
         broker_id: registration.id.0,
         broker_host: end_point.map(|endpoint| endpoint.host.clone()),
         broker_port: end_point.map(|endpoint| endpoint.port),
-        security_protocol: end_point.map(|endpoint| protocol(endpoint.security_protocol)),
+        security_protocol: end_point.map(|endpoint| protocol_name(endpoint.security_protocol)),
         broker_status: image.status(incarnation).into(),
         rack_id: registration.rack.clone(),
         epoch: incarnation.changes,
         broker_epoch: registration.epoch,
     };
-    record("RegisterBrokerRecord", FieldsJson::Broker(fields), incarnation.stamp())
+    record_json("RegisterBrokerRecord", FieldsJson::Broker(fields), incarnation.stamp())
 }
 
 /// A topic's record.
-pub(crate) fn topic(topic: TopicView<'_>) -> RecordJson {
+pub(crate) fn topic_json(topic: TopicView<'_>) -> RecordJson {
     topic_record(topic.name(), topic.id(), topic.stamp())
 }
 
@@ -169,19 +169,22 @@ pub(crate) fn change_records(image: &Image, change: &ObjectChange<'_>) -> Vec<Ke
         | ChangedObject::Closed(incarnation, registration) => {
             broker_records(image, registration, incarnation)
         }
-        ChangedObject::Topic(view) => vec![(topic_key(view.name()), topic(*view))],
+        ChangedObject::Topic(view) => vec![(topic_key(view.name()), topic_json(*view))],
         ChangedObject::Partition(view) => {
             vec![(
                 partition_key(view.topic_name(), view.index()),
-                partition(&PartitionView::to_owned(*view), change.stamp),
+                partition_json(&PartitionView::to_owned(*view), change.stamp),
             )]
         }
-        ChangedObject::ProducerBlock(block) => vec![(producer_key(block), producer(block))],
+        ChangedObject::ProducerBlock(block) => vec![(producer_key(block), producer_json(block))],
         ChangedObject::Deleted(DeletedObject::Topic { id, name }) => {
-            vec![(topic_key(name), deleted(topic_record(name, *id, change.stamp)))]
+            vec![(topic_key(name), mark_deleted(topic_record(name, *id, change.stamp)))]
         }
         ChangedObject::Deleted(DeletedObject::Partition { topic, partition: state }) => {
-            vec![(partition_key(topic, state.index), deleted(partition(state, change.stamp)))]
+            vec![(
+                partition_key(topic, state.index),
+                mark_deleted(partition_json(state, change.stamp)),
+            )]
         }
         // The original endpoints have no other records. A deleted broker is a closed one there.
         ChangedObject::Broker(_, None)
@@ -203,11 +206,11 @@ fn broker_records(
 ) -> Vec<KeyedRecordJson> {
     let mut records = vec![(
         format!("RegisterBrokerRecord:{}", id(incarnation.id)),
-        broker(image, registration, incarnation),
+        broker_json(image, registration, incarnation),
     )];
-    if let Some(changed) = incarnation.changed {
+    if let Some(change_stamp) = incarnation.changed {
         let key = format!("RegistrationChangeBrokerRecord:{}", id(incarnation.id));
-        records.push((key, broker_change(image, registration, incarnation, changed)));
+        records.push((key, broker_change(image, registration, incarnation, change_stamp)));
     }
     records
 }
@@ -216,19 +219,19 @@ fn broker_change(
     image: &Image,
     registration: &BrokerRegistration,
     incarnation: &Incarnation,
-    changed: Stamp,
+    change_stamp: Stamp,
 ) -> RecordJson {
     let end_point = registration.end_points.first();
     let fields = ChangeFields {
         broker_id: id(incarnation.id),
         broker_host: end_point.map(|endpoint| endpoint.host.clone()),
         broker_port: end_point.map(|endpoint| endpoint.port),
-        security_protocol: end_point.map(|endpoint| protocol(endpoint.security_protocol)),
+        security_protocol: end_point.map(|endpoint| protocol_name(endpoint.security_protocol)),
         broker_status: image.status(incarnation).into(),
         epoch: incarnation.changes,
         broker_epoch: registration.epoch,
     };
-    record("RegistrationChangeBrokerRecord", FieldsJson::Change(fields), changed)
+    record_json("RegistrationChangeBrokerRecord", FieldsJson::Change(fields), change_stamp)
 }
 
 fn topic_key(name: &str) -> String {
@@ -237,49 +240,49 @@ fn topic_key(name: &str) -> String {
 
 fn topic_record(name: &str, topic_id: Uuid, stamp: Stamp) -> RecordJson {
     let fields = TopicFields { topic_uuid: id(topic_id), name: name.to_owned() };
-    record("TopicRecord", FieldsJson::Topic(fields), stamp)
+    record_json("TopicRecord", FieldsJson::Topic(fields), stamp)
 }
 
 fn partition_key(topic: &str, index: i32) -> String {
     format!("PartitionRecord:{topic}-{index}")
 }
 
-fn partition(partition: &Partition, stamp: Stamp) -> RecordJson {
+fn partition_json(partition: &Partition, stamp: Stamp) -> RecordJson {
     let fields = PartitionFields {
         partition_id: partition.index,
         topic_uuid: id(partition.topic_id),
-        replicas: ids(&partition.replicas),
-        isr: ids(&partition.isr),
-        removing_replicas: ids(&partition.removing),
-        adding_replicas: ids(&partition.adding),
+        replicas: raw_broker_ids(&partition.replicas),
+        isr: raw_broker_ids(&partition.isr),
+        removing_replicas: raw_broker_ids(&partition.removing),
+        adding_replicas: raw_broker_ids(&partition.adding),
         leader: partition.leader.map(|leader| leader.0),
         partition_epoch: partition.partition_epoch,
         leader_epoch: partition.leader_epoch,
     };
-    record("PartitionRecord", FieldsJson::Partition(fields), stamp)
+    record_json("PartitionRecord", FieldsJson::Partition(fields), stamp)
 }
 
 fn producer_key(block: &ProducerBlock) -> String {
     format!("ProducerIdsRecord:{}", block.first)
 }
 
-fn producer(block: &ProducerBlock) -> RecordJson {
+fn producer_json(block: &ProducerBlock) -> RecordJson {
     let fields = ProducerFields {
         broker_id: block.incarnation_id.map(id),
         broker_epoch: block.broker_epoch,
         producer_id: block.first,
     };
-    record("ProducerIdsRecord", FieldsJson::Producer(fields), block.stamp)
+    record_json("ProducerIdsRecord", FieldsJson::Producer(fields), block.stamp)
 }
 
-fn record(name: &'static str, fields: FieldsJson, stamp: Stamp) -> RecordJson {
-    RecordJson { kind: "metadata", name, fields, timestamp: seconds(stamp.time), deleted: None }
+fn record_json(name: &'static str, fields: FieldsJson, stamp: Stamp) -> RecordJson {
+    RecordJson { kind: "metadata", name, fields, timestamp: to_seconds(stamp.time), deleted: None }
 }
 
-fn deleted(record: RecordJson) -> RecordJson {
+fn mark_deleted(record: RecordJson) -> RecordJson {
     RecordJson { deleted: Some(true), ..record }
 }
 
-fn seconds(time: Millis) -> f64 {
+fn to_seconds(time: Millis) -> f64 {
     time as f64 / 1000.0
 }

@@ -1,16 +1,18 @@
 //! Metrics of decommissions and rebalances. Only the active controller has values other than zero.
 
-use super::text_format::{MetricsPage, label, single};
+use super::text_format::{MetricsPage, label_pair, single_series};
 use crate::rules::moves::report::{MoveState, MovesReport};
 
 /// Adds the metrics of this report, which a follower lacks.
-pub(super) fn add_to(page: &mut MetricsPage, report: Option<&MovesReport>) {
-    let is_in = |state| f64::from(u8::from(report.is_some_and(|report| report.state == state)));
-    let states = MoveState::OVERALL.map(|state| (label("state", state.name()), is_in(state)));
+pub(super) fn add_move_metrics(page: &mut MetricsPage, report: Option<&MovesReport>) {
+    let state_gauge =
+        |state| f64::from(u8::from(report.is_some_and(|report| report.state == state)));
+    let states =
+        MoveState::OVERALL.map(|state| (label_pair("state", state.name()), state_gauge(state)));
     let help = "1 for the state of decommissions and rebalances, on the active controller";
-    page.metric("yakt_moves_state", "gauge", help, states);
+    page.add_metric("yakt_moves_state", "gauge", help, states);
     let mut gauge = |name, help, value: fn(&MovesReport) -> u64| {
-        page.metric(name, "gauge", help, single(report.map_or(0, value) as f64));
+        page.add_metric(name, "gauge", help, single_series(report.map_or(0, value) as f64));
     };
     gauge("yakt_moves_partitions_moving", "Partitions that the controller is moving", |report| {
         report.partitions_moving as u64

@@ -6,7 +6,7 @@ use std::path::Path;
 use rustix::fs::statvfs;
 use rustix::process::{Resource, getrlimit};
 
-use super::text_format::{MetricsPage, single};
+use super::text_format::{MetricsPage, single_series};
 
 /// Linux reports these times in hundredths of a second on every processor.
 const TICKS_PER_S: f64 = 100.0;
@@ -14,9 +14,9 @@ const TICKS_PER_S: f64 = 100.0;
 const ENTRIES_MAX: usize = 10_000;
 
 /// Values that cannot be read are left out.
-pub(super) fn add_to(page: &mut MetricsPage, data: &Path) {
+pub(super) fn add_process_metrics(page: &mut MetricsPage, data: &Path) {
     let mut gauge = |name, help, value: Option<f64>| {
-        page.metric(name, "gauge", help, value.into_iter().flat_map(single));
+        page.add_metric(name, "gauge", help, value.into_iter().flat_map(single_series));
     };
     let disk = statvfs(data).ok();
     let bytes = |blocks: fn(&rustix::fs::StatVfs) -> u64| {
@@ -36,29 +36,29 @@ pub(super) fn add_to(page: &mut MetricsPage, data: &Path) {
     );
 
     let stat = Stat::read();
-    let start = stat.as_ref().and_then(|stat| Some(boot_time_s()? + stat.started_s));
+    let start = stat.as_ref().and_then(|stat| Some(boot_time_s()? + stat.start_time_s));
     gauge("process_start_time_seconds", "Start of the process, in seconds since 1970", start);
     gauge("process_resident_memory_bytes", "Resident memory", resident_bytes());
-    let open = std::fs::read_dir("/proc/self/fd").ok().map(|open| open.count() as f64);
-    gauge("process_open_fds", "Open file descriptors", open);
+    let open_fds = std::fs::read_dir("/proc/self/fd").ok().map(|open_fds| open_fds.count() as f64);
+    gauge("process_open_fds", "Open file descriptors", open_fds);
     let limit = getrlimit(Resource::Nofile).current.map_or(f64::INFINITY, |limit| limit as f64);
     gauge("process_max_fds", "Maximum number of open file descriptors", Some(limit));
-    let cpu_time = stat.into_iter().flat_map(|stat| single(stat.cpu_time_s));
-    page.metric("process_cpu_seconds_total", "counter", "CPU time used, in seconds", cpu_time);
+    let cpu_time = stat.into_iter().flat_map(|stat| single_series(stat.cpu_time_s));
+    page.add_metric("process_cpu_seconds_total", "counter", "CPU time used, in seconds", cpu_time);
 }
 
 /// Bytes that the files below a directory use on its disk.
 fn disk_usage(directory: &Path) -> f64 {
     let mut bytes = 0;
     let mut entries = 0;
-    let mut pending = vec![directory.to_owned()];
-    while let Some(directory) = pending.pop() {
+    let mut pending_dirs = vec![directory.to_owned()];
+    while let Some(directory) = pending_dirs.pop() {
         for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
             entries += 1;
             // The file may have been deleted.
             match entry.metadata() {
                 Ok(metadata) if metadata.is_dir() && entries < ENTRIES_MAX => {
-                    pending.push(entry.path())
+                    pending_dirs.push(entry.path())
                 }
                 Ok(metadata) => bytes += std::os::unix::fs::MetadataExt::blocks(&metadata) * 512,
                 Err(_) => {}
@@ -72,7 +72,7 @@ fn disk_usage(directory: &Path) -> f64 {
 struct Stat {
     cpu_time_s: f64,
     /// In seconds after the start of the machine.
-    started_s: f64,
+    start_time_s: f64,
 }
 
 impl Stat {
@@ -83,7 +83,7 @@ impl Stat {
         let fields: Vec<&str> = text.rsplit_once(')')?.1.split_whitespace().collect();
         let ticks = |index: usize| fields.get(index)?.parse::<f64>().ok();
         let cpu_time = ticks(11)? + ticks(12)?;
-        Some(Self { cpu_time_s: cpu_time / TICKS_PER_S, started_s: ticks(19)? / TICKS_PER_S })
+        Some(Self { cpu_time_s: cpu_time / TICKS_PER_S, start_time_s: ticks(19)? / TICKS_PER_S })
     }
 }
 
@@ -110,8 +110,8 @@ mod tests {
         std::fs::create_dir(directory.path().join("log")).unwrap();
         std::fs::write(directory.path().join("log/a"), vec![1; 100_000]).unwrap();
         let mut page = MetricsPage::default();
-        add_to(&mut page, directory.path());
-        let text = page.text();
+        add_process_metrics(&mut page, directory.path());
+        let text = page.into_text();
         let value = |name: &str| -> f64 {
             let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
             line.unwrap_or_else(|| panic!("no {name} in {text}")).parse().unwrap()
@@ -120,8 +120,8 @@ mod tests {
         assert!(value("yakt_disk_free_bytes") <= value("yakt_disk_size_bytes"));
         assert!((1e6..1e11).contains(&value("process_resident_memory_bytes")));
         assert!((3.0..=value("process_max_fds")).contains(&value("process_open_fds")));
-        let started = value("process_start_time_seconds");
-        assert!(started > 1.7e9, "{started}");
+        let start_time = value("process_start_time_seconds");
+        assert!(start_time > 1.7e9, "{start_time}");
         assert!(value("process_cpu_seconds_total") < 1e6);
     }
 }

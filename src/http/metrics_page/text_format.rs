@@ -14,7 +14,7 @@ const QUANTILES: [(&str, f64); 6] =
 pub(super) struct MetricsPage(String);
 
 /// A label pair, as it is written between braces.
-pub(super) fn label(name: &str, value: &str) -> String {
+pub(super) fn label_pair(name: &str, value: &str) -> String {
     let value = value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
     format!("{name}=\"{value}\"")
 }
@@ -23,17 +23,17 @@ pub(super) fn label(name: &str, value: &str) -> String {
 pub(super) type Series = (String, f64);
 
 /// The only series of a metric without labels.
-pub(super) fn single<T>(value: T) -> [(String, T); 1] {
+pub(super) fn single_series<T>(value: T) -> [(String, T); 1] {
     [(String::new(), value)]
 }
 
 impl MetricsPage {
-    pub(super) fn text(self) -> String {
+    pub(super) fn into_text(self) -> String {
         self.0
     }
 
     /// A gauge of an MBean `kafka.<domain>:type=<kind>,name=<name>`.
-    pub(super) fn gauge(
+    pub(super) fn add_gauge(
         &mut self,
         domain: &str,
         kind: &str,
@@ -41,13 +41,13 @@ impl MetricsPage {
         series: impl IntoIterator<Item = Series>,
     ) {
         let series: Vec<_> = series.into_iter().collect();
-        let base = base(domain, kind, name);
-        self.metric(&base, "gauge", help_text(name), series.iter().cloned());
-        self.metric(&format!("{base}_value"), "gauge", help_text(name), series);
+        let base = mbean_metric_name(domain, kind, name);
+        self.add_metric(&base, "gauge", help_text(name), series.iter().cloned());
+        self.add_metric(&format!("{base}_value"), "gauge", help_text(name), series);
     }
 
     /// A meter whose MBean is called `<name>PerSec`.
-    pub(super) fn meter(
+    pub(super) fn add_meter(
         &mut self,
         domain: &str,
         kind: &str,
@@ -55,56 +55,61 @@ impl MetricsPage {
         series: impl IntoIterator<Item = Series>,
     ) {
         let series: Vec<_> = series.into_iter().collect();
-        let base = base(domain, kind, name);
-        self.metric(&format!("{base}_total"), "counter", help_text(name), series.iter().cloned());
-        self.metric(&format!("{base}persec_count"), "counter", help_text(name), series);
+        let base = mbean_metric_name(domain, kind, name);
+        self.add_metric(
+            &format!("{base}_total"),
+            "counter",
+            help_text(name),
+            series.iter().cloned(),
+        );
+        self.add_metric(&format!("{base}persec_count"), "counter", help_text(name), series);
     }
 
     /// A histogram.
-    pub(super) fn histogram(
+    pub(super) fn add_histogram(
         &mut self,
         domain: &str,
         kind: &str,
         name: &str,
         series: &[(String, &Timer)],
     ) {
-        let base = base(domain, kind, name);
-        let series_of = |value: fn(&Timer) -> f64| {
+        let base = mbean_metric_name(domain, kind, name);
+        let map_series = |value: fn(&Timer) -> f64| {
             series.iter().map(move |(labels, timer)| (labels.clone(), value(timer)))
         };
         let help = |suffix: &str| format!("{}: {suffix}", help_text(name));
-        let count = series_of(|timer| timer.count() as f64);
-        self.metric(&format!("{base}_count"), "counter", &help("count"), count);
+        let count = map_series(|timer| timer.count() as f64);
+        self.add_metric(&format!("{base}_count"), "counter", &help("count"), count);
         let quantiles = series.iter().flat_map(|(labels, timer)| {
             QUANTILES.iter().map(move |(digits, fraction)| {
-                let quantile = label("quantile", &format!("0.{digits}"));
+                let quantile = label_pair("quantile", &format!("0.{digits}"));
                 let comma = if labels.is_empty() { "" } else { "," };
                 (format!("{labels}{comma}{quantile}"), timer.quantile_ms(*fraction))
             })
         });
-        self.metric(&base, "untyped", &help("quantiles, in ms"), quantiles);
+        self.add_metric(&base, "untyped", &help("quantiles, in ms"), quantiles);
         for (digits, fraction) in QUANTILES {
             let values =
                 series.iter().map(|(labels, timer)| (labels.clone(), timer.quantile_ms(fraction)));
             let help = help(&format!("quantile 0.{digits}, in ms"));
-            self.metric(&format!("{base}_{digits}thpercentile"), "gauge", &help, values);
+            self.add_metric(&format!("{base}_{digits}thpercentile"), "gauge", &help, values);
         }
-        self.metric(
+        self.add_metric(
             &format!("{base}_mean"),
             "gauge",
             &help("mean, in ms"),
-            series_of(Timer::mean_ms),
+            map_series(Timer::mean_ms),
         );
-        self.metric(
+        self.add_metric(
             &format!("{base}_max"),
             "gauge",
             &help("maximum, in ms"),
-            series_of(Timer::max_ms),
+            map_series(Timer::max_ms),
         );
     }
 
     /// An attribute of an MBean `kafka.server:type=<kind>`.
-    pub(super) fn attribute(
+    pub(super) fn add_attribute(
         &mut self,
         kind: &str,
         name: &str,
@@ -114,17 +119,17 @@ impl MetricsPage {
         let help = help_text(name);
         let name = name.replace('-', "_");
         let metric_type = if name.ends_with("_total") { "counter" } else { "gauge" };
-        let joined = format!("kafka_server_{}_{name}", kind.replace('-', ""));
-        self.metric(&joined, metric_type, help, series.iter().cloned());
-        let underscored = format!("kafka_server_{}_{name}", kind.replace('-', "_"));
-        self.metric(&underscored, metric_type, help, series);
+        let joined_name = format!("kafka_server_{}_{name}", kind.replace('-', ""));
+        self.add_metric(&joined_name, metric_type, help, series.iter().cloned());
+        let underscored_name = format!("kafka_server_{}_{name}", kind.replace('-', "_"));
+        self.add_metric(&underscored_name, metric_type, help, series);
     }
 
     /// A metric with a single name. `help` is one line without a backslash.
     ///
     /// Some names that dashboards use have an ending that Prometheus reserves for other types. These metrics
     /// are `untyped`, which changes no query.
-    pub(super) fn metric(
+    pub(super) fn add_metric(
         &mut self,
         name: &str,
         kind: &str,
@@ -137,23 +142,26 @@ impl MetricsPage {
         let mut has_header = false;
         for (labels, value) in series {
             if !has_header {
-                put(&mut self.0, format_args!("# HELP {name} {help}\n# TYPE {name} {kind}\n"));
+                append_line(
+                    &mut self.0,
+                    format_args!("# HELP {name} {help}\n# TYPE {name} {kind}\n"),
+                );
                 has_header = true;
             }
             if labels.is_empty() {
-                put(&mut self.0, format_args!("{name} {value}\n"))
+                append_line(&mut self.0, format_args!("{name} {value}\n"))
             } else {
-                put(&mut self.0, format_args!("{name}{{{labels}}} {value}\n"))
+                append_line(&mut self.0, format_args!("{name}{{{labels}}} {value}\n"))
             }
         }
     }
 }
 
-fn base(domain: &str, kind: &str, name: &str) -> String {
+fn mbean_metric_name(domain: &str, kind: &str, name: &str) -> String {
     format!("kafka_{domain}_{kind}_{name}").to_ascii_lowercase().replace('-', "_")
 }
 
-fn put(text: &mut String, line: std::fmt::Arguments<'_>) {
+fn append_line(text: &mut String, line: std::fmt::Arguments<'_>) {
     text.write_fmt(line).expect("a string takes everything");
 }
 
@@ -166,12 +174,22 @@ mod tests {
         let mut page = MetricsPage::default();
         let timer = Timer::default();
         timer.note_us(2000);
-        page.gauge("controller", "KafkaController", "GlobalTopicCount", single(3.0));
-        page.meter("network", "RequestMetrics", "Errors", [(label("request", "a\"b"), 1.0)]);
-        page.histogram("controller", "ControllerEventManager", "EventQueueTimeMs", &single(&timer));
-        page.attribute("raft-metrics", "current-leader", single(-1.0));
-        page.gauge("server", "Nothing", "Empty", []);
-        let text = page.text();
+        page.add_gauge("controller", "KafkaController", "GlobalTopicCount", single_series(3.0));
+        page.add_meter(
+            "network",
+            "RequestMetrics",
+            "Errors",
+            [(label_pair("request", "a\"b"), 1.0)],
+        );
+        page.add_histogram(
+            "controller",
+            "ControllerEventManager",
+            "EventQueueTimeMs",
+            &single_series(&timer),
+        );
+        page.add_attribute("raft-metrics", "current-leader", single_series(-1.0));
+        page.add_gauge("server", "Nothing", "Empty", []);
+        let text = page.into_text();
         for line in [
             "# HELP kafka_controller_kafkacontroller_globaltopiccount Topics",
             "# TYPE kafka_controller_kafkacontroller_globaltopiccount gauge",

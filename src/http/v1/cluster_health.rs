@@ -74,12 +74,12 @@ impl From<HealthProblem> for ProblemJson {
 }
 
 /// `GET /v1/health`.
-pub(crate) async fn health(
+pub(crate) async fn get_health(
     State(context): State<HttpContext>,
     Extension(http_caller): Extension<Arc<HttpCaller>>,
 ) -> JsonReply<ClusterHealthJson> {
     let mut health = context.health.ask(&context.leader).await;
     let state = context.current_state();
-    health.hide_topics(&http_caller.view(&state, &context.settings));
-    JsonReply::at_end(&state.image, ClusterHealthJson::from(health))
+    health.hide_topics(&http_caller.read_view(&state, &context.settings));
+    JsonReply::at_image_end(&state.image, ClusterHealthJson::from(health))
 }

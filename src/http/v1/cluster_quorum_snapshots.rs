@@ -22,10 +22,10 @@ use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::CheckedExtractor;
 use crate::http::history::state_at::{PastState, RequestedState};
-use crate::http::legacy::endpoints::{check_writes, role};
+use crate::http::legacy::endpoints::{check_may_write, quorum_role};
 use crate::http::response;
 use crate::http::response::{HttpError, JsonReply};
-use crate::http::site_check::check_name;
+use crate::http::site_check::check_host_name;
 use crate::ids::{Millis, Offset, ReplicaState, Stamp, Uuid};
 use crate::refusal;
 
@@ -72,26 +72,26 @@ struct ReplicaJson {
 }
 
 /// `GET /v1/quorum`.
-pub(crate) async fn quorum(
+pub(crate) async fn get_quorum(
     State(context): State<HttpContext>,
-    requested: RequestedState,
+    requested_state: RequestedState,
 ) -> JsonReply<QuorumJson> {
     let state = context.published_for_users();
-    if let Some(past) = requested.past() {
-        return JsonReply::at_end(&past.image, past_quorum(past, role(&state)));
+    if let Some(past) = requested_state.past_state() {
+        return JsonReply::at_image_end(&past.image, past_quorum(past, quorum_role(&state)));
     }
     let quorum = &state.quorum;
     let mut end = state.image.end_offset();
-    let mut replicas = context.replicas(&state);
+    let mut replicas = context.replica_states(&state);
     let mut now_ms = context.clock.now();
-    let leaders_view = context.replicas_by_leader().await;
+    let leaders_view = context.fetch_leader_view().await;
     let is_complete = quorum.active || leaders_view.is_some();
     if let Some(view) = leaders_view {
         (replicas, now_ms, end) = (view.replicas, view.now, end.max(view.end_offset));
     }
     let age_ms =
         |time: Millis| Some(time).filter(|time| *time >= 0).map(|time| (now_ms - time).max(0));
-    let position_of = |replica: &ReplicaState| ReplicaPosition {
+    let replica_position = |replica: &ReplicaState| ReplicaPosition {
         end_offset: replica.end_offset,
         behind_ms: age_ms(replica.last_caught_up_ms),
         silent_ms: age_ms(replica.last_fetch_ms),
@@ -102,26 +102,34 @@ pub(crate) async fn quorum(
         silent_ms: Some(0),
     };
     let voters = quorum.voters.iter().map(|voter| {
-        let reported = replicas.iter().find(|replica| voter.is_replica(replica)).map(position_of);
-        let is_local = voter.id.0 == quorum.node_id && (quorum.active || reported.is_none());
-        let position = if is_local { Some(own_position) } else { reported };
+        let reported_position =
+            replicas.iter().find(|replica| voter.is_replica(replica)).map(replica_position);
+        let is_local =
+            voter.id.0 == quorum.node_id && (quorum.active || reported_position.is_none());
+        let position = if is_local { Some(own_position) } else { reported_position };
         let endpoint = voter.endpoints.first().map(EndpointJson::from);
-        replica(voter.id.0, voter.directory_id, endpoint, position, end)
+        replica_json(voter.id.0, voter.directory_id, endpoint, position, end)
     });
     let observers = replicas.iter().filter(|observer| !quorum.has_vote(observer));
     let observers = observers.map(|observer| {
-        replica(observer.id.0, observer.directory_id, None, Some(position_of(observer)), end)
+        replica_json(
+            observer.id.0,
+            observer.directory_id,
+            None,
+            Some(replica_position(observer)),
+            end,
+        )
     });
     let body = QuorumJson {
         leader: quorum.leader.map(|leader| leader.0),
         term: quorum.epoch,
-        role: role(&state),
+        role: quorum_role(&state),
         high_watermark: state.image.end_offset(),
         is_complete,
         voters: voters.collect(),
         observers: observers.collect(),
     };
-    JsonReply::at_end(&state.image, body)
+    JsonReply::at_image_end(&state.image, body)
 }
 
 /// The log position of a replica. Unknown times are `None`.
@@ -137,7 +145,7 @@ fn past_quorum(past: &PastState, role: &'static str) -> QuorumJson {
     let image = &past.image;
     let voters = image.features().voters().iter().map(|voter| {
         let endpoint = voter.endpoints.first().map(EndpointJson::from);
-        replica(voter.id.0, voter.directory_id, endpoint, None, image.end_offset())
+        replica_json(voter.id.0, voter.directory_id, endpoint, None, image.end_offset())
     });
     QuorumJson {
         leader: past.leader,
@@ -151,7 +159,7 @@ fn past_quorum(past: &PastState, role: &'static str) -> QuorumJson {
 }
 
 /// `position`: its position, if that is known. `end`: the end of the leader's log.
-fn replica(
+fn replica_json(
     id: i32,
     directory_id: Uuid,
     endpoint: Option<EndpointJson>,
@@ -207,13 +215,13 @@ pub(crate) struct ClusterJson {
 }
 
 /// `GET /v1/cluster`.
-pub(crate) async fn cluster(
+pub(crate) async fn get_cluster(
     State(context): State<HttpContext>,
-    requested: RequestedState,
+    requested_state: RequestedState,
 ) -> JsonReply<ClusterJson> {
     let state = context.published_for_users();
-    let image = requested.past().map_or(&state.image, |past| &past.image);
-    let controller = match requested.past() {
+    let image = requested_state.past_state().map_or(&state.image, |past| &past.image);
+    let controller = match requested_state.past_state() {
         Some(past) => past.leader,
         None => state.quorum.leader.map(|leader| leader.0),
     };
@@ -237,7 +245,7 @@ pub(crate) async fn cluster(
         not_preferred_partitions: counts.not_preferred,
         features: features.collect(),
     };
-    JsonReply::at_end(image, body)
+    JsonReply::at_image_end(image, body)
 }
 
 /// A snapshot.
@@ -255,12 +263,12 @@ pub(crate) struct SnapshotJson {
 
 impl SnapshotJson {
     fn new(id: SnapshotId, bytes: Option<u64>) -> Self {
-        Self { id: name(id), end_offset: id.end_offset, epoch: id.epoch, bytes }
+        Self { id: snapshot_name(id), end_offset: id.end_offset, epoch: id.epoch, bytes }
     }
 }
 
 /// The id of a snapshot: its file name without the suffix.
-fn name(id: SnapshotId) -> String {
+fn snapshot_name(id: SnapshotId) -> String {
     id.file_name().trim_end_matches(".checkpoint").to_owned()
 }
 
@@ -272,13 +280,13 @@ pub(crate) struct SnapshotsJson {
 }
 
 /// `GET /v1/snapshots`.
-pub(crate) async fn snapshots(State(context): State<HttpContext>) -> JsonReply<SnapshotsJson> {
+pub(crate) async fn list_snapshots(State(context): State<HttpContext>) -> JsonReply<SnapshotsJson> {
     let state = context.current_state();
     let snapshots = state
         .snapshots
         .iter()
         .map(|snapshot| SnapshotJson::new(snapshot.id(), Some(snapshot.bytes())));
-    JsonReply::at_end(&state.image, SnapshotsJson { snapshots: snapshots.collect() })
+    JsonReply::at_image_end(&state.image, SnapshotsJson { snapshots: snapshots.collect() })
 }
 
 /// `POST /v1/snapshots`.
@@ -287,7 +295,7 @@ pub(crate) async fn make_snapshot(
     Extension(client): Extension<Arc<HttpCaller>>,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<DryRun>>,
 ) -> Result<JsonReply<SnapshotJson>, HttpError> {
-    check_writes(&client)?;
+    check_may_write(&client)?;
     let id = if query.is_requested()? {
         let image = &context.current_state().image;
         SnapshotId { end_offset: image.end_offset(), epoch: image.last_epoch() }
@@ -295,23 +303,23 @@ pub(crate) async fn make_snapshot(
         context.snapshots.make().await?
     };
     let state = context.current_state();
-    let bytes = find(&state, id).map(|snapshot| snapshot.bytes());
-    Ok(JsonReply::at_end(&state.image, SnapshotJson::new(id, bytes)))
+    let bytes = find_snapshot(&state, id).map(|snapshot| snapshot.bytes());
+    Ok(JsonReply::at_image_end(&state.image, SnapshotJson::new(id, bytes)))
 }
 
 /// `GET /v1/snapshots/{id}`: the whole file, even if it is deleted during the transfer. It has everything
 /// that the log has, including salts and passwords.
-pub(crate) async fn snapshot(
+pub(crate) async fn download_snapshot(
     State(context): State<HttpContext>,
     Extension(client): Extension<Arc<HttpCaller>>,
     CheckedExtractor(Path(snapshot_id)): CheckedExtractor<Path<String>>,
     request: Request,
 ) -> Result<Response, HttpError> {
-    client.check_secrets()?;
-    check_name(request.headers(), request.extensions())?;
+    client.check_may_read_secrets()?;
+    check_host_name(request.headers(), request.extensions())?;
     let file_name = format!("{}.checkpoint", snapshot_id.trim_end_matches(".checkpoint"));
-    let snapshot =
-        SnapshotId::parse(&file_name).and_then(|id| find(&context.current_state(), id).cloned());
+    let snapshot = SnapshotId::parse(&file_name)
+        .and_then(|id| find_snapshot(&context.current_state(), id).cloned());
     let snapshot = snapshot
         .ok_or_else(|| HttpError::not_found(format!("There is no snapshot {snapshot_id}.")))?;
     let headers = [
@@ -319,18 +327,18 @@ pub(crate) async fn snapshot(
         (header::CONTENT_LENGTH, snapshot.bytes().to_string()),
         (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{file_name}\"")),
     ];
-    let stamp = end_of(&snapshot).await?;
+    let stamp = snapshot_end_stamp(&snapshot).await?;
     let mut response =
-        (StatusCode::OK, headers, Body::from_stream(chunks(snapshot))).into_response();
+        (StatusCode::OK, headers, Body::from_stream(stream_chunks(snapshot))).into_response();
     response::set_state_headers(response.headers_mut(), stamp);
     Ok(response)
 }
 
 /// The end of the state in a snapshot. A client that loads the snapshot continues from there.
-async fn end_of(snapshot: &Arc<Snapshot>) -> Result<Stamp, HttpError> {
+async fn snapshot_end_stamp(snapshot: &Arc<Snapshot>) -> Result<Stamp, HttpError> {
     let file = Arc::clone(snapshot);
-    let read = tokio::task::spawn_blocking(move || file.head());
-    match read.await.map_err(anyhow::Error::from).flatten() {
+    let read_task = tokio::task::spawn_blocking(move || file.head());
+    match read_task.await.map_err(anyhow::Error::from).flatten() {
         Ok(head) => {
             Ok(Stamp { offset: snapshot.id().end_offset, time: head.last_contained_log_time })
         }
@@ -341,20 +349,20 @@ async fn end_of(snapshot: &Arc<Snapshot>) -> Result<Stamp, HttpError> {
     }
 }
 
-fn find(state: &PublishedState, id: SnapshotId) -> Option<&Arc<Snapshot>> {
+fn find_snapshot(state: &PublishedState, id: SnapshotId) -> Option<&Arc<Snapshot>> {
     state.snapshots.iter().find(|snapshot| snapshot.id() == id)
 }
 
 /// The file in chunks. Each is read on a blocking thread after the previous one was taken.
-fn chunks(snapshot: Arc<Snapshot>) -> impl futures::Stream<Item = io::Result<Bytes>> {
+fn stream_chunks(snapshot: Arc<Snapshot>) -> impl futures::Stream<Item = io::Result<Bytes>> {
     futures::stream::try_unfold((snapshot, 0), async |(snapshot, position)| {
-        let read = tokio::task::spawn_blocking(move || {
+        let read_task = tokio::task::spawn_blocking(move || {
             let chunk = snapshot.read_at(position, CHUNK_BYTES);
             (snapshot, chunk)
         });
-        let (snapshot, chunk) = read.await.map_err(io::Error::other)?;
+        let (snapshot, chunk) = read_task.await.map_err(io::Error::other)?;
         let chunk = chunk?;
-        let next = position + chunk.len() as u64;
-        Ok((!chunk.is_empty()).then_some((chunk, (snapshot, next))))
+        let next_position = position + chunk.len() as u64;
+        Ok((!chunk.is_empty()).then_some((chunk, (snapshot, next_position))))
     })
 }

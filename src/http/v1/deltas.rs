@@ -30,12 +30,12 @@ use crate::http::history::offset_or_time::UNIX_SECONDS;
 use crate::http::history::state_at::RequestedState;
 use crate::http::query_parameters::query_parameters;
 use crate::http::response;
-use crate::http::response::{HttpError, end_of};
+use crate::http::response::{HttpError, end_stamp};
 use crate::ids::{Millis, Offset, Stamp};
 use crate::image::{ChangedObject, Image, ObjectChange, ObjectKinds};
 use crate::input_grammar::{parse_duration_ms, parse_time};
 
-use delta_json::{DeltaJson, delta};
+use delta_json::{DeltaJson, change_to_json};
 use poll_scheduler::{PollScheduler, SHORT_SEARCH_MAX};
 
 /// A given time counts as this much earlier.
@@ -67,8 +67,8 @@ pub(in crate::http) fn cursor_from_time(
     time: Millis,
 ) -> Result<DeltaCursor, HttpError> {
     // If a leader's clock was wrong, the log has times in the future, and callers send them back.
-    let newest = end_of(&context.current_state().image).time.max(context.clock.now());
-    if time.saturating_sub(newest) > CLOCK_SKEW_MAX_MS {
+    let newest_time = end_stamp(&context.current_state().image).time.max(context.clock.now());
+    if time.saturating_sub(newest_time) > CLOCK_SKEW_MAX_MS {
         return Err(HttpError::bad_request(format!(
             "{name} is more than a day ahead of this node's clock; it must be a time since 1970 in {}milliseconds.",
             if name == "since" { "" } else { "seconds or " }
@@ -102,7 +102,7 @@ impl Since {
     pub(in crate::http) const FULL: Self = Self { after: -1, full: true };
 
     pub(in crate::http) fn new(image: &Image, cursor: DeltaCursor) -> Result<Self, HttpError> {
-        let after = match cursor {
+        let after_offset = match cursor {
             DeltaCursor::Offset(offset) if offset > image.end_offset() => {
                 let end = image.end_offset();
                 return Err(HttpError::bad_request(format!(
@@ -112,8 +112,8 @@ impl Since {
             DeltaCursor::Offset(offset) => offset.max(0) - 1,
             DeltaCursor::Time(time) => image.offset_before(time.saturating_sub(TIME_SLACK_MS)),
         };
-        let full = after < 0 || after < image.complete_since();
-        Ok(if full { Self::FULL } else { Self { after, full } })
+        let is_full = after_offset < 0 || after_offset < image.complete_since();
+        Ok(if is_full { Self::FULL } else { Self { after: after_offset, full: is_full } })
     }
 
     pub(in crate::http) fn changes(
@@ -121,11 +121,11 @@ impl Since {
         image: &Image,
         kinds: ObjectKinds,
     ) -> impl Iterator<Item = ObjectChange<'_>> {
-        image.changed_since(self.after, kinds).chain(self.deleted(image, kinds))
+        image.changed_since(self.after, kinds).chain(self.deleted_objects(image, kinds))
     }
 
     /// Deleted objects. There are none in a full response, because it replaces what the caller had.
-    pub(in crate::http) fn deleted(
+    pub(in crate::http) fn deleted_objects(
         self,
         image: &Image,
         kinds: ObjectKinds,
@@ -166,36 +166,43 @@ pub(crate) struct Deltas {
 }
 
 /// `GET /v1/deltas`.
-pub(crate) async fn since(
+pub(crate) async fn get_deltas(
     State(context): State<HttpContext>,
     Extension(scheduler): Extension<PollScheduler>,
     short_connection: Option<Extension<ShortConnection>>,
-    requested: RequestedState,
+    requested_state: RequestedState,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<DeltasQuery>>,
 ) -> Result<Response, HttpError> {
     let cursor = match (&query.after, &query.since) {
         (Some(_), Some(_)) => return Err(HttpError::bad_request("Give after or since, not both.")),
-        (Some(after), None) => cursor_from_offset(&context, number("after", after)?).await?,
-        (None, Some(since)) => {
-            let millis = since.parse().ok().filter(|number| !UNIX_SECONDS.contains(number));
+        (Some(after_text), None) => {
+            cursor_from_offset(&context, parse_number("after", after_text)?).await?
+        }
+        (None, Some(since_text)) => {
+            let millis = since_text.parse().ok().filter(|number| !UNIX_SECONDS.contains(number));
             let time = millis.map_or_else(
-                || parse_time(since, context.clock.now(), 0).map(|parsed| parsed.time),
+                || {
+                    parse_time(since_text, context.clock.now(), 0)
+                        .map(|parsed_time| parsed_time.time)
+                },
                 Ok,
             );
-            let time =
-                time.map_err(|reason| HttpError::bad_request(format!("since={since}: {reason}.")))?;
+            let time = time.map_err(|reason| {
+                HttpError::bad_request(format!("since={since_text}: {reason}."))
+            })?;
             cursor_from_time(&context, "since", time)?
         }
         (None, None) => DeltaCursor::Offset(0),
     };
-    let kinds = query.kinds.as_deref().map_or(Ok(ObjectKinds::ALL), kinds)?;
-    let limit = query.limit.as_deref().map_or(Ok(CHANGES_MAX), |text| number("limit", text))?;
+    let kinds = query.kinds.as_deref().map_or(Ok(ObjectKinds::ALL), parse_kinds)?;
+    let limit =
+        query.limit.as_deref().map_or(Ok(CHANGES_MAX), |text| parse_number("limit", text))?;
     if !(1..=CHANGES_MAX).contains(&limit) {
         return Err(HttpError::bad_request(format!("limit must be from 1 to {CHANGES_MAX}.")));
     }
     let seconds = |text: &str| match parse_duration_ms(text) {
         Ok(ms) => Ok(ms.unsigned_abs().div_ceil(1_000)),
-        Err(_) => number("wait", text),
+        Err(_) => parse_number("wait", text),
     };
     let wait: u64 = query.wait.as_deref().map_or(Ok(0), seconds)?;
     if wait > WAIT_SECONDS_MAX {
@@ -205,7 +212,7 @@ pub(crate) async fn since(
     }
 
     let compute_page = |image| search_page(&scheduler, image, cursor, kinds, limit);
-    if let Some(past) = requested.past() {
+    if let Some(past) = requested_state.past_state() {
         // A past state does not change.
         scheduler.wait_for_turn().await;
         let (image, page) = compute_page(past.image.clone()).await?;
@@ -235,7 +242,7 @@ async fn wait_for_changes<F: Future<Output = Result<(Image, DeltaPage), HttpErro
         subscription.iter_mut().for_each(watch::Receiver::mark_unchanged);
         let image = published.borrow().image.clone();
         let (image, page) = compute_page(image).await?;
-        let is_empty = page.count == 0 && !page.since.full;
+        let is_empty = page.count == 0 && !page.start.full;
         let Some(changes) = subscription.as_mut().filter(|_| is_empty) else {
             return Ok((image, page));
         };
@@ -261,8 +268,8 @@ async fn search_page(
     kinds: ObjectKinds,
     limit: usize,
 ) -> Result<(Image, DeltaPage), HttpError> {
-    let after = Since::new(&image, cursor)?.after;
-    let is_short = image.has_few_changes_since(after, kinds, SHORT_SEARCH_MAX);
+    let after_offset = Since::new(&image, cursor)?.after;
+    let is_short = image.has_few_changes_since(after_offset, kinds, SHORT_SEARCH_MAX);
     let search = move || {
         let page = DeltaPage::new(&image, cursor, kinds, limit)?;
         Ok((image, page))
@@ -270,21 +277,22 @@ async fn search_page(
     scheduler.run_search(is_short, search).await?
 }
 
-fn number<N: std::str::FromStr>(name: &str, text: &str) -> Result<N, HttpError> {
+fn parse_number<N: std::str::FromStr>(name: &str, text: &str) -> Result<N, HttpError> {
     text.parse().map_err(|_| HttpError::bad_request(format!("{name} must be a whole number.")))
 }
 
-fn kinds(list: &str) -> Result<ObjectKinds, HttpError> {
-    let mut combined = None;
+fn parse_kinds(list: &str) -> Result<ObjectKinds, HttpError> {
+    let mut combined_kinds = None;
     for name in list.split(',').map(str::trim).filter(|name| !name.is_empty()) {
         let entry = KINDS.iter().find(|(entry, _)| *entry == name);
         let (_, kind) = entry.ok_or_else(|| {
             let names: Vec<_> = KINDS.iter().map(|(name, _)| *name).collect();
             HttpError::bad_request(format!("There is no kind {name}: {}.", names.join(", ")))
         })?;
-        combined = Some(combined.map_or(*kind, |combined| combined | *kind));
+        combined_kinds =
+            Some(combined_kinds.map_or(*kind, |combined_kinds| combined_kinds | *kind));
     }
-    Ok(combined.unwrap_or(ObjectKinds::ALL))
+    Ok(combined_kinds.unwrap_or(ObjectKinds::ALL))
 }
 
 const KINDS: &[(&str, ObjectKinds)] = &[
@@ -304,7 +312,7 @@ const KINDS: &[(&str, ObjectKinds)] = &[
 /// The changes in a response.
 #[derive(Clone, Copy)]
 struct DeltaPage {
-    since: Since,
+    start: Since,
     kinds: ObjectKinds,
     /// Number of changes, in order.
     count: usize,
@@ -321,19 +329,19 @@ impl DeltaPage {
         kinds: ObjectKinds,
         limit: usize,
     ) -> Result<Self, HttpError> {
-        let since = Since::new(image, cursor)?;
-        let mut page = Self { since, kinds, count: 0, end: end_of(image) };
-        let (mut last_offset, mut newest) = (Offset::MAX, None);
+        let start = Since::new(image, cursor)?;
+        let mut page = Self { start, kinds, count: 0, end: end_stamp(image) };
+        let (mut last_offset, mut newest_stamp) = (Offset::MAX, None);
         for ObjectChange { stamp, .. } in page.all_changes(image) {
-            if let Some(Stamp { time, .. }) = newest.filter(|_| stamp.offset > last_offset) {
+            if let Some(Stamp { time, .. }) = newest_stamp.filter(|_| stamp.offset > last_offset) {
                 page.end = Stamp { offset: last_offset + 1, time };
                 break;
             }
-            newest = newest.max(Some(stamp));
+            newest_stamp = newest_stamp.max(Some(stamp));
             page.count += 1;
             if page.count == limit {
                 let complete_since =
-                    if since.full { stable_complete_since(image) } else { since.after };
+                    if start.full { stable_complete_since(image) } else { start.after };
                 // The response also has all remaining changes up to the offset where differences begin.
                 last_offset = stamp.offset.max(complete_since);
             }
@@ -343,7 +351,7 @@ impl DeltaPage {
 
     /// The changes of this page and of all later ones, in order.
     fn all_changes(self, image: &Image) -> impl Iterator<Item = ObjectChange<'_>> {
-        let changes = image.changes_in_order(self.since.after, self.kinds, !self.since.full);
+        let changes = image.changes_in_order(self.start.after, self.kinds, !self.start.full);
         // The tombstone of a broker reports its end. A replaced incarnation is no change here.
         changes.filter(|change| !matches!(change.what, ChangedObject::Closed(..)))
     }
@@ -362,24 +370,25 @@ fn stable_complete_since(image: &Image) -> Offset {
     if complete_since < 0 {
         return complete_since;
     }
-    let oldest =
+    let oldest_deletions =
         image.deleted_since(complete_since, ObjectKinds::ALL).take(DELETIONS_BETWEEN_PAGES);
-    oldest.last().map_or(complete_since, |change| change.stamp.offset)
+    oldest_deletions.last().map_or(complete_since, |change| change.stamp.offset)
 }
 
 fn stream_page(image: Image, page: DeltaPage) -> Response {
-    let DeltaPage { since: Since { full, .. }, end, .. } = page;
+    let DeltaPage { start: Since { full, .. }, end, .. } = page;
     response::stream_json(full, end, async move |body| {
-        let empty = Deltas { next: end.offset, time: end.time, full, changes: Vec::new() };
-        let mut prefix = json(&empty);
+        let empty_page = Deltas { next: end.offset, time: end.time, full, changes: Vec::new() };
+        let mut prefix = to_json_bytes(&empty_page);
         let suffix = prefix.split_off(prefix.len() - "]}".len());
-        let changes = page.into_changes(&image).map(|change| json(&delta(&image, &change)));
+        let changes =
+            page.into_changes(&image).map(|change| to_json_bytes(&change_to_json(&image, &change)));
         body.write(&prefix, changes, &suffix).await;
     })
 }
 
 /// Serializes one of YAKt's own structs.
-pub(in crate::http) fn json<T: Serialize>(value: &T) -> Vec<u8> {
+pub(in crate::http) fn to_json_bytes<T: Serialize>(value: &T) -> Vec<u8> {
     serde_json::to_vec(value).expect("keys are text and no value can fail")
 }
 

@@ -40,7 +40,7 @@ query_parameters! {
 impl ListQuery {
     /// The requested part of a list, and where the next one begins. `default_limit`: the number of elements without
     /// `limit`.
-    pub(crate) fn page<T>(
+    pub(crate) fn select_page<T>(
         &self,
         elements: impl Iterator<Item = T>,
         default_limit: usize,
@@ -58,7 +58,7 @@ impl ListQuery {
         };
         let limit = match self.limit.as_deref() {
             None => default_limit,
-            requested => limit(requested, ELEMENTS_MAX)?,
+            requested => parse_limit(requested, ELEMENTS_MAX)?,
         };
         let search_text = self.q.as_deref().unwrap_or_default().to_lowercase();
         let is_match = |element: &T| {
@@ -66,20 +66,21 @@ impl ListQuery {
         };
         let items_per_candidate = if search_text.is_empty() { 1 } else { ITEMS_PER_ELEMENT };
         let candidates = elements.take_while(|_| budget.spend(items_per_candidate));
-        let mut matching = candidates.filter(is_match).skip(from);
-        let page = matching.by_ref().take(limit).take_while(|_| budget.spend(ITEMS_PER_ELEMENT));
+        let mut matching_items = candidates.filter(is_match).skip(from);
+        let page =
+            matching_items.by_ref().take(limit).take_while(|_| budget.spend(ITEMS_PER_ELEMENT));
         let page: Vec<T> = page.collect();
-        let next = matching.next().map(|_| from.saturating_add(limit));
-        Ok((page, next))
+        let next_start = matching_items.next().map(|_| from.saturating_add(limit));
+        Ok((page, next_start))
     }
 }
 
-/// The requested number of elements, up to `max`.
-pub(crate) fn limit(text: Option<&str>, max: usize) -> Result<usize, HttpError> {
+/// The requested number of elements, up to `max_limit`.
+pub(crate) fn parse_limit(text: Option<&str>, max_limit: usize) -> Result<usize, HttpError> {
     match text.map(str::parse) {
-        None => Ok(max),
-        Some(Ok(limit)) if (1..=max).contains(&limit) => Ok(limit),
-        Some(_) => Err(HttpError::bad_request(format!("limit must be from 1 to {max}."))),
+        None => Ok(max_limit),
+        Some(Ok(limit)) if (1..=max_limit).contains(&limit) => Ok(limit),
+        Some(_) => Err(HttpError::bad_request(format!("limit must be from 1 to {max_limit}."))),
     }
 }
 
@@ -96,10 +97,12 @@ pub(crate) struct BrokersJson {
 /// `GET /v1/brokers`. The search also finds racks, hosts, ids, and `fenced` brokers.
 pub(crate) async fn brokers(
     Extension(ListQueue(queue)): Extension<ListQueue>,
-    requested: RequestedState,
+    requested_state: RequestedState,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<ListQuery>>,
 ) -> Response {
-    queue.respond_with_budget(move |budget| list_brokers(requested.image(), &query, budget)).await
+    queue
+        .respond_with_budget(move |budget| list_brokers(requested_state.image(), &query, budget))
+        .await
 }
 
 fn list_brokers(
@@ -113,8 +116,9 @@ fn list_brokers(
         let rack = broker.rack.as_deref().unwrap_or_default();
         format!("{} {state} {rack} {}", broker.id.0, hosts.join(" "))
     };
-    let (page, next) = query.page(image.brokers(), usize::MAX, search_text, budget)?;
-    let out_of_sync = count_out_of_sync(image, &page, budget);
+    let (page, next_page_start) =
+        query.select_page(image.brokers(), usize::MAX, search_text, budget)?;
+    let out_of_sync = count_out_of_sync_replicas(image, &page, budget);
     let brokers = page.into_iter();
     let brokers = brokers.map(|broker| {
         let incarnation = image.incarnation(broker.incarnation_id);
@@ -124,12 +128,15 @@ fn list_brokers(
             out_of_sync.get(&broker.id).copied().unwrap_or(0),
         )
     });
-    Ok(JsonReply::at_end(image, BrokersJson { brokers: brokers.collect(), next }))
+    Ok(JsonReply::at_image_end(
+        image,
+        BrokersJson { brokers: brokers.collect(), next: next_page_start },
+    ))
 }
 
 /// The number of replicas that are not in sync, by broker. If there is any, it reads the partitions of these brokers, or
 /// all partitions if those are fewer.
-fn count_out_of_sync(
+fn count_out_of_sync_replicas(
     image: &Image,
     brokers: &[&BrokerRegistration],
     budget: &ItemBudget,
@@ -234,11 +241,12 @@ query_parameters! {
 pub(crate) async fn acls(
     State(context): State<HttpContext>,
     Extension(ListQueue(queue)): Extension<ListQueue>,
-    requested: RequestedState,
+    requested_state: RequestedState,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<AclsQuery>>,
 ) -> Response {
-    let list =
-        move |budget: &ItemBudget| list_acls(requested.image(), &context.settings, &query, budget);
+    let list = move |budget: &ItemBudget| {
+        list_acls(requested_state.image(), &context.settings, &query, budget)
+    };
     queue.respond_with_budget(list).await
 }
 
@@ -259,10 +267,10 @@ fn list_acls(
         principal.as_ref().is_none_or(|name| [name, ALL_USERS].contains(&&*acl.principal))
     };
     let text = |acl: &&AccessControlEntryRecord| ReadableAcl(acl).to_string();
-    let (page, next) = if resource.is_none() && principal.is_none() {
-        list.page(image.acls().map(|acl| &acl.value), ELEMENTS_MAX, text, budget)?
+    let (page, next_start) = if resource.is_none() && principal.is_none() {
+        list.select_page(image.acls().map(|acl| &acl.value), ELEMENTS_MAX, text, budget)?
     } else {
-        let mut matching: Vec<_> = match &resource {
+        let mut matching_acls: Vec<_> = match &resource {
             _ if !budget.spend(image.acl_count()) => Vec::new(),
             Some(filter) => filter.find(image).filter(matches_principal).collect(),
             None => image
@@ -272,17 +280,17 @@ fn list_acls(
                 .collect(),
         };
         // Stable: the order of resources stays.
-        matching.sort_by_key(|acl| acl.permission_type);
-        list.page(matching.into_iter(), ELEMENTS_MAX, text, budget)?
+        matching_acls.sort_by_key(|acl| acl.permission_type);
+        list.select_page(matching_acls.into_iter(), ELEMENTS_MAX, text, budget)?
     };
     let body = AclsJson {
         acls: page.into_iter().map(AclEntryJson::from).collect(),
-        next,
+        next: next_start,
         super_users: settings.super_users.iter().cloned().collect(),
         everyone_if_no_acl: settings.allow_everyone_if_no_acl_found,
         authorizer: settings.authorizer_is_set,
     };
-    Ok(JsonReply::at_end(image, body))
+    Ok(JsonReply::at_image_end(image, body))
 }
 
 /// Users that have passwords.
@@ -294,17 +302,25 @@ pub(crate) struct UsersJson {
 }
 
 /// `GET /v1/users`.
-pub(crate) async fn users(
+pub(crate) async fn list_users(
     Extension(ListQueue(queue)): Extension<ListQueue>,
-    requested: RequestedState,
+    requested_state: RequestedState,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<ListQuery>>,
 ) -> Response {
     let list = move |budget: &ItemBudget| {
-        let credentials = requested.image().scram_credentials().map(|credential| &credential.value);
-        let (page, next) =
-            query.page(credentials, ELEMENTS_MAX, |credential| credential.name.clone(), budget)?;
+        let credentials =
+            requested_state.image().scram_credentials().map(|credential| &credential.value);
+        let (page, next_page_start) = query.select_page(
+            credentials,
+            ELEMENTS_MAX,
+            |credential| credential.name.clone(),
+            budget,
+        )?;
         let users = page.into_iter().map(CredentialJson::from).collect();
-        Ok::<_, HttpError>(JsonReply::at_end(requested.image(), UsersJson { users, next }))
+        Ok::<_, HttpError>(JsonReply::at_image_end(
+            requested_state.image(),
+            UsersJson { users, next: next_page_start },
+        ))
     };
     queue.respond_with_budget(list).await
 }

@@ -86,7 +86,7 @@ struct EffectiveConfigJson {
 }
 
 impl EffectiveConfigJson {
-    fn is_from(&self, source: ConfigSource) -> bool {
+    fn has_source(&self, source: ConfigSource) -> bool {
         self.source == SOURCES[source as usize]
     }
 }
@@ -96,30 +96,31 @@ pub(crate) async fn topic_configs(
     State(context): State<HttpContext>,
     Extension(http_caller): Extension<Arc<HttpCaller>>,
     Extension(files): Extension<BrokerFileCache>,
-    requested: RequestedState,
+    requested_state: RequestedState,
     CheckedExtractor(Path(name)): CheckedExtractor<Path<String>>,
 ) -> Result<JsonReply<EffectiveConfigsJson>, HttpError> {
     let resource = AclResource::Topic(&name);
-    let view = http_caller.view(&requested.latest, &context.settings);
+    let view = http_caller.read_view(&requested_state.latest_state, &context.settings);
     check_permission(&view, ApiKey::DescribeConfigs, AclOperation::DescribeConfigs, resource)?;
-    if requested.image().topic_by_name(&name).is_none() {
+    if requested_state.image().topic_by_name(&name).is_none() {
         return Err(HttpError::not_found(format!("There is no topic {name}.")));
     }
-    let mut configs = describe(&view, &requested, ConfigKind::Topic, name.clone())?;
+    let mut configs =
+        describe_resource_configs(&view, &requested_state, ConfigKind::Topic, name.clone())?;
     let may_describe_brokers = RequestAuthorizer::of(&view, ApiKey::DescribeConfigs)
         .may_also(AclOperation::DescribeConfigs, AclResource::Cluster);
-    let files = files.unfenced_files(&requested).await;
-    let image = requested.image();
-    let inherited = InheritedConfigs::new(&ReadContext { image, ..view }, &files);
-    for config in configs.iter_mut().filter(|config| !config.is_from(ConfigSource::Topic)) {
-        let inherited_value = inherited.value_by_name(&config.name);
+    let files = files.unfenced_files(&requested_state).await;
+    let image = requested_state.image();
+    let inherited_configs = InheritedConfigs::new(&ReadContext { image, ..view }, &files);
+    for config in configs.iter_mut().filter(|config| !config.has_source(ConfigSource::Topic)) {
+        let inherited_value = inherited_configs.value_by_name(&config.name);
         (config.value, config.source) =
             (inherited_value.value, SOURCES[inherited_value.source as usize]);
         (config.assumed, config.by_broker) =
             (inherited_value.assumption, inherited_value.by_broker);
     }
     let unknown_files = if may_describe_brokers { unknown_files(&files) } else { Vec::new() };
-    Ok(JsonReply::at_end(image, EffectiveConfigsJson { configs, unknown_files }))
+    Ok(JsonReply::at_image_end(image, EffectiveConfigsJson { configs, unknown_files }))
 }
 
 /// `GET /v1/brokers/{id}/configs`. `default` stands for the dynamic defaults of all brokers.
@@ -127,47 +128,53 @@ pub(crate) async fn broker_configs(
     State(context): State<HttpContext>,
     Extension(http_caller): Extension<Arc<HttpCaller>>,
     Extension(files): Extension<BrokerFileCache>,
-    requested: RequestedState,
+    requested_state: RequestedState,
     CheckedExtractor(Path(id)): CheckedExtractor<Path<String>>,
 ) -> Result<JsonReply<EffectiveConfigsJson>, HttpError> {
-    let view = http_caller.view(&requested.latest, &context.settings);
+    let view = http_caller.read_view(&requested_state.latest_state, &context.settings);
     let name = if id == "default" { String::new() } else { id };
     let broker = name.parse().ok().map(BrokerId);
     let is_known = |broker_id| {
-        requested.image().broker(broker_id).is_some() || broker_id == context.settings.node_id
+        requested_state.image().broker(broker_id).is_some() || broker_id == context.settings.node_id
     };
     if !name.is_empty() && !broker.is_some_and(is_known) {
         return Err(HttpError::not_found(format!("There is no broker {name}.")));
     }
-    let mut configs = describe(&view, &requested, ConfigKind::Broker, name)?;
-    let files = files.files(&requested, |registration| Some(registration.id) == broker).await;
+    let mut configs = describe_resource_configs(&view, &requested_state, ConfigKind::Broker, name)?;
+    let files =
+        files.broker_files(&requested_state, |registration| Some(registration.id) == broker).await;
     match files.values().next() {
-        Some(Ok(file)) => add_file(&mut configs, file),
+        Some(Ok(file)) => add_file_configs(&mut configs, file),
         Some(Err(_)) => {
             let defaults =
-                configs.iter_mut().filter(|config| config.is_from(ConfigSource::Default));
+                configs.iter_mut().filter(|config| config.has_source(ConfigSource::Default));
             defaults.for_each(|config| config.assumed = Some(Assumption::BrokerDefault));
         }
         None => {}
     }
     let unknown_files = unknown_files(&files);
-    Ok(JsonReply::at_end(requested.image(), EffectiveConfigsJson { configs, unknown_files }))
+    Ok(JsonReply::at_image_end(
+        requested_state.image(),
+        EffectiveConfigsJson { configs, unknown_files },
+    ))
 }
 
 /// Replaces the defaults of a broker by what it has reported. Dynamic values stay: the metadata has the newest ones.
-fn add_file(configs: &mut Vec<EffectiveConfigJson>, file: &BrokerFile) {
-    configs.retain(|config| !config.is_from(ConfigSource::Default) || !file.lacks(&config.name));
+fn add_file_configs(configs: &mut Vec<EffectiveConfigJson>, file: &BrokerFile) {
+    configs.retain(|config| {
+        !config.has_source(ConfigSource::Default) || !file.lacks_key(&config.name)
+    });
     for (name, default) in file.other_defaults() {
         let Some(config) = configs.iter_mut().find(|config| config.name == name) else { continue };
         config.default = Some(default.to_owned());
-        if config.is_from(ConfigSource::Default) {
+        if config.has_source(ConfigSource::Default) {
             config.value = config.default.clone();
         }
     }
     let source = SOURCES[ConfigSource::StaticBroker as usize];
     for (name, value) in &file.entries {
         match configs.binary_search_by(|config| config.name.cmp(name)) {
-            Ok(index) if configs[index].is_from(ConfigSource::Default) => {
+            Ok(index) if configs[index].has_source(ConfigSource::Default) => {
                 (configs[index].value, configs[index].source) = (value.clone(), source);
             }
             Ok(_) => {}
@@ -187,9 +194,9 @@ fn add_file(configs: &mut Vec<EffectiveConfigJson>, file: &BrokerFile) {
 }
 
 /// As DescribeConfigs answers. The caller's permissions are checked.
-fn describe(
+fn describe_resource_configs(
     view: &ReadContext<'_>,
-    requested: &RequestedState,
+    requested_state: &RequestedState,
     kind: ConfigKind,
     name: String,
 ) -> Result<Vec<EffectiveConfigJson>, HttpError> {
@@ -198,7 +205,7 @@ fn describe(
         .with_resource_name(name.into())
         .with_configuration_keys(None);
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    let image = requested.image();
+    let image = requested_state.image();
     let caller = Caller::internal();
     let view = ReadContext { image, caller: &caller, version: VERSION, ..*view };
     let result = request.answer(&view).results.pop().unwrap_or_default();
@@ -240,17 +247,24 @@ pub(crate) struct QuotasJson {
 }
 
 /// `GET /v1/quotas`.
-pub(crate) async fn quotas(
+pub(crate) async fn list_quotas(
     Extension(ListQueue(queue)): Extension<ListQueue>,
-    requested: RequestedState,
+    requested_state: RequestedState,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<ListQuery>>,
 ) -> Response {
     let list = move |budget: &ItemBudget| {
-        let image = requested.image();
-        let (page, next) =
-            query.page(image.quotas(), ELEMENTS_MAX, |(entity, _)| quota_key(entity), budget)?;
+        let image = requested_state.image();
+        let (page, next_page_start) = query.select_page(
+            image.quotas(),
+            ELEMENTS_MAX,
+            |(entity, _)| quota_key(entity),
+            budget,
+        )?;
         let quotas = page.into_iter().map(|(entity, quotas)| QuotaJson::new(entity, quotas));
-        Ok::<_, HttpError>(JsonReply::at_end(image, QuotasJson { quotas: quotas.collect(), next }))
+        Ok::<_, HttpError>(JsonReply::at_image_end(
+            image,
+            QuotasJson { quotas: quotas.collect(), next: next_page_start },
+        ))
     };
     queue.respond_with_budget(list).await
 }

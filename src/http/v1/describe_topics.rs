@@ -40,17 +40,17 @@ query_parameters! {
 }
 
 /// `GET /v1/topics/{name}`.
-pub(crate) async fn topic(
+pub(crate) async fn get_topic(
     State(context): State<HttpContext>,
     Extension(client): Extension<Arc<HttpCaller>>,
     Extension(ListQueue(queue)): Extension<ListQueue>,
-    requested: RequestedState,
+    requested_state: RequestedState,
     CheckedExtractor(Path(name)): CheckedExtractor<Path<String>>,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<PartitionsQuery>>,
 ) -> Response {
     let describe = move |budget: &ItemBudget| {
-        let view = client.view(&requested.latest, &context.settings);
-        let image = requested.image();
+        let view = client.read_view(&requested_state.latest_state, &context.settings);
+        let image = requested_state.image();
         let resource = AclResource::Topic(&name);
         check_permission(&view, ApiKey::Metadata, AclOperation::Describe, resource)?;
         let topic = image.topic_by_name(&name);
@@ -63,7 +63,7 @@ pub(crate) async fn topic(
         let Some(selection) = query.parse()? else {
             details.partitions =
                 topic.partitions().take_while(is_listed).map(PartitionJson::from).collect();
-            return Ok(JsonReply::at_end(image, details));
+            return Ok(JsonReply::at_image_end(image, details));
         };
         let is_healthy_cluster = image.counts().leaderless == 0 && are_all_replicas_in_sync(image);
         let unwell_count = if is_healthy_cluster || !budget.spend(topic.partition_count()) {
@@ -71,24 +71,25 @@ pub(crate) async fn topic(
         } else {
             topic.partitions().filter(|partition| !is_healthy_partition(*partition)).count()
         };
-        if !selection.unhealthy || unwell_count > 0 {
-            let mut matching = topic
-                .partitions_from(selection.from)
-                .filter(|partition| !selection.unhealthy || !is_healthy_partition(*partition));
-            let page = matching.by_ref().take(selection.limit).take_while(is_listed);
+        if !selection.is_unhealthy_only || unwell_count > 0 {
+            let mut matching_partitions =
+                topic.partitions_from(selection.from).filter(|partition| {
+                    !selection.is_unhealthy_only || !is_healthy_partition(*partition)
+                });
+            let page = matching_partitions.by_ref().take(selection.limit).take_while(is_listed);
             details.partitions = page.map(PartitionJson::from).collect();
-            details.next = matching.next().map(PartitionView::index);
+            details.next = matching_partitions.next().map(PartitionView::index);
         }
         details.partition_count = Some(topic.partition_count());
         details.unwell_count = Some(unwell_count);
-        Ok::<_, HttpError>(JsonReply::at_end(image, details))
+        Ok::<_, HttpError>(JsonReply::at_image_end(image, details))
     };
     queue.respond_with_budget(describe).await
 }
 
 /// The requested partitions.
 struct PartitionSelection {
-    unhealthy: bool,
+    is_unhealthy_only: bool,
     from: i32,
     limit: usize,
 }
@@ -97,11 +98,11 @@ impl PartitionsQuery {
     /// `None`: the whole topic.
     fn parse(&self) -> Result<Option<PartitionSelection>, HttpError> {
         let Self { unhealthy, unwell, from, limit } = self;
-        let unhealthy = unhealthy.as_deref().or(unwell.as_deref());
-        if unhealthy.is_none() && from.is_none() && limit.is_none() {
+        let unhealthy_text = unhealthy.as_deref().or(unwell.as_deref());
+        if unhealthy_text.is_none() && from.is_none() && limit.is_none() {
             return Ok(None);
         }
-        let unhealthy = match unhealthy {
+        let is_unhealthy_only = match unhealthy_text {
             None | Some("false") => false,
             Some("true") => true,
             Some(_) => return Err(HttpError::bad_request("unhealthy must be true or false.")),
@@ -110,9 +111,9 @@ impl PartitionsQuery {
         let from =
             from.map_err(|_| HttpError::bad_request("from must be the number of a partition."))?;
         Ok(Some(PartitionSelection {
-            unhealthy,
+            is_unhealthy_only,
             from,
-            limit: describe_brokers_acls_users::limit(limit.as_deref(), PARTITIONS_MAX)?,
+            limit: describe_brokers_acls_users::parse_limit(limit.as_deref(), PARTITIONS_MAX)?,
         }))
     }
 }

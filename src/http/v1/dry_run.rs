@@ -17,8 +17,8 @@ use crate::describe;
 use crate::describe::{ChangeDescription, ResourceNames};
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
-use crate::http::extractors::{JsonObject, required};
-use crate::http::legacy::endpoints::check_writes;
+use crate::http::extractors::{JsonObject, require_field};
+use crate::http::legacy::endpoints::check_may_write;
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::{HttpError, JsonReply};
 use crate::refusal;
@@ -69,24 +69,29 @@ pub(crate) struct PlanJson {
 }
 
 /// `POST /v1/plan`. It needs the same permissions as the planned request.
-pub(crate) async fn plan(
+pub(crate) async fn plan_request(
     State(context): State<HttpContext>,
     Extension(client): Extension<Arc<HttpCaller>>,
     JsonObject(body): JsonObject,
 ) -> Result<JsonReply<PlanJson>, HttpError> {
-    check_writes(&client)?;
-    let (schema, row) = planned_api(&body.text("api")?.unwrap_or_default())?;
+    check_may_write(&client)?;
+    let (schema, row) = planned_api(&body.get_text("api")?.unwrap_or_default())?;
     let version = *row.versions.end();
     let request = message_schemas::find(schema.key).ok_or_else(refusal::internal)?;
-    let bytes =
-        kafka_json_codec::encode(request, version, required("request", body.object("request")?)?);
+    let bytes = kafka_json_codec::encode_request(
+        request,
+        version,
+        require_field("request", body.get_object("request")?)?,
+    );
     let bytes = bytes.map_err(|reason| HttpError::bad_request(format!("request: {reason}.")))?;
     message_schemas::check_body(schema.key, version, &bytes)
-        .map_err(|malformed| HttpError::bad_request(format!("request: {malformed}.")))?;
+        .map_err(|encode_error| HttpError::bad_request(format!("request: {encode_error}.")))?;
     let plan = DryRunRequest::new(schema.key, version, &bytes);
-    let (result, state) = context.plan(plan, client.caller.clone()).await?;
-    let response =
-        result.answer().ok().and_then(|body| kafka_json_codec::decode(schema, version, &body));
+    let (result, state) = context.preview_request(plan, client.caller.clone()).await?;
+    let response = result
+        .answer()
+        .ok()
+        .and_then(|body| kafka_json_codec::decode_response(schema, version, &body));
     let (Some(response), Ok(records)) = (response, result.records()) else {
         return Err(refusal::internal().into());
     };
@@ -95,24 +100,24 @@ pub(crate) async fn plan(
         &records,
         &ResourceNames::new(state.image.clone()),
     );
-    let more = changes.len().saturating_sub(CHANGES_MAX);
+    let omitted_count = changes.len().saturating_sub(CHANGES_MAX);
     changes.truncate(CHANGES_MAX);
     let plan = PlanJson {
         api: format!("{:?}", schema.key),
         answer: response,
         records: records.len(),
         changes,
-        more,
+        more: omitted_count,
         whole: result.is_whole,
     };
-    Ok(JsonReply::at_end(&state.image, plan))
+    Ok(JsonReply::at_image_end(&state.image, plan))
 }
 
 fn planned_api(name: &str) -> Result<(&'static MessageSchema, &'static SupportedApi), HttpError> {
     let name = name.strip_suffix("Request").unwrap_or(name);
     let has_name = |schema: &&MessageSchema| format!("{:?}", schema.key).eq_ignore_ascii_case(name);
-    let matching = ANSWERS.iter().find(has_name);
-    matching.and_then(|schema| Some((schema, find(schema.key as i16)?))).ok_or_else(|| {
+    let matching_schema = ANSWERS.iter().find(has_name);
+    matching_schema.and_then(|schema| Some((schema, find(schema.key as i16)?))).ok_or_else(|| {
         let names: Vec<_> = ANSWERS.iter().map(|schema| format!("{:?}", schema.key)).collect();
         HttpError::bad_request(format!("api must be one of {}.", names.join(", ")))
     })

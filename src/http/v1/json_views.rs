@@ -24,7 +24,7 @@ use crate::rules::config_keys::is_secret;
 use crate::rules::maintenance::demotions::Demotions;
 
 /// The name of a security protocol.
-pub(crate) fn protocol(number: i16) -> String {
+pub(crate) fn protocol_name(number: i16) -> String {
     security_protocol(number).map_or_else(|| number.to_string(), str::to_owned)
 }
 
@@ -157,9 +157,9 @@ impl BrokerJson {
             name: endpoint.name.clone(),
             host: endpoint.host.clone(),
             port: endpoint.port,
-            security_protocol: Some(protocol(endpoint.security_protocol)),
+            security_protocol: Some(protocol_name(endpoint.security_protocol)),
         });
-        let supported = broker.features.iter().map(|feature| {
+        let supported_features = broker.features.iter().map(|feature| {
             let range = SupportedJson {
                 min: feature.min_supported_version,
                 max: feature.max_supported_version,
@@ -178,7 +178,7 @@ impl BrokerJson {
             sessionless: incarnation.is_some_and(|incarnation| incarnation.sessionless),
             rack: broker.rack.clone(),
             endpoints: end_points.collect(),
-            features: supported.collect(),
+            features: supported_features.collect(),
             log_dirs: broker.log_dirs.iter().copied().map(id).collect(),
             cordoned_log_dirs: broker.cordoned_log_dirs.iter().flatten().copied().map(id).collect(),
             replica_count: None,
@@ -207,7 +207,7 @@ impl From<&ControllerRegistration> for ControllerJson {
             name: endpoint.name.clone(),
             host: endpoint.host.clone(),
             port: endpoint.port,
-            security_protocol: Some(protocol(endpoint.security_protocol)),
+            security_protocol: Some(protocol_name(endpoint.security_protocol)),
         });
         Self {
             id: controller.id.0,
@@ -304,12 +304,12 @@ impl PartitionJson {
             leader: partition.leader.map(|leader| leader.0),
             leader_epoch: partition.leader_epoch,
             partition_epoch: partition.partition_epoch,
-            replicas: ids(&partition.replicas),
-            isr: ids(&partition.isr),
-            elr: ids(&partition.elr),
-            last_known_elr: ids(&partition.last_known_elr),
-            adding: ids(&partition.adding),
-            removing: ids(&partition.removing),
+            replicas: raw_broker_ids(&partition.replicas),
+            isr: raw_broker_ids(&partition.isr),
+            elr: raw_broker_ids(&partition.elr),
+            last_known_elr: raw_broker_ids(&partition.last_known_elr),
+            adding: raw_broker_ids(&partition.adding),
+            removing: raw_broker_ids(&partition.removing),
             directories: partition.directories.iter().copied().map(id).collect(),
             recovering: partition.recovering,
         }
@@ -317,7 +317,7 @@ impl PartitionJson {
 }
 
 /// Broker ids as numbers.
-pub(crate) fn ids(ids: &[BrokerId]) -> Vec<i32> {
+pub(crate) fn raw_broker_ids(ids: &[BrokerId]) -> Vec<i32> {
     ids.iter().map(|id| id.0).collect()
 }
 

@@ -28,13 +28,13 @@ const DEFAULTS: &[(&str, i64)] = &[
 const LENGTH_BYTES_MAX: u32 = 5;
 
 /// Encodes a request with these fields in a flexible version. An error names the invalid field.
-pub(crate) fn encode(
+pub(crate) fn encode_request(
     schema: &MessageSchema,
     version: i16,
     object: &Map<String, Value>,
 ) -> Result<Vec<u8>, String> {
     let mut writer = KafkaJsonEncoder { version, body: Vec::new() };
-    writer.fields(schema.fields, object, "")?;
+    writer.write_fields(schema.fields, object, "")?;
     Ok(writer.body)
 }
 
@@ -44,7 +44,7 @@ struct KafkaJsonEncoder {
 }
 
 impl KafkaJsonEncoder {
-    fn fields(
+    fn write_fields(
         &mut self,
         fields: &[SchemaField],
         object: &Map<String, Value>,
@@ -62,13 +62,13 @@ impl KafkaJsonEncoder {
         for field in version_fields {
             let value = object.iter().find(|(name, _)| has_name(field, name));
             let value = value.map(|(_, value)| value).filter(|value| !value.is_null());
-            self.field(field, value, &format!("{path}{}", camel_case(field.name)))?;
+            self.write_field(field, value, &format!("{path}{}", camel_case(field.name)))?;
         }
-        self.length(0); // no tagged fields
+        self.write_length(0); // no tagged fields
         Ok(())
     }
 
-    fn field(
+    fn write_field(
         &mut self,
         field: &SchemaField,
         value: Option<&Value>,
@@ -87,139 +87,142 @@ impl KafkaJsonEncoder {
                 self.body.push(u8::from(value?));
             }
             (FieldType::String | FieldType::Bytes | FieldType::Array(_), None) if is_nullable => {
-                self.length(0)
+                self.write_length(0)
             }
-            (FieldType::Array(_), None) => self.length(1),
+            (FieldType::Array(_), None) => self.write_length(1),
             (FieldType::Fixed(16), None) => self.body.extend(Uuid::nil().as_bytes()),
             (FieldType::Fixed(width), None) => {
                 let default = DEFAULTS.iter().find(|(name, _)| *name == field.name);
                 let (_, default) = default.ok_or_else(|| format!("{path} is missing"))?;
-                self.number(width, *default);
+                self.write_number(width, *default);
             }
             (_, None) => return Err(format!("{path} is missing")),
-            (FieldType::Fixed(width), Some(value)) => self.fixed(width, value, path)?,
+            (FieldType::Fixed(width), Some(value)) => self.write_fixed_width(width, value, path)?,
             (FieldType::Float, Some(value)) => {
                 let value = value.as_f64().ok_or_else(|| format!("{path} must be a number"))?;
                 self.body.extend(value.to_be_bytes());
             }
-            (FieldType::String, Some(value)) => self.string(value, path)?,
+            (FieldType::String, Some(value)) => self.write_string(value, path)?,
             (FieldType::Bytes, Some(value)) => {
                 let bytes = value.as_str().and_then(|text| STANDARD.decode(text).ok());
                 let bytes = bytes.ok_or_else(|| format!("{path} must be bytes in base64"))?;
-                self.length(bytes.len() + 1);
+                self.write_length(bytes.len() + 1);
                 self.body.extend(bytes);
             }
             (FieldType::Struct(fields), Some(value)) => {
                 if is_nullable {
                     self.body.push(1);
                 }
-                self.structure(fields, value, path)?;
+                self.write_struct(fields, value, path)?;
             }
-            (FieldType::Array(item), Some(value)) => self.array(item, value, path)?,
+            (FieldType::Array(item), Some(value)) => self.write_array(item, value, path)?,
         }
         Ok(())
     }
 
-    fn array(&mut self, item: ElementType, value: &Value, path: &str) -> Result<(), String> {
+    fn write_array(&mut self, item: ElementType, value: &Value, path: &str) -> Result<(), String> {
         let items = value.as_array().ok_or_else(|| format!("{path} must be a list"))?;
-        self.length(items.len() + 1);
+        self.write_length(items.len() + 1);
         for (index, value) in items.iter().enumerate() {
             let path = format!("{path}[{index}]");
             match item {
-                ElementType::Fixed(width) => self.fixed(width, value, &path)?,
-                ElementType::String => self.string(value, &path)?,
-                ElementType::Struct(fields) => self.structure(fields, value, &path)?,
+                ElementType::Fixed(width) => self.write_fixed_width(width, value, &path)?,
+                ElementType::String => self.write_string(value, &path)?,
+                ElementType::Struct(fields) => self.write_struct(fields, value, &path)?,
             }
         }
         Ok(())
     }
 
-    fn structure(
+    fn write_struct(
         &mut self,
         fields: &[SchemaField],
         value: &Value,
         path: &str,
     ) -> Result<(), String> {
         let object = value.as_object().ok_or_else(|| format!("{path} must be an object"))?;
-        self.fields(fields, object, &format!("{path}."))
+        self.write_fields(fields, object, &format!("{path}."))
     }
 
-    fn string(&mut self, value: &Value, path: &str) -> Result<(), String> {
+    fn write_string(&mut self, value: &Value, path: &str) -> Result<(), String> {
         let text = value.as_str().ok_or_else(|| format!("{path} must be a string"))?;
-        self.length(text.len() + 1);
+        self.write_length(text.len() + 1);
         self.body.extend(text.as_bytes());
         Ok(())
     }
 
-    fn fixed(&mut self, width: usize, value: &Value, path: &str) -> Result<(), String> {
+    fn write_fixed_width(&mut self, width: usize, value: &Value, path: &str) -> Result<(), String> {
         if width == 16 {
             let id = value.as_str().and_then(parse_base64);
             let id = id.ok_or_else(|| format!("{path} must be an id as Kafka writes it"))?;
             self.body.extend(id.as_bytes());
             return Ok(());
         }
-        let largest = i64::MAX >> (64 - 8 * width);
-        let number = value.as_i64().filter(|number| (-largest - 1..=largest).contains(number));
+        let max_value = i64::MAX >> (64 - 8 * width);
+        let number = value.as_i64().filter(|number| (-max_value - 1..=max_value).contains(number));
         let number = number.ok_or_else(|| {
-            format!("{path} must be a whole number from {} to {largest}", -largest - 1)
+            format!("{path} must be a whole number from {} to {max_value}", -max_value - 1)
         })?;
-        self.number(width, number);
+        self.write_number(width, number);
         Ok(())
     }
 
-    fn number(&mut self, width: usize, number: i64) {
+    fn write_number(&mut self, width: usize, number: i64) {
         self.body.extend(&number.to_be_bytes()[8 - width..]);
     }
 
     /// A length or count: one more than there are, 0 for null.
-    fn length(&mut self, length: usize) {
+    fn write_length(&mut self, length: usize) {
         varint::put(&mut self.body, length as u64);
     }
 }
 
 /// Decodes a response in a flexible version; `None`: it is invalid. The name of an error is added to its
 /// code.
-pub(crate) fn decode(schema: &MessageSchema, version: i16, body: &[u8]) -> Option<Value> {
-    KafkaJsonDecoder { version, rest: body }.fields(schema.fields)
+pub(crate) fn decode_response(schema: &MessageSchema, version: i16, body: &[u8]) -> Option<Value> {
+    KafkaJsonDecoder { version, remaining_bytes: body }.read_fields(schema.fields)
 }
 
 struct KafkaJsonDecoder<'a> {
     version: i16,
-    rest: &'a [u8],
+    remaining_bytes: &'a [u8],
 }
 
 impl<'a> KafkaJsonDecoder<'a> {
-    fn fields(&mut self, fields: &[SchemaField]) -> Option<Value> {
+    fn read_fields(&mut self, fields: &[SchemaField]) -> Option<Value> {
         let mut object = Map::new();
         let version = self.version;
         for field in fields.iter().filter(|field| field.is_in(version) && field.tag.is_none()) {
-            self.field(field, &mut object)?;
+            self.read_field(field, &mut object)?;
         }
-        for _ in 0..self.length()? {
-            let tag = self.length()?;
-            let length = self.length()?;
-            let body = self.take(length)?;
+        for _ in 0..self.read_length()? {
+            let tag = self.read_length()?;
+            let length = self.read_length()?;
+            let body = self.take_bytes(length)?;
             if let Some(field) = fields.iter().find(|field| field.tag == u32::try_from(tag).ok()) {
-                KafkaJsonDecoder { version, rest: body }.field(field, &mut object)?;
+                KafkaJsonDecoder { version, remaining_bytes: body }
+                    .read_field(field, &mut object)?;
             }
         }
         Some(Value::Object(object))
     }
 
-    fn field(&mut self, field: &SchemaField, object: &mut Map<String, Value>) -> Option<()> {
+    fn read_field(&mut self, field: &SchemaField, object: &mut Map<String, Value>) -> Option<()> {
         let value = match field.kind {
-            FieldType::Bool => json!(self.take(1)? != [0]),
-            FieldType::Fixed(width) => self.fixed(width)?,
-            FieldType::Float => json!(f64::from_be_bytes(self.take(8)?.try_into().ok()?)),
-            FieldType::String => self.string()?,
+            FieldType::Bool => json!(self.take_bytes(1)? != [0]),
+            FieldType::Fixed(width) => self.read_fixed_width(width)?,
+            FieldType::Float => json!(f64::from_be_bytes(self.take_bytes(8)?.try_into().ok()?)),
+            FieldType::String => self.read_string()?,
             // The only bytes in responses are a secret: the HMAC of a token.
             FieldType::Bytes => {
-                let length = self.length()?.saturating_sub(1);
-                self.take(length).map(|_| Value::Null)?
+                let length = self.read_length()?.saturating_sub(1);
+                self.take_bytes(length).map(|_| Value::Null)?
             }
-            FieldType::Struct(fields) => self.fields(fields)?,
-            FieldType::Array(item) => match self.length()?.checked_sub(1) {
-                Some(count) => (0..count).map(|_| self.item(item)).collect::<Option<_>>()?,
+            FieldType::Struct(fields) => self.read_fields(fields)?,
+            FieldType::Array(item) => match self.read_length()?.checked_sub(1) {
+                Some(count) => {
+                    (0..count).map(|_| self.read_element(item)).collect::<Option<_>>()?
+                }
                 None => Value::Null,
             },
         };
@@ -231,16 +234,16 @@ impl<'a> KafkaJsonDecoder<'a> {
         Some(())
     }
 
-    fn item(&mut self, item: ElementType) -> Option<Value> {
+    fn read_element(&mut self, item: ElementType) -> Option<Value> {
         match item {
-            ElementType::Fixed(width) => self.fixed(width),
-            ElementType::String => self.string(),
-            ElementType::Struct(fields) => self.fields(fields),
+            ElementType::Fixed(width) => self.read_fixed_width(width),
+            ElementType::String => self.read_string(),
+            ElementType::Struct(fields) => self.read_fields(fields),
         }
     }
 
-    fn fixed(&mut self, width: usize) -> Option<Value> {
-        let bytes = self.take(width)?;
+    fn read_fixed_width(&mut self, width: usize) -> Option<Value> {
+        let bytes = self.take_bytes(width)?;
         if width == 16 {
             return Some(json!(json_views::id(Uuid::from_slice(bytes).ok()?)));
         }
@@ -249,19 +252,19 @@ impl<'a> KafkaJsonDecoder<'a> {
         Some(json!(bytes.iter().fold(sign, |number: i64, byte| number << 8 | i64::from(*byte))))
     }
 
-    fn string(&mut self) -> Option<Value> {
-        let Some(length) = self.length()?.checked_sub(1) else { return Some(Value::Null) };
-        std::str::from_utf8(self.take(length)?).ok().map(|text| json!(text))
+    fn read_string(&mut self) -> Option<Value> {
+        let Some(length) = self.read_length()?.checked_sub(1) else { return Some(Value::Null) };
+        std::str::from_utf8(self.take_bytes(length)?).ok().map(|text| json!(text))
     }
 
-    fn length(&mut self) -> Option<usize> {
-        let length = varint::take(&mut self.rest, LENGTH_BYTES_MAX).ok()?;
+    fn read_length(&mut self) -> Option<usize> {
+        let length = varint::take(&mut self.remaining_bytes, LENGTH_BYTES_MAX).ok()?;
         usize::try_from(length).ok()
     }
 
-    fn take(&mut self, length: usize) -> Option<&'a [u8]> {
-        let (bytes, rest) = self.rest.split_at_checked(length)?;
-        self.rest = rest;
+    fn take_bytes(&mut self, length: usize) -> Option<&'a [u8]> {
+        let (bytes, remaining_bytes) = self.remaining_bytes.split_at_checked(length)?;
+        self.remaining_bytes = remaining_bytes;
         Some(bytes)
     }
 }

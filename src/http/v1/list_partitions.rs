@@ -9,8 +9,8 @@ use axum::response::Response;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::describe_brokers_acls_users::limit;
-use super::json_views::ids;
+use super::describe_brokers_acls_users::parse_limit;
+use super::json_views::raw_broker_ids;
 use super::partition_conditions::{self, BrokerRacks, PartitionCondition, PartitionConditions};
 use super::partition_search::{BrokerRole, PartitionFilter, PartitionSearch};
 use crate::http::HttpContext;
@@ -98,36 +98,36 @@ impl From<(PartitionView<'_>, PartitionConditions)> for ListedPartitionJson {
             topic: partition.topic_name().to_owned(),
             partition: partition.index(),
             leader: partition.leader().map(|leader| leader.0),
-            replicas: ids(&partition.replicas()),
-            isr: ids(&partition.isr()),
-            adding: ids(partition.adding()),
-            removing: ids(partition.removing()),
+            replicas: raw_broker_ids(&partition.replicas()),
+            isr: raw_broker_ids(&partition.isr()),
+            adding: raw_broker_ids(partition.adding()),
+            removing: raw_broker_ids(partition.removing()),
             states: conditions.names().collect(),
         }
     }
 }
 
 /// `GET /v1/partitions`.
-pub(crate) async fn partitions(
+pub(crate) async fn list_partitions(
     State(context): State<HttpContext>,
     Extension(http_caller): Extension<Arc<HttpCaller>>,
     Extension(ListQueue(queue)): Extension<ListQueue>,
     Extension(files): Extension<BrokerFileCache>,
-    requested: RequestedState,
+    requested_state: RequestedState,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<PartitionListQuery>>,
 ) -> Result<Response, HttpError> {
     let filter = PartitionFilter::from_query(query)?;
     let settings = Arc::clone(&context.settings);
-    let files = files.unfenced_files(&requested).await;
+    let files = files.unfenced_files(&requested_state).await;
     let list = move |budget: &ItemBudget| {
-        let view = http_caller.view(&requested.latest, &settings);
-        let image = requested.image();
+        let view = http_caller.read_view(&requested_state.latest_state, &settings);
+        let image = requested_state.image();
         let authorizer = RequestAuthorizer::of(&view, ApiKey::Metadata);
-        let inherited = InheritedConfigs::new(&ReadContext { image, ..view }, &files)
+        let inherited_min_isr = InheritedConfigs::new(&ReadContext { image, ..view }, &files)
             .value_by_name(MIN_INSYNC_REPLICAS);
         let visible_min_isr = |topic: &str| {
             let is_visible = authorizer.may_also(AclOperation::Describe, AclResource::Topic(topic));
-            is_visible.then(|| inherited.min_isr(image, topic))
+            is_visible.then(|| inherited_min_isr.min_isr(image, topic))
         };
         let search = PartitionSearch {
             filter: &filter,
@@ -139,16 +139,16 @@ pub(crate) async fn partitions(
         };
         let (partitions, total) = search.page();
         let end = filter.from + partitions.len();
-        let assumed_min_isr = inherited.assumption.and(inherited.value.as_deref());
+        let assumed_min_isr = inherited_min_isr.assumption.and(inherited_min_isr.value.as_deref());
         let partitions = partitions.into_iter().map(ListedPartitionJson::from).collect();
         let page = PartitionsJson {
             partitions,
             total,
             next: (end < total).then_some(end),
-            counts: filter.has_counts.then(|| search.count_conditions().by_name()),
+            counts: filter.has_counts.then(|| search.count_conditions().counts_by_name()),
             assumed_min_insync_replicas: assumed_min_isr.and_then(|value| value.parse().ok()),
         };
-        JsonReply::at_end(image, page)
+        JsonReply::at_image_end(image, page)
     };
     Ok(queue.respond_with_budget(list).await)
 }
@@ -192,7 +192,7 @@ impl PartitionFilter {
             from: from.map_err(|_| {
                 HttpError::bad_request("from must be a number: the next of the previous answer.")
             })? as usize,
-            limit: limit(query.limit.as_deref(), PARTITIONS_MAX)?,
+            limit: parse_limit(query.limit.as_deref(), PARTITIONS_MAX)?,
         })
     }
 }

@@ -10,7 +10,7 @@ use axum::response::Response;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::describe_brokers_acls_users::limit;
+use super::describe_brokers_acls_users::parse_limit;
 use super::json_views::id;
 use super::partition_conditions::{
     self, BrokerRacks, ConditionCounts, PartitionCondition, PartitionConditions,
@@ -117,23 +117,23 @@ struct TopicJson {
 }
 
 /// `GET /v1/topics`.
-pub(crate) async fn topics(
+pub(crate) async fn list_topics(
     State(context): State<HttpContext>,
     Extension(http_caller): Extension<Arc<HttpCaller>>,
     Extension(ListQueue(queue)): Extension<ListQueue>,
     Extension(files): Extension<BrokerFileCache>,
     Extension(policies): Extension<SharedPolicyCache>,
-    requested: RequestedState,
+    requested_state: RequestedState,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<TopicsQuery>>,
 ) -> Result<Response, HttpError> {
     let filter = TopicFilter::from_query(query)?;
     let settings = Arc::clone(&context.settings);
-    let files = files.unfenced_files(&requested).await;
+    let files = files.unfenced_files(&requested_state).await;
     let list = move |budget: &ItemBudget| {
-        let view = http_caller.view(&requested.latest, &settings);
-        let image = requested.image();
-        let policy = TopicPolicy::cached(&ReadContext { image, ..view }, &lock(&policies));
-        JsonReply::at_end(image, filter.find(&view, image, &files, policy, budget))
+        let view = http_caller.read_view(&requested_state.latest_state, &settings);
+        let image = requested_state.image();
+        let policy = TopicPolicy::from_cache(&ReadContext { image, ..view }, &lock(&policies));
+        JsonReply::at_image_end(image, filter.find_topics(&view, image, &files, policy, budget))
     };
     Ok(queue.respond_with_budget(list).await)
 }
@@ -199,19 +199,19 @@ struct TopicFilter {
 
 impl TopicFilter {
     fn from_query(query: TopicsQuery) -> Result<Self, HttpError> {
-        let one_of = |name: &str, values: &[&str]| {
+        let invalid_choice_error = |name: &str, values: &[&str]| {
             HttpError::bad_request(format!("{name} must be one of {}.", values.join(", ")))
         };
         let condition = query.state.map(|name| {
             let condition = PartitionCondition::from_name(&name);
-            condition.ok_or_else(|| one_of("state", &partition_conditions::NAMES))
+            condition.ok_or_else(|| invalid_choice_error("state", &partition_conditions::NAMES))
         });
         let order = TopicOrder::from_name(query.sort.as_deref().unwrap_or("name"));
-        let order = order.ok_or_else(|| one_of("sort", &TopicOrder::NAMES))?;
+        let order = order.ok_or_else(|| invalid_choice_error("sort", &TopicOrder::NAMES))?;
         let is_descending = match query.order.as_deref() {
             None | Some("asc") => false,
             Some("desc") => true,
-            Some(_) => return Err(one_of("order", &["asc", "desc"])),
+            Some(_) => return Err(invalid_choice_error("order", &["asc", "desc"])),
         };
         let from = query.from.unwrap_or_default();
         if !from.is_empty() && (order != TopicOrder::Name || is_descending) {
@@ -227,12 +227,12 @@ impl TopicFilter {
             from,
             skip: skip.map_err(|_| HttpError::bad_request("skip must be a whole number."))?
                 as usize,
-            limit: limit(query.limit.as_deref(), TOPICS_MAX)?,
+            limit: parse_limit(query.limit.as_deref(), TOPICS_MAX)?,
         })
     }
 
     /// `view` says who asks; `image` is the state that is shown.
-    fn find(
+    fn find_topics(
         &self,
         view: &ReadContext<'_>,
         image: &Image,
@@ -242,12 +242,12 @@ impl TopicFilter {
     ) -> TopicsJson {
         let topics = RequestAuthorizer::of(view, ApiKey::Metadata);
         let configs = RequestAuthorizer::of(view, ApiKey::DescribeConfigs);
-        let inherited = InheritedConfigs::new(&ReadContext { image, ..*view }, files);
+        let inherited_configs = InheritedConfigs::new(&ReadContext { image, ..*view }, files);
         let lister = TopicLister {
             image,
-            min_isr: inherited.value_by_name(MIN_INSYNC_REPLICAS),
-            retention: inherited.value_by_name(RETENTION_MS),
-            cleanup_policy: inherited.value_by_name(CLEANUP_POLICY),
+            min_isr: inherited_configs.value_by_name(MIN_INSYNC_REPLICAS),
+            retention: inherited_configs.value_by_name(RETENTION_MS),
+            cleanup_policy: inherited_configs.value_by_name(CLEANUP_POLICY),
             racks: BrokerRacks::from_image(image),
             policy,
         };
@@ -269,8 +269,8 @@ impl TopicFilter {
             && self.condition.is_none()
             && self.config.is_none()
             && topics.allows_everything();
-        let (total, matching): (_, Box<dyn Iterator<Item = TopicView<'_>>>) =
-            if self.condition.is_some_and(|condition| condition.is_absent_from(image)) {
+        let (total, matching_topics): (_, Box<dyn Iterator<Item = TopicView<'_>>>) =
+            if self.condition.is_some_and(|condition| condition.is_ruled_out_by_counters(image)) {
                 (0, Box::new(std::iter::empty()))
             } else if is_unfiltered && self.order == TopicOrder::Name && !self.is_descending {
                 let candidates = image.topics_from(&self.from).take_while(|_| budget.spend(1));
@@ -280,31 +280,34 @@ impl TopicFilter {
                 let candidates = image.topics_from(&self.from).take_while(|topic| {
                     budget.spend(1 + if reads_partitions { topic.partition_count() } else { 0 })
                 });
-                let mut matching: Vec<_> = candidates.filter(is_match).collect();
+                let mut matching_topics: Vec<_> = candidates.filter(is_match).collect();
                 if !budget.is_exceeded() {
-                    self.sort(&mut matching, &lister);
+                    self.sort_topics(&mut matching_topics, &lister);
                 }
-                (matching.len(), Box::new(matching.into_iter()))
+                (matching_topics.len(), Box::new(matching_topics.into_iter()))
             };
-        let mut rest = matching.skip(self.skip);
-        let page = rest.by_ref().take(self.limit);
+        let mut remaining_topics = matching_topics.skip(self.skip);
+        let page = remaining_topics.by_ref().take(self.limit);
         let page = page.take_while(|topic| budget.spend(ITEMS_PER_TOPIC + topic.partition_count()));
-        let topics = page.map(|topic| lister.topic(topic, has_configs(topic.name()))).collect();
-        let next = rest.next().map(|topic| topic.name().to_owned());
+        let topics =
+            page.map(|topic| lister.topic_json(topic, has_configs(topic.name()))).collect();
+        let next_topic = remaining_topics.next().map(|topic| topic.name().to_owned());
         let may_describe_brokers =
             configs.may_also(AclOperation::DescribeConfigs, AclResource::Cluster);
         let unknown_files = if may_describe_brokers { unknown_files(files) } else { Vec::new() };
-        TopicsJson { topics, total, next, unknown_files }
+        TopicsJson { topics, total, next: next_topic, unknown_files }
     }
 
     /// Topics with equal values stay in the order of names. Those with an assumed value come last in both directions.
-    fn sort(&self, topics: &mut [TopicView<'_>], lister: &TopicLister<'_>) {
+    fn sort_topics(&self, topics: &mut [TopicView<'_>], lister: &TopicLister<'_>) {
         let number = |topic: &TopicView<'_>| match self.order {
             TopicOrder::Partitions => Some(topic.partition_count() as i64),
             TopicOrder::ReplicationFactor => Some(replication_factor(*topic) as i64),
-            TopicOrder::MinInsyncReplicas => parse(known_value(lister.min_isr_text(topic.name()))),
+            TopicOrder::MinInsyncReplicas => {
+                parse_number(known_value(lister.min_isr_text(topic.name())))
+            }
             // No limit is the longest retention.
-            TopicOrder::Retention => parse(known_value(lister.retention(topic.name())))
+            TopicOrder::Retention => parse_number(known_value(lister.retention(topic.name())))
                 .map(|ms| if ms == -1 { i64::MAX } else { ms }),
             TopicOrder::Settings => Some(lister.topic_overrides(topic.name()).len() as i64),
             TopicOrder::Name | TopicOrder::State | TopicOrder::CleanupPolicy => None,
@@ -315,7 +318,7 @@ impl TopicFilter {
             TopicOrder::Name if self.is_descending => topics.reverse(),
             TopicOrder::Name => {}
             TopicOrder::State => {
-                sort_by_key(topics, |topic| Some(lister.conditions(*topic)), apply_direction)
+                sort_by_key(topics, |topic| Some(lister.count_conditions(*topic)), apply_direction)
             }
             TopicOrder::CleanupPolicy => {
                 sort_by_key(
@@ -336,7 +339,7 @@ fn known_value((value, assumption): TopicValue<'_>) -> Option<&str> {
     value.filter(|_| assumption.is_none())
 }
 
-fn parse(text: Option<&str>) -> Option<i64> {
+fn parse_number(text: Option<&str>) -> Option<i64> {
     text?.trim().parse().ok()
 }
 
@@ -346,11 +349,11 @@ fn sort_by_key<'a, K: Ord>(
     key: impl Fn(&TopicView<'a>) -> Option<K>,
     apply_direction: impl Fn(Ordering) -> Ordering,
 ) {
-    let mut keyed: Vec<_> = topics.iter().map(|topic| (key(topic), *topic)).collect();
-    keyed.sort_by(|(first, _), (second, _)| {
-        first.is_none().cmp(&second.is_none()).then(apply_direction(first.cmp(second)))
+    let mut keyed_topics: Vec<_> = topics.iter().map(|topic| (key(topic), *topic)).collect();
+    keyed_topics.sort_by(|(left_key, _), (right_key, _)| {
+        left_key.is_none().cmp(&right_key.is_none()).then(apply_direction(left_key.cmp(right_key)))
     });
-    for (slot, (_, topic)) in topics.iter_mut().zip(keyed) {
+    for (slot, (_, topic)) in topics.iter_mut().zip(keyed_topics) {
         *slot = topic;
     }
 }
@@ -375,24 +378,26 @@ impl<'a> TopicLister<'a> {
     }
 
     fn min_isr_text(&self, topic: &str) -> TopicValue<'_> {
-        self.min_isr.for_topic(self.image, topic, MIN_INSYNC_REPLICAS)
+        self.min_isr.value_for_topic(self.image, topic, MIN_INSYNC_REPLICAS)
     }
 
     fn retention(&self, topic: &str) -> TopicValue<'_> {
-        self.retention.for_topic(self.image, topic, RETENTION_MS)
+        self.retention.value_for_topic(self.image, topic, RETENTION_MS)
     }
 
     fn cleanup_policy(&self, topic: &str) -> TopicValue<'_> {
-        self.cleanup_policy.for_topic(self.image, topic, CLEANUP_POLICY)
+        self.cleanup_policy.value_for_topic(self.image, topic, CLEANUP_POLICY)
     }
 
     /// Whether any partition of the topic is in this condition.
     fn has_condition(&self, topic: TopicView<'_>, condition: PartitionCondition) -> bool {
         let min_isr = self.min_isr(topic.name());
-        topic.partitions().any(|partition| condition.holds(partition, min_isr, &self.racks))
+        topic
+            .partitions()
+            .any(|partition| condition.matches_partition(partition, min_isr, &self.racks))
     }
 
-    fn conditions(&self, topic: TopicView<'_>) -> ConditionCounts {
+    fn count_conditions(&self, topic: TopicView<'_>) -> ConditionCounts {
         let min_isr = self.min_isr(topic.name());
         let mut counts = ConditionCounts::default();
         for partition in topic.partitions() {
@@ -401,7 +406,7 @@ impl<'a> TopicLister<'a> {
         counts
     }
 
-    fn topic(&self, topic: TopicView<'_>, has_configs: bool) -> TopicJson {
+    fn topic_json(&self, topic: TopicView<'_>, has_configs: bool) -> TopicJson {
         let name = topic.name();
         let topic_config = || {
             self.topic_overrides(name)
@@ -410,22 +415,23 @@ impl<'a> TopicLister<'a> {
         };
         let retention = self.retention(name);
         let cleanup_policy = self.cleanup_policy(name);
-        let assumed = [
+        let assumed_fields = [
             ("min_insync_replicas", self.min_isr_text(name).1),
             ("retention_ms", retention.1),
             ("cleanup_policy", cleanup_policy.1),
         ];
-        let assumed = assumed.into_iter().filter_map(|(field, reason)| Some((field, reason?)));
+        let assumed_fields =
+            assumed_fields.into_iter().filter_map(|(field, reason)| Some((field, reason?)));
         TopicJson {
             name: name.to_owned(),
             id: id(topic.id()),
             partition_count: topic.partition_count(),
             replication_factor: replication_factor(topic),
-            states: self.conditions(topic).by_name(),
+            states: self.count_conditions(topic).counts_by_name(),
             min_insync_replicas: has_configs.then(|| self.min_isr(name)),
-            retention_ms: parse(retention.0).filter(|_| has_configs),
+            retention_ms: parse_number(retention.0).filter(|_| has_configs),
             cleanup_policy: cleanup_policy.0.filter(|_| has_configs).map(str::to_owned),
-            assumed: assumed.filter(|_| has_configs).collect(),
+            assumed: assumed_fields.filter(|_| has_configs).collect(),
             config: has_configs.then(|| topic_config().collect()),
             protected: self.policy.as_ref().is_some_and(|policy| policy.is_protected(name)),
         }
@@ -433,6 +439,7 @@ impl<'a> TopicLister<'a> {
 }
 
 fn replication_factor(topic: TopicView<'_>) -> usize {
-    let first = topic.partitions().next();
-    first.map_or(0, |partition| partition.replicas().len().saturating_sub(partition.adding().len()))
+    let first_partition = topic.partitions().next();
+    first_partition
+        .map_or(0, |partition| partition.replicas().len().saturating_sub(partition.adding().len()))
 }

@@ -15,7 +15,7 @@ use crate::api::yakt_only::{MaintenanceAction, MaintenanceRequest, YaktRequest, 
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::CheckedExtractor;
-use crate::http::legacy::endpoints::check_writes;
+use crate::http::legacy::endpoints::check_may_write;
 use crate::http::query_parameters::{Parameter, ParameterKind};
 use crate::http::response::{HttpError, JsonReply};
 use crate::refusal;
@@ -46,29 +46,37 @@ type Client = Extension<Arc<HttpCaller>>;
 type DemotionReply = Result<JsonReply<DemotionReport>, HttpError>;
 
 /// `GET /v1/brokers/{id}/can-stop` and `GET /v1/controllers/{id}/can-stop`.
-pub(crate) async fn can_stop(
+pub(crate) async fn get_stop_report(
     State(context): State<HttpContext>,
     Extension(client): Client,
     CheckedExtractor(Path(ids)): CheckedExtractor<Path<String>>,
 ) -> Result<JsonReply<StopReport>, HttpError> {
-    let request = YaktRequest::Maintenance(request(parse_ids(&ids)?, MaintenanceAction::CanStop));
+    let request =
+        YaktRequest::Maintenance(maintenance_request(parse_ids(&ids)?, MaintenanceAction::CanStop));
     match context.read_at_leader(request, client.caller.clone()).await? {
-        (YaktResponse::StopCheck(report), state) => Ok(JsonReply::at_end(&state.image, *report)),
+        (YaktResponse::StopCheck(report), state) => {
+            Ok(JsonReply::at_image_end(&state.image, *report))
+        }
         _ => Err(refusal::internal().into()),
     }
 }
 
 /// `GET /v1/brokers/{id}/demote`.
-pub(crate) async fn demotion(
+pub(crate) async fn get_demotion(
     State(context): State<HttpContext>,
     Extension(client): Client,
     CheckedExtractor(Path(ids)): CheckedExtractor<Path<String>>,
 ) -> DemotionReply {
-    send(&context, &client, request(parse_ids(&ids)?, MaintenanceAction::Show)).await
+    send_demotion_request(
+        &context,
+        &client,
+        maintenance_request(parse_ids(&ids)?, MaintenanceAction::Show),
+    )
+    .await
 }
 
 /// `POST` and `DELETE /v1/brokers/{id}/demote`.
-pub(crate) async fn demote(
+pub(crate) async fn change_demotion(
     State(context): State<HttpContext>,
     Extension(client): Client,
     CheckedExtractor(Path(ids)): CheckedExtractor<Path<String>>,
@@ -76,14 +84,15 @@ pub(crate) async fn demote(
     uri: Uri,
     body: Result<EmptyBody, HttpError>,
 ) -> DemotionReply {
-    check_writes(&client)?;
+    check_may_write(&client)?;
     // All changes need the same permissions. They are checked before the parameters, as on other routes.
-    let any_change = YaktRequest::Maintenance(request(Vec::new(), MaintenanceAction::Demote));
-    any_change.check(&client.view(&context.current_state(), &context.settings))?;
+    let any_change =
+        YaktRequest::Maintenance(maintenance_request(Vec::new(), MaintenanceAction::Demote));
+    any_change.check(&client.read_view(&context.current_state(), &context.settings))?;
     body?;
-    let invalid = |rejection| HttpError::bad_request(format!("{rejection}."));
-    let Query(query) = Query::<DemoteQuery>::try_from_uri(&uri).map_err(invalid)?;
-    let is_dry_run = Query::<DryRun>::try_from_uri(&uri).map_err(invalid)?.is_requested()?;
+    let to_bad_request = |rejection| HttpError::bad_request(format!("{rejection}."));
+    let Query(query) = Query::<DemoteQuery>::try_from_uri(&uri).map_err(to_bad_request)?;
+    let is_dry_run = Query::<DryRun>::try_from_uri(&uri).map_err(to_bad_request)?.is_requested()?;
     let action = match (method, query.if_can_stop) {
         (Method::DELETE, Some(_)) => {
             return Err(HttpError::bad_request("if_can_stop requires POST."));
@@ -92,11 +101,12 @@ pub(crate) async fn demote(
         (_, Some(true)) => MaintenanceAction::DemoteIfCanStop(RandomSource::from_entropy().uuid()),
         _ => MaintenanceAction::Demote,
     };
-    let request = MaintenanceRequest { is_dry_run, ..request(parse_ids(&ids)?, action) };
-    send(&context, &client, request).await
+    let request =
+        MaintenanceRequest { is_dry_run, ..maintenance_request(parse_ids(&ids)?, action) };
+    send_demotion_request(&context, &client, request).await
 }
 
-async fn send(
+async fn send_demotion_request(
     context: &HttpContext,
     client: &HttpCaller,
     request: MaintenanceRequest,
@@ -105,7 +115,7 @@ async fn send(
     let request = YaktRequest::Maintenance(request);
     let caller = client.caller.clone();
     let (response, state) = if writes {
-        context.write(request, caller).await?
+        context.submit_write(request, caller).await?
     } else {
         context.read_at_leader(request, caller).await?
     };
@@ -114,10 +124,10 @@ async fn send(
         let text = format!("{}. Nothing was changed.", refusal.reasons.join(". "));
         return Err(HttpError::new(StatusCode::CONFLICT, text));
     }
-    Ok(JsonReply::at_end(&state.image, *report))
+    Ok(JsonReply::at_image_end(&state.image, *report))
 }
 
-fn request(nodes: Vec<i32>, action: MaintenanceAction) -> MaintenanceRequest {
+fn maintenance_request(nodes: Vec<i32>, action: MaintenanceAction) -> MaintenanceRequest {
     MaintenanceRequest { nodes, action, is_dry_run: false, is_command: false }
 }
 

@@ -11,7 +11,7 @@ use crate::api::yakt_only::{MovesAction, MovesRequest, YaktRequest};
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::CheckedExtractor;
-use crate::http::legacy::endpoints::check_writes;
+use crate::http::legacy::endpoints::check_may_write;
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::{HttpError, JsonReply};
 use crate::rules::moves::report::MovesReport;
@@ -25,12 +25,12 @@ query_parameters! {
 }
 
 /// `GET /v1/moves/plan`. It needs the same permissions as the dry runs.
-pub(crate) async fn plan(
+pub(crate) async fn get_move_plan(
     State(context): State<HttpContext>,
     Extension(client): Extension<Arc<HttpCaller>>,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<PlanQuery>>,
 ) -> Result<JsonReply<MovesReport>, HttpError> {
-    check_writes(&client)?;
+    check_may_write(&client)?;
     let action = match query.decommission.map(|id| id.parse()) {
         None => MovesAction::Rebalance(Vec::new()),
         Some(Ok(id)) => MovesAction::Decommission {
@@ -45,6 +45,6 @@ pub(crate) async fn plan(
     };
     let request = MovesRequest { action, throttle: None, is_dry_run: true, is_command: false };
     YaktRequest::Moves(request.clone())
-        .check(&client.view(&context.current_state(), &context.settings))?;
+        .check(&client.read_view(&context.current_state(), &context.settings))?;
     send_to_leader(&context, &client, request).await
 }

@@ -15,7 +15,7 @@ use crate::api::yakt_only::{MovesAction, MovesRequest, YaktRequest, YaktResponse
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::CheckedExtractor;
-use crate::http::legacy::endpoints::check_writes;
+use crate::http::legacy::endpoints::check_may_write;
 use crate::http::query_parameters::{Parameter, ParameterKind};
 use crate::http::response::{HttpError, JsonReply};
 use crate::refusal;
@@ -128,14 +128,14 @@ pub(crate) struct MovesQuery {
 
 impl MovesQuery {
     /// Refuses the parameters that only other routes have.
-    fn check_names(&self, action: &MovesAction) -> Result<(), HttpError> {
+    fn check_parameter_names(&self, action: &MovesAction) -> Result<(), HttpError> {
         let is_limited =
             matches!(action, MovesAction::Rebalance(_) | MovesAction::LimitedRebalance { .. });
         let is_factor = matches!(
             action,
             MovesAction::ChangeReplicationFactor { .. } | MovesAction::CancelReplicationFactor(_)
         );
-        let misplaced = [
+        let misplaced_parameters = [
             ("exclude", self.exclude.is_some() && !is_limited),
             ("leaders_only", self.leaders_only.is_some() && !is_limited),
             ("factor", self.factor.is_some() && !is_factor),
@@ -143,7 +143,7 @@ impl MovesQuery {
             ("to", self.to.is_some() && is_factor),
             ("paused", self.paused.is_some() && is_factor),
         ];
-        match misplaced.into_iter().find(|(_, is_misplaced)| *is_misplaced) {
+        match misplaced_parameters.into_iter().find(|(_, is_misplaced)| *is_misplaced) {
             Some((name, _)) => {
                 Err(HttpError::bad_request(format!("The query has the unknown field `{name}`.")))
             }
@@ -182,7 +182,7 @@ type Client = Extension<Arc<HttpCaller>>;
 type MovesReply = Result<JsonReply<MovesReport>, HttpError>;
 
 /// `GET /v1/moves`.
-pub(crate) async fn moves(
+pub(crate) async fn get_moves(
     State(context): State<HttpContext>,
     Extension(client): Client,
 ) -> MovesReply {
@@ -208,11 +208,11 @@ pub(crate) async fn change_moves(
         (None, Some(_)) => Ok(MovesAction::Show),
         (None, None) => Err(HttpError::bad_request("The query must have paused or throttle.")),
     };
-    change(&context, &client, &uri, action).await
+    submit_moves_action(&context, &client, &uri, action).await
 }
 
 /// `POST` and `DELETE /v1/brokers/{id}/decommission`.
-pub(crate) async fn decommission(
+pub(crate) async fn change_decommission(
     State(context): State<HttpContext>,
     Extension(client): Client,
     CheckedExtractor(Path(ids)): CheckedExtractor<Path<String>>,
@@ -239,11 +239,11 @@ pub(crate) async fn decommission(
             },
         })
     };
-    change(&context, &client, &uri, action).await
+    submit_moves_action(&context, &client, &uri, action).await
 }
 
 /// `POST` and `DELETE /v1/rebalance`.
-pub(crate) async fn rebalance(
+pub(crate) async fn change_rebalance(
     State(context): State<HttpContext>,
     Extension(client): Client,
     method: Method,
@@ -258,11 +258,11 @@ pub(crate) async fn rebalance(
             query.leaders_only.unwrap_or(false),
         )),
     };
-    change(&context, &client, &uri, action).await
+    submit_moves_action(&context, &client, &uri, action).await
 }
 
 /// `POST` and `DELETE /v1/replication-factor`.
-pub(crate) async fn replication_factor(
+pub(crate) async fn change_replication_factor(
     State(context): State<HttpContext>,
     Extension(client): Client,
     method: Method,
@@ -283,16 +283,16 @@ pub(crate) async fn replication_factor(
             _ => Err(HttpError::bad_request("The query must have factor and topics.")),
         }
     };
-    change(&context, &client, &uri, action).await
+    submit_moves_action(&context, &client, &uri, action).await
 }
 
-async fn change(
+async fn submit_moves_action(
     context: &HttpContext,
     client: &HttpCaller,
     uri: &Uri,
     action: impl FnOnce(&MovesQuery) -> Result<MovesAction, HttpError>,
 ) -> MovesReply {
-    check_writes(client)?;
+    check_may_write(client)?;
     // All changes need the same permissions. They are checked before the parameters, as on other routes.
     let mut request = MovesRequest {
         action: MovesAction::Pause,
@@ -301,15 +301,16 @@ async fn change(
         is_command: false,
     };
     YaktRequest::Moves(request.clone())
-        .check(&client.view(&context.current_state(), &context.settings))?;
-    let invalid = |rejection| HttpError::bad_request(format!("{rejection}."));
-    let Query(query) = Query::<MovesQuery>::try_from_uri(uri).map_err(invalid)?;
-    request.is_dry_run = Query::<DryRun>::try_from_uri(uri).map_err(invalid)?.is_requested()?;
+        .check(&client.read_view(&context.current_state(), &context.settings))?;
+    let to_bad_request = |rejection| HttpError::bad_request(format!("{rejection}."));
+    let Query(query) = Query::<MovesQuery>::try_from_uri(uri).map_err(to_bad_request)?;
+    request.is_dry_run =
+        Query::<DryRun>::try_from_uri(uri).map_err(to_bad_request)?.is_requested()?;
     let throttle = query.throttle.as_deref().map(parse_throttle).transpose();
     request.throttle =
         throttle.map_err(|reason| HttpError::bad_request(format!("throttle: {reason}.")))?;
     request.action = action(&query)?;
-    query.check_names(&request.action)?;
+    query.check_parameter_names(&request.action)?;
     send_to_leader(context, client, request).await
 }
 
@@ -322,7 +323,7 @@ pub(super) async fn send_to_leader(
     let change = YaktRequest::Moves(request);
     let caller = client.caller.clone();
     let (response, state) = if writes {
-        context.write(change, caller).await?
+        context.submit_write(change, caller).await?
     } else {
         context.read_at_leader(change, caller).await?
     };
@@ -331,7 +332,7 @@ pub(super) async fn send_to_leader(
             StatusCode::CONFLICT,
             format!("{reason}. Nothing was changed; force=true begins with the others."),
         )),
-        YaktResponse::Moves { report, .. } => Ok(JsonReply::at_end(&state.image, *report)),
+        YaktResponse::Moves { report, .. } => Ok(JsonReply::at_image_end(&state.image, *report)),
         _ => Err(refusal::internal().into()),
     }
 }

@@ -70,7 +70,7 @@ impl PartitionCondition {
 
     /// Whether this partition is in this condition. `min_isr`: min.insync.replicas of the topic.
     #[inline]
-    pub(crate) fn holds(
+    pub(crate) fn matches_partition(
         self,
         partition: PartitionView<'_>,
         min_isr: i32,
@@ -95,7 +95,7 @@ impl PartitionCondition {
     }
 
     /// The number of partitions in this condition, if the image has it without a look at all of them.
-    pub(crate) fn count_in(self, image: &Image) -> Option<usize> {
+    pub(crate) fn count_from_counters(self, image: &Image) -> Option<usize> {
         let counts = image.counts();
         match self {
             Self::Offline => Some(counts.leaderless),
@@ -108,8 +108,8 @@ impl PartitionCondition {
     }
 
     /// Whether the counters of the image rule out that any partition is in this condition.
-    pub(crate) fn is_absent_from(self, image: &Image) -> bool {
-        self.count_in(image) == Some(0)
+    pub(crate) fn is_ruled_out_by_counters(self, image: &Image) -> bool {
+        self.count_from_counters(image) == Some(0)
     }
 }
 
@@ -125,9 +125,12 @@ pub(crate) struct PartitionConditions(u16);
 impl PartitionConditions {
     /// `min_isr`: min.insync.replicas of the topic.
     pub(crate) fn new(partition: PartitionView<'_>, min_isr: i32, racks: &BrokerRacks) -> Self {
-        let is_in = |condition: PartitionCondition| condition.holds(partition, min_isr, racks);
+        let has_condition =
+            |condition: PartitionCondition| condition.matches_partition(partition, min_isr, racks);
         let bits = TABLE.iter().enumerate();
-        Self(bits.fold(0, |mask, (bit, (condition, _))| mask | u16::from(is_in(*condition)) << bit))
+        Self(bits.fold(0, |mask, (bit, (condition, _))| {
+            mask | u16::from(has_condition(*condition)) << bit
+        }))
     }
 
     /// Their names, the worst first.
@@ -151,9 +154,9 @@ impl ConditionCounts {
     }
 
     /// Those that are not zero, by name.
-    pub(crate) fn by_name(&self) -> BTreeMap<&'static str, usize> {
-        let named = NAMES.into_iter().zip(self.0);
-        named.filter(|(_, count)| *count > 0).collect()
+    pub(crate) fn counts_by_name(&self) -> BTreeMap<&'static str, usize> {
+        let named_counts = NAMES.into_iter().zip(self.0);
+        named_counts.filter(|(_, count)| *count > 0).collect()
     }
 }
 
@@ -164,8 +167,8 @@ impl BrokerRacks {
     pub(crate) fn from_image(image: &Image) -> Self {
         let mut numbers = BTreeMap::new();
         let racks = image.brokers().filter_map(|broker| {
-            let next = numbers.len();
-            Some((broker.id, *numbers.entry(broker.rack.as_deref()?).or_insert(next)))
+            let next_number = numbers.len();
+            Some((broker.id, *numbers.entry(broker.rack.as_deref()?).or_insert(next_number)))
         });
         let racks = racks.collect();
         Self(if numbers.len() > 1 { racks } else { FxHashMap::default() })
@@ -175,11 +178,11 @@ impl BrokerRacks {
         if self.0.is_empty() {
             return false;
         }
-        let [first, others @ ..] = &*partition.replicas() else { return false };
-        let first = self.0.get(first);
-        first.is_some()
-            && !others.is_empty()
-            && others.iter().all(|broker| self.0.get(broker) == first)
+        let [first_replica, other_replicas @ ..] = &*partition.replicas() else { return false };
+        let first_rack = self.0.get(first_replica);
+        first_rack.is_some()
+            && !other_replicas.is_empty()
+            && other_replicas.iter().all(|broker| self.0.get(broker) == first_rack)
     }
 }
 

@@ -47,16 +47,16 @@ impl<'a> PartitionSearch<'a> {
     /// The requested page, ordered by topic and index, and the number of matches on all pages.
     pub(super) fn page(&self) -> (Vec<(PartitionView<'a>, PartitionConditions)>, usize) {
         let PartitionFilter { from, limit, .. } = *self.filter;
-        let counted_total = self.counted_total();
+        let counted_total = self.total_from_counters();
         if let Some(total) = counted_total.filter(|total| *total <= from) {
             return (Vec::new(), total);
         }
         // If the matches are spread evenly, the page ends after this many partitions.
         let partitions = self.image.counts().partitions;
-        let scanned = counted_total
+        let scan_size = counted_total
             .map_or(usize::MAX, |total| (from + limit).saturating_mul(partitions / total));
         let (page, total) = match self.index_size(self.filter.condition) {
-            Some(indexed) if indexed < scanned => self.page_from_index(),
+            Some(index_size) if index_size < scan_size => self.page_from_index(),
             _ => self.page_from_scan(counted_total),
         };
         let page = page.into_iter().take_while(|_| self.budget.spend(ITEMS_PER_ELEMENT));
@@ -75,17 +75,17 @@ impl<'a> PartitionSearch<'a> {
             self.indexed_candidates(None).for_each(count);
         } else {
             for (topic, min_isr) in self.topics() {
-                self.partitions_of(topic).for_each(|partition| count((partition, min_isr)));
+                self.topic_partitions(topic).for_each(|partition| count((partition, min_isr)));
             }
         }
         counts
     }
 
     /// The number of matches, if the counters of the image have it.
-    fn counted_total(&self) -> Option<usize> {
+    fn total_from_counters(&self) -> Option<usize> {
         let PartitionFilter { condition, broker, .. } = *self.filter;
         let image = self.image;
-        let in_condition = condition.and_then(|condition| condition.count_in(image));
+        let in_condition = condition.and_then(|condition| condition.count_from_counters(image));
         match (condition, broker) {
             _ if in_condition == Some(0) => Some(0),
             (_, Some((_, BrokerRole::OutOfSync))) if are_all_replicas_in_sync(image) => Some(0),
@@ -133,14 +133,21 @@ impl<'a> PartitionSearch<'a> {
 
     fn page_from_index(&self) -> (Vec<Candidate<'a>>, usize) {
         let candidates = self.indexed_candidates(self.filter.condition);
-        let mut matching: Vec<_> =
+        let mut matching_partitions: Vec<_> =
             candidates.filter(|candidate| self.matches(*candidate)).collect();
-        let total = matching.len();
+        let total = matching_partitions.len();
         if self.budget.spend(total) {
-            matching
+            matching_partitions
                 .sort_by_cached_key(|(partition, _)| (partition.topic_name(), partition.index()));
         }
-        (matching.into_iter().skip(self.filter.from).take(self.filter.limit).collect(), total)
+        (
+            matching_partitions
+                .into_iter()
+                .skip(self.filter.from)
+                .take(self.filter.limit)
+                .collect(),
+            total,
+        )
     }
 
     /// Reads the topics in order: up to the end of the page if the total is known, else all of them.
@@ -150,12 +157,12 @@ impl<'a> PartitionSearch<'a> {
         let mut page = Vec::new();
         let mut position = 0;
         for (topic, min_isr) in self.topics() {
-            let candidates = self.partitions_of(topic).map(|partition| (partition, min_isr));
+            let candidates = self.topic_partitions(topic).map(|partition| (partition, min_isr));
             if condition.is_none() && broker.is_none() {
                 // All its partitions match, so those outside of the page need not be read.
-                let skipped = from.saturating_sub(position);
-                if skipped < topic.partition_count() {
-                    page.extend(candidates.take(end.saturating_sub(position)).skip(skipped));
+                let skip_count = from.saturating_sub(position);
+                if skip_count < topic.partition_count() {
+                    page.extend(candidates.take(end.saturating_sub(position)).skip(skip_count));
                 }
                 position += topic.partition_count();
             } else {
@@ -187,7 +194,7 @@ impl<'a> PartitionSearch<'a> {
         topics.filter_map(|topic| Some((topic, (self.visible_min_isr)(topic.name())?)))
     }
 
-    fn partitions_of(&self, topic: TopicView<'a>) -> impl Iterator<Item = PartitionView<'a>> {
+    fn topic_partitions(&self, topic: TopicView<'a>) -> impl Iterator<Item = PartitionView<'a>> {
         topic.partitions().take_while(|_| self.budget.spend(1))
     }
 
@@ -196,8 +203,9 @@ impl<'a> PartitionSearch<'a> {
     }
 
     fn matches(&self, (partition, min_isr): Candidate<'_>) -> bool {
-        let holds =
-            |condition: PartitionCondition| condition.holds(partition, min_isr, &self.racks);
+        let holds = |condition: PartitionCondition| {
+            condition.matches_partition(partition, min_isr, &self.racks)
+        };
         self.is_on_broker(partition) && self.filter.condition.is_none_or(holds)
     }
 
@@ -226,21 +234,23 @@ mod tests {
 
     /// Topics of 10 partitions, not created in the order of their names. `has_problems`: some partitions are offline, out
     /// of sync or being reassigned.
-    fn cluster(topics: i32, has_problems: bool) -> Image {
+    fn cluster_image(topics: i32, has_problems: bool) -> Image {
         let mut image = Image::default();
-        let mut apply = |record: Record| {
+        let mut apply_record = |record: Record| {
             let stamp = Stamp { offset: image.end_offset(), time: 0 };
             image.apply(&record, stamp).unwrap();
         };
         for topic in 0..topics {
             let topic_id = Uuid::from_u128(1_000 + topic as u128);
             let name = format!("t{:05}", topic * 7 % topics);
-            apply(Record::Topic(TopicRecord { name, topic_id }));
+            apply_record(Record::Topic(TopicRecord { name, topic_id }));
             for partition_id in 0..10 {
                 let number = topic * 10 + partition_id;
                 let has_problem = |divisor| has_problems && number % divisor == 0;
-                let replicas: Vec<_> = (0..3).map(|n| BrokerId((number + n) % BROKERS)).collect();
-                apply(Record::Partition(PartitionRecord {
+                let replicas: Vec<_> = (0..3)
+                    .map(|replica_index| BrokerId((number + replica_index) % BROKERS))
+                    .collect();
+                apply_record(Record::Partition(PartitionRecord {
                     topic_id,
                     partition_id,
                     leader: if has_problem(17) { BrokerId(-1) } else { replicas[0] },
@@ -254,7 +264,7 @@ mod tests {
         image
     }
 
-    fn filter(
+    fn partition_filter(
         condition: Option<PartitionCondition>,
         broker: Option<(i32, BrokerRole)>,
         from: usize,
@@ -263,7 +273,7 @@ mod tests {
         PartitionFilter { condition, broker, topic: None, has_counts: false, from, limit: 13 }
     }
 
-    fn search<'a>(
+    fn partition_search<'a>(
         image: &'a Image,
         filter: &'a PartitionFilter,
         sees_all_topics: bool,
@@ -280,17 +290,24 @@ mod tests {
     fn assert_equals_full_scan(search: &PartitionSearch<'_>) {
         let PartitionFilter { condition, broker, from, limit, .. } = *search.filter;
         let topics = search.image.topics();
-        let visible = topics.filter(|topic| (search.visible_min_isr)(topic.name()).is_some());
-        let on_broker: Vec<_> = visible
+        let visible_topics =
+            topics.filter(|topic| (search.visible_min_isr)(topic.name()).is_some());
+        let on_broker: Vec<_> = visible_topics
             .flat_map(TopicView::partitions)
             .filter(|partition| search.is_on_broker(*partition))
             .collect();
         let key = |partition: &PartitionView<'_>| (partition.topic_id(), partition.index());
-        let matching = on_broker.iter().filter(|partition| search.matches((**partition, 2)));
-        let expected: Vec<_> = matching.clone().skip(from).take(limit).map(key).collect();
+        let matching_partitions =
+            on_broker.iter().filter(|partition| search.matches((**partition, 2)));
+        let expected: Vec<_> =
+            matching_partitions.clone().skip(from).take(limit).map(key).collect();
         let (page, total) = search.page();
         let page: Vec<_> = page.iter().map(|(partition, _)| key(partition)).collect();
-        assert_eq!((page, total), (expected, matching.count()), "{condition:?} {broker:?} {from}");
+        assert_eq!(
+            (page, total),
+            (expected, matching_partitions.count()),
+            "{condition:?} {broker:?} {from}"
+        );
         if condition.is_none() {
             let mut counts = ConditionCounts::default();
             on_broker.iter().for_each(|partition| counts.add(search.conditions((*partition, 2))));
@@ -302,13 +319,13 @@ mod tests {
     fn counters_and_indexes_give_the_result_of_a_full_scan() {
         let budget = ItemBudget::new(usize::MAX);
         let brokers = [(1, Replica), (1, Leader), (1, OutOfSync), (BROKERS, Replica)];
-        for image in [cluster(60, false), cluster(60, true)] {
+        for image in [cluster_image(60, false), cluster_image(60, true)] {
             for condition in NAMES.map(PartitionCondition::from_name).into_iter().chain([None]) {
                 for broker in brokers.map(Some).into_iter().chain([None]) {
                     for from in [0, 8, 40, 595, 600] {
-                        let filter = filter(condition, broker, from);
-                        assert_equals_full_scan(&search(&image, &filter, true, &budget));
-                        assert_equals_full_scan(&search(&image, &filter, false, &budget));
+                        let filter = partition_filter(condition, broker, from);
+                        assert_equals_full_scan(&partition_search(&image, &filter, true, &budget));
+                        assert_equals_full_scan(&partition_search(&image, &filter, false, &budget));
                     }
                 }
             }
@@ -316,20 +333,21 @@ mod tests {
     }
 
     #[test]
-    fn page_looks_at_few_of_20_000_partitions() {
-        let (healthy, unhealthy) = (cluster(2_000, false), cluster(2_000, true));
+    fn page_visits_few_of_20_000_partitions() {
+        let (healthy_image, unhealthy_image) =
+            (cluster_image(2_000, false), cluster_image(2_000, true));
         for (image, condition, broker, items_max) in [
-            (&healthy, None, None, 100),
-            (&healthy, None, Some((1, Replica)), 1_000),
-            (&healthy, None, Some((1, Leader)), 1_000),
-            (&healthy, None, Some((1, OutOfSync)), 0),
-            (&healthy, Some(UnderMinIsr), None, 0),
-            (&unhealthy, Some(UnderReplicated), None, 300),
-            (&unhealthy, Some(Reassigning), None, 1_000),
-            (&unhealthy, Some(UnderMinIsr), Some((1, Replica)), 2_000),
+            (&healthy_image, None, None, 100),
+            (&healthy_image, None, Some((1, Replica)), 1_000),
+            (&healthy_image, None, Some((1, Leader)), 1_000),
+            (&healthy_image, None, Some((1, OutOfSync)), 0),
+            (&healthy_image, Some(UnderMinIsr), None, 0),
+            (&unhealthy_image, Some(UnderReplicated), None, 300),
+            (&unhealthy_image, Some(Reassigning), None, 1_000),
+            (&unhealthy_image, Some(UnderMinIsr), Some((1, Replica)), 2_000),
         ] {
             let budget = ItemBudget::new(items_max);
-            search(image, &filter(condition, broker, 0), true, &budget).page();
+            partition_search(image, &partition_filter(condition, broker, 0), true, &budget).page();
             assert!(!budget.is_exceeded(), "{condition:?} {broker:?}");
         }
     }

@@ -8,7 +8,7 @@ use axum::http::Method;
 use axum::response::Response;
 use serde::Deserialize;
 
-use super::describe_brokers_acls_users::limit;
+use super::describe_brokers_acls_users::parse_limit;
 use super::dry_run::DryRun;
 use super::moves::EmptyBody;
 use crate::api::yakt_only::{PolicyAction, PolicyRequest, YaktRequest};
@@ -17,7 +17,7 @@ use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::{CheckedExtractor, read_body};
 use crate::http::history::state_at::RequestedState;
 use crate::http::history::work_queue::{ITEMS_PER_ELEMENT, ListQueue};
-use crate::http::legacy::endpoints::check_writes;
+use crate::http::legacy::endpoints::check_may_write;
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::{HttpError, JsonReply};
 use crate::image::{Image, TopicView};
@@ -47,24 +47,24 @@ type Client = Extension<Arc<HttpCaller>>;
 type PolicyReply = Result<JsonReply<PolicyReport>, HttpError>;
 
 /// `GET /v1/policy`.
-pub(crate) async fn policy(
+pub(crate) async fn get_policy(
     State(context): State<HttpContext>,
     Extension(client): Client,
     Extension(ListQueue(queue)): Extension<ListQueue>,
-    requested: RequestedState,
+    requested_state: RequestedState,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<PolicyQuery>>,
 ) -> Result<Response, HttpError> {
     let skip = query.skip.as_deref().map_or(Ok(0), str::parse::<u32>);
     let listing = PolicyListing {
         topic: query.topic,
         skip: skip.map_err(|_| HttpError::bad_request("skip must be a whole number."))? as usize,
-        limit: limit(query.limit.as_deref(), LISTED_MAX)?,
+        limit: parse_limit(query.limit.as_deref(), LISTED_MAX)?,
     };
-    let items = items_to_read(requested.image(), &listing);
+    let items = items_to_read(requested_state.image(), &listing);
     let report = move || {
-        let view = client.view(&requested.latest, &context.settings);
-        let image = requested.image();
-        JsonReply::at_end(image, PolicyReport::of(&view, None, image, &listing))
+        let view = client.read_view(&requested_state.latest_state, &context.settings);
+        let image = requested_state.image();
+        JsonReply::at_image_end(image, PolicyReport::of(&view, None, image, &listing))
     };
     Ok(queue.respond(items, report).await)
 }
@@ -78,7 +78,7 @@ fn items_to_read(image: &Image, listing: &PolicyListing) -> usize {
 }
 
 /// `PUT /v1/policy`.
-pub(crate) async fn replace(
+pub(crate) async fn replace_policy(
     State(context): State<HttpContext>,
     Extension(client): Client,
     Extension(queue): Extension<ListQueue>,
@@ -87,11 +87,11 @@ pub(crate) async fn replace(
 ) -> PolicyReply {
     check_permissions(&context, &client)?;
     let text = file::decode(&read_body(request).await?).map_err(HttpError::bad_request)?;
-    change(&context, client, queue, PolicyAction::Replace(text), None, &dry_run).await
+    submit_policy_action(&context, client, queue, PolicyAction::Replace(text), None, &dry_run).await
 }
 
 /// `DELETE /v1/policy`.
-pub(crate) async fn clear(
+pub(crate) async fn clear_policy(
     State(context): State<HttpContext>,
     Extension(client): Client,
     Extension(queue): Extension<ListQueue>,
@@ -100,11 +100,11 @@ pub(crate) async fn clear(
 ) -> PolicyReply {
     check_permissions(&context, &client)?;
     body?;
-    change(&context, client, queue, PolicyAction::Clear, None, &dry_run).await
+    submit_policy_action(&context, client, queue, PolicyAction::Clear, None, &dry_run).await
 }
 
 /// `PUT` and `DELETE /v1/topics/{name}/protection`.
-pub(crate) async fn protection(
+pub(crate) async fn change_topic_protection(
     State(context): State<HttpContext>,
     Extension(client): Client,
     Extension(queue): Extension<ListQueue>,
@@ -119,18 +119,18 @@ pub(crate) async fn protection(
         Method::DELETE => PolicyAction::Unprotect(vec![topic.clone()]),
         _ => PolicyAction::Protect(vec![topic.clone()]),
     };
-    change(&context, client, queue, action, Some(topic), &dry_run).await
+    submit_policy_action(&context, client, queue, action, Some(topic), &dry_run).await
 }
 
 /// All changes need the same permissions. They are checked before the body, as on other routes.
 fn check_permissions(context: &HttpContext, client: &HttpCaller) -> Result<(), HttpError> {
-    check_writes(client)?;
+    check_may_write(client)?;
     let request = PolicyRequest { action: PolicyAction::Clear, is_dry_run: false, listing: None };
     Ok(YaktRequest::Policy(request)
-        .check(&client.view(&context.current_state(), &context.settings))?)
+        .check(&client.read_view(&context.current_state(), &context.settings))?)
 }
 
-async fn change(
+async fn submit_policy_action(
     context: &HttpContext,
     client: Arc<HttpCaller>,
     ListQueue(queue): ListQueue,
@@ -148,13 +148,13 @@ async fn change(
         let state = Arc::clone(&state);
         let settings = Arc::clone(&context.settings);
         let listing = PolicyListing { topic, skip: 0, limit: LISTED_MAX };
-        move || Ok(request.preview(&client.view(&state, &settings), &listing))
+        move || Ok(request.preview(&client.read_view(&state, &settings), &listing))
     };
     let report = queue.run(preview).await??;
     let state = if request.is_dry_run {
         state
     } else {
-        context.write(YaktRequest::Policy(request), caller).await?.1
+        context.submit_write(YaktRequest::Policy(request), caller).await?.1
     };
-    Ok(JsonReply::at_end(&state.image, report))
+    Ok(JsonReply::at_image_end(&state.image, report))
 }

@@ -39,7 +39,7 @@ impl AclsByPrincipal {
     }
 
     /// The entries of this principal for a resource of this name, literal and prefixed ones.
-    pub(super) fn matching<'a>(
+    pub(super) fn matching_entries<'a>(
         &'a self,
         resource_type: i8,
         name: &'a str,
@@ -59,7 +59,7 @@ impl AclsByPrincipal {
             is_same_group.then_some(key.name)
         };
         let wildcard = (name != WILDCARD).then_some(PrincipalOrder { name: WILDCARD, ..literal });
-        let prefixes = prefixes(name, floor_prefix);
+        let prefixes = existing_prefixes(name, floor_prefix);
         let prefixes =
             prefixes.map(move |name| PrincipalOrder { name, pattern_type: PREFIXED, ..literal });
         let keys = [literal].into_iter().chain(wildcard).chain(prefixes);
@@ -71,7 +71,7 @@ impl AclsByPrincipal {
     }
 
     /// All entries of this principal for this resource type.
-    pub(super) fn all<'a>(
+    pub(super) fn principal_entries<'a>(
         &'a self,
         resource_type: i8,
         principal: &'a str,
@@ -99,30 +99,30 @@ impl AclsByPrincipal {
 /// The existing prefixes of a name, the longest first. `floor_prefix` returns the greatest existing prefix that is
 /// not greater than a text. Its common part with the name limits the length of the next candidate, so only
 /// few are looked up.
-pub(super) fn prefixes<'a>(
+pub(super) fn existing_prefixes<'a>(
     name: &'a str,
     floor_prefix: impl Fn(&str) -> Option<&'a str>,
 ) -> impl Iterator<Item = &'a str> {
-    let mut rest = Some(name);
+    let mut remaining_name = Some(name);
     std::iter::from_fn(move || {
         loop {
-            let longest = rest?;
-            let candidate = floor_prefix(longest)?;
-            let common = common_prefix(longest, candidate);
-            if common.len() == candidate.len() {
-                rest = common.char_indices().next_back().map(|(end, _)| &longest[..end]);
+            let longest_prefix = remaining_name?;
+            let candidate = floor_prefix(longest_prefix)?;
+            let shared_prefix = common_prefix(longest_prefix, candidate);
+            if shared_prefix.len() == candidate.len() {
+                remaining_name =
+                    shared_prefix.char_indices().next_back().map(|(end, _)| &longest_prefix[..end]);
                 return Some(candidate);
             }
-            rest = Some(common);
+            remaining_name = Some(shared_prefix);
         }
     })
 }
 
 /// The common prefix.
-fn common_prefix<'a>(first: &'a str, other: &str) -> &'a str {
-    let length =
-        first.bytes().zip(other.bytes()).take_while(|(first, other)| first == other).count();
-    &first[..first.floor_char_boundary(length)]
+fn common_prefix<'a>(left: &'a str, right: &str) -> &'a str {
+    let length = left.bytes().zip(right.bytes()).take_while(|(left, right)| left == right).count();
+    &left[..left.floor_char_boundary(length)]
 }
 
 /// Has a sort key: an entry, or the key alone, so that a lookup needs no entry.
@@ -176,7 +176,7 @@ mod tests {
                 steps.set(steps.get() + 1);
                 existing.iter().rfind(|prefix| **prefix <= upper_bound).copied()
             };
-            prefixes(name, floor_prefix).collect::<Vec<_>>()
+            existing_prefixes(name, floor_prefix).collect::<Vec<_>>()
         };
         assert_eq!(find("abcd"), ["abc", "ab", "a", ""]);
         assert_eq!(find("abè"), ["ab", "a", ""], "é and è begin with the same byte");

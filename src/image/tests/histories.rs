@@ -11,31 +11,31 @@ use super::*;
 struct Choices<'a>(std::slice::Iter<'a, u32>);
 
 impl Choices<'_> {
-    fn below(&mut self, bound: usize) -> usize {
+    fn number_below(&mut self, upper_bound: usize) -> usize {
         let choice = self.0.next().copied().unwrap_or(0) as usize;
-        if bound == 0 { 0 } else { choice % bound }
+        if upper_bound == 0 { 0 } else { choice % upper_bound }
     }
-    fn one_in(&mut self, n: usize) -> bool {
-        self.below(n) == 0
+    fn has_random_hit(&mut self, odds: usize) -> bool {
+        self.number_below(odds) == 0
     }
     /// Distinct brokers from 0 to 9; sometimes more than a packed row holds.
-    fn brokers(&mut self) -> Vec<i32> {
-        let count = if self.one_in(6) { 6 } else { 1 + self.below(4) };
-        let first = self.below(10);
-        (0..count).map(|index| ((first + index * 3) % 10) as i32).collect()
+    fn random_brokers(&mut self) -> Vec<i32> {
+        let count = if self.has_random_hit(6) { 6 } else { 1 + self.number_below(4) };
+        let first_broker = self.number_below(10);
+        (0..count).map(|index| ((first_broker + index * 3) % 10) as i32).collect()
     }
-    fn subset_of(&mut self, list: &[BrokerId]) -> Vec<BrokerId> {
-        let mask = self.below(64);
+    fn random_subset(&mut self, list: &[BrokerId]) -> Vec<BrokerId> {
+        let mask = self.number_below(64);
         let mut subset: Vec<_> = list
             .iter()
             .enumerate()
             .filter(|(index, _)| mask >> index & 1 == 1)
             .map(|(_, id)| *id)
             .collect();
-        if self.one_in(3) {
+        if self.has_random_hit(3) {
             subset.reverse();
         }
-        if self.one_in(12) {
+        if self.has_random_hit(12) {
             subset.push(BrokerId(11));
         }
         subset
@@ -83,7 +83,7 @@ impl Model {
         }
     }
 
-    fn keys_where(&self, predicate: impl Fn(&Partition) -> bool) -> Vec<(Uuid, i32)> {
+    fn matching_keys(&self, predicate: impl Fn(&Partition) -> bool) -> Vec<(Uuid, i32)> {
         self.partitions
             .iter()
             .filter(|(_, partition)| predicate(partition))
@@ -95,25 +95,26 @@ impl Model {
 /// A random next record that is valid for the image.
 fn next_record(image: &Image, choices: &mut Choices<'_>) -> Record {
     let topic = {
-        let position = choices.below(image.counts().topics);
+        let position = choices.number_below(image.counts().topics);
         image.topics().nth(position)
     };
     let existing_partition = {
-        let position = choices.below(image.counts().partitions);
+        let position = choices.number_below(image.counts().partitions);
         image.partitions().nth(position).map(PartitionView::to_owned)
     };
     let broker = {
-        let position = choices.below(image.brokers().count());
+        let position = choices.number_below(image.brokers().count());
         image.brokers().nth(position)
     };
-    match (choices.below(20), topic, existing_partition, broker) {
+    match (choices.number_below(20), topic, existing_partition, broker) {
         (0, ..) => {
-            let mut record = register(choices.below(10) as i32, image.end_offset());
-            record.fenced = choices.one_in(2);
-            if choices.one_in(3)
-                && let Some(existing) = image.broker(record.broker_id)
+            let mut record =
+                registration_record(choices.number_below(10) as i32, image.end_offset());
+            record.fenced = choices.has_random_hit(2);
+            if choices.has_random_hit(3)
+                && let Some(existing_broker) = image.broker(record.broker_id)
             {
-                record.incarnation_id = existing.incarnation_id;
+                record.incarnation_id = existing_broker.incarnation_id;
             }
             record.into()
         }
@@ -123,82 +124,94 @@ fn next_record(image: &Image, choices: &mut Choices<'_>) -> Record {
         (2 | 3, .., Some(broker)) => BrokerRegistrationChangeRecord {
             broker_id: broker.id,
             broker_epoch: broker.epoch,
-            fenced: choices.below(3) as i8 - 1,
-            in_controlled_shutdown: choices.below(2) as i8,
-            cordoned_log_dirs: choices.one_in(3).then(Vec::new),
+            fenced: choices.number_below(3) as i8 - 1,
+            in_controlled_shutdown: choices.number_below(2) as i8,
+            cordoned_log_dirs: choices.has_random_hit(3).then(Vec::new),
             ..Default::default()
         }
         .into(),
         (4 | 5, ..) => {
-            let n = image.end_offset() as u32;
-            TopicRecord { name: format!("t{}-{n}", choices.below(9)), topic_id: topic_id(n) }.into()
+            let topic_number = image.end_offset() as u32;
+            TopicRecord {
+                name: format!("t{}-{topic_number}", choices.number_below(9)),
+                topic_id: topic_id(topic_number),
+            }
+            .into()
         }
-        (6, Some(topic), ..) if choices.one_in(2) => {
+        (6, Some(topic), ..) if choices.has_random_hit(2) => {
             RemoveTopicRecord { topic_id: topic.id() }.into()
         }
         (6..=9, Some(topic), ..) => {
-            let index = topic.next_partition_index() + if choices.one_in(8) { 3 } else { 0 };
-            let index = if choices.one_in(9) { choices.below(5) as i32 } else { index };
-            let mut record = partition(0, index, &choices.brokers());
+            let index =
+                topic.next_partition_index() + if choices.has_random_hit(8) { 3 } else { 0 };
+            let index =
+                if choices.has_random_hit(9) { choices.number_below(5) as i32 } else { index };
+            let mut record = partition_record(0, index, &choices.random_brokers());
             record.topic_id = topic.id();
-            record.isr = choices.subset_of(&record.replicas);
+            record.isr = choices.random_subset(&record.replicas);
             record.leader = record.isr.first().copied().unwrap_or(BrokerId(-1));
             record.eligible_leader_replicas =
-                choices.one_in(3).then(|| choices.subset_of(&record.replicas));
-            if choices.one_in(6) {
-                record.adding_replicas = choices.subset_of(&record.replicas);
+                choices.has_random_hit(3).then(|| choices.random_subset(&record.replicas));
+            if choices.has_random_hit(6) {
+                record.adding_replicas = choices.random_subset(&record.replicas);
             }
-            if choices.one_in(4) {
+            if choices.has_random_hit(4) {
                 record.directories.clear();
             }
             record.into()
         }
         (10..=15, _, Some(partition), _) => {
-            let replicas = choices.one_in(5).then(|| ids(&choices.brokers()));
+            let replicas = choices.has_random_hit(5).then(|| broker_ids(&choices.random_brokers()));
             let new_replicas = replicas.clone().unwrap_or_else(|| partition.replicas.clone());
-            let directories = (replicas.is_some() || choices.one_in(8)).then(|| {
+            let directories = (replicas.is_some() || choices.has_random_hit(8)).then(|| {
                 new_replicas.iter().map(|id| Uuid::from_u128(0xd100 + id.0 as u128)).collect()
             });
             PartitionChangeRecord {
                 partition_id: partition.index,
                 topic_id: partition.topic_id,
-                isr: choices.one_in(2).then(|| choices.subset_of(&new_replicas)),
-                leader: [-2, -2, -1, new_replicas[0].0][choices.below(4)],
+                isr: choices.has_random_hit(2).then(|| choices.random_subset(&new_replicas)),
+                leader: [-2, -2, -1, new_replicas[0].0][choices.number_below(4)],
                 removing_replicas: choices
-                    .one_in(6)
-                    .then(|| choices.subset_of(&partition.replicas)),
-                adding_replicas: choices.one_in(6).then(Vec::new),
-                leader_recovery_state: [-1, -1, 0, 1][choices.below(4)],
+                    .has_random_hit(6)
+                    .then(|| choices.random_subset(&partition.replicas)),
+                adding_replicas: choices.has_random_hit(6).then(Vec::new),
+                leader_recovery_state: [-1, -1, 0, 1][choices.number_below(4)],
                 eligible_leader_replicas: choices
-                    .one_in(3)
-                    .then(|| choices.subset_of(&new_replicas)),
-                last_known_elr: choices.one_in(4).then(|| choices.subset_of(&new_replicas)),
+                    .has_random_hit(3)
+                    .then(|| choices.random_subset(&new_replicas)),
+                last_known_elr: choices
+                    .has_random_hit(4)
+                    .then(|| choices.random_subset(&new_replicas)),
                 replicas,
                 directories,
             }
             .into()
         }
         (16, Some(topic), ..) => ClearElrRecord {
-            topic_name: if choices.one_in(2) { topic.name().to_owned() } else { String::new() },
+            topic_name: if choices.has_random_hit(2) {
+                topic.name().to_owned()
+            } else {
+                String::new()
+            },
         }
         .into(),
         (17, topic, ..) => ConfigRecord {
             resource_type: if topic.is_some() { 2 } else { 4 },
             resource_name: topic.map_or(String::new(), |topic| topic.name().to_owned()),
-            name: format!("key{}", choices.below(3)),
-            value: choices.one_in(2).then(|| format!("{}", choices.below(100))),
+            name: format!("key{}", choices.number_below(3)),
+            value: choices.has_random_hit(2).then(|| format!("{}", choices.number_below(100))),
         }
         .into(),
         (18, ..) => {
-            let next = image.next_producer_id().unwrap_or(0) + 1000;
-            let broker_id = BrokerId(choices.below(10) as i32);
-            ProducerIdsRecord { broker_id, broker_epoch: 1, next_producer_id: next }.into()
+            let next_id = image.next_producer_id().unwrap_or(0) + 1000;
+            let broker_id = BrokerId(choices.number_below(10) as i32);
+            ProducerIdsRecord { broker_id, broker_epoch: 1, next_producer_id: next_id }.into()
         }
         (19, ..) => ClientQuotaRecord {
             entity: vec![EntityData { entity_type: "user".to_owned(), entity_name: None }],
-            key: format!("key{}", choices.below(2)),
-            value: choices.below(10) as f64,
-            remove: choices.one_in(2),
+            key: format!("key{}", choices.number_below(2)),
+            value: choices.number_below(10) as f64,
+            remove: choices.has_random_hit(2),
         }
         .into(),
         _ => NoOpRecord {}.into(),
@@ -281,46 +294,46 @@ proptest! {
     ) {
         let mut choices = Choices(numbers.iter());
         let mut builder = ImageBuilder::default();
-        builder.add(metadata_version(30));
+        builder.apply_record(metadata_version_record(30));
         let mut model = Model::default();
-        let mut older = vec![builder.image.clone()];
+        let mut older_images = vec![builder.image.clone()];
         while !choices.0.as_slice().is_empty() {
             let record = next_record(&builder.image, &mut choices);
-            let sessionless = match &record {
-                Record::RegisterBroker(registration) if choices.one_in(3) => {
+            let sessionless_brokers = match &record {
+                Record::RegisterBroker(registration) if choices.has_random_hit(3) => {
                     vec![registration.broker_id]
                 }
                 _ => Vec::new(),
             };
-            builder.try_add_with(record.clone(), &sessionless).expect("the record fits");
+            builder.try_apply_sessionless_record(record.clone(), &sessionless_brokers).expect("the record fits");
             model.apply(&record);
-            older.push(builder.image.clone());
+            older_images.push(builder.image.clone());
         }
         let image = builder.image;
 
-        prop_assert_eq!(&reloaded(&image, true), &image);
-        prop_assert!(reloaded(&image, false).records().eq(image.records()));
+        prop_assert_eq!(&reload_image(&image, true), &image);
+        prop_assert!(reload_image(&image, false).records().eq(image.records()));
         assert_matches_model(&image, &model);
-        assert_matches_model(&reloaded(&image, true), &model);
+        assert_matches_model(&reload_image(&image, true), &model);
 
-        let old_image = pick.get(&older);
+        let old_image = pick.get(&older_images);
         let mut contents = image_contents(old_image);
         record_changes(image.changes(old_image.end_offset() - 1, ObjectKinds::ALL), &mut contents);
         prop_assert_eq!(contents, image_contents(&image));
 
         // The older image shares its indexes with the newer one.
-        for image in [&image, old_image, &reloaded(&image, true), &reloaded(&image, false)] {
-            for after in [-1, old_image.end_offset() / 2] {
-                let merged: Vec<_> = image.changes_in_order(after, ObjectKinds::ALL, true).collect();
-                let sorted = image.changes(after, ObjectKinds::ALL);
-                prop_assert_eq!(format!("{merged:?}"), format!("{sorted:?}"));
+        for image in [&image, old_image, &reload_image(&image, true), &reload_image(&image, false)] {
+            for after_offset in [-1, old_image.end_offset() / 2] {
+                let merged_changes: Vec<_> = image.changes_in_order(after_offset, ObjectKinds::ALL, true).collect();
+                let sorted_changes = image.changes(after_offset, ObjectKinds::ALL);
+                prop_assert_eq!(format!("{merged_changes:?}"), format!("{sorted_changes:?}"));
             }
         }
     }
 }
 
 fn assert_matches_model(image: &Image, model: &Model) {
-    let sorted = |views: &mut dyn Iterator<Item = PartitionView<'_>>| {
+    let sorted_keys = |views: &mut dyn Iterator<Item = PartitionView<'_>>| {
         let mut keys: Vec<_> =
             views.map(|partition| (partition.topic_id(), partition.index())).collect();
         keys.sort();
@@ -329,7 +342,7 @@ fn assert_matches_model(image: &Image, model: &Model) {
     let topics: Vec<_> =
         image.topics().map(|topic| (topic.name().to_owned(), topic.id())).collect();
     assert_eq!(topics, model.topics.clone().into_iter().collect::<Vec<_>>());
-    assert_eq!(sorted(&mut image.partitions()), model.keys_where(|_| true));
+    assert_eq!(sorted_keys(&mut image.partitions()), model.matching_keys(|_| true));
     for ((id, index), expected) in &model.partitions {
         let view = image.partition(*id, *index).expect("the plain model has it");
         assert_eq!(view.to_owned(), *expected);
@@ -345,11 +358,12 @@ fn assert_matches_model(image: &Image, model: &Model) {
     for broker in (0..12).map(BrokerId) {
         let start = PartitionCursor::default();
         let with_broker =
-            model.keys_where(|partition| partition.borrow().members().contains(&broker));
-        assert_eq!(sorted(&mut image.partitions_on_broker(broker, start)), with_broker);
-        let hosted = model.keys_where(|partition| partition.replicas.contains(&broker));
-        assert_eq!(image.replica_count(broker), hosted.len());
-        let led_partitions = model.keys_where(|partition| partition.leader == Some(broker));
+            model.matching_keys(|partition| partition.borrow().all_brokers().contains(&broker));
+        assert_eq!(sorted_keys(&mut image.partitions_on_broker(broker, start)), with_broker);
+        let hosted_partitions =
+            model.matching_keys(|partition| partition.replicas.contains(&broker));
+        assert_eq!(image.replica_count(broker), hosted_partitions.len());
+        let led_partitions = model.matching_keys(|partition| partition.leader == Some(broker));
         assert_eq!(image.leader_count(broker), led_partitions.len());
         // In slices of one partition, each continuing after the previous one.
         let mut slices = Vec::new();
@@ -363,13 +377,16 @@ fn assert_matches_model(image: &Image, model: &Model) {
     }
     let counts = image.counts();
     assert_eq!((counts.topics, counts.partitions), (model.topics.len(), model.partitions.len()));
-    assert_eq!(counts.leaderless, model.keys_where(|partition| partition.leader.is_none()).len());
-    let not_preferred = model.keys_where(|partition| {
+    assert_eq!(
+        counts.leaderless,
+        model.matching_keys(|partition| partition.leader.is_none()).len()
+    );
+    let non_preferred_partitions = model.matching_keys(|partition| {
         partition.leader.is_none() || partition.leader != partition.preferred_leader()
     });
-    assert_eq!(counts.not_preferred, not_preferred.len());
-    let under_replicated = model.keys_where(|partition| {
+    assert_eq!(counts.not_preferred, non_preferred_partitions.len());
+    let under_replicated_partitions = model.matching_keys(|partition| {
         partition.isr.len() + partition.adding.len() < partition.replicas.len()
     });
-    assert_eq!(counts.under_replicated, under_replicated.len());
+    assert_eq!(counts.under_replicated, under_replicated_partitions.len());
 }

@@ -55,14 +55,14 @@ impl StoredLogHistory {
     }
 
     /// Sets the state that was published last.
-    pub(crate) fn set_applied(&self, state: &AppliedState) {
+    pub(crate) fn set_applied_state(&self, state: &AppliedState) {
         let mut log_end = self.log_end();
         log_end.index = state.index.clone();
-        log_end.applied_index = state.last_applied.map(|last| last.index);
+        log_end.applied_index = state.last_applied_id.map(|last_id| last_id.index);
         log_end.end = state.end_offset();
-        let run = (log_end.applied_index.unwrap_or_default(), log_end.end);
-        if log_end.recent.last() != Some(&run) {
-            log_end.recent.push_back(run);
+        let log_position = (log_end.applied_index.unwrap_or_default(), log_end.end);
+        if log_end.recent.last() != Some(&log_position) {
+            log_end.recent.push_back(log_position);
         }
         if log_end.recent.len() > RECENT_MAX {
             log_end.recent.pop_front();
@@ -81,7 +81,7 @@ impl StoredLogHistory {
         if log_end.applied_index.is_none_or(|applied_index| applied_index <= index) {
             return log_end.end;
         }
-        let recent = log_end.recent.iter().rev().find(|(last, _)| *last <= index);
+        let recent = log_end.recent.iter().rev().find(|(last_index, _)| *last_index <= index);
         let indexed_batch = || {
             log_end
                 .index
@@ -92,12 +92,12 @@ impl StoredLogHistory {
     }
 
     /// The offset index as last published.
-    pub(crate) fn index(&self) -> OffsetIndex {
+    pub(crate) fn offset_index(&self) -> OffsetIndex {
         self.log_end().index.clone()
     }
 
     /// Removes what is known about entries below `floor`, which are about to be deleted.
-    pub(crate) fn forget_below(&self, floor: u64) {
+    pub(crate) fn remove_index_below(&self, floor: u64) {
         self.log_end().index.remove_below(floor);
     }
 
@@ -107,7 +107,7 @@ impl StoredLogHistory {
 
     /// Calls `visit` with each batch that was applied, starting at an index position, until `visit` returns
     /// false.
-    fn scan(
+    fn scan_batches(
         &self,
         from: IndexedBatch,
         log_end: &AppliedLogEnd,
@@ -135,11 +135,11 @@ impl StoredLogHistory {
     }
 
     /// Whole batches, beginning with the one that contains `offset`: at least one, and at most `bytes_max`.
-    fn collect<T>(
+    fn collect_batches<T>(
         &self,
         offset: Offset,
         bytes_max: usize,
-        read: impl Fn(BatchEntry) -> Result<T>,
+        read_entry: impl Fn(BatchEntry) -> Result<T>,
     ) -> Result<Vec<T>> {
         let log_end = self.log_end().clone();
         let indexed_batch = log_end.index.indexed_batch_for_offset(offset);
@@ -147,7 +147,7 @@ impl StoredLogHistory {
         let indexed_batch = indexed_batch.with_context(|| format!("offset {offset} is deleted"))?;
         let mut batches = Vec::new();
         let mut bytes = 0;
-        self.scan(indexed_batch, &log_end, |change| {
+        self.scan_batches(indexed_batch, &log_end, |change| {
             let batch = Batch(change.batch.clone());
             if batch.next_offset() <= offset {
                 return Ok(true);
@@ -155,7 +155,7 @@ impl StoredLogHistory {
             bytes += batch.len();
             let fits = batches.is_empty() || bytes <= bytes_max;
             if fits {
-                batches.push(read(change)?);
+                batches.push(read_entry(change)?);
             }
             Ok(fits)
         })?;
@@ -172,14 +172,18 @@ impl fmt::Debug for StoredLogHistory {
 
 impl metadata_log::LogHistory for StoredLogHistory {
     fn read(&self, offset: Offset, bytes_max: usize) -> Result<Vec<Batch>> {
-        self.collect(offset, bytes_max, |change| Ok(Batch(change.batch)))
+        self.collect_batches(offset, bytes_max, |change| Ok(Batch(change.batch)))
     }
 
     fn logged(&self, offset: Offset, bytes_max: usize) -> Result<Vec<LoggedBatch>> {
-        self.collect(offset, bytes_max, |change| {
-            let sessionless = raft_values::decode_sessionless(&change.sessionless)?;
+        self.collect_batches(offset, bytes_max, |change| {
+            let sessionless_brokers = raft_values::decode_sessionless_brokers(&change.sessionless)?;
             let origins = raft_values::decode_origins(change.format, &change.origins)?;
-            Ok(LoggedBatch { batch: Batch(change.batch), sessionless, origins })
+            Ok(LoggedBatch {
+                batch: Batch(change.batch),
+                sessionless: sessionless_brokers,
+                origins,
+            })
         })
     }
 
@@ -197,7 +201,7 @@ impl metadata_log::LogHistory for StoredLogHistory {
             return Ok(None);
         };
         let mut offset = None;
-        self.scan(indexed_batch, &log_end, |change| {
+        self.scan_batches(indexed_batch, &log_end, |change| {
             let batch = Batch(change.batch);
             offset = (batch.time() >= time).then(|| batch.base_offset());
             Ok(offset.is_none())
@@ -213,11 +217,11 @@ impl metadata_log::LogHistory for StoredLogHistory {
             .map_or(log_end.end, |indexed_batch| indexed_batch.offset)
     }
 
-    fn state(&self, after: Offset, last: Offset) -> Result<Option<Image>> {
+    fn state(&self, after_offset: Offset, last_offset: Offset) -> Result<Option<Image>> {
         // The log has a gap after an older one.
-        let first = self.first_offset().max(after + 1);
-        let image = self.0.states.newest(first, last)?;
-        Ok(image.or_else(|| (first == 0).then(Image::default)))
+        let first_offset = self.first_offset().max(after_offset + 1);
+        let image = self.0.states.newest_state(first_offset, last_offset)?;
+        Ok(image.or_else(|| (first_offset == 0).then(Image::default)))
     }
 
     fn snapshots(&self) -> Vec<Arc<Snapshot>> {
@@ -227,7 +231,7 @@ impl metadata_log::LogHistory for StoredLogHistory {
     fn oldest_state(&self) -> Offset {
         match self.first_offset() {
             0 => 0,
-            first => self.0.states.oldest_end(first).unwrap_or_else(|| self.end_offset()),
+            first => self.0.states.oldest_end_offset(first).unwrap_or_else(|| self.end_offset()),
         }
     }
 }

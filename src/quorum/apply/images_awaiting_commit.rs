@@ -36,18 +36,25 @@ impl ProposedImages {
     /// positions are dropped, since their entries cannot follow any more.
     pub(crate) fn take(&self, position: ProposalPosition) -> Option<Image> {
         self.with_queue(|queue| {
-            while queue.front().is_some_and(|proposed| proposed.position < position) {
+            while queue.front().is_some_and(|proposed_image| proposed_image.position < position) {
                 queue.pop_front();
             }
-            let is_match = queue.front().is_some_and(|proposed| proposed.position == position);
-            if is_match { queue.pop_front().map(|proposed| proposed.image) } else { None }
+            let is_match =
+                queue.front().is_some_and(|proposed_image| proposed_image.position == position);
+            if is_match {
+                queue.pop_front().map(|proposed_image| proposed_image.image)
+            } else {
+                None
+            }
         })
     }
 
     /// Drops the image of a proposal that failed, or that is not applied through this node.
-    pub(crate) fn forget(&self, ticket: u64) {
+    pub(crate) fn discard_image(&self, ticket: u64) {
         self.with_queue(|queue| {
-            if let Ok(index) = queue.binary_search_by_key(&ticket, |proposed| proposed.ticket) {
+            if let Ok(index) =
+                queue.binary_search_by_key(&ticket, |proposed_image| proposed_image.ticket)
+            {
                 queue.remove(index);
             }
         });
@@ -64,18 +71,18 @@ mod tests {
 
     #[test]
     fn image_is_found_by_proposal_position() {
-        let pending = ProposedImages::default();
+        let pending_images = ProposedImages::default();
         let position = |run, base_offset| ProposalPosition { epoch: 4, run, base_offset };
         for (ticket, position) in
             [(1, position(1, 0)), (2, position(1, 5)), (3, position(1, 6)), (4, position(2, 5))]
         {
-            pending.push(ticket, position, Image::default());
+            pending_images.push(ticket, position, Image::default());
         }
-        assert!(pending.take(position(1, 1)).is_none(), "nobody proposed it");
-        pending.forget(2);
-        assert!(pending.take(position(1, 5)).is_none(), "it was given up");
-        assert!(pending.take(position(1, 6)).is_some());
-        assert!(pending.take(position(2, 5)).is_some());
-        assert!(pending.take(position(2, 5)).is_none(), "only once");
+        assert!(pending_images.take(position(1, 1)).is_none(), "nobody proposed it");
+        pending_images.discard_image(2);
+        assert!(pending_images.take(position(1, 5)).is_none(), "it was given up");
+        assert!(pending_images.take(position(1, 6)).is_some());
+        assert!(pending_images.take(position(2, 5)).is_some());
+        assert!(pending_images.take(position(2, 5)).is_none(), "only once");
     }
 }

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use crate::controller::QuorumEvent;
 use crate::ids::{Epoch, Voter};
 use crate::locks::lock;
-use crate::quorum::openraft_types::{epoch_of, kafka_id};
+use crate::quorum::openraft_types::{kafka_node_id, term_to_epoch};
 use crate::quorum::publisher::Publisher;
 use crate::time_and_random::Clock;
 
@@ -29,7 +29,7 @@ struct LeadershipInner {
     clock: Arc<dyn Clock>,
     publisher: Publisher,
     events: QuorumEventSender,
-    inner: Mutex<LeadershipState>,
+    state: Mutex<LeadershipState>,
 }
 
 #[derive(Default)]
@@ -60,119 +60,124 @@ impl Leadership {
         publisher: Publisher,
         events: QuorumEventSender,
     ) -> Self {
-        let inner = Mutex::default();
-        Self(Arc::new(LeadershipInner { node_id, clock, publisher, events, inner }))
+        let state = Mutex::default();
+        Self(Arc::new(LeadershipInner { node_id, clock, publisher, events, state }))
     }
 
     /// Handles a change of openraft's state.
     pub(crate) fn on_role_change(&self, role: RaftRole) {
-        self.with_state(|shared, inner| {
-            if inner.role == role {
+        self.with_state(|leadership, state| {
+            if state.role == role {
                 return;
             }
-            inner.role = role;
-            if role.leader == Some(shared.node_id) {
+            state.role = role;
+            if role.leader == Some(leadership.node_id) {
                 // A majority has just voted for this node, so the check of the quorum contact starts now.
-                shared.publisher.current().contact.note_acknowledgement(shared.clock.ticks());
+                leadership
+                    .publisher
+                    .current()
+                    .contact
+                    .note_acknowledgement(leadership.clock.ticks());
             }
-            if inner
+            if state
                 .announced_term
-                .is_some_and(|term| role.term != term || role.leader != Some(shared.node_id))
+                .is_some_and(|term| role.term != term || role.leader != Some(leadership.node_id))
             {
-                inner.announced_term = None;
+                state.announced_term = None;
             }
-            if inner.announced_term.is_none() {
-                shared.publish(inner);
-                let leader = role.leader.map(kafka_id);
-                shared.send_event(QuorumEvent::Following { epoch: epoch_of(role.term), leader });
+            if state.announced_term.is_none() {
+                leadership.publish_quorum_state(state);
+                let leader = role.leader.map(kafka_node_id);
+                leadership
+                    .send_event(QuorumEvent::Following { epoch: term_to_epoch(role.term), leader });
             }
-            shared.announce(inner);
+            leadership.announce_leadership(state);
         });
     }
 
     /// Handles an entry of this term that was applied and published.
-    pub(crate) fn on_applied(&self, term: u64) {
-        self.with_state(|shared, inner| {
-            if inner.applied_term != term {
-                inner.applied_term = term;
-                shared.announce(inner);
+    pub(crate) fn on_entry_applied(&self, term: u64) {
+        self.with_state(|leadership, state| {
+            if state.applied_term != term {
+                state.applied_term = term;
+                leadership.announce_leadership(state);
             }
         });
     }
 
     /// Handles a new voter set that was applied.
-    pub(crate) fn on_voters(&self, voters: Vec<Voter>) {
-        self.with_state(|shared, inner| {
-            if *inner.voters != voters {
-                inner.voters = Arc::new(voters.clone());
-                shared.publish(inner);
-                shared.send_event(QuorumEvent::Voters(voters));
+    pub(crate) fn on_voters_changed(&self, voters: Vec<Voter>) {
+        self.with_state(|leadership, state| {
+            if *state.voters != voters {
+                state.voters = Arc::new(voters.clone());
+                leadership.publish_quorum_state(state);
+                leadership.send_event(QuorumEvent::Voters(voters));
             }
         });
     }
 
     /// The voters as last applied.
     pub(crate) fn current_voters(&self) -> Arc<Vec<Voter>> {
-        self.with_state(|_, inner| Arc::clone(&inner.voters))
+        self.with_state(|_, state| Arc::clone(&state.voters))
     }
 
     /// Reports that this node leads the term but a majority no longer answers.
     pub(crate) fn report_out_of_contact(&self, epoch: Epoch) {
-        self.with_state(|shared, inner| {
-            if inner.announced_term.map(epoch_of) == Some(epoch) {
-                shared.send_event(QuorumEvent::OutOfContact { epoch });
+        self.with_state(|leadership, state| {
+            if state.announced_term.map(term_to_epoch) == Some(epoch) {
+                leadership.send_event(QuorumEvent::OutOfContact { epoch });
             }
         });
     }
 
     /// The term that was announced as led by this node.
     pub(crate) fn leader_term(&self) -> Option<u64> {
-        self.with_state(|_, inner| inner.announced_term)
+        self.with_state(|_, state| state.announced_term)
     }
 
     /// The term whose leader is in contact, and whether this node is that leader.
     pub(crate) fn term_with_leader(&self) -> Option<(u64, bool)> {
-        self.with_state(|shared, inner| {
-            let is_leader = inner.role.leader? == shared.node_id;
-            (!is_leader || inner.announced_term.is_some()).then_some((inner.role.term, is_leader))
+        self.with_state(|leadership, state| {
+            let is_leader = state.role.leader? == leadership.node_id;
+            (!is_leader || state.announced_term.is_some()).then_some((state.role.term, is_leader))
         })
     }
 
     fn with_state<T>(&self, work: impl FnOnce(&LeadershipInner, &mut LeadershipState) -> T) -> T {
-        work(&self.0, &mut lock(&self.0.inner))
+        work(&self.0, &mut lock(&self.0.state))
     }
 }
 
 impl LeadershipInner {
     /// Announces the leadership if both conditions hold and it was not announced yet.
-    fn announce(&self, inner: &mut LeadershipState) {
-        let RaftRole { term, leader, .. } = inner.role;
-        let is_leader = leader == Some(self.node_id) && inner.applied_term == term && term > 0;
-        if !is_leader || inner.announced_term.is_some() {
+    fn announce_leadership(&self, state: &mut LeadershipState) {
+        let RaftRole { term, leader, .. } = state.role;
+        let is_leader = leader == Some(self.node_id) && state.applied_term == term && term > 0;
+        if !is_leader || state.announced_term.is_some() {
             return;
         }
-        inner.announced_term = Some(term);
-        self.publish(inner);
+        state.announced_term = Some(term);
+        self.publish_quorum_state(state);
         self.publisher.current().contact.note_acknowledgement(self.clock.ticks());
-        let image = self.publisher.committed();
-        self.send_event(QuorumEvent::Leading { epoch: epoch_of(term), image });
+        let image = self.publisher.committed_image();
+        self.send_event(QuorumEvent::Leading { epoch: term_to_epoch(term), image });
     }
 
-    fn publish(&self, inner: &LeadershipState) {
-        let RaftRole { term, leader, is_removed } = inner.role;
-        let active = inner.announced_term.is_some();
-        let local_id = kafka_id(self.node_id);
+    fn publish_quorum_state(&self, state: &LeadershipState) {
+        let RaftRole { term, leader, is_removed } = state.role;
+        let is_active = state.announced_term.is_some();
+        let local_id = kafka_node_id(self.node_id);
         let voters = if is_removed {
-            Arc::new(inner.voters.iter().filter(|voter| voter.id != local_id).cloned().collect())
+            Arc::new(state.voters.iter().filter(|voter| voter.id != local_id).cloned().collect())
         } else {
-            Arc::clone(&inner.voters)
+            Arc::clone(&state.voters)
         };
-        self.publisher.edit(|published| {
-            let quorum = &mut published.quorum;
-            quorum.epoch = epoch_of(term);
-            quorum.leader = leader.map(kafka_id);
-            quorum.active = active;
-            if !active {
+        self.publisher.edit(|published_state| {
+            let quorum = &mut published_state.quorum;
+            quorum.epoch = term_to_epoch(term);
+            quorum.leader = leader.map(kafka_node_id);
+            quorum.active = is_active;
+            if !is_active {
                 quorum.replicas = Arc::default();
             }
             quorum.voters = voters;
@@ -198,7 +203,7 @@ mod tests {
     use Step::{Applied, Role as Changed};
 
     #[track_caller]
-    fn check(steps: &[Step], expected: &[&str]) {
+    fn assert_leadership_events(steps: &[Step], expected: &[&str]) {
         let (events, mut receiver) = mpsc::unbounded_channel();
         let clock = Arc::new(ManualClock::default());
         let publisher = Publisher::new(PublishedState::default());
@@ -208,7 +213,7 @@ mod tests {
                 Changed(term, leader) => {
                     leadership.on_role_change(RaftRole { term, leader, is_removed: false })
                 }
-                Applied(term) => leadership.on_applied(term),
+                Applied(term) => leadership.on_entry_applied(term),
             }
         }
         let mut actual = Vec::new();
@@ -222,26 +227,35 @@ mod tests {
             });
         }
         assert_eq!(actual, expected);
-        let is_leader = actual.last().is_some_and(|last| last.starts_with("leading"));
+        let is_leader = actual.last().is_some_and(|last_event| last_event.starts_with("leading"));
         assert_eq!(publisher.current().quorum.active, is_leader);
         assert_eq!(leadership.leader_term().is_some(), is_leader);
     }
 
     #[test]
     fn leadership_starts_when_own_term_is_applied() {
-        check(&[Changed(2, Some(1)), Applied(1)], &["following 2 1"]);
-        check(&[Changed(2, Some(1)), Applied(2)], &["following 2 1", "leading 2"]);
-        check(&[Applied(2), Changed(2, Some(1))], &["following 2 1", "leading 2"]);
-        check(&[Changed(2, Some(1)), Applied(2), Applied(2)], &["following 2 1", "leading 2"]);
+        assert_leadership_events(&[Changed(2, Some(1)), Applied(1)], &["following 2 1"]);
+        assert_leadership_events(
+            &[Changed(2, Some(1)), Applied(2)],
+            &["following 2 1", "leading 2"],
+        );
+        assert_leadership_events(
+            &[Applied(2), Changed(2, Some(1))],
+            &["following 2 1", "leading 2"],
+        );
+        assert_leadership_events(
+            &[Changed(2, Some(1)), Applied(2), Applied(2)],
+            &["following 2 1", "leading 2"],
+        );
     }
 
     #[test]
     fn leadership_ends_with_term() {
-        check(
+        assert_leadership_events(
             &[Changed(2, Some(1)), Applied(2), Changed(3, None), Changed(3, Some(2)), Applied(3)],
             &["following 2 1", "leading 2", "following 3 -1", "following 3 2"],
         );
-        check(
+        assert_leadership_events(
             &[Changed(2, Some(1)), Applied(2), Changed(4, Some(1)), Applied(4)],
             &["following 2 1", "leading 2", "following 4 1", "leading 4"],
         );

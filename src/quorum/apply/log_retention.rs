@@ -56,22 +56,22 @@ impl LogRetention {
     }
 
     async fn delete_old_entries(&self) -> Result<()> {
-        let Some(oldest) = self.snapshots.oldest() else {
+        let Some(oldest_snapshot_index) = self.snapshots.oldest_snapshot_index() else {
             return Ok(());
         };
-        let Some(purged) = self.log.purged() else {
+        let Some(purged_id) = self.log.last_purged_id() else {
             return Ok(());
         };
-        let limit = (oldest + 1).min(purged.index + 1);
+        let limit = (oldest_snapshot_index + 1).min(purged_id.index + 1);
         let retention = Retention {
             ms: self.settings.yakt_history_retention_ms,
-            bytes: log_bytes(
+            bytes: log_retention_bytes(
                 self.settings.yakt_history_retention_bytes,
                 self.snapshots.base_bytes(),
             ),
         };
-        let index = self.history.index();
-        let retention_floor = retention.floor(&index, self.clock.now(), limit);
+        let index = self.history.offset_index();
+        let retention_floor = retention.history_floor(&index, self.clock.now(), limit);
         let floor = match self.snapshots.floor_at_base(retention_floor, &index) {
             Some(floor) => floor,
             None if index.starts_at_zero() => return Ok(()),
@@ -84,7 +84,7 @@ impl LogRetention {
             return Ok(());
         }
         self.snapshots.raise_history_floor(floor).await?;
-        self.history.forget_below(floor);
+        self.history.remove_index_below(floor);
         let entries = self.entries.clone();
         let snapshots = self.snapshots.clone();
         let drop_entries = move || {
@@ -110,7 +110,7 @@ fn is_worth_compacting(index: &OffsetIndex, old_floor: u64, floor: u64) -> bool 
 
 /// How much of `yakt.history.retention.bytes` is left for log entries beside the old snapshots: at least half of it. -1:
 /// unlimited.
-fn log_bytes(retention_bytes: i64, base_bytes: u64) -> i64 {
+fn log_retention_bytes(retention_bytes: i64, base_bytes: u64) -> i64 {
     let bases = i64::try_from(base_bytes).unwrap_or(i64::MAX);
     if retention_bytes < 0 { -1 } else { retention_bytes - bases.min(retention_bytes / 2) }
 }
@@ -123,20 +123,20 @@ struct Retention {
 
 impl Retention {
     /// The first entry that has to stay, no later than `limit`.
-    fn floor(&self, index: &OffsetIndex, now: Millis, limit: u64) -> u64 {
+    fn history_floor(&self, index: &OffsetIndex, now: Millis, limit: u64) -> u64 {
         let by_time = (self.ms >= 0).then(|| {
-            let oldest = now.saturating_sub(self.ms);
-            let first_retained =
-                index.indexed_batches().find(|indexed_batch| indexed_batch.time >= oldest);
-            first_retained.map_or(limit, |indexed_batch| indexed_batch.index)
+            let cutoff_time = now.saturating_sub(self.ms);
+            let first_retained_batch =
+                index.indexed_batches().find(|indexed_batch| indexed_batch.time >= cutoff_time);
+            first_retained_batch.map_or(limit, |indexed_batch| indexed_batch.index)
         });
         let by_size = (self.bytes >= 0).then(|| {
             let index_entries = index.indexed_batches().count();
             let retained_count = usize::try_from(self.bytes.unsigned_abs() / INDEX_INTERVAL_BYTES)
                 .unwrap_or(index_entries);
-            let first_retained =
+            let first_retained_batch =
                 index.indexed_batches().nth(index_entries.saturating_sub(retained_count));
-            first_retained.map_or(limit, |indexed_batch| indexed_batch.index)
+            first_retained_batch.map_or(limit, |indexed_batch| indexed_batch.index)
         });
         by_time.max(by_size).unwrap_or(0).min(limit)
     }
@@ -149,11 +149,14 @@ mod tests {
 
     /// Batches every ten entries and 100 ms, starting with entry 0 at time 0. Each has the size of `index_entries`
     /// index positions.
-    fn index(index_entries: u64) -> OffsetIndex {
+    fn sample_index(index_entries: u64) -> OffsetIndex {
         let mut index = OffsetIndex::default();
-        for n in 0..10 {
-            let indexed_batch =
-                IndexedBatch { offset: n * 10, time: n * 100, index: n as u64 * 10 };
+        for batch_number in 0..10 {
+            let indexed_batch = IndexedBatch {
+                offset: batch_number * 10,
+                time: batch_number * 100,
+                index: batch_number as u64 * 10,
+            };
             index.push(indexed_batch, 1, (index_entries * INDEX_INTERVAL_BYTES) as usize);
         }
         index
@@ -161,7 +164,9 @@ mod tests {
 
     #[test]
     fn stricter_retention_bound_applies_up_to_limit() {
-        let floor = |ms, bytes, limit| Retention { ms, bytes }.floor(&index(1), 1_000, limit);
+        let floor = |ms, bytes, limit| {
+            Retention { ms, bytes }.history_floor(&sample_index(1), 1_000, limit)
+        };
         assert_eq!(floor(-1, -1, 95), 0);
         assert_eq!(floor(500, -1, 95), 50);
         assert_eq!(floor(0, -1, 95), 95);
@@ -175,23 +180,37 @@ mod tests {
 
     #[test]
     fn old_snapshots_count_as_history() {
-        assert_eq!([log_bytes(-1, 10), log_bytes(100, 0), log_bytes(100, 30)], [-1, 100, 70]);
-        assert_eq!([log_bytes(100, 90), log_bytes(0, 90), log_bytes(1, u64::MAX)], [50, 0, 1]);
+        assert_eq!(
+            [
+                log_retention_bytes(-1, 10),
+                log_retention_bytes(100, 0),
+                log_retention_bytes(100, 30)
+            ],
+            [-1, 100, 70]
+        );
+        assert_eq!(
+            [
+                log_retention_bytes(100, 90),
+                log_retention_bytes(0, 90),
+                log_retention_bytes(1, u64::MAX)
+            ],
+            [50, 0, 1]
+        );
     }
 
     #[test]
     fn large_batches_are_retained_by_size() {
         let index_entries = COMPACTION_BYTES_MIN / INDEX_INTERVAL_BYTES;
         let retention = Retention { ms: -1, bytes: 3 * COMPACTION_BYTES_MIN as i64 };
-        assert_eq!(retention.floor(&index(index_entries), 1_000, 95), 70);
+        assert_eq!(retention.history_floor(&sample_index(index_entries), 1_000, 95), 70);
         // Small entries are deleted by the thousand, large ones one by one.
         assert!(
-            is_worth_compacting(&index(index_entries), 0, 20)
-                && !is_worth_compacting(&index(index_entries), 0, 0)
+            is_worth_compacting(&sample_index(index_entries), 0, 20)
+                && !is_worth_compacting(&sample_index(index_entries), 0, 0)
         );
         assert!(
-            is_worth_compacting(&index(1), 0, COMPACTION_ENTRIES_MIN)
-                && !is_worth_compacting(&index(1), 0, 90)
+            is_worth_compacting(&sample_index(1), 0, COMPACTION_ENTRIES_MIN)
+                && !is_worth_compacting(&sample_index(1), 0, 90)
         );
     }
 }

@@ -29,7 +29,7 @@ pub(crate) struct Proposer {
     proposed_images: ProposedImages,
     log_format: LogFormatVersion,
     reporter: OutcomeReporter,
-    closed: AtomicBool,
+    is_closed: AtomicBool,
 }
 
 /// Counts the proposals in flight and reports their outcomes.
@@ -47,7 +47,7 @@ impl Proposer {
         events: QuorumEventSender,
     ) -> Self {
         let reporter = OutcomeReporter { events, in_flight: Arc::default() };
-        Self { raft, proposed_images, log_format, reporter, closed: AtomicBool::new(false) }
+        Self { raft, proposed_images, log_format, reporter, is_closed: AtomicBool::new(false) }
     }
 
     /// Whether all nodes run a release that supports the migration to other controllers.
@@ -57,28 +57,36 @@ impl Proposer {
 
     /// Refuses all further proposals, because the node stops.
     pub(crate) fn close(&self) {
-        self.closed.store(true, Ordering::Release);
+        self.is_closed.store(true, Ordering::Release);
     }
 
     /// Whether the node stops.
     pub(crate) fn is_closed(&self) -> bool {
-        self.closed.load(Ordering::Acquire)
+        self.is_closed.load(Ordering::Acquire)
     }
 
     /// Proposes a batch without blocking. There is one caller, and the log has the order of its calls.
     pub(crate) fn propose(&self, proposal: Proposal) {
-        let Proposal { ticket, epoch, run, batch, sessionless, origins, after } = proposal;
+        let Proposal {
+            ticket,
+            epoch,
+            run,
+            batch,
+            sessionless: sessionless_brokers,
+            origins,
+            after: image_after,
+        } = proposal;
         let is_full = self.reporter.in_flight.load(Ordering::Relaxed) >= PENDING_OUTCOMES_MAX;
         if is_full || self.is_closed() {
-            return self.reporter.report(ticket, ProposalOutcome::NotAppended);
+            return self.reporter.report_outcome(ticket, ProposalOutcome::NotAppended);
         }
         // The state machine checks this again. A record that cannot be read would stop every broker.
         if let Err(error) = batch.verify() {
             tracing::error!("refused to propose a damaged batch: {error}");
-            return self.reporter.report(ticket, ProposalOutcome::NotAppended);
+            return self.reporter.report_outcome(ticket, ProposalOutcome::NotAppended);
         }
         let Ok(term) = u64::try_from(epoch) else {
-            return self.reporter.report(ticket, ProposalOutcome::NotAppended);
+            return self.reporter.report_outcome(ticket, ProposalOutcome::NotAppended);
         };
         let position = ProposalPosition { epoch, run, base_offset: batch.base_offset() };
         let format = self.log_format.next_entry_format();
@@ -86,26 +94,26 @@ impl Proposer {
             format,
             run,
             origins: raft_values::encode_origins(format, &origins),
-            sessionless: raft_values::encode_sessionless(&sessionless),
+            sessionless: raft_values::encode_sessionless_brokers(&sessionless_brokers),
             batch: batch.0,
         };
         self.reporter.in_flight.fetch_add(1, Ordering::Relaxed);
-        self.proposed_images.push(ticket, position, after);
+        self.proposed_images.push(ticket, position, image_after);
         let reporter = self.reporter.clone();
         let proposed_images = self.proposed_images.clone();
-        let reply = WriteResponder::new(move |result| {
-            let outcome = outcome(result);
+        let responder = WriteResponder::new(move |result| {
+            let outcome = proposal_outcome(result);
             if matches!(outcome, ProposalOutcome::NotAppended | ProposalOutcome::Unknown) {
-                proposed_images.forget(ticket);
+                proposed_images.discard_image(ticket);
             }
             reporter.in_flight.fetch_sub(1, Ordering::Relaxed);
-            reporter.report(ticket, outcome);
+            reporter.report_outcome(ticket, outcome);
         });
         let leader = CommittedLeaderId::new(term);
         let write = self.raft.write(change).with_leader(leader);
         // Raft's queue has space, so one poll is enough, and no task needs to be woken. If raft has ended, it
         // drops the reply, which reports that.
-        let enqueue = tokio::task::unconstrained(write.responder(reply).into_future());
+        let enqueue = tokio::task::unconstrained(write.responder(responder).into_future());
         if !matches!(enqueue.now_or_never(), Some(Ok(()))) {
             tracing::debug!(ticket, "not proposed");
         }
@@ -113,12 +121,12 @@ impl Proposer {
 }
 
 impl OutcomeReporter {
-    fn report(&self, ticket: u64, outcome: ProposalOutcome) {
+    fn report_outcome(&self, ticket: u64, outcome: ProposalOutcome) {
         self.events.send(QuorumEvent::Outcome { ticket, outcome }).ok();
     }
 }
 
-fn outcome(result: Option<ClientWriteResult<TypeConfig>>) -> ProposalOutcome {
+fn proposal_outcome(result: Option<ClientWriteResult<TypeConfig>>) -> ProposalOutcome {
     match result {
         Some(Ok(response)) => match response.data {
             ApplyResult::Done => ProposalOutcome::Applied,

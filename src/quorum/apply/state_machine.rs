@@ -30,7 +30,7 @@ use crate::quorum::fault_handler::FaultHandler;
 use crate::quorum::log::offset_index::IndexedBatch;
 use crate::quorum::openraft_types::{
     ApplyResult, BatchEntry, EntryPayload, LogEntry, LogId, SnapshotMeta, StoredMembership,
-    TypeConfig, epoch_of, term_of, uniform_voters,
+    TypeConfig, log_term, term_to_epoch, uniform_voters,
 };
 use crate::quorum::publisher::Publisher;
 use crate::quorum::skip_stale_batches::BatchBase;
@@ -93,7 +93,7 @@ impl StateMachine {
                 self.apply_change(id, &change).with_context(|| format!("entry {id}"))?
             }
         };
-        self.state.last_applied = Some(id);
+        self.state.last_applied_id = Some(id);
         Ok(result)
     }
 
@@ -104,30 +104,30 @@ impl StateMachine {
             run: change.run,
             base_offset: batch.base_offset(),
         };
-        let proposed = self.proposed_images.take(position);
+        let proposed_image = self.proposed_images.take(position);
         let base = BatchBase {
             term: u64::try_from(position.epoch).context("a batch of a negative epoch")?,
             run: position.run,
             base_offset: position.base_offset,
         };
-        if !self.state.fence.pass(base, term_of(&id), self.state.end_offset()) {
+        if !self.state.fence.pass(base, log_term(&id), self.state.end_offset()) {
             tracing::warn!(
                 "entry {id}: skipped the batch at offset {} of run {}, which depends on an uncommitted one",
                 position.base_offset,
                 position.run
             );
-            self.state.index.push_void(id.index);
+            self.state.index.push_void_batch(id.index);
             return Ok(ApplyResult::Void);
         }
-        let before =
-            (cfg!(debug_assertions) && proposed.is_some()).then(|| self.state.image.clone());
-        match proposed {
-            Some(after) => self.state.image = after,
-            None => apply(&mut self.state.image, &batch, change)?,
+        let image_before =
+            (cfg!(debug_assertions) && proposed_image.is_some()).then(|| self.state.image.clone());
+        match proposed_image {
+            Some(image_after) => self.state.image = image_after,
+            None => apply_batch(&mut self.state.image, &batch, change)?,
         }
-        if let Some(mut image) = before {
-            apply(&mut image, &batch, change)?;
-            check_same(&image, &self.state.image)?;
+        if let Some(mut image) = image_before {
+            apply_batch(&mut image, &batch, change)?;
+            check_images_equal(&image, &self.state.image)?;
         }
         let end = self.state.end_offset();
         if end != batch.next_offset() {
@@ -135,27 +135,30 @@ impl StateMachine {
         }
         let indexed_batch =
             IndexedBatch { offset: position.base_offset, time: batch.time(), index: id.index };
-        self.state.index.push(indexed_batch, epoch_of(term_of(&id)), change.size_hint());
-        self.snapshots.note_applied(batch.len() as u64);
+        self.state.index.push(indexed_batch, term_to_epoch(log_term(&id)), change.size_hint());
+        self.snapshots.add_applied_bytes(batch.len() as u64);
         self.log.push(batch);
         Ok(ApplyResult::Done)
     }
 
     /// Publishes what was applied, then completes the waiting requests.
-    fn publish(&mut self, responders: &mut Vec<(ApplyResponder<TypeConfig>, ApplyResult)>) {
+    fn publish_applied_state(
+        &mut self,
+        responders: &mut Vec<(ApplyResponder<TypeConfig>, ApplyResult)>,
+    ) {
         self.state.index.remove_below(self.snapshots.history_floor());
-        self.history.set_applied(&self.state);
+        self.history.set_applied_state(&self.state);
         self.publisher.commit(&self.state.image, &self.log);
         // Before the leader barrier, because a leader starts with the voters of its log.
         let membership = &self.state.membership;
         if self.published_membership != *membership.log_id() {
             self.published_membership = *membership.log_id();
             if let Some(voters) = uniform_voters(membership.membership()) {
-                self.leadership.on_voters(voters);
+                self.leadership.on_voters_changed(voters);
             }
         }
-        if let Some(last) = &self.state.last_applied {
-            self.leadership.on_applied(term_of(last));
+        if let Some(last_id) = &self.state.last_applied_id {
+            self.leadership.on_entry_applied(log_term(last_id));
         }
         for (responder, result) in responders.drain(..) {
             responder.send(result);
@@ -163,20 +166,20 @@ impl StateMachine {
     }
 
     /// Replaces the whole state by that of a snapshot.
-    pub(crate) fn replace(&mut self, state: AppliedState) {
+    pub(crate) fn replace_state(&mut self, state: AppliedState) {
         self.log = new_metadata_log(&state, &self.history);
         self.state = state;
-        self.publish(&mut Vec::new());
-        self.publisher.edit(|published| published.snapshots_loaded += 1);
+        self.publish_applied_state(&mut Vec::new());
+        self.publisher.edit(|published_state| published_state.snapshots_loaded += 1);
     }
 
     /// A snapshot of the current state. The next record after it is in the log.
-    fn builder(&mut self) -> SnapshotBuilder {
+    fn snapshot_builder(&mut self) -> SnapshotBuilder {
         self.state.index.index_next_batch();
         self.snapshots.builder(self.state.clone())
     }
 
-    fn fatal(&self, error: &anyhow::Error) -> io::Error {
+    fn fatal_error(&self, error: &anyhow::Error) -> io::Error {
         self.fault.raise(format!("cannot apply the log: {error:#}"));
         self.fault.to_io_error()
     }
@@ -189,20 +192,26 @@ fn new_metadata_log(state: &AppliedState, history: &StoredLogHistory) -> Metadat
 }
 
 /// Applies a batch to an image, as followers and replay do.
-fn apply(image: &mut Image, batch: &Batch, change: &BatchEntry) -> Result<()> {
+fn apply_batch(image: &mut Image, batch: &Batch, change: &BatchEntry) -> Result<()> {
     batch.verify().context("the batch is damaged")?;
-    let sessionless = raft_values::decode_sessionless(&change.sessionless)?;
-    image.apply_batch(batch, &sessionless).context("the records cannot be applied")?;
+    let sessionless_brokers = raft_values::decode_sessionless_brokers(&change.sessionless)?;
+    image.apply_batch(batch, &sessionless_brokers).context("the records cannot be applied")?;
     Ok(())
 }
 
 /// Debug builds apply each proposal a second time and compare: the leader must publish the same state as all
 /// others.
-fn check_same(applied: &Image, proposed: &Image) -> Result<()> {
-    let position_of = |image: &Image| (image.end_offset(), image.last_epoch(), image.last_time());
-    let is_small = applied.counts().partitions <= COMPARED_PARTITIONS_MAX;
-    if position_of(applied) != position_of(proposed) || (is_small && applied != proposed) {
-        bail!("the proposal's image at {:?} differs from its records", position_of(proposed));
+fn check_images_equal(applied_image: &Image, proposed_image: &Image) -> Result<()> {
+    let image_position =
+        |image: &Image| (image.end_offset(), image.last_epoch(), image.last_time());
+    let is_small = applied_image.counts().partitions <= COMPARED_PARTITIONS_MAX;
+    if image_position(applied_image) != image_position(proposed_image)
+        || (is_small && applied_image != proposed_image)
+    {
+        bail!(
+            "the proposal's image at {:?} differs from its records",
+            image_position(proposed_image)
+        );
     }
     Ok(())
 }
@@ -212,7 +221,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
-        Ok((self.state.last_applied, self.state.membership.clone()))
+        Ok((self.state.last_applied_id, self.state.membership.clone()))
     }
 
     async fn apply<S>(&mut self, entries: S) -> io::Result<()>
@@ -221,29 +230,29 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     {
         let mut entries = pin!(entries);
         let mut responders = Vec::new();
-        let mut unpublished = 0;
+        let mut unpublished_count = 0;
         while let Some(item) = entries.next().await {
-            let (entry, responder) = item.map_err(|error| self.fatal(&error.into()))?;
-            let result = self.apply_entry(entry).map_err(|error| self.fatal(&error))?;
+            let (entry, responder) = item.map_err(|error| self.fatal_error(&error.into()))?;
+            let result = self.apply_entry(entry).map_err(|error| self.fatal_error(&error))?;
             responders.extend(responder.map(|responder| (responder, result)));
-            unpublished += 1;
-            if unpublished == PUBLISH_INTERVAL_ENTRIES {
-                self.publish(&mut responders);
-                unpublished = 0;
+            unpublished_count += 1;
+            if unpublished_count == PUBLISH_INTERVAL_ENTRIES {
+                self.publish_applied_state(&mut responders);
+                unpublished_count = 0;
             }
         }
-        self.publish(&mut responders);
+        self.publish_applied_state(&mut responders);
         Ok(())
     }
 
     /// A snapshot cannot represent an open metadata transaction.
     async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<SnapshotBuilder> {
         let is_open = self.state.image.open_transaction().is_some();
-        (!is_open).then(|| self.builder())
+        (!is_open).then(|| self.snapshot_builder())
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
-        self.builder()
+        self.snapshot_builder()
     }
 
     async fn install_snapshot(
@@ -256,11 +265,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             self.fault.raise(format!("cannot install a snapshot: {error:#}"));
             self.fault.to_io_error()
         })?;
-        self.replace(state);
+        self.replace_state(state);
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<RaftSnapshot>> {
-        self.snapshots.current().map_err(|error| self.fatal(&error))
+        self.snapshots.open_newest().map_err(|error| self.fatal_error(&error))
     }
 }

@@ -26,19 +26,20 @@ const LOGGED_NODES_MAX: usize = 1_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SupportedFormats {
     /// The oldest format that it reads.
-    pub(crate) oldest: u8,
+    pub(crate) oldest_format: u8,
     /// The newest format that it reads. It writes this one if all members read it.
-    pub(crate) newest: u8,
+    pub(crate) newest_format: u8,
     /// The newest format in its log.
-    pub(crate) written: u8,
+    pub(crate) written_format: u8,
 }
 
 impl SupportedFormats {
     /// The formats of the first release, which does not report them.
-    pub(crate) const UNREPORTED: Self = Self { oldest: OLDEST, newest: OLDEST, written: OLDEST };
+    pub(crate) const UNREPORTED: Self =
+        Self { oldest_format: OLDEST, newest_format: OLDEST, written_format: OLDEST };
 
     fn can_read(&self, format: u8) -> bool {
-        (self.oldest..=self.newest).contains(&format)
+        (self.oldest_format..=self.newest_format).contains(&format)
     }
 }
 
@@ -48,45 +49,49 @@ pub(crate) struct LogFormatVersion(Arc<LogFormatVersionInner>);
 
 #[derive(Debug)]
 struct LogFormatVersionInner {
-    newest: u8,
+    newest_format: u8,
     /// The newest format in this node's log.
-    written: AtomicU8,
+    written_format: AtomicU8,
     /// The newest format that all members read, as far as this leader knows.
-    common: AtomicU8,
+    common_format: AtomicU8,
     /// Nodes whose incompatibility was logged.
     logged_nodes: Mutex<BTreeSet<u64>>,
 }
 
 impl LogFormatVersion {
-    /// For a node that reads formats up to `newest`, and whose log has entries up to format `written`.
-    pub(crate) fn new(newest: u8, written: u8) -> Self {
+    /// For a node that reads formats up to `newest_format`, and whose log has entries up to format `written_format`.
+    pub(crate) fn new(newest_format: u8, written_format: u8) -> Self {
         Self(Arc::new(LogFormatVersionInner {
-            newest,
-            written: AtomicU8::new(written.max(OLDEST)),
-            common: AtomicU8::new(OLDEST),
+            newest_format,
+            written_format: AtomicU8::new(written_format.max(OLDEST)),
+            common_format: AtomicU8::new(OLDEST),
             logged_nodes: Mutex::default(),
         }))
     }
 
     /// The formats that this node reports.
-    pub(crate) fn supported(&self) -> SupportedFormats {
-        let written = self.0.written.load(Ordering::Acquire);
-        SupportedFormats { oldest: OLDEST, newest: self.0.newest, written }
+    pub(crate) fn supported_formats(&self) -> SupportedFormats {
+        let written_format = self.0.written_format.load(Ordering::Acquire);
+        SupportedFormats {
+            oldest_format: OLDEST,
+            newest_format: self.0.newest_format,
+            written_format,
+        }
     }
 
     /// The format of the next entry if this node leads.
     pub(crate) fn next_entry_format(&self) -> u8 {
-        self.supported().written.max(self.0.common.load(Ordering::Acquire))
+        self.supported_formats().written_format.max(self.0.common_format.load(Ordering::Acquire))
     }
 
     /// Notes the format of an appended entry. Returns whether it is newer than all before.
-    pub(crate) fn note_appended(&self, format: u8) -> bool {
-        self.0.written.fetch_max(format, Ordering::AcqRel) < format
+    pub(crate) fn record_appended_format(&self, format: u8) -> bool {
+        self.0.written_format.fetch_max(format, Ordering::AcqRel) < format
     }
 
     /// Sets the newest format that all members read.
-    pub(crate) fn set_common(&self, format: u8) {
-        self.0.common.store(format, Ordering::Release);
+    pub(crate) fn set_common_format(&self, format: u8) {
+        self.0.common_format.store(format, Ordering::Release);
     }
 
     /// Logs once when `node` and this one become incompatible, and once when they are compatible again.
@@ -109,12 +114,12 @@ pub(crate) fn describe_incompatibility(
     (leader, leader_formats): (u64, SupportedFormats),
     (follower, follower_formats): (u64, SupportedFormats),
 ) -> Option<String> {
-    let (written, SupportedFormats { oldest, newest, .. }) =
-        (leader_formats.written, follower_formats);
-    (!follower_formats.can_read(written)).then(|| {
+    let (written_format, SupportedFormats { oldest_format, newest_format, .. }) =
+        (leader_formats.written_format, follower_formats);
+    (!follower_formats.can_read(written_format)).then(|| {
         format!(
-            "node {follower} cannot read the log: it supports log formats {oldest} to {newest}, \
-             and the leader, node {leader}, writes format {written}. Start node {follower} with \
+            "node {follower} cannot read the log: it supports log formats {oldest_format} to {newest_format}, \
+             and the leader, node {leader}, writes format {written_format}. Start node {follower} with \
              the release that node {leader} runs"
         )
     })
@@ -134,8 +139,16 @@ pub(crate) struct NewerFormatError {
 
 impl NewerFormatError {
     /// Returns an error if the format is newer than `newest`.
-    pub(crate) fn check(subject: impl Into<String>, format: u8, newest: u8) -> Result<(), Self> {
-        if format <= newest { Ok(()) } else { Err(Self { what: subject.into(), format, newest }) }
+    pub(crate) fn check(
+        subject: impl Into<String>,
+        format: u8,
+        newest_format: u8,
+    ) -> Result<(), Self> {
+        if format <= newest_format {
+            Ok(())
+        } else {
+            Err(Self { what: subject.into(), format, newest: newest_format })
+        }
     }
 }
 
@@ -147,21 +160,28 @@ mod tests {
     fn written_format_is_never_downgraded() {
         let log_format = LogFormatVersion::new(3, 0);
         assert_eq!(log_format.next_entry_format(), OLDEST);
-        log_format.set_common(2);
+        log_format.set_common_format(2);
         assert_eq!(log_format.next_entry_format(), 2);
-        log_format.set_common(OLDEST);
+        log_format.set_common_format(OLDEST);
         assert_eq!(
             log_format.next_entry_format(),
             OLDEST,
             "nothing was written yet: each may go back"
         );
-        assert!(log_format.note_appended(2) && !log_format.note_appended(2));
-        assert_eq!((log_format.next_entry_format(), log_format.supported().written), (2, 2));
+        assert!(log_format.record_appended_format(2) && !log_format.record_appended_format(2));
+        assert_eq!(
+            (log_format.next_entry_format(), log_format.supported_formats().written_format),
+            (2, 2)
+        );
     }
 
     #[test]
     fn incompatible_format_is_reported_with_remedy() {
-        let formats = |oldest, newest, written| SupportedFormats { oldest, newest, written };
+        let formats = |oldest_format, newest_format, written_format| SupportedFormats {
+            oldest_format,
+            newest_format,
+            written_format,
+        };
         let describe = |leader_formats, follower_formats| {
             describe_incompatibility((1, leader_formats), (2, follower_formats))
         };

@@ -61,7 +61,7 @@ pub(crate) const FORMATS: i16 = 20_007;
 pub(crate) const SHUTDOWN_NOTICE: i16 = 20_008;
 
 /// The version of each request.
-pub(crate) fn version_of(key: i16) -> i16 {
+pub(crate) fn request_version(key: i16) -> i16 {
     i16::from(matches!(key, FORMATS | SHUTDOWN_NOTICE))
 }
 
@@ -127,31 +127,31 @@ impl PeerStatus {
     }
 }
 
-fn put_identity(out: &mut Vec<u8>, identity: ReplicaKey) {
+fn write_identity(out: &mut Vec<u8>, identity: ReplicaKey) {
     out.put_u64(identity.node);
     out.put_u128(identity.directory.as_u128());
 }
 
-fn take_identity(input: &mut ByteReader) -> Result<ReplicaKey> {
-    Ok(ReplicaKey { node: input.u64()?, directory: input.uuid()? })
+fn read_identity(input: &mut ByteReader) -> Result<ReplicaKey> {
+    Ok(ReplicaKey { node: input.read_u64()?, directory: input.read_uuid()? })
 }
 
 /// Appends the header of a request.
-pub(crate) fn put_header(out: &mut Vec<u8>, header: &PeerRequestHeader) {
+pub(crate) fn write_request_header(out: &mut Vec<u8>, header: &PeerRequestHeader) {
     out.put_u8(FORMAT);
-    raft_values::put_string(out, &header.cluster_id);
-    put_identity(out, header.from);
-    put_identity(out, header.to);
+    raft_values::write_string(out, &header.cluster_id);
+    write_identity(out, header.from);
+    write_identity(out, header.to);
 }
 
 /// Reads the header of a request.
-pub(crate) fn take_header(input: &mut ByteReader) -> Result<PeerRequestHeader> {
-    let format = input.u8()?;
+pub(crate) fn read_request_header(input: &mut ByteReader) -> Result<PeerRequestHeader> {
+    let format = input.read_u8()?;
     ensure!(format == FORMAT, "a peer uses message format {format}, this node {FORMAT}");
     Ok(PeerRequestHeader {
-        cluster_id: input.string()?.into(),
-        from: take_identity(input)?,
-        to: take_identity(input)?,
+        cluster_id: input.read_string()?.into(),
+        from: read_identity(input)?,
+        to: read_identity(input)?,
     })
 }
 
@@ -163,59 +163,59 @@ pub(crate) fn encode_response(
 ) -> Bytes {
     let mut out = Vec::with_capacity(64);
     out.put_u8(status.code());
-    put_identity(&mut out, from);
+    write_identity(&mut out, from);
     body(&mut out);
     out.into()
 }
 
 /// The inverse of [`encode_response`]; the body is left in `input`.
-pub(crate) fn take_response_header(input: &mut ByteReader) -> Result<(PeerStatus, ReplicaKey)> {
-    Ok((PeerStatus::from_code(input.u8()?)?, take_identity(input)?))
+pub(crate) fn read_response_header(input: &mut ByteReader) -> Result<(PeerStatus, ReplicaKey)> {
+    Ok((PeerStatus::from_code(input.read_u8()?)?, read_identity(input)?))
 }
 
 /// Body of an append request.
-pub(crate) fn put_append(out: &mut Vec<u8>, request: &AppendEntriesRequest<TypeConfig>) {
+pub(crate) fn write_append_request(out: &mut Vec<u8>, request: &AppendEntriesRequest<TypeConfig>) {
     let size: usize =
         request.entries.iter().map(|entry| 12 + raft_values::entry_size_hint(entry)).sum();
     out.reserve(64 + size);
-    raft_values::put_vote(out, &request.vote);
-    raft_values::put_log_id(out, request.prev_log_id.as_ref());
-    raft_values::put_log_id(out, request.leader_commit.as_ref());
+    raft_values::write_vote(out, &request.vote);
+    raft_values::write_log_id(out, request.prev_log_id.as_ref());
+    raft_values::write_log_id(out, request.leader_commit.as_ref());
     out.put_u32(request.entries.len() as u32);
     for entry in &request.entries {
-        put_sized_entry(out, entry);
+        write_sized_entry(out, entry);
     }
 }
 
-fn put_sized_entry(out: &mut Vec<u8>, entry: &LogEntry) {
+fn write_sized_entry(out: &mut Vec<u8>, entry: &LogEntry) {
     out.put_u64(entry.log_id.index);
     let length_position = out.len();
     out.put_u32(0);
-    raft_values::put_entry(out, entry);
+    raft_values::write_entry(out, entry);
     let length = (out.len() - length_position - 4) as u32;
     if let Some(length_field) = out.get_mut(length_position..length_position + 4) {
         length_field.copy_from_slice(&length.to_be_bytes());
     }
 }
 
-/// Reads the body of an append request with entries up to format `newest`; the batches are slices of the
+/// Reads the body of an append request with entries up to format `newest_format`; the batches are slices of the
 /// input.
-pub(crate) fn take_append(
+pub(crate) fn read_append_request(
     input: &mut ByteReader,
-    newest: u8,
+    newest_format: u8,
 ) -> Result<AppendEntriesRequest<TypeConfig>> {
-    let vote = input.vote()?;
-    let prev_log_id = input.log_id()?;
-    let leader_commit = input.log_id()?;
-    let count = input.u32()? as usize;
+    let vote = input.read_vote()?;
+    let prev_log_id = input.read_log_id()?;
+    let leader_commit = input.read_log_id()?;
+    let count = input.read_u32()? as usize;
     ensure!(count <= ENTRIES_MAX, "{count} entries, more than the limit of {ENTRIES_MAX}");
     let mut entries = Vec::with_capacity(count.min(input.0.len() / 26));
     for _ in 0..count {
-        let index = input.u64()?;
-        let length = input.u32()? as usize;
-        let entry = input.take(length)?;
+        let index = input.read_u64()?;
+        let length = input.read_u32()? as usize;
+        let entry = input.read_bytes(length)?;
         let format = entry.first().copied().unwrap_or_default();
-        NewerFormatError::check(format!("entry {index}"), format, newest)?;
+        NewerFormatError::check(format!("entry {index}"), format, newest_format)?;
         entries.push(raft_values::decode_entry(index, entry)?);
     }
     input.expect_end()?;
@@ -223,25 +223,28 @@ pub(crate) fn take_append(
 }
 
 /// Body of the response to an append.
-pub(crate) fn put_append_response(out: &mut Vec<u8>, response: &AppendEntriesResponse<TypeConfig>) {
+pub(crate) fn write_append_response(
+    out: &mut Vec<u8>,
+    response: &AppendEntriesResponse<TypeConfig>,
+) {
     match response {
         AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_) => out.put_u8(0),
         AppendEntriesResponse::Conflict => out.put_u8(1),
         AppendEntriesResponse::HigherVote(vote) => {
             out.put_u8(2);
-            raft_values::put_vote(out, vote);
+            raft_values::write_vote(out, vote);
         }
     }
 }
 
-/// The inverse of [`put_append_response`].
-pub(crate) fn take_append_response(
+/// The inverse of [`write_append_response`].
+pub(crate) fn read_append_response(
     input: &mut ByteReader,
 ) -> Result<AppendEntriesResponse<TypeConfig>> {
-    let response = match input.u8()? {
+    let response = match input.read_u8()? {
         0 => AppendEntriesResponse::Success,
         1 => AppendEntriesResponse::Conflict,
-        2 => AppendEntriesResponse::HigherVote(input.vote()?),
+        2 => AppendEntriesResponse::HigherVote(input.read_vote()?),
         other => bail!("unknown result of an append: {other}"),
     };
     input.expect_end()?;
@@ -249,54 +252,58 @@ pub(crate) fn take_append_response(
 }
 
 /// Body of a vote or pre-vote request.
-pub(crate) fn put_vote_request(out: &mut Vec<u8>, request: &VoteRequest<TypeConfig>) {
-    raft_values::put_vote(out, &request.vote);
-    raft_values::put_log_id(out, request.last_log_id.as_ref());
+pub(crate) fn write_vote_request(out: &mut Vec<u8>, request: &VoteRequest<TypeConfig>) {
+    raft_values::write_vote(out, &request.vote);
+    raft_values::write_log_id(out, request.last_log_id.as_ref());
     out.put_u8(u8::from(request.leadership_transfer));
 }
 
-/// The inverse of [`put_vote_request`].
-pub(crate) fn take_vote_request(input: &mut ByteReader) -> Result<VoteRequest<TypeConfig>> {
-    let mut request = VoteRequest::new(input.vote()?, input.log_id()?);
-    request.leadership_transfer = input.flag()?;
+/// The inverse of [`write_vote_request`].
+pub(crate) fn read_vote_request(input: &mut ByteReader) -> Result<VoteRequest<TypeConfig>> {
+    let mut request = VoteRequest::new(input.read_vote()?, input.read_log_id()?);
+    request.leadership_transfer = input.read_bool()?;
     input.expect_end()?;
     Ok(request)
 }
 
 /// Body of the response to a vote request.
-pub(crate) fn put_vote_response(out: &mut Vec<u8>, response: &VoteResponse<TypeConfig>) {
-    raft_values::put_vote(out, &response.vote);
+pub(crate) fn write_vote_response(out: &mut Vec<u8>, response: &VoteResponse<TypeConfig>) {
+    raft_values::write_vote(out, &response.vote);
     out.put_u8(u8::from(response.vote_granted));
-    raft_values::put_log_id(out, response.last_log_id.as_ref());
+    raft_values::write_log_id(out, response.last_log_id.as_ref());
 }
 
-/// The inverse of [`put_vote_response`].
-pub(crate) fn take_vote_response(input: &mut ByteReader) -> Result<VoteResponse<TypeConfig>> {
-    let vote = input.vote()?;
-    let granted = input.flag()?;
-    let last = input.log_id()?;
+/// The inverse of [`write_vote_response`].
+pub(crate) fn read_vote_response(input: &mut ByteReader) -> Result<VoteResponse<TypeConfig>> {
+    let vote = input.read_vote()?;
+    let vote_granted = input.read_bool()?;
+    let last_log_id = input.read_log_id()?;
     input.expect_end()?;
-    Ok(VoteResponse::new(vote, last, granted))
+    Ok(VoteResponse::new(vote, last_log_id, vote_granted))
 }
 
 /// Body of a request to transfer leadership.
-pub(crate) fn put_transfer_request(out: &mut Vec<u8>, request: &TransferLeaderRequest<TypeConfig>) {
-    raft_values::put_vote(out, request.from_leader());
+pub(crate) fn write_transfer_request(
+    out: &mut Vec<u8>,
+    request: &TransferLeaderRequest<TypeConfig>,
+) {
+    raft_values::write_vote(out, request.from_leader());
     out.put_u64(*request.to_node_id());
-    raft_values::put_log_id(out, request.last_log_id());
+    raft_values::write_log_id(out, request.last_log_id());
 }
 
-/// The inverse of [`put_transfer_request`].
-pub(crate) fn take_transfer_request(
+/// The inverse of [`write_transfer_request`].
+pub(crate) fn read_transfer_request(
     input: &mut ByteReader,
 ) -> Result<TransferLeaderRequest<TypeConfig>> {
-    let request = TransferLeaderRequest::new(input.vote()?, input.u64()?, input.log_id()?);
+    let request =
+        TransferLeaderRequest::new(input.read_vote()?, input.read_u64()?, input.read_log_id()?);
     input.expect_end()?;
     Ok(request)
 }
 
 /// Body of the response to it.
-pub(crate) fn put_transfer_response(
+pub(crate) fn write_transfer_response(
     out: &mut Vec<u8>,
     response: &TransferLeaderResponse<TypeConfig>,
 ) {
@@ -304,29 +311,29 @@ pub(crate) fn put_transfer_response(
         Ok(()) => out.put_u8(0),
         Err(TransferLeaderError::VoteChanged { expected, actual }) => {
             out.put_u8(1);
-            raft_values::put_vote(out, expected);
-            raft_values::put_vote(out, actual);
+            raft_values::write_vote(out, expected);
+            raft_values::write_vote(out, actual);
         }
         Err(TransferLeaderError::LogNotFlushed { expected, actual }) => {
             out.put_u8(2);
-            raft_values::put_log_id(out, expected.as_ref());
-            raft_values::put_log_id(out, actual.as_ref());
+            raft_values::write_log_id(out, expected.as_ref());
+            raft_values::write_log_id(out, actual.as_ref());
         }
     }
 }
 
-/// The inverse of [`put_transfer_response`].
-pub(crate) fn take_transfer_response(
+/// The inverse of [`write_transfer_response`].
+pub(crate) fn read_transfer_response(
     input: &mut ByteReader,
 ) -> Result<TransferLeaderResponse<TypeConfig>> {
-    let response = match input.u8()? {
+    let response = match input.read_u8()? {
         0 => Ok(()),
         1 => {
-            let (expected, actual) = (input.vote()?, input.vote()?);
+            let (expected, actual) = (input.read_vote()?, input.read_vote()?);
             Err(TransferLeaderError::VoteChanged { expected, actual })
         }
         2 => {
-            let (expected, actual) = (input.log_id()?, input.log_id()?);
+            let (expected, actual) = (input.read_log_id()?, input.read_log_id()?);
             Err(TransferLeaderError::LogNotFlushed { expected, actual })
         }
         other => bail!("unknown result of a leadership transfer: {other}"),
@@ -347,13 +354,13 @@ pub(crate) enum SnapshotStep {
 }
 
 /// Body of a snapshot request.
-pub(crate) fn put_snapshot_step(out: &mut Vec<u8>, step: &SnapshotStep) {
+pub(crate) fn write_snapshot_request(out: &mut Vec<u8>, step: &SnapshotStep) {
     match step {
         SnapshotStep::Begin { vote, meta, lengths } => {
             out.put_u8(0);
-            raft_values::put_vote(out, vote);
-            raft_values::put_log_id(out, meta.last_log_id.as_ref());
-            raft_values::put_stored_membership(out, &meta.last_membership);
+            raft_values::write_vote(out, vote);
+            raft_values::write_log_id(out, meta.last_log_id.as_ref());
+            raft_values::write_stored_membership(out, &meta.last_membership);
             lengths.iter().for_each(|length| out.put_u64(*length));
         }
         SnapshotStep::Chunk { file, position, bytes } => {
@@ -364,27 +371,27 @@ pub(crate) fn put_snapshot_step(out: &mut Vec<u8>, step: &SnapshotStep) {
         }
         SnapshotStep::End { vote } => {
             out.put_u8(2);
-            raft_values::put_vote(out, vote);
+            raft_values::write_vote(out, vote);
         }
     }
 }
 
-/// The inverse of [`put_snapshot_step`].
-pub(crate) fn take_snapshot_step(input: &mut ByteReader) -> Result<SnapshotStep> {
-    let step = match input.u8()? {
+/// The inverse of [`write_snapshot_request`].
+pub(crate) fn read_snapshot_request(input: &mut ByteReader) -> Result<SnapshotStep> {
+    let step = match input.read_u8()? {
         0 => {
-            let vote = input.vote()?;
-            let last_log_id = input.log_id()?;
-            let last_membership = input.stored_membership()?;
+            let vote = input.read_vote()?;
+            let last_log_id = input.read_log_id()?;
+            let last_membership = input.read_stored_membership()?;
             let meta = SnapshotMeta { last_log_id, last_membership };
-            SnapshotStep::Begin { vote, meta, lengths: [input.u64()?, input.u64()?] }
+            SnapshotStep::Begin { vote, meta, lengths: [input.read_u64()?, input.read_u64()?] }
         }
         1 => {
-            let file = usize::from(input.flag()?);
-            let position = input.u64()?;
+            let file = usize::from(input.read_bool()?);
+            let position = input.read_u64()?;
             SnapshotStep::Chunk { file, position, bytes: std::mem::take(&mut input.0) }
         }
-        2 => SnapshotStep::End { vote: input.vote()? },
+        2 => SnapshotStep::End { vote: input.read_vote()? },
         other => bail!("unknown snapshot step {other}"),
     };
     input.expect_end()?;
@@ -395,7 +402,7 @@ pub(crate) fn take_snapshot_step(input: &mut ByteReader) -> Result<SnapshotStep>
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct HelloResponse {
     /// It has neither a vote nor a log.
-    pub(crate) empty: bool,
+    pub(crate) is_empty: bool,
     /// It has the same configured voters.
     pub(crate) same_voters: bool,
     /// It is the only voter of its quorum, so its log is another one.
@@ -403,41 +410,45 @@ pub(crate) struct HelloResponse {
 }
 
 /// Body of the response to Hello.
-pub(crate) fn put_hello(out: &mut Vec<u8>, hello: HelloResponse) {
-    out.put_u8(u8::from(hello.empty));
+pub(crate) fn write_hello_response(out: &mut Vec<u8>, hello: HelloResponse) {
+    out.put_u8(u8::from(hello.is_empty));
     out.put_u8(u8::from(hello.same_voters));
     out.put_u8(u8::from(hello.is_only_voter));
 }
 
-/// The inverse of [`put_hello`].
-pub(crate) fn take_hello(input: &mut ByteReader) -> Result<HelloResponse> {
+/// The inverse of [`write_hello_response`].
+pub(crate) fn read_hello_response(input: &mut ByteReader) -> Result<HelloResponse> {
     let hello = HelloResponse {
-        empty: input.flag()?,
-        same_voters: input.flag()?,
-        is_only_voter: input.flag()?,
+        is_empty: input.read_bool()?,
+        same_voters: input.read_bool()?,
+        is_only_voter: input.read_bool()?,
     };
     input.expect_end()?;
     Ok(hello)
 }
 
 /// Appends the log formats of a node.
-pub(crate) fn put_formats(out: &mut Vec<u8>, formats: SupportedFormats) {
-    out.extend([formats.oldest, formats.newest, formats.written]);
+pub(crate) fn write_formats(out: &mut Vec<u8>, formats: SupportedFormats) {
+    out.extend([formats.oldest_format, formats.newest_format, formats.written_format]);
 }
 
-/// The inverse of [`put_formats`]. Newer releases may append more fields.
-pub(crate) fn take_formats(input: &mut ByteReader) -> Result<SupportedFormats> {
-    Ok(SupportedFormats { oldest: input.u8()?, newest: input.u8()?, written: input.u8()? })
+/// The inverse of [`write_formats`]. Newer releases may append more fields.
+pub(crate) fn read_formats(input: &mut ByteReader) -> Result<SupportedFormats> {
+    Ok(SupportedFormats {
+        oldest_format: input.read_u8()?,
+        newest_format: input.read_u8()?,
+        written_format: input.read_u8()?,
+    })
 }
 
 /// Appends whether the sender is shutting down.
-pub(crate) fn put_shutting_down(out: &mut Vec<u8>, is_shutting_down: bool) {
+pub(crate) fn write_shutdown_flag(out: &mut Vec<u8>, is_shutting_down: bool) {
     out.put_u8(u8::from(is_shutting_down));
 }
 
-/// The inverse of [`put_shutting_down`].
-pub(crate) fn take_shutting_down(input: &mut ByteReader) -> Result<bool> {
-    input.flag()
+/// The inverse of [`write_shutdown_flag`].
+pub(crate) fn read_shutdown_flag(input: &mut ByteReader) -> Result<bool> {
+    input.read_bool()
 }
 
 /// A whole request frame, length included.

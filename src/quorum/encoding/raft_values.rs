@@ -28,7 +28,7 @@ use crate::controller::{BackgroundTask, ChangeSource, RecordOrigin};
 use crate::ids::{ApiKey, BrokerId};
 use crate::quorum::openraft_types::{
     BatchEntry, EntryPayload, LogEntry, LogId, Member, Membership, StoredMembership, Vote, log_id,
-    term_of,
+    log_term,
 };
 
 const KIND_BLANK: u8 = 0;
@@ -62,7 +62,7 @@ const BACKGROUND_TASK_CODES: [(i16, BackgroundTask); 12] = [
 /// An entry as it is stored.
 pub(crate) fn encode_entry(entry: &LogEntry) -> Vec<u8> {
     let mut out = Vec::with_capacity(entry_size_hint(entry));
-    put_entry(&mut out, entry);
+    write_entry(&mut out, entry);
     out
 }
 
@@ -75,7 +75,7 @@ pub(crate) fn entry_size_hint(entry: &LogEntry) -> usize {
 }
 
 /// The format in which an entry is stored and sent. The encoding of raft's own entries has never changed.
-pub(crate) fn format_of(entry: &LogEntry) -> u8 {
+pub(crate) fn entry_format(entry: &LogEntry) -> u8 {
     match &entry.payload {
         EntryPayload::Normal(change) => change.format,
         _ => log_format_version::OLDEST,
@@ -83,10 +83,10 @@ pub(crate) fn format_of(entry: &LogEntry) -> u8 {
 }
 
 /// Appends an entry as it is stored and sent.
-pub(crate) fn put_entry(out: &mut Vec<u8>, entry: &LogEntry) {
+pub(crate) fn write_entry(out: &mut Vec<u8>, entry: &LogEntry) {
     let start = out.len();
-    out.put_u8(format_of(entry));
-    out.put_u64(term_of(&entry.log_id));
+    out.put_u8(entry_format(entry));
+    out.put_u64(log_term(&entry.log_id));
     match &entry.payload {
         EntryPayload::Blank => out.put_u8(KIND_BLANK),
         EntryPayload::Normal(change) => {
@@ -100,7 +100,7 @@ pub(crate) fn put_entry(out: &mut Vec<u8>, entry: &LogEntry) {
         }
         EntryPayload::Membership(membership) => {
             out.put_u8(KIND_MEMBERSHIP);
-            put_membership(out, membership);
+            write_membership(out, membership);
         }
     }
     let crc = entry_crc(entry.log_id.index, out.get(start..).unwrap_or_default());
@@ -113,21 +113,27 @@ pub(crate) fn decode_entry(index: u64, mut bytes: Bytes) -> Result<LogEntry> {
     let crc = bytes.split_off(bytes.len() - 4).get_u32();
     ensure!(crc == entry_crc(index, &bytes), "entry {index} has a wrong checksum");
     let mut input = ByteReader(bytes);
-    let format = input.u8()?;
+    let format = input.read_u8()?;
     ensure!(format >= log_format_version::OLDEST, "entry {index} has no format");
-    let term = input.u64()?;
-    let payload = match input.u8()? {
+    let term = input.read_u64()?;
+    let payload = match input.read_u8()? {
         KIND_BLANK => EntryPayload::Blank,
         KIND_NORMAL => {
-            let run = input.u32()?;
-            let origins = input.u32()? as usize;
-            let origins = input.take(origins)?;
-            let sessionless = input.u32()? as usize;
-            let sessionless = input.take(sessionless)?;
+            let run = input.read_u32()?;
+            let origins = input.read_u32()? as usize;
+            let origins = input.read_bytes(origins)?;
+            let sessionless_len = input.read_u32()? as usize;
+            let sessionless_bytes = input.read_bytes(sessionless_len)?;
             let batch = std::mem::take(&mut input.0);
-            EntryPayload::Normal(BatchEntry { format, run, origins, sessionless, batch })
+            EntryPayload::Normal(BatchEntry {
+                format,
+                run,
+                origins,
+                sessionless: sessionless_bytes,
+                batch,
+            })
         }
-        KIND_MEMBERSHIP => EntryPayload::Membership(input.membership()?),
+        KIND_MEMBERSHIP => EntryPayload::Membership(input.read_membership()?),
         kind => bail!("entry {index} is of unknown kind {kind}"),
     };
     input.expect_end().with_context(|| format!("entry {index}"))?;
@@ -146,16 +152,16 @@ fn entry_crc(index: u64, bytes: &[u8]) -> u32 {
 }
 
 /// Appends an optional log id.
-pub(crate) fn put_log_id(out: &mut impl BufMut, id: Option<&LogId>) {
+pub(crate) fn write_log_id(out: &mut impl BufMut, id: Option<&LogId>) {
     out.put_u8(u8::from(id.is_some()));
     if let Some(id) = id {
-        out.put_u64(term_of(id));
+        out.put_u64(log_term(id));
         out.put_u64(id.index);
     }
 }
 
 /// Appends a vote.
-pub(crate) fn put_vote(out: &mut impl BufMut, vote: &Vote) {
+pub(crate) fn write_vote(out: &mut impl BufMut, vote: &Vote) {
     out.put_u64(vote.leader_id.term);
     out.put_u64(vote.leader_id.voted_for);
     out.put_u8(u8::from(vote.committed));
@@ -164,26 +170,26 @@ pub(crate) fn put_vote(out: &mut impl BufMut, vote: &Vote) {
 /// Encodes one vote.
 pub(crate) fn encode_vote(vote: &Vote) -> Vec<u8> {
     let mut out = Vec::with_capacity(17);
-    put_vote(&mut out, vote);
+    write_vote(&mut out, vote);
     out
 }
 
 /// Encodes one optional log id.
 pub(crate) fn encode_log_id(id: Option<&LogId>) -> Vec<u8> {
     let mut out = Vec::with_capacity(17);
-    put_log_id(&mut out, id);
+    write_log_id(&mut out, id);
     out
 }
 
 /// Appends a string of at most 65,535 bytes.
-pub(crate) fn put_string(out: &mut impl BufMut, text: &str) {
+pub(crate) fn write_string(out: &mut impl BufMut, text: &str) {
     let len = u16::try_from(text.len());
     out.put_u16(len.expect("settings, format and the Kafka listener accept only shorter texts"));
     out.put_slice(text.as_bytes());
 }
 
 /// Appends a membership.
-pub(crate) fn put_membership(out: &mut impl BufMut, membership: &Membership) {
+pub(crate) fn write_membership(out: &mut impl BufMut, membership: &Membership) {
     let configs = membership.get_joint_config();
     out.put_u8(configs.len() as u8);
     for config in configs {
@@ -195,24 +201,24 @@ pub(crate) fn put_membership(out: &mut impl BufMut, membership: &Membership) {
     out.put_u16(membership.nodes().count() as u16);
     for (id, member) in membership.nodes() {
         out.put_u64(*id);
-        put_member(out, member);
+        write_member(out, member);
     }
 }
 
 /// Appends a stored membership: the log id of its entry, then the membership.
-pub(crate) fn put_stored_membership(out: &mut impl BufMut, stored: &StoredMembership) {
-    put_log_id(out, stored.log_id().as_ref());
-    put_membership(out, stored.membership());
+pub(crate) fn write_stored_membership(out: &mut impl BufMut, stored_membership: &StoredMembership) {
+    write_log_id(out, stored_membership.log_id().as_ref());
+    write_membership(out, stored_membership.membership());
 }
 
 /// Appends a member: directory id and endpoints.
-pub(crate) fn put_member(out: &mut impl BufMut, member: &Member) {
+pub(crate) fn write_member(out: &mut impl BufMut, member: &Member) {
     out.put_u128(member.directory_id.as_u128());
     let count = u8::try_from(member.endpoints.len());
     out.put_u8(count.expect("settings and AddRaftVoter take ENDPOINTS_MAX at most"));
     for endpoint in &member.endpoints {
-        put_string(out, &endpoint.name);
-        put_string(out, &endpoint.host);
+        write_string(out, &endpoint.name);
+        write_string(out, &endpoint.host);
         out.put_u16(endpoint.port);
     }
 }
@@ -231,7 +237,7 @@ pub(crate) fn encode_origins(format: u8, origins: &[(u32, RecordOrigin)]) -> Byt
             while !text.is_char_boundary(len) {
                 len -= 1;
             }
-            put_string(&mut out, &text[..len]);
+            write_string(&mut out, &text[..len]);
         }
         out.put_i16(match origin.source {
             ChangeSource::Kafka(api) => api as i16,
@@ -256,17 +262,18 @@ pub(crate) fn decode_origins(format: u8, bytes: &Bytes) -> Result<Vec<(u32, Reco
     let mut input = ByteReader(bytes.clone());
     let mut origins = Vec::new();
     while !input.0.is_empty() {
-        let records = input.u32()?;
-        let principal = input.string()?.into();
-        let client_id = input.string()?.into();
-        let host = if format >= HOST_FORMAT_MIN { input.string()?.into() } else { Arc::default() };
-        let source = source_of(input.u16()? as i16);
+        let records = input.read_u32()?;
+        let principal = input.read_string()?.into();
+        let client_id = input.read_string()?.into();
+        let host =
+            if format >= HOST_FORMAT_MIN { input.read_string()?.into() } else { Arc::default() };
+        let source = source_from_code(input.read_u16()? as i16);
         origins.push((records, RecordOrigin { principal, client_id, host, source }));
     }
     Ok(origins)
 }
 
-fn source_of(number: i16) -> ChangeSource {
+fn source_from_code(number: i16) -> ChangeSource {
     match ApiKey::try_from(number) {
         Ok(api) => ChangeSource::Kafka(api),
         Err(_) if number == API_HTTP => ChangeSource::Http,
@@ -280,7 +287,7 @@ fn source_of(number: i16) -> ChangeSource {
 }
 
 /// Encodes the brokers that became sessionless with this entry; empty if there are none.
-pub(crate) fn encode_sessionless(brokers: &[BrokerId]) -> Bytes {
+pub(crate) fn encode_sessionless_brokers(brokers: &[BrokerId]) -> Bytes {
     if brokers.is_empty() {
         return Bytes::new();
     }
@@ -294,18 +301,18 @@ pub(crate) fn encode_sessionless(brokers: &[BrokerId]) -> Bytes {
     out.freeze()
 }
 
-/// The inverse of [`encode_sessionless`].
-pub(crate) fn decode_sessionless(bytes: &Bytes) -> Result<Vec<BrokerId>> {
+/// The inverse of [`encode_sessionless_brokers`].
+pub(crate) fn decode_sessionless_brokers(bytes: &Bytes) -> Result<Vec<BrokerId>> {
     if bytes.is_empty() {
         return Ok(Vec::new());
     }
     let mut input = ByteReader(bytes.clone());
-    let count = usize::from(input.u16()?);
+    let count = usize::from(input.read_u16()?);
     let mut brokers = Vec::with_capacity(count.min(input.0.len()));
     for _ in 0..count {
-        let kind = input.u8()?;
+        let kind = input.read_u8()?;
         ensure!(kind == SESSIONLESS, "the batch has additional data of unknown kind {kind}");
-        brokers.push(BrokerId(input.u32()? as i32));
+        brokers.push(BrokerId(input.read_u32()? as i32));
     }
     input.expect_end().context("sessionless brokers")?;
     Ok(brokers)
@@ -314,7 +321,7 @@ pub(crate) fn decode_sessionless(bytes: &Bytes) -> Result<Vec<BrokerId>> {
 /// Decodes a vote from the store.
 pub(crate) fn decode_vote(bytes: &[u8]) -> Result<Vote> {
     let mut input = ByteReader(Bytes::copy_from_slice(bytes));
-    let vote = input.vote()?;
+    let vote = input.read_vote()?;
     input.expect_end().context("vote")?;
     Ok(vote)
 }
@@ -322,7 +329,7 @@ pub(crate) fn decode_vote(bytes: &[u8]) -> Result<Vote> {
 /// Decodes an optional log id from the store.
 pub(crate) fn decode_log_id(bytes: &[u8]) -> Result<Option<LogId>> {
     let mut input = ByteReader(Bytes::copy_from_slice(bytes));
-    let id = input.log_id()?;
+    let id = input.read_log_id()?;
     input.expect_end().context("log id")?;
     Ok(id)
 }
@@ -334,7 +341,7 @@ mod tests {
     use super::*;
     use crate::ids::{Endpoint, Uuid};
 
-    fn hex(bytes: &[u8]) -> String {
+    fn to_hex(bytes: &[u8]) -> String {
         bytes.iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
@@ -355,23 +362,23 @@ mod tests {
             format,
             run: 2,
             origins: encode_origins(format, &[(2, origin)]),
-            sessionless: encode_sessionless(&[BrokerId(7)]),
+            sessionless: encode_sessionless_brokers(&[BrokerId(7)]),
             batch: Bytes::from_static(b"batch"),
         }
     }
 
     #[track_caller]
-    fn check(payload: EntryPayload, golden: &str) {
+    fn assert_entry_encoding(payload: EntryPayload, golden: &str) {
         let entry = LogEntry { log_id: log_id(5, 9), payload };
         let bytes = encode_entry(&entry);
-        assert_eq!(hex(&bytes), golden);
-        let decoded = decode_entry(9, Bytes::from(bytes.clone())).unwrap();
-        assert_eq!(decoded, entry);
+        assert_eq!(to_hex(&bytes), golden);
+        let decoded_entry = decode_entry(9, Bytes::from(bytes.clone())).unwrap();
+        assert_eq!(decoded_entry, entry);
         for position in 0..bytes.len() {
-            let mut damaged = bytes.clone();
-            damaged[position] ^= 0x40;
+            let mut damaged_bytes = bytes.clone();
+            damaged_bytes[position] ^= 0x40;
             assert!(
-                decode_entry(9, damaged.into()).is_err(),
+                decode_entry(9, damaged_bytes.into()).is_err(),
                 "damage at byte {position} is not seen"
             );
             assert!(decode_entry(9, Bytes::from(bytes[..position].to_vec())).is_err());
@@ -381,16 +388,16 @@ mod tests {
 
     #[test]
     fn entry_encoding_is_stable() {
-        check(EntryPayload::Blank, "010000000000000005006414dd27");
-        check(
+        assert_entry_encoding(EntryPayload::Blank, "010000000000000005006414dd27");
+        assert_entry_encoding(
             EntryPayload::Normal(sample_change(1)),
             "010000000000000005010000000200000011000000020006557365723a61000163001300000007000100000000076261746368ee6f6048",
         );
-        check(
+        assert_entry_encoding(
             EntryPayload::Normal(sample_change(2)),
             "020000000000000005010000000200000016000000020006557365723a6100016300033a3a3100130000000700010000000007626174636882eb2aa7",
         );
-        check(
+        assert_entry_encoding(
             EntryPayload::Membership(sample_membership()),
             "010000000000000005020100010000000000000003000100000000000000030000000000000000000000000000010201000a434f4e54524f4c4c455200033a3a312385a10844e8",
         );
@@ -399,14 +406,17 @@ mod tests {
     #[test]
     fn vote_and_log_id_encoding_is_stable() {
         let vote = Vote::new_committed(7, 3);
-        assert_eq!(hex(&encode_vote(&vote)), "0000000000000007000000000000000301");
+        assert_eq!(to_hex(&encode_vote(&vote)), "0000000000000007000000000000000301");
         assert_eq!(decode_vote(&encode_vote(&vote)).unwrap(), vote);
         for id in [None, Some(log_id(2, 8))] {
             assert_eq!(decode_log_id(&encode_log_id(id.as_ref())).unwrap(), id);
         }
-        assert_eq!(hex(&encode_log_id(Some(&log_id(2, 8)))), "0100000000000000020000000000000008");
+        assert_eq!(
+            to_hex(&encode_log_id(Some(&log_id(2, 8)))),
+            "0100000000000000020000000000000008"
+        );
         let change = sample_change(2);
-        assert_eq!(decode_sessionless(&change.sessionless).unwrap(), [BrokerId(7)]);
+        assert_eq!(decode_sessionless_brokers(&change.sessionless).unwrap(), [BrokerId(7)]);
     }
 
     #[test]
@@ -415,9 +425,13 @@ mod tests {
             principal: "ä".repeat(600).into(),
             ..RecordOrigin::background_task(BackgroundTask::Idle)
         };
-        let decoded = decode_origins(2, &encode_origins(2, &[(1, origin.clone())])).unwrap();
-        let (_, decoded) = &decoded[0];
-        assert_eq!((decoded.principal.chars().count(), decoded.source), (512, origin.source));
+        let decoded_origins =
+            decode_origins(2, &encode_origins(2, &[(1, origin.clone())])).unwrap();
+        let (_, decoded_origin) = &decoded_origins[0];
+        assert_eq!(
+            (decoded_origin.principal.chars().count(), decoded_origin.source),
+            (512, origin.source)
+        );
     }
 
     #[test]
@@ -449,9 +463,12 @@ mod tests {
                     ..RecordOrigin::background_task(BackgroundTask::Idle)
                 },
             )];
-            assert_eq!(hex(&encode_origins(1, &origins)), format!("0000000100000000{format1_hex}"));
+            assert_eq!(
+                to_hex(&encode_origins(1, &origins)),
+                format!("0000000100000000{format1_hex}")
+            );
             let bytes = encode_origins(2, &origins);
-            assert_eq!(hex(&bytes), format!("0000000100000000000168{format2_hex}"));
+            assert_eq!(to_hex(&bytes), format!("0000000100000000000168{format2_hex}"));
             assert_eq!(decode_origins(2, &bytes).unwrap(), origins);
         }
     }
@@ -464,8 +481,9 @@ mod tests {
             ..RecordOrigin::background_task(BackgroundTask::Idle)
         };
         let origin = RecordOrigin { host: "h".into(), source, ..origin };
-        let decoded = decode_origins(1, &encode_origins(1, &[(3, origin.clone())])).unwrap();
+        let decoded_origins =
+            decode_origins(1, &encode_origins(1, &[(3, origin.clone())])).unwrap();
         let source = ChangeSource::BackgroundTask(BackgroundTask::Unknown);
-        assert_eq!(decoded, [(3, RecordOrigin { host: "".into(), source, ..origin })]);
+        assert_eq!(decoded_origins, [(3, RecordOrigin { host: "".into(), source, ..origin })]);
     }
 }

@@ -35,7 +35,7 @@ use crate::quorum::apply::committed_log_reader::StoredLogHistory;
 use crate::quorum::apply::leader_barrier::Leadership;
 use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::membership::join;
-use crate::quorum::openraft_types::{TypeConfig, kafka_id};
+use crate::quorum::openraft_types::{TypeConfig, kafka_node_id};
 use crate::quorum::peers::identity_check::PeerIdentities;
 use crate::quorum::publisher::Publisher;
 use crate::time_and_random::{Clock, Ticks};
@@ -80,14 +80,15 @@ impl QuorumCheck {
             }
             let epoch = state.quorum.epoch;
             let contact = &state.contact;
-            let acked = self.raft.as_leader().ok().and_then(|leader| leader.last_quorum_acked());
-            if let Some(acked) = acked {
-                let elapsed_us = acked.elapsed().as_micros() as i64;
+            let last_ack_time =
+                self.raft.as_leader().ok().and_then(|leader| leader.last_quorum_acked());
+            if let Some(last_ack_time) = last_ack_time {
+                let elapsed_us = last_ack_time.elapsed().as_micros() as i64;
                 contact
                     .note_acknowledgement(Ticks(self.clock.ticks().0.saturating_sub(elapsed_us)));
             }
-            if acked.is_none_or(|acked| acked.elapsed() > self.lease) {
-                join::announce(&self.identities).await;
+            if last_ack_time.is_none_or(|last_ack_time| last_ack_time.elapsed() > self.lease) {
+                join::send_hello_to_members(&self.identities).await;
             }
             let has_lost_quorum = !contact.is_fresh(self.clock.ticks(), self.fetch_timeout_ms);
             if !is_active {
@@ -101,11 +102,11 @@ impl QuorumCheck {
                 self.leadership.report_out_of_contact(epoch);
             }
             lost_epoch = has_lost_quorum.then_some(epoch);
-            let rows = self.replicas();
+            let rows = self.replica_states();
             if checks % CHECKS_PER_PUBLISH == 0 {
-                self.publisher.edit(|published| {
-                    if published.quorum.active {
-                        published.quorum.replicas = Arc::new(rows);
+                self.publisher.edit(|published_state| {
+                    if published_state.quorum.active {
+                        published_state.quorum.replicas = Arc::new(rows);
                     }
                 });
             }
@@ -114,27 +115,28 @@ impl QuorumCheck {
     }
 
     /// All members of the quorum with their positions; empty on a follower.
-    pub(crate) fn replicas(&self) -> Vec<ReplicaState> {
+    pub(crate) fn replica_states(&self) -> Vec<ReplicaState> {
         let metrics = self.raft.metrics().borrow_watched().clone();
-        let (Some(matched), Some(heartbeats)) = (&metrics.replication, &metrics.heartbeat) else {
+        let (Some(match_ids), Some(heartbeats)) = (&metrics.replication, &metrics.heartbeat) else {
             return Vec::new();
         };
         let now = self.clock.now();
-        let committed = metrics.local_committed.map(|committed| committed.index);
+        let commit_index = metrics.local_committed.map(|commit_index| commit_index.index);
         let mut last_caught_up = lock(&self.last_caught_up);
         let row = |(id, member): (&u64, &super::super::openraft_types::Member)| {
             let is_local = *id == metrics.id;
             let match_index =
-                matched.get(id).and_then(Option::as_ref).map(|match_index| match_index.index);
-            let acked = heartbeats.get(id).and_then(Option::as_ref);
-            let acked = acked.map(|acked| now - acked.elapsed().as_millis() as Millis);
-            let last_fetch_ms = if is_local { now } else { acked.unwrap_or(-1) };
-            if is_local || match_index >= committed {
+                match_ids.get(id).and_then(Option::as_ref).map(|match_index| match_index.index);
+            let last_ack_time = heartbeats.get(id).and_then(Option::as_ref);
+            let last_ack_time = last_ack_time
+                .map(|last_ack_time| now - last_ack_time.elapsed().as_millis() as Millis);
+            let last_fetch_ms = if is_local { now } else { last_ack_time.unwrap_or(-1) };
+            if is_local || match_index >= commit_index {
                 last_caught_up.insert(*id, last_fetch_ms);
             }
             let end = match_index.map(|match_index| self.history.end_offset_at(match_index));
             ReplicaState {
-                id: kafka_id(*id),
+                id: kafka_node_id(*id),
                 directory_id: member.directory_id,
                 end_offset: if is_local { self.history.end_offset() } else { end.unwrap_or(-1) },
                 last_fetch_ms,

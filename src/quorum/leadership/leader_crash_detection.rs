@@ -62,7 +62,7 @@ impl LeaderWatch {
                 anyhow::Ok(())
             };
             let watch_leader = async {
-                if !vote.committed || vote.leader_id.voted_for == self.identities.local().node {
+                if !vote.committed || vote.leader_id.voted_for == self.identities.local_key().node {
                     return pending().await;
                 }
                 // Only a new leader ends this, since the leader may accept connections again.
@@ -85,7 +85,7 @@ impl LeaderWatch {
 
     /// Ends the lease of the leader with this vote, and asks for pre-votes until there is a new leader.
     async fn replace_leader(&self, vote: Vote) -> Result<()> {
-        let local_id = self.identities.local().node;
+        let local_id = self.identities.local_key().node;
         let leader = vote.leader_id.voted_for;
         tracing::info!(
             "the leader, node {leader}, has closed its connection and refuses new ones: the election \
@@ -96,26 +96,27 @@ impl LeaderWatch {
             .handle_transfer_leader(TransferLeaderRequest::new(vote, leader, None))
             .await?
             .ok();
-        let mut others = self.identities.other_voters();
-        others.retain(|voter| *voter != leader);
+        let mut other_voters = self.identities.other_voters();
+        other_voters.retain(|voter| *voter != leader);
         let mut slot = self.heartbeat / SLOTS_PER_HEARTBEAT;
-        let rank = others.iter().filter(|voter| **voter < local_id).count() as u32;
+        let rank = other_voters.iter().filter(|voter| **voter < local_id).count() as u32;
         // The first candidate waits for a part of a turn, until the others have ended the lease.
         sleep(slot * rank + slot / 4).await;
         let mut previous_vote = vote;
         for _ in 0..ELECTION_ATTEMPTS_MAX {
             // The metrics show a new vote only when it is on the disk.
-            let current = self.raft.with_raft_state(|state| *state.vote_ref()).await?;
-            let is_unchanged = std::mem::replace(&mut previous_vote, current) == current;
+            let current_vote = self.raft.with_raft_state(|state| *state.vote_ref()).await?;
+            let is_unchanged = std::mem::replace(&mut previous_vote, current_vote) == current_vote;
             if !is_unchanged {
                 // An election is under way. If it has no winner after a round, the turns were too short for the
                 // disks or the network, and the vote was split.
                 slot *= 2;
                 sleep(slot * rank).await;
-            } else if is_still_watched(vote, current) && self.identities.may_become_candidate() {
+            } else if is_still_watched(vote, current_vote) && self.identities.can_become_candidate()
+            {
                 self.raft.trigger().elect(true).await?;
             }
-            sleep(slot * (others.len() as u32 + 1)).await;
+            sleep(slot * (other_voters.len() as u32 + 1)).await;
         }
         Ok(())
     }
@@ -127,9 +128,11 @@ async fn wait_for_crash(identities: &PeerIdentities, leader: u64, heartbeat: Dur
     let mut accepted_address = None;
     let mut pauses = ReconnectPauses::default();
     loop {
-        let Some(member) = identities.member(leader).filter(|_| identities.is_listed()) else {
+        let Some(member) =
+            identities.member(leader).filter(|_| identities.is_listed_in_membership())
+        else {
             // A new node learns the leader before the membership.
-            sleep(pauses.after_failure().min(heartbeat)).await;
+            sleep(pauses.pause_after_failure().min(heartbeat)).await;
             continue;
         };
         let mut addresses = identities.addresses(leader, &member);
@@ -155,9 +158,9 @@ async fn wait_for_crash(identities: &PeerIdentities, leader: u64, heartbeat: Dur
             Some(mut connection) => {
                 let opened_at = Instant::now();
                 connection.wait_closed().await;
-                pauses.after_close(opened_at.elapsed())
+                pauses.pause_after_close(opened_at.elapsed())
             }
-            None => pauses.after_failure(),
+            None => pauses.pause_after_failure(),
         };
         sleep(pause).await;
     }
@@ -185,24 +188,24 @@ struct ReconnectPauses {
 
 impl ReconnectPauses {
     /// The pause after an attempt that failed.
-    fn after_failure(&mut self) -> Duration {
+    fn pause_after_failure(&mut self) -> Duration {
         self.last_pause = (self.last_pause * 2).clamp(RECONNECT_PAUSE_MIN, RECONNECT_PAUSE_MAX);
         self.last_pause
     }
 
     /// The pause after the end of a connection that was open for this long.
-    fn after_close(&mut self, lifetime: Duration) -> Duration {
+    fn pause_after_close(&mut self, lifetime: Duration) -> Duration {
         let is_short_lived = lifetime < RECONNECT_PAUSE_MAX;
         self.last_pause = if is_short_lived { self.last_pause_after_close } else { Duration::ZERO };
-        self.last_pause_after_close = self.after_failure();
+        self.last_pause_after_close = self.pause_after_failure();
         self.last_pause_after_close
     }
 }
 
 /// Whether the watch that began with one vote continues with the current one. A candidate may lose, so only a new leader
 /// ends the watch of the last one.
-fn is_still_watched(watched: Vote, current: Vote) -> bool {
-    current == watched || (watched.committed && !current.committed)
+fn is_still_watched(watched_vote: Vote, current_vote: Vote) -> bool {
+    current_vote == watched_vote || (watched_vote.committed && !current_vote.committed)
 }
 
 /// Whether the host has answered that nothing listens at the port.
@@ -231,7 +234,7 @@ mod tests {
     const HEARTBEAT: Duration = Duration::from_millis(60);
     const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-    async fn listen() -> (TcpListener, Member) {
+    async fn listen_as_member() -> (TcpListener, Member) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = Member::from_address("127.0.0.1", listener.local_addr().unwrap().port());
         (listener, address)
@@ -246,17 +249,26 @@ mod tests {
     }
 
     /// A follower that the membership lists with this directory id, and that knows these addresses of its leader.
-    fn follower(directory_id: Uuid, registered: &Member, configured: &Member) -> PeerIdentities {
-        let configured = BTreeMap::from([(LEADER, configured.clone())]);
-        let identities =
-            PeerIdentities::new("c".to_owned(), LOCAL, ConnectionSecurity::none(), configured);
-        set_members(&identities, directory_id, registered);
+    fn follower_identities(
+        directory_id: Uuid,
+        registered_member: &Member,
+        configured_member: &Member,
+    ) -> PeerIdentities {
+        let configured_members = BTreeMap::from([(LEADER, configured_member.clone())]);
+        let identities = PeerIdentities::new(
+            "c".to_owned(),
+            LOCAL,
+            ConnectionSecurity::none(),
+            configured_members,
+        );
+        set_members(&identities, directory_id, registered_member);
         identities
     }
 
-    fn set_members(identities: &PeerIdentities, directory_id: Uuid, registered: &Member) {
+    fn set_members(identities: &PeerIdentities, directory_id: Uuid, registered_member: &Member) {
         let local_member = Member { directory_id, endpoints: Vec::new() };
-        let members = BTreeMap::from([(LOCAL.node, local_member), (LEADER, registered.clone())]);
+        let members =
+            BTreeMap::from([(LOCAL.node, local_member), (LEADER, registered_member.clone())]);
         let voters = vec![BTreeSet::from([LOCAL.node, LEADER])];
         identities.set_membership(&Membership::new(voters, members).unwrap());
     }
@@ -267,10 +279,10 @@ mod tests {
         let mut frame = vec![0; stream.read_i32().await.unwrap() as usize];
         stream.read_exact(&mut frame).await.unwrap();
         let status = if node == LEADER { PeerStatus::Accepted } else { PeerStatus::OtherIdentity };
-        let hello = HelloResponse { empty: false, same_voters: false, is_only_voter: false };
+        let hello = HelloResponse { is_empty: false, same_voters: false, is_only_voter: false };
         let identity = ReplicaKey { node, directory: Uuid::from_u128(9) };
         let body = peer_messages::encode_response(status, identity, |out| {
-            peer_messages::put_hello(out, hello);
+            peer_messages::write_hello_response(out, hello);
         });
         let length = (body.len() as i32 + 4).to_be_bytes();
         stream.write_all(&[&length[..], &frame[4..8], &body[..]].concat()).await.unwrap();
@@ -287,30 +299,39 @@ mod tests {
 
     #[tokio::test]
     async fn voter_without_directory_id_detects_crash() {
-        let (listener, address) = listen().await;
-        assert_crash_is_detected(&follower(Uuid::nil(), &address, &address), listener).await;
+        let (listener, address) = listen_as_member().await;
+        assert_crash_is_detected(&follower_identities(Uuid::nil(), &address, &address), listener)
+            .await;
     }
 
     #[tokio::test]
     async fn other_node_at_outdated_address_does_not_hide_crash() {
-        let (other_listener, outdated) = listen().await;
+        let (other_listener, outdated_member) = listen_as_member().await;
         tokio::spawn(async move {
             loop {
                 accept_hello(&other_listener, 3).await;
             }
         });
-        let (listener, address) = listen().await;
-        assert_crash_is_detected(&follower(LOCAL.directory, &address, &outdated), listener).await;
-        let (listener, address) = listen().await;
-        assert_crash_is_detected(&follower(LOCAL.directory, &outdated, &address), listener).await;
+        let (listener, address) = listen_as_member().await;
+        assert_crash_is_detected(
+            &follower_identities(LOCAL.directory, &address, &outdated_member),
+            listener,
+        )
+        .await;
+        let (listener, address) = listen_as_member().await;
+        assert_crash_is_detected(
+            &follower_identities(LOCAL.directory, &outdated_member, &address),
+            listener,
+        )
+        .await;
     }
 
     #[tokio::test]
     async fn crash_is_detected_after_leader_registers_another_address() {
-        let (listener, address) = listen().await;
+        let (listener, address) = listen_as_member().await;
         let (_socket, new_address) = refusing_address();
-        let (_other_socket, configured) = refusing_address();
-        let identities = &follower(LOCAL.directory, &address, &configured);
+        let (_other_socket, configured_member) = refusing_address();
+        let identities = &follower_identities(LOCAL.directory, &address, &configured_member);
         let leader = async move {
             let _stream = accept_hello(&listener, LEADER).await;
             set_members(identities, LOCAL.directory, &new_address);
@@ -322,12 +343,16 @@ mod tests {
 
     #[tokio::test]
     async fn refusal_at_outdated_address_is_no_crash() {
-        let (_socket, outdated) = refusing_address();
+        let (_socket, outdated_member) = refusing_address();
         for is_registered in [true, false] {
-            let (listener, address) = listen().await;
-            let (registered, configured) =
-                if is_registered { (&address, &outdated) } else { (&outdated, &address) };
-            let identities = follower(LOCAL.directory, registered, configured);
+            let (listener, address) = listen_as_member().await;
+            let (registered_member, configured_member) = if is_registered {
+                (&address, &outdated_member)
+            } else {
+                (&outdated_member, &address)
+            };
+            let identities =
+                follower_identities(LOCAL.directory, registered_member, configured_member);
             // After the first connection a firewall ends each one before its Hello has a response.
             let leader = async {
                 accept_hello(&listener, LEADER).await;
@@ -345,16 +370,16 @@ mod tests {
     #[test]
     fn earlier_failures_do_not_delay_attempts_after_close() {
         let mut pauses = ReconnectPauses::default();
-        assert_eq!((0..20).map(|_| pauses.after_failure()).max(), Some(RECONNECT_PAUSE_MAX));
-        assert_eq!(pauses.after_close(Duration::ZERO), RECONNECT_PAUSE_MIN);
-        assert_eq!(pauses.after_failure(), 2 * RECONNECT_PAUSE_MIN);
+        assert_eq!((0..20).map(|_| pauses.pause_after_failure()).max(), Some(RECONNECT_PAUSE_MAX));
+        assert_eq!(pauses.pause_after_close(Duration::ZERO), RECONNECT_PAUSE_MIN);
+        assert_eq!(pauses.pause_after_failure(), 2 * RECONNECT_PAUSE_MIN);
     }
 
     #[test]
     fn pause_grows_while_connections_end_at_once() {
         let mut pauses = ReconnectPauses::default();
-        let longest_pause = (0..20).map(|_| pauses.after_close(Duration::ZERO)).max();
+        let longest_pause = (0..20).map(|_| pauses.pause_after_close(Duration::ZERO)).max();
         assert_eq!(longest_pause, Some(RECONNECT_PAUSE_MAX));
-        assert_eq!(pauses.after_close(RECONNECT_PAUSE_MAX), RECONNECT_PAUSE_MIN);
+        assert_eq!(pauses.pause_after_close(RECONNECT_PAUSE_MAX), RECONNECT_PAUSE_MIN);
     }
 }

@@ -57,7 +57,7 @@ impl LeadershipTransfer {
         match find_target.await {
             Ok(Some(voter)) => {
                 tracing::info!("leadership is transferred to node {voter}");
-                self.transfer(voter).await
+                self.transfer_to_voter(voter).await
             }
             Ok(None) => false,
             Err(_) => {
@@ -69,14 +69,14 @@ impl LeadershipTransfer {
 
     /// Resigns if that helps the quorum. It is called repeatedly while this node leads and cannot continue.
     pub(crate) async fn resign(&self) {
-        let Some(current) = self.quorum_progress() else { return };
+        let Some(current_progress) = self.quorum_progress() else { return };
         let (action, is_first) = {
             let mut last_attempt = lock(&self.last_attempt);
-            let is_first = last_attempt.term != current.term;
-            let action = choose_action(&current, &last_attempt);
+            let is_first = last_attempt.term != current_progress.term;
+            let action = choose_action(&current_progress, &last_attempt);
             *last_attempt = ResignAttempt {
-                term: current.term,
-                committed: current.committed,
+                term: current_progress.term,
+                commit_index: current_progress.commit_index,
                 has_resigned: !matches!(action, ResignAction::Wait),
             };
             (action, is_first)
@@ -85,19 +85,19 @@ impl LeadershipTransfer {
             ResignAction::Done => {}
             ResignAction::Wait if is_first => tracing::warn!(
                 "waiting to resign leadership of epoch {}: no follower is up to date",
-                current.term
+                current_progress.term
             ),
             ResignAction::Wait => {}
             ResignAction::TransferTo(voter) => {
                 tracing::warn!(
                     "resigned leadership of epoch {} in favour of node {voter}",
-                    current.term
+                    current_progress.term
                 );
-                self.transfer(voter).await;
+                self.transfer_to_voter(voter).await;
             }
             ResignAction::StepDown(voter) => {
-                tracing::warn!("resigned leadership of epoch {}", current.term);
-                self.transfer(voter).await;
+                tracing::warn!("resigned leadership of epoch {}", current_progress.term);
+                self.transfer_to_voter(voter).await;
             }
         }
     }
@@ -106,15 +106,15 @@ impl LeadershipTransfer {
     fn quorum_progress(&self) -> Option<QuorumProgress> {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let heartbeats = metrics.heartbeat.as_ref()?;
-        let matched = metrics.replication.as_ref()?;
+        let match_ids = metrics.replication.as_ref()?;
         let membership = metrics.membership_config.membership();
         let voter = |id: u64| {
-            let acked = heartbeats.get(&id).and_then(Option::as_ref);
-            let match_index = matched.get(&id).and_then(Option::as_ref);
+            let last_ack_time = heartbeats.get(&id).and_then(Option::as_ref);
+            let match_index = match_ids.get(&id).and_then(Option::as_ref);
             VoterProgress {
                 id,
                 is_responsive: id == metrics.id
-                    || acked.is_some_and(|at| at.elapsed() <= self.ack_timeout),
+                    || last_ack_time.is_some_and(|ack_time| ack_time.elapsed() <= self.ack_timeout),
                 match_index: match_index.map(|match_index| match_index.index),
             }
         };
@@ -123,12 +123,14 @@ impl LeadershipTransfer {
             local_id: metrics.id,
             term: metrics.current_term,
             last_index: metrics.last_log_index,
-            committed: metrics.local_committed.map(|committed| committed.index),
-            voter_sets: voter_sets.map(|set| set.iter().map(|id| voter(*id)).collect()).collect(),
+            commit_index: metrics.local_committed.map(|committed| committed.index),
+            voter_sets: voter_sets
+                .map(|voter_set| voter_set.iter().map(|id| voter(*id)).collect())
+                .collect(),
         })
     }
 
-    async fn transfer(&self, voter: u64) -> bool {
+    async fn transfer_to_voter(&self, voter: u64) -> bool {
         let mut metrics = self.raft.server_metrics();
         let term = metrics.borrow_watched().vote.leader_id.term;
         if self.raft.trigger().transfer_leader(voter).await.is_err() {
@@ -152,7 +154,7 @@ struct QuorumProgress {
     term: u64,
     /// Index of the last entry of the leader's log.
     last_index: Option<u64>,
-    committed: Option<u64>,
+    commit_index: Option<u64>,
     /// The voters; two sets during a change of the voters.
     voter_sets: Vec<Vec<VoterProgress>>,
 }
@@ -170,31 +172,31 @@ impl QuorumProgress {
     fn ready_voter(&self) -> Option<u64> {
         let is_caught_up =
             |voter: &&VoterProgress| voter.is_responsive && voter.match_index >= self.last_index;
-        let target = self.others().find(is_caught_up)?;
-        self.voter_sets.iter().all(|set| is_majority(set)).then_some(target.id)
+        let target = self.other_voters().find(is_caught_up)?;
+        self.voter_sets.iter().all(|voter_set| is_majority(voter_set)).then_some(target.id)
     }
 
     /// The voter that needs the fewest entries to win an election.
     fn best_candidate(&self) -> Option<u64> {
         let best_candidate =
-            self.others().max_by_key(|voter| (voter.is_responsive, voter.match_index));
+            self.other_voters().max_by_key(|voter| (voter.is_responsive, voter.match_index));
         best_candidate.map(|voter| voter.id)
     }
 
-    fn others(&self) -> impl Iterator<Item = &VoterProgress> {
+    fn other_voters(&self) -> impl Iterator<Item = &VoterProgress> {
         self.voter_sets.iter().flatten().filter(|voter| voter.id != self.local_id)
     }
 }
 
-fn is_majority(set: &[VoterProgress]) -> bool {
-    2 * set.iter().filter(|voter| voter.is_responsive).count() > set.len()
+fn is_majority(voter_set: &[VoterProgress]) -> bool {
+    2 * voter_set.iter().filter(|voter| voter.is_responsive).count() > voter_set.len()
 }
 
 /// The last attempt of this node to resign.
 #[derive(Debug, Default)]
 struct ResignAttempt {
     term: u64,
-    committed: Option<u64>,
+    commit_index: Option<u64>,
     has_resigned: bool,
 }
 
@@ -209,18 +211,19 @@ enum ResignAction {
     Done,
 }
 
-fn choose_action(current: &QuorumProgress, before: &ResignAttempt) -> ResignAction {
-    if before.term == current.term && before.has_resigned {
+fn choose_action(current_progress: &QuorumProgress, last_attempt: &ResignAttempt) -> ResignAction {
+    if last_attempt.term == current_progress.term && last_attempt.has_resigned {
         return ResignAction::Done;
     }
-    if let Some(voter) = current.ready_voter() {
+    if let Some(voter) = current_progress.ready_voter() {
         return ResignAction::TransferTo(voter);
     }
-    let Some(best_candidate) = current.best_candidate() else {
+    let Some(best_candidate) = current_progress.best_candidate() else {
         return ResignAction::Done;
     };
-    let has_quorum = current.voter_sets.iter().all(|set| is_majority(set));
-    let is_progressing = before.term != current.term || before.committed < current.committed;
+    let has_quorum = current_progress.voter_sets.iter().all(|voter_set| is_majority(voter_set));
+    let is_progressing = last_attempt.term != current_progress.term
+        || last_attempt.commit_index < current_progress.commit_index;
     if has_quorum && is_progressing {
         ResignAction::Wait
     } else {
@@ -232,67 +235,85 @@ fn choose_action(current: &QuorumProgress, before: &ResignAttempt) -> ResignActi
 mod tests {
     use super::*;
 
-    /// Voter 1 leads with a log up to entry 9. `others`: how far each voter has replicated, and whether it
+    /// Voter 1 leads with a log up to entry 9. `other_voters`: how far each voter has replicated, and whether it
     /// answers.
-    fn progress(others: &[(Option<u64>, bool)]) -> QuorumProgress {
+    fn sample_progress(other_voters: &[(Option<u64>, bool)]) -> QuorumProgress {
         let leader = VoterProgress { id: 1, is_responsive: true, match_index: Some(9) };
-        let others = (2..).zip(others).map(|(id, (match_index, is_responsive))| VoterProgress {
-            id,
-            is_responsive: *is_responsive,
-            match_index: *match_index,
+        let other_voters = (2..).zip(other_voters).map(|(id, (match_index, is_responsive))| {
+            VoterProgress { id, is_responsive: *is_responsive, match_index: *match_index }
         });
         QuorumProgress {
             local_id: 1,
             term: 4,
             last_index: Some(9),
-            committed: Some(5),
-            voter_sets: vec![std::iter::once(leader).chain(others).collect()],
+            commit_index: Some(5),
+            voter_sets: vec![std::iter::once(leader).chain(other_voters).collect()],
         }
     }
 
-    fn attempt(term: u64, committed: u64, has_resigned: bool) -> ResignAttempt {
-        ResignAttempt { term, committed: Some(committed), has_resigned }
+    fn resign_attempt(term: u64, commit_index: u64, has_resigned: bool) -> ResignAttempt {
+        ResignAttempt { term, commit_index: Some(commit_index), has_resigned }
     }
 
     #[track_caller]
-    fn check(others: &[(Option<u64>, bool)], before: &ResignAttempt, expected: ResignAction) {
-        assert_eq!(choose_action(&progress(others), before), expected);
+    fn assert_resign_action(
+        other_voters: &[(Option<u64>, bool)],
+        last_attempt: &ResignAttempt,
+        expected: ResignAction,
+    ) {
+        assert_eq!(choose_action(&sample_progress(other_voters), last_attempt), expected);
     }
 
     #[test]
     fn transfer_target_must_be_electable() {
         let no_attempt = ResignAttempt::default();
-        check(&[(Some(8), true), (Some(9), true)], &no_attempt, ResignAction::TransferTo(3));
-        check(&[(Some(9), false), (Some(9), true)], &no_attempt, ResignAction::TransferTo(3));
+        assert_resign_action(
+            &[(Some(8), true), (Some(9), true)],
+            &no_attempt,
+            ResignAction::TransferTo(3),
+        );
+        assert_resign_action(
+            &[(Some(9), false), (Some(9), true)],
+            &no_attempt,
+            ResignAction::TransferTo(3),
+        );
         // It is up to date and answers, but no majority answers to elect it.
         let minority = [(Some(9), true), (None, false), (None, false), (None, false)];
-        assert_eq!(progress(&minority).ready_voter(), None);
-        check(&minority, &no_attempt, ResignAction::StepDown(2));
+        assert_eq!(sample_progress(&minority).ready_voter(), None);
+        assert_resign_action(&minority, &no_attempt, ResignAction::StepDown(2));
     }
 
     #[test]
     fn leader_awaits_lagging_follower_while_commits_advance() {
-        let lagging = [(Some(7), true), (Some(8), true)];
-        check(&lagging, &ResignAttempt::default(), ResignAction::Wait);
-        check(&lagging, &attempt(3, 5, true), ResignAction::Wait);
-        check(&lagging, &attempt(4, 4, false), ResignAction::Wait);
-        check(&lagging, &attempt(4, 5, false), ResignAction::StepDown(3));
+        let lagging_voters = [(Some(7), true), (Some(8), true)];
+        assert_resign_action(&lagging_voters, &ResignAttempt::default(), ResignAction::Wait);
+        assert_resign_action(&lagging_voters, &resign_attempt(3, 5, true), ResignAction::Wait);
+        assert_resign_action(&lagging_voters, &resign_attempt(4, 4, false), ResignAction::Wait);
+        assert_resign_action(
+            &lagging_voters,
+            &resign_attempt(4, 5, false),
+            ResignAction::StepDown(3),
+        );
     }
 
     #[test]
     fn leader_without_responsive_followers_resigns_once() {
-        let unresponsive = [(Some(7), false), (Some(6), false)];
-        check(&unresponsive, &ResignAttempt::default(), ResignAction::StepDown(2));
-        check(&unresponsive, &attempt(4, 5, true), ResignAction::Done);
-        check(&[], &ResignAttempt::default(), ResignAction::Done);
+        let unresponsive_voters = [(Some(7), false), (Some(6), false)];
+        assert_resign_action(
+            &unresponsive_voters,
+            &ResignAttempt::default(),
+            ResignAction::StepDown(2),
+        );
+        assert_resign_action(&unresponsive_voters, &resign_attempt(4, 5, true), ResignAction::Done);
+        assert_resign_action(&[], &ResignAttempt::default(), ResignAction::Done);
     }
 
     #[test]
     fn joint_config_needs_both_majorities() {
-        let mut current = progress(&[(Some(9), true), (Some(9), true)]);
-        let mut old = current.voter_sets[0].clone();
-        old.iter_mut().for_each(|voter| voter.is_responsive &= voter.id == 1);
-        current.voter_sets.push(old);
-        assert_eq!(current.ready_voter(), None);
+        let mut current_progress = sample_progress(&[(Some(9), true), (Some(9), true)]);
+        let mut old_voters = current_progress.voter_sets[0].clone();
+        old_voters.iter_mut().for_each(|voter| voter.is_responsive &= voter.id == 1);
+        current_progress.voter_sets.push(old_voters);
+        assert_eq!(current_progress.ready_voter(), None);
     }
 }

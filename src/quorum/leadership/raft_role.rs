@@ -12,14 +12,14 @@ use crate::quorum::apply::leader_barrier::{Leadership, RaftRole};
 use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::fault_handler::FaultHandler;
 use crate::quorum::membership::voter_change_log_lines;
-use crate::quorum::openraft_types::{TypeConfig, kafka_id};
+use crate::quorum::openraft_types::{TypeConfig, kafka_node_id};
 use crate::quorum::peers::identity_check::PeerIdentities;
 
 /// How often the contact with the leader is checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs until openraft stops; a regular shutdown ends this task first.
-pub(crate) async fn watch(
+pub(crate) async fn watch_raft_role(
     raft: Raft<TypeConfig, StateMachine>,
     leadership: Leadership,
     identities: PeerIdentities,
@@ -32,32 +32,39 @@ pub(crate) async fn watch(
     let mut last_lost_leader = None;
     let mut voters = leadership.current_voters();
     loop {
-        let before = std::mem::replace(&mut voters, leadership.current_voters());
-        voter_change_log_lines::describe_voter_changes(&before, &voters)
+        let previous_voters = std::mem::replace(&mut voters, leadership.current_voters());
+        voter_change_log_lines::describe_voter_changes(&previous_voters, &voters)
             .iter()
             .for_each(|line| tracing::info!("{line}"));
-        let local_id = kafka_id(identities.local().node);
-        if let Some(advice) = voter_change_log_lines::advice_after_move(local_id, &before, &voters)
+        let local_id = kafka_node_id(identities.local_key().node);
+        if let Some(advice) =
+            voter_change_log_lines::advice_after_move(local_id, &previous_voters, &voters)
         {
             tracing::warn!("{advice}");
         }
-        let (role, elected) = {
-            let current = metrics.borrow_and_update();
-            identities.set_membership(current.membership_config.membership());
-            let term = current.vote.leader_id.term;
-            let elected = current.vote.committed.then_some(current.vote.leader_id.voted_for);
-            let leader = current.current_leader.filter(|leader| Some(*leader) == elected);
-            // A leader that was removed from the quorum stops leading, and may never learn the next leader.
+        let (role, elected_leader) = {
+            let current_metrics = metrics.borrow_and_update();
+            identities.set_membership(current_metrics.membership_config.membership());
+            let term = current_metrics.vote.leader_id.term;
+            let elected_leader =
+                current_metrics.vote.committed.then_some(current_metrics.vote.leader_id.voted_for);
             let leader =
-                leader.filter(|id| *id != current.id || current.state == ServerState::Leader);
+                current_metrics.current_leader.filter(|leader| Some(*leader) == elected_leader);
+            // A leader that was removed from the quorum stops leading, and may never learn the next leader.
+            let leader = leader.filter(|id| {
+                *id != current_metrics.id || current_metrics.state == ServerState::Leader
+            });
             // A removed node has no leader. Otherwise it would show the last one for ever.
             let is_removed = *removed_watch.borrow_and_update();
-            let elected = leader.filter(|_| !is_removed);
+            let elected_leader = leader.filter(|_| !is_removed);
             let is_in_contact =
-                |id: &u64| *id == current.id || identities.has_leader_contact(silence_max);
-            (RaftRole { term, leader: elected.filter(is_in_contact), is_removed }, elected)
+                |id: &u64| *id == current_metrics.id || identities.has_leader_contact(silence_max);
+            (
+                RaftRole { term, leader: elected_leader.filter(is_in_contact), is_removed },
+                elected_leader,
+            )
         };
-        let lost_leader = elected.filter(|_| role.leader.is_none());
+        let lost_leader = elected_leader.filter(|_| role.leader.is_none());
         if let Some(leader) = lost_leader.filter(|_| last_lost_leader.is_none()) {
             tracing::warn!(
                 "lost the leader, node {leader}, and no majority elects another one \
@@ -65,7 +72,7 @@ pub(crate) async fn watch(
             );
         }
         last_lost_leader = lost_leader;
-        let may_campaign = identities.may_campaign();
+        let may_campaign = identities.can_campaign();
         if role.is_removed && !is_logged {
             tracing::warn!("this node was removed from the quorum");
         } else if !may_campaign && !is_logged {
@@ -75,7 +82,7 @@ pub(crate) async fn watch(
             );
         }
         is_logged = !may_campaign;
-        raft.runtime_config().elect(identities.may_become_candidate());
+        raft.runtime_config().elect(identities.can_become_candidate());
         leadership.on_role_change(role);
         tokio::select! {
             changed = metrics.changed() => if changed.is_err() {

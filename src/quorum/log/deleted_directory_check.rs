@@ -15,14 +15,15 @@ use crate::quorum::fault_handler::FaultHandler;
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Checks until the node stops.
-pub(crate) async fn watch(directory: PathBuf, fault: FaultHandler) {
+pub(crate) async fn watch_directory(directory: PathBuf, fault: FaultHandler) {
     let store = directory.join(STORE_DIR);
-    let read_identity = |store: PathBuf| tokio::task::spawn_blocking(move || inode_of(&store));
-    let Ok(Ok(before)) = read_identity(store.clone()).await else { return };
+    let read_identity =
+        |store: PathBuf| tokio::task::spawn_blocking(move || device_and_inode(&store));
+    let Ok(Ok(initial_inode)) = read_identity(store.clone()).await else { return };
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let is_deleted = match read_identity(store.clone()).await {
-            Ok(Ok(current)) => current != before,
+            Ok(Ok(current_inode)) => current_inode != initial_inode,
             // Other errors say nothing about the open files.
             Ok(Err(error)) => error.kind() == io::ErrorKind::NotFound,
             Err(_) => return,
@@ -35,7 +36,7 @@ pub(crate) async fn watch(directory: PathBuf, fault: FaultHandler) {
 }
 
 /// Device and inode number, which identify a directory.
-fn inode_of(directory: &Path) -> io::Result<(u64, u64)> {
+fn device_and_inode(directory: &Path) -> io::Result<(u64, u64)> {
     let metadata = std::fs::metadata(directory)?;
     Ok((metadata.dev(), metadata.ino()))
 }

@@ -12,10 +12,15 @@ use crate::quorum::fault_handler::FaultHandler;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Checks until the thread that writes the log reports its end. `path` is the path of the store.
-pub(crate) fn watch(database: Database, path: &str, done: &Receiver<()>, fault: &FaultHandler) {
+pub(crate) fn watch_database(
+    database: Database,
+    path: &str,
+    done_receiver: &Receiver<()>,
+    fault: &FaultHandler,
+) {
     let mut has_failed = false;
     loop {
-        match done.recv_timeout(CHECK_INTERVAL) {
+        match done_receiver.recv_timeout(CHECK_INTERVAL) {
             Ok(()) => return,
             Err(RecvTimeoutError::Disconnected) => {
                 return fault

@@ -22,9 +22,9 @@ pub(crate) enum StoreOperation {
         /// Index and encoded entry.
         entries: Vec<(u64, Vec<u8>)>,
         /// The last committed entry when they were sent; never a later one than these.
-        committed: Option<LogId>,
+        committed_id: Option<LogId>,
         /// Called when they are durable.
-        done: IOFlushed<TypeConfig>,
+        callback: IOFlushed<TypeConfig>,
     },
     /// A vote; `done` is called when it is durable, here and in `quorum-state`.
     Vote { vote: Vote, done: oneshot::Sender<io::Result<()>> },
@@ -52,36 +52,36 @@ pub(crate) struct WriteGroup {
     pub(crate) stop: bool,
     pub(crate) callbacks: Vec<Callback>,
     pub(crate) vote: Option<Vote>,
-    pub(crate) purged: Option<LogId>,
+    pub(crate) purged_id: Option<LogId>,
     pub(crate) floor: Option<u64>,
     pub(crate) format: Option<u8>,
     pub(crate) sequence: Option<u64>,
-    pub(crate) committed: Option<LogId>,
+    pub(crate) committed_id: Option<LogId>,
 }
 
 impl WriteGroup {
     /// Adds waiting operations until the group is large enough.
-    pub(crate) fn collect(
-        first: Option<Box<StoreOperation>>,
+    pub(crate) fn collect_operations(
+        first_operation: Option<Box<StoreOperation>>,
         queue: &Receiver<Box<StoreOperation>>,
     ) -> Self {
         let mut group = Self::default();
-        let mut next = first;
-        while let Some(op) = next {
+        let mut next_operation = first_operation;
+        while let Some(op) = next_operation {
             group.add(*op);
             let has_capacity = group.bytes < GROUP_BYTES_MAX && !group.stop;
-            next = if has_capacity { queue.try_recv().ok() } else { None };
+            next_operation = if has_capacity { queue.try_recv().ok() } else { None };
         }
         group
     }
 
     pub(crate) fn add(&mut self, op: StoreOperation) {
         match op {
-            StoreOperation::Append { sequence, entries, committed, done } => {
+            StoreOperation::Append { sequence, entries, committed_id, callback: done } => {
                 self.bytes += entries.iter().map(|(_, entry)| entry.len()).sum::<usize>();
                 self.entries.extend(entries.into_iter().map(|(index, entry)| (index, Some(entry))));
                 self.callbacks.push(Callback::Append(done));
-                (self.sequence, self.committed) = (Some(sequence), committed);
+                (self.sequence, self.committed_id) = (Some(sequence), committed_id);
             }
             StoreOperation::Vote { vote, done } => {
                 self.callbacks.push(Callback::Other(done));
@@ -90,7 +90,7 @@ impl WriteGroup {
             StoreOperation::Truncate { first, last } => {
                 self.entries.extend((first..=last).map(|index| (index, None)));
             }
-            StoreOperation::Purge { upto } => self.purged = Some(upto),
+            StoreOperation::Purge { upto } => self.purged_id = Some(upto),
             StoreOperation::HistoryFloor { floor, done } => {
                 self.callbacks.push(Callback::Other(done));
                 self.floor = Some(floor);
@@ -111,17 +111,17 @@ pub(crate) enum Callback {
 impl Callback {
     pub(crate) fn complete(self, result: io::Result<()>) {
         match self {
-            Self::Append(done) => done.io_completed(result),
+            Self::Append(callback) => callback.io_completed(result),
             // The receiver no longer waits.
-            Self::Other(done) => drop(done.send(result)),
+            Self::Other(callback) => drop(callback.send(result)),
         }
     }
 }
 
 /// Reports to the sender of this operation that it was not written.
-pub(crate) fn fail(op: StoreOperation, fault: &FaultHandler) {
+pub(crate) fn fail_operation(op: StoreOperation, fault: &FaultHandler) {
     match op {
-        StoreOperation::Append { done, .. } => {
+        StoreOperation::Append { callback: done, .. } => {
             Callback::Append(done).complete(Err(fault.to_io_error()))
         }
         StoreOperation::Vote { done, .. }

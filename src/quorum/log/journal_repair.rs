@@ -57,7 +57,7 @@ pub(crate) fn truncate_torn_tail(store: &Path) -> Result<bool> {
 }
 
 pub(crate) fn newest_journal(store: &Path) -> Result<Option<PathBuf>> {
-    let mut newest = None;
+    let mut newest_file = None;
     let listing =
         fs::read_dir(store).with_context(|| format!("cannot list {}", store.display()))?;
     for entry in listing {
@@ -65,10 +65,10 @@ pub(crate) fn newest_journal(store: &Path) -> Result<Option<PathBuf>> {
         let is_journal = path.extension().is_some_and(|extension| extension == "jnl");
         let number = path.file_stem().and_then(|stem| stem.to_str()?.parse::<u64>().ok());
         if let Some(number) = number.filter(|_| is_journal) {
-            newest = newest.max(Some((number, path)));
+            newest_file = newest_file.max(Some((number, path)));
         }
     }
-    Ok(newest.map(|(_, path)| path))
+    Ok(newest_file.map(|(_, path)| path))
 }
 
 /// Where the complete batches of a journal end, if the rest is one incomplete batch.
@@ -86,33 +86,33 @@ fn torn_tail_start(journal: &[u8]) -> Option<usize> {
 
 /// Length of the batch at the beginning of `bytes`, if it is complete.
 fn complete_batch_len(bytes: &[u8]) -> Option<usize> {
-    let mut rest = bytes;
-    if rest.try_get_u8().ok()? != START {
+    let mut remaining_bytes = bytes;
+    if remaining_bytes.try_get_u8().ok()? != START {
         return None;
     }
-    let items = rest.try_get_u32_le().ok()?;
-    rest.try_get_u64_le().ok()?;
-    let begin = rest;
+    let items = remaining_bytes.try_get_u32_le().ok()?;
+    remaining_bytes.try_get_u64_le().ok()?;
+    let begin = remaining_bytes;
     for _ in 0..items {
-        rest = skip_item(rest)?;
+        remaining_bytes = skip_item(remaining_bytes)?;
     }
-    let items = &begin[..begin.len() - rest.len()];
-    let is_end = rest.try_get_u8().ok()? == END
-        && rest.try_get_u64_le().ok()? == xxh3_64(items)
-        && rest.starts_with(TRAILER);
-    is_end.then(|| bytes.len() - rest.len() + TRAILER.len())
+    let items = &begin[..begin.len() - remaining_bytes.len()];
+    let is_end = remaining_bytes.try_get_u8().ok()? == END
+        && remaining_bytes.try_get_u64_le().ok()? == xxh3_64(items)
+        && remaining_bytes.starts_with(TRAILER);
+    is_end.then(|| bytes.len() - remaining_bytes.len() + TRAILER.len())
 }
 
-fn skip_item(mut rest: &[u8]) -> Option<&[u8]> {
-    match rest.try_get_u8().ok()? {
+fn skip_item(mut remaining_bytes: &[u8]) -> Option<&[u8]> {
+    match remaining_bytes.try_get_u8().ok()? {
         ITEM => {
-            rest = rest.get(2 + 8..)?;
-            let key = usize::from(rest.try_get_u16_le().ok()?);
-            rest.try_get_u32_le().ok()?;
-            let value = rest.try_get_u32_le().ok()? as usize;
-            rest.get(key.checked_add(value)?..)
+            remaining_bytes = remaining_bytes.get(2 + 8..)?;
+            let key = usize::from(remaining_bytes.try_get_u16_le().ok()?);
+            remaining_bytes.try_get_u32_le().ok()?;
+            let value = remaining_bytes.try_get_u32_le().ok()? as usize;
+            remaining_bytes.get(key.checked_add(value)?..)
         }
-        CLEAR => rest.get(8..),
+        CLEAR => remaining_bytes.get(8..),
         _ => None,
     }
 }
@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     /// A journal as fjall writes it: three batches of some kilobytes.
-    fn journal() -> Vec<u8> {
+    fn sample_journal() -> Vec<u8> {
         let directory = tempfile::tempdir().unwrap();
         let database = fjall::Database::builder(directory.path()).open().unwrap();
         let keyspace = database.keyspace("log", fjall::KeyspaceCreateOptions::default).unwrap();
@@ -147,7 +147,7 @@ mod tests {
 
     #[test]
     fn only_torn_tail_is_truncated() {
-        let journal = journal();
+        let journal = sample_journal();
         let ends = batch_ends(&journal);
         assert!(ends.len() >= 4, "fjall's format is another: {ends:?}");
         assert_eq!(torn_tail_start(&journal), None);
@@ -158,17 +158,17 @@ mod tests {
             let mut torn = journal.clone();
             torn[position..end.min(position + 512)].fill(0);
             assert_eq!(torn_tail_start(&torn), Some(begin), "{position}");
-            let short = &journal[..position + 1];
-            assert_eq!(torn_tail_start(short), Some(begin), "{position}");
+            let short_journal = &journal[..position + 1];
+            assert_eq!(torn_tail_start(short_journal), Some(begin), "{position}");
         }
         // An earlier batch must be complete, because it was synced before the last one was written.
-        let mut damaged = journal.clone();
-        damaged[begin - 600] ^= 1;
-        assert_eq!(torn_tail_start(&damaged), None);
+        let mut damaged_journal = journal.clone();
+        damaged_journal[begin - 600] ^= 1;
+        assert_eq!(torn_tail_start(&damaged_journal), None);
         // Nor may it be longer than one sync can be.
-        let mut damaged = journal;
-        damaged.resize(end + TORN_BYTES_MAX, 1);
-        assert_eq!(torn_tail_start(&damaged), None);
+        let mut damaged_journal = journal;
+        damaged_journal.resize(end + TORN_BYTES_MAX, 1);
+        assert_eq!(torn_tail_start(&damaged_journal), None);
     }
 
     #[test]

@@ -46,13 +46,13 @@ impl OffsetIndex {
         let count = if self.index_entries.is_empty() { 1 } else { intervals as usize };
         self.index_entries.extend(std::iter::repeat_n(indexed_batch, count));
         self.bytes_since_indexed = self.bytes_since_indexed % INDEX_INTERVAL_BYTES + bytes as u64;
-        if self.epochs.last().is_none_or(|last| last.epoch < epoch) {
+        if self.epochs.last().is_none_or(|last_start| last_start.epoch < epoch) {
             self.epochs.push_back(EpochStart { epoch, offset: indexed_batch.offset });
         }
     }
 
     /// Adds the entry of a void batch.
-    pub(crate) fn push_void(&mut self, index: u64) {
+    pub(crate) fn push_void_batch(&mut self, index: u64) {
         self.voids.insert(index);
     }
 
@@ -63,24 +63,25 @@ impl OffsetIndex {
 
     /// The last position at or before this offset.
     pub(crate) fn indexed_batch_for_offset(&self, offset: Offset) -> Option<IndexedBatch> {
-        let after =
+        let next_position =
             partition_point(&self.index_entries, |indexed_batch| indexed_batch.offset <= offset);
-        self.index_entries.get(after.checked_sub(1)?).copied()
+        self.index_entries.get(next_position.checked_sub(1)?).copied()
     }
 
     /// The last position before this time, so that the first batch at or after that time follows it; the
     /// first position if none is before.
     pub(crate) fn indexed_batch_for_time(&self, time: Millis) -> Option<IndexedBatch> {
-        let after = partition_point(&self.index_entries, |indexed_batch| indexed_batch.time < time);
-        self.index_entries.get(after.saturating_sub(1)).copied()
+        let next_position =
+            partition_point(&self.index_entries, |indexed_batch| indexed_batch.time < time);
+        self.index_entries.get(next_position.saturating_sub(1)).copied()
     }
 
     /// The last position that is this number of bytes of entries before this offset, or the first one.
     pub(crate) fn indexed_batch_before(&self, offset: Offset, bytes: u64) -> Option<IndexedBatch> {
-        let before =
+        let earlier_count =
             partition_point(&self.index_entries, |indexed_batch| indexed_batch.offset < offset);
         let intervals = usize::try_from(bytes / INDEX_INTERVAL_BYTES).unwrap_or(usize::MAX);
-        self.index_entries.get(before.saturating_sub(intervals.saturating_add(1))).copied()
+        self.index_entries.get(earlier_count.saturating_sub(intervals.saturating_add(1))).copied()
     }
 
     /// The first position, where history begins.
@@ -90,9 +91,9 @@ impl OffsetIndex {
 
     /// The last position at or before this entry.
     pub(crate) fn indexed_batch_at_index(&self, index: u64) -> Option<IndexedBatch> {
-        let after =
+        let next_position =
             partition_point(&self.index_entries, |indexed_batch| indexed_batch.index <= index);
-        self.index_entries.get(after.checked_sub(1)?).copied()
+        self.index_entries.get(next_position.checked_sub(1)?).copied()
     }
 
     /// Whether the log is complete from its first record on.
@@ -113,7 +114,7 @@ impl OffsetIndex {
 
     /// The history floor if a reader must be able to continue after this entry, at this offset: no later than
     /// a position from which that can be read.
-    pub(crate) fn floor_at(&self, index: u64, offset: Offset) -> u64 {
+    pub(crate) fn floor_for_reader(&self, index: u64, offset: Offset) -> u64 {
         match self.indexed_batch_for_offset(offset) {
             Some(indexed_batch) if indexed_batch.offset == offset => index,
             _ => self.indexed_batch_at_index(index).map_or(0, |indexed_batch| indexed_batch.index),
@@ -144,7 +145,7 @@ impl OffsetIndex {
 
     /// The newest epoch with a record; 0 if there is none.
     pub(crate) fn last_epoch(&self) -> Epoch {
-        self.epochs.last().map_or(0, |last| last.epoch)
+        self.epochs.last().map_or(0, |last_start| last_start.epoch)
     }
 
     /// Appends the index to the Raft state file of a snapshot.
@@ -170,22 +171,22 @@ impl OffsetIndex {
     /// The inverse of [`OffsetIndex::encode`].
     pub(crate) fn decode(input: &mut ByteReader) -> Result<Self> {
         let mut index = Self::default();
-        for _ in 0..input.u32()? {
+        for _ in 0..input.read_u32()? {
             index.index_entries.push_back(IndexedBatch {
-                offset: input.i64()?,
-                time: input.i64()?,
-                index: input.u64()?,
+                offset: input.read_i64()?,
+                time: input.read_i64()?,
+                index: input.read_u64()?,
             });
         }
-        for _ in 0..input.u32()? {
-            index.voids.insert(input.u64()?);
+        for _ in 0..input.read_u32()? {
+            index.voids.insert(input.read_u64()?);
         }
-        for _ in 0..input.u32()? {
-            let start = EpochStart { epoch: input.u32()? as Epoch, offset: input.i64()? };
+        for _ in 0..input.read_u32()? {
+            let start = EpochStart { epoch: input.read_u32()? as Epoch, offset: input.read_i64()? };
             ensure!(start.epoch > index.last_epoch(), "epoch starts are out of order");
             index.epochs.push_back(start);
         }
-        index.bytes_since_indexed = input.u64()?;
+        index.bytes_since_indexed = input.read_u64()?;
         Ok(index)
     }
 }
@@ -204,7 +205,7 @@ fn partition_point(
 mod tests {
     use super::*;
 
-    fn sample() -> OffsetIndex {
+    fn sample_index() -> OffsetIndex {
         let mut index = OffsetIndex::default();
         for batch in 0..10 {
             let indexed_batch =
@@ -215,13 +216,13 @@ mod tests {
                 INDEX_INTERVAL_BYTES as usize / 2,
             );
         }
-        index.push_void(9);
+        index.push_void_batch(9);
         index
     }
 
     #[test]
     fn lookup_returns_position_at_or_before_target() {
-        let index = sample();
+        let index = sample_index();
         let offset = |offset| {
             index.indexed_batch_for_offset(offset).map(|indexed_batch| indexed_batch.offset)
         };
@@ -277,7 +278,7 @@ mod tests {
 
     #[test]
     fn removal_below_floor_keeps_epochs() {
-        let mut index = sample();
+        let mut index = sample_index();
         index.remove_below(10);
         assert_eq!(
             index.indexed_batch_for_offset(999).map(|indexed_batch| indexed_batch.index),
@@ -293,17 +294,20 @@ mod tests {
         let mut index = OffsetIndex::default();
         let indexed_batch = |i: i64| IndexedBatch { offset: i * 10, time: i, index: i as u64 * 2 };
         (0..3).for_each(|i| index.push(indexed_batch(i), 1, 5));
-        assert_eq!(index.floor_at(5, 30), 0, "it is read from the spot before it");
+        assert_eq!(index.floor_for_reader(5, 30), 0, "it is read from the spot before it");
         index.index_next_batch();
         (3..5).for_each(|i| index.push(indexed_batch(i), 1, 5));
-        assert_eq!((index.floor_at(5, 30), index.bytes_before(6)), (5, INDEX_INTERVAL_BYTES));
+        assert_eq!(
+            (index.floor_for_reader(5, 30), index.bytes_before(6)),
+            (5, INDEX_INTERVAL_BYTES)
+        );
         index.remove_below(5);
         assert_eq!(index.first_indexed_batch(), Some(indexed_batch(3)));
     }
 
     #[test]
     fn offset_index_round_trips() {
-        let index = sample();
+        let index = sample_index();
         let mut bytes = Vec::new();
         index.encode(&mut bytes);
         let mut input = ByteReader(bytes.into());

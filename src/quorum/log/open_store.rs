@@ -13,8 +13,8 @@ use super::journal_repair;
 use super::quorum_state::{self, QuorumState};
 use super::raft_log_storage::{RaftLog, StoredLogState};
 use super::store_layout;
-use super::writer::{LogWriter, commit};
-use crate::files::{rename, sync_directory, sync_tree, temp_path};
+use super::writer::{LogWriter, commit_batch};
+use crate::files::{rename_file, sync_directory, sync_tree, temp_path};
 use crate::quorum::encoding::log_format_version;
 use crate::quorum::encoding::log_format_version::{LogFormatVersion, NewerFormatError};
 use crate::quorum::encoding::raft_values;
@@ -54,7 +54,7 @@ impl LogStoreContents {
         let history_floor = read_floor(&meta)?;
         let mut log_state = read_state(&entries, &meta)?;
         let membership = extend_log_into_history(&mut log_state, snapshot, history_floor)
-            .and_then(|()| verify(&entries, &log_state, snapshot))
+            .and_then(|()| verify_entries(&entries, &log_state, snapshot))
             .with_context(|| path.display().to_string())?;
         Ok(Self { database, entries, meta, log_state, history_floor, membership })
     }
@@ -63,18 +63,18 @@ impl LogStoreContents {
     pub(crate) fn save_vote(&self, vote: Vote) -> Result<()> {
         let mut batch = self.database.batch();
         batch.insert(&self.meta, store_layout::META_VOTE, raft_values::encode_vote(&vote));
-        commit(batch).context("cannot write to the store")
+        commit_batch(batch).context("cannot write to the store")
     }
 
     /// Where history begins. It is later than stored if the newest snapshot survived a crash that unsynced
     /// entries before it did not survive.
     pub(crate) fn history_floor(&self, snapshot: Option<LogId>) -> Result<u64> {
-        let Some(last) = snapshot.filter(|last| self.history_floor <= last.index) else {
+        let Some(last_id) = snapshot.filter(|last_id| self.history_floor <= last_id.index) else {
             return Ok(self.history_floor);
         };
-        let has_entry = self.entries.contains_key(store_layout::log_key(last.index));
+        let has_entry = self.entries.contains_key(store_layout::log_key(last_id.index));
         let has_entry = has_entry.context("cannot read the log")?;
-        Ok(if has_entry { self.history_floor } else { last.index + 1 })
+        Ok(if has_entry { self.history_floor } else { last_id.index + 1 })
     }
 
     /// Stores where history begins, before newer entries can hide a gap. Durable when this returns.
@@ -87,7 +87,7 @@ impl LogStoreContents {
                 store_layout::META_HISTORY_FLOOR,
                 store_layout::log_key(floor),
             );
-            commit(batch).context("cannot write to the store")?;
+            commit_batch(batch).context("cannot write to the store")?;
         }
         Ok(())
     }
@@ -118,7 +118,7 @@ impl LogStore {
         let contents = LogStoreContents::open(directory, snapshot, newest_format)?;
         let log_state = contents.log_state.clone();
         ensure!(
-            had_quorum_state || (log_state.vote.is_none() && log_state.last.is_none()),
+            had_quorum_state || (log_state.vote.is_none() && log_state.last_id.is_none()),
             "{} holds a log, but {} beside it, which holds the vote of this node, is missing. {}",
             path.display(),
             quorum_state::FILE,
@@ -126,13 +126,23 @@ impl LogStore {
         );
         // The file is created only now, so that a second start is refused like the first one.
         let state = QuorumState::open(directory)?;
-        quorum_state::check(&state.hard_state(), log_state.vote, log_state.last)
-            .with_context(|| path.display().to_string())?;
+        quorum_state::check_store_is_current(
+            &state.hard_state(),
+            log_state.vote,
+            log_state.last_id,
+        )
+        .with_context(|| path.display().to_string())?;
         let history_floor = contents.history_floor(snapshot)?;
         contents.raise_history_floor(history_floor)?;
         let LogStoreContents { database, entries, meta, .. } = contents;
-        let (writer, thread) =
-            LogWriter::start(database, entries.clone(), meta, state, log_state.committed, fault)?;
+        let (writer, thread) = LogWriter::start(
+            database,
+            entries.clone(),
+            meta,
+            state,
+            log_state.committed_id,
+            fault,
+        )?;
         let log_format = LogFormatVersion::new(newest_format, log_state.format);
         let log = RaftLog::new(entries.clone(), writer, log_state, log_format, cache_bytes_max);
         Ok(Self { log, entries, history_floor, writer: thread })
@@ -174,7 +184,7 @@ fn create_database(path: &Path) -> Result<()> {
     };
     create().with_context(|| format!("cannot create the store {}", temp.display()))?;
     sync_tree(&temp)?;
-    rename(&temp, path)?;
+    rename_file(&temp, path)?;
     sync_directory(path.parent().unwrap_or(path))
 }
 
@@ -182,10 +192,10 @@ fn open_database(path: &Path, newest_format: u8) -> Result<(Database, Keyspace, 
     if !path.exists() {
         create_database(path)?;
     }
-    let open = || open_fjall(path);
-    let result = match open() {
+    let try_open = || open_fjall(path);
+    let result = match try_open() {
         Err(fjall::Error::JournalRecovery(_)) if journal_repair::truncate_torn_tail(path)? => {
-            open()
+            try_open()
         }
         result => result,
     };
@@ -216,8 +226,8 @@ fn open_database(path: &Path, newest_format: u8) -> Result<(Database, Keyspace, 
                 quorum_state::REJOIN_ADVICE
             )
         }
-        Some(other) => bail!(
-            "the store {} has an invalid format version, {other:?}. {}",
+        Some(invalid_version) => bail!(
+            "the store {} has an invalid format version, {invalid_version:?}. {}",
             path.display(),
             quorum_state::REJOIN_ADVICE
         ),
@@ -226,16 +236,17 @@ fn open_database(path: &Path, newest_format: u8) -> Result<(Database, Keyspace, 
 }
 
 fn read_state(entries: &Keyspace, meta: &Keyspace) -> Result<StoredLogState> {
-    let read = |key| meta.get(key).context("cannot read the store");
-    let vote =
-        read(store_layout::META_VOTE)?.map(|bytes| raft_values::decode_vote(&bytes)).transpose()?;
+    let read_meta = |key| meta.get(key).context("cannot read the store");
+    let vote = read_meta(store_layout::META_VOTE)?
+        .map(|bytes| raft_values::decode_vote(&bytes))
+        .transpose()?;
     let log_id = |key| -> Result<Option<LogId>> {
-        Ok(read(key)?.map(|bytes| raft_values::decode_log_id(&bytes)).transpose()?.flatten())
+        Ok(read_meta(key)?.map(|bytes| raft_values::decode_log_id(&bytes)).transpose()?.flatten())
     };
-    let format = read(store_layout::META_FORMAT)?.and_then(|format| format.first().copied());
-    let committed = log_id(store_layout::META_COMMITTED)?;
-    let purged = log_id(store_layout::META_PURGED)?;
-    let stored = match entries.last_key_value() {
+    let format = read_meta(store_layout::META_FORMAT)?.and_then(|format| format.first().copied());
+    let committed_id = log_id(store_layout::META_COMMITTED)?;
+    let purged_id = log_id(store_layout::META_PURGED)?;
+    let last_stored_id = match entries.last_key_value() {
         None => None,
         Some(item) => {
             let (key, value) = item.into_inner().context("cannot read the end of the log")?;
@@ -244,10 +255,11 @@ fn read_state(entries: &Keyspace, meta: &Keyspace) -> Result<StoredLogState> {
         }
     };
     // Below the purge mark there may be a tail that was never committed.
-    let last = stored.filter(|last| purged.is_none_or(|purged| last.index > purged.index));
+    let last_id = last_stored_id
+        .filter(|last_id| purged_id.is_none_or(|purged_id| last_id.index > purged_id.index));
     let format = format.unwrap_or_default();
-    let last = last.or(purged);
-    Ok(StoredLogState { vote, committed, purged, last, format })
+    let last_id = last_id.or(purged_id);
+    Ok(StoredLogState { vote, committed_id, purged_id, last_id, format })
 }
 
 /// Raft's purge mark is below the newest snapshot. If that snapshot is damaged or missing, raft starts from
@@ -257,20 +269,20 @@ fn extend_log_into_history(
     snapshot: Option<LogId>,
     history_floor: u64,
 ) -> Result<()> {
-    if log_state.purged <= snapshot {
+    if log_state.purged_id <= snapshot {
         return Ok(());
     }
-    let first_needed = snapshot.map_or(0, |last| last.index + 1);
+    let first_needed_index = snapshot.map_or(0, |last_id| last_id.index + 1);
     ensure!(
-        history_floor <= first_needed,
-        "no valid snapshot is left that the log continues: entries from {first_needed} on are needed, \
+        history_floor <= first_needed_index,
+        "no valid snapshot is left that the log continues: entries from {first_needed_index} on are needed, \
          but the log begins at {history_floor}. {}",
         quorum_state::REJOIN_ADVICE
     );
     tracing::warn!(
-        "applying the log again from entry {first_needed} on, because no newer snapshot is valid"
+        "applying the log again from entry {first_needed_index} on, because no newer snapshot is valid"
     );
-    log_state.purged = snapshot;
+    log_state.purged_id = snapshot;
     Ok(())
 }
 
@@ -284,17 +296,17 @@ fn read_floor(meta: &Keyspace) -> Result<u64> {
 
 /// Reads every entry after the newest snapshot. None may be missing or damaged. Returns the last membership
 /// in them.
-fn verify(
+fn verify_entries(
     entries: &Keyspace,
     log_state: &StoredLogState,
     snapshot: Option<LogId>,
 ) -> Result<Option<Membership>> {
-    let Some(last) = log_state.last else {
+    let Some(last_id) = log_state.last_id else {
         return Ok(None);
     };
     let mut membership = None;
-    let start = log_state.purged.max(snapshot).map_or(0, |id| id.index + 1);
-    let mut next = start;
+    let start = log_state.purged_id.max(snapshot).map_or(0, |id| id.index + 1);
+    let mut next_index = start;
     let mut term = 0;
     for item in entries.range(store_layout::log_key(start)..) {
         let (key, value) = item
@@ -302,23 +314,23 @@ fn verify(
             .with_context(|| format!("cannot read the log. {}", quorum_state::REJOIN_ADVICE))?;
         let index = store_layout::log_index(&key).context("the log has an invalid key")?;
         ensure!(
-            index == next,
-            "entry {next} is missing before {index} in the log. {}",
+            index == next_index,
+            "entry {next_index} is missing before {index} in the log. {}",
             quorum_state::REJOIN_ADVICE
         );
         let entry = raft_values::decode_entry(index, Bytes::copy_from_slice(&value))
             .with_context(|| format!("the log is damaged. {}", quorum_state::REJOIN_ADVICE))?;
-        let entry_term = super::super::openraft_types::term_of(&entry.log_id);
+        let entry_term = super::super::openraft_types::log_term(&entry.log_id);
         ensure!(entry_term >= term, "the log is damaged: the term decreases at entry {index}");
-        (next, term) = (index + 1, entry_term);
-        if let EntryPayload::Membership(newer) = entry.payload {
-            membership = Some(newer);
+        (next_index, term) = (index + 1, entry_term);
+        if let EntryPayload::Membership(newer_membership) = entry.payload {
+            membership = Some(newer_membership);
         }
     }
     ensure!(
-        next > last.index,
-        "entries {next} to {} are missing in the log. {}",
-        last.index,
+        next_index > last_id.index,
+        "entries {next_index} to {} are missing in the log. {}",
+        last_id.index,
         quorum_state::REJOIN_ADVICE
     );
     Ok(membership)

@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 use bytes::{BufMut, Bytes};
 
-use crate::files::{rename, sync_directory, temp_path};
+use crate::files::{rename_file, sync_directory, temp_path};
 use crate::quorum::encoding::byte_reader::ByteReader;
 use crate::quorum::encoding::raft_values;
 use crate::quorum::openraft_types::{LogId, Vote};
@@ -47,26 +47,26 @@ pub(crate) struct HardState {
 
 impl HardState {
     /// Raises each part to the later value.
-    pub(crate) fn raise(&mut self, other: Self) {
-        if let Some(vote) = other.vote.filter(|vote| is_behind(self.vote, vote)) {
+    pub(crate) fn merge_later(&mut self, other_state: Self) {
+        if let Some(vote) = other_state.vote.filter(|vote| is_vote_behind(self.vote, vote)) {
             self.vote = Some(vote);
         }
-        self.watermark = self.watermark.max(other.watermark);
+        self.watermark = self.watermark.max(other_state.watermark);
     }
 
     /// Appends it to a message or a slot.
-    pub(crate) fn put(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         out.put_u8(u8::from(self.vote.is_some()));
         if let Some(vote) = &self.vote {
-            raft_values::put_vote(out, vote);
+            raft_values::write_vote(out, vote);
         }
-        raft_values::put_log_id(out, self.watermark.as_ref());
+        raft_values::write_log_id(out, self.watermark.as_ref());
     }
 
-    /// The inverse of [`HardState::put`].
-    pub(crate) fn take(input: &mut ByteReader) -> Result<Self> {
-        let vote = if input.flag()? { Some(input.vote()?) } else { None };
-        Ok(Self { vote, watermark: input.log_id()? })
+    /// The inverse of [`HardState::encode`].
+    pub(crate) fn decode(input: &mut ByteReader) -> Result<Self> {
+        let vote = if input.read_bool()? { Some(input.read_vote()?) } else { None };
+        Ok(Self { vote, watermark: input.read_log_id()? })
     }
 }
 
@@ -93,7 +93,7 @@ impl QuorumState {
                 return Err(error).with_context(|| format!("cannot open {}", path.display()));
             }
         };
-        let Some((sequence, hard_state)) = read_newest(&file) else {
+        let Some((sequence, hard_state)) = read_newest_slot(&file) else {
             bail!(
                 "{} is damaged: neither of its two slots can be read. It holds the last vote of \
                  this node, which must not vote without it. {REJOIN_ADVICE}",
@@ -115,7 +115,7 @@ impl QuorumState {
         state.write(hard_state)?;
         state.write(hard_state)?;
         state.sync()?;
-        rename(&temp, &state.path)?;
+        rename_file(&temp, &state.path)?;
         sync_directory(directory)?;
         Ok(state)
     }
@@ -142,7 +142,11 @@ impl QuorumState {
     /// Raises the watermark without waiting for the disk. The entries are durable already, so the watermark
     /// may be late but never early.
     pub(crate) fn raise_watermark(&mut self, to: LogId) -> Result<()> {
-        if self.hard_state.watermark.is_some_and(|current| current.index >= to.index) {
+        if self
+            .hard_state
+            .watermark
+            .is_some_and(|current_watermark| current_watermark.index >= to.index)
+        {
             return Ok(());
         }
         self.write(HardState { watermark: Some(to), ..self.hard_state })
@@ -175,18 +179,23 @@ pub(crate) const REJOIN_ADVICE: &str = "Keep this directory, because it may hold
  directory from a copy, or start it without the missing entries: yakt accept-loss.";
 
 /// Compares the store with the hard state. The error says what is missing.
-pub(crate) fn check(hard_state: &HardState, vote: Option<Vote>, last: Option<LogId>) -> Result<()> {
-    if let Some(cast_vote) = hard_state.vote.filter(|cast_vote| is_behind(vote, cast_vote)) {
-        let stored = vote.map_or_else(|| "no vote".to_owned(), |vote| format!("vote {vote}"));
+pub(crate) fn check_store_is_current(
+    hard_state: &HardState,
+    vote: Option<Vote>,
+    last_id: Option<LogId>,
+) -> Result<()> {
+    if let Some(cast_vote) = hard_state.vote.filter(|cast_vote| is_vote_behind(vote, cast_vote)) {
+        let stored_vote = vote.map_or_else(|| "no vote".to_owned(), |vote| format!("vote {vote}"));
         bail!(
-            "the store holds {stored}, but this node has given vote {cast_vote}. {REJOIN_ADVICE}"
+            "the store holds {stored_vote}, but this node has given vote {cast_vote}. {REJOIN_ADVICE}"
         );
     }
     // Terms never decrease along a log, so a last entry with a lower term is an old tail, whatever its index.
     if let Some(watermark) = hard_state.watermark
-        && last.is_none_or(|last| last.index < watermark.index || last < watermark)
+        && last_id.is_none_or(|last_id| last_id.index < watermark.index || last_id < watermark)
     {
-        let end = last.map_or_else(|| "is empty".to_owned(), |last| format!("ends at {last}"));
+        let end =
+            last_id.map_or_else(|| "is empty".to_owned(), |last_id| format!("ends at {last_id}"));
         bail!(
             "the log {end}, but this disk had committed entries up to {watermark}: the store lost \
              synced data. {REJOIN_ADVICE}"
@@ -195,24 +204,25 @@ pub(crate) fn check(hard_state: &HardState, vote: Option<Vote>, last: Option<Log
     Ok(())
 }
 
-fn is_behind(vote: Option<Vote>, hard_state: &Vote) -> bool {
+fn is_vote_behind(vote: Option<Vote>, hard_state: &Vote) -> bool {
     // Two votes for different nodes in one term cannot be compared, so that is no later vote either.
     vote.is_none_or(|vote| vote.partial_cmp(hard_state).is_none_or(Ordering::is_lt))
 }
 
 /// The hard state in this directory, if the file exists and can be read.
 pub(crate) fn read_hard_state(directory: &Path) -> Option<HardState> {
-    let newest = File::open(directory.join(FILE)).ok().and_then(|file| read_newest(&file));
-    newest.map(|(_, hard_state)| hard_state)
+    let newest_slot =
+        File::open(directory.join(FILE)).ok().and_then(|file| read_newest_slot(&file));
+    newest_slot.map(|(_, hard_state)| hard_state)
 }
 
 /// The vote in the store or in the file, whichever is later.
-pub(crate) fn latest_vote(directory: &Path, stored: Option<Vote>) -> Option<Vote> {
+pub(crate) fn latest_vote(directory: &Path, stored_vote: Option<Vote>) -> Option<Vote> {
     let hard_state = read_hard_state(directory).and_then(|hard_state| hard_state.vote);
-    hard_state.filter(|hard_state| is_behind(stored, hard_state)).or(stored)
+    hard_state.filter(|hard_state| is_vote_behind(stored_vote, hard_state)).or(stored_vote)
 }
 
-fn read_newest(file: &File) -> Option<(u64, HardState)> {
+fn read_newest_slot(file: &File) -> Option<(u64, HardState)> {
     SLOT_POSITIONS
         .iter()
         .filter_map(|position| read_slot(file, *position))
@@ -223,7 +233,7 @@ fn encode_slot(sequence: u64, hard_state: &HardState) -> [u8; SLOT_BYTES] {
     let mut out = Vec::with_capacity(SLOT_BYTES);
     out.put_slice(MAGIC);
     out.put_u64(sequence);
-    hard_state.put(&mut out);
+    hard_state.encode(&mut out);
     out.resize(SLOT_BYTES - 4, 0);
     let crc = crc32c::crc32c(&out);
     out.put_u32(crc);
@@ -238,11 +248,11 @@ fn read_slot(file: &File, position: u64) -> Option<(u64, HardState)> {
         return None;
     }
     let mut input = ByteReader(Bytes::copy_from_slice(body));
-    if *input.take(4).ok()? != *MAGIC {
+    if *input.read_bytes(4).ok()? != *MAGIC {
         return None;
     }
-    let sequence = input.u64().ok()?;
-    Some((sequence, HardState::take(&mut input).ok()?))
+    let sequence = input.read_u64().ok()?;
+    Some((sequence, HardState::decode(&mut input).ok()?))
 }
 
 #[cfg(test)]
@@ -270,8 +280,8 @@ mod tests {
         let mut state = QuorumState::open(directory.path()).unwrap();
         state.raise_watermark(log_id(1, 1)).unwrap();
         state.raise_watermark(log_id(1, 2)).unwrap();
-        let newest = SLOT_POSITIONS[(state.sequence % 2) as usize];
-        state.file.write_all_at(&[0xff; 30], newest).unwrap();
+        let newest_position = SLOT_POSITIONS[(state.sequence % 2) as usize];
+        state.file.write_all_at(&[0xff; 30], newest_position).unwrap();
         drop(state);
         let state = QuorumState::open(directory.path()).unwrap();
         assert_eq!(state.hard_state().watermark, Some(log_id(1, 1)));
@@ -286,17 +296,25 @@ mod tests {
         let hard_state = HardState { vote: Some(Vote::new(4, 2)), watermark: Some(log_id(3, 100)) };
         let valid_states = [(4, 100), (5, 100), (4, 101)];
         for (term, index) in valid_states {
-            check(&hard_state, Some(Vote::new(term, 2)), Some(log_id(3, index))).unwrap();
+            check_store_is_current(&hard_state, Some(Vote::new(term, 2)), Some(log_id(3, index)))
+                .unwrap();
         }
-        check(&hard_state, Some(Vote::new_committed(4, 2)), Some(log_id(3, 100))).unwrap();
-        let error_for = |vote, last| check(&hard_state, vote, last).unwrap_err().to_string();
-        assert!(error_for(None, Some(log_id(3, 100))).contains("has given vote"));
-        assert!(error_for(Some(Vote::new(3, 9)), Some(log_id(3, 100))).contains("has given vote"));
-        assert!(error_for(Some(Vote::new(4, 2)), Some(log_id(3, 99))).contains("lost synced data"));
-        assert!(error_for(Some(Vote::new(4, 2)), None).contains("lost synced data"));
+        check_store_is_current(&hard_state, Some(Vote::new_committed(4, 2)), Some(log_id(3, 100)))
+            .unwrap();
+        let check_error = |vote, last_id| {
+            check_store_is_current(&hard_state, vote, last_id).unwrap_err().to_string()
+        };
+        assert!(check_error(None, Some(log_id(3, 100))).contains("has given vote"));
+        assert!(
+            check_error(Some(Vote::new(3, 9)), Some(log_id(3, 100))).contains("has given vote")
+        );
+        assert!(
+            check_error(Some(Vote::new(4, 2)), Some(log_id(3, 99))).contains("lost synced data")
+        );
+        assert!(check_error(Some(Vote::new(4, 2)), None).contains("lost synced data"));
         // A tail of an older leader that is long enough, but that the lost entries had replaced.
-        let older = Some(log_id(2, 120));
-        assert!(error_for(Some(Vote::new(4, 2)), older).contains("lost synced data"));
-        check(&HardState::default(), None, None).unwrap();
+        let older_id = Some(log_id(2, 120));
+        assert!(check_error(Some(Vote::new(4, 2)), older_id).contains("lost synced data"));
+        check_store_is_current(&HardState::default(), None, None).unwrap();
     }
 }

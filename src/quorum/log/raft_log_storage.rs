@@ -27,7 +27,7 @@ use super::writer::LogWriter;
 use crate::locks::lock;
 use crate::quorum::encoding::log_format_version::LogFormatVersion;
 use crate::quorum::encoding::raft_values;
-use crate::quorum::openraft_types::{EntryPayload, LogEntry, LogId, TypeConfig, Vote, term_of};
+use crate::quorum::openraft_types::{EntryPayload, LogEntry, LogId, TypeConfig, Vote, log_term};
 use crate::time_and_random::Clock;
 
 /// Size limit of the cache. It allocates memory only as needed.
@@ -60,10 +60,10 @@ struct SlowVotes {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StoredLogState {
     pub(crate) vote: Option<Vote>,
-    pub(crate) committed: Option<LogId>,
-    pub(crate) purged: Option<LogId>,
+    pub(crate) committed_id: Option<LogId>,
+    pub(crate) purged_id: Option<LogId>,
     /// The last entry, or `purged` if there is none after it.
-    pub(crate) last: Option<LogId>,
+    pub(crate) last_id: Option<LogId>,
     /// The newest format of its entries.
     pub(crate) format: u8,
 }
@@ -71,7 +71,7 @@ pub(crate) struct StoredLogState {
 struct RaftLogCache {
     log_state: StoredLogState,
     /// Index of the first entry; 0 unless the log begins later on purpose.
-    first: u64,
+    first_index: u64,
     sequence: u64,
     truncations: u64,
     cache: VecDeque<CachedEntry>,
@@ -94,7 +94,7 @@ impl RaftLog {
     ) -> Self {
         let memory = RaftLogCache {
             log_state,
-            first: 0,
+            first_index: 0,
             sequence: 0,
             truncations: 0,
             cache: VecDeque::new(),
@@ -111,7 +111,7 @@ impl RaftLog {
     }
 
     /// Sets the time after which a slow vote is logged.
-    pub(crate) fn watch_votes(&self, clock: Arc<dyn Clock>, limit_ms: i64) {
+    pub(crate) fn set_slow_vote_limit(&self, clock: Arc<dyn Clock>, limit_ms: i64) {
         self.0.slow_votes.get_or_init(|| SlowVotes { clock, limit_ms });
     }
 
@@ -136,13 +136,13 @@ impl RaftLog {
     }
 
     /// The last entry, committed or not.
-    pub(crate) fn last(&self) -> Option<LogId> {
-        self.lock_cache().log_state.last
+    pub(crate) fn last_log_id(&self) -> Option<LogId> {
+        self.lock_cache().log_state.last_id
     }
 
     /// The last entry that raft no longer needs.
-    pub(crate) fn purged(&self) -> Option<LogId> {
-        self.lock_cache().log_state.purged
+    pub(crate) fn last_purged_id(&self) -> Option<LogId> {
+        self.lock_cache().log_state.purged_id
     }
 
     /// Whether this entry is committed and on the disk. `None`: unknown, since it is after these entries, or
@@ -154,40 +154,45 @@ impl RaftLog {
             return Some(*id == watermark);
         }
         match self.term_at(id.index) {
-            Some(term) => Some(term == term_of(id)),
+            Some(term) => Some(term == log_term(id)),
             // Terms never decrease along a log.
-            None => (term_of(id) > term_of(&watermark)).then_some(false),
+            None => (log_term(id) > log_term(&watermark)).then_some(false),
         }
     }
 
     fn term_at(&self, index: u64) -> Option<u64> {
         {
             let memory = self.lock_cache();
-            if let Some(purged) = memory.log_state.purged.filter(|purged| index <= purged.index) {
-                return (index == purged.index).then(|| term_of(&purged));
+            if let Some(purged_id) =
+                memory.log_state.purged_id.filter(|purged_id| index <= purged_id.index)
+            {
+                return (index == purged_id.index).then(|| log_term(&purged_id));
             }
-            let first = memory.cache.front().map(|cached| cached.entry.log_id.index);
-            if let Some(position) = first.and_then(|first| index.checked_sub(first)) {
+            let first_index =
+                memory.cache.front().map(|cached_entry| cached_entry.entry.log_id.index);
+            if let Some(position) =
+                first_index.and_then(|first_index| index.checked_sub(first_index))
+            {
                 return memory
                     .cache
                     .get(position as usize)
-                    .map(|cached| term_of(&cached.entry.log_id));
+                    .map(|cached_entry| log_term(&cached_entry.entry.log_id));
             }
         }
         let entry = self.0.keyspace.get(store_layout::log_key(index)).ok()??;
-        raft_values::peek_log_id(index, &entry).ok().map(|id| term_of(&id))
+        raft_values::peek_log_id(index, &entry).ok().map(|id| log_term(&id))
     }
 
     /// Whether a leader's entries contradict those that are committed and on this disk. That never happens
     /// within one history, and raft does not check it, since it takes entries with the same id for the same.
     /// An earlier leader is refused by its vote.
-    pub(crate) fn contradicts(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
+    pub(crate) fn contradicts_committed(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
         let Some(watermark) = self.hard_state().watermark else { return false };
         let is_stale =
             |local_vote: Vote| request.vote.partial_cmp(&local_vote).is_none_or(Ordering::is_lt);
         // The first entry of a request is enough, because it implies all before it.
-        let sent_id = request.entries.first().and_then(|first| {
-            let position = watermark.index.checked_sub(first.log_id.index)? as usize;
+        let sent_id = request.entries.first().and_then(|first_entry| {
+            let position = watermark.index.checked_sub(first_entry.log_id.index)? as usize;
             request
                 .entries
                 .get(position)
@@ -204,10 +209,10 @@ impl RaftLog {
     }
 
     /// The entries `start..end` that raft still needs, up to `bytes_max` (at least one).
-    fn read(&self, start: u64, end: u64, bytes_max: usize) -> Result<Vec<LogEntry>> {
+    fn read_entries(&self, start: u64, end: u64, bytes_max: usize) -> Result<Vec<LogEntry>> {
         loop {
             let truncations = self.lock_cache().truncations;
-            let entries = self.read_once(start, end, bytes_max);
+            let entries = self.try_read_entries(start, end, bytes_max);
             // A new leader may have truncated the log while a reader still used it.
             if entries.is_ok() || self.lock_cache().truncations == truncations {
                 return entries;
@@ -215,24 +220,25 @@ impl RaftLog {
         }
     }
 
-    fn read_once(&self, start: u64, end: u64, bytes_max: usize) -> Result<Vec<LogEntry>> {
-        let (start, end, mut cached) = {
+    fn try_read_entries(&self, start: u64, end: u64, bytes_max: usize) -> Result<Vec<LogEntry>> {
+        let (start, end, mut cached_entries) = {
             let memory = self.lock_cache();
-            let start = start.max(memory.log_state.purged.map_or(memory.first, |id| id.index + 1));
-            let end = end.min(memory.log_state.last.map_or(0, |id| id.index + 1));
-            (start, end, memory.cached(start, end, bytes_max))
+            let start =
+                start.max(memory.log_state.purged_id.map_or(memory.first_index, |id| id.index + 1));
+            let end = end.min(memory.log_state.last_id.map_or(0, |id| id.index + 1));
+            (start, end, memory.entries_in_cache(start, end, bytes_max))
         };
         if start >= end {
             return Ok(Vec::new());
         }
-        let uncached_end = cached.first().map_or(end, |entry| entry.log_id.index);
+        let uncached_end = cached_entries.first().map_or(end, |entry| entry.log_id.index);
         if start == uncached_end {
-            return Ok(cached);
+            return Ok(cached_entries);
         }
         let mut entries = Vec::new();
         let reached_end = self.read_from_disk(start, uncached_end, bytes_max, &mut entries)?;
         if reached_end {
-            entries.append(&mut cached);
+            entries.append(&mut cached_entries);
         }
         Ok(entries)
     }
@@ -246,36 +252,39 @@ impl RaftLog {
         entries: &mut Vec<LogEntry>,
     ) -> Result<bool> {
         let mut bytes = 0;
-        let mut next = start;
+        let mut next_index = start;
         for item in self.0.keyspace.range(store_layout::log_key(start)..store_layout::log_key(end))
         {
             let (key, value) = item.into_inner().context("cannot read the log")?;
             let index = store_layout::log_index(&key).context("the log has an invalid key")?;
-            ensure!(index == next, "entry {next} is missing before {index} in the log");
+            ensure!(index == next_index, "entry {next_index} is missing before {index} in the log");
             entries.push(raft_values::decode_entry(index, Bytes::copy_from_slice(&value))?);
-            next += 1;
+            next_index += 1;
             bytes += value.len();
             if bytes >= bytes_max {
-                return Ok(next == end);
+                return Ok(next_index == end);
             }
         }
-        ensure!(next == end, "entries {next} to {} are missing in the log", end - 1);
+        ensure!(next_index == end, "entries {next_index} to {} are missing in the log", end - 1);
         Ok(true)
     }
 }
 
 impl RaftLogCache {
-    fn cached(&self, start: u64, end: u64, bytes_max: usize) -> Vec<LogEntry> {
-        let Some(front) = self.cache.front().map(|cached| cached.entry.log_id.index) else {
+    fn entries_in_cache(&self, start: u64, end: u64, bytes_max: usize) -> Vec<LogEntry> {
+        let Some(front) = self.cache.front().map(|cached_entry| cached_entry.entry.log_id.index)
+        else {
             return Vec::new();
         };
         let skip = start.max(front) - front;
         let mut entries = Vec::new();
         let mut bytes = 0;
-        let newer = self.cache.iter().skip(skip as usize);
-        for cached in newer.take_while(|cached| cached.entry.log_id.index < end) {
-            entries.push(cached.entry.clone());
-            bytes += cached.size;
+        let newer_entries = self.cache.iter().skip(skip as usize);
+        for cached_entry in
+            newer_entries.take_while(|cached_entry| cached_entry.entry.log_id.index < end)
+        {
+            entries.push(cached_entry.entry.clone());
+            bytes += cached_entry.size;
             if bytes >= bytes_max {
                 break;
             }
@@ -284,22 +293,25 @@ impl RaftLogCache {
     }
 
     /// Removes the oldest entries that fjall has until the rest fits.
-    fn shrink(&mut self, bytes_max: usize, written: u64) {
+    fn shrink(&mut self, bytes_max: usize, written_sequence: u64) {
         while self.bytes > bytes_max
-            && self.cache.front().is_some_and(|cached| cached.sequence <= written)
+            && self
+                .cache
+                .front()
+                .is_some_and(|cached_entry| cached_entry.sequence <= written_sequence)
         {
             self.pop_front();
         }
     }
 
     fn pop_front(&mut self) {
-        if let Some(cached) = self.cache.pop_front() {
-            self.bytes -= cached.size;
+        if let Some(cached_entry) = self.cache.pop_front() {
+            self.bytes -= cached_entry.size;
         }
     }
 }
 
-fn size(entry: &LogEntry) -> usize {
+fn entry_size(entry: &LogEntry) -> usize {
     match &entry.payload {
         EntryPayload::Normal(change) => {
             ENTRY_OVERHEAD + change.batch.len() + change.origins.len() + change.sessionless.len()
@@ -308,14 +320,14 @@ fn size(entry: &LogEntry) -> usize {
     }
 }
 
-fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
+fn range_bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
     let start = match range.start_bound() {
         Bound::Included(start) => *start,
-        Bound::Excluded(before) => before.saturating_add(1),
+        Bound::Excluded(excluded_index) => excluded_index.saturating_add(1),
         Bound::Unbounded => 0,
     };
     let end = match range.end_bound() {
-        Bound::Included(last) => last.saturating_add(1),
+        Bound::Included(last_index) => last_index.saturating_add(1),
         Bound::Excluded(end) => *end,
         Bound::Unbounded => u64::MAX,
     };
@@ -331,25 +343,25 @@ impl RaftLogReader<TypeConfig> for RaftLog {
         &mut self,
         range: R,
     ) -> io::Result<Vec<LogEntry>> {
-        let (start, end) = bounds(&range);
-        self.read(start, end, usize::MAX).map_err(io_error)
+        let (start, end) = range_bounds(&range);
+        self.read_entries(start, end, usize::MAX).map_err(io_error)
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<LogEntry>> {
-        self.read(start, end, READ_BYTES_MAX).map_err(io_error)
+        self.read_entries(start, end, READ_BYTES_MAX).map_err(io_error)
     }
 
     async fn entries_stream<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: R,
     ) -> impl Stream<Item = io::Result<LogEntry>> + OptionalSend {
-        let (start, end) = bounds(&range);
+        let (start, end) = range_bounds(&range);
         let log = self.clone();
-        let chunks = futures::stream::try_unfold(start, move |next| {
-            let chunk = log.read(next, end, READ_BYTES_MAX).map_err(io_error);
+        let chunks = futures::stream::try_unfold(start, move |next_index| {
+            let chunk = log.read_entries(next_index, end, READ_BYTES_MAX).map_err(io_error);
             futures::future::ready(chunk.map(|chunk| {
-                let last = chunk.last()?.log_id.index;
-                Some((futures::stream::iter(chunk.into_iter().map(Ok)), last + 1))
+                let last_index = chunk.last()?.log_id.index;
+                Some((futures::stream::iter(chunk.into_iter().map(Ok)), last_index + 1))
             }))
         });
         futures::TryStreamExt::try_flatten(chunks)
@@ -366,8 +378,8 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
     async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
         let memory = self.lock_cache();
         Ok(LogState {
-            last_purged_log_id: memory.log_state.purged,
-            last_log_id: memory.log_state.last,
+            last_purged_log_id: memory.log_state.purged_id,
+            last_log_id: memory.log_state.last_id,
         })
     }
 
@@ -379,7 +391,10 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         self.lock_cache().log_state.vote = Some(*vote);
         let slow_votes = self.0.slow_votes.get();
         let started_at = slow_votes.map(|slow_vote_check| slow_vote_check.clock.ticks());
-        self.0.writer.send_and_sync(|done| StoreOperation::Vote { vote: *vote, done }).await?;
+        self.0
+            .writer
+            .send_and_sync(|callback| StoreOperation::Vote { vote: *vote, done: callback })
+            .await?;
         if let (Some(slow_vote_check), Some(started_at)) = (slow_votes, started_at) {
             let took_ms = slow_vote_check.clock.ticks().ms_since(started_at);
             if took_ms > slow_vote_check.limit_ms {
@@ -392,82 +407,96 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         Ok(())
     }
 
-    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
+    async fn save_committed(&mut self, committed_id: Option<LogId>) -> io::Result<()> {
         let mut memory = self.lock_cache();
-        memory.log_state.committed = committed;
-        let after = memory.sequence;
+        memory.log_state.committed_id = committed_id;
+        let last_sequence = memory.sequence;
         drop(memory);
         self.0.writer.with_progress(|progress| {
-            (progress.committed, progress.committed_after) = (committed, after)
+            (progress.committed_id, progress.commit_sequence) = (committed_id, last_sequence)
         });
         Ok(())
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
-        Ok(self.lock_cache().log_state.committed)
+        Ok(self.lock_cache().log_state.committed_id)
     }
 
-    async fn append<I>(&mut self, new_entries: I, done: IOFlushed<TypeConfig>) -> io::Result<()>
+    async fn append<I>(&mut self, new_entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
     where
         I: IntoIterator<Item = LogEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let written = self.0.writer.with_progress(|progress| progress.written);
+        let written_sequence = self.0.writer.with_progress(|progress| progress.written_sequence);
         let mut memory = self.lock_cache();
         let sequence = memory.sequence + 1;
         let mut entries = Vec::new();
         for entry in new_entries {
             memory.sequence = sequence;
-            let format = raft_values::format_of(&entry);
-            if self.0.log_format.note_appended(format) {
+            let format = raft_values::entry_format(&entry);
+            if self.0.log_format.record_appended_format(format) {
                 tracing::info!("entry {} is the first with log format {format}", entry.index());
                 self.0.writer.send(StoreOperation::Format { format });
             }
             entries.push((entry.index(), raft_values::encode_entry(&entry)));
-            let size = size(&entry);
-            if memory.log_state.last.is_none() {
-                memory.first = entry.log_id.index;
+            let size = entry_size(&entry);
+            if memory.log_state.last_id.is_none() {
+                memory.first_index = entry.log_id.index;
             }
-            memory.log_state.last = Some(entry.log_id);
+            memory.log_state.last_id = Some(entry.log_id);
             memory.bytes += size;
             memory.cache.push_back(CachedEntry { entry, sequence, size });
         }
-        memory.shrink(self.0.cache_bytes_max, written);
-        let committed = memory.log_state.committed;
+        memory.shrink(self.0.cache_bytes_max, written_sequence);
+        let committed_id = memory.log_state.committed_id;
         drop(memory);
         if entries.is_empty() {
-            done.io_completed(Ok(()));
+            callback.io_completed(Ok(()));
         } else {
-            self.0.writer.send(StoreOperation::Append { sequence, entries, committed, done });
+            self.0.writer.send(StoreOperation::Append {
+                sequence,
+                entries,
+                committed_id,
+                callback,
+            });
         }
         Ok(())
     }
 
-    async fn truncate_after(&mut self, after: Option<LogId>) -> io::Result<()> {
+    async fn truncate_after(&mut self, last_kept_id: Option<LogId>) -> io::Result<()> {
         let mut memory = self.lock_cache();
-        let first = after.map_or(0, |id| id.index + 1);
-        let Some(last) = memory.log_state.last.filter(|last| last.index >= first) else {
+        let first_index = last_kept_id.map_or(0, |id| id.index + 1);
+        let Some(last_id) = memory.log_state.last_id.filter(|last_id| last_id.index >= first_index)
+        else {
             return Ok(());
         };
-        while memory.cache.back().is_some_and(|cached| cached.entry.log_id.index >= first) {
-            if let Some(cached) = memory.cache.pop_back() {
-                memory.bytes -= cached.size;
+        while memory
+            .cache
+            .back()
+            .is_some_and(|cached_entry| cached_entry.entry.log_id.index >= first_index)
+        {
+            if let Some(cached_entry) = memory.cache.pop_back() {
+                memory.bytes -= cached_entry.size;
             }
         }
-        memory.log_state.last = after;
+        memory.log_state.last_id = last_kept_id;
         memory.truncations += 1;
         drop(memory);
-        self.0.writer.send(StoreOperation::Truncate { first, last: last.index });
+        self.0.writer.send(StoreOperation::Truncate { first: first_index, last: last_id.index });
         Ok(())
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         let mut memory = self.lock_cache();
-        while memory.cache.front().is_some_and(|cached| cached.entry.log_id.index <= upto.index) {
+        while memory
+            .cache
+            .front()
+            .is_some_and(|cached_entry| cached_entry.entry.log_id.index <= upto.index)
+        {
             memory.pop_front();
         }
-        memory.log_state.purged = memory.log_state.purged.max(Some(upto));
-        memory.log_state.last = memory.log_state.last.max(Some(upto));
+        memory.log_state.purged_id = memory.log_state.purged_id.max(Some(upto));
+        memory.log_state.last_id = memory.log_state.last_id.max(Some(upto));
         drop(memory);
         self.0.writer.send(StoreOperation::Purge { upto });
         Ok(())

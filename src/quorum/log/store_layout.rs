@@ -50,15 +50,15 @@ pub(crate) fn log_index(key: &[u8]) -> Option<u64> {
 /// Compression and filters are off: entries are small, are never looked up in vain, and are deleted before
 /// they reach the lower levels.
 pub(crate) fn log_options() -> KeyspaceCreateOptions {
-    plain_options().max_memtable_size(8 * 1024 * 1024)
+    base_keyspace_options().max_memtable_size(8 * 1024 * 1024)
 }
 
 /// Options of the keyspace for single values.
 pub(crate) fn meta_options() -> KeyspaceCreateOptions {
-    plain_options().max_memtable_size(1024 * 1024)
+    base_keyspace_options().max_memtable_size(1024 * 1024)
 }
 
-fn plain_options() -> KeyspaceCreateOptions {
+fn base_keyspace_options() -> KeyspaceCreateOptions {
     KeyspaceCreateOptions::default()
         .data_block_compression_policy(CompressionPolicy::all(CompressionType::None))
         .index_block_compression_policy(CompressionPolicy::all(CompressionType::None))

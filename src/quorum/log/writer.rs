@@ -29,7 +29,7 @@ use fjall::{AbstractTree, Database, Keyspace, OwnedWriteBatch, PersistMode};
 use tokio::sync::oneshot;
 
 use super::fjall_watchdog;
-use super::group_commit::{Callback, StoreOperation, WriteGroup, fail};
+use super::group_commit::{Callback, StoreOperation, WriteGroup, fail_operation};
 use super::quorum_state::{HardState, QuorumState};
 use super::store_layout;
 use crate::locks::lock;
@@ -54,13 +54,13 @@ const FLUSH_BYTES_MIN: u64 = 1024 * 1024;
 #[derive(Debug, Default)]
 pub(crate) struct WriterProgress {
     /// Sequence of the newest append that can be read from fjall.
-    pub(crate) written: u64,
+    pub(crate) written_sequence: u64,
     /// The newest committed log id. It is written with the next group after which its entry is on the disk.
     /// If it were written earlier, raft would miss that entry at the next start, or take an older one for
     /// committed.
-    pub(crate) committed: Option<LogId>,
+    pub(crate) committed_id: Option<LogId>,
     /// Sequence of the newest append at that time.
-    pub(crate) committed_after: u64,
+    pub(crate) commit_sequence: u64,
     /// The hard state on the disk.
     pub(crate) hard_state: HardState,
 }
@@ -75,19 +75,19 @@ pub(crate) struct LogWriter {
 }
 
 impl LogWriter {
-    /// Starts the thread. `committed` is the value in the store.
+    /// Starts the thread. `committed_id` is the value in the store.
     pub(crate) fn start(
         database: Database,
         log: Keyspace,
         meta: Keyspace,
         state: QuorumState,
-        committed: Option<LogId>,
+        committed_id: Option<LogId>,
         fault: FaultHandler,
     ) -> Result<(Self, JoinHandle<()>)> {
         let (queue, operations) = sync_channel(QUEUE_MAX);
         let hard_state = state.hard_state();
         let progress = Arc::new(Mutex::new(WriterProgress {
-            committed,
+            committed_id,
             hard_state,
             ..WriterProgress::default()
         }));
@@ -96,18 +96,18 @@ impl LogWriter {
             log,
             meta,
             state,
-            committed_on_disk: committed,
+            committed_on_disk: committed_id,
             progress: Arc::clone(&progress),
             fault: fault.clone(),
         };
-        let (done, done_receiver) = channel();
+        let (done_sender, done_receiver) = channel();
         let watched_db = thread.database.clone();
         let watchdog_fault = fault.clone();
         let path = thread.database_path().display().to_string();
         let watchdog = std::thread::Builder::new()
             .name("raft-log-watch".to_owned())
             .spawn(move || {
-                fjall_watchdog::watch(watched_db, &path, &done_receiver, &watchdog_fault)
+                fjall_watchdog::watch_database(watched_db, &path, &done_receiver, &watchdog_fault)
             })
             .context("cannot start the thread that watches the store")?;
         let handle = std::thread::Builder::new()
@@ -115,7 +115,7 @@ impl LogWriter {
             .spawn(move || {
                 thread.run(&operations);
                 // The thread may have ended already after a fault.
-                done.send(()).ok();
+                done_sender.send(()).ok();
                 watchdog.join().ok();
             })
             .context("cannot start the thread that writes the log")?;
@@ -133,7 +133,7 @@ impl LogWriter {
             },
             Err(TrySendError::Disconnected(op)) => op,
         };
-        fail(*rejected_op, &self.fault);
+        fail_operation(*rejected_op, &self.fault);
     }
 
     /// Queues an operation and waits until it is durable. An error means that the thread has ended; if the
@@ -142,8 +142,8 @@ impl LogWriter {
         &self,
         op: impl FnOnce(oneshot::Sender<io::Result<()>>) -> StoreOperation,
     ) -> io::Result<()> {
-        let (done, receiver) = oneshot::channel();
-        self.send(op(done));
+        let (done_sender, receiver) = oneshot::channel();
+        self.send(op(done_sender));
         let stopped_error = |_| io::Error::other("the thread that writes the log has ended");
         receiver.await.map_err(stopped_error)?
     }
@@ -174,31 +174,43 @@ impl WriterThread {
         loop {
             let is_full = self.log.tree.active_memtable().size() >= FLUSH_BYTES_MIN
                 && self.log.sealed_memtable_count() == 0;
-            let first =
+            let first_operation =
                 match operations.recv_timeout(if is_full { FLUSH_DELAY } else { IDLE_TIMEOUT }) {
                     Ok(op) => Some(op),
                     Err(RecvTimeoutError::Timeout) if is_full => {
                         if let Err(error) = self.log.rotate_memtable() {
-                            return self.fail_all(&error.into(), Vec::new(), Some(operations));
+                            return self.fail_all_operations(
+                                &error.into(),
+                                Vec::new(),
+                                Some(operations),
+                            );
                         }
                         continue;
                     }
                     Err(RecvTimeoutError::Timeout) => None,
                     Err(RecvTimeoutError::Disconnected) => break,
                 };
-            let mut group = WriteGroup::collect(first, operations);
+            let mut group = WriteGroup::collect_operations(first_operation, operations);
             let callbacks = std::mem::take(&mut group.callbacks);
             let stop = group.stop;
-            match self.write(group) {
+            match self.write_group(group) {
                 Ok(()) => {
                     callbacks.into_iter().for_each(|callback| callback.complete(Ok(())));
                     // The watermark may be late, so nothing waits for it.
                     if let Err(error) = self.raise_watermark() {
-                        return self.fail_all(&error, Vec::new(), (!stop).then_some(operations));
+                        return self.fail_all_operations(
+                            &error,
+                            Vec::new(),
+                            (!stop).then_some(operations),
+                        );
                     }
                 }
                 Err(error) => {
-                    return self.fail_all(&error, callbacks, (!stop).then_some(operations));
+                    return self.fail_all_operations(
+                        &error,
+                        callbacks,
+                        (!stop).then_some(operations),
+                    );
                 }
             }
             if stop {
@@ -206,15 +218,15 @@ impl WriterThread {
             }
         }
         // A regular end: the marks that the last group left out are written, too.
-        let result = self.write(WriteGroup::default()).and_then(|()| self.raise_watermark());
+        let result = self.write_group(WriteGroup::default()).and_then(|()| self.raise_watermark());
         if let Err(error) = result.and_then(|()| self.state.sync()) {
-            self.fail_all(&error, Vec::new(), None);
+            self.fail_all_operations(&error, Vec::new(), None);
         }
         tracing::debug!("the log is closed");
     }
 
-    fn write(&mut self, group: WriteGroup) -> Result<()> {
-        let committed = self.committed_after_group(&group);
+    fn write_group(&mut self, group: WriteGroup) -> Result<()> {
+        let committed_id = self.committed_after_group(&group);
         let mut batch = self.database.batch();
         for (index, entry) in group.entries {
             match entry {
@@ -225,7 +237,7 @@ impl WriterThread {
         if let Some(vote) = &group.vote {
             batch.insert(&self.meta, store_layout::META_VOTE, raft_values::encode_vote(vote));
         }
-        if let Some(upto) = &group.purged {
+        if let Some(upto) = &group.purged_id {
             let value = raft_values::encode_log_id(Some(upto));
             batch.insert(&self.meta, store_layout::META_PURGED, value);
         }
@@ -236,14 +248,14 @@ impl WriterThread {
         if let Some(format) = group.format {
             batch.insert(&self.meta, store_layout::META_FORMAT, [format]);
         }
-        if committed != self.committed_on_disk {
-            let value = raft_values::encode_log_id(committed.as_ref());
+        if committed_id != self.committed_on_disk {
+            let value = raft_values::encode_log_id(committed_id.as_ref());
             batch.insert(&self.meta, store_layout::META_COMMITTED, value);
         }
-        commit(batch)?;
-        self.committed_on_disk = committed;
+        commit_batch(batch)?;
+        self.committed_on_disk = committed_id;
         if let Some(sequence) = group.sequence {
-            lock(&self.progress).written = sequence;
+            lock(&self.progress).written_sequence = sequence;
         }
         let Some(vote) = group.vote else {
             return Ok(());
@@ -256,29 +268,29 @@ impl WriterThread {
     /// The newest committed log id whose entry is on the disk after this group.
     fn committed_after_group(&self, group: &WriteGroup) -> Option<LogId> {
         let progress = lock(&self.progress);
-        if progress.committed_after <= group.sequence.unwrap_or(progress.written) {
-            progress.committed
+        if progress.commit_sequence <= group.sequence.unwrap_or(progress.written_sequence) {
+            progress.committed_id
         } else {
-            group.committed.or(self.committed_on_disk)
+            group.committed_id.or(self.committed_on_disk)
         }
     }
 
     /// Writes the last durable and committed entry to `quorum-state`, too.
     fn raise_watermark(&mut self) -> Result<()> {
-        if let Some(committed) = self.committed_on_disk {
-            self.state.raise_watermark(committed)?;
+        if let Some(committed_id) = self.committed_on_disk {
+            self.state.raise_watermark(committed_id)?;
         }
         lock(&self.progress).hard_state = self.state.hard_state();
         Ok(())
     }
 
-    /// Fails all waiting operations and all later ones, until the stop. `remaining` is `None` if the stop came
+    /// Fails all waiting operations and all later ones, until the stop. `remaining_operations` is `None` if the stop came
     /// already.
-    fn fail_all(
+    fn fail_all_operations(
         &self,
         error: &anyhow::Error,
         callbacks: Vec<Callback>,
-        remaining: Option<&Receiver<Box<StoreOperation>>>,
+        remaining_operations: Option<&Receiver<Box<StoreOperation>>>,
     ) {
         self.fault.raise(format!(
             "cannot write the log in {}: {error:#}",
@@ -287,11 +299,11 @@ impl WriterThread {
         for callback in callbacks {
             callback.complete(Err(self.fault.to_io_error()));
         }
-        for op in remaining.into_iter().flatten() {
+        for op in remaining_operations.into_iter().flatten() {
             if matches!(*op, StoreOperation::Stop) {
                 return;
             }
-            fail(*op, &self.fault);
+            fail_operation(*op, &self.fault);
         }
     }
 
@@ -303,7 +315,7 @@ impl WriterThread {
 }
 
 /// Writes and syncs a batch; does nothing if it is empty. All writes to the journal must use this function.
-pub(crate) fn commit(batch: OwnedWriteBatch) -> Result<()> {
+pub(crate) fn commit_batch(batch: OwnedWriteBatch) -> Result<()> {
     batch.durability(Some(PersistMode::SyncData)).commit().context("fjall")
 }
 
@@ -321,7 +333,7 @@ mod tests {
 
     /// A writer whose `quorum-state` is on a full disk. The log holds a sender as long as it lives.
     #[track_caller]
-    fn assert_stops_after_fault(committed: Option<LogId>, before: impl FnOnce(&LogWriter)) {
+    fn assert_stops_after_fault(committed_id: Option<LogId>, setup: impl FnOnce(&LogWriter)) {
         let directory = tempfile::tempdir().unwrap();
         let database =
             Database::builder(directory.path().join(store_layout::STORE_DIR)).open().unwrap();
@@ -330,8 +342,8 @@ mod tests {
         let state = QuorumState::with_full_disk(directory.path());
         let fault = FaultHandler::new();
         let (writer, thread) =
-            LogWriter::start(database, log, meta, state, committed, fault.clone()).unwrap();
-        before(&writer);
+            LogWriter::start(database, log, meta, state, committed_id, fault.clone()).unwrap();
+        setup(&writer);
         writer.send(StoreOperation::Stop);
         let (sender, receiver) = sync_channel(1);
         std::thread::spawn(move || sender.send(thread.join().is_ok()));
@@ -340,7 +352,7 @@ mod tests {
     }
 
     /// The state of the thread, for tests.
-    fn thread(directory: &Path) -> WriterThread {
+    fn writer_thread(directory: &Path) -> WriterThread {
         let database = Database::builder(directory.join(store_layout::STORE_DIR)).open().unwrap();
         WriterThread {
             log: database.keyspace(store_layout::LOG, store_layout::log_options).unwrap(),
@@ -357,21 +369,21 @@ mod tests {
     #[test]
     fn group_with_truncation_is_one_journal_batch() {
         let directory = tempfile::tempdir().unwrap();
-        let mut thread = thread(directory.path());
+        let mut thread = writer_thread(directory.path());
         let append = |entries: &[(u64, u8)]| {
             let entries = entries.iter().map(|(index, byte)| (*index, vec![*byte; 2_000]));
             let entries = entries.collect();
-            let done = IOFlushed::noop();
-            StoreOperation::Append { sequence: 1, entries, committed: None, done }
+            let callback = IOFlushed::noop();
+            StoreOperation::Append { sequence: 1, entries, committed_id: None, callback }
         };
         let mut group = WriteGroup::default();
         group.add(append(&[(1, 0xa1), (2, 0xa2), (3, 0xa3)]));
         group.add(StoreOperation::Truncate { first: 2, last: 3 });
         group.add(append(&[(2, 0xb2)]));
-        thread.write(group).unwrap();
-        let stored =
+        thread.write_group(group).unwrap();
+        let stored_byte =
             |index| thread.log.get(store_layout::log_key(index)).unwrap().map(|entry| entry[0]);
-        assert_eq!([1, 2, 3].map(stored), [Some(0xa1), Some(0xb2), None]);
+        assert_eq!([1, 2, 3].map(stored_byte), [Some(0xa1), Some(0xb2), None]);
         drop(thread);
 
         let store = directory.path().join(store_layout::STORE_DIR);
@@ -387,25 +399,28 @@ mod tests {
     #[test]
     fn commit_index_is_not_persisted_before_entry() {
         let directory = tempfile::tempdir().unwrap();
-        let mut thread = thread(directory.path());
+        let mut thread = writer_thread(directory.path());
         let meta = thread.meta.clone();
         let progress = Arc::clone(&thread.progress);
-        let mut on_disk_after = |appended: Option<(u64, u64, Option<u64>)>| {
+        let mut on_disk_after = |appended_entry: Option<(u64, u64, Option<u64>)>| {
             let mut group = WriteGroup::default();
-            if let Some((sequence, last, committed)) = appended {
-                let entries = vec![(last, vec![0])];
-                let committed = committed.map(|index| log_id(1, index));
-                let done = IOFlushed::noop();
-                let op = StoreOperation::Append { sequence, entries, committed, done };
+            if let Some((sequence, last_index, committed_id)) = appended_entry {
+                let entries = vec![(last_index, vec![0])];
+                let committed_id = committed_id.map(|index| log_id(1, index));
+                let callback = IOFlushed::noop();
+                let op = StoreOperation::Append { sequence, entries, committed_id, callback };
                 group.add(op);
             }
-            thread.write(group).unwrap();
-            let stored = meta.get(store_layout::META_COMMITTED).unwrap()?;
-            raft_values::decode_log_id(&stored).unwrap().map(|committed| committed.index)
+            thread.write_group(group).unwrap();
+            let stored_bytes = meta.get(store_layout::META_COMMITTED).unwrap()?;
+            raft_values::decode_log_id(&stored_bytes)
+                .unwrap()
+                .map(|committed_id| committed_id.index)
         };
-        let commit = |index, after| {
+        let commit = |index, commit_sequence| {
             let mut progress = lock(&progress);
-            (progress.committed, progress.committed_after) = (Some(log_id(1, index)), after);
+            (progress.committed_id, progress.commit_sequence) =
+                (Some(log_id(1, index)), commit_sequence);
         };
         commit(3, 3);
         assert_eq!(on_disk_after(Some((1, 1, None))), None);
@@ -421,14 +436,15 @@ mod tests {
     fn large_memtable_is_flushed_when_idle() {
         const POLL_INTERVAL: Duration = Duration::from_millis(10);
         let directory = tempfile::tempdir().unwrap();
-        let thread = thread(directory.path());
+        let thread = writer_thread(directory.path());
         let log = thread.log.clone();
         let (operations, queue) = sync_channel(QUEUE_MAX);
         let handle = std::thread::spawn(move || thread.run(&queue));
         let append = |index, bytes| {
             let entries = vec![(index, vec![0; bytes])];
-            let done = IOFlushed::noop();
-            let op = StoreOperation::Append { sequence: index, entries, committed: None, done };
+            let callback = IOFlushed::noop();
+            let op =
+                StoreOperation::Append { sequence: index, entries, committed_id: None, callback };
             operations.send(Box::new(op)).unwrap();
         };
         append(1, FLUSH_BYTES_MIN as usize);
@@ -451,7 +467,7 @@ mod tests {
     #[tokio::test]
     async fn store_worker_panic_raises_fault() {
         let directory = tempfile::tempdir().unwrap();
-        let WriterThread { database, log, meta, state, .. } = thread(directory.path());
+        let WriterThread { database, log, meta, state, .. } = writer_thread(directory.path());
         // The directory for new tables is replaced by a file.
         let tables = log.path().join("tables");
         std::fs::remove_dir(&tables).unwrap();
@@ -463,8 +479,8 @@ mod tests {
         writer.send(StoreOperation::Append {
             sequence: 1,
             entries,
-            committed: None,
-            done: IOFlushed::noop(),
+            committed_id: None,
+            callback: IOFlushed::noop(),
         });
         let message =
             tokio::time::timeout(WAIT_TIMEOUT, fault.raised()).await.expect("nobody notices");
@@ -477,8 +493,8 @@ mod tests {
     fn writer_stops_after_disk_failure() {
         assert_stops_after_fault(None, |writer| {
             for _ in 0..2 {
-                let (done, receiver) = oneshot::channel();
-                writer.send(StoreOperation::Vote { vote: Vote::new(1, 1), done });
+                let (done_sender, receiver) = oneshot::channel();
+                writer.send(StoreOperation::Vote { vote: Vote::new(1, 1), done: done_sender });
                 receiver.blocking_recv().unwrap().unwrap_err();
             }
         });

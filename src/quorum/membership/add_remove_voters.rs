@@ -24,7 +24,7 @@ use crate::locks::lock;
 use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::encoding::peer_messages::{PeerStatus, ReplicaKey};
 use crate::quorum::log::raft_log_storage::RaftLog;
-use crate::quorum::openraft_types::{Member, Membership, TypeConfig, raft_id};
+use crate::quorum::openraft_types::{Member, Membership, TypeConfig, raft_node_id};
 use crate::quorum::peers::configured_addresses::local_member;
 use crate::quorum::peers::connect;
 use crate::quorum::peers::hello;
@@ -47,7 +47,7 @@ pub(crate) struct VoterManager {
     settings: Arc<Settings>,
     /// Silent members whose place another node requested: since when they are silent, and when the last
     /// request came.
-    unresponsive: Arc<std::sync::Mutex<BTreeMap<u64, (time::Instant, time::Instant)>>>,
+    unresponsive_members: Arc<std::sync::Mutex<BTreeMap<u64, (time::Instant, time::Instant)>>>,
 }
 
 impl VoterManager {
@@ -60,18 +60,18 @@ impl VoterManager {
         let time_limit = settings.controller_quorum_request_timeout_ms.unsigned_abs();
         let changes = MembershipChanges::new(
             raft,
-            identities.local().node,
+            identities.local_key().node,
             Duration::from_millis(time_limit),
         );
-        Self { changes, identities, log, settings, unresponsive: Arc::default() }
+        Self { changes, identities, log, settings, unresponsive_members: Arc::default() }
     }
 
     /// AddRaftVoter: the checks that need raft, then both steps of the change. A change that takes longer
     /// than `controller.quorum.request.timeout.ms` continues, but the request fails with REQUEST_TIMED_OUT.
-    pub(crate) async fn add(&self, voter: Voter) -> Result<(), Refusal> {
+    pub(crate) async fn add_voter(&self, voter: Voter) -> Result<(), Refusal> {
         let guard = self.changes.begin().await?;
-        let id = raft_id(voter.id);
-        let effective = self.changes.effective();
+        let id = raft_node_id(voter.id);
+        let effective = self.changes.effective_membership();
         let membership = effective.membership();
         let is_voter = has_voter(membership, id);
         let has_other_directory = membership
@@ -82,7 +82,7 @@ impl VoterManager {
             && (!is_voter || tolerates_one_failure(membership))
             && self.is_replaceable(id);
         if is_voter && !replaces_member {
-            return Err(duplicate_voter(voter.id));
+            return Err(duplicate_voter_error(voter.id));
         }
         if has_other_directory && !replaces_member {
             return Err(refusal::voters_not_ready());
@@ -95,8 +95,8 @@ impl VoterManager {
                 &member,
                 manager.changes.time_limit,
             );
-            let checked = manager.check_identity(id, &member, connect_attempt).await;
-            checked.with_context(|| format!("node {id} cannot become a voter"))?;
+            let identity_check = manager.check_identity(id, &member, connect_attempt).await;
+            identity_check.with_context(|| format!("node {id} cannot become a voter"))?;
             manager.changes.make_voter(id, member).await
         };
         self.changes.run_with_timeout(guard, change).await
@@ -106,28 +106,32 @@ impl VoterManager {
     /// and now runs elsewhere. Kafka's controllers replace a voter with the same id at once if nodes join
     /// automatically.
     fn is_replaceable(&self, id: u64) -> bool {
-        let mut unresponsive = lock(&self.unresponsive);
+        let mut unresponsive_members = lock(&self.unresponsive_members);
         // This node is running, whatever raft records about its own heartbeats.
-        if id == self.identities.local().node || self.changes.is_responsive(id) {
-            unresponsive.remove(&id);
+        if id == self.identities.local_key().node || self.changes.is_responsive(id) {
+            unresponsive_members.remove(&id);
             return false;
         }
         let now = time::Instant::now();
-        let (since, last_request) = unresponsive.entry(id).or_insert((now, now));
+        let (silence_start, last_request) = unresponsive_members.entry(id).or_insert((now, now));
         // A node that needs the place repeats its request.
         if now - *last_request > REPLACE_DELAY {
-            *since = now;
+            *silence_start = now;
         }
         *last_request = now;
-        now - *since >= REPLACE_DELAY
+        now - *silence_start >= REPLACE_DELAY
     }
 
     /// RemoveRaftVoter. A leader that removes itself transfers leadership after the change is committed. A
     /// learner can be removed as well, since it would otherwise become a voter as soon as it answers.
-    pub(crate) async fn remove(&self, id: BrokerId, directory_id: Uuid) -> Result<(), Refusal> {
+    pub(crate) async fn remove_voter(
+        &self,
+        id: BrokerId,
+        directory_id: Uuid,
+    ) -> Result<(), Refusal> {
         let guard = self.changes.begin().await?;
-        let effective = self.changes.effective();
-        let node = raft_id(id);
+        let effective = self.changes.effective_membership();
+        let node = raft_node_id(id);
         let membership = effective.membership();
         let member =
             membership.get_node(&node).filter(|member| member.matches_directory(directory_id));
@@ -141,14 +145,14 @@ impl VoterManager {
     }
 
     /// UpdateRaftVoter: new endpoints for the same node id and directory id.
-    pub(crate) async fn update(&self, voter: Voter) -> Result<(), Refusal> {
+    pub(crate) async fn update_voter(&self, voter: Voter) -> Result<(), Refusal> {
         let guard = self.changes.begin().await?;
-        let effective = self.changes.effective();
-        let id = raft_id(voter.id);
+        let effective = self.changes.effective_membership();
+        let id = raft_node_id(voter.id);
         let membership = effective.membership();
-        let existing =
+        let existing_member =
             membership.get_node(&id).filter(|member| member.matches_directory(voter.directory_id));
-        if existing.is_none() || !has_voter(membership, id) {
+        if existing_member.is_none() || !has_voter(membership, id) {
             return Err(refusal::voter_not_found(voter.id));
         }
         let changes = self.changes.clone();
@@ -167,7 +171,7 @@ impl VoterManager {
     ) -> Result<()> {
         let identity = ReplicaKey { node: id, directory: member.directory_id };
         if let Some(owner) =
-            self.identities.owner_of(member.directory_id).filter(|owner| *owner != id)
+            self.identities.directory_owner(member.directory_id).filter(|owner| *owner != id)
         {
             bail!("its directory is a copy of node {owner}'s; each node needs its own");
         }
@@ -178,10 +182,13 @@ impl VoterManager {
         );
         let mut connection = connect_attempt.await?;
         connection.time_limit = self.changes.time_limit;
-        let (reply, hello) =
+        let (peer_reply, hello) =
             hello::send_hello(&self.identities, &mut connection, id, member, "").await?;
-        ensure!(reply.status == PeerStatus::Accepted, "its status is {:?}", reply.status);
-        ensure!(reply.identity.directory == member.directory_id, "it has a different directory id");
+        ensure!(peer_reply.status == PeerStatus::Accepted, "its status is {:?}", peer_reply.status);
+        ensure!(
+            peer_reply.identity.directory == member.directory_id,
+            "it has a different directory id"
+        );
         ensure!(
             !hello.is_some_and(|hello| hello.is_only_voter),
             "it has a quorum of its own: format it with --no-initial-controllers to join this one"
@@ -202,7 +209,7 @@ impl VoterManager {
         let mut logged_nodes = BTreeSet::new();
         loop {
             time::sleep(CHECK_INTERVAL).await;
-            if self.changes.may_change()
+            if self.changes.can_change_membership()
                 && let Err(error) = self.repair_membership(&mut logged_nodes).await
             {
                 tracing::warn!("cannot repair the voter set yet: {error:#}");
@@ -212,39 +219,45 @@ impl VoterManager {
 
     async fn repair_membership(&self, logged_nodes: &mut BTreeSet<u64>) -> Result<()> {
         // Before the lock is taken: a member that does not answer must not delay other changes.
-        let rejoining = self.replaced_directories(logged_nodes).await;
-        let Some((_guard, committed)) = self.changes.begin_if_idle() else {
+        let rejoining_directories = self.replaced_directories(logged_nodes).await;
+        let Some((_guard, committed_membership)) = self.changes.begin_if_idle() else {
             return Ok(());
         };
         if self.changes.finish_joint_change().await? {
             return Ok(());
         }
-        let membership = committed.membership();
-        let is_first = committed.log_id().is_some_and(|log_id| log_id.index == 0);
+        let membership = committed_membership.membership();
+        let is_first = committed_membership.log_id().is_some_and(|log_id| log_id.index == 0);
         if is_first
             && self.settings.is_formatted_by_administrator
             && first_entry_may_differ(membership)
         {
             // Another voter may have begun the log as well, with other known directory ids
             // (`quorum_bootstrap.rs`).
-            let nodes = membership.nodes().map(|(id, existing)| (*id, existing.clone())).collect();
+            let nodes = membership
+                .nodes()
+                .map(|(id, existing_member)| (*id, existing_member.clone()))
+                .collect();
             return self.changes.rewrite_nodes(nodes).await;
         }
-        let needed_update = |(id, existing): (&u64, &Member)| {
-            let (current, status) = self.member_as_reported(*id, existing)?;
+        let needed_update = |(id, existing_member): (&u64, &Member)| {
+            let (reported_member, status) = self.member_as_reported(*id, existing_member)?;
             let is_due = match status {
-                PeerStatus::OtherIdentity => rejoining.contains(&current.directory_id),
-                _ => current != *existing,
+                PeerStatus::OtherIdentity => {
+                    rejoining_directories.contains(&reported_member.directory_id)
+                }
+                _ => reported_member != *existing_member,
             };
-            is_due.then_some((*id, current))
+            is_due.then_some((*id, reported_member))
         };
         let mut updates: Vec<_> = membership.nodes().filter_map(needed_update).collect();
         // Learners are future voters. The leader that added them may have failed.
         let learner = membership.learner_ids().find(|id| self.changes.is_responsive(*id));
         let learner = learner.and_then(|id| Some((id, membership.get_node(&id)?.clone())));
-        updates.extend(learner.filter(|(id, _)| updates.iter().all(|(other, _)| other != id)));
-        for (id, current) in updates {
-            self.changes.make_voter(id, current).await?;
+        updates
+            .extend(learner.filter(|(id, _)| updates.iter().all(|(other_id, _)| other_id != id)));
+        for (id, reported_member) in updates {
+            self.changes.make_voter(id, reported_member).await?;
         }
         Ok(())
     }
@@ -252,18 +265,21 @@ impl VoterManager {
     /// The member with the identity of its last answer; `None` if it did not answer, or another node answers
     /// there.
     fn member_as_reported(&self, id: u64, member: &Member) -> Option<(Member, PeerStatus)> {
-        if id == self.identities.local().node {
+        if id == self.identities.local_key().node {
             return Some((local_member(&self.settings, Some(member))?, PeerStatus::Accepted));
         }
-        let reply = self.identities.last_reply(id).filter(|reply| reply.identity.node == id)?;
-        let directory_id = reply.identity.directory;
+        let peer_reply =
+            self.identities.last_reply(id).filter(|peer_reply| peer_reply.identity.node == id)?;
+        let directory_id = peer_reply.identity.directory;
         let is_new = !directory_id.is_nil() && directory_id != member.directory_id;
-        let current = Member { directory_id, endpoints: member.endpoints.clone() };
-        match reply.status {
+        let reported_member = Member { directory_id, endpoints: member.endpoints.clone() };
+        match peer_reply.status {
             PeerStatus::Accepted if member.directory_id.is_nil() && is_new => {
-                Some((current, PeerStatus::Accepted))
+                Some((reported_member, PeerStatus::Accepted))
             }
-            PeerStatus::OtherIdentity if is_new => Some((current, PeerStatus::OtherIdentity)),
+            PeerStatus::OtherIdentity if is_new => {
+                Some((reported_member, PeerStatus::OtherIdentity))
+            }
             _ => None,
         }
     }
@@ -271,11 +287,12 @@ impl VoterManager {
     /// The new directories of members that lost theirs and can rejoin. The reason why a member cannot rejoin
     /// is logged once.
     async fn replaced_directories(&self, logged_nodes: &mut BTreeSet<u64>) -> BTreeSet<Uuid> {
-        let effective = self.changes.effective();
+        let effective = self.changes.effective_membership();
         let membership = effective.membership();
-        let mut rejoining = BTreeSet::new();
+        let mut rejoining_directories = BTreeSet::new();
         for (id, member) in membership.nodes() {
-            let Some((current, PeerStatus::OtherIdentity)) = self.member_as_reported(*id, member)
+            let Some((reported_member, PeerStatus::OtherIdentity)) =
+                self.member_as_reported(*id, member)
             else {
                 continue;
             };
@@ -285,17 +302,17 @@ impl VoterManager {
                      Restore its directory from a backup"
                 ))
             } else {
-                let connect_attempt = connect::connect(
+                let connect_attempt = connect::connect_to_member(
                     &self.identities,
                     *id,
                     member.clone(),
                     self.changes.time_limit,
                 );
-                self.check_identity(*id, &current, connect_attempt).await
+                self.check_identity(*id, &reported_member, connect_attempt).await
             };
             match rejoin_check {
                 Ok(()) => {
-                    rejoining.insert(current.directory_id);
+                    rejoining_directories.insert(reported_member.directory_id);
                 }
                 Err(reason) if logged_nodes.insert(*id) => {
                     tracing::warn!("node {id} has a new directory and cannot rejoin: {reason:#}");
@@ -303,7 +320,7 @@ impl VoterManager {
                 Err(_) => {}
             }
         }
-        rejoining
+        rejoining_directories
     }
 
     /// The leader's response to a node that reports its address. Only a leader with a majority may answer
@@ -316,13 +333,13 @@ impl VoterManager {
         let Ok(guard) = self.changes.begin().await else {
             return PeerStatus::Refused;
         };
-        let effective = self.changes.effective();
+        let effective = self.changes.effective_membership();
         let membership = effective.membership();
-        let existing = membership
+        let existing_member = membership
             .get_node(&from.node)
             .filter(|member| member.matches_directory(from.directory));
-        let is_updated = match existing {
-            Some(existing) if existing.endpoints == endpoints => true,
+        let is_updated = match existing_member {
+            Some(existing_member) if existing_member.endpoints == endpoints => true,
             Some(_) => {
                 let member = Member { directory_id: from.directory, endpoints };
                 let changes = self.changes.clone();
@@ -330,8 +347,9 @@ impl VoterManager {
                 self.changes.run_with_timeout(guard, change).await.is_ok()
             }
             None => {
-                let committed = self.changes.committed_membership();
-                if committed.is_some_and(|committed| committed == effective)
+                let committed_membership = self.changes.committed_membership();
+                if committed_membership
+                    .is_some_and(|committed_membership| committed_membership == effective)
                     && self.changes.confirm_leadership().await
                 {
                     return PeerStatus::UnknownSender;
@@ -354,6 +372,6 @@ fn tolerates_one_failure(membership: &Membership) -> bool {
 }
 
 /// AddRaftVoter for an id that is a voter already, in any directory.
-fn duplicate_voter(id: BrokerId) -> Refusal {
+fn duplicate_voter_error(id: BrokerId) -> Refusal {
     Refusal::new(ResponseError::DuplicateVoter, format!("Node {} is a voter already.", id.0))
 }

@@ -12,7 +12,7 @@ use crate::ids::{BrokerId, Voter};
 use crate::quorum::bootstrap_rule::{BootstrapObstacle, VoterState, may_begin};
 use crate::quorum::encoding::peer_messages::{HelloResponse, PeerStatus, ReplicaKey};
 use crate::quorum::log::raft_log_storage::RaftLog;
-use crate::quorum::openraft_types::{Member, kafka_id, raft_id};
+use crate::quorum::openraft_types::{Member, kafka_node_id, raft_node_id};
 use crate::quorum::peers::configured_addresses::configured_members;
 use crate::quorum::peers::hello::{RESPONSE_TIMEOUT, send_hello};
 use crate::quorum::peers::identity_check::{PeerIdentities, PeerReply};
@@ -26,7 +26,7 @@ const LOG_DELAY: Duration = Duration::from_secs(1);
 /// The answer of another voter.
 #[derive(Debug)]
 pub(crate) struct VoterResponse {
-    pub(crate) reply: PeerReply,
+    pub(crate) peer_reply: PeerReply,
     hello: Option<HelloResponse>,
     /// An administrator formatted its directory.
     is_formatted: bool,
@@ -42,8 +42,8 @@ pub(crate) async fn query_voters(
     voters_text: &str,
     log: Option<&RaftLog>,
 ) -> HelloResponses {
-    let others = voters.iter().filter(|(id, _)| **id != identities.local().node);
-    let requests = others.map(|(id, member)| async move {
+    let other_voters = voters.iter().filter(|(id, _)| **id != identities.local_key().node);
+    let requests = other_voters.map(|(id, member)| async move {
         let response = query_voter(identities, *id, member, voters_text, log).await;
         (*id, response.map_err(|error| format!("{error:#}")))
     });
@@ -57,26 +57,27 @@ pub async fn voters_with_log(
     security: ConnectionSecurity,
     voters: &[Voter],
 ) -> BTreeSet<BrokerId> {
-    let local = ReplicaKey { node: raft_id(settings.node_id), directory: settings.directory_id };
+    let local_key =
+        ReplicaKey { node: raft_node_id(settings.node_id), directory: settings.directory_id };
     let identities =
-        PeerIdentities::new(settings.cluster_id.clone(), local, security, BTreeMap::new());
+        PeerIdentities::new(settings.cluster_id.clone(), local_key, security, BTreeMap::new());
     let known_members =
-        voters.iter().map(|voter| (raft_id(voter.id), Member::from(voter))).collect();
-    let configured = configured_members(settings);
-    let from_known = query_voters(&identities, &known_members, "", None);
-    let (from_known, from_configured) =
-        join(from_known, query_voters(&identities, &configured, "", None)).await;
+        voters.iter().map(|voter| (raft_node_id(voter.id), Member::from(voter))).collect();
+    let configured_voters = configured_members(settings);
+    let known_responses = query_voters(&identities, &known_members, "", None);
+    let (known_responses, configured_responses) =
+        join(known_responses, query_voters(&identities, &configured_voters, "", None)).await;
     let has_log = |(_, response): &(u64, Result<VoterResponse, String>)| {
         matches!(
             response,
-            Ok(VoterResponse { hello: Some(HelloResponse { empty: false, .. }), .. })
+            Ok(VoterResponse { hello: Some(HelloResponse { is_empty: false, .. }), .. })
         )
     };
-    from_known
+    known_responses
         .into_iter()
-        .chain(from_configured)
+        .chain(configured_responses)
         .filter(has_log)
-        .map(|(id, _)| kafka_id(id))
+        .map(|(id, _)| kafka_node_id(id))
         .collect()
 }
 
@@ -90,41 +91,42 @@ async fn query_voter(
     let mut connection =
         PeerConnection::open(identities.security(), member, RESPONSE_TIMEOUT).await?;
     let exchange = async {
-        let (reply, hello) =
+        let (peer_reply, hello) =
             send_hello(identities, &mut connection, id, member, voters_text).await?;
-        if reply.status == PeerStatus::OtherIdentity && reply.identity.node == id {
+        if peer_reply.status == PeerStatus::OtherIdentity && peer_reply.identity.node == id {
             // It has another directory than the initial voters name. That one may hold the log.
-            let current = Member { directory_id: reply.identity.directory, ..member.clone() };
+            let reported_member =
+                Member { directory_id: peer_reply.identity.directory, ..member.clone() };
             let (_, hello) =
-                send_hello(identities, &mut connection, id, &current, voters_text).await?;
-            return Ok(VoterResponse { reply, hello, is_formatted: false });
+                send_hello(identities, &mut connection, id, &reported_member, voters_text).await?;
+            return Ok(VoterResponse { peer_reply, hello, is_formatted: false });
         }
-        let is_empty = hello.is_some_and(|hello| hello.empty);
+        let is_empty = hello.is_some_and(|hello| hello.is_empty);
         if let Some(log) = log.filter(|_| is_empty) {
             peer_status_exchange::request_formats(identities, log, &mut connection, id, member)
                 .await?;
         }
         let is_formatted = is_empty && identities.divergence().is_formatted(id);
-        Ok(VoterResponse { reply, hello, is_formatted })
+        Ok(VoterResponse { peer_reply, hello, is_formatted })
     };
     tokio::time::timeout(RESPONSE_TIMEOUT, exchange)
         .await
         .context("it accepts connections but does not answer")?
 }
 
-/// Whether the voters may begin a log with these answers, and if so, whether `local` is the one to do it. The
+/// Whether the voters may begin a log with these answers, and if so, whether `local_id` is the one to do it. The
 /// error says why not. `is_formatted`: an administrator formatted this node's directory.
-pub(crate) fn may_bootstrap(
-    local: u64,
+pub(crate) fn check_can_bootstrap(
+    local_id: u64,
     is_formatted: bool,
     responses: &HelloResponses,
 ) -> Result<bool, WaitMessage> {
     let mut states = vec![VoterState::Empty { is_formatted }];
-    let mut lowest_id = local;
+    let mut lowest_id = local_id;
     let mut voter_with_log = None;
     let mut missing_text = String::new();
     for (id, response) in responses {
-        let VoterResponse { reply, hello, is_formatted } = match response {
+        let VoterResponse { peer_reply, hello, is_formatted } = match response {
             Ok(response) => response,
             Err(reason) => {
                 missing_text += &format!("; node {id} does not answer: {reason}");
@@ -132,14 +134,17 @@ pub(crate) fn may_bootstrap(
                 continue;
             }
         };
-        states.push(match (reply.status, hello) {
-            (PeerStatus::Accepted, Some(HelloResponse { empty: true, same_voters: true, .. })) => {
+        states.push(match (peer_reply.status, hello) {
+            (
+                PeerStatus::Accepted,
+                Some(HelloResponse { is_empty: true, same_voters: true, .. }),
+            ) => {
                 lowest_id = lowest_id.min(*id);
                 VoterState::Empty { is_formatted: *is_formatted }
             }
             (
                 PeerStatus::Accepted | PeerStatus::OtherIdentity,
-                Some(HelloResponse { empty: false, .. }),
+                Some(HelloResponse { is_empty: false, .. }),
             ) => {
                 voter_with_log = voter_with_log.or(Some(id));
                 VoterState::HasLog
@@ -149,30 +154,30 @@ pub(crate) fn may_bootstrap(
             }
             // The leader replaces this voter by the node with its new directory.
             (PeerStatus::OtherIdentity, Some(_)) => {
-                missing_text += &format!("; {}", reply.error_reason(*id));
+                missing_text += &format!("; {}", peer_reply.error_reason(*id));
                 VoterState::Missing
             }
             (PeerStatus::OtherCluster, _) => {
-                missing_text += &format!("; {}", reply.error_reason(*id));
+                missing_text += &format!("; {}", peer_reply.error_reason(*id));
                 VoterState::OtherCluster
             }
-            _ => return Err(reply.error_reason(*id).into()),
+            _ => return Err(peer_reply.error_reason(*id).into()),
         });
     }
     let is_empty = |state: &&VoterState| matches!(state, VoterState::Empty { .. });
-    let ready = states.iter().filter(is_empty).count();
+    let empty_count = states.iter().filter(is_empty).count();
     let voters = states.len();
     let text = match may_begin(&states) {
-        Ok(()) => return Ok(lowest_id == local),
+        Ok(()) => return Ok(lowest_id == local_id),
         Err(BootstrapObstacle::HasLog) => {
             let id = voter_with_log.copied().unwrap_or_default();
             format!("node {id} has the metadata log of this cluster; {}", recovery_advice(voters))
         }
         Err(BootstrapObstacle::TooFew) => {
-            format!("{ready} of {voters} voters are present{missing_text}")
+            format!("{empty_count} of {voters} voters are present{missing_text}")
         }
         Err(BootstrapObstacle::Missing) => format!(
-            "{ready} of {voters} voters are present, and a missing one may have the metadata log \
+            "{empty_count} of {voters} voters are present, and a missing one may have the metadata log \
              of this cluster{missing_text}. In a new cluster a majority is enough if yakt format has \
              formatted it"
         ),
@@ -211,7 +216,7 @@ impl From<String> for WaitMessage {
 pub(crate) struct WaitReason {
     key: String,
     /// Since when it waits for this.
-    since: Instant,
+    reason_start: Instant,
     /// Since when it waits for anything without a log line.
     started_at: Option<Instant>,
     is_logged: bool,
@@ -220,7 +225,7 @@ pub(crate) struct WaitReason {
 impl WaitReason {
     pub(crate) fn new() -> Self {
         let now = Instant::now();
-        Self { key: String::new(), since: now, started_at: Some(now), is_logged: false }
+        Self { key: String::new(), reason_start: now, started_at: Some(now), is_logged: false }
     }
 
     /// Sets what the node waits for now.
@@ -232,11 +237,11 @@ impl WaitReason {
 
     fn is_due(&mut self, key: &str, now: Instant) -> bool {
         if self.key != key {
-            (self.key, self.since, self.is_logged) = (key.to_owned(), now, false);
+            (self.key, self.reason_start, self.is_logged) = (key.to_owned(), now, false);
         }
         // The first message does not wait for a stable reason.
-        let since = self.started_at.unwrap_or(self.since);
-        let is_due = !self.is_logged && now.duration_since(since) >= LOG_DELAY;
+        let wait_start = self.started_at.unwrap_or(self.reason_start);
+        let is_due = !self.is_logged && now.duration_since(wait_start) >= LOG_DELAY;
         if is_due {
             (self.is_logged, self.started_at) = (true, None);
         }
@@ -267,56 +272,62 @@ mod tests {
         Formatted, HasLog, OtherDirectory, OtherVoters, Ready, Rejects, Unreachable,
     };
 
-    /// The decision of node `local` if the others, with ids from 1 on, answer this.
+    /// The decision of node `local_id` if the others, with ids from 1 on, answer this.
     fn decide(
-        local: u64,
+        local_id: u64,
         is_formatted: bool,
         responses: Vec<VoterBehavior>,
     ) -> Result<bool, String> {
-        let reply = |node, status| PeerReply {
+        let make_reply = |node, status| PeerReply {
             identity: ReplicaKey { node, directory: Uuid::from_u128(9) },
             status,
         };
-        let others = (1..).filter(|id| *id != local);
-        let responses = others.zip(responses).map(|(id, behavior)| {
-            let empty = |is_formatted, same_voters| {
-                let hello = Some(HelloResponse { empty: true, same_voters, is_only_voter: false });
-                Ok(VoterResponse { reply: reply(id, PeerStatus::Accepted), hello, is_formatted })
+        let other_voters = (1..).filter(|id| *id != local_id);
+        let responses = other_voters.zip(responses).map(|(id, behavior)| {
+            let empty_response = |is_formatted, same_voters| {
+                let hello =
+                    Some(HelloResponse { is_empty: true, same_voters, is_only_voter: false });
+                Ok(VoterResponse {
+                    peer_reply: make_reply(id, PeerStatus::Accepted),
+                    hello,
+                    is_formatted,
+                })
             };
             let response = match behavior {
-                Ready => empty(false, true),
-                Formatted => empty(true, true),
-                OtherVoters => empty(true, false),
+                Ready => empty_response(false, true),
+                Formatted => empty_response(true, true),
+                OtherVoters => empty_response(true, false),
                 HasLog => {
                     let hello = Some(HelloResponse {
-                        empty: false,
+                        is_empty: false,
                         same_voters: true,
                         is_only_voter: false,
                     });
-                    let reply = reply(id, PeerStatus::Accepted);
-                    Ok(VoterResponse { reply, hello, is_formatted: false })
+                    let peer_reply = make_reply(id, PeerStatus::Accepted);
+                    Ok(VoterResponse { peer_reply, hello, is_formatted: false })
                 }
                 OtherDirectory(has_log) => {
                     let hello = Some(HelloResponse {
-                        empty: !has_log,
+                        is_empty: !has_log,
                         same_voters: false,
                         is_only_voter: false,
                     });
                     Ok(VoterResponse {
-                        reply: reply(id, PeerStatus::OtherIdentity),
+                        peer_reply: make_reply(id, PeerStatus::OtherIdentity),
                         hello,
                         is_formatted: false,
                     })
                 }
                 Rejects(status, node) => {
-                    let reply = reply(node, status);
-                    Ok(VoterResponse { reply, hello: None, is_formatted: false })
+                    let peer_reply = make_reply(node, status);
+                    Ok(VoterResponse { peer_reply, hello: None, is_formatted: false })
                 }
                 Unreachable => Err("c:9093 cannot be reached".to_owned()),
             };
             (id, response)
         });
-        may_bootstrap(local, is_formatted, &responses.collect()).map_err(|reason| reason.text)
+        check_can_bootstrap(local_id, is_formatted, &responses.collect())
+            .map_err(|reason| reason.text)
     }
 
     #[test]
@@ -324,32 +335,32 @@ mod tests {
         let reason_key = |error: &str| {
             let responses =
                 BTreeMap::from([(2, Err(error.to_owned())), (3, Err(error.to_owned()))]);
-            may_bootstrap(1, false, &responses).unwrap_err().key
+            check_can_bootstrap(1, false, &responses).unwrap_err().key
         };
         let error_at =
             |tenth| if tenth % 3 == 0 { "timed out" } else { "Name or service not known" };
         // The tenth of a second, within ten seconds, in which the message is logged.
-        let logged_at = |key: &dyn Fn(u32) -> String| {
+        let log_times = |key: &dyn Fn(u32) -> String| {
             let mut wait_reason = WaitReason::new();
-            let started_at = wait_reason.since;
+            let started_at = wait_reason.reason_start;
             let is_due = |tenth: &u32| {
                 wait_reason.is_due(&key(*tenth), started_at + LOG_DELAY / 10 * *tenth)
             };
             (0..100).filter(is_due).collect::<Vec<_>>()
         };
-        assert_eq!(logged_at(&|tenth| reason_key(error_at(tenth))), [10]);
+        assert_eq!(log_times(&|tenth| reason_key(error_at(tenth))), [10]);
         // Alternating reasons do not delay the first message.
-        assert_eq!(logged_at(&|tenth| format!("reason {}", tenth % 2)), [10]);
+        assert_eq!(log_times(&|tenth| format!("reason {}", tenth % 2)), [10]);
     }
 
     #[track_caller]
     fn assert_refused(
-        local: u64,
+        local_id: u64,
         is_formatted: bool,
         responses: Vec<VoterBehavior>,
         expected: &str,
     ) {
-        let reason = decide(local, is_formatted, responses).expect_err("a log begins");
+        let reason = decide(local_id, is_formatted, responses).expect_err("a log begins");
         assert!(reason.contains(expected), "{reason}");
     }
 
@@ -389,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn voter_with_another_directory_counts_as_missing_unless_it_has_a_log() {
+    fn empty_voter_with_other_directory_counts_as_missing() {
         assert_eq!(decide(2, true, vec![OtherDirectory(false), Formatted]), Ok(true));
         assert_refused(1, false, vec![Ready, OtherDirectory(false)], "node 3 has a new directory");
         assert_refused(

@@ -40,7 +40,7 @@ struct QuorumShutdownInner {
 
 impl QuorumShutdown {
     /// Notes that a member is shutting down. Returns whether this node is, too.
-    pub(crate) fn on_shutdown_of(&self, node: u64) -> bool {
+    pub(crate) fn on_member_shutdown(&self, node: u64) -> bool {
         lock(&self.0.stopping_peers).insert(node, Instant::now());
         self.0.is_local_stopping.load(Ordering::SeqCst)
     }
@@ -51,8 +51,8 @@ impl QuorumShutdown {
         // Before the others are asked: if two nodes ask each other at once, at least one of them learns about
         // the other.
         self.0.is_local_stopping.store(true, Ordering::SeqCst);
-        let others = identities.other_voters();
-        let requests = others.iter().map(|id| async {
+        let other_voters = identities.other_voters();
+        let requests = other_voters.iter().map(|id| async {
             match timeout(RESPONSE_TIMEOUT, announce_shutdown(identities, *id)).await {
                 Ok(Ok(true)) => VoterShutdownState::Stopping,
                 Ok(Ok(false)) => VoterShutdownState::Running,
@@ -60,7 +60,7 @@ impl QuorumShutdown {
                 _ => VoterShutdownState::Unknown,
             }
         });
-        no_majority_remains(&join_all(requests).await)
+        is_majority_lost(&join_all(requests).await)
     }
 
     fn is_stopping(&self, node: u64) -> bool {
@@ -78,10 +78,11 @@ enum VoterShutdownState {
     Unknown,
 }
 
-fn no_majority_remains(others: &[VoterShutdownState]) -> bool {
-    let voters = others.len() + 1;
-    let running = others.iter().filter(|state| **state == VoterShutdownState::Running).count();
-    2 * running <= voters && others.contains(&VoterShutdownState::Stopping)
+fn is_majority_lost(other_voters: &[VoterShutdownState]) -> bool {
+    let voters = other_voters.len() + 1;
+    let running_count =
+        other_voters.iter().filter(|state| **state == VoterShutdownState::Running).count();
+    2 * running_count <= voters && other_voters.contains(&VoterShutdownState::Stopping)
 }
 
 /// Reports the shutdown of this node to another one. Returns whether that one is shutting down, too.
@@ -95,7 +96,7 @@ async fn announce_shutdown(identities: &PeerIdentities, id: u64) -> Result<bool>
     );
     let (status, mut response) = request.await?;
     ensure!(status == PeerStatus::Accepted, "its status is {status:?}");
-    peer_messages::take_shutting_down(&mut response)
+    peer_messages::read_shutdown_flag(&mut response)
 }
 
 #[cfg(test)]
@@ -105,7 +106,7 @@ mod tests {
 
     #[test]
     fn quorum_shutdown_needs_lost_majority_and_stopping_peer() {
-        for (others, expected) in [
+        for (other_voters, expected) in [
             (&[][..], false),
             (&[Running, Running], false),
             (&[Running, Stopping], true),
@@ -118,15 +119,17 @@ mod tests {
             (&[Running, Running, Running, Stopping], false),
             (&[Running, Running, Stopping, Stopping], true),
         ] {
-            assert_eq!(no_majority_remains(others), expected, "{others:?}");
+            assert_eq!(is_majority_lost(other_voters), expected, "{other_voters:?}");
         }
     }
 
     #[test]
     fn shutdown_notice_is_recorded_and_returns_local_state() {
         let shutdown = QuorumShutdown::default();
-        assert!(!shutdown.is_stopping(2) && !shutdown.on_shutdown_of(2) && shutdown.is_stopping(2));
+        assert!(
+            !shutdown.is_stopping(2) && !shutdown.on_member_shutdown(2) && shutdown.is_stopping(2)
+        );
         shutdown.0.is_local_stopping.store(true, Ordering::SeqCst);
-        assert!(shutdown.on_shutdown_of(2));
+        assert!(shutdown.on_member_shutdown(2));
     }
 }

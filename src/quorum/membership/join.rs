@@ -50,7 +50,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 const VERSION: i16 = 0;
 
 /// Runs until the node stops. `is_initial`: it is configured as a voter; `is_empty`: it starts without a log.
-pub(crate) async fn run(
+pub(crate) async fn run_join_loop(
     raft: Raft<TypeConfig, StateMachine>,
     identities: PeerIdentities,
     settings: Arc<Settings>,
@@ -87,11 +87,11 @@ pub(crate) async fn run(
 /// Asks one server after another until one accepts; otherwise returns their errors.
 async fn request_join(identities: &PeerIdentities, settings: &Settings) -> Option<WaitMessage> {
     let voters = settings.controller_quorum_voters.iter();
-    let others = voters.filter(|(id, ..)| *id != settings.node_id);
-    let others = others.map(|(_, host, port)| (host, *port));
+    let other_voters = voters.filter(|(id, ..)| *id != settings.node_id);
+    let voter_addresses = other_voters.map(|(_, host, port)| (host, *port));
     let servers = settings.controller_quorum_bootstrap_servers.iter();
     let mut failure: Option<WaitMessage> = None;
-    for (host, port) in servers.map(|(host, port)| (host, *port)).chain(others) {
+    for (host, port) in servers.map(|(host, port)| (host, *port)).chain(voter_addresses) {
         let Err(reason) =
             request_join_at_host(identities, settings, Member::from_address(host, port)).await
         else {
@@ -115,7 +115,7 @@ async fn request_join_at_host(
 ) -> Result<()> {
     let mut last_error = anyhow!("no other node answers");
     for address in
-        PeerConnection::addresses(identities.security(), &server, RESPONSE_TIMEOUT).await?
+        PeerConnection::resolve_addresses(identities.security(), &server, RESPONSE_TIMEOUT).await?
     {
         match send_add_voter(identities, settings, &server, address).await {
             Ok(true) => return Ok(()),
@@ -144,15 +144,15 @@ async fn send_add_voter(
     address: SocketAddr,
 ) -> Result<bool> {
     let connect_attempt =
-        PeerConnection::open_at(identities.security(), server, address, RESPONSE_TIMEOUT);
+        PeerConnection::open_at_address(identities.security(), server, address, RESPONSE_TIMEOUT);
     let mut connection = connect_attempt.await?;
-    let (reply, _) = hello::identify_peer(identities, &mut connection, server).await?;
-    if reply.identity == identities.local() {
+    let (peer_reply, _) = hello::identify_peer(identities, &mut connection, server).await?;
+    if peer_reply.identity == identities.local_key() {
         return Ok(false);
     }
-    let local = local_member(settings, None).context("this node has no advertised address")?;
+    let own_member = local_member(settings, None).context("this node has no advertised address")?;
     let mut body = BytesMut::new();
-    add_raft_voter(settings, &local).encode(&mut body, VERSION)?;
+    add_voter_request(settings, &own_member).encode(&mut body, VERSION)?;
     let response = connection.request(ApiKey::AddRaftVoter as i16, |out| {
         out.push(0); // no tagged fields in the header
         out.extend_from_slice(&body);
@@ -167,8 +167,8 @@ async fn send_add_voter(
     Ok(true)
 }
 
-fn add_raft_voter(settings: &Settings, local: &Member) -> AddRaftVoterRequest {
-    let listeners = local.endpoints.iter().map(|endpoint| {
+fn add_voter_request(settings: &Settings, own_member: &Member) -> AddRaftVoterRequest {
+    let listeners = own_member.endpoints.iter().map(|endpoint| {
         Listener::default()
             .with_name(endpoint.name.clone().into())
             .with_host(endpoint.host.clone().into())
@@ -178,7 +178,7 @@ fn add_raft_voter(settings: &Settings, local: &Member) -> AddRaftVoterRequest {
         .with_cluster_id(Some(settings.cluster_id.clone().into()))
         .with_timeout_ms(RESPONSE_TIMEOUT.as_millis() as i32)
         .with_voter_id(settings.node_id.0)
-        .with_voter_directory_id(local.directory_id)
+        .with_voter_directory_id(own_member.directory_id)
         .with_listeners(listeners.collect())
 }
 
@@ -212,13 +212,14 @@ async fn announce_address(
     identities: &PeerIdentities,
     settings: &Settings,
 ) {
-    let Some(registered) = identities.member(identities.local().node) else {
+    let Some(registered_member) = identities.member(identities.local_key().node) else {
         return;
     };
-    let local = local_member(settings, Some(&registered)).unwrap_or_else(|| registered.clone());
+    let own_member = local_member(settings, Some(&registered_member))
+        .unwrap_or_else(|| registered_member.clone());
     let timeout_ms = settings.controller_quorum_fetch_timeout_ms.unsigned_abs();
     let has_contact = identities.has_leader_contact(Duration::from_millis(timeout_ms));
-    if has_contact && registered.endpoints == local.endpoints {
+    if has_contact && registered_member.endpoints == own_member.endpoints {
         return;
     }
     if !has_contact {
@@ -227,13 +228,13 @@ async fn announce_address(
     }
     let leader = raft.current_leader().await.filter(|_| has_contact);
     for id in leader.map_or_else(|| identities.other_members(), |leader| vec![leader]) {
-        let put = |out: &mut Vec<u8>| raft_values::put_member(out, &local);
+        let write_body = |out: &mut Vec<u8>| raft_values::write_member(out, &own_member);
         match connect::request_once(
             identities,
             id,
             RESPONSE_TIMEOUT,
             peer_messages::UPDATE_ENDPOINTS,
-            put,
+            write_body,
         )
         .await
         {
@@ -252,11 +253,12 @@ async fn announce_address(
 
 /// Sends Hello to all members and waits for each only as long as a connection takes. A node that learns that
 /// it is known under another directory id does not create a quorum.
-pub(crate) async fn announce(identities: &PeerIdentities) {
+pub(crate) async fn send_hello_to_members(identities: &PeerIdentities) {
     let announcements = identities.other_members().into_iter().map(|id| async move {
-        let registered = identities.member(id).context("it is no longer a member")?;
-        let connect_attempt = connect::connect(identities, id, registered.clone(), CONNECT_TIMEOUT);
-        hello::send_hello(identities, &mut connect_attempt.await?, id, &registered, "").await
+        let registered_member = identities.member(id).context("it is no longer a member")?;
+        let connect_attempt =
+            connect::connect_to_member(identities, id, registered_member.clone(), CONNECT_TIMEOUT);
+        hello::send_hello(identities, &mut connect_attempt.await?, id, &registered_member, "").await
     });
     time::timeout(CONNECT_TIMEOUT, join_all(announcements)).await.ok();
 }

@@ -60,7 +60,7 @@ impl MembershipChanges {
         let guard = Arc::clone(&self.change_lock).lock_owned();
         let guard = time::timeout(LOCK_TIMEOUT, guard).await;
         // Checked last, because the previous change may have removed this leader.
-        if !self.may_change() {
+        if !self.can_change_membership() {
             return Err(refusal::not_leader(None));
         }
         guard.map_err(|_| refusal::voters_not_ready())
@@ -70,27 +70,28 @@ impl MembershipChanges {
     pub(crate) fn begin_if_idle(&self) -> Option<(MembershipChangeLock, Arc<StoredMembership>)> {
         let guard = Arc::clone(&self.change_lock).try_lock_owned().ok()?;
         self.committed_membership()
-            .filter(|_| self.may_change())
+            .filter(|_| self.can_change_membership())
             .map(|membership| (guard, membership))
     }
 
     /// The newest membership, committed or not.
-    pub(crate) fn effective(&self) -> Arc<StoredMembership> {
+    pub(crate) fn effective_membership(&self) -> Arc<StoredMembership> {
         Arc::clone(&self.raft.server_metrics().borrow_watched().membership_config)
     }
 
     /// The newest membership, if it is committed.
     pub(crate) fn committed_membership(&self) -> Option<Arc<StoredMembership>> {
         let metrics = self.raft.server_metrics().borrow_watched().clone();
-        let newest = metrics.membership_config;
-        let committed = metrics.committed_membership_config;
-        (newest.log_id() == committed.log_id()).then_some(newest)
+        let newest_membership = metrics.membership_config;
+        let committed_config = metrics.committed_membership_config;
+        (newest_membership.log_id() == committed_config.log_id()).then_some(newest_membership)
     }
 
     /// Whether this node leads and is a member itself. A leader that removed itself continues for a moment,
     /// in which openraft panics at a further change.
-    pub(crate) fn may_change(&self) -> bool {
-        self.raft.is_leader() && self.effective().membership().get_node(&self.local_id).is_some()
+    pub(crate) fn can_change_membership(&self) -> bool {
+        self.raft.is_leader()
+            && self.effective_membership().membership().get_node(&self.local_id).is_some()
     }
 
     /// Runs a change to its end, but waits only as long as Kafka does.
@@ -100,32 +101,40 @@ impl MembershipChanges {
         change: F,
     ) -> Result<(), Refusal> {
         let changes = self.clone();
-        let before = self.effective();
+        let old_membership = self.effective_membership();
         let task = tokio::spawn(async move {
             let result = match change.await {
                 Ok(()) => Ok(()),
-                Err(error) => Err(changes.refusal_for_failure(before.membership(), &error).await),
+                Err(error) => {
+                    Err(changes.refusal_for_failure(old_membership.membership(), &error).await)
+                }
             };
             drop(guard);
             result
         });
         match time::timeout(self.time_limit, task).await {
             Ok(Ok(result)) => result,
-            Ok(Err(_)) => Err(unknown_outcome("the change was aborted")),
-            Err(_) => Err(timed_out("The change of the voters is still in progress.")),
+            Ok(Err(_)) => Err(unknown_outcome_error("the change was aborted")),
+            Err(_) => Err(timeout_error("The change of the voters is still in progress.")),
         }
     }
 
     /// The outcome of a change that ended with an error. It may be half complete, or the next leader may
-    /// complete it. Only a leader with a majority can be certain that the voters are as `before`.
-    async fn refusal_for_failure(&self, before: &Membership, error: &anyhow::Error) -> Refusal {
+    /// complete it. Only a leader with a majority can be certain that the voters are as `old_membership`.
+    async fn refusal_for_failure(
+        &self,
+        old_membership: &Membership,
+        error: &anyhow::Error,
+    ) -> Refusal {
         let reason = format!("{error:#}");
         let is_leader = self.confirm_leadership().await;
-        let current = self.committed_membership().filter(|_| is_leader);
-        if current.is_some_and(|current| has_same_voters(before, current.membership())) {
-            timed_out(format!("The voters were not changed: {reason}."))
+        let new_membership = self.committed_membership().filter(|_| is_leader);
+        if new_membership.is_some_and(|new_membership| {
+            has_same_voters(old_membership, new_membership.membership())
+        }) {
+            timeout_error(format!("The voters were not changed: {reason}."))
         } else {
-            unknown_outcome(&reason)
+            unknown_outcome_error(&reason)
         }
     }
 
@@ -138,23 +147,25 @@ impl MembershipChanges {
     /// Makes the node a voter with its current directory id and endpoints, whatever the membership contains.
     /// If it lost its directory, its old entry is removed first, with raft's state of its log.
     pub(crate) async fn make_voter(&self, id: u64, member: Member) -> Result<()> {
-        let effective = self.effective();
+        let effective = self.effective_membership();
         let membership = effective.membership();
-        let existing = membership.get_node(&id);
-        let has_other_directory =
-            existing.is_some_and(|existing| !existing.matches_directory(member.directory_id));
+        let existing_member = membership.get_node(&id);
+        let has_other_directory = existing_member
+            .is_some_and(|existing_member| !existing_member.matches_directory(member.directory_id));
         if has_other_directory {
             tracing::warn!(
                 "node {id} has lost its directory: it is removed and added again with its new one"
             );
             self.remove_member(id).await?;
         }
-        if has_other_directory || existing != Some(&member) {
+        if has_other_directory || existing_member != Some(&member) {
             let change = ChangeMembers::SetNodes(BTreeMap::from([(id, member)]));
-            self.change(change, true).await.with_context(|| format!("node {id} is not changed"))?;
+            self.change_members(change, true)
+                .await
+                .with_context(|| format!("node {id} is not changed"))?;
         }
         if has_other_directory || !has_voter(membership, id) {
-            self.promote(id).await
+            self.promote_learner(id).await
         } else {
             Ok(())
         }
@@ -162,34 +173,34 @@ impl MembershipChanges {
 
     /// Writes the members as this leader knows them, so that all nodes know the same.
     pub(crate) async fn rewrite_nodes(&self, nodes: BTreeMap<u64, Member>) -> Result<()> {
-        self.change(ChangeMembers::SetNodes(nodes), true).await
+        self.change_members(ChangeMembers::SetNodes(nodes), true).await
     }
 
     /// Removes a voter or a learner.
     pub(crate) async fn remove_member(&self, id: u64) -> Result<()> {
         let ids = BTreeSet::from([id]);
-        let change = if has_voter(self.effective().membership(), id) {
+        let change = if has_voter(self.effective_membership().membership(), id) {
             ChangeMembers::RemoveVoters(ids)
         } else {
             ChangeMembers::RemoveNodes(ids)
         };
-        self.change(change, false).await
+        self.change_members(change, false).await
     }
 
     /// Completes a change of the voters that a failed leader did not finish. Returns whether there was one.
     pub(crate) async fn finish_joint_change(&self) -> Result<bool> {
-        let effective = self.effective();
+        let effective = self.effective_membership();
         let [_, target_voters] = effective.membership().get_joint_config().as_slice() else {
             return Ok(false);
         };
         tracing::info!("completed an unfinished change of the voters");
-        self.change(ChangeMembers::ReplaceAllVoters(target_voters.clone()), false).await?;
+        self.change_members(ChangeMembers::ReplaceAllVoters(target_voters.clone()), false).await?;
         Ok(true)
     }
 
     /// Makes a learner a voter when it has caught up, or removes it after a time limit. A silent learner
     /// stays, and becomes a voter when it answers again, since it cannot know that it would have to ask.
-    async fn promote(&self, id: u64) -> Result<()> {
+    async fn promote_learner(&self, id: u64) -> Result<()> {
         let result = time::timeout(CATCH_UP_TIMEOUT, self.wait_for_catch_up(id)).await;
         match result {
             Ok(result) => result?,
@@ -198,15 +209,16 @@ impl MembershipChanges {
                 bail!("node {id} does not catch up and is removed");
             }
         }
-        self.change(ChangeMembers::AddVoterIds(BTreeSet::from([id])), true).await
+        self.change_members(ChangeMembers::AddVoterIds(BTreeSet::from([id])), true).await
     }
 
     /// Whether a learner has acknowledged a heartbeat recently.
     pub(crate) fn is_responsive(&self, id: u64) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        let acked = metrics.heartbeat.as_ref().and_then(|acked| acked.get(&id)?.as_ref());
-        acked.is_some_and(|acked| acked.elapsed() <= LEARNER_TIMEOUT)
+        let last_ack_time =
+            metrics.heartbeat.as_ref().and_then(|last_ack_time| last_ack_time.get(&id)?.as_ref());
+        last_ack_time.is_some_and(|last_ack_time| last_ack_time.elapsed() <= LEARNER_TIMEOUT)
     }
 
     /// Waits until a learner's log is close to the leader's end.
@@ -220,11 +232,14 @@ impl MembershipChanges {
             {
                 let metrics = self.raft.metrics();
                 let metrics = metrics.borrow_watched();
-                let matched = metrics.replication.as_ref().context("this node no longer leads")?;
-                let match_index =
-                    matched.get(&id).and_then(Option::as_ref).map(|match_index| match_index.index);
-                let last = metrics.last_log_index.unwrap_or_default();
-                if match_index.is_some_and(|match_index| match_index + LAG_MAX >= last) {
+                let match_ids =
+                    metrics.replication.as_ref().context("this node no longer leads")?;
+                let match_index = match_ids
+                    .get(&id)
+                    .and_then(Option::as_ref)
+                    .map(|match_index| match_index.index);
+                let last_index = metrics.last_log_index.unwrap_or_default();
+                if match_index.is_some_and(|match_index| match_index + LAG_MAX >= last_index) {
                     return Ok(());
                 }
             }
@@ -232,7 +247,7 @@ impl MembershipChanges {
         }
     }
 
-    async fn change(&self, change: ChangeMembers<u64, Member>, retain: bool) -> Result<()> {
+    async fn change_members(&self, change: ChangeMembers<u64, Member>, retain: bool) -> Result<()> {
         self.raft.change_membership(change, retain).await.context("the membership")?;
         Ok(())
     }
@@ -244,17 +259,18 @@ pub(crate) fn has_voter(membership: &Membership, id: u64) -> bool {
 }
 
 /// Whether both have the same voters with the same endpoints.
-fn has_same_voters(before: &Membership, current: &Membership) -> bool {
-    let is_same = |id| before.get_node(&id) == current.get_node(&id);
-    before.get_joint_config() == current.get_joint_config() && before.voter_ids().all(is_same)
+fn has_same_voters(old_membership: &Membership, new_membership: &Membership) -> bool {
+    let is_same = |id| old_membership.get_node(&id) == new_membership.get_node(&id);
+    old_membership.get_joint_config() == new_membership.get_joint_config()
+        && old_membership.voter_ids().all(is_same)
 }
 
 /// The error for a change that took too long.
-fn timed_out(reason: impl Into<Cow<'static, str>>) -> Refusal {
+fn timeout_error(reason: impl Into<Cow<'static, str>>) -> Refusal {
     Refusal::new(ResponseError::RequestTimedOut, reason)
 }
 
 /// The error for a change whose outcome is unknown here.
-fn unknown_outcome(reason: &str) -> Refusal {
-    timed_out(format!("It is not known whether the voters were changed: {reason}."))
+fn unknown_outcome_error(reason: &str) -> Refusal {
+    timeout_error(format!("It is not known whether the voters were changed: {reason}."))
 }

@@ -76,15 +76,15 @@ pub(crate) async fn negotiate_formats<F: Future<Output = ()>>(
         identities.divergence().remove_stopped_peers();
         is_leader = role.borrow_watched().state.is_leader();
         let leader = raft.current_leader().await.filter(|_| !is_leader);
-        let mut others = identities.other_members();
+        let mut other_members = identities.other_members();
         if !is_leader {
-            log_format.set_common(OLDEST);
+            log_format.set_common_format(OLDEST);
         }
         if let Some(leader) = leader.filter(|_| !identities.divergence().is_any_diverged()) {
-            others.retain(|other| *other == leader);
+            other_members.retain(|member_id| *member_id == leader);
         }
-        connections.retain(|id, _| others.contains(id));
-        let requests = others.into_iter().map(|id| {
+        connections.retain(|id, _| other_members.contains(id));
+        let requests = other_members.into_iter().map(|id| {
             let connection = connections.remove(&id);
             async move { (id, query_member(identities, log, id, connection).await) }
         });
@@ -95,12 +95,13 @@ pub(crate) async fn negotiate_formats<F: Future<Output = ()>>(
             failures,
             leader_response.map(|(id, response)| (*id, response.as_ref().err())),
         );
-        let mut common_format = log_format.supported().newest;
+        let mut common_format = log_format.supported_formats().newest_format;
         let mut responders = Vec::new();
         for (id, response) in responses {
             // A member that does not answer may return with the previous release.
-            common_format = common_format
-                .min(response.as_ref().map_or(OLDEST, |(_, peer_formats)| peer_formats.newest));
+            common_format = common_format.min(
+                response.as_ref().map_or(OLDEST, |(_, peer_formats)| peer_formats.newest_format),
+            );
             let Ok((connection, peer_formats)) = response else { continue };
             responders.push(id);
             connections.extend(connection.map(|connection| (id, connection)));
@@ -108,21 +109,22 @@ pub(crate) async fn negotiate_formats<F: Future<Output = ()>>(
                 continue;
             }
             let problem = describe_incompatibility(
-                (identities.local().node, log_format.supported()),
+                (identities.local_key().node, log_format.supported_formats()),
                 (id, peer_formats),
             );
             log_format.log_incompatibility(id, problem.as_deref());
-            let is_refused =
-                identities.last_reply(id).is_some_and(|reply| reply.status == PeerStatus::Refused);
+            let is_refused = identities
+                .last_reply(id)
+                .is_some_and(|peer_reply| peer_reply.status == PeerStatus::Refused);
             if is_refused && peer_formats == SupportedFormats::UNREPORTED {
                 let term = raft.server_metrics().borrow_watched().vote.leader_id.term;
-                if let Err(error) = skip_used_terms::raise_terms(identities, id, term).await {
+                if let Err(error) = skip_used_terms::raise_peer_term(identities, id, term).await {
                     tracing::debug!(%error, "node {id} does not accept this term yet");
                 }
             }
         }
         if is_leader {
-            log_format.set_common(common_format);
+            log_format.set_common_format(common_format);
             let voters = identities.other_voters();
             responders.retain(|id| voters.contains(id));
             let can_elect_a_successor = responders.len() > voters.len().div_ceil(2);
@@ -177,10 +179,10 @@ pub(crate) async fn query_member(
     identities: &PeerIdentities,
     log: &RaftLog,
     id: u64,
-    existing: Option<PeerConnection>,
+    existing_connection: Option<PeerConnection>,
 ) -> Result<(Option<PeerConnection>, SupportedFormats)> {
     let member = identities.member(id).context("it is no longer a member")?;
-    let Some(mut connection) = existing else {
+    let Some(mut connection) = existing_connection else {
         let mut connection = open_connection(identities, log, id, &member).await?;
         return match request_formats(identities, log, &mut connection, id, &member).await? {
             None => Ok((None, request_formats_again(identities, log, id, &member).await?)),
@@ -198,18 +200,24 @@ async fn open_connection(
     id: u64,
     member: &Member,
 ) -> Result<PeerConnection> {
-    let connect_result = connect::connect(identities, id, member.clone(), REQUEST_TIMEOUT).await;
+    let connect_result =
+        connect::connect_to_member(identities, id, member.clone(), REQUEST_TIMEOUT).await;
     let mut connection = connect_result.context(NoConnection)?;
     connection.time_limit = REQUEST_TIMEOUT;
     let hello_result = hello::send_hello(identities, &mut connection, id, member, "").await;
-    let (reply, _) = hello_result.context(NoConnection)?;
-    if reply.status == PeerStatus::OtherIdentity && reply.identity.node == id {
+    let (hello_response, _) = hello_result.context(NoConnection)?;
+    if hello_response.status == PeerStatus::OtherIdentity && hello_response.identity.node == id {
         // It has a new directory and possibly another log; both must be checked.
-        let current = Member { directory_id: reply.identity.directory, ..member.clone() };
-        request_formats(identities, log, &mut connection, id, &current).await?;
+        let current_member =
+            Member { directory_id: hello_response.identity.directory, ..member.clone() };
+        request_formats(identities, log, &mut connection, id, &current_member).await?;
         bail!("it has a new directory");
     }
-    ensure!(reply.status == PeerStatus::Accepted, "its status is {:?}", reply.status);
+    ensure!(
+        hello_response.status == PeerStatus::Accepted,
+        "its status is {:?}",
+        hello_response.status
+    );
     Ok(connection)
 }
 
@@ -239,10 +247,10 @@ pub(crate) async fn request_formats(
     // the result.
     for _ in 0..2 {
         let response = connection.request(peer_messages::FORMATS, |out| {
-            peer_messages::put_header(out, &header);
-            peer_messages::put_formats(out, log.log_format().supported());
-            identities.hard_states().message_to(log, header.to).put(out);
-            identities.divergence().report_to(header.to).put(out);
+            peer_messages::write_request_header(out, &header);
+            peer_messages::write_formats(out, log.log_format().supported_formats());
+            identities.hard_states().message_for_peer(log, header.to).encode(out);
+            identities.divergence().report_for_peer(header.to).encode(out);
         });
         let response = match response.await {
             Ok(response) => response,
@@ -250,11 +258,11 @@ pub(crate) async fn request_formats(
             Err(_) => return Ok(None),
         };
         let mut input = ByteReader(response);
-        let (status, identity) = peer_messages::take_response_header(&mut input)?;
+        let (status, identity) = peer_messages::read_response_header(&mut input)?;
         ensure!(status == PeerStatus::Accepted, "its status is {status:?}");
-        formats = Some(peer_messages::take_formats(&mut input)?);
-        let message = HardStateMessage::take(&mut input)?;
-        let report = LogReport::take(&mut input)?;
+        formats = Some(peer_messages::read_formats(&mut input)?);
+        let message = HardStateMessage::decode(&mut input)?;
+        let report = LogReport::decode(&mut input)?;
         let relation = on_peer_hard_state(identities, log, identity, &message, report.as_ref());
         if report.is_none_or(|report| report.relation == relation) {
             break;
@@ -281,7 +289,7 @@ pub(crate) async fn check_can_follow(
         "its metadata log has diverged from that of this quorum"
     );
     match describe_incompatibility(
-        (identities.local().node, log.log_format().supported()),
+        (identities.local_key().node, log.log_format().supported_formats()),
         (id, peer_formats),
     ) {
         None => Ok(()),
@@ -292,7 +300,7 @@ pub(crate) async fn check_can_follow(
 /// Makes a node that has just started ask the others, before it votes, which hard state they remember of it
 /// and whether they have the same log.
 pub(crate) fn begin_startup_check(identities: &PeerIdentities, log: &RaftLog) {
-    let has_state = log.vote().is_some() || log.last().is_some();
+    let has_state = log.vote().is_some() || log.last_log_id().is_some();
     identities.hard_states().set_check_pending(
         has_state && identities.is_voter() && !identities.other_voters().is_empty(),
     );
@@ -302,10 +310,10 @@ pub(crate) fn begin_startup_check(identities: &PeerIdentities, log: &RaftLog) {
 pub(crate) async fn check_own_hard_state(identities: PeerIdentities, log: RaftLog) {
     if identities.hard_states().is_check_pending() {
         let deadline = Instant::now() + RESPONSE_TIMEOUT;
-        let mut unresponsive = identities.other_members();
+        let mut unresponsive_members = identities.other_members();
         loop {
-            unresponsive = query_members(&identities, &log, unresponsive).await;
-            if unresponsive.is_empty() || Instant::now() >= deadline {
+            unresponsive_members = query_members(&identities, &log, unresponsive_members).await;
+            if unresponsive_members.is_empty() || Instant::now() >= deadline {
                 break;
             }
             time::sleep(RETRY_DELAY).await;
@@ -342,13 +350,17 @@ pub(crate) fn on_peer_hard_state(
         return relation;
     }
     identities.hard_states().on_message(from, message);
-    let is_up_to_date =
-        quorum_state::check(&message.receiver_state, log.vote(), log.last()).is_ok();
-    if !is_up_to_date && others_form_a_majority(identities) {
-        let local_id = identities.local().node;
-        let other = from.node;
+    let is_up_to_date = quorum_state::check_store_is_current(
+        &message.receiver_state,
+        log.vote(),
+        log.last_log_id(),
+    )
+    .is_ok();
+    if !is_up_to_date && has_majority_without_self(identities) {
+        let local_id = identities.local_key().node;
+        let peer_id = from.node;
         identities.hard_states().mark_outdated(format!(
-            "this directory is an older copy: node {other} has received votes or acknowledgements \
+            "this directory is an older copy: node {peer_id} has received votes or acknowledgements \
              of node {local_id} that are missing here. If node {local_id} runs elsewhere, do not start the \
              copy. If all controllers have only copies, use yakt recover with the newest one. {REJOIN_ADVICE}"
         ));
@@ -357,6 +369,6 @@ pub(crate) fn on_peer_hard_state(
 }
 
 /// Whether the others can decide without this voter, so that its hard state matters to them.
-fn others_form_a_majority(identities: &PeerIdentities) -> bool {
+fn has_majority_without_self(identities: &PeerIdentities) -> bool {
     identities.is_voter() && identities.other_voters().len() > 1
 }

@@ -28,7 +28,7 @@ use crate::ids::{Endpoint, Millis, Voter};
 use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::encoding::peer_messages::PeerStatus;
 use crate::quorum::log::raft_log_storage::RaftLog;
-use crate::quorum::openraft_types::{Member, TypeConfig, log_id, raft_id};
+use crate::quorum::openraft_types::{Member, TypeConfig, log_id, raft_node_id};
 use crate::quorum::peers::configured_addresses::configured_members;
 use crate::quorum::peers::hello::probe_bootstrap_servers;
 use crate::quorum::peers::identity_check::PeerIdentities;
@@ -43,23 +43,30 @@ const LEADER_WAIT_MIN: Duration = Duration::from_millis(600);
 
 /// The initial voters: those that the directory was formatted with, otherwise those of
 /// `controller.quorum.voters`, whose directory ids are unknown. Empty: the node joins an existing quorum.
-pub(crate) fn initial_members(settings: &Settings, formatted: &[Voter]) -> BTreeMap<u64, Member> {
+pub(crate) fn initial_members(
+    settings: &Settings,
+    formatted_voters: &[Voter],
+) -> BTreeMap<u64, Member> {
     if settings.log_was_lost {
         // All of them may have lost their directories, and a new quorum would be another one.
         return BTreeMap::new();
     }
-    let mut members: BTreeMap<u64, Member> =
-        formatted.iter().map(|voter| (raft_id(voter.id), Member::from(voter))).collect();
+    let mut members: BTreeMap<u64, Member> = formatted_voters
+        .iter()
+        .map(|voter| (raft_node_id(voter.id), Member::from(voter)))
+        .collect();
     if members.is_empty() {
         members = configured_members(settings);
     }
-    if let Some(local) = members.get_mut(&raft_id(settings.node_id))
-        && local.directory_id.is_nil()
+    if let Some(own_member) = members.get_mut(&raft_node_id(settings.node_id))
+        && own_member.directory_id.is_nil()
     {
-        local.directory_id = settings.directory_id;
+        own_member.directory_id = settings.directory_id;
     }
-    let local = members.get(&raft_id(settings.node_id));
-    if members.len() > 1 && local.is_some_and(|local| local.directory_id != settings.directory_id) {
+    let own_member = members.get(&raft_node_id(settings.node_id));
+    if members.len() > 1
+        && own_member.is_some_and(|own_member| own_member.directory_id != settings.directory_id)
+    {
         // This directory is not the voter's, so it must not begin the log. A leader adds it.
         return BTreeMap::new();
     }
@@ -87,7 +94,7 @@ fn leader_wait_time(settings: &Settings) -> Duration {
 }
 
 /// Creates the quorum if that is this node's task, and returns when any node has created it.
-pub(crate) async fn bootstrap(
+pub(crate) async fn bootstrap_quorum(
     raft: Raft<TypeConfig, StateMachine>,
     identities: PeerIdentities,
     mut members: BTreeMap<u64, Member>,
@@ -95,7 +102,7 @@ pub(crate) async fn bootstrap(
     log: RaftLog,
     now: impl Fn() -> Millis,
 ) -> Result<()> {
-    let local_id = identities.local().node;
+    let local_id = identities.local_key().node;
     let started_at = Instant::now();
     let text = voters_text(&members);
     let is_formatted = settings.is_formatted_by_administrator;
@@ -113,30 +120,30 @@ pub(crate) async fn bootstrap(
         .await;
         let decision = match members.len() {
             1 => {
-                let check = may_bootstrap_alone(&identities, &settings, started_at).await;
+                let check = check_can_bootstrap_alone(&identities, &settings, started_at).await;
                 check.map(|()| true).map_err(WaitMessage::from)
             }
-            _ => bootstrap_check::may_bootstrap(local_id, is_formatted, &responses),
+            _ => bootstrap_check::check_can_bootstrap(local_id, is_formatted, &responses),
         };
         match decision {
             Ok(true) => {
                 for (id, result) in &responses {
                     if let (Some(member), Ok(response)) = (members.get_mut(id), result)
-                        && response.reply.status == PeerStatus::Accepted
+                        && response.peer_reply.status == PeerStatus::Accepted
                     {
-                        member.directory_id = response.reply.identity.directory;
+                        member.directory_id = response.peer_reply.identity.directory;
                     }
                 }
                 // A node that was initialized meanwhile refuses a second time. Both calls are made at once,
                 // so that there is no leader in between.
-                let term_skip = skip_used_terms::skip_past(
+                let term_skip = skip_used_terms::skip_past_term(
                     &raft,
                     skip_used_terms::term_from_clock(now()),
                     log_id(0, 0),
                 );
-                let (initialized, term_skip) =
+                let (init_result, term_skip) =
                     tokio::join!(raft.initialize(members.clone()), term_skip);
-                initialized.context("cannot create the quorum")?;
+                init_result.context("cannot create the quorum")?;
                 return term_skip;
             }
             // Another voter is about to begin the log.
@@ -151,7 +158,7 @@ pub(crate) async fn bootstrap(
 }
 
 /// Whether a node that has waited since then may create a quorum alone. The error says why not.
-async fn may_bootstrap_alone(
+async fn check_can_bootstrap_alone(
     identities: &PeerIdentities,
     settings: &Settings,
     started_at: Instant,

@@ -37,12 +37,12 @@ pub(crate) fn term_from_clock(now: Millis) -> u64 {
 }
 
 /// Makes sure that the next leader has a later term than this. The log must not end in a later one.
-pub(crate) async fn skip_past(
+pub(crate) async fn skip_past_term(
     raft: &Raft<TypeConfig, StateMachine>,
     term: u64,
-    last: LogId,
+    last_log_id: LogId,
 ) -> Result<()> {
-    let mut request = VoteRequest::new(Vote::new(term, UNUSED_NODE_ID), Some(last));
+    let mut request = VoteRequest::new(Vote::new(term, UNUSED_NODE_ID), Some(last_log_id));
     // This node asks itself, so there is no leader to protect.
     request.leadership_transfer = true;
     raft.vote(request).await.context("raft has stopped").map(drop)
@@ -59,7 +59,7 @@ pub(crate) async fn raise_term_of_single_voter(
         .with_raft_state(move |state| state.membership_state.effective().voter_ids().eq([local_id]))
         .await;
     if is_only_voter.context("raft has stopped")? {
-        skip_past(raft, term_from_clock(now), max_log_id()).await?;
+        skip_past_term(raft, term_from_clock(now), max_log_id()).await?;
     }
     Ok(())
 }
@@ -67,37 +67,38 @@ pub(crate) async fn raise_term_of_single_voter(
 /// Raises the term above an epoch that brokers have seen, and that the leader of the term `current_term` never had.
 /// Only a leader with a majority, or a follower in contact with it, knows that no other node has that epoch;
 /// `is_leader` says which this node is.
-pub(crate) async fn exceed_seen_epoch(
+pub(crate) async fn raise_term_above_epoch(
     raft: &Raft<TypeConfig, StateMachine>,
     (current_term, is_leader): (u64, bool),
     epoch: Epoch,
 ) -> Result<()> {
     let term = u64::try_from(epoch).context("a negative epoch")?;
     let is_higher = term > current_term
-        && PeerIdentities::is_plausible(&Vote::new(term, UNUSED_NODE_ID), current_term);
+        && PeerIdentities::is_plausible_term(&Vote::new(term, UNUSED_NODE_ID), current_term);
     if is_higher && (!is_leader || raft.ensure_linearizable(ReadPolicy::ReadIndex).await.is_ok()) {
         tracing::warn!(
             "brokers have seen epoch {epoch} from other controllers: raising this quorum's epoch above it"
         );
-        skip_past(raft, term, max_log_id()).await?;
+        skip_past_term(raft, term, max_log_id()).await?;
     }
     Ok(())
 }
 
 /// Raises the term of a node of the first release in steps until it accepts this one. These terms have no
 /// leader.
-pub(crate) async fn raise_terms(identities: &PeerIdentities, id: u64, term: u64) -> Result<()> {
+pub(crate) async fn raise_peer_term(identities: &PeerIdentities, id: u64, term: u64) -> Result<()> {
     let member = identities.member(id).context("it is no longer a member")?;
     let header = identities.request_header(id, member.directory_id);
-    let mut connection = connect::connect(identities, id, member, CONNECT_TIMEOUT).await?;
+    let mut connection =
+        connect::connect_to_member(identities, id, member, CONNECT_TIMEOUT).await?;
     for step in (STEP_OF_FIRST_RELEASE..term).step_by(STEP_OF_FIRST_RELEASE as usize) {
         let mut request = VoteRequest::new(Vote::new(step, UNUSED_NODE_ID), Some(max_log_id()));
         request.leadership_transfer = true;
         let response = connection.request(peer_messages::VOTE, |out| {
-            peer_messages::put_header(out, &header);
-            peer_messages::put_vote_request(out, &request);
+            peer_messages::write_request_header(out, &header);
+            peer_messages::write_vote_request(out, &request);
         });
-        let (status, _) = peer_messages::take_response_header(&mut ByteReader(response.await?))?;
+        let (status, _) = peer_messages::read_response_header(&mut ByteReader(response.await?))?;
         ensure!(status == PeerStatus::Accepted, "its status is {status:?} for term {step}");
     }
     Ok(())
@@ -132,8 +133,8 @@ mod tests {
             stream.read_exact(&mut frame).await.unwrap();
             // After the header: key, version, correlation id, no client id.
             let mut body = ByteReader(frame[10..].to_vec().into());
-            peer_messages::take_header(&mut body).unwrap();
-            let vote = peer_messages::take_vote_request(&mut body).unwrap().vote;
+            peer_messages::read_request_header(&mut body).unwrap();
+            let vote = peer_messages::read_vote_request(&mut body).unwrap().vote;
             let accepts = vote.leader_id.term <= current_term + 1_000_000;
             current_term = if accepts { vote.leader_id.term } else { current_term };
             let status = if accepts { PeerStatus::Accepted } else { PeerStatus::Refused };
@@ -161,7 +162,7 @@ mod tests {
         identities.set_membership(&Membership::new(vec![BTreeSet::from([1, 2])], nodes).unwrap());
         let term = 30_550_520;
         let (result, current_term) = tokio::join!(
-            raise_terms(&identities, 2, term),
+            raise_peer_term(&identities, 2, term),
             run_first_release_node(listener, term - 1_000_000)
         );
         result.unwrap();

@@ -20,7 +20,7 @@ use crate::quorum::fault_handler::FaultHandler;
 use crate::quorum::log::open_store::{LogStore, LogStoreContents};
 use crate::quorum::log::quorum_state;
 use crate::quorum::log::quorum_state::{HardState, QuorumState};
-use crate::quorum::openraft_types::{LogId, Membership, Vote, raft_id};
+use crate::quorum::openraft_types::{LogId, Membership, Vote, raft_node_id};
 use crate::quorum::publisher::Publisher;
 use crate::quorum::snapshot;
 use crate::quorum::start::open_store;
@@ -34,7 +34,7 @@ const ENTRIES_MAX: u64 = 4_096;
 
 /// An open store. No other process can open it until [`OfflineStore::close`].
 pub struct OfflineStore {
-    published: Arc<PublishedState>,
+    published_state: Arc<PublishedState>,
     state_machine: StateMachine,
     store: LogStore,
 }
@@ -46,11 +46,11 @@ impl OfflineStore {
         let fault = FaultHandler::new();
         let publisher = Publisher::new(PublishedState::default());
         let (events, _receiver) = mpsc::unbounded_channel();
-        let node_id = raft_id(settings.node_id);
+        let node_id = raft_node_id(settings.node_id);
         let leadership = Leadership::new(node_id, Arc::clone(&clock), publisher.clone(), events);
         let (store, snapshots) = open_store(settings, &clock, &publisher, &fault).await?;
-        let newest = snapshots.current()?;
-        let history = StoredLogHistory::new(store.entries.clone(), snapshots.states());
+        let newest_snapshot = snapshots.open_newest()?;
+        let history = StoredLogHistory::new(store.entries.clone(), snapshots.retained_states());
         let proposed_images = ProposedImages::default();
         let mut state_machine = StateMachine::new(
             proposed_images,
@@ -60,14 +60,14 @@ impl OfflineStore {
             history,
             fault,
         );
-        let mut next = 0;
-        if let Some(newest) = newest {
-            next = newest.meta.last_log_id.map_or(0, |last| last.index + 1);
-            state_machine.install_snapshot(&newest.meta, newest.snapshot).await?;
+        let mut next_index = 0;
+        if let Some(newest_snapshot) = newest_snapshot {
+            next_index = newest_snapshot.meta.last_log_id.map_or(0, |last_id| last_id.index + 1);
+            state_machine.install_snapshot(&newest_snapshot.meta, newest_snapshot.snapshot).await?;
         }
-        let committed = store.log.clone().read_committed().await?;
-        apply_until(&mut state_machine, &store, next, committed).await?;
-        Ok(Self { published: publisher.current(), state_machine, store })
+        let committed_id = store.log.clone().read_committed().await?;
+        apply_entries(&mut state_machine, &store, next_index, committed_id).await?;
+        Ok(Self { published_state: publisher.current(), state_machine, store })
     }
 
     /// Takes a snapshot, so that the next start has no entries to apply; not while a metadata transaction is
@@ -81,12 +81,12 @@ impl OfflineStore {
 
     /// The committed image, log and snapshots.
     pub fn published(&self) -> &PublishedState {
-        &self.published
+        &self.published_state
     }
 
     /// Closes the store, so that others can open it. Blocks.
     pub fn close(self) {
-        drop((self.published, self.state_machine));
+        drop((self.published_state, self.state_machine));
         self.store.close();
     }
 }
@@ -98,10 +98,12 @@ pub fn accept_loss(settings: &Settings) -> Result<String> {
     let directory = &settings.metadata_log_dir;
     let node = settings.node_id.0;
     let (contents, membership) = read_store(settings)?;
-    let local = membership.get_node(&raft_id(settings.node_id));
+    let own_member = membership.get_node(&raft_node_id(settings.node_id));
     let is_only_member = membership.nodes().count() == 1;
     ensure!(
-        is_only_member && local.is_some_and(|local| local.matches_directory(settings.directory_id)),
+        is_only_member
+            && own_member
+                .is_some_and(|own_member| own_member.matches_directory(settings.directory_id)),
         "{} does not show that node {node} is the only controller, so it must not continue without \
          its votes and entries. {}",
         directory.display(),
@@ -115,7 +117,7 @@ pub fn accept_loss(settings: &Settings) -> Result<String> {
         contents.save_vote(vote)?;
     }
     QuorumState::create(directory, HardState { vote, watermark: None })?;
-    let end = contents.log_state.last.map_or(0, |last| last.index);
+    let end = contents.log_state.last_id.map_or(0, |last_id| last_id.index);
     Ok(format!(
         "Node {node} continues with its log, which ends at entry {end}. Start the node. Brokers \
          with later records cannot register, and keep their data: stop each and run `yakt \
@@ -127,20 +129,21 @@ pub fn accept_loss(settings: &Settings) -> Result<String> {
 pub fn is_empty(settings: &Settings) -> Result<bool> {
     let (contents, _) = read_store(settings)?;
     let hard_state = quorum_state::latest_vote(&settings.metadata_log_dir, contents.log_state.vote);
-    Ok(hard_state.is_none_or(|vote| vote.leader_id.term == 0) && contents.log_state.last.is_none())
+    Ok(hard_state.is_none_or(|vote| vote.leader_id.term == 0)
+        && contents.log_state.last_id.is_none())
 }
 
 /// The directory id of this node in the membership, if its log can be read and contains it. Blocks.
 pub fn known_directory(settings: &Settings) -> Option<Uuid> {
     let (_, membership) = read_store(settings).ok()?;
-    let local = membership.get_node(&raft_id(settings.node_id))?;
-    Some(local.directory_id).filter(|id| !id.is_nil())
+    let own_member = membership.get_node(&raft_node_id(settings.node_id))?;
+    Some(own_member.directory_id).filter(|id| !id.is_nil())
 }
 
 /// The store and its newest membership.
 fn read_store(settings: &Settings) -> Result<(LogStoreContents, Membership)> {
     let directory = &settings.metadata_log_dir;
-    let snapshot = snapshot::newest_in(directory)?.unwrap_or_default();
+    let snapshot = snapshot::newest_snapshot_meta(directory)?.unwrap_or_default();
     let contents = LogStoreContents::open(directory, snapshot.last_log_id, settings.log_format)?;
     let snapshot_membership = snapshot.last_membership.membership();
     let membership = contents.membership.clone().unwrap_or_else(|| snapshot_membership.clone());
@@ -148,21 +151,21 @@ fn read_store(settings: &Settings) -> Result<(LogStoreContents, Membership)> {
 }
 
 /// Applies the entries from this one up to `last`.
-async fn apply_until(
+async fn apply_entries(
     state_machine: &mut StateMachine,
     store: &LogStore,
-    mut next: u64,
-    last: Option<LogId>,
+    mut next_index: u64,
+    last_id: Option<LogId>,
 ) -> Result<()> {
     let mut log = store.log.clone();
-    let end = last.map_or(0, |last| last.index + 1);
-    while next < end {
-        let chunk_end = end.min(next + ENTRIES_MAX);
-        let entries = log.try_get_log_entries(next..chunk_end).await?;
-        let last = entries.last().context("a committed entry is missing")?.log_id.index;
+    let end = last_id.map_or(0, |last_id| last_id.index + 1);
+    while next_index < end {
+        let chunk_end = end.min(next_index + ENTRIES_MAX);
+        let entries = log.try_get_log_entries(next_index..chunk_end).await?;
+        let last_index = entries.last().context("a committed entry is missing")?.log_id.index;
         let entries = entries.into_iter().map(|entry| Ok((entry, None)));
         state_machine.apply(stream::iter(entries)).await?;
-        next = last + 1;
+        next_index = last_index + 1;
     }
     Ok(())
 }

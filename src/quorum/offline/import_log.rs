@@ -22,9 +22,10 @@ use crate::quorum::encoding::raft_values;
 use crate::quorum::log::open_store::LogStoreContents;
 use crate::quorum::log::quorum_state::{HardState, QuorumState};
 use crate::quorum::log::store_layout;
-use crate::quorum::log::writer::commit;
+use crate::quorum::log::writer::commit_batch;
 use crate::quorum::openraft_types::{
-    BatchEntry, EntryPayload, LogEntry, LogId, Member, Membership, Vote, log_id, raft_id, term_of,
+    BatchEntry, EntryPayload, LogEntry, LogId, Member, Membership, Vote, log_id, log_term,
+    raft_node_id,
 };
 use crate::quorum::peers::configured_addresses::local_member;
 use crate::quorum::snapshot;
@@ -48,27 +49,29 @@ pub fn import_log<L: Into<LoggedBatch>>(
     let directory = &settings.metadata_log_dir;
     let term = u64::try_from(epoch).context("a negative epoch")?;
     // If it listens at any free port, no other node has to find it.
-    let local = local_member(settings, None).unwrap_or_else(|| Member {
+    let own_member = local_member(settings, None).unwrap_or_else(|| Member {
         directory_id: settings.directory_id,
         endpoints: vec![settings.controller_endpoint().clone()],
     });
-    let local_id = raft_id(settings.node_id);
-    let membership =
-        Membership::new(vec![BTreeSet::from([local_id])], BTreeMap::from([(local_id, local)]))?;
+    let local_id = raft_node_id(settings.node_id);
+    let membership = Membership::new(
+        vec![BTreeSet::from([local_id])],
+        BTreeMap::from([(local_id, own_member)]),
+    )?;
     let snapshot = initial_image
         .map(|image| write_first_snapshot(directory, image, term << INDEX_BITS))
         .transpose()?;
     let contents = LogStoreContents::open(directory, snapshot, settings.log_format)?;
-    ensure!(contents.log_state.last.is_none(), "{} already contains a log", directory.display());
+    ensure!(contents.log_state.last_id.is_none(), "{} already contains a log", directory.display());
 
-    let first = match &snapshot {
-        Some(last) => log_id(term_of(last), last.index + 1),
+    let first_id = match &snapshot {
+        Some(last_id) => log_id(log_term(last_id), last_id.index + 1),
         None => log_id(0, 0),
     };
-    let membership = LogEntry { log_id: first, payload: EntryPayload::Membership(membership) };
+    let membership = LogEntry { log_id: first_id, payload: EntryPayload::Membership(membership) };
     let mut newest_format = log_format_version::OLDEST;
-    let entries = batches.into_iter().zip(first.index + 1..).map(|(logged, index)| {
-        let LoggedBatch { batch, sessionless, origins } = logged?.into();
+    let entries = batches.into_iter().zip(first_id.index + 1..).map(|(logged_batch, index)| {
+        let LoggedBatch { batch, sessionless: sessionless_brokers, origins } = logged_batch?.into();
         let term = u64::try_from(batch.epoch()).context("a batch of a negative epoch")?;
         // The node writes its newest format as soon as it leads, since no other node reads its log.
         let format =
@@ -78,12 +81,12 @@ pub fn import_log<L: Into<LoggedBatch>>(
             format,
             run: RUN,
             origins: raft_values::encode_origins(format, &origins),
-            sessionless: raft_values::encode_sessionless(&sessionless),
+            sessionless: raft_values::encode_sessionless_brokers(&sessionless_brokers),
             batch: batch.0,
         };
         Ok(LogEntry { log_id: log_id(term, index), payload: EntryPayload::Normal(change) })
     });
-    let last = write_entries(&contents, std::iter::once(Ok(membership)).chain(entries))?;
+    let last_id = write_entries(&contents, std::iter::once(Ok(membership)).chain(entries))?;
 
     let vote = Vote::new(term, local_id);
     let mut batch = contents.database.batch();
@@ -92,7 +95,7 @@ pub fn import_log<L: Into<LoggedBatch>>(
     batch.insert(
         &contents.meta,
         store_layout::META_COMMITTED,
-        raft_values::encode_log_id(Some(&last)),
+        raft_values::encode_log_id(Some(&last_id)),
     );
     if snapshot.is_some() {
         batch.insert(
@@ -103,21 +106,25 @@ pub fn import_log<L: Into<LoggedBatch>>(
         batch.insert(
             &contents.meta,
             store_layout::META_HISTORY_FLOOR,
-            store_layout::log_key(first.index),
+            store_layout::log_key(first_id.index),
         );
     }
-    commit(batch).context("cannot write to the store")?;
-    QuorumState::create(directory, HardState { vote: Some(vote), watermark: Some(last) }).map(drop)
+    commit_batch(batch).context("cannot write to the store")?;
+    QuorumState::create(directory, HardState { vote: Some(vote), watermark: Some(last_id) })
+        .map(drop)
 }
 
 /// Writes the snapshot before the log. Returns the id of its last entry, which gets this index.
 fn write_first_snapshot(directory: &Path, image: &Image, index: u64) -> Result<LogId> {
     let epoch = image.last_epoch();
-    let last = log_id(u64::try_from(epoch).context("a snapshot of a negative epoch")?, index);
-    let state =
-        AppliedState { last_applied: Some(last), image: image.clone(), ..AppliedState::default() };
+    let last_id = log_id(u64::try_from(epoch).context("a snapshot of a negative epoch")?, index);
+    let state = AppliedState {
+        last_applied_id: Some(last_id),
+        image: image.clone(),
+        ..AppliedState::default()
+    };
     snapshot::write_first_snapshot(directory, &state)?;
-    Ok(last)
+    Ok(last_id)
 }
 
 /// Writes all entries and returns the id of the last one.
@@ -127,17 +134,17 @@ fn write_entries(
 ) -> Result<LogId> {
     let mut group = contents.database.batch();
     let mut bytes = 0;
-    let mut last = log_id(0, 0);
+    let mut last_id = log_id(0, 0);
     for entry in entries {
         let entry = entry?;
-        let encoded = raft_values::encode_entry(&entry);
-        (bytes, last) = (bytes + encoded.len(), entry.log_id);
-        group.insert(&contents.entries, store_layout::log_key(last.index), encoded);
+        let encoded_entry = raft_values::encode_entry(&entry);
+        (bytes, last_id) = (bytes + encoded_entry.len(), entry.log_id);
+        group.insert(&contents.entries, store_layout::log_key(last_id.index), encoded_entry);
         if bytes >= GROUP_BYTES_MAX {
-            commit(group).context("cannot write to the store")?;
+            commit_batch(group).context("cannot write to the store")?;
             (group, bytes) = (contents.database.batch(), 0);
         }
     }
-    commit(group).context("cannot write to the store")?;
-    Ok(last)
+    commit_batch(group).context("cannot write to the store")?;
+    Ok(last_id)
 }

@@ -24,7 +24,7 @@ const LINGER: Duration = Duration::from_millis(1);
 const BURST_WRITES_MIN: u32 = 32;
 
 /// These requests, without those that only carry a commit index and are followed by another one during a burst.
-pub(super) fn with_linger<S>(requests: S) -> BoxStream<'static, AppendRequest>
+pub(super) fn coalesce_commit_requests<S>(requests: S) -> BoxStream<'static, AppendRequest>
 where
     S: Stream<Item = AppendRequest> + Send + Unpin + 'static,
 {
@@ -79,7 +79,7 @@ mod tests {
     /// A linger that no test outlasts.
     const LONG_LINGER: Duration = Duration::from_secs(3_600);
 
-    fn commit(index: u64) -> AppendRequest {
+    fn commit_request(index: u64) -> AppendRequest {
         AppendRequest {
             vote: Vote::new_committed(1, 1),
             prev_log_id: Some(log_id(1, index)),
@@ -88,66 +88,69 @@ mod tests {
         }
     }
 
-    fn entry(index: u64) -> AppendRequest {
-        AppendRequest { entries: vec![LogEntry::new_blank(log_id(1, index))], ..commit(index - 1) }
+    fn entry_request(index: u64) -> AppendRequest {
+        AppendRequest {
+            entries: vec![LogEntry::new_blank(log_id(1, index))],
+            ..commit_request(index - 1)
+        }
     }
 
     /// The number of entries and the commit index.
-    fn summary(request: AppendRequest) -> (usize, u64) {
+    fn request_summary(request: AppendRequest) -> (usize, u64) {
         (request.entries.len(), request.leader_commit.unwrap().index)
     }
 
     /// The sender of requests, and a stream that has seen so many quick writes.
-    fn stream_with(
+    fn stream_after_writes(
         linger: Duration,
         quick_writes: u32,
     ) -> (UnboundedSender<AppendRequest>, BoxStream<'static, (usize, u64)>) {
         let (sender, mut receiver) = unbounded_channel();
         let requests = stream::poll_fn(move |context| receiver.poll_recv(context));
         let state = CommitLinger { requests, linger, deadline: None, quick_writes };
-        (sender, state.into_stream().map(summary).boxed())
+        (sender, state.into_stream().map(request_summary).boxed())
     }
 
     #[tokio::test]
     async fn burst_piggybacks_commit_on_next_entries() {
-        let (sender, mut output) = stream_with(LONG_LINGER, 0);
+        let (sender, mut output) = stream_after_writes(LONG_LINGER, 0);
         for index in 1..=u64::from(BURST_WRITES_MIN) + 2 {
-            sender.send(commit(index)).unwrap();
+            sender.send(commit_request(index)).unwrap();
             let expected = (index <= u64::from(BURST_WRITES_MIN)).then_some(Some((0, index)));
             assert_eq!(output.next().now_or_never(), expected);
-            sender.send(entry(index + 1)).unwrap();
+            sender.send(entry_request(index + 1)).unwrap();
             assert_eq!(output.next().await, Some((1, index)));
         }
     }
 
     #[tokio::test]
     async fn spaced_writes_send_commit_immediately() {
-        let (sender, mut output) = stream_with(LINGER, BURST_WRITES_MIN - 1);
+        let (sender, mut output) = stream_after_writes(LINGER, BURST_WRITES_MIN - 1);
         for index in 1..=3 {
-            sender.send(commit(index)).unwrap();
+            sender.send(commit_request(index)).unwrap();
             assert_eq!(output.next().now_or_never(), Some(Some((0, index))));
             tokio::time::sleep(LINGER * 2).await;
-            sender.send(entry(index + 1)).unwrap();
+            sender.send(entry_request(index + 1)).unwrap();
             assert_eq!(output.next().await, Some((1, index)));
         }
     }
 
     #[tokio::test]
     async fn linger_timeout_sends_commit_and_ends_burst() {
-        let (sender, mut output) = stream_with(LINGER, BURST_WRITES_MIN);
+        let (sender, mut output) = stream_after_writes(LINGER, BURST_WRITES_MIN);
         let started_at = Instant::now();
-        sender.send(commit(50)).unwrap();
-        sender.send(commit(51)).unwrap();
+        sender.send(commit_request(50)).unwrap();
+        sender.send(commit_request(51)).unwrap();
         assert_eq!(output.next().await, Some((0, 51)));
         assert!(started_at.elapsed() >= LINGER);
-        sender.send(commit(52)).unwrap();
+        sender.send(commit_request(52)).unwrap();
         assert_eq!(output.next().now_or_never(), Some(Some((0, 52))));
     }
 
     #[tokio::test]
     async fn pending_commit_is_sent_at_stream_end() {
-        let (sender, output) = stream_with(LONG_LINGER, BURST_WRITES_MIN);
-        sender.send(commit(50)).unwrap();
+        let (sender, output) = stream_after_writes(LONG_LINGER, BURST_WRITES_MIN);
+        sender.send(commit_request(50)).unwrap();
         drop(sender);
         assert_eq!(output.collect::<Vec<_>>().await, [(0, 50)]);
     }

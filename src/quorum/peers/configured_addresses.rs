@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::ids::{BrokerId, Endpoint};
-use crate::quorum::openraft_types::{Member, raft_id};
+use crate::quorum::openraft_types::{Member, raft_node_id};
 use crate::settings::Settings;
 use crate::sockets::{LOCALHOST, host_name};
 
@@ -11,14 +11,17 @@ use crate::sockets::{LOCALHOST, host_name};
 /// `controller.quorum.voters`, otherwise with its listeners. A wildcard address is replaced by the host that
 /// the quorum knows, if an operator set it, otherwise by the current host name. `None` if none of these has a
 /// port that others can use.
-pub(crate) fn local_member(settings: &Settings, registered: Option<&Member>) -> Option<Member> {
+pub(crate) fn local_member(
+    settings: &Settings,
+    registered_member: Option<&Member>,
+) -> Option<Member> {
     let directory_id = settings.directory_id;
-    let configured = settings.controller_quorum_voters.iter();
-    let mut configured = configured.filter(|(id, ..)| *id == settings.node_id);
+    let configured_voters = settings.controller_quorum_voters.iter();
+    let mut configured_voters = configured_voters.filter(|(id, ..)| *id == settings.node_id);
     if settings.advertised_listeners.is_empty()
-        && let Some((_, host, port)) = configured.next()
+        && let Some((_, host, port)) = configured_voters.next()
     {
-        let name = listener_at(settings, *port);
+        let name = listener_name_for_port(settings, *port);
         let endpoints = vec![Endpoint { name, host: host.clone(), port: *port }];
         return Some(Member { directory_id, endpoints });
     }
@@ -27,15 +30,15 @@ pub(crate) fn local_member(settings: &Settings, registered: Option<&Member>) -> 
     let controller_listeners =
         names.filter_map(|name| listeners.clone().find(|listener| listener.name == *name));
     let resolve_wildcard = |endpoint: &Endpoint| {
-        let registered = registered.and_then(|registered| {
-            registered.endpoints.iter().find(|candidate| candidate.name == endpoint.name)
+        let registered_endpoint = registered_member.and_then(|registered_endpoint| {
+            registered_endpoint.endpoints.iter().find(|candidate| candidate.name == endpoint.name)
         });
         // Only here, because a slow name server delays the lookup.
-        let host = host_of_wildcard(registered, &settings.host_names, host_name());
+        let host = resolve_wildcard_host(registered_endpoint, &settings.host_names, host_name());
         Endpoint { host: host.to_owned(), ..endpoint.clone() }
     };
-    let reachable = controller_listeners.filter(|endpoint| endpoint.port != 0);
-    let endpoints: Vec<_> = reachable
+    let reachable_listeners = controller_listeners.filter(|endpoint| endpoint.port != 0);
+    let endpoints: Vec<_> = reachable_listeners
         .map(
             |endpoint| {
                 if endpoint.is_wildcard() { resolve_wildcard(endpoint) } else { endpoint.clone() }
@@ -47,8 +50,8 @@ pub(crate) fn local_member(settings: &Settings, registered: Option<&Member>) -> 
 
 /// The endpoints of this member, then this node's other controller listeners, which `controller.quorum.voters` does
 /// not name. A wildcard address is replaced by the member's host.
-pub(crate) fn all_endpoints(settings: &Settings, local: Member) -> Vec<Endpoint> {
-    let mut endpoints = local.endpoints;
+pub(crate) fn all_endpoints(settings: &Settings, own_member: Member) -> Vec<Endpoint> {
+    let mut endpoints = own_member.endpoints;
     let Some(local_host) = endpoints.first().map(|endpoint| endpoint.host.clone()) else {
         return endpoints;
     };
@@ -61,40 +64,42 @@ pub(crate) fn all_endpoints(settings: &Settings, local: Member) -> Vec<Endpoint>
     endpoints
 }
 
-/// The host for a wildcard address that the quorum knows as `registered`, on a machine that had these names
+/// The host for a wildcard address that the quorum knows as `registered_endpoint`, on a machine that had these names
 /// `previous_names`.
-fn host_of_wildcard<'a>(
-    registered: Option<&'a Endpoint>,
+fn resolve_wildcard_host<'a>(
+    registered_endpoint: Option<&'a Endpoint>,
     previous_names: &[String],
     current_name: &'a str,
 ) -> &'a str {
-    let registered =
-        registered.filter(|endpoint| !endpoint.is_wildcard()).map(|endpoint| &endpoint.host);
+    let registered_host = registered_endpoint
+        .filter(|endpoint| !endpoint.is_wildcard())
+        .map(|endpoint| &endpoint.host);
     // If no name server answers while the node starts, its current name is unknown.
     let is_still_valid = |host: &&String| {
         current_name == LOCALHOST || *host != LOCALHOST && !previous_names.contains(host)
     };
-    registered.filter(is_still_valid).map_or(current_name, String::as_str)
+    registered_host.filter(is_still_valid).map_or(current_name, String::as_str)
 }
 
 /// The voters of `controller.quorum.voters`, which does not contain directory ids.
 pub(crate) fn configured_members(settings: &Settings) -> BTreeMap<u64, Member> {
-    let configured = settings.controller_quorum_voters.iter();
+    let configured_voters = settings.controller_quorum_voters.iter();
     let member = |(id, host, port): &(BrokerId, String, u16)| {
-        let name = listener_at(settings, *port);
+        let name = listener_name_for_port(settings, *port);
         let endpoint = Endpoint { name, host: host.clone(), port: *port };
-        (raft_id(*id), Member { endpoints: vec![endpoint], ..Member::default() })
+        (raft_node_id(*id), Member { endpoints: vec![endpoint], ..Member::default() })
     };
-    configured.map(member).collect()
+    configured_voters.map(member).collect()
 }
 
 /// The name of the listener that a port in `controller.quorum.voters` belongs to. It is looked up in this
 /// node's own listeners, because all nodes have similar configurations. If the port is mapped to another one,
 /// it is the first listener.
-fn listener_at(settings: &Settings, port: u16) -> String {
-    let local = settings.listeners.iter().find(|listener| listener.port == port);
-    let name =
-        local.map(|listener| &listener.name).or_else(|| settings.controller_listener_names.first());
+fn listener_name_for_port(settings: &Settings, port: u16) -> String {
+    let own_listener = settings.listeners.iter().find(|listener| listener.port == port);
+    let name = own_listener
+        .map(|listener| &listener.name)
+        .or_else(|| settings.controller_listener_names.first());
     name.cloned().unwrap_or_default()
 }
 
@@ -111,16 +116,16 @@ mod tests {
         };
         let advertised_host = |listeners, advertised_listeners| {
             let settings = Settings { listeners, advertised_listeners, ..Settings::default() };
-            local_member(&settings, None).map(|local| local.endpoints[0].host.clone())
+            local_member(&settings, None).map(|own_member| own_member.endpoints[0].host.clone())
         };
         for wildcard in ["", "0.0.0.0", "::"] {
             assert_eq!(
                 advertised_host(vec![listener(wildcard, 9093)], vec![]).unwrap(),
                 host_name()
             );
-            let advertised = vec![listener("yakt.example", 9093)];
+            let advertised_endpoints = vec![listener("yakt.example", 9093)];
             assert_eq!(
-                advertised_host(vec![listener(wildcard, 9093)], advertised).unwrap(),
+                advertised_host(vec![listener(wildcard, 9093)], advertised_endpoints).unwrap(),
                 "yakt.example"
             );
         }
@@ -128,15 +133,16 @@ mod tests {
         assert_eq!(advertised_host(vec![listener("", 0)], vec![]), None);
 
         let settings = Settings { listeners: vec![listener("", 9093)], ..Settings::default() };
-        let registered =
+        let registered_member =
             Member { endpoints: vec![listener("10.0.0.1", 9093)], ..Member::default() };
         assert_eq!(
-            local_member(&settings, Some(&registered)).unwrap().endpoints,
-            registered.endpoints
+            local_member(&settings, Some(&registered_member)).unwrap().endpoints,
+            registered_member.endpoints
         );
         let resolve = |current_name: &str, host| {
-            let registered = listener(host, 9093);
-            host_of_wildcard(Some(&registered), &["a1b2c3".to_owned()], current_name).to_owned()
+            let registered_endpoint = listener(host, 9093);
+            resolve_wildcard_host(Some(&registered_endpoint), &["a1b2c3".to_owned()], current_name)
+                .to_owned()
         };
         assert_eq!(resolve("d4e5f6", "10.0.0.1"), "10.0.0.1", "a guess replaces no given address");
         assert_eq!(resolve("d4e5f6", "a1b2c3"), "d4e5f6", "its machine was renamed");

@@ -22,7 +22,7 @@ pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Connects to a node at its address in the membership, or else at its configured address. The answer must
 /// arrive within the caller's time limit, too, so one address may use at most a third of it.
-pub(crate) async fn connect(
+pub(crate) async fn connect_to_member(
     identities: &PeerIdentities,
     id: u64,
     member: Member,
@@ -37,9 +37,11 @@ pub(crate) async fn connect(
             return PeerConnection::open(identities.security(), &candidate, limit).await;
         }
         let mut last_error = anyhow!("the peer has no address");
-        for address in PeerConnection::addresses(identities.security(), &candidate, limit).await? {
+        for address in
+            PeerConnection::resolve_addresses(identities.security(), &candidate, limit).await?
+        {
             let attempt =
-                PeerConnection::open_at(identities.security(), &candidate, address, limit);
+                PeerConnection::open_at_address(identities.security(), &candidate, address, limit);
             match connect_and_check_id(identities, attempt, limit, id, member).await {
                 Ok(connection) => return Ok(connection),
                 Err(error) => last_error = error,
@@ -47,7 +49,7 @@ pub(crate) async fn connect(
         }
         Err(last_error)
     });
-    first_to_succeed(attempts, time_limit / 3).await
+    first_successful_attempt(attempts, time_limit / 3).await
 }
 
 /// Sends one request to a member, wherever it is. Returns its status and the rest of the response.
@@ -56,18 +58,18 @@ pub(crate) async fn request_once(
     id: u64,
     time_limit: Duration,
     key: i16,
-    put: impl FnOnce(&mut Vec<u8>),
+    write_body: impl FnOnce(&mut Vec<u8>),
 ) -> Result<(PeerStatus, ByteReader)> {
     let member = identities.member(id).context("it is no longer a member")?;
     let header = identities.request_header(id, member.directory_id);
-    let mut connection = connect(identities, id, member, time_limit).await?;
+    let mut connection = connect_to_member(identities, id, member, time_limit).await?;
     connection.time_limit = time_limit;
     let response = connection.request(key, |out| {
-        peer_messages::put_header(out, &header);
-        put(out);
+        peer_messages::write_request_header(out, &header);
+        write_body(out);
     });
     let mut response = ByteReader(response.await?);
-    Ok((peer_messages::take_response_header(&mut response)?.0, response))
+    Ok((peer_messages::read_response_header(&mut response)?.0, response))
 }
 
 /// Connects, and checks the node id of the node that answers. A node that lost its directory still counts as
@@ -82,18 +84,18 @@ async fn connect_and_check_id(
     let mut connection = attempt.await?;
     let result =
         timeout(time_limit, hello::send_hello(identities, &mut connection, id, member, "")).await;
-    let (reply, _) = result.context("the peer does not identify itself")??;
-    let other = reply.identity.node;
+    let (peer_reply, _) = result.context("the peer does not identify itself")??;
+    let responder_id = peer_reply.identity.node;
     ensure!(
-        other == id && reply.status != PeerStatus::OtherCluster,
-        "node {other} answers instead"
+        responder_id == id && peer_reply.status != PeerStatus::OtherCluster,
+        "node {responder_id} answers instead"
     );
     Ok(connection)
 }
 
 /// The first attempt that succeeds. The next one begins when one fails, or in parallel after a delay, as in
 /// web browsers.
-async fn first_to_succeed<T>(
+async fn first_successful_attempt<T>(
     attempts: impl IntoIterator<Item = impl Future<Output = Result<T>>>,
     time_limit: Duration,
 ) -> Result<T> {
@@ -129,7 +131,7 @@ mod tests {
     const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
     const NEVER: Duration = Duration::from_secs(3600);
 
-    fn member_at(port: u16) -> Member {
+    fn member_at_port(port: u16) -> Member {
         let endpoint = Endpoint { name: "C".to_owned(), host: "127.0.0.1".to_owned(), port };
         Member { directory_id: Uuid::from_u128(2), endpoints: vec![endpoint] }
     }
@@ -137,7 +139,7 @@ mod tests {
     /// A server that answers every request with its identity. Returns its address.
     async fn spawn_peer(node: u64, status: PeerStatus) -> Member {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let member = member_at(listener.local_addr().unwrap().port());
+        let member = member_at_port(listener.local_addr().unwrap().port());
         let identity = ReplicaKey { node, directory: Uuid::from_u128(9) };
         tokio::spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
@@ -154,26 +156,32 @@ mod tests {
     }
 
     /// Whether node 2 is found if the membership has one address and the configuration another.
-    async fn can_connect(member: &Member, configured: &Member) -> bool {
-        let configured = BTreeMap::from([(2, configured.clone())]);
-        let identities =
-            PeerIdentities::new("c".to_owned(), LOCAL, ConnectionSecurity::none(), configured);
+    async fn can_connect(member: &Member, configured_member: &Member) -> bool {
+        let configured_members = BTreeMap::from([(2, configured_member.clone())]);
+        let identities = PeerIdentities::new(
+            "c".to_owned(),
+            LOCAL,
+            ConnectionSecurity::none(),
+            configured_members,
+        );
         // At the last contact another node answered at its address.
-        let other = ReplicaKey { node: 3, directory: Uuid::from_u128(3) };
-        identities
-            .set_last_reply(2, PeerReply { identity: other, status: PeerStatus::OtherIdentity });
-        connect(&identities, 2, member.clone(), WAIT_TIMEOUT).await.is_ok()
+        let other_replica = ReplicaKey { node: 3, directory: Uuid::from_u128(3) };
+        identities.set_last_reply(
+            2,
+            PeerReply { identity: other_replica, status: PeerStatus::OtherIdentity },
+        );
+        connect_to_member(&identities, 2, member.clone(), WAIT_TIMEOUT).await.is_ok()
     }
 
     #[tokio::test]
     async fn connect_skips_addresses_of_other_nodes() {
-        let wiped = spawn_peer(2, PeerStatus::OtherIdentity).await;
-        let other = spawn_peer(3, PeerStatus::OtherIdentity).await;
+        let wiped_peer = spawn_peer(2, PeerStatus::OtherIdentity).await;
+        let other_peer = spawn_peer(3, PeerStatus::OtherIdentity).await;
         let other_cluster = spawn_peer(2, PeerStatus::OtherCluster).await;
-        for reused_address in [other, other_cluster] {
-            assert!(can_connect(&wiped, &reused_address).await);
-            assert!(can_connect(&reused_address, &wiped).await);
-            assert!(!can_connect(&reused_address, &member_at(1)).await);
+        for reused_address in [other_peer, other_cluster] {
+            assert!(can_connect(&wiped_peer, &reused_address).await);
+            assert!(can_connect(&reused_address, &wiped_peer).await);
+            assert!(!can_connect(&reused_address, &member_at_port(1)).await);
         }
     }
 
@@ -181,7 +189,9 @@ mod tests {
         attempts: Vec<BoxFuture<'_, Result<u8>>>,
         time_limit: Duration,
     ) -> Result<u8> {
-        timeout(WAIT_TIMEOUT, first_to_succeed(attempts, time_limit)).await.expect("it waits")
+        timeout(WAIT_TIMEOUT, first_successful_attempt(attempts, time_limit))
+            .await
+            .expect("it waits")
     }
 
     fn failing_attempt<'a>() -> BoxFuture<'a, Result<u8>> {

@@ -21,9 +21,9 @@ impl ConnectionPool {
     /// Puts a connection back, unless enough are kept or responses are outstanding.
     pub(crate) fn put_back(&self, node: u64, connection: PeerConnection) {
         let mut pool = lock(&self.0);
-        let idle = pool.entry(node).or_default();
-        if idle.len() < IDLE_CONNECTIONS_MAX && connection.is_idle() {
-            idle.push(connection);
+        let idle_connections = pool.entry(node).or_default();
+        if idle_connections.len() < IDLE_CONNECTIONS_MAX && connection.is_idle() {
+            idle_connections.push(connection);
         }
     }
 

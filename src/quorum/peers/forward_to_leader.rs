@@ -35,7 +35,7 @@ type ResponseSender = oneshot::Sender<Result<Bytes>>;
 struct Request {
     key: i16,
     body: Bytes,
-    reply: ResponseSender,
+    response_sender: ResponseSender,
 }
 
 /// Queues requests for the leader.
@@ -80,10 +80,10 @@ impl Forwarder {
         key: i16,
         body: Bytes,
     ) -> impl Future<Output = Result<Bytes>> + Send + use<> {
-        let (reply, receiver) = oneshot::channel();
-        let queued = self.queue.try_send(Request { key, body, reply });
+        let (response_sender, receiver) = oneshot::channel();
+        let enqueue_result = self.queue.try_send(Request { key, body, response_sender });
         async move {
-            queued.map_err(|_| refusal::overloaded())?;
+            enqueue_result.map_err(|_| refusal::overloaded())?;
             receiver.await.context("the node is stopping")?
         }
     }
@@ -100,8 +100,9 @@ impl Forwarder {
         let security = self.security.clone();
         async move {
             let _permit = permit.map_err(|_| refusal::overloaded())?;
-            let connection_attempt =
-                async { connect(&security, &leader(&publisher)?, time_limit).await };
+            let connection_attempt = async {
+                connect_to_leader(&security, &current_leader(&publisher)?, time_limit).await
+            };
             let mut connection =
                 connection_attempt.await.map_err(|error| not_sent_refusal(&error))?;
             connection.request(key, |out| out.extend_from_slice(&body)).await
@@ -115,7 +116,7 @@ fn not_sent_refusal(error: &anyhow::Error) -> Refusal {
     Refusal::new(ResponseError::NotController, text)
 }
 
-async fn connect(
+async fn connect_to_leader(
     security: &ConnectionSecurity,
     leader: &Voter,
     time_limit: Duration,
@@ -126,12 +127,15 @@ async fn connect(
     Ok(connection)
 }
 
-fn leader(publisher: &Publisher) -> Result<Voter> {
-    let published = publisher.current();
-    let quorum = &published.quorum;
+fn current_leader(publisher: &Publisher) -> Result<Voter> {
+    let published_state = publisher.current();
+    let quorum = &published_state.quorum;
     let leader = quorum.leader_voter().context("the leader is unknown")?;
     anyhow::ensure!(leader.id.0 != quorum.node_id, "this node leads");
-    anyhow::ensure!(!published.is_transferred(), "the cluster was migrated to other controllers");
+    anyhow::ensure!(
+        !published_state.is_transferred(),
+        "the cluster was migrated to other controllers"
+    );
     Ok(leader.clone())
 }
 
@@ -152,7 +156,7 @@ struct ForwardConnection {
 
 struct SentRequest {
     correlation: i32,
-    reply: ResponseSender,
+    response_sender: ResponseSender,
 }
 
 enum ForwarderStep {
@@ -163,80 +167,82 @@ enum ForwarderStep {
 impl ForwarderTask {
     async fn run(mut self) {
         loop {
-            match self.step().await {
+            match self.next_step().await {
                 ForwarderStep::Send(Some(request)) => self.send(request).await,
                 ForwarderStep::Send(None) => return,
                 ForwarderStep::Response(Ok(body)) => {
-                    let oldest = self.link.as_mut().and_then(|link| link.in_flight.pop_front());
-                    if let Some(oldest) = oldest {
-                        oldest.reply.send(Ok(body)).ok();
+                    let oldest_request =
+                        self.link.as_mut().and_then(|link| link.in_flight.pop_front());
+                    if let Some(oldest_request) = oldest_request {
+                        oldest_request.response_sender.send(Ok(body)).ok();
                     }
                 }
-                ForwarderStep::Response(Err(error)) => self.drop_link(&error),
+                ForwarderStep::Response(Err(error)) => self.drop_connection(&error),
             }
         }
     }
 
-    async fn step(&mut self) -> ForwarderStep {
+    async fn next_step(&mut self) -> ForwarderStep {
         let Some(ForwardConnection { connection, in_flight, .. }) = &mut self.link else {
             return ForwarderStep::Send(self.requests.recv().await);
         };
-        let Some(oldest) = in_flight.front() else {
+        let Some(oldest_request) = in_flight.front() else {
             // The leader closes idle connections. A request that is sent at that moment is lost, with an
             // unknown outcome.
-            let closed = std::pin::pin!(connection.wait_closed());
-            return match select(closed, std::pin::pin!(self.requests.recv())).await {
+            let connection_closed = std::pin::pin!(connection.wait_closed());
+            return match select(connection_closed, std::pin::pin!(self.requests.recv())).await {
                 Either::Left((error, _)) => ForwarderStep::Response(Err(error)),
                 Either::Right((request, _)) => ForwarderStep::Send(request),
             };
         };
         let request = (in_flight.len() < IN_FLIGHT_MAX).then(|| self.requests.recv());
-        match connection.receive_or(oldest.correlation, request).await {
+        match connection.receive_unless_interrupted(oldest_request.correlation, request).await {
             Either::Left(request) => ForwarderStep::Send(request),
             Either::Right(response) => ForwarderStep::Response(response),
         }
     }
 
-    async fn send(&mut self, Request { key, body, reply }: Request) {
+    async fn send(&mut self, Request { key, body, response_sender: reply }: Request) {
         // The client has disconnected, and does not expect the request to be executed now.
         if reply.is_closed() {
             return;
         }
-        let error = match self.link_to_leader().await {
+        let error = match self.leader_connection().await {
             Ok(ForwardConnection { connection, in_flight, .. }) => {
                 match connection.send(key, |out| out.extend_from_slice(&body)).await {
                     Ok(correlation) => {
-                        return in_flight.push_back(SentRequest { correlation, reply });
+                        return in_flight
+                            .push_back(SentRequest { correlation, response_sender: reply });
                     }
                     Err(error) => error,
                 }
             }
             Err(error) => {
                 let refusal = not_sent_refusal(&error);
-                self.refuse_queued(&refusal);
+                self.refuse_queued_requests(&refusal);
                 refusal.into()
             }
         };
-        self.drop_link(&error);
+        self.drop_connection(&error);
         reply.send(Err(error)).ok();
     }
 
     /// Otherwise each of them would wait for the same connection, one after another.
-    fn refuse_queued(&mut self, refusal: &Refusal) {
+    fn refuse_queued_requests(&mut self, refusal: &Refusal) {
         for _ in 0..self.requests.len() {
             let Ok(request) = self.requests.try_recv() else { return };
-            request.reply.send(Err(refusal.clone().into())).ok();
+            request.response_sender.send(Err(refusal.clone().into())).ok();
         }
     }
 
     /// The connection to the current leader.
-    async fn link_to_leader(&mut self) -> Result<&mut ForwardConnection> {
-        let mut leader = leader(&self.publisher)?;
+    async fn leader_connection(&mut self) -> Result<&mut ForwardConnection> {
+        let mut leader = current_leader(&self.publisher)?;
         if self.link.as_ref().is_some_and(|link| link.leader != leader.id) {
-            self.drop_link(&anyhow!("the leader changed"));
+            self.drop_connection(&anyhow!("the leader changed"));
         }
         while self.link.is_none() {
-            match connect(&self.security, &leader, self.time_limit).await {
+            match connect_to_leader(&self.security, &leader, self.time_limit).await {
                 Ok(connection) => {
                     let in_flight = VecDeque::new();
                     self.link =
@@ -244,7 +250,7 @@ impl ForwarderTask {
                 }
                 Err(error) => {
                     let previous_leader =
-                        std::mem::replace(&mut leader, self::leader(&self.publisher)?);
+                        std::mem::replace(&mut leader, current_leader(&self.publisher)?);
                     anyhow::ensure!(leader != previous_leader, error);
                 }
             }
@@ -252,10 +258,10 @@ impl ForwarderTask {
         self.link.as_mut().context("there is no connection")
     }
 
-    fn drop_link(&mut self, error: &anyhow::Error) {
+    fn drop_connection(&mut self, error: &anyhow::Error) {
         let Some(link) = self.link.take() else { return };
         for request in link.in_flight {
-            request.reply.send(Err(anyhow!("{error:#}"))).ok();
+            request.response_sender.send(Err(anyhow!("{error:#}"))).ok();
         }
     }
 }
@@ -270,7 +276,7 @@ mod tests {
     use crate::ids::{Endpoint, QuorumView, Uuid};
 
     /// A publisher whose leader is at this port.
-    fn leader_at(port: u16) -> Publisher {
+    fn publisher_with_leader(port: u16) -> Publisher {
         let endpoint = Endpoint { name: "C".to_owned(), host: "127.0.0.1".to_owned(), port };
         let (id, directory_id) = (BrokerId(2), Uuid::from_u128(2));
         let voters = Arc::new(vec![Voter { id, directory_id, endpoints: vec![endpoint] }]);
@@ -300,7 +306,7 @@ mod tests {
 
     /// Sends a request to a leader at this port, which is the first step of a task.
     async fn send_error(port: u16) -> anyhow::Error {
-        let (forwarder, task) = unstarted_forwarder(leader_at(port));
+        let (forwarder, task) = unstarted_forwarder(publisher_with_leader(port));
         let response = forwarder.send(0, Bytes::new());
         drop(forwarder);
         let ((), response) = tokio::join!(task.run(), response);
@@ -319,29 +325,32 @@ mod tests {
         assert!(refusal.is::<Refusal>(), "the port is closed: {refusal:#}");
 
         let (queue, _requests) = mpsc::channel(1);
-        let full = Forwarder::new(queue, leader_at(port), ConnectionSecurity::none());
-        let _first = full.send(0, Bytes::new());
-        assert!(full.send(0, Bytes::new()).await.expect_err("it is full").is::<Refusal>());
+        let full_forwarder =
+            Forwarder::new(queue, publisher_with_leader(port), ConnectionSecurity::none());
+        let _first = full_forwarder.send(0, Bytes::new());
+        assert!(
+            full_forwarder.send(0, Bytes::new()).await.expect_err("it is full").is::<Refusal>()
+        );
     }
 
     #[tokio::test]
     async fn closed_idle_connection_is_not_reused() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let publisher = leader_at(listener.local_addr().unwrap().port());
+        let publisher = publisher_with_leader(listener.local_addr().unwrap().port());
         let closing_peer = std::thread::spawn(move || drop(listener.accept()));
         let (_forwarder, mut task) = unstarted_forwarder(publisher);
-        task.link_to_leader().await.unwrap();
-        let step = tokio::time::timeout(task.time_limit, task.step()).await;
+        task.leader_connection().await.unwrap();
+        let step = tokio::time::timeout(task.time_limit, task.next_step()).await;
         assert!(matches!(step, Ok(ForwarderStep::Response(Err(_)))), "nobody notices");
         closing_peer.join().unwrap();
     }
 
     #[tokio::test]
     async fn unreachable_leader_fails_all_queued_requests() {
-        let (forwarder, mut task) = unstarted_forwarder(leader_at(closed_port()));
+        let (forwarder, mut task) = unstarted_forwarder(publisher_with_leader(closed_port()));
         let responses = [(); 2].map(|()| forwarder.send(0, Bytes::new()));
-        let first = task.requests.recv().await.unwrap();
-        task.send(first).await;
+        let first_request = task.requests.recv().await.unwrap();
+        task.send(first_request).await;
         assert!(task.requests.is_empty(), "the second one waits for another attempt");
         for response in responses {
             assert!(response.await.expect_err("nobody answers").is::<Refusal>());
@@ -351,11 +360,11 @@ mod tests {
     #[tokio::test]
     async fn connect_switches_to_newly_elected_leader() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let next = leader_at(listener.local_addr().unwrap().port()).current();
-        let publisher = leader_at(closed_port());
+        let next_state = publisher_with_leader(listener.local_addr().unwrap().port()).current();
+        let publisher = publisher_with_leader(closed_port());
         let (_forwarder, mut task) = unstarted_forwarder(publisher.clone());
-        let elect = async { publisher.edit(|state| state.quorum = next.quorum.clone()) };
-        let (result, ()) = tokio::join!(task.link_to_leader(), elect);
+        let elect = async { publisher.edit(|state| state.quorum = next_state.quorum.clone()) };
+        let (result, ()) = tokio::join!(task.leader_connection(), elect);
         assert!(result.is_ok());
     }
 
@@ -363,17 +372,17 @@ mod tests {
     async fn abandoned_request_is_not_sent() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let (forwarder, mut task) =
-            unstarted_forwarder(leader_at(listener.local_addr().unwrap().port()));
+            unstarted_forwarder(publisher_with_leader(listener.local_addr().unwrap().port()));
         drop(forwarder.send(0, Bytes::new()));
-        let abandoned = task.requests.recv().await.unwrap();
-        task.send(abandoned).await;
+        let abandoned_request = task.requests.recv().await.unwrap();
+        task.send(abandoned_request).await;
         assert!(task.link.is_none());
     }
 
     #[tokio::test]
     async fn dedicated_connections_are_limited() {
-        let unresponsive = TcpListener::bind("127.0.0.1:0").unwrap();
-        let publisher = leader_at(unresponsive.local_addr().unwrap().port());
+        let unresponsive_listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let publisher = publisher_with_leader(unresponsive_listener.local_addr().unwrap().port());
         let forwarder = Forwarder::new(mpsc::channel(1).0, publisher, ConnectionSecurity::none());
         let send = || forwarder.send_dedicated(0, Bytes::new(), Duration::from_millis(1));
         let in_flight: Vec<_> = (0..DEDICATED_MAX).map(|_| send()).collect();
@@ -385,8 +394,8 @@ mod tests {
 
     #[tokio::test]
     async fn new_requests_do_not_extend_response_timeout() {
-        let unresponsive = TcpListener::bind("127.0.0.1:0").unwrap();
-        let publisher = leader_at(unresponsive.local_addr().unwrap().port());
+        let unresponsive_listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let publisher = publisher_with_leader(unresponsive_listener.local_addr().unwrap().port());
         let time_limit = Duration::from_millis(100);
         let (forwarder, _task) = Forwarder::start(
             publisher,
@@ -394,12 +403,12 @@ mod tests {
             time_limit,
             &FaultHandler::new(),
         );
-        let mut first = std::pin::pin!(forwarder.send(1, Bytes::new()));
-        let mut others = Vec::new();
+        let mut first_request = std::pin::pin!(forwarder.send(1, Bytes::new()));
+        let mut other_requests = Vec::new();
         // Each one comes long before the time limit of the previous one.
-        while tokio::time::timeout(time_limit / 10, &mut first).await.is_err() {
-            others.push(forwarder.send(1, Bytes::new()));
-            assert!(others.len() < IN_FLIGHT_MAX / 2, "the first one waits for ever");
+        while tokio::time::timeout(time_limit / 10, &mut first_request).await.is_err() {
+            other_requests.push(forwarder.send(1, Bytes::new()));
+            assert!(other_requests.len() < IN_FLIGHT_MAX / 2, "the first one waits for ever");
         }
     }
 }

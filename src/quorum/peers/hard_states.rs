@@ -47,21 +47,21 @@ impl HardStateMessage {
         self.hard_state.watermark
     }
 
-    pub(crate) fn put(&self, out: &mut Vec<u8>) {
-        self.hard_state.put(out);
-        self.receiver_state.put(out);
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        self.hard_state.encode(out);
+        self.receiver_state.encode(out);
         out.push(u8::from(self.is_outdated));
     }
 
-    /// The inverse of [`HardStateMessage::put`]. Newer releases may append fields, and older ones send
+    /// The inverse of [`HardStateMessage::encode`]. Newer releases may append fields, and older ones send
     /// nothing.
-    pub(crate) fn take(input: &mut ByteReader) -> Result<Self> {
+    pub(crate) fn decode(input: &mut ByteReader) -> Result<Self> {
         if input.0.is_empty() {
             return Ok(Self::default());
         }
-        let hard_state = HardState::take(input)?;
-        let receiver_state = HardState::take(input)?;
-        Ok(Self { hard_state, receiver_state, is_outdated: input.flag()? })
+        let hard_state = HardState::decode(input)?;
+        let receiver_state = HardState::decode(input)?;
+        Ok(Self { hard_state, receiver_state, is_outdated: input.read_bool()? })
     }
 }
 
@@ -90,12 +90,12 @@ impl PeerHardStates {
         let mut peers = lock(&self.0.peers);
         let key = (from.node, from.directory.as_u128());
         if peers.len() < PEERS_MAX || peers.contains_key(&key) {
-            peers.entry(key).or_default().hard_state.raise(hard_state);
+            peers.entry(key).or_default().hard_state.merge_later(hard_state);
         }
     }
 
     /// All remembered hard states.
-    pub(crate) fn all(&self) -> Vec<(ReplicaKey, HardState)> {
+    pub(crate) fn all_hard_states(&self) -> Vec<(ReplicaKey, HardState)> {
         let peers = lock(&self.0.peers);
         let peers = peers.iter().map(|(&(node, directory), peer)| {
             (ReplicaKey { node, directory: Uuid::from_u128(directory) }, peer.hard_state)
@@ -104,7 +104,7 @@ impl PeerHardStates {
     }
 
     /// The message of this node, which has this log, to another one.
-    pub(crate) fn message_to(&self, log: &RaftLog, to: ReplicaKey) -> HardStateMessage {
+    pub(crate) fn message_for_peer(&self, log: &RaftLog, to: ReplicaKey) -> HardStateMessage {
         let peers = lock(&self.0.peers);
         let receiver_state = peers.get(&(to.node, to.directory.as_u128()));
         let receiver_state = receiver_state.map(|peer| peer.hard_state).unwrap_or_default();
@@ -175,18 +175,21 @@ mod tests {
         let receiver_state = HardState { vote: None, watermark: Some(log_id(6, 8)) };
         let message = HardStateMessage { hard_state, receiver_state, is_outdated: true };
         let mut bytes = Vec::new();
-        message.put(&mut bytes);
+        message.encode(&mut bytes);
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         let vote = "010000000000000007000000000000000301";
         let watermark = "0100000000000000060000000000000008";
         assert_eq!(hex, format!("{vote}0000{watermark}01"));
-        assert_eq!(HardStateMessage::take(&mut ByteReader(bytes.clone().into())).unwrap(), message);
         assert_eq!(
-            HardStateMessage::take(&mut ByteReader(Vec::new().into())).unwrap(),
+            HardStateMessage::decode(&mut ByteReader(bytes.clone().into())).unwrap(),
+            message
+        );
+        assert_eq!(
+            HardStateMessage::decode(&mut ByteReader(Vec::new().into())).unwrap(),
             HardStateMessage::default()
         );
         assert!(
-            HardStateMessage::take(&mut ByteReader(bytes[..bytes.len() - 1].to_vec().into()))
+            HardStateMessage::decode(&mut ByteReader(bytes[..bytes.len() - 1].to_vec().into()))
                 .is_err()
         );
     }

@@ -42,7 +42,7 @@ impl PeerHardStatesFile {
     /// Loads the file in this directory.
     pub(crate) fn load(directory: &Path, identities: PeerIdentities) -> Self {
         let path = directory.join(FILE);
-        match std::fs::read(&path).ok().map(|bytes| parse(&bytes)) {
+        match std::fs::read(&path).ok().map(|bytes| decode_hard_states(&bytes)) {
             None => {}
             Some(Ok(states)) => {
                 states.into_iter().for_each(|(replica, hard_state)| {
@@ -65,18 +65,18 @@ impl PeerHardStatesFile {
     /// Writes the hard states of all members. Errors are only logged: if the disk is full, the log ends the
     /// node.
     pub(crate) async fn write(&self) {
-        let this = self.clone();
+        let states_file = self.clone();
         let task = tokio::task::spawn_blocking(move || {
-            let _guard = lock(&this.write_lock);
-            let mut states = this.identities.hard_states().all();
+            let _guard = lock(&states_file.write_lock);
+            let mut states = states_file.identities.hard_states().all_hard_states();
             // Deleted directories would otherwise accumulate.
             states.retain(|(replica, _)| {
-                this.identities.directory_of(replica.node) == Some(replica.directory)
+                states_file.identities.member_directory(replica.node) == Some(replica.directory)
             });
             if states.is_empty() {
                 return Ok(());
             }
-            write_durably(&this.path, &encode(&states))
+            write_durably(&states_file.path, &encode_hard_states(&states))
         });
         if let Err(error) = task.await.map_err(anyhow::Error::from).flatten() {
             tracing::warn!("cannot save the hard states of other controllers: {error:#}");
@@ -84,27 +84,27 @@ impl PeerHardStatesFile {
     }
 }
 
-fn encode(states: &[(ReplicaKey, HardState)]) -> Vec<u8> {
+fn encode_hard_states(states: &[(ReplicaKey, HardState)]) -> Vec<u8> {
     let mut out = MAGIC.to_vec();
     for (replica, hard_state) in states {
         out.put_u64(replica.node);
         out.put_u128(replica.directory.as_u128());
-        hard_state.put(&mut out);
+        hard_state.encode(&mut out);
     }
     let crc = crc32c::crc32c(&out);
     out.put_u32(crc);
     out
 }
 
-fn parse(bytes: &[u8]) -> Result<Vec<(ReplicaKey, HardState)>> {
+fn decode_hard_states(bytes: &[u8]) -> Result<Vec<(ReplicaKey, HardState)>> {
     let (body, crc) = bytes.split_last_chunk::<4>().context("it is too short")?;
     ensure!(crc32c::crc32c(body) == u32::from_be_bytes(*crc), "it has a wrong checksum");
     let mut input = ByteReader(Bytes::copy_from_slice(body));
-    ensure!(*input.take(MAGIC.len())? == MAGIC[..], "its format is unknown");
+    ensure!(*input.read_bytes(MAGIC.len())? == MAGIC[..], "its format is unknown");
     let mut states = Vec::new();
     while !input.0.is_empty() {
-        let replica = ReplicaKey { node: input.u64()?, directory: input.uuid()? };
-        states.push((replica, HardState::take(&mut input)?));
+        let replica = ReplicaKey { node: input.read_u64()?, directory: input.read_uuid()? };
+        states.push((replica, HardState::decode(&mut input)?));
     }
     Ok(states)
 }
@@ -121,12 +121,16 @@ mod tests {
         let with_vote = HardState { vote: Some(Vote::new(3, 2)), watermark: None };
         let with_watermark = HardState { vote: None, watermark: Some(log_id(3, 9)) };
         let states = [(replica(2), with_vote), (replica(3), with_watermark)];
-        let bytes = encode(&states);
-        assert_eq!(parse(&bytes).unwrap(), states);
+        let bytes = encode_hard_states(&states);
+        assert_eq!(decode_hard_states(&bytes).unwrap(), states);
         for position in 0..bytes.len() {
-            let mut damaged = bytes.clone();
-            damaged[position] ^= 1;
-            assert!(parse(&damaged).is_err() && parse(&bytes[..position]).is_err(), "{position}");
+            let mut damaged_bytes = bytes.clone();
+            damaged_bytes[position] ^= 1;
+            assert!(
+                decode_hard_states(&damaged_bytes).is_err()
+                    && decode_hard_states(&bytes[..position]).is_err(),
+                "{position}"
+            );
         }
     }
 }

@@ -29,17 +29,20 @@ pub(crate) async fn send_hello(
     voters_text: &str,
 ) -> Result<(PeerReply, Option<HelloResponse>)> {
     let response = connection.request(peer_messages::HELLO, |out| {
-        peer_messages::put_header(out, &identities.request_header(id, member.directory_id));
-        raft_values::put_string(out, voters_text);
+        peer_messages::write_request_header(
+            out,
+            &identities.request_header(id, member.directory_id),
+        );
+        raft_values::write_string(out, voters_text);
     });
     let mut input = ByteReader(response.await?);
-    let (status, identity) = peer_messages::take_response_header(&mut input)?;
-    let reply = PeerReply { identity, status };
+    let (status, identity) = peer_messages::read_response_header(&mut input)?;
+    let peer_reply = PeerReply { identity, status };
     if status != PeerStatus::Accepted {
-        return Ok((reply, None));
+        return Ok((peer_reply, None));
     }
     ensure!(identity.node == id, "node {} answers at the address of node {id}", identity.node);
-    Ok((reply, Some(peer_messages::take_hello(&mut input)?)))
+    Ok((peer_reply, Some(peer_messages::read_hello_response(&mut input)?)))
 }
 
 /// Finds out which nodes answer at the bootstrap servers, and whether they belong to a quorum. Errors name
@@ -62,7 +65,7 @@ pub(crate) async fn probe_bootstrap_servers(
 async fn contact_server(identities: &PeerIdentities, (host, port): &(String, u16)) -> Result<()> {
     let server = Member::from_address(host, *port);
     let addresses =
-        PeerConnection::addresses(identities.security(), &server, RESPONSE_TIMEOUT).await?;
+        PeerConnection::resolve_addresses(identities.security(), &server, RESPONSE_TIMEOUT).await?;
     let probes = addresses.into_iter().map(|address| contact_address(identities, &server, address));
     let (successes, failures): (Vec<_>, Vec<_>) =
         join_all(probes).await.into_iter().partition(Result::is_ok);
@@ -75,11 +78,12 @@ async fn contact_address(
     address: SocketAddr,
 ) -> Result<()> {
     let connect_attempt =
-        PeerConnection::open_at(identities.security(), server, address, RESPONSE_TIMEOUT);
-    let (reply, hello) = identify_peer(identities, &mut connect_attempt.await?, server).await?;
+        PeerConnection::open_at_address(identities.security(), server, address, RESPONSE_TIMEOUT);
+    let (peer_reply, hello) =
+        identify_peer(identities, &mut connect_attempt.await?, server).await?;
     let hello = hello.context("it was formatted with another cluster id")?;
-    identities.add_address(reply.identity.node, server.clone());
-    if !hello.empty && reply.identity != identities.local() {
+    identities.add_address(peer_reply.identity.node, server.clone());
+    if !hello.is_empty && peer_reply.identity != identities.local_key() {
         identities.set_excluded();
     }
     Ok(())
@@ -91,6 +95,6 @@ pub(crate) async fn identify_peer(
     connection: &mut PeerConnection,
     server: &Member,
 ) -> Result<(PeerReply, Option<HelloResponse>)> {
-    let (reply, _) = send_hello(identities, connection, UNKNOWN_NODE, server, "").await?;
-    send_hello(identities, connection, reply.identity.node, server, "").await
+    let (peer_reply, _) = send_hello(identities, connection, UNKNOWN_NODE, server, "").await?;
+    send_hello(identities, connection, peer_reply.identity.node, server, "").await
 }

@@ -55,7 +55,7 @@ pub(crate) struct PeerIdentities(Arc<PeerIdentitiesInner>);
 #[derive(Debug)]
 struct PeerIdentitiesInner {
     cluster_id: Arc<str>,
-    local: ReplicaKey,
+    local_key: ReplicaKey,
     /// The keys for connections to others.
     security: ConnectionSecurity,
     /// Further addresses of nodes: at first those of `controller.quorum.voters`.
@@ -88,14 +88,16 @@ pub(crate) struct PeerReply {
 impl PeerReply {
     /// Why a node that was addressed with this id does not take part, for messages.
     pub(crate) fn error_reason(&self, node: u64) -> String {
-        let other = self.identity.node;
+        let responder_id = self.identity.node;
         match self.status {
             PeerStatus::Accepted => format!("node {node} answers"),
             PeerStatus::OtherCluster => {
                 format!("node {node} was formatted with another cluster id")
             }
-            PeerStatus::OtherIdentity if other != node => {
-                format!("node {other} answers at the address of node {node}; each needs its own")
+            PeerStatus::OtherIdentity if responder_id != node => {
+                format!(
+                    "node {responder_id} answers at the address of node {node}; each needs its own"
+                )
             }
             PeerStatus::OtherIdentity => format!("node {node} has a new directory"),
             PeerStatus::UnknownSender => {
@@ -112,18 +114,18 @@ impl PeerReply {
 }
 
 impl PeerIdentities {
-    /// `configured` are the voters of `controller.quorum.voters`.
+    /// `configured_members` are the voters of `controller.quorum.voters`.
     pub(crate) fn new(
         cluster_id: String,
-        local: ReplicaKey,
+        local_key: ReplicaKey,
         security: ConnectionSecurity,
-        configured: BTreeMap<u64, Member>,
+        configured_members: BTreeMap<u64, Member>,
     ) -> Self {
         Self(Arc::new(PeerIdentitiesInner {
             cluster_id: cluster_id.into(),
-            local,
+            local_key,
             security,
-            alternate_addresses: Mutex::new(configured.into_iter().collect()),
+            alternate_addresses: Mutex::new(configured_members.into_iter().collect()),
             members: Mutex::default(),
             voters: Mutex::default(),
             has_been_voter: AtomicBool::new(false),
@@ -174,15 +176,15 @@ impl PeerIdentities {
     }
 
     /// This node.
-    pub(crate) fn local(&self) -> ReplicaKey {
-        self.0.local
+    pub(crate) fn local_key(&self) -> ReplicaKey {
+        self.0.local_key
     }
 
     /// The header of a request from this node.
     pub(crate) fn request_header(&self, node: u64, directory: Uuid) -> PeerRequestHeader {
         PeerRequestHeader {
             cluster_id: Arc::clone(&self.0.cluster_id),
-            from: self.0.local,
+            from: self.0.local_key,
             to: ReplicaKey { node, directory },
         }
     }
@@ -206,12 +208,12 @@ impl PeerIdentities {
     }
 
     /// The directory id of a member in the effective membership.
-    pub(crate) fn directory_of(&self, node: u64) -> Option<Uuid> {
+    pub(crate) fn member_directory(&self, node: u64) -> Option<Uuid> {
         lock(&self.0.members).get(&node).map(|member| member.directory_id)
     }
 
     /// The member with this directory.
-    pub(crate) fn owner_of(&self, directory: Uuid) -> Option<u64> {
+    pub(crate) fn directory_owner(&self, directory: Uuid) -> Option<u64> {
         let members = lock(&self.0.members);
         let mut owners = members.iter().filter(|(_, member)| member.directory_id == directory);
         owners.next().map(|(id, _)| *id).filter(|_| !directory.is_nil())
@@ -219,24 +221,24 @@ impl PeerIdentities {
 
     /// All members except this node.
     pub(crate) fn other_members(&self) -> Vec<u64> {
-        lock(&self.0.members).keys().copied().filter(|id| *id != self.0.local.node).collect()
+        lock(&self.0.members).keys().copied().filter(|id| *id != self.0.local_key.node).collect()
     }
 
     /// All voters except this node.
     pub(crate) fn other_voters(&self) -> Vec<u64> {
-        lock(&self.0.voters).iter().copied().filter(|id| *id != self.0.local.node).collect()
+        lock(&self.0.voters).iter().copied().filter(|id| *id != self.0.local_key.node).collect()
     }
 
     /// The possible addresses of a node, the likeliest first: `member_entry`, the configured one, and the one where
     /// it was found. They differ if nodes moved while there was no leader.
     pub(crate) fn addresses(&self, node: u64, member_entry: &Member) -> Vec<Member> {
-        let address_of = |member: &Member| {
+        let member_address = |member: &Member| {
             member.endpoints.first().map(|member| (member.host.clone(), member.port))
         };
         let alternate_addresses = lock(&self.0.alternate_addresses);
-        let alternates = alternate_addresses
-            .iter()
-            .filter(|(id, member)| *id == node && address_of(member) != address_of(member_entry));
+        let alternates = alternate_addresses.iter().filter(|(id, member)| {
+            *id == node && member_address(member) != member_address(member_entry)
+        });
         std::iter::once(member_entry).chain(alternates.map(|(_, member)| member)).cloned().collect()
     }
 
@@ -278,12 +280,13 @@ impl PeerIdentities {
 
     /// Whether this node is a member, as far as it knows.
     pub(crate) fn is_member(&self) -> bool {
-        self.directory_of(self.0.local.node) == Some(self.0.local.directory) && !self.is_removed()
+        self.member_directory(self.0.local_key.node) == Some(self.0.local_key.directory)
+            && !self.is_removed()
     }
 
     /// Whether this node is a voter, as far as it knows.
     pub(crate) fn is_voter(&self) -> bool {
-        self.is_member() && lock(&self.0.voters).contains(&self.0.local.node)
+        self.is_member() && lock(&self.0.voters).contains(&self.0.local_key.node)
     }
 
     /// Notes that other nodes of this cluster have a quorum without this one.
@@ -297,14 +300,14 @@ impl PeerIdentities {
     }
 
     /// Whether the membership allows this node to be a candidate.
-    pub(crate) fn may_campaign(&self) -> bool {
-        self.matches_membership(self.0.local) && !self.is_removed()
+    pub(crate) fn can_campaign(&self) -> bool {
+        self.matches_membership(self.0.local_key) && !self.is_removed()
     }
 
     /// Whether the membership lists this node, with its directory id or without one. A voter that was absent when the
     /// quorum was created has none until a leader adds it, and takes part in elections all the same.
-    pub(crate) fn is_listed(&self) -> bool {
-        self.directory_of(self.0.local.node).is_some() && self.may_campaign()
+    pub(crate) fn is_listed_in_membership(&self) -> bool {
+        self.member_directory(self.0.local_key.node).is_some() && self.can_campaign()
     }
 
     /// Whether this node may begin an election now.
@@ -312,20 +315,20 @@ impl PeerIdentities {
     /// openraft elects a sole voter at once. That includes a node that has only begun to receive the log of
     /// others, in which it was the only voter before it lost its directory. So a node becomes a candidate only
     /// after it knows the members.
-    pub(crate) fn may_become_candidate(&self) -> bool {
-        self.is_listed() && !self.0.peer_hard_states.is_check_pending()
+    pub(crate) fn can_become_candidate(&self) -> bool {
+        self.is_listed_in_membership() && !self.0.peer_hard_states.is_check_pending()
     }
 
     /// Decides whether to accept a request that is no request for a vote.
-    pub(crate) fn admit(&self, header: &PeerRequestHeader) -> PeerStatus {
+    pub(crate) fn admit_request(&self, header: &PeerRequestHeader) -> PeerStatus {
         let PeerRequestHeader { cluster_id, from, to } = header;
         if !text_normalization::is_same(cluster_id, &self.0.cluster_id) {
             PeerStatus::OtherCluster
         } else if self.is_directory_excluded(*from) {
             PeerStatus::UnknownSender
-        } else if to.node != self.0.local.node {
+        } else if to.node != self.0.local_key.node {
             PeerStatus::OtherIdentity
-        } else if !to.directory.is_nil() && to.directory != self.0.local.directory {
+        } else if !to.directory.is_nil() && to.directory != self.0.local_key.directory {
             // They have a quorum with the directory that this node lost.
             self.set_excluded();
             PeerStatus::OtherIdentity
@@ -335,22 +338,22 @@ impl PeerIdentities {
     }
 
     /// Decides whether to accept a request for a vote: the candidate's log ends at `candidate`, this node's
-    /// at `local_last`.
+    /// at `local_last_id`.
     pub(crate) fn admit_vote(
         &self,
         header: &PeerRequestHeader,
         candidate: Option<LogId>,
-        local_last: Option<LogId>,
+        local_last_id: Option<LogId>,
     ) -> PeerStatus {
-        match self.admit(header) {
+        match self.admit_request(header) {
             PeerStatus::Accepted if self.0.peer_hard_states.is_check_pending() => {
                 PeerStatus::Refused
             }
-            PeerStatus::Accepted if !self.matches_membership(self.0.local) => {
+            PeerStatus::Accepted if !self.matches_membership(self.0.local_key) => {
                 PeerStatus::OtherIdentity
             }
             PeerStatus::Accepted
-                if !self.matches_membership(header.from) && candidate <= local_last =>
+                if !self.matches_membership(header.from) && candidate <= local_last_id =>
             {
                 PeerStatus::UnknownSender
             }
@@ -359,15 +362,15 @@ impl PeerIdentities {
     }
 
     /// Whether a vote may have this term while this node has the term `own_term`.
-    pub(crate) fn is_plausible(vote: &Vote, own_term: u64) -> bool {
+    pub(crate) fn is_plausible_term(vote: &Vote, own_term: u64) -> bool {
         let term = vote.leader_id.term;
         i32::try_from(term).is_ok()
             && term <= own_term.max(CLOCK_TERM_MAX).saturating_add(TERM_JUMP_MAX)
     }
 
     /// Stores the answer of a node.
-    pub(crate) fn set_last_reply(&self, node: u64, reply: PeerReply) {
-        lock(&self.0.last_replies).insert(node, reply);
+    pub(crate) fn set_last_reply(&self, node: u64, peer_reply: PeerReply) {
+        lock(&self.0.last_replies).insert(node, peer_reply);
     }
 
     /// The last answer of a node.
@@ -378,9 +381,11 @@ impl PeerIdentities {
     /// Whether the membership has this directory id for the node, or none.
     fn matches_membership(&self, identity: ReplicaKey) -> bool {
         let members = lock(&self.0.members);
-        let stored = members.get(&identity.node);
-        let stored = stored.map(|member| member.directory_id);
-        stored.is_none_or(|stored| stored.is_nil() || stored == identity.directory)
+        let stored_member = members.get(&identity.node);
+        let stored_directory = stored_member.map(|member| member.directory_id);
+        stored_directory.is_none_or(|stored_directory| {
+            stored_directory.is_nil() || stored_directory == identity.directory
+        })
     }
 }
 
@@ -395,7 +400,7 @@ mod tests {
     const NEW: Uuid = Uuid::from_u128(200);
 
     /// Node 1 with directory `local_directory`, which knows node 2 with directory `peer_directory`.
-    fn identities(
+    fn node_1_identities(
         local_directory: Uuid,
         listed_directory: Uuid,
         peer_directory: Uuid,
@@ -422,37 +427,46 @@ mod tests {
 
     #[test]
     fn request_for_other_identity_is_rejected() {
-        let identities = identities(NEW, NEW, OLD);
-        assert_eq!(identities.admit(&header_from_node_2(OLD, NEW)), PeerStatus::Accepted);
-        assert_eq!(identities.admit(&header_from_node_2(OLD, Uuid::nil())), PeerStatus::Accepted);
-        assert_eq!(identities.admit(&header_from_node_2(OLD, OLD)), PeerStatus::OtherIdentity);
-        let mut other = header_from_node_2(OLD, NEW);
-        other.to.node = 3;
-        assert_eq!(identities.admit(&other), PeerStatus::OtherIdentity);
-        other.cluster_id = "d".into();
-        assert_eq!(identities.admit(&other), PeerStatus::OtherCluster);
+        let identities = node_1_identities(NEW, NEW, OLD);
+        assert_eq!(identities.admit_request(&header_from_node_2(OLD, NEW)), PeerStatus::Accepted);
+        assert_eq!(
+            identities.admit_request(&header_from_node_2(OLD, Uuid::nil())),
+            PeerStatus::Accepted
+        );
+        assert_eq!(
+            identities.admit_request(&header_from_node_2(OLD, OLD)),
+            PeerStatus::OtherIdentity
+        );
+        let mut foreign_header = header_from_node_2(OLD, NEW);
+        foreign_header.to.node = 3;
+        assert_eq!(identities.admit_request(&foreign_header), PeerStatus::OtherIdentity);
+        foreign_header.cluster_id = "d".into();
+        assert_eq!(identities.admit_request(&foreign_header), PeerStatus::OtherCluster);
 
         identities.set_excluded_directories([(2, OLD)].into_iter());
-        assert_eq!(identities.admit(&header_from_node_2(OLD, NEW)), PeerStatus::UnknownSender);
-        assert_eq!(identities.admit(&header_from_node_2(NEW, NEW)), PeerStatus::Accepted);
+        assert_eq!(
+            identities.admit_request(&header_from_node_2(OLD, NEW)),
+            PeerStatus::UnknownSender
+        );
+        assert_eq!(identities.admit_request(&header_from_node_2(NEW, NEW)), PeerStatus::Accepted);
     }
 
     #[test]
     fn wiped_node_cannot_vote_or_campaign_until_readded() {
-        let wiped = identities(NEW, OLD, OLD);
-        assert!(!wiped.may_campaign());
+        let wiped_node = node_1_identities(NEW, OLD, OLD);
+        assert!(!wiped_node.can_campaign());
         let header = header_from_node_2(OLD, Uuid::nil());
-        assert_eq!(wiped.admit_vote(&header, None, None), PeerStatus::OtherIdentity);
+        assert_eq!(wiped_node.admit_vote(&header, None, None), PeerStatus::OtherIdentity);
         // It still accepts entries, so that it can catch up.
-        assert_eq!(wiped.admit(&header_from_node_2(OLD, NEW)), PeerStatus::Accepted);
-        let readmitted = identities(NEW, NEW, OLD);
-        assert!(readmitted.may_campaign());
-        assert_eq!(readmitted.admit_vote(&header, None, None), PeerStatus::Accepted);
+        assert_eq!(wiped_node.admit_request(&header_from_node_2(OLD, NEW)), PeerStatus::Accepted);
+        let readded_node = node_1_identities(NEW, NEW, OLD);
+        assert!(readded_node.can_campaign());
+        assert_eq!(readded_node.admit_vote(&header, None, None), PeerStatus::Accepted);
     }
 
     #[test]
     fn unknown_candidate_needs_longer_log() {
-        let identities = identities(NEW, Uuid::nil(), OLD);
+        let identities = node_1_identities(NEW, Uuid::nil(), OLD);
         let vote = |directory, candidate, local_index| {
             identities.admit_vote(
                 &header_from_node_2(directory, NEW),
@@ -468,7 +482,7 @@ mod tests {
     #[test]
     fn implausible_term_is_rejected() {
         let plausible =
-            |term, local_term| PeerIdentities::is_plausible(&Vote::new(term, 1), local_term);
+            |term, local_term| PeerIdentities::is_plausible_term(&Vote::new(term, 1), local_term);
         assert!(plausible(5, 0) && plausible(CLOCK_TERM_MAX + TERM_JUMP_MAX, 5));
         assert!(!plausible(CLOCK_TERM_MAX + TERM_JUMP_MAX + 1, 5));
         let local_term = CLOCK_TERM_MAX + 5;

@@ -58,7 +58,7 @@ impl PeerClient {
         }
     }
 
-    pub(super) fn unreachable(&self, error: &anyhow::Error) -> Unreachable<TypeConfig> {
+    pub(super) fn unreachable_error(&self, error: &anyhow::Error) -> Unreachable<TypeConfig> {
         self.reachability.note_failure(self.target, error);
         Unreachable::new(&AnyError::error(format!("{error:#}")))
     }
@@ -78,26 +78,30 @@ impl PeerClient {
         let target = self.target;
         // The peer may have moved since this client was created.
         let member = identities.member(target).unwrap_or_else(|| self.member.clone());
-        let open = async move {
-            pool.put_back(target, connect::connect(&identities, target, member, time_limit).await?);
+        let open_connection = async move {
+            pool.put_back(
+                target,
+                connect::connect_to_member(&identities, target, member, time_limit).await?,
+            );
             Ok(())
         };
-        let result = self.pending_connect.get_or_insert_with(|| tokio::spawn(open)).await;
+        let result =
+            self.pending_connect.get_or_insert_with(|| tokio::spawn(open_connection)).await;
         self.pending_connect = None;
         result??;
         self.pool.take(self.target).context("another client took the connection")
     }
 
     /// Appends the header of every request.
-    pub(super) fn put_header(&self, out: &mut Vec<u8>) {
+    pub(super) fn write_header(&self, out: &mut Vec<u8>) {
         let directory =
-            self.identities.directory_of(self.target).unwrap_or(self.member.directory_id);
+            self.identities.member_directory(self.target).unwrap_or(self.member.directory_id);
         let header = self.identities.request_header(self.target, directory);
-        peer_messages::put_header(out, &header);
+        peer_messages::write_request_header(out, &header);
     }
 
     /// Notes what the peer has acknowledged.
-    pub(super) fn note_hard_state(&self, hard_state: HardState) {
+    pub(super) fn record_hard_state(&self, hard_state: HardState) {
         if let Some(PeerReply { identity, status: PeerStatus::Accepted }) =
             self.identities.last_reply(self.target)
         {
@@ -106,17 +110,17 @@ impl PeerClient {
     }
 
     /// Checks the sender and the status of a response. The rest of the response is returned.
-    pub(super) fn accept(&self, response: Bytes) -> Result<ByteReader> {
+    pub(super) fn check_response(&self, response: Bytes) -> Result<ByteReader> {
         let mut input = ByteReader(response);
-        let (status, identity) = peer_messages::take_response_header(&mut input)?;
-        let reply = PeerReply { identity, status };
-        self.identities.set_last_reply(self.target, reply);
+        let (status, identity) = peer_messages::read_response_header(&mut input)?;
+        let peer_reply = PeerReply { identity, status };
+        self.identities.set_last_reply(self.target, peer_reply);
         match status {
             PeerStatus::Accepted => {
                 self.reachability.note_response(self.target);
                 Ok(input)
             }
-            _ => bail!("{}", reply.error_reason(self.target)),
+            _ => bail!("{}", peer_reply.error_reason(self.target)),
         }
     }
 
@@ -125,18 +129,18 @@ impl PeerClient {
         &mut self,
         key: i16,
         time_limit: Duration,
-        put: impl FnOnce(&mut Vec<u8>),
+        write_body: impl FnOnce(&mut Vec<u8>),
         take: impl FnOnce(&mut ByteReader) -> Result<T>,
     ) -> Result<T> {
         let mut connection = self.connect(time_limit).await?;
         let mut header = Vec::new();
-        self.put_header(&mut header);
+        self.write_header(&mut header);
         let response = connection.request(key, |out| {
             out.extend_from_slice(&header);
-            put(out);
+            write_body(out);
         });
         let response = response.await?;
-        let value = take(&mut self.accept(response)?)?;
+        let value = take(&mut self.check_response(response)?)?;
         self.connection = Some(connection);
         Ok(value)
     }

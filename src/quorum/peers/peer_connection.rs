@@ -44,7 +44,7 @@ pub(crate) struct PeerConnection {
     /// Correlation id of the last response.
     last_response_id: i32,
     /// Since when a caller has waited without any data from the peer.
-    waiting_since: Option<Instant>,
+    wait_start: Option<Instant>,
     /// How long the peer may accept no data, or send none while a caller waits.
     pub(crate) time_limit: Duration,
 }
@@ -61,7 +61,7 @@ impl PeerConnection {
     }
 
     /// All addresses of the member's host name. Each may belong to another node.
-    pub(crate) async fn addresses(
+    pub(crate) async fn resolve_addresses(
         security: &ConnectionSecurity,
         member: &Member,
         time_limit: Duration,
@@ -75,7 +75,7 @@ impl PeerConnection {
     }
 
     /// Connects to the member at one of these addresses.
-    pub(crate) async fn open_at(
+    pub(crate) async fn open_at_address(
         security: &ConnectionSecurity,
         member: &Member,
         address: SocketAddr,
@@ -92,14 +92,14 @@ impl PeerConnection {
             read_buffer: BytesMut::new(),
             correlation: 0,
             last_response_id: 0,
-            waiting_since: None,
+            wait_start: None,
             time_limit: RESPONSE_TIMEOUT,
         }
     }
 
     /// Sends a request and returns the correlation id of its response.
     pub(crate) async fn send(&mut self, key: i16, body: impl FnOnce(&mut Vec<u8>)) -> Result<i32> {
-        self.send_version(key, peer_messages::version_of(key), body).await
+        self.send_version(key, peer_messages::request_version(key), body).await
     }
 
     /// The same in another version than controllers use.
@@ -111,7 +111,7 @@ impl PeerConnection {
     ) -> Result<i32> {
         self.correlation = self.correlation.wrapping_add(1);
         let frame = peer_messages::encode_request(key, version, self.correlation, body);
-        self.write(&frame).await?;
+        self.write_frame(&frame).await?;
         self.metrics.requests.inc();
         self.metrics.outgoing_bytes.add(frame.len() as u64);
         Ok(self.correlation)
@@ -119,16 +119,19 @@ impl PeerConnection {
 
     /// Sends the whole frame, and reads responses meanwhile: a peer with many responses to send accepts no
     /// further request until they are sent.
-    async fn write(&mut self, mut frame: &[u8]) -> Result<()> {
+    async fn write_frame(&mut self, mut frame: &[u8]) -> Result<()> {
         // Usually the socket accepts the whole frame at once.
-        if let Some(sent) = self.stream.write_buf(&mut frame).now_or_never() {
-            ensure!(sent.context("cannot send to the peer")? > 0, "the peer closed the connection");
+        if let Some(write_result) = self.stream.write_buf(&mut frame).now_or_never() {
+            ensure!(
+                write_result.context("cannot send to the peer")? > 0,
+                "the peer closed the connection"
+            );
         }
         loop {
             if frame.is_empty()
-                && let Some(flushed) = self.stream.flush().now_or_never()
+                && let Some(flush_result) = self.stream.flush().now_or_never()
             {
-                return flushed.context("cannot send to the peer");
+                return flush_result.context("cannot send to the peer");
             }
             let (mut reader, mut writer) = split(&mut self.stream);
             let send = async {
@@ -138,21 +141,20 @@ impl PeerConnection {
                     writer.write_buf(&mut frame).await
                 }
             };
-            let transferred = async {
+            let transfer = async {
                 tokio::select! {
                     biased;
                     sent = send => sent.context("cannot send to the peer"),
                     read = reader.read_buf(&mut self.read_buffer), if self.read_buffer.len() < READ_BUFFER_BYTES_MAX => {
-                        self.waiting_since = None;
+                        self.wait_start = None;
                         read.context("cannot read from the peer")
                     }
                 }
             };
             // A peer that accepts no data blocks the writer, and with it the responses.
-            let transferred = timeout(self.time_limit, transferred)
-                .await
-                .context("the peer accepts no data")??;
-            ensure!(transferred > 0, "the peer closed the connection");
+            let bytes_transferred =
+                timeout(self.time_limit, transfer).await.context("the peer accepts no data")??;
+            ensure!(bytes_transferred > 0, "the peer closed the connection");
         }
     }
 
@@ -171,36 +173,37 @@ impl PeerConnection {
                 }
             }
             // A repeated call does not extend the time limit; arriving data does.
-            let since = *self.waiting_since.get_or_insert_with(Instant::now);
-            let read = self.stream.read_buf(&mut self.read_buffer);
-            let read = timeout_at(since + self.time_limit, read).await;
-            let read =
-                read.context("the peer does not answer")?.context("cannot read from the peer")?;
-            ensure!(read > 0, "the peer closed the connection");
-            self.waiting_since = None;
+            let wait_start = *self.wait_start.get_or_insert_with(Instant::now);
+            let read_future = self.stream.read_buf(&mut self.read_buffer);
+            let read_result = timeout_at(wait_start + self.time_limit, read_future).await;
+            let bytes_read = read_result
+                .context("the peer does not answer")?
+                .context("cannot read from the peer")?;
+            ensure!(bytes_read > 0, "the peer closed the connection");
+            self.wait_start = None;
         }
     }
 
-    /// The same, or the result of `other` if that comes first: the next request need not wait for this
+    /// The same, or the result of `interrupt` if that comes first: the next request need not wait for this
     /// response.
-    pub(crate) async fn receive_or<M>(
+    pub(crate) async fn receive_unless_interrupted<M>(
         &mut self,
         correlation: i32,
-        other: Option<impl Future<Output = M>>,
+        interrupt: Option<impl Future<Output = M>>,
     ) -> Either<M, Result<Bytes>> {
         let receive = pin!(self.receive(correlation));
-        let Some(other) = other else {
+        let Some(interrupt) = interrupt else {
             return Either::Right(receive.await);
         };
-        match select(pin!(other), receive).await {
-            Either::Left((other, _)) => Either::Left(other),
+        match select(pin!(interrupt), receive).await {
+            Either::Left((interrupt, _)) => Either::Left(interrupt),
             Either::Right((response, _)) => Either::Right(response),
         }
     }
 
     /// Whether there was no data for longer than this while a caller waited.
     pub(crate) fn is_stalled(&self, time_limit: Duration) -> bool {
-        self.waiting_since.is_some_and(|since| since.elapsed() > time_limit)
+        self.wait_start.is_some_and(|wait_start| wait_start.elapsed() > time_limit)
     }
 
     /// Whether every request has a response.
@@ -259,7 +262,7 @@ mod tests {
     const LARGE_BYTES: usize = 40 * 1024 * 1024;
 
     /// A connection and its other end.
-    async fn pair() -> (PeerConnection, TcpStream) {
+    async fn connection_pair() -> (PeerConnection, TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let endpoint = Endpoint { name: "C".to_owned(), host: "127.0.0.1".to_owned(), port };
@@ -278,39 +281,39 @@ mod tests {
 
     #[tokio::test]
     async fn large_response_during_send_does_not_deadlock() {
-        let (mut connection, mut peer) = pair().await;
-        let first = connection.send(0, |_| {}).await.unwrap();
+        let (mut connection, mut peer) = connection_pair().await;
+        let first_correlation = connection.send(0, |_| {}).await.unwrap();
         let respond = async {
-            peer.write_all(&response_frame(first, LARGE_BYTES)).await.unwrap();
+            peer.write_all(&response_frame(first_correlation, LARGE_BYTES)).await.unwrap();
             for _ in 0..2 {
                 let length = peer.read_i32().await.unwrap();
                 let mut request = (&mut peer).take(length as u64);
                 tokio::io::copy(&mut request, &mut tokio::io::sink()).await.unwrap();
             }
         };
-        let next = connection.send(0, |out| out.resize(LARGE_BYTES, 0));
-        let (next, ()) = tokio::join!(next, respond);
-        assert_eq!(next.unwrap(), first + 1);
-        assert_eq!(connection.receive(first).await.unwrap().len(), LARGE_BYTES);
+        let next_send = connection.send(0, |out| out.resize(LARGE_BYTES, 0));
+        let (next_correlation, ()) = tokio::join!(next_send, respond);
+        assert_eq!(next_correlation.unwrap(), first_correlation + 1);
+        assert_eq!(connection.receive(first_correlation).await.unwrap().len(), LARGE_BYTES);
     }
 
     #[tokio::test]
     async fn incoming_data_resets_response_timeout() {
-        let (mut connection, mut peer) = pair().await;
+        let (mut connection, mut peer) = connection_pair().await;
         let correlation = connection.send(0, |_| {}).await.unwrap();
         let response = response_frame(correlation, 10);
-        let (half, rest) = response.split_at(9);
+        let (half, second_half) = response.split_at(9);
         peer.write_all(half).await.unwrap();
         let ConnectionStream::Plain(socket) = &connection.stream else { panic!("it has no TLS") };
         socket.readable().await.unwrap();
         let expired_start = Instant::now().checked_sub(connection.time_limit);
-        connection.waiting_since = expired_start;
+        connection.wait_start = expired_start;
         let receive = connection.receive(correlation);
-        let (received, sent) = tokio::join!(receive, peer.write_all(rest));
-        sent.unwrap();
-        assert_eq!(received.unwrap().len(), 10);
+        let (receive_result, write_result) = tokio::join!(receive, peer.write_all(second_half));
+        write_result.unwrap();
+        assert_eq!(receive_result.unwrap().len(), 10);
 
-        connection.waiting_since = expired_start;
+        connection.wait_start = expired_start;
         let error = connection.receive(correlation + 1).await.unwrap_err();
         assert!(error.to_string().contains("does not answer"), "{error:#}");
     }

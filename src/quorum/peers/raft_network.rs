@@ -73,11 +73,11 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let put = |out: &mut Vec<u8>| peer_messages::put_append(out, &request);
-        let take = |input: &mut ByteReader| take_checked_response(input, &request.vote);
-        self.request(peer_messages::APPEND, option.soft_ttl(), put, take)
+        let write_body = |out: &mut Vec<u8>| peer_messages::write_append_request(out, &request);
+        let take = |input: &mut ByteReader| read_checked_response(input, &request.vote);
+        self.request(peer_messages::APPEND, option.soft_ttl(), write_body, take)
             .await
-            .map_err(|error| self.unreachable(&error).into())
+            .map_err(|error| self.unreachable_error(&error).into())
     }
 
     fn stream_append<'s, S>(
@@ -104,19 +104,20 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             );
             self.reachability.note_failure(self.target, &error);
         }
-        let session = AppendStream::new(self, commit_linger::with_linger(input), time_limit);
+        let session =
+            AppendStream::new(self, commit_linger::coalesce_commit_requests(input), time_limit);
         let responses = futures::stream::unfold(Some(session), |session| async move {
             let mut session = session?;
-            match session.next().await {
+            match session.next_response().await {
                 Ok(Some(response)) => {
                     // After a conflict or a higher vote the following responses are invalid.
-                    let next = response.is_ok().then_some(session);
-                    Some((Ok(response), next))
+                    let next_session = response.is_ok().then_some(session);
+                    Some((Ok(response), next_session))
                 }
                 Ok(None) => None,
                 Err(error) => {
-                    let unreachable = session.close(&error);
-                    Some((Err(RPCError::from(unreachable)), None))
+                    let unreachable_error = session.close(&error);
+                    Some((Err(RPCError::from(unreachable_error)), None))
                 }
             }
         });
@@ -144,15 +145,15 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         request: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let put = |out: &mut Vec<u8>| peer_messages::put_transfer_request(out, &request);
+        let write_body = |out: &mut Vec<u8>| peer_messages::write_transfer_request(out, &request);
         self.request(
             peer_messages::TRANSFER_LEADER,
             option.soft_ttl(),
-            put,
-            peer_messages::take_transfer_response,
+            write_body,
+            peer_messages::read_transfer_response,
         )
         .await
-        .map_err(|error| self.unreachable(&error).into())
+        .map_err(|error| self.unreachable_error(&error).into())
     }
 
     async fn full_snapshot(
@@ -165,27 +166,27 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         let transfer = Box::pin(self.send_snapshot(vote, snapshot));
         let result = match select(transfer, Box::pin(cancel)).await {
             Either::Left((result, _)) => result,
-            Either::Right((closed, _)) => return Err(closed.into()),
+            Either::Right((closed_error, _)) => return Err(closed_error.into()),
         };
-        result.map_err(|error| self.unreachable(&error).into())
+        result.map_err(|error| self.unreachable_error(&error).into())
     }
 }
 
 /// Refuses a response with an implausible term, which openraft would otherwise adopt.
 fn check_vote(peer_vote: &Vote, local_vote: &Vote) -> Result<()> {
     ensure!(
-        PeerIdentities::is_plausible(peer_vote, local_vote.leader_id.term),
+        PeerIdentities::is_plausible_term(peer_vote, local_vote.leader_id.term),
         "its term {} is implausible",
         peer_vote.leader_id.term
     );
     Ok(())
 }
 
-fn take_checked_response(
+fn read_checked_response(
     input: &mut ByteReader,
     local_vote: &Vote,
 ) -> Result<AppendEntriesResponse<TypeConfig>> {
-    let response = peer_messages::take_append_response(input)?;
+    let response = peer_messages::read_append_response(input)?;
     if let AppendEntriesResponse::HigherVote(peer_vote) = &response {
         check_vote(peer_vote, local_vote)?;
     }
@@ -199,18 +200,18 @@ impl PeerClient {
         request: &VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let put = |out: &mut Vec<u8>| peer_messages::put_vote_request(out, request);
+        let write_body = |out: &mut Vec<u8>| peer_messages::write_vote_request(out, request);
         let take = |input: &mut ByteReader| {
-            let response = peer_messages::take_vote_response(input)?;
+            let response = peer_messages::read_vote_response(input)?;
             check_vote(&response.vote, &request.vote)?;
             Ok(response)
         };
-        let result = self.request(key, option.soft_ttl(), put, take).await;
+        let result = self.request(key, option.soft_ttl(), write_body, take).await;
         if key == peer_messages::VOTE && result.as_ref().is_ok_and(|response| response.vote_granted)
         {
-            self.note_hard_state(HardState { vote: Some(request.vote), watermark: None });
+            self.record_hard_state(HardState { vote: Some(request.vote), watermark: None });
         }
-        result.map_err(|error| self.unreachable(&error).into())
+        result.map_err(|error| self.unreachable_error(&error).into())
     }
 
     async fn send_snapshot(
@@ -218,13 +219,13 @@ impl PeerClient {
         vote: Vote,
         snapshot: RaftSnapshot,
     ) -> Result<SnapshotResponse<TypeConfig>> {
-        let mut steps = pin!(snapshot.snapshot.steps(vote, snapshot.meta)?);
+        let mut steps = pin!(snapshot.snapshot.transfer_steps(vote, snapshot.meta)?);
         let mut peer_vote = vote;
         while let Some(step) = steps.next().await.transpose()? {
             if let (SnapshotStep::End { .. }, Some(connection)) = (&step, &mut self.connection) {
                 connection.time_limit = INSTALL_TIMEOUT;
             }
-            peer_vote = self.snapshot_step(&step).await?;
+            peer_vote = self.send_snapshot_step(&step).await?;
             check_vote(&peer_vote, &vote)?;
             if peer_vote > vote {
                 break;
@@ -235,14 +236,14 @@ impl PeerClient {
     }
 
     /// Sends one step and returns the peer's vote.
-    async fn snapshot_step(&mut self, step: &SnapshotStep) -> Result<Vote> {
-        let put = |out: &mut Vec<u8>| peer_messages::put_snapshot_step(out, step);
+    async fn send_snapshot_step(&mut self, step: &SnapshotStep) -> Result<Vote> {
+        let write_body = |out: &mut Vec<u8>| peer_messages::write_snapshot_request(out, step);
         let take = |input: &mut ByteReader| {
-            let vote = input.vote()?;
+            let vote = input.read_vote()?;
             input.expect_end()?;
             Ok(vote)
         };
-        self.request(peer_messages::SNAPSHOT, CONNECT_TIMEOUT, put, take).await
+        self.request(peer_messages::SNAPSHOT, CONNECT_TIMEOUT, write_body, take).await
     }
 }
 
@@ -258,9 +259,9 @@ struct AppendStream<'s, S> {
 struct InFlight {
     correlation: i32,
     vote: Vote,
-    previous: Option<LogId>,
-    last: Option<LogId>,
-    committed: Option<LogId>,
+    prev_log_id: Option<LogId>,
+    last_log_id: Option<LogId>,
+    leader_commit: Option<LogId>,
 }
 
 impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'s, S> {
@@ -271,13 +272,13 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStrea
     /// Closes the connection after an error, because responses may be outstanding.
     fn close(self, error: &anyhow::Error) -> Unreachable<TypeConfig> {
         self.client.connection = None;
-        self.client.unreachable(error)
+        self.client.unreachable_error(error)
     }
 
     /// The next response; `None` when all requests have one and no more follow.
-    async fn next(&mut self) -> Result<Option<StreamAppendResult<TypeConfig>>> {
+    async fn next_response(&mut self) -> Result<Option<StreamAppendResult<TypeConfig>>> {
         loop {
-            let Some(oldest) = self.in_flight.front() else {
+            let Some(oldest_request) = self.in_flight.front() else {
                 // A stream must not be polled after its end.
                 let request = if self.has_more { self.requests.next().await } else { None };
                 self.has_more = request.is_some();
@@ -287,11 +288,11 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStrea
                 }
                 continue;
             };
-            let correlation = oldest.correlation;
+            let correlation = oldest_request.correlation;
             let connection = self.client.connection.as_mut().context("not connected")?;
             let may_send = self.has_more && self.in_flight.len() < IN_FLIGHT_MAX;
             let request = may_send.then(|| self.requests.next());
-            match connection.receive_or(correlation, request).await {
+            match connection.receive_unless_interrupted(correlation, request).await {
                 Either::Left(Some(request)) => self.send(&request).await?,
                 Either::Left(None) => self.has_more = false,
                 Either::Right(body) => return self.handle_response(body?).map(Some),
@@ -305,21 +306,21 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStrea
         let mut connection = self.client.connect(self.time_limit).await?;
         let client = &*self.client;
         let correlation = connection.send(peer_messages::APPEND, |out| {
-            client.put_header(out);
-            peer_messages::put_append(out, request);
+            client.write_header(out);
+            peer_messages::write_append_request(out, request);
         });
         let correlation = correlation.await?;
         self.client.connection = Some(connection);
         if self.in_flight.is_empty() {
             self.client.missed_responses = self.client.missed_responses.saturating_add(1);
         }
-        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+        let last_log_id = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
         self.in_flight.push_back(InFlight {
             correlation,
             vote: request.vote,
-            previous: request.prev_log_id,
-            last,
-            committed: request.leader_commit,
+            prev_log_id: request.prev_log_id,
+            last_log_id,
+            leader_commit: request.leader_commit,
         });
         Ok(())
     }
@@ -327,18 +328,21 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStrea
     fn handle_response(&mut self, body: Bytes) -> Result<StreamAppendResult<TypeConfig>> {
         self.client.missed_responses = 0;
         let request = self.in_flight.pop_front().context("not asked")?;
-        let InFlight { previous, last, .. } = request;
-        let response = take_checked_response(&mut self.client.accept(body)?, &request.vote)?;
-        if matches!(response, AppendEntriesResponse::Conflict) && previous.is_none() {
+        let InFlight { prev_log_id, last_log_id, .. } = request;
+        let response =
+            read_checked_response(&mut self.client.check_response(body)?, &request.vote)?;
+        if matches!(response, AppendEntriesResponse::Conflict) && prev_log_id.is_none() {
             bail!("a conflict without an entry");
         }
         if matches!(response, AppendEntriesResponse::Success) {
             // Entries that are not committed may be removed later.
-            let hard_state =
-                HardState { vote: Some(request.vote), watermark: last.min(request.committed) };
-            self.client.note_hard_state(hard_state);
+            let hard_state = HardState {
+                vote: Some(request.vote),
+                watermark: last_log_id.min(request.leader_commit),
+            };
+            self.client.record_hard_state(hard_state);
         }
-        Ok(response.into_stream_result(previous, last))
+        Ok(response.into_stream_result(prev_log_id, last_log_id))
     }
 }
 
@@ -358,7 +362,7 @@ mod tests {
     const LOCAL: ReplicaKey = ReplicaKey { node: 1, directory: Uuid::from_u128(1) };
     const PEER: ReplicaKey = ReplicaKey { node: 2, directory: Uuid::from_u128(2) };
 
-    async fn client_of(port: u16) -> PeerClient {
+    async fn client_for_port(port: u16) -> PeerClient {
         let endpoint = Endpoint { name: "C".to_owned(), host: "127.0.0.1".to_owned(), port };
         let member = Member { directory_id: PEER.directory, endpoints: vec![endpoint] };
         let mut network = PeerNetwork(
@@ -399,13 +403,13 @@ mod tests {
         Some(i32::from_be_bytes(frame[4..8].try_into().unwrap()))
     }
 
-    async fn respond(
+    async fn send_response(
         stream: &mut TcpStream,
         correlation: i32,
         response: AppendEntriesResponse<TypeConfig>,
     ) {
         let body = peer_messages::encode_response(PeerStatus::Accepted, PEER, |out| {
-            peer_messages::put_append_response(out, &response)
+            peer_messages::write_append_response(out, &response)
         });
         let mut frame = (body.len() as i32 + 4).to_be_bytes().to_vec();
         frame.extend_from_slice(&correlation.to_be_bytes());
@@ -416,18 +420,19 @@ mod tests {
     #[tokio::test]
     async fn late_heartbeat_response_is_skipped_on_same_connection() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let mut client = client_of(listener.local_addr().unwrap().port()).await;
+        let mut client = client_for_port(listener.local_addr().unwrap().port()).await;
         // The first response on each connection is late: it comes with the next request.
         let peer = async {
             loop {
                 let (mut stream, _) = listener.accept().await.unwrap();
-                let mut first = read_correlation_id(&mut stream).await;
-                while let Some(next) = read_correlation_id(&mut stream).await {
-                    if let Some(first) = first.take() {
+                let mut first_correlation = read_correlation_id(&mut stream).await;
+                while let Some(next_correlation) = read_correlation_id(&mut stream).await {
+                    if let Some(first_correlation) = first_correlation.take() {
                         let rejection = AppendEntriesResponse::HigherVote(Vote::new(2, PEER.node));
-                        respond(&mut stream, first, rejection).await;
+                        send_response(&mut stream, first_correlation, rejection).await;
                     }
-                    respond(&mut stream, next, AppendEntriesResponse::Success).await;
+                    send_response(&mut stream, next_correlation, AppendEntriesResponse::Success)
+                        .await;
                 }
             }
         };

@@ -29,7 +29,7 @@ pub(crate) struct ReplicationReceiver {
     /// Where snapshots are received.
     directory: PathBuf,
     /// The snapshot that is being received, and its sender.
-    incoming: Mutex<Option<(u64, IncomingSnapshot)>>,
+    incoming_snapshot: Mutex<Option<(u64, IncomingSnapshot)>>,
     /// Number of transfers that have begun.
     transfers: AtomicU64,
     divergence: Divergence,
@@ -42,9 +42,9 @@ impl ReplicationReceiver {
         divergence: Divergence,
     ) -> Self {
         let append_lock = RwLock::default();
-        let incoming = Mutex::default();
+        let incoming_snapshot = Mutex::default();
         let transfers = AtomicU64::new(0);
-        Self { raft, append_lock, directory, incoming, transfers, divergence }
+        Self { raft, append_lock, directory, incoming_snapshot, transfers, divergence }
     }
 
     /// The newest vote of this node.
@@ -53,12 +53,16 @@ impl ReplicationReceiver {
     }
 
     /// Handles one step of a snapshot transfer from this node. Returns the newest vote.
-    pub(crate) async fn receive(&self, from: u64, step: SnapshotStep) -> Result<Vote> {
-        let mut incoming = self.incoming.lock().await;
-        let result = self.handle_step(from, step, &mut incoming).await;
+    pub(crate) async fn receive_snapshot_step(
+        &self,
+        from: u64,
+        step: SnapshotStep,
+    ) -> Result<Vote> {
+        let mut incoming_snapshot = self.incoming_snapshot.lock().await;
+        let result = self.handle_step(from, step, &mut incoming_snapshot).await;
         if result.is_err() {
             // A late step of an earlier leader must not end this transfer.
-            incoming.take_if(|(other, _)| *other == from);
+            incoming_snapshot.take_if(|(sender_id, _)| *sender_id == from);
         }
         result
     }
@@ -67,7 +71,7 @@ impl ReplicationReceiver {
         &self,
         from: u64,
         step: SnapshotStep,
-        incoming: &mut Option<(u64, IncomingSnapshot)>,
+        incoming_snapshot: &mut Option<(u64, IncomingSnapshot)>,
     ) -> Result<Vote> {
         match step {
             SnapshotStep::Begin { vote, meta, lengths } => {
@@ -76,28 +80,31 @@ impl ReplicationReceiver {
                 }
                 // The files of the previous transfer are deleted first, since there may not be enough disk
                 // space for both.
-                *incoming = None;
+                *incoming_snapshot = None;
                 let transfer = self.transfers.fetch_add(1, Ordering::Relaxed);
                 let transfer_state =
                     IncomingSnapshot::begin(&self.directory, transfer, (vote, meta), lengths)?;
-                *incoming = Some((from, transfer_state));
+                *incoming_snapshot = Some((from, transfer_state));
                 Ok(vote)
             }
             SnapshotStep::Chunk { file, position, bytes } => {
-                let current = incoming.as_mut().filter(|(sender, _)| *sender == from);
-                let (_, current) = current.context("a chunk without a transfer")?;
-                current.write(file, position, bytes).await?;
-                Ok(current.vote)
+                let current_transfer =
+                    incoming_snapshot.as_mut().filter(|(sender, _)| *sender == from);
+                let (_, current_transfer) =
+                    current_transfer.context("a chunk without a transfer")?;
+                current_transfer.write(file, position, bytes).await?;
+                Ok(current_transfer.vote)
             }
             SnapshotStep::End { vote } => {
-                let finished =
-                    incoming.take_if(|(sender, transfer)| *sender == from && transfer.vote == vote);
-                let (_, finished) = finished.context("an end without a transfer")?;
-                let snapshot = finished.finish().await?;
+                let finished_transfer = incoming_snapshot
+                    .take_if(|(sender, transfer)| *sender == from && transfer.vote == vote);
+                let (_, finished_transfer) =
+                    finished_transfer.context("an end without a transfer")?;
+                let snapshot = finished_transfer.finish().await?;
                 let files = snapshot.snapshot.clone();
                 let outline = spawn_blocking(move || files.log_outline()).await??;
-                ensure!(!self.divergence.contradicts(&outline), OtherLog);
-                self.install(vote, snapshot).await
+                ensure!(!self.divergence.contradicts_snapshot(&outline), OtherLog);
+                self.install_snapshot(vote, snapshot).await
             }
         }
     }
@@ -112,22 +119,22 @@ impl ReplicationReceiver {
     }
 
     /// Installs a snapshot and returns the newest vote.
-    async fn install(&self, vote: Vote, snapshot: RaftSnapshot) -> Result<Vote> {
+    async fn install_snapshot(&self, vote: Vote, snapshot: RaftSnapshot) -> Result<Vote> {
         // The previous snapshot may still be on its way to the state machine. Heartbeats are handled
         // meanwhile.
         self.wait_for_raft(vote).await?;
         let guard = self.append_lock.write().await;
-        let last = snapshot.meta.last_log_id;
+        let last_id = snapshot.meta.last_log_id;
         // If the log has all its entries, they only need to be applied.
-        match self.append_empty(vote, last).await? {
+        match self.append_empty(vote, last_id).await? {
             AppendEntriesResponse::Conflict => {}
-            AppendEntriesResponse::HigherVote(higher) => return Ok(higher),
+            AppendEntriesResponse::HigherVote(higher_vote) => return Ok(higher_vote),
             _ => return Ok(vote),
         }
         // An append may still be in progress although its connection closed.
         self.wait_for_raft(vote).await?;
         let install = pin!(self.raft.install_full_snapshot(vote, snapshot));
-        let result = match select(install, pin!(self.wait_until_received(last))).await {
+        let result = match select(install, pin!(self.wait_until_received(last_id))).await {
             Either::Left((result, _)) => result,
             Either::Right(((), install)) => {
                 drop(guard);
@@ -137,11 +144,11 @@ impl ReplicationReceiver {
         Ok(result.context("raft has stopped")?.vote)
     }
 
-    async fn wait_until_received(&self, last: Option<LogId>) {
+    async fn wait_until_received(&self, last_id: Option<LogId>) {
         let mut state = self.raft.data_metrics();
         loop {
-            let committed = state.borrow_watched().local_committed;
-            if committed >= last || state.changed().await.is_err() {
+            let committed_id = state.borrow_watched().local_committed;
+            if committed_id >= last_id || state.changed().await.is_err() {
                 return;
             }
         }
@@ -157,13 +164,13 @@ impl ReplicationReceiver {
     async fn append_empty(
         &self,
         vote: Vote,
-        last: Option<LogId>,
+        last_id: Option<LogId>,
     ) -> Result<AppendEntriesResponse<TypeConfig>> {
         let request = AppendEntriesRequest {
             vote,
-            prev_log_id: last,
+            prev_log_id: last_id,
             entries: Vec::new(),
-            leader_commit: last,
+            leader_commit: last_id,
         };
         self.raft.append_entries(request).await.context("raft has stopped")
     }
@@ -193,7 +200,7 @@ mod tests {
     }
 
     /// The leader of the term `leader_term` sends entries of the term `term`.
-    fn entries(
+    fn append_request(
         leader_term: u64,
         term: u64,
         indexes: Range<u64>,
@@ -232,8 +239,9 @@ mod tests {
         );
         let snapshots = SnapshotStore::open(leader_dir.path(), clock, FaultHandler::new()).unwrap();
         let snapshot = async |brokers, last: LogId| {
-            let image = TestCluster::new().brokers(brokers).image;
-            let state = AppliedState { last_applied: Some(last), image, ..AppliedState::default() };
+            let image = TestCluster::new().with_brokers(brokers).image;
+            let state =
+                AppliedState { last_applied_id: Some(last), image, ..AppliedState::default() };
             snapshots.builder(state).build_snapshot().await.unwrap()
         };
         let built_snapshots = [snapshot(1, last_ids[0]).await, snapshot(2, last_ids[1]).await];
@@ -252,24 +260,24 @@ mod tests {
     async fn snapshot_install_waits_for_earlier_appends() {
         let last_ids = [log_id(2, 20), log_id(3, 40)];
         with_follower(last_ids, async |log_receiver, [first, second]| {
-            let install = pin!(log_receiver.install(leader_vote(2), first));
-            let received = pin!(log_receiver.wait_until_received(Some(last_ids[0])));
-            let Either::Right(((), install)) = select(install, received).await else {
+            let install = pin!(log_receiver.install_snapshot(leader_vote(2), first));
+            let wait_for_receipt = pin!(log_receiver.wait_until_received(Some(last_ids[0])));
+            let Either::Right(((), install)) = select(install, wait_for_receipt).await else {
                 panic!("it is installed at once");
             };
-            let next = async {
+            let delayed_install = async {
                 // The appends come first.
                 for _ in 0..10 {
                     tokio::task::yield_now().await;
                 }
-                log_receiver.install(leader_vote(3), second).await
+                log_receiver.install_snapshot(leader_vote(3), second).await
             };
             let (first_install, new_append, first_retry, second_retry, second_install) = join!(
                 install,
-                log_receiver.append(entries(2, 2, 21..31)),
-                log_receiver.append(entries(3, 2, 21..25)),
-                log_receiver.append(entries(3, 2, 25..31)),
-                next,
+                log_receiver.append(append_request(2, 2, 21..31)),
+                log_receiver.append(append_request(3, 2, 21..25)),
+                log_receiver.append(append_request(3, 2, 25..31)),
+                delayed_install,
             );
             assert!(
                 new_append.is_ok() && first_retry.is_ok() && second_retry.is_ok(),
@@ -285,10 +293,10 @@ mod tests {
     #[tokio::test]
     async fn snapshot_covered_by_log_is_not_installed() {
         with_follower([log_id(1, 3), log_id(1, 5)], async |log_receiver, snapshots| {
-            log_receiver.append(entries(1, 1, 0..11)).await.unwrap();
+            log_receiver.append(append_request(1, 1, 0..11)).await.unwrap();
             for snapshot in snapshots {
                 assert_eq!(
-                    log_receiver.install(leader_vote(1), snapshot).await.unwrap(),
+                    log_receiver.install_snapshot(leader_vote(1), snapshot).await.unwrap(),
                     leader_vote(1)
                 );
             }

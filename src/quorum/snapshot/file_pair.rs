@@ -14,10 +14,10 @@ use super::raft_state_file::{RaftStateFile, SnapshotSummary};
 use super::transfer::SnapshotFiles;
 use crate::feed::snapshot_file as feed;
 use crate::feed::snapshot_file::{FileChecksum, SnapshotHeader, SnapshotId};
-use crate::files::{rename, sync_directory, temp_path, write_durably};
+use crate::files::{rename_file, sync_directory, temp_path, write_durably};
 use crate::image::Image;
 use crate::quorum::applied_state::AppliedState;
-use crate::quorum::fs_util::copy_from;
+use crate::quorum::fs_util::copy_open_file;
 
 /// A kept snapshot, with its checkpoint open for brokers.
 #[derive(Clone)]
@@ -39,20 +39,24 @@ impl SnapshotFilePair {
     }
 
     /// Size of both files.
-    pub(super) fn bytes(&self) -> u64 {
+    pub(super) fn size_bytes(&self) -> u64 {
         self.summary.checkpoint.bytes + self.raft_state_bytes
     }
 
     /// Index of the first entry after it.
     pub(super) fn next_index(&self) -> u64 {
-        self.summary.last.map_or(0, |last| last.index + 1)
+        self.summary.last_id.map_or(0, |last_id| last_id.index + 1)
     }
 
-    /// Writes this state. `existing` are the snapshots in this directory. Blocks.
-    pub(super) fn write(directory: &Path, state: &AppliedState, existing: &[Self]) -> Result<Self> {
+    /// Writes this state. `existing_pairs` are the snapshots in this directory. Blocks.
+    pub(super) fn write(
+        directory: &Path,
+        state: &AppliedState,
+        existing_pairs: &[Self],
+    ) -> Result<Self> {
         let image = &state.image;
         let id = SnapshotId { epoch: image.last_epoch(), end_offset: image.end_offset() };
-        let same_id = existing.iter().find(|pair| pair.summary.id == id);
+        let same_id = existing_pairs.iter().find(|pair| pair.summary.id == id);
         let checkpoint = match same_id {
             Some(same_id) => same_id.summary.checkpoint,
             None => {
@@ -60,12 +64,12 @@ impl SnapshotFilePair {
                 let temporary = temp_path(&path);
                 fs::remove_file(&temporary).ok();
                 let checksum = write_checkpoint(&temporary, id, image)?;
-                rename(&temporary, &path)?;
+                rename_file(&temporary, &path)?;
                 checksum
             }
         };
         let summary = SnapshotSummary {
-            last: state.last_applied,
+            last_id: state.last_applied_id,
             membership: state.membership.clone(),
             id,
             time: image.last_time(),
@@ -78,15 +82,15 @@ impl SnapshotFilePair {
         Self::commit(directory, raft_state, same_id)
     }
 
-    /// Gives received files their final names. `existing` are the snapshots in this directory. Blocks.
+    /// Gives received files their final names. `existing_pairs` are the snapshots in this directory. Blocks.
     pub(super) fn from_received(
         directory: &Path,
         files: &SnapshotFiles,
         mut raft_state: RaftStateFile,
-        existing: &[Self],
+        existing_pairs: &[Self],
     ) -> Result<Self> {
         let path = directory.join(raft_state.summary.id.file_name());
-        let same_id = existing.iter().find(|pair| pair.summary.id == raft_state.summary.id);
+        let same_id = existing_pairs.iter().find(|pair| pair.summary.id == raft_state.summary.id);
         match (same_id.map(|same_id| same_id.summary.checkpoint), files.checkpoint()) {
             (Some(local_checksum), _) => {
                 // The bytes of a checkpoint never change, since brokers may be reading them.
@@ -95,9 +99,9 @@ impl SnapshotFilePair {
                     raft_state.summary.checkpoint = local_checksum;
                 }
             }
-            (None, (_, received)) if files.is_received() => rename(received, &path)?,
+            (None, (_, received_path)) if files.is_received() => rename_file(received_path, &path)?,
             // openraft's tests pass the snapshot of another store.
-            (None, (file, _)) => copy_from(file, &path)?,
+            (None, (file, _)) => copy_open_file(file, &path)?,
         }
         Self::commit(directory, raft_state, same_id)
     }
@@ -118,23 +122,27 @@ impl SnapshotFilePair {
         }
     }
 
-    /// Deletes its files, except those that one of the `others` shares.
-    pub(super) fn delete(&self, directory: &Path, others: &[Self]) {
-        if !others.iter().any(|other| other.summary.last == self.summary.last) {
+    /// Deletes its files, except those that one of the `other_pairs` shares.
+    pub(super) fn delete(&self, directory: &Path, other_pairs: &[Self]) {
+        if !other_pairs.iter().any(|other_pair| other_pair.summary.last_id == self.summary.last_id)
+        {
             fs::remove_file(directory.join(self.summary.raft_state_file_name())).ok();
         }
-        if !others.iter().any(|other| other.summary.id == self.summary.id) {
+        if !other_pairs.iter().any(|other_pair| other_pair.summary.id == self.summary.id) {
             self.checkpoint.retire();
         }
     }
 }
 
 /// The state in these files, whose Raft state was already read. Blocks.
-pub(super) fn load(files: &SnapshotFiles, raft_state: &RaftStateFile) -> Result<AppliedState> {
+pub(super) fn load_state(
+    files: &SnapshotFiles,
+    raft_state: &RaftStateFile,
+) -> Result<AppliedState> {
     let (_, path) = files.checkpoint();
     let image = feed::load(path, raft_state.summary.id, Some(raft_state.extra_state.clone()));
     Ok(AppliedState {
-        last_applied: raft_state.summary.last,
+        last_applied_id: raft_state.summary.last_id,
         membership: raft_state.summary.membership.clone(),
         image: image.with_context(|| format!("cannot load {}", path.display()))?,
         fence: raft_state.fence,
@@ -159,7 +167,7 @@ mod tests {
         let pair = SnapshotFilePair::write(directory, &AppliedState::default(), &[]).unwrap();
         let files = fs::read_dir(directory).unwrap();
         let sizes = files.map(|file| file.unwrap().metadata().unwrap().len());
-        let reopened = SnapshotFilePair::open(directory, pair.summary.clone()).unwrap();
-        assert_eq!([pair.bytes(), reopened.bytes()], [sizes.sum::<u64>(); 2]);
+        let reopened_pair = SnapshotFilePair::open(directory, pair.summary.clone()).unwrap();
+        assert_eq!([pair.size_bytes(), reopened_pair.size_bytes()], [sizes.sum::<u64>(); 2]);
     }
 }

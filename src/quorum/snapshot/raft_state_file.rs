@@ -32,7 +32,7 @@ const FORMAT: u8 = 1;
 #[derive(Clone, Debug)]
 pub(super) struct SnapshotSummary {
     /// The last entry in it; `None` if it was taken before the first entry.
-    pub(super) last: Option<LogId>,
+    pub(super) last_id: Option<LogId>,
     pub(super) membership: StoredMembership,
     pub(super) id: SnapshotId,
     pub(super) time: Millis,
@@ -41,16 +41,16 @@ pub(super) struct SnapshotSummary {
 
 impl SnapshotSummary {
     pub(super) fn meta(&self) -> SnapshotMeta {
-        SnapshotMeta { last_log_id: self.last, last_membership: self.membership.clone() }
+        SnapshotMeta { last_log_id: self.last_id, last_membership: self.membership.clone() }
     }
 
     /// Index of the last entry in it.
-    pub(super) fn index(&self) -> u64 {
-        self.last.map_or(0, |last| last.index)
+    pub(super) fn last_index(&self) -> u64 {
+        self.last_id.map_or(0, |last_id| last_id.index)
     }
 
     pub(super) fn raft_state_file_name(&self) -> String {
-        raft_state_file_name(self.index())
+        raft_state_file_name(self.last_index())
     }
 }
 
@@ -76,8 +76,8 @@ impl RaftStateFile {
         let mut out = Vec::new();
         out.put_slice(MAGIC);
         out.put_u8(FORMAT);
-        raft_values::put_log_id(&mut out, summary.last.as_ref());
-        raft_values::put_stored_membership(&mut out, &summary.membership);
+        raft_values::write_log_id(&mut out, summary.last_id.as_ref());
+        raft_values::write_stored_membership(&mut out, &summary.membership);
         out.put_i64(summary.id.end_offset);
         out.put_i32(summary.id.epoch);
         out.put_i64(summary.time);
@@ -97,21 +97,21 @@ impl RaftStateFile {
         let crc = bytes.split_off(bytes.len() - 4).get_u32();
         ensure!(crc == crc32c::crc32c(&bytes), "the Raft state file has a wrong checksum");
         let mut input = ByteReader(bytes);
-        ensure!(*input.take(4)? == *MAGIC, "not a Raft state file");
-        let format = input.u8()?;
+        ensure!(*input.read_bytes(4)? == *MAGIC, "not a Raft state file");
+        let format = input.read_u8()?;
         NewerFormatError::check("a Raft state file", format, FORMAT)?;
         ensure!(format == FORMAT, "a Raft state file without a format");
-        let last = input.log_id()?;
-        let membership = input.stored_membership()?;
-        let id = SnapshotId { end_offset: input.i64()?, epoch: input.u32()? as i32 };
-        let time = input.i64()?;
+        let last_id = input.read_log_id()?;
+        let membership = input.read_stored_membership()?;
+        let id = SnapshotId { end_offset: input.read_i64()?, epoch: input.read_u32()? as i32 };
+        let time = input.read_i64()?;
         let fence = StaleBatchFence::decode(&mut input)?;
         let index = OffsetIndex::decode(&mut input)?;
-        let checkpoint = FileChecksum { bytes: input.u64()?, crc: input.u32()? };
-        let extra_state = input.u32()? as usize;
-        let extra_state = input.take(extra_state)?;
+        let checkpoint = FileChecksum { bytes: input.read_u64()?, crc: input.read_u32()? };
+        let extra_state = input.read_u32()? as usize;
+        let extra_state = input.read_bytes(extra_state)?;
         input.expect_end()?;
-        let summary = SnapshotSummary { last, membership, id, time, checkpoint };
+        let summary = SnapshotSummary { last_id, membership, id, time, checkpoint };
         Ok(Self { summary, fence, index, extra_state })
     }
 }
@@ -124,7 +124,7 @@ pub(super) fn read_summary(path: &Path) -> Result<SnapshotSummary> {
     ensure!(
         name == Some(&summary.raft_state_file_name()),
         "it is the Raft state file of {:?}",
-        summary.last
+        summary.last_id
     );
     Ok(summary)
 }
@@ -141,9 +141,9 @@ mod tests {
         fence.pass(BatchBase { term: 5, run: 2, base_offset: 0 }, 5, 0);
         let mut index = OffsetIndex::default();
         index.push(IndexedBatch { offset: 0, time: 1_000, index: 3 }, 5, 70);
-        index.push_void(4);
+        index.push_void_batch(4);
         let summary = SnapshotSummary {
-            last: Some(log_id(5, 9)),
+            last_id: Some(log_id(5, 9)),
             membership: StoredMembership::default(),
             id: SnapshotId { epoch: 5, end_offset: 7 },
             time: 1_000,
@@ -170,14 +170,14 @@ mod tests {
             "0000000473696465",
         );
         assert_eq!(hex[..hex.len() - 8], *golden);
-        let decoded = RaftStateFile::decode(bytes.clone().into()).unwrap();
-        assert_eq!(decoded.encode().unwrap(), bytes);
-        assert_eq!(decoded.summary.raft_state_file_name(), "00000000000000000009.yakt");
+        let decoded_file = RaftStateFile::decode(bytes.clone().into()).unwrap();
+        assert_eq!(decoded_file.encode().unwrap(), bytes);
+        assert_eq!(decoded_file.summary.raft_state_file_name(), "00000000000000000009.yakt");
         for position in 0..bytes.len() {
-            let mut damaged = bytes.clone();
-            damaged[position] ^= 1;
+            let mut damaged_bytes = bytes.clone();
+            damaged_bytes[position] ^= 1;
             assert!(
-                RaftStateFile::decode(damaged.into()).is_err(),
+                RaftStateFile::decode(damaged_bytes.into()).is_err(),
                 "damage at byte {position} is not seen"
             );
             assert!(RaftStateFile::decode(bytes[..position].to_vec().into()).is_err());

@@ -29,74 +29,82 @@ pub(super) struct RetainedSnapshots {
     /// Only for requests about the past; brokers do not get them.
     pub(super) bases: Vec<SnapshotFilePair>,
     /// For raft's start and for downloads by brokers.
-    pub(super) newest: Vec<SnapshotFilePair>,
+    pub(super) newest_snapshots: Vec<SnapshotFilePair>,
 }
 
 impl RetainedSnapshots {
     /// All snapshots, oldest first.
     pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = &SnapshotFilePair> {
-        self.bases.iter().chain(&self.newest)
+        self.bases.iter().chain(&self.newest_snapshots)
     }
 
     /// Removes base snapshots that are not worth their disk space.
     pub(super) fn remove_unneeded_bases(&mut self, index: &OffsetIndex) -> Vec<SnapshotFilePair> {
-        let mut removed = Vec::new();
+        let mut removed_bases = Vec::new();
         loop {
             let position = |pair: &SnapshotFilePair| SnapshotPosition {
                 log_bytes: index.bytes_before(pair.next_index()),
-                bytes: pair.bytes(),
+                bytes: pair.size_bytes(),
             };
             let positions: Vec<_> =
-                self.bases.iter().chain(self.newest.first()).map(position).collect();
-            let Some(unneeded) = unneeded_base(&positions, index.starts_at_zero()) else {
-                return removed;
+                self.bases.iter().chain(self.newest_snapshots.first()).map(position).collect();
+            let Some(unneeded_index) = unneeded_base(&positions, index.starts_at_zero()) else {
+                return removed_bases;
             };
-            removed.push(self.bases.remove(unneeded));
+            removed_bases.push(self.bases.remove(unneeded_index));
         }
     }
 
     /// Removes base snapshots that no entry from `floor` on needs, because there is a later one.
     pub(super) fn remove_bases_below(&mut self, floor: u64) -> Vec<SnapshotFilePair> {
-        let covered = self.iter().take_while(|pair| pair.next_index() <= floor).count();
-        let unneeded = covered.saturating_sub(1).min(self.bases.len());
-        self.bases.drain(..unneeded).collect()
+        let covered_count = self.iter().take_while(|pair| pair.next_index() <= floor).count();
+        let unneeded_count = covered_count.saturating_sub(1).min(self.bases.len());
+        self.bases.drain(..unneeded_count).collect()
     }
 }
 
 /// The kept states, for requests about the past.
 pub(crate) struct RetainedStates {
     pub(super) directory: PathBuf,
-    pub(super) retained: Arc<Mutex<RetainedSnapshots>>,
+    pub(super) retained_snapshots: Arc<Mutex<RetainedSnapshots>>,
 }
 
 impl RetainedStates {
-    /// The newest state with an end offset from `first` to `last`. Blocks.
-    pub(crate) fn newest(&self, first: Offset, last: Offset) -> Result<Option<Image>> {
+    /// The newest state with an end offset from `first_offset` to `last_offset`. Blocks.
+    pub(crate) fn newest_state(
+        &self,
+        first_offset: Offset,
+        last_offset: Offset,
+    ) -> Result<Option<Image>> {
         // The files may be deleted once they are open.
-        let open = |pair: &SnapshotFilePair| SnapshotFiles::open(&self.directory, &pair.summary);
+        let open_snapshot =
+            |pair: &SnapshotFilePair| SnapshotFiles::open(&self.directory, &pair.summary);
         let files = {
-            let retained = lock(&self.retained);
-            let is_in_range =
-                |pair: &&SnapshotFilePair| (first..=last).contains(&pair.summary.id.end_offset);
-            retained.iter().rfind(is_in_range).map(open).transpose()?
+            let retained_snapshots = lock(&self.retained_snapshots);
+            let is_in_range = |pair: &&SnapshotFilePair| {
+                (first_offset..=last_offset).contains(&pair.summary.id.end_offset)
+            };
+            retained_snapshots.iter().rfind(is_in_range).map(open_snapshot).transpose()?
         };
-        let load =
-            |files: SnapshotFiles| Ok(file_pair::load(&files, &files.read_raft_state()?)?.image);
+        let load = |files: SnapshotFiles| {
+            Ok(file_pair::load_state(&files, &files.read_raft_state()?)?.image)
+        };
         files.map(load).transpose()
     }
 
-    /// The checkpoints that end at or after `first`, oldest first.
-    pub(crate) fn checkpoints(&self, first: Offset) -> Vec<Arc<Snapshot>> {
-        let retained = lock(&self.retained);
-        let pairs = retained.iter().filter(|pair| pair.summary.id.end_offset >= first);
+    /// The checkpoints that end at or after `first_offset`, oldest first.
+    pub(crate) fn checkpoints(&self, first_offset: Offset) -> Vec<Arc<Snapshot>> {
+        let retained_snapshots = lock(&self.retained_snapshots);
+        let pairs =
+            retained_snapshots.iter().filter(|pair| pair.summary.id.end_offset >= first_offset);
         pairs.map(|pair| Arc::clone(&pair.checkpoint)).collect()
     }
 
-    /// The end offset of the oldest state that ends at or after `first`.
-    pub(crate) fn oldest_end(&self, first: Offset) -> Option<Offset> {
-        let retained = lock(&self.retained);
-        let mut ends = retained.iter().map(|pair| pair.summary.id.end_offset);
-        ends.find(|end| *end >= first)
+    /// The end offset of the oldest state that ends at or after `first_offset`.
+    pub(crate) fn oldest_end_offset(&self, first_offset: Offset) -> Option<Offset> {
+        let retained_snapshots = lock(&self.retained_snapshots);
+        let mut ends = retained_snapshots.iter().map(|pair| pair.summary.id.end_offset);
+        ends.find(|end| *end >= first_offset)
     }
 }
 
@@ -111,12 +119,12 @@ struct SnapshotPosition {
 fn unneeded_base(positions: &[SnapshotPosition], starts_at_zero: bool) -> Option<usize> {
     let bases = positions.len().saturating_sub(1);
     let replay = |index: usize| {
-        let before = match index.checked_sub(1) {
-            Some(before) => positions.get(before)?.log_bytes,
+        let previous_bytes = match index.checked_sub(1) {
+            Some(previous_index) => positions.get(previous_index)?.log_bytes,
             None if starts_at_zero => 0,
             None => return None,
         };
-        Some((positions.get(index + 1)?.log_bytes.saturating_sub(before), index))
+        Some((positions.get(index + 1)?.log_bytes.saturating_sub(previous_bytes), index))
     };
     let is_too_close = |(replay, index): &(u64, usize)| {
         positions
@@ -124,8 +132,8 @@ fn unneeded_base(positions: &[SnapshotPosition], starts_at_zero: bool) -> Option
             .is_some_and(|position| *replay <= (2 * position.bytes).max(DISTANCE_BYTES))
     };
     let replays = (0..bases).filter_map(replay);
-    let too_close = replays.clone().find(is_too_close);
-    let candidate = match too_close {
+    let too_close_base = replays.clone().find(is_too_close);
+    let candidate = match too_close_base {
         None if bases > BASES_MAX => replays.min(),
         candidate => candidate,
     };
@@ -147,8 +155,8 @@ mod tests {
         let mut positions: Vec<SnapshotPosition> = Vec::new();
         for log_bytes in log_positions {
             positions.push(SnapshotPosition { log_bytes, bytes });
-            while let Some(unneeded) = unneeded_base(&positions, starts_at_zero) {
-                positions.remove(unneeded);
+            while let Some(unneeded_index) = unneeded_base(&positions, starts_at_zero) {
+                positions.remove(unneeded_index);
             }
         }
         positions.iter().map(|position| position.log_bytes / MIB).collect()
@@ -156,15 +164,18 @@ mod tests {
 
     #[test]
     fn base_snapshots_are_spaced_by_replay_distance() {
-        assert_eq!(retained_positions((1..=12).map(|n| n * MIB), 1, true), [4, 8, 12]);
+        assert_eq!(retained_positions((1..=12).map(|number| number * MIB), 1, true), [4, 8, 12]);
         assert_eq!(
-            retained_positions((1..=12).map(|n| n * MIB), 1, false),
+            retained_positions((1..=12).map(|number| number * MIB), 1, false),
             [1, 5, 9, 12],
             "the first is needed"
         );
-        assert_eq!(retained_positions((1..=3).map(|n| n * 20 * MIB), 1, true), [20, 40, 60]);
         assert_eq!(
-            retained_positions((1..=12).map(|n| n * MIB), 3 * MIB, true),
+            retained_positions((1..=3).map(|number| number * 20 * MIB), 1, true),
+            [20, 40, 60]
+        );
+        assert_eq!(
+            retained_positions((1..=12).map(|number| number * MIB), 3 * MIB, true),
             [6, 12],
             "they are long"
         );
@@ -172,9 +183,12 @@ mod tests {
 
     #[test]
     fn base_snapshots_are_bounded_and_evenly_spread() {
-        let retained = retained_positions((1..=1_000).map(|n| n * 20 * MIB), 1, true);
-        assert_eq!(retained.len(), BASES_MAX + 1);
-        let gaps = retained.iter().zip(&retained[1..]).map(|(before, after)| after - before);
-        assert!(gaps.clone().max() <= Some(4 * 20_000 / BASES_MAX as u64), "{retained:?}");
+        let retained_mib = retained_positions((1..=1_000).map(|number| number * 20 * MIB), 1, true);
+        assert_eq!(retained_mib.len(), BASES_MAX + 1);
+        let gaps = retained_mib
+            .iter()
+            .zip(&retained_mib[1..])
+            .map(|(earlier_position, later_position)| later_position - earlier_position);
+        assert!(gaps.clone().max() <= Some(4 * 20_000 / BASES_MAX as u64), "{retained_mib:?}");
     }
 }

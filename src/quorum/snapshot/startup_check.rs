@@ -12,9 +12,9 @@ use anyhow::{Context, Result, bail};
 use super::raft_state_file::{RAFT_STATE_SUFFIX, SnapshotSummary, read_summary};
 use crate::feed::snapshot_file;
 use crate::feed::snapshot_file::SnapshotId;
-use crate::files::{TEMP_SUFFIX, rename, sync_directory};
+use crate::files::{TEMP_SUFFIX, rename_file, sync_directory};
 use crate::quorum::encoding::log_format_version::NewerFormatError;
-use crate::quorum::fs_util::crc_of;
+use crate::quorum::fs_util::file_crc;
 
 /// Suffix of damaged files.
 const DAMAGED: &str = ".damaged";
@@ -24,13 +24,13 @@ const DAMAGED: &str = ".damaged";
 pub(super) struct SnapshotScan {
     /// Complete snapshots, oldest first. The newest one was read completely. Of the others only the length
     /// was checked; their checksums are compared when they are loaded or sent.
-    pub(super) valid: Vec<SnapshotSummary>,
+    pub(super) valid_snapshots: Vec<SnapshotSummary>,
     /// A message for each damaged snapshot: the file, the position and the problem.
-    pub(super) damaged: Vec<String>,
+    pub(super) damage_messages: Vec<String>,
 }
 
 /// Checks the snapshots and deletes unfinished files. Blocks.
-pub(super) fn inspect(directory: &Path) -> Result<SnapshotScan> {
+pub(super) fn scan_snapshots(directory: &Path) -> Result<SnapshotScan> {
     let mut state_files = Vec::new();
     for name in file_names(directory)? {
         if name.ends_with(&format!("{RAFT_STATE_SUFFIX}{TEMP_SUFFIX}"))
@@ -45,21 +45,21 @@ pub(super) fn inspect(directory: &Path) -> Result<SnapshotScan> {
     state_files.sort_unstable();
     let mut scan = SnapshotScan::default();
     for name in state_files.iter().rev() {
-        match check(directory, name, scan.valid.is_empty()) {
-            Ok(summary) => scan.valid.push(summary),
+        match check_snapshot(directory, name, scan.valid_snapshots.is_empty()) {
+            Ok(summary) => scan.valid_snapshots.push(summary),
             // Not damaged, but this release cannot read it.
             Err(error) if error.is::<NewerFormatError>() => {
                 return Err(error.context(directory.join(name).display().to_string()));
             }
-            Err(error) => scan.damaged.push(format!("a snapshot is damaged: {error:#}")),
+            Err(error) => scan.damage_messages.push(format!("a snapshot is damaged: {error:#}")),
         }
     }
-    scan.valid.reverse();
+    scan.valid_snapshots.reverse();
     Ok(scan)
 }
 
 /// Checks a snapshot; `verify_checksum`: up to its last byte.
-fn check(
+fn check_snapshot(
     directory: &Path,
     state_file_name: &str,
     verify_checksum: bool,
@@ -76,7 +76,7 @@ fn check(
             length.min(expected)
         );
     }
-    let checksum = || File::open(&path).and_then(|file| crc_of(&file));
+    let checksum = || File::open(&path).and_then(|file| file_crc(&file));
     if verify_checksum
         && checksum().with_context(|| format!("cannot read {}", path.display()))?
             != summary.checkpoint.crc
@@ -92,7 +92,7 @@ fn check(
 /// certain to start from `sound`.
 pub(super) fn clean_up_files(directory: &Path, scan: &SnapshotScan) -> Result<()> {
     let is_valid = |name: &str| {
-        scan.valid.iter().any(|summary| {
+        scan.valid_snapshots.iter().any(|summary| {
             summary.raft_state_file_name() == name || SnapshotId::parse(name) == Some(summary.id)
         })
     };
@@ -104,10 +104,10 @@ pub(super) fn clean_up_files(directory: &Path, scan: &SnapshotScan) -> Result<()
             continue;
         }
         let path = directory.join(&name);
-        if scan.damaged.is_empty() {
+        if scan.damage_messages.is_empty() {
             fs::remove_file(&path).ok();
         } else {
-            rename(&path, &directory.join(format!("{name}{DAMAGED}")))?;
+            rename_file(&path, &directory.join(format!("{name}{DAMAGED}")))?;
             has_renamed = true;
         }
     }

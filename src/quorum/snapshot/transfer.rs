@@ -17,7 +17,7 @@ use crate::feed::snapshot_file::SnapshotId;
 use crate::files::TEMP_SUFFIX;
 use crate::quorum::divergence::{LogOutline, LogPosition};
 use crate::quorum::encoding::peer_messages::SnapshotStep;
-use crate::quorum::fs_util::{crc_of, read_all};
+use crate::quorum::fs_util::{file_crc, read_whole_file};
 use crate::quorum::openraft_types::{CommittedLeaderId, Member, SnapshotMeta, Vote};
 
 /// A snapshot with its metadata for openraft.
@@ -54,10 +54,10 @@ impl SnapshotFiles {
     pub(super) fn open(directory: &Path, summary: &SnapshotSummary) -> Result<Self> {
         let paths = [summary.raft_state_file_name(), summary.id.file_name()]
             .map(|name| directory.join(name));
-        let open = |path: &Path| {
+        let open_file = |path: &Path| {
             File::open(path).with_context(|| format!("cannot open {}", path.display()))
         };
-        let files = [open(&paths[0])?, open(&paths[1])?];
+        let files = [open_file(&paths[0])?, open_file(&paths[1])?];
         Ok(Self(Arc::new(SnapshotFilesInner { files, paths, are_temporary: false })))
     }
 
@@ -79,7 +79,7 @@ impl SnapshotFiles {
     /// Reads the Raft state file. Blocks.
     pub(super) fn read_raft_state(&self) -> Result<RaftStateFile> {
         RaftStateFile::decode(
-            read_all(&self.0.files[0]).context("cannot read the Raft state file")?,
+            read_whole_file(&self.0.files[0]).context("cannot read the Raft state file")?,
         )
     }
 
@@ -102,7 +102,7 @@ impl SnapshotFiles {
     }
 
     /// All steps that a leader with this vote sends.
-    pub(crate) fn steps(
+    pub(crate) fn transfer_steps(
         self,
         vote: Vote,
         meta: SnapshotMeta,
@@ -115,19 +115,19 @@ impl SnapshotFiles {
                 (file, position, CHUNK_BYTES.min((length - position) as usize))
             })
         });
-        let chunks = stream::iter(chunks).then(move |chunk| self.clone().read(chunk));
+        let chunks = stream::iter(chunks).then(move |chunk| self.clone().read_chunk(chunk));
         let begin = stream::iter([Ok(SnapshotStep::Begin { vote, meta, lengths })]);
         Ok(begin.chain(chunks).chain(stream::iter([Ok(SnapshotStep::End { vote })])))
     }
 
-    async fn read(self, (file, position, size): (usize, u64, usize)) -> Result<SnapshotStep> {
-        let read = move || -> Result<Bytes> {
+    async fn read_chunk(self, (file, position, size): (usize, u64, usize)) -> Result<SnapshotStep> {
+        let read_bytes = move || -> Result<Bytes> {
             let mut chunk = BytesMut::zeroed(size);
             let file = self.0.files.get(file).context("there are two files")?;
             file.read_exact_at(&mut chunk, position).context("cannot read the snapshot")?;
             Ok(chunk.freeze())
         };
-        Ok(SnapshotStep::Chunk { file, position, bytes: spawn_blocking(read).await?? })
+        Ok(SnapshotStep::Chunk { file, position, bytes: spawn_blocking(read_bytes).await?? })
     }
 
     /// Checks both files against the length and the checksum. Blocks.
@@ -136,7 +136,7 @@ impl SnapshotFiles {
         let (checkpoint, _) = self.checkpoint();
         let length = checkpoint.metadata().context("cannot read the checkpoint")?.len();
         ensure!(length == expected.bytes, "{length} bytes instead of {}", expected.bytes);
-        let crc = crc_of(checkpoint).context("cannot read the checkpoint")?;
+        let crc = file_crc(checkpoint).context("cannot read the checkpoint")?;
         ensure!(crc == expected.crc, "the checkpoint has a wrong checksum");
         Ok(())
     }
@@ -149,7 +149,7 @@ pub(crate) struct IncomingSnapshot {
     meta: SnapshotMeta,
     files: SnapshotFiles,
     expected: [u64; 2],
-    written: [u64; 2],
+    written_bytes: [u64; 2],
 }
 
 impl IncomingSnapshot {
@@ -160,16 +160,22 @@ impl IncomingSnapshot {
         expected: [u64; 2],
     ) -> Result<Self> {
         let files = SnapshotFiles::create(directory, transfer)?;
-        Ok(Self { vote, meta, files, expected, written: [0; 2] })
+        Ok(Self { vote, meta, files, expected, written_bytes: [0; 2] })
     }
 
     /// Writes a chunk and syncs it. One sync at the end would delay the syncs of the log.
     pub(crate) async fn write(&mut self, file: usize, position: u64, bytes: Bytes) -> Result<()> {
-        let (written, expected) =
-            self.written.get_mut(file).zip(self.expected.get(file)).context("no such file")?;
-        ensure!(position == *written, "a chunk at position {position} instead of {written}");
-        *written += bytes.len() as u64;
-        ensure!(*written <= *expected, "more bytes than expected");
+        let (written_bytes, expected) = self
+            .written_bytes
+            .get_mut(file)
+            .zip(self.expected.get(file))
+            .context("no such file")?;
+        ensure!(
+            position == *written_bytes,
+            "a chunk at position {position} instead of {written_bytes}"
+        );
+        *written_bytes += bytes.len() as u64;
+        ensure!(*written_bytes <= *expected, "more bytes than expected");
         let files = self.files.clone();
         let write = move || -> Result<()> {
             let file = files.0.files.get(file).context("there are two files")?;
@@ -181,10 +187,10 @@ impl IncomingSnapshot {
 
     /// Checks the received files.
     pub(crate) async fn finish(self) -> Result<RaftSnapshot> {
-        ensure!(self.written == self.expected, "the snapshot is incomplete");
+        ensure!(self.written_bytes == self.expected, "the snapshot is incomplete");
         let Self { meta, files, .. } = self;
-        let received = files.clone();
-        spawn_blocking(move || received.verify()).await??;
+        let received_files = files.clone();
+        spawn_blocking(move || received_files.verify()).await??;
         Ok(Snapshot { meta, snapshot: files })
     }
 }
@@ -201,11 +207,11 @@ mod tests {
             let header = (Vote::new(1, 1), SnapshotMeta::default());
             IncomingSnapshot::begin(directory.path(), transfer, header, [3, 0]).unwrap()
         };
-        let mut first = begin(0);
-        first.write(0, 0, Bytes::from_static(b"one")).await.unwrap();
-        let mut second = begin(1);
-        second.write(0, 0, Bytes::from_static(b"two")).await.unwrap();
-        drop(second);
-        assert_eq!(fs::read(&first.files.0.paths[0]).unwrap(), b"one");
+        let mut first_transfer = begin(0);
+        first_transfer.write(0, 0, Bytes::from_static(b"one")).await.unwrap();
+        let mut second_transfer = begin(1);
+        second_transfer.write(0, 0, Bytes::from_static(b"two")).await.unwrap();
+        drop(second_transfer);
+        assert_eq!(fs::read(&first_transfer.files.0.paths[0]).unwrap(), b"one");
     }
 }

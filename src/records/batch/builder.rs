@@ -4,7 +4,7 @@ use bytes::{BufMut, BytesMut};
 
 use super::{
     ATTRIBUTES_OFFSET, BATCH_BYTES_MAX, Batch, CONTROL, CRC_OFFSET, HEADER_BYTES,
-    LENGTH_PREFIX_BYTES, MAGIC, RawRecords, put_at,
+    LENGTH_PREFIX_BYTES, MAGIC, RawRecords, overwrite_bytes,
 };
 use crate::ids::{Epoch, Millis, Offset};
 use crate::records::Record;
@@ -37,7 +37,7 @@ impl BatchBuilder {
     }
 
     /// An empty control batch.
-    pub(super) fn control(base_offset: Offset, epoch: Epoch, time: Millis) -> Self {
+    pub(super) fn new_control_batch(base_offset: Offset, epoch: Epoch, time: Millis) -> Self {
         Self { attributes: CONTROL, ..Self::new(base_offset, epoch, time) }
     }
 
@@ -66,13 +66,13 @@ impl BatchBuilder {
 
     /// The data records after the mark, decoded from the written bytes.
     pub fn read_since(&self, mark: BatchMark) -> impl Iterator<Item = Result<Record, DecodeError>> {
-        let raw = RawRecords {
+        let raw_records = RawRecords {
             input: RecordReader::new(self.bytes.get(mark.size..).unwrap_or_default()),
             offset: self.base_offset + i64::from(mark.count),
-            remaining: self.count - mark.count,
+            remaining_count: self.count - mark.count,
             control: false,
         };
-        raw.decoded()
+        raw_records.decoded()
     }
 
     /// Epoch of the leader that writes it.
@@ -123,7 +123,7 @@ impl BatchBuilder {
             *to = *from;
         }
         let crc = crc32c::crc32c(self.bytes.get(ATTRIBUTES_OFFSET..).unwrap_or_default());
-        put_at(&mut self.bytes, CRC_OFFSET, crc.to_be_bytes());
+        overwrite_bytes(&mut self.bytes, CRC_OFFSET, crc.to_be_bytes());
         // Caches count a batch by its length. After an undo the buffer can be many times as large.
         let is_oversized = self.bytes.capacity() > 2 * self.bytes.len();
         Ok(Batch(if is_oversized { self.bytes.to_vec().into() } else { self.bytes.freeze() }))
@@ -131,7 +131,7 @@ impl BatchBuilder {
 
     /// Appends a control record; errors as [`BatchBuilder::push`].
     pub(super) fn push_control(&mut self, record: &ControlRecord) -> Result<(), EncodeError> {
-        let value = record.value()?;
+        let value = record.encode_value()?;
         self.begin_record(Some(record), value.len())?;
         self.bytes.put_slice(&value);
         self.end_record();
@@ -144,9 +144,9 @@ impl BatchBuilder {
         key: Option<&ControlRecord>,
         value_size: usize,
     ) -> Result<(), EncodeError> {
-        let too_large =
+        let too_large_error =
             || EncodeError::new(format!("a batch of more than {BATCH_BYTES_MAX} bytes"));
-        let value_length = i32::try_from(value_size).map_err(|_| too_large())?;
+        let value_length = i32::try_from(value_size).map_err(|_| too_large_error())?;
         let key_size = key.map_or(1, |_| 1 + KEY_BYTES);
         // Attributes, time delta and header count take one byte each: all three are zero.
         let size = 3
@@ -156,7 +156,7 @@ impl BatchBuilder {
             + value_size;
         let total_size = field_codec::zigzag_size(size as i32) + size;
         if self.bytes.len() + total_size > BATCH_BYTES_MAX {
-            return Err(too_large());
+            return Err(too_large_error());
         }
         self.bytes.reserve(total_size);
         field_codec::put_zigzag(&mut self.bytes, size as i32);

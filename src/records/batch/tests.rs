@@ -4,30 +4,32 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::ids::{BrokerId, Endpoint, STRING_BYTES_MAX, Uuid, Voter};
-use crate::records::tests::{hex, ids, partition};
+use crate::records::tests::{broker_ids, from_hex, partition_record};
 use crate::records::{ConfigRecord, NoOpRecord, PartitionChangeRecord, PartitionRecord};
 
 #[test]
-fn the_first_batch_of_a_quorum_has_kafkas_bytes() {
+fn first_quorum_batch_matches_kafka_bytes() {
     let directory = Uuid::from_u128(0x49c9e847a951415c902fe53bf878f18c);
     let endpoint = Endpoint { name: "CONTROLLER".into(), host: "localhost".into(), port: 24001 };
     let voter = Voter { id: BrokerId(1), directory_id: directory, endpoints: vec![endpoint] };
     let records = [
         ControlRecord::LeaderChange {
             leader: BrokerId(1),
-            voters: ids(&[1]),
-            granting_voters: ids(&[1]),
+            voters: broker_ids(&[1]),
+            granting_voters: broker_ids(&[1]),
         },
         ControlRecord::KRaftVersion(1),
         ControlRecord::KRaftVoters(vec![voter]),
     ];
     let batch = Batch::control(0, 1, 0x1a206055fbe, &records).unwrap();
-    let expected = hex("0000000000000000 000000a2 00000001 02 0a0fe562 0020 00000002
+    let expected = from_hex(
+        "0000000000000000 000000a2 00000001 02 0a0fe562 0020 00000002
         000001a206055fbe 000001a206055fbe ffffffffffffffff ffff ffffffff 00000003
         3a 00 00 00 08 00000002 26 0000 00000001 02 00000001 00 02 00000001 00 00 00
         1e 00 00 02 08 00000005 0a 0000 0001 00 00
         8201 00 00 04 08 00000006 6e 0000 02 00000001 49c9e847a951415c902fe53bf878f18c
-        02 0b434f4e54524f4c4c4552 0a6c6f63616c686f7374 5dc1 00 0000 0001 00 00 00 00");
+        02 0b434f4e54524f4c4c4552 0a6c6f63616c686f7374 5dc1 00 0000 0001 00 00 00 00",
+    );
     assert_eq!(batch.0.as_ref(), expected);
     batch.verify().unwrap();
     assert_eq!(batch.decode_control().unwrap(), records);
@@ -35,18 +37,20 @@ fn the_first_batch_of_a_quorum_has_kafkas_bytes() {
     assert_eq!((batch.base_offset(), batch.next_offset(), batch.epoch()), (0, 3, 1));
 
     let footer = Batch::control(8, 0, 0x1a20604e49a, &[ControlRecord::SnapshotFooter]).unwrap();
-    let expected = hex("0000000000000008 0000003f 00000000 02 f303dd8c 0020 00000000
+    let expected = from_hex(
+        "0000000000000008 0000003f 00000000 02 f303dd8c 0020 00000000
         000001a20604e49a 000001a20604e49a ffffffffffffffff ffff ffffffff 00000001
-        1a 00 00 00 08 00000004 06 0000 00 00");
+        1a 00 00 00 08 00000004 06 0000 00 00",
+    );
     assert_eq!(footer.0.as_ref(), expected);
 }
 
 fn sample_batch() -> Batch {
-    batch_at(7)
+    batch_at_offset(7)
 }
 
-fn batch_at(offset: Offset) -> Batch {
-    let records = [partition().into(), NoOpRecord {}.into()];
+fn batch_at_offset(offset: Offset) -> Batch {
+    let records = [partition_record().into(), NoOpRecord {}.into()];
     Batch::build(offset, 3, 1_000, 30, &records).unwrap()
 }
 
@@ -66,13 +70,13 @@ fn corrupt_batch_is_detected() {
 
 #[test]
 fn concatenated_batches_are_split() {
-    let batches = [sample_batch(), batch_at(9)];
+    let batches = [sample_batch(), batch_at_offset(9)];
     let bytes: Vec<u8> = batches.iter().flat_map(|batch| batch.0.to_vec()).collect();
     assert_eq!(Batch::split(bytes.clone().into(), CutTail::Refuse).unwrap(), batches);
     for missing_bytes in [1, batches[1].len() - 1] {
-        let truncated: Bytes = bytes[..bytes.len() - missing_bytes].to_vec().into();
-        assert_eq!(Batch::split(truncated.clone(), CutTail::Ignore).unwrap(), batches[..1]);
-        assert!(Batch::split(truncated, CutTail::Refuse).is_err());
+        let truncated_bytes: Bytes = bytes[..bytes.len() - missing_bytes].to_vec().into();
+        assert_eq!(Batch::split(truncated_bytes.clone(), CutTail::Ignore).unwrap(), batches[..1]);
+        assert!(Batch::split(truncated_bytes, CutTail::Refuse).is_err());
     }
     let mut other_magic = bytes;
     other_magic[16] = 1;
@@ -93,20 +97,20 @@ fn empty_and_oversized_batches_are_rejected() {
     assert_eq!(batch.decode().unwrap().len(), count);
 }
 
-fn uuids() -> impl Strategy<Value = Vec<Uuid>> {
+fn any_uuids() -> impl Strategy<Value = Vec<Uuid>> {
     prop::collection::vec(any::<u128>().prop_map(Uuid::from_u128), 0..4)
 }
 
-fn brokers() -> impl Strategy<Value = Vec<BrokerId>> {
+fn any_brokers() -> impl Strategy<Value = Vec<BrokerId>> {
     prop::collection::vec(any::<i32>().prop_map(BrokerId), 0..5)
 }
 
 prop_compose! {
     fn any_partition()(
-        partition_id in any::<i32>(), topic_id in any::<u128>(), replicas in brokers(), isr in brokers(),
-        leader in any::<i32>(), leader_epoch in any::<i32>(), directories in uuids(),
-        leader_recovery_state in any::<i8>(), elr in prop::option::of(brokers()),
-        last_known_elr in prop::option::of(brokers()),
+        partition_id in any::<i32>(), topic_id in any::<u128>(), replicas in any_brokers(), isr in any_brokers(),
+        leader in any::<i32>(), leader_epoch in any::<i32>(), directories in any_uuids(),
+        leader_recovery_state in any::<i8>(), elr in prop::option::of(any_brokers()),
+        last_known_elr in prop::option::of(any_brokers()),
     ) -> Record {
         PartitionRecord {
             partition_id, topic_id: Uuid::from_u128(topic_id), replicas, isr, leader: BrokerId(leader),
@@ -118,9 +122,9 @@ prop_compose! {
 
 prop_compose! {
     fn any_change()(
-        partition_id in any::<i32>(), isr in prop::option::of(brokers()), leader in -2..3,
-        replicas in prop::option::of(brokers()), directories in prop::option::of(uuids()),
-        leader_recovery_state in -1..2_i8, last_known_elr in prop::option::of(brokers()),
+        partition_id in any::<i32>(), isr in prop::option::of(any_brokers()), leader in -2..3,
+        replicas in prop::option::of(any_brokers()), directories in prop::option::of(any_uuids()),
+        leader_recovery_state in -1..2_i8, last_known_elr in prop::option::of(any_brokers()),
     ) -> Record {
         PartitionChangeRecord {
             partition_id, isr, leader, replicas, directories, leader_recovery_state, last_known_elr,

@@ -8,7 +8,7 @@ use crate::refusal::{self, Refusal};
 
 /// Checks the host of an entry. Only values with a `/` are parsed: brokers before 4.4 treat a range as a host
 /// name that matches no client.
-pub(super) fn check(host: &str, metadata_version: i16) -> Result<(), Refusal> {
+pub(super) fn check_host(host: &str, metadata_version: i16) -> Result<(), Refusal> {
     if host.is_empty() {
         return Err(refusal::invalid_request("Host pattern cannot be null or empty"));
     }
@@ -38,29 +38,30 @@ pub(super) fn check(host: &str, metadata_version: i16) -> Result<(), Refusal> {
 /// Whether an entry with this `host` applies to a client with this address. Kafka compares texts, so an
 /// unusual form such as `::1` matches no client there. YAKt accepts every form of an address. The zone of a
 /// link-local address is ignored, because sockets do not report it.
-pub(in crate::rules) fn matches(host: &str, address: IpAddr) -> bool {
+pub(in crate::rules) fn matches_host(host: &str, address: IpAddr) -> bool {
     if host == "*" {
         return true;
     }
-    let Some((first, length)) = host.split_once('/') else {
-        return parse(host).is_some_and(|parsed| parsed.to_canonical() == address);
+    let Some((network, length)) = host.split_once('/') else {
+        return parse_address(host)
+            .is_some_and(|parsed_address| parsed_address.to_canonical() == address);
     };
     let Some(length) = prefix_length(length) else {
         return false;
     };
     // In Rust a shift by the full width fails. A range without a prefix contains all addresses.
-    match (parse(first), address) {
-        (Some(IpAddr::V4(first)), IpAddr::V4(address)) if length <= 32 => {
-            (first.to_bits() ^ address.to_bits()).checked_shr(32 - length).unwrap_or(0) == 0
+    match (parse_address(network), address) {
+        (Some(IpAddr::V4(network)), IpAddr::V4(address)) if length <= 32 => {
+            (network.to_bits() ^ address.to_bits()).checked_shr(32 - length).unwrap_or(0) == 0
         }
-        (Some(IpAddr::V6(first)), IpAddr::V6(address)) if length <= 128 => {
-            (first.to_bits() ^ address.to_bits()).checked_shr(128 - length).unwrap_or(0) == 0
+        (Some(IpAddr::V6(network)), IpAddr::V6(address)) if length <= 128 => {
+            (network.to_bits() ^ address.to_bits()).checked_shr(128 - length).unwrap_or(0) == 0
         }
         _ => false,
     }
 }
 
-fn parse(address: &str) -> Option<IpAddr> {
+fn parse_address(address: &str) -> Option<IpAddr> {
     if !address.contains(':') {
         if !is_ipv4(address) {
             return None;
@@ -75,22 +76,22 @@ fn parse(address: &str) -> Option<IpAddr> {
 /// Parsed like in Java: brackets, a zone and additional leading zeros are allowed, which Rust's parser
 /// refuses.
 fn parse_ipv6(address: &str) -> Option<Ipv6Addr> {
-    let inner = address.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
-    let address = inner.unwrap_or(address);
+    let bracketed_text = address.strip_prefix('[').and_then(|tail| tail.strip_suffix(']'));
+    let address = bracketed_text.unwrap_or(address);
     let (address, zone) = address.split_once('%').unwrap_or((address, "0"));
     if zone.is_empty() || zone.contains([':', '%']) {
         return None;
     }
-    let mut normalized = String::with_capacity(address.len());
+    let mut normalized_text = String::with_capacity(address.len());
     let mut chars = address.chars().peekable();
     while let Some(c) = chars.next() {
-        let is_group_start = normalized.is_empty() || normalized.ends_with([':', '.']);
+        let is_group_start = normalized_text.is_empty() || normalized_text.ends_with([':', '.']);
         let has_next_digit = chars.peek().is_some_and(char::is_ascii_hexdigit);
         if c != '0' || !is_group_start || !has_next_digit {
-            normalized.push(c);
+            normalized_text.push(c);
         }
     }
-    normalized.parse().ok()
+    normalized_text.parse().ok()
 }
 
 /// The length of the prefix, parsed like in Java: a sign is allowed.
@@ -113,14 +114,14 @@ fn is_ipv4(address: &str) -> bool {
 
 /// Java converts an IPv4-mapped IPv6 address to IPv4, and then refuses it as an IPv6 address.
 fn is_ipv6(address: &str) -> bool {
-    parse_ipv6(address).is_some_and(|parsed| parsed.to_ipv4_mapped().is_none())
+    parse_ipv6(address).is_some_and(|parsed_address| parsed_address.to_ipv4_mapped().is_none())
 }
 
-/// Whether the text is a number with a limited number of digits, up to `max`.
-fn is_number(text: &str, digits_max: usize, max: u32) -> bool {
+/// Whether the text is a number with a limited number of digits, up to `max_value`.
+fn is_number(text: &str, digits_max: usize, max_value: u32) -> bool {
     (1..=digits_max).contains(&text.len())
         && text.bytes().all(|byte| byte.is_ascii_digit())
-        && text.parse::<u32>().is_ok_and(|number| number <= max)
+        && text.parse::<u32>().is_ok_and(|number| number <= max_value)
 }
 
 #[cfg(test)]
@@ -131,9 +132,9 @@ mod tests {
     fn host_matches_any_address_notation() {
         let check = |host: &str, address: &str, expected: bool| {
             let address = address.parse::<IpAddr>().unwrap();
-            assert_eq!(matches(host, address), expected, "{host} {address}");
+            assert_eq!(matches_host(host, address), expected, "{host} {address}");
         };
-        for (host, inside, outside) in [
+        for (host, matching_address, other_address) in [
             ("10.0.0.1", "10.0.0.1", "10.0.0.2"),
             ("::ffff:10.0.0.1", "10.0.0.1", "::1"),
             ("::1", "::1", "127.0.0.1"),
@@ -148,9 +149,9 @@ mod tests {
             ("::1/128", "::1", "::"),
             ("[::00001]/0128", "::1", "::"),
         ] {
-            check(host, inside, true);
-            check(host, outside, false);
-            check("*", outside, true);
+            check(host, matching_address, true);
+            check(host, other_address, false);
+            check("*", other_address, true);
         }
         for host in ["", "some.host", "some.host/8", "1.2.3", "1.2.3.4/33", "::/129", "1.2.3.4/x"] {
             check(host, "1.2.3.4", false);
@@ -160,7 +161,8 @@ mod tests {
 
     #[test]
     fn cidr_ranges_are_validated_like_kafka() {
-        let error_code = |host: &str, level| check(host, level).err().map(|refusal| refusal.code());
+        let error_code =
+            |host: &str, level| check_host(host, level).err().map(|refusal| refusal.code());
         for host in [
             "*",
             "some.host",
@@ -218,7 +220,7 @@ mod tests {
         assert_eq!(error_code("10.0.0.0/8", 31), Some(35));
         assert_eq!(error_code("host/8", 31), Some(35));
         assert_eq!(error_code("some.host", 7), None);
-        let text = check("10.0.0.0/8", 31).expect_err("too early").text;
+        let text = check_host("10.0.0.0/8", 31).expect_err("too early").text;
         assert!(text.contains("metadata version 4.4-IV1 or higher"), "{text}");
     }
 }

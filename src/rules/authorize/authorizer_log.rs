@@ -17,8 +17,8 @@ pub(super) const LINES_MAX: u32 = 1_000;
 /// The results for one request.
 #[derive(Debug, Default)]
 pub(super) struct AuthorizationCounts {
-    pub(super) allowed: Cell<u64>,
-    pub(super) denied: Cell<u64>,
+    pub(super) allowed_count: Cell<u64>,
+    pub(super) denied_count: Cell<u64>,
     /// By level: info, debug, trace.
     lines: [Cell<u32>; 3],
 }
@@ -52,7 +52,8 @@ impl RequestAuthorizer<'_> {
         rule: MatchingRule<'_>,
         effect: ResultEffect,
     ) {
-        let counter = if rule.allows() { &self.counts.allowed } else { &self.counts.denied };
+        let counter =
+            if rule.is_allowed() { &self.counts.allowed_count } else { &self.counts.denied_count };
         counter.set(counter.get() + 1);
         let line = AuthorizerLogLine { authorizer: self, operation, resource, rule };
         macro_rules! say {
@@ -64,7 +65,7 @@ impl RequestAuthorizer<'_> {
                 }
             };
         }
-        match (rule.allows(), effect) {
+        match (rule.is_allowed(), effect) {
             (true, ResultEffect::Required | ResultEffect::Filtering) => say!(DEBUG, 1),
             (false, ResultEffect::Required) => say!(INFO, 0),
             _ => say!(TRACE, 2),
@@ -104,7 +105,7 @@ pub(super) struct AuthorizerLogLine<'a> {
 impl fmt::Display for AuthorizerLogLine<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { authorizer, operation, resource, rule } = self;
-        let result = if rule.allows() { "Allowed" } else { "Denied" };
+        let result = if rule.is_allowed() { "Allowed" } else { "Denied" };
         let host =
             authorizer.address.map_or_else(|| authorizer.caller.host.clone(), host::java_address);
         let kind = match resource {

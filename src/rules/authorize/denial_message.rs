@@ -9,7 +9,11 @@ use crate::rules::acls::operation_name;
 use crate::settings::Settings;
 
 /// The refusal of a whole request.
-pub(super) fn refusal(settings: &Settings, caller: &Caller, operation: AclOperation) -> Refusal {
+pub(super) fn authorization_refusal(
+    settings: &Settings,
+    caller: &Caller,
+    operation: AclOperation,
+) -> Refusal {
     let principal = &caller.principal;
     let mut text = format!("{principal} may not {} the cluster.", operation_name(operation as i8));
     if operation == AclOperation::ClusterAction {
@@ -47,7 +51,7 @@ mod tests {
             let mut settings = Settings::default();
             settings.super_users.insert("User:OU=ops, CN=b1".to_owned());
             let caller = Caller { principal: principal.into(), ..Caller::internal() };
-            refusal(&settings, &caller, AclOperation::ClusterAction).text.into_owned()
+            authorization_refusal(&settings, &caller, AclOperation::ClusterAction).text.into_owned()
         };
         let message = text("User:CN=b1,OU=ops");
         assert!(message.contains("add User:CN=b1,OU=ops to super.users"), "{message}");

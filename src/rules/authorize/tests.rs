@@ -9,7 +9,7 @@ use crate::time_and_random::{Clock as _, RandomSource};
 
 /// `A READ User:a t`: allowed, for the topic of this name; `D` denies, `t+` is a prefix, `group:g` another type, and
 /// `@10.0.0.1` at the end a host.
-fn entry(spec: &str) -> AccessControlEntryRecord {
+fn parse_entry(spec: &str) -> AccessControlEntryRecord {
     let (spec, host) = spec.split_once(" @").unwrap_or((spec, "*"));
     let spec: Vec<&str> = spec.split(' ').collect();
     let [permission, operation, principal, resource] = spec[..] else {
@@ -27,12 +27,12 @@ fn entry(spec: &str) -> AccessControlEntryRecord {
         pattern_type: if prefix.is_some() { 4 } else { 3 },
         principal: principal.to_owned(),
         host: host.to_owned(),
-        operation: operation_of(operation),
+        operation: operation_code(operation),
         permission_type: if permission == "A" { 3 } else { 2 },
     }
 }
 
-fn operation_of(name: &str) -> i8 {
+fn operation_code(name: &str) -> i8 {
     let has_name = |code: &i8| acls::operation_name(*code) == name;
     (0..16).find(has_name).unwrap_or_else(|| panic!("{name}"))
 }
@@ -53,11 +53,11 @@ const OPERATIONS: [AclOperation; 13] = [
     AclOperation::TwoPhaseCommit,
 ];
 
-fn fixture(entries: impl Iterator<Item = AccessControlEntryRecord>) -> TestCluster {
+fn cluster_with_acls(entries: impl Iterator<Item = AccessControlEntryRecord>) -> TestCluster {
     let mut fixture = TestCluster::new();
     fixture.settings.authorizer_is_set = true;
     fixture.settings.super_users.insert("User:super".to_owned());
-    fixture.write(
+    fixture.write_records(
         (1..)
             .zip(entries)
             .map(|(id, entry)| AccessControlEntryRecord { id: Uuid::from_u128(id), ..entry }),
@@ -67,10 +67,15 @@ fn fixture(entries: impl Iterator<Item = AccessControlEntryRecord>) -> TestClust
 
 /// Whether these requests (`User:a READ t`, `@` for the host) are allowed with these entries.
 #[track_caller]
-fn check(entries: &[&str], allow_everyone: bool, allowed: &[&str], denied: &[&str]) {
-    let mut fixture = fixture(entries.iter().map(|spec| entry(spec)));
+fn assert_authorization(
+    entries: &[&str],
+    allow_everyone: bool,
+    allowed_requests: &[&str],
+    denied_requests: &[&str],
+) {
+    let mut fixture = cluster_with_acls(entries.iter().map(|spec| parse_entry(spec)));
     fixture.settings.allow_everyone_if_no_acl_found = allow_everyone;
-    for (requests, expected) in [(allowed, true), (denied, false)] {
+    for (requests, expected) in [(allowed_requests, true), (denied_requests, false)] {
         for request in requests {
             let (spec, host) = request.split_once(" @").unwrap_or((request, "192.168.0.1"));
             let parts: Vec<&str> = spec.split(' ').collect();
@@ -83,8 +88,8 @@ fn check(entries: &[&str], allow_everyone: bool, allowed: &[&str], denied: &[&st
             };
             let operation = OPERATIONS
                 .into_iter()
-                .find(|candidate| *candidate as i8 == operation_of(operation));
-            let authorizer = RequestAuthorizer::of(&fixture.ctx(0), ApiKey::Metadata);
+                .find(|candidate| *candidate as i8 == operation_code(operation));
+            let authorizer = RequestAuthorizer::of(&fixture.decision_context(0), ApiKey::Metadata);
             let actual = authorizer.may(operation.unwrap(), resource);
             assert_eq!(actual, expected, "{request}, under {entries:?}");
         }
@@ -93,65 +98,90 @@ fn check(entries: &[&str], allow_everyone: bool, allowed: &[&str], denied: &[&st
 
 #[test]
 fn authorization_results_match_kafka() {
-    check(&[], false, &["User:super READ t"], &["User:a READ t"]);
-    check(&[], true, &["User:a READ t"], &[]);
-    check(&["A READ User:b t"], true, &["User:a READ t2"], &["User:a READ t"]);
-    check(&["A READ User:b *"], true, &["User:a READ group:t2"], &["User:a READ t2"]);
-    check(&["A READ User:b t+"], true, &["User:a READ s"], &["User:a READ t2", "User:a READ t"]);
-    check(
+    assert_authorization(&[], false, &["User:super READ t"], &["User:a READ t"]);
+    assert_authorization(&[], true, &["User:a READ t"], &[]);
+    assert_authorization(&["A READ User:b t"], true, &["User:a READ t2"], &["User:a READ t"]);
+    assert_authorization(
+        &["A READ User:b *"],
+        true,
+        &["User:a READ group:t2"],
+        &["User:a READ t2"],
+    );
+    assert_authorization(
+        &["A READ User:b t+"],
+        true,
+        &["User:a READ s"],
+        &["User:a READ t2", "User:a READ t"],
+    );
+    assert_authorization(
         &["A READ User:a t"],
         false,
         &["User:a READ t", "User:a DESCRIBE t"],
         &["User:a WRITE t", "User:a DESCRIBE_CONFIGS t", "User:a READ t2", "User:a READ group:t"],
     );
-    check(
+    assert_authorization(
         &["A ALTER_CONFIGS User:a t"],
         false,
         &["User:a DESCRIBE_CONFIGS t"],
         &["User:a DESCRIBE t"],
     );
-    check(&["A CREATE User:a t"], false, &["User:a CREATE t"], &["User:a DESCRIBE t"]);
-    check(
+    assert_authorization(
+        &["A CREATE User:a t"],
+        false,
+        &["User:a CREATE t"],
+        &["User:a DESCRIBE t"],
+    );
+    assert_authorization(
         &["A ALL User:a t", "D READ User:a t"],
         false,
         &["User:a DESCRIBE t", "User:a WRITE t"],
         &["User:a READ t"],
     );
-    check(
+    assert_authorization(
         &["A READ User:a t", "D DESCRIBE User:a *"],
         false,
         &["User:a READ t"],
         &["User:a DESCRIBE t"],
     );
-    check(
+    assert_authorization(
         &["A READ User:a t1", "D ALL User:* t+"],
         false,
         &["User:super READ t1"],
         &["User:a READ t1"],
     );
-    check(
+    assert_authorization(
         &["A READ User:* ab+"],
         false,
         &["User:a READ abc", "User:ANONYMOUS READ ab", "Robot:x READ ab"],
         &["User:a READ a", "User:a READ *"],
     );
-    check(&["A READ Group:* t"], false, &[], &["Group:x READ t", "User:a READ t"]);
-    check(
+    assert_authorization(&["A READ Group:* t"], false, &[], &["Group:x READ t", "User:a READ t"]);
+    assert_authorization(
         &["A READ User:a t @10.0.0.1"],
         false,
         &["User:a READ t @10.0.0.1", "User:a READ t @::ffff:10.0.0.1"],
         &["User:a READ t @10.0.0.2"],
     );
-    check(&["A READ User:a t @::1"], false, &["User:a READ t @::1"], &["User:a READ t @::2"]);
-    check(&["A READ User:a t @0:0:0:0:0:0:0:1"], false, &["User:a READ t @::1"], &[]);
-    check(
+    assert_authorization(
+        &["A READ User:a t @::1"],
+        false,
+        &["User:a READ t @::1"],
+        &["User:a READ t @::2"],
+    );
+    assert_authorization(
+        &["A READ User:a t @0:0:0:0:0:0:0:1"],
+        false,
+        &["User:a READ t @::1"],
+        &[],
+    );
+    assert_authorization(
         &["A READ User:a t @10.0.0.0/8"],
         false,
         &["User:a READ t @10.9.8.7"],
         &["User:a READ t"],
     );
-    check(&["A READ User:A t"], false, &[], &["User:a READ t"]);
-    check(&["A READ User:a *+"], false, &["User:a READ *t"], &["User:a READ t"]);
+    assert_authorization(&["A READ User:A t"], false, &[], &["User:a READ t"]);
+    assert_authorization(&["A READ User:a *+"], false, &["User:a READ *t"], &["User:a READ t"]);
 }
 
 /// The rule as it reads, over all entries one by one.
@@ -160,7 +190,7 @@ fn naive_authorize(
     operation: AclOperation,
     resource: AclResource<'_>,
 ) -> bool {
-    let kind = resource.kind();
+    let kind = resource.resource_type();
     let name = resource.name();
     let matches_resource = |entry: &&AccessControlEntryRecord| {
         let matches_name = match entry.pattern_type {
@@ -179,28 +209,28 @@ fn naive_authorize(
     let has_operation =
         |entry: &AccessControlEntryRecord, codes: &[i8]| codes.contains(&entry.operation);
     let code = operation as i8;
-    let implied_by: &[i8] = match operation {
+    let implying_operations: &[i8] = match operation {
         AclOperation::Describe => &[2, 8, 3, 4, 6, 7],
         AclOperation::DescribeConfigs => &[2, 10, 11],
         _ => &[2, code],
     };
-    let mut denying =
+    let mut deny_entries =
         entries.iter().filter(matches_caller).filter(|entry| entry.permission_type == 2);
-    if denying.any(|entry| has_operation(entry, &[2, code])) {
+    if deny_entries.any(|entry| has_operation(entry, &[2, code])) {
         return false;
     }
-    let mut allowing =
+    let mut allow_entries =
         entries.iter().filter(matches_caller).filter(|entry| entry.permission_type == 3);
-    allowing.any(|entry| has_operation(entry, implied_by))
+    allow_entries.any(|entry| has_operation(entry, implying_operations))
         || entries.is_empty() && authorizer.settings.allow_everyone_if_no_acl_found
 }
 
 /// Whether this may be done with some topic: one of all that could be.
-fn naive_some_topic(authorizer: &RequestAuthorizer<'_>, operation: AclOperation) -> bool {
+fn naive_authorize_any_topic(authorizer: &RequestAuthorizer<'_>, operation: AclOperation) -> bool {
     let names =
         authorizer.image.acls().filter(|entry| entry.resource_type == 2).flat_map(|entry| {
-            let longer = format!("{}zz", entry.resource_name);
-            [Some(entry.resource_name.clone()), (entry.pattern_type == 4).then_some(longer)]
+            let longer_name = format!("{}zz", entry.resource_name);
+            [Some(entry.resource_name.clone()), (entry.pattern_type == 4).then_some(longer_name)]
         });
     names.flatten().chain(["zz".to_owned()]).any(|name| {
         name != "*" && naive_authorize(authorizer, operation, AclResource::Topic(&name))
@@ -218,7 +248,7 @@ fn acl_index_matches_naive_scan() {
             let prefix = if rng.below(2) == 0 { "+" } else { "" };
             let operation = acls::operation_name(2 + rng.below(14) as i8);
             let operation = if rng.below(3) == 0 { "WRITE" } else { operation };
-            entry(&format!(
+            parse_entry(&format!(
                 "{} {operation} {} {}{}{prefix} @{}",
                 pick(&["A", "A", "D"]),
                 pick(&principals),
@@ -228,11 +258,11 @@ fn acl_index_matches_naive_scan() {
             ))
         };
         let count = rng.below(12);
-        let mut fixture = fixture((0..count).map(random));
+        let mut fixture = cluster_with_acls((0..count).map(random));
         fixture.settings.allow_everyone_if_no_acl_found = rng.below(2) == 0;
         fixture.caller.principal = pick(&principals).into();
         fixture.caller.host = pick(&["10.0.0.1", "10.0.0.2"]).to_owned();
-        let ctx = fixture.ctx(0);
+        let ctx = fixture.decision_context(0);
         let authorizer = RequestAuthorizer::of(&ctx, ApiKey::Metadata);
         for name in names.iter().chain(&["abcd", "", "ac", "é "]) {
             for resource in [AclResource::Topic(name), AclResource::Group(name)] {
@@ -244,7 +274,7 @@ fn acl_index_matches_naive_scan() {
             }
         }
         let actual = authorizer.may_with_some_topic(AclOperation::Write);
-        let expected = naive_some_topic(&authorizer, AclOperation::Write);
+        let expected = naive_authorize_any_topic(&authorizer, AclOperation::Write);
         assert_eq!(actual, expected, "seed {seed}");
     }
 }
@@ -252,22 +282,22 @@ fn acl_index_matches_naive_scan() {
 #[test]
 fn authorization_is_fast_with_many_acls() {
     let entries = (0..100_000).map(|i| match i % 3 {
-        0 => entry(&format!("A READ User:u{i} topic")),
-        1 => entry(&format!("A READ User:a topic-{i}")),
-        _ => entry(&format!("A READ User:a topic-{i}+")),
+        0 => parse_entry(&format!("A READ User:u{i} topic")),
+        1 => parse_entry(&format!("A READ User:a topic-{i}")),
+        _ => parse_entry(&format!("A READ User:a topic-{i}+")),
     });
-    let mut fixture = fixture(entries);
+    let mut fixture = cluster_with_acls(entries);
     fixture.caller.principal = "User:a".into();
     fixture.settings.allow_everyone_if_no_acl_found = true;
-    let ctx = fixture.ctx(0);
+    let ctx = fixture.decision_context(0);
     let authorizer = RequestAuthorizer::of(&ctx, ApiKey::Metadata);
     let clock = crate::time_and_random::SystemClock::new();
     let start = clock.ticks();
-    let allowed = (0..1_000).filter(|i| {
+    let allowed_count = (0..1_000).filter(|i| {
         let name = format!("topic-{}{}", i * 7, "x".repeat(200));
         authorizer.may(AclOperation::Read, AclResource::Topic(&name))
     });
-    assert!(allowed.count() > 300);
+    assert!(allowed_count.count() > 300);
     // Over all entries it would take minutes.
     let elapsed_ms = clock.ticks().ms_since(start);
     assert!(elapsed_ms < 5_000, "{elapsed_ms} ms");
@@ -275,24 +305,24 @@ fn authorization_is_fast_with_many_acls() {
 
 #[test]
 fn authorized_operations_bits_match_broker() {
-    let mut fixture = fixture([entry("A READ User:a t")].into_iter());
+    let mut fixture = cluster_with_acls([parse_entry("A READ User:a t")].into_iter());
     let bits = |fixture: &TestCluster, resource| {
-        RequestAuthorizer::of(&fixture.ctx(0), ApiKey::Metadata).operations(resource)
+        RequestAuthorizer::of(&fixture.decision_context(0), ApiKey::Metadata).operations(resource)
     };
     fixture.caller.principal = "User:a".into();
     assert_eq!(bits(&fixture, AclResource::Topic("t")), 1 << 3 | 1 << 8);
     fixture.settings.authorizer_is_set = false;
-    let all =
+    let all_bits =
         [AclResource::Topic("t"), AclResource::Cluster].map(|resource| bits(&fixture, resource));
-    assert_eq!(all, [3576, 8096]);
+    assert_eq!(all_bits, [3576, 8096]);
 }
 
 #[test]
 fn the_audit_log_has_kafkas_lines() {
-    let mut fixture = fixture([entry("A READ User:a t")].into_iter());
+    let mut fixture = cluster_with_acls([parse_entry("A READ User:a t")].into_iter());
     fixture.caller.principal = "User:a".into();
     fixture.caller.host = "10.0.0.1".to_owned();
-    let ctx = fixture.ctx(0);
+    let ctx = fixture.decision_context(0);
     let line = |operation, resource| {
         let authorizer = RequestAuthorizer::of(&ctx, ApiKey::ElectLeaders);
         let rule = authorizer.find_rule(operation, resource);
@@ -333,12 +363,12 @@ impl std::io::Write for LogBuffer {
 
 #[test]
 fn large_request_caps_log_lines_but_counts_all() {
-    let mut fixture = fixture([entry("A READ User:a t")].into_iter());
+    let mut fixture = cluster_with_acls([parse_entry("A READ User:a t")].into_iter());
     fixture.caller.principal = "User:a".into();
     let output = LogBuffer::default();
     let writer = output.clone();
     let subscriber = tracing_subscriber::fmt().with_writer(move || writer.clone()).finish();
-    let ctx = fixture.ctx(0);
+    let ctx = fixture.decision_context(0);
     tracing::subscriber::with_default(subscriber, || {
         let authorizer = RequestAuthorizer::of(&ctx, ApiKey::DeleteTopics);
         assert!(authorizer.may(AclOperation::Read, AclResource::Topic("t")));
@@ -349,19 +379,22 @@ fn large_request_caps_log_lines_but_counts_all() {
     let output = output.0.lock().unwrap();
     let lines: Vec<&str> = std::str::from_utf8(&output).unwrap().lines().collect();
     assert_eq!(lines.len(), authorizer_log::LINES_MAX as usize + 1);
-    let last = lines.last().unwrap();
-    let denied = "User:a is Denied operation = DELETE";
-    assert!(lines[lines.len() - 2].contains(denied), "{}", lines[lines.len() - 2]);
-    assert!(last.contains("User:a has 99000 more answers for request = DeleteTopics"), "{last}");
+    let last_line = lines.last().unwrap();
+    let denied_line = "User:a is Denied operation = DELETE";
+    assert!(lines[lines.len() - 2].contains(denied_line), "{}", lines[lines.len() - 2]);
+    assert!(
+        last_line.contains("User:a has 99000 more answers for request = DeleteTopics"),
+        "{last_line}"
+    );
     let metrics = &fixture.settings.authorizations;
     assert_eq!((metrics.allowed.get(), metrics.denied.get()), (1, 100_000));
 }
 
 #[test]
 fn callers_on_a_trusted_listener_skip_authorization() {
-    let mut fixture = fixture([entry("D ALL User:* *")].into_iter());
+    let mut fixture = cluster_with_acls([parse_entry("D ALL User:* *")].into_iter());
     let authorize = |fixture: &TestCluster| {
-        let ctx = fixture.ctx(0);
+        let ctx = fixture.decision_context(0);
         let authorizer = RequestAuthorizer::of(&ctx, ApiKey::Metadata);
         (
             authorizer.may(AclOperation::Read, AclResource::Topic("t")),

@@ -11,7 +11,8 @@ use crate::features::gate::KAFKA_3_9;
 /// Keys of topics in Kafka 3.9, by name.
 pub static TOPIC_3_9: LazyLock<Vec<ConfigKey>> = LazyLock::new(|| {
     let is_same = |key: &&ConfigKey| {
-        !ADDED_LATER.contains(&key.name) && CHANGED_KEYS.iter().all(|other| other.name != key.name)
+        !ADDED_LATER.contains(&key.name)
+            && CHANGED_KEYS.iter().all(|changed_key| changed_key.name != key.name)
     };
     let mut keys: Vec<_> = TOPIC.iter().filter(is_same).chain(CHANGED_KEYS).copied().collect();
     keys.sort_unstable_by_key(|key| key.name);
@@ -29,20 +30,20 @@ const ADDED_LATER: &[&str] = &[
 /// Keys that later releases have removed or changed.
 const CHANGED_KEYS: &[ConfigKey] = &[
     list("cleanup.policy", "delete")
-        .check(ConfigValidator::AnyOf(&["compact", "delete"]))
-        .synonyms(&[synonym("log.cleanup.policy")]),
+        .with_validator(ConfigValidator::AnyOf(&["compact", "delete"]))
+        .with_synonyms(&[synonym("log.cleanup.policy")]),
     boolean("message.downconversion.enable", "true")
-        .synonyms(&[synonym("log.message.downconversion.enable")]),
+        .with_synonyms(&[synonym("log.message.downconversion.enable")]),
     string("message.format.version", "3.0-IV1")
-        .check(ConfigValidator::MessageFormat)
-        .synonyms(&[synonym("log.message.format.version")]),
+        .with_validator(ConfigValidator::MessageFormat)
+        .with_synonyms(&[synonym("log.message.format.version")]),
     long("message.timestamp.after.max.ms", LONG_MAX)
         .at_least(0)
-        .synonyms(&[synonym("log.message.timestamp.after.max.ms")]),
+        .with_synonyms(&[synonym("log.message.timestamp.after.max.ms")]),
     long("message.timestamp.difference.max.ms", LONG_MAX)
         .at_least(0)
-        .synonyms(&[synonym("log.message.timestamp.difference.max.ms")]),
-    int("segment.bytes", "1073741824").at_least(14).synonyms(&[synonym("log.segment.bytes")]),
+        .with_synonyms(&[synonym("log.message.timestamp.difference.max.ms")]),
+    int("segment.bytes", "1073741824").at_least(14).with_synonyms(&[synonym("log.segment.bytes")]),
 ];
 
 /// The releases up to the first supported `metadata.version`, each with its number of `-IVn` versions.

@@ -12,7 +12,7 @@ use crate::ids::{BrokerId, ConfigKind, ConfigResource};
 use crate::records::{ClearElrRecord, ConfigRecord, Record};
 use crate::refusal::{Refusal, invalid_config};
 use crate::rules::config_keys::{self, is_policy_key};
-use crate::rules::maintenance::demotions::broker_of_key;
+use crate::rules::maintenance::demotions::broker_from_key;
 use crate::rules::moves::intent::is_managed_key;
 use crate::rules::{DecisionContext, RECORDS_PER_DECISION_MAX};
 use crate::text_normalization::list;
@@ -35,24 +35,24 @@ pub struct ConfigChanges<'a> {
 pub fn records(
     ctx: &DecisionContext<'_>,
     resource: &ConfigResource,
-    existing: &Overrides<'_>,
+    old_config: &Overrides<'_>,
     changes: &ConfigChanges<'_>,
     layers: &ConfigLayers<'_>,
     is_new: bool,
 ) -> Result<Vec<Record>, Refusal> {
-    let entries = changed_entries(resource, existing, changes);
+    let entries = changed_entries(resource, old_config, changes);
     let elr = ctx.image.features().elr_enabled();
-    let mut resulting = known_configs(resource.kind, existing);
+    let mut new_config = known_configs(resource.kind, old_config);
     for (key, value) in &entries {
-        check_key(ctx, resource, existing, key, *value, elr)?;
+        check_key(ctx, resource, old_config, key, *value, elr)?;
         match value {
-            Some(value) => resulting.insert(key, value),
-            None => resulting.remove(key),
+            Some(value) => new_config.insert(key, value),
+            None => new_config.remove(key),
         };
     }
-    validate::resource(resource.kind, &resource.name, existing, &resulting, layers)?;
+    validate::resource(resource.kind, &resource.name, old_config, &new_config, layers)?;
     if !is_new {
-        check_exists(ctx, resource)?;
+        check_resource_exists(ctx, resource)?;
     }
     let record = |(name, value): (&str, Option<&str>)| {
         Record::from(ConfigRecord {
@@ -68,39 +68,39 @@ pub fn records(
 
 /// The existing configuration without unknown keys. Old logs can contain keys that were removed from Kafka,
 /// and those must not prevent other changes (`SupportedConfigChecker`, 4.3.1).
-fn known_configs<'a>(kind: ConfigKind, existing: &Overrides<'a>) -> Overrides<'a> {
+fn known_configs<'a>(kind: ConfigKind, old_config: &Overrides<'a>) -> Overrides<'a> {
     let is_known = |key: &str| {
         kind == ConfigKind::Broker || config_keys::find(config_keys::of(kind), key).is_some()
     };
-    existing.iter().filter(|(key, _)| is_known(key)).map(|(key, value)| (*key, *value)).collect()
+    old_config.iter().filter(|(key, _)| is_known(key)).map(|(key, value)| (*key, *value)).collect()
 }
 
 /// Key and value of each record. Unchanged values are skipped, except for brokers, which reload a key even if
 /// its value stays the same (KAFKA-14136).
 fn changed_entries<'a>(
     resource: &ConfigResource,
-    existing: &Overrides<'_>,
+    old_config: &Overrides<'_>,
     changes: &'a ConfigChanges<'_>,
 ) -> Vec<(&'a str, Option<&'a str>)> {
-    let named = changes.named.iter().map(|(key, value)| (*key, value.as_deref()));
+    let named_entries = changes.named.iter().map(|(key, value)| (*key, value.as_deref()));
     let is_change = |(key, value): &(&str, Option<&str>)| {
-        resource.kind == ConfigKind::Broker || existing.get(key).copied() != *value
+        resource.kind == ConfigKind::Broker || old_config.get(key).copied() != *value
     };
     let is_protected = |key: &str| {
         is_managed_key(resource, key)
             || is_policy_key(resource, key)
-            || broker_of_key(resource, key).is_some()
+            || broker_from_key(resource, key).is_some()
     };
-    let unnamed = changes.unnamed.iter().filter(|key| !is_protected(key));
-    let unnamed = unnamed.map(|key| (*key, None));
-    named.filter(is_change).chain(unnamed).collect()
+    let unnamed_keys = changes.unnamed.iter().filter(|key| !is_protected(key));
+    let deleted_entries = unnamed_keys.map(|key| (*key, None));
+    named_entries.filter(is_change).chain(deleted_entries).collect()
 }
 
 /// Checks each record, before the resulting configuration is checked as a whole.
 fn check_key(
     ctx: &DecisionContext<'_>,
     resource: &ConfigResource,
-    existing: &Overrides<'_>,
+    old_config: &Overrides<'_>,
     key: &str,
     value: Option<&str>,
     elr: bool,
@@ -118,22 +118,22 @@ fn check_key(
             ));
         }
     }
-    if is_managed_key(resource, key) && existing.get(key).copied() != value {
+    if is_managed_key(resource, key) && old_config.get(key).copied() != value {
         return Err(invalid_config(format!(
             "{key} cannot be altered: use yakt decommission, yakt rebalance, yakt replication-factor or yakt moves."
         )));
     }
-    if is_policy_key(resource, key) && existing.get(key).copied() != value {
+    if is_policy_key(resource, key) && old_config.get(key).copied() != value {
         return Err(invalid_config(format!("{key} cannot be altered: use yakt policy.")));
     }
-    if broker_of_key(resource, key).is_some() && existing.get(key).copied() != value {
+    if broker_from_key(resource, key).is_some() && old_config.get(key).copied() != value {
         return Err(invalid_config(format!("{key} cannot be altered: use yakt demote.")));
     }
     if is_broker && key == CORDONED_LOG_DIRS {
-        check_cordoned(ctx, existing, value.unwrap_or_default())?;
+        check_cordoned_dirs(ctx, old_config, value.unwrap_or_default())?;
     }
-    let longest = value.unwrap_or_default().len().max(key.len()).max(resource.name.len());
-    if longest > TEXT_BYTES_MAX {
+    let max_length = value.unwrap_or_default().len().max(key.len()).max(resource.name.len());
+    if max_length > TEXT_BYTES_MAX {
         return Err(invalid_config(format!(
             "The configuration value cannot be added because it exceeds the maximum value size of \
              {TEXT_BYTES_MAX} bytes."
@@ -144,9 +144,9 @@ fn check_key(
 
 /// Checks a change of `cordoned.log.dirs`. Controllers know directories only by id. So requests that did not
 /// come through the broker itself can remove entries, but not add any.
-fn check_cordoned(
+fn check_cordoned_dirs(
     ctx: &DecisionContext<'_>,
-    existing: &Overrides<'_>,
+    old_config: &Overrides<'_>,
     value: &str,
 ) -> Result<(), Refusal> {
     if ctx.image.features().metadata_version() < Some(gate::CORDONED_DIRECTORIES) {
@@ -155,8 +155,8 @@ fn check_cordoned(
              metadata.version >= 4.3-IV0",
         ));
     }
-    let before = existing.get(CORDONED_LOG_DIRS).copied().unwrap_or_default();
-    let is_new = |dir: &str| list(before).all(|other| other != dir);
+    let old_dirs = old_config.get(CORDONED_LOG_DIRS).copied().unwrap_or_default();
+    let is_new = |dir: &str| list(old_dirs).all(|old_dir| old_dir != dir);
     if !ctx.caller.forwarded && list(value).any(is_new) {
         return Err(invalid_config(
             "When updating cordoned.log.dirs via controllers, the new value must be a subset of \
@@ -167,7 +167,10 @@ fn check_cordoned(
 }
 
 /// Checks that the resource exists. Groups and client-metrics subscriptions are created by configuring them.
-fn check_exists(ctx: &DecisionContext<'_>, resource: &ConfigResource) -> Result<(), Refusal> {
+fn check_resource_exists(
+    ctx: &DecisionContext<'_>,
+    resource: &ConfigResource,
+) -> Result<(), Refusal> {
     let name = &resource.name;
     match resource.kind {
         ConfigKind::Topic if ctx.image.topic_by_name(name).is_none() => Err(Refusal::new(
@@ -196,7 +199,7 @@ pub fn clear_elr(ctx: &DecisionContext<'_>, records: &[Record]) -> Vec<Record> {
     if !ctx.image.features().elr_enabled() {
         return Vec::new();
     }
-    let cleared = records.iter().filter_map(|record| match record {
+    let clear_elr_records = records.iter().filter_map(|record| match record {
         Record::Config(config) if config.name == MIN_INSYNC_REPLICAS => {
             let is_topic = config.resource_type == ConfigKind::Topic as i8;
             let topic_name = if is_topic { config.resource_name.clone() } else { String::new() };
@@ -204,7 +207,7 @@ pub fn clear_elr(ctx: &DecisionContext<'_>, records: &[Record]) -> Vec<Record> {
         }
         _ => None,
     });
-    cleared.collect()
+    clear_elr_records.collect()
 }
 
 #[cfg(test)]
@@ -214,14 +217,20 @@ mod tests {
 
     #[test]
     fn record_generation_stops_after_limit() {
-        let fixture = TestCluster::new().brokers(1);
+        let fixture = TestCluster::new().with_brokers(1);
         let keys: Vec<String> = (0..20_000).map(|key| key.to_string()).collect();
-        let named = keys.iter().map(|key| (key.as_str(), None)).collect();
-        let changes = ConfigChanges { named, unnamed: Vec::new() };
-        let empty = Overrides::new();
+        let named_entries = keys.iter().map(|key| (key.as_str(), None)).collect();
+        let changes = ConfigChanges { named: named_entries, unnamed: Vec::new() };
+        let empty_config = Overrides::new();
         let broker = ConfigResource::broker(BrokerId(1));
-        let result =
-            records(&fixture.ctx(1), &broker, &empty, &changes, &ConfigLayers::default(), false);
+        let result = records(
+            &fixture.decision_context(1),
+            &broker,
+            &empty_config,
+            &changes,
+            &ConfigLayers::default(),
+            false,
+        );
         assert_eq!(result.unwrap().len(), RECORDS_PER_DECISION_MAX + 1);
     }
 }

@@ -26,14 +26,14 @@ impl TopicDefaults {
     /// The values in these layers.
     pub fn of(layers: &ConfigLayers<'_>) -> Self {
         let keys = layers.topic_keys().iter().filter(|key| !key.internal);
-        let list: Vec<_> = keys.map(|key| entry(key, layers.resolve(key))).collect();
-        let mut encoded = BytesMut::new();
-        put_length(&mut encoded, list.len());
+        let list: Vec<_> = keys.map(|key| config_entry(key, layers.resolve(key))).collect();
+        let mut encoded_configs = BytesMut::new();
+        put_length(&mut encoded_configs, list.len());
         for config in &list {
-            let result = config.encode(&mut encoded, CONFIGS_SINCE_VERSION);
+            let result = config.encode(&mut encoded_configs, CONFIGS_SINCE_VERSION);
             result.expect("names and values are shorter than the protocol's longest string");
         }
-        Self { list, encoded: encoded.freeze() }
+        Self { list, encoded: encoded_configs.freeze() }
     }
 }
 
@@ -49,11 +49,11 @@ pub fn of_topic(
 ) -> Vec<CreatableTopicConfigs> {
     let keys =
         layers.topic_keys().iter().filter(|key| !key.internal || overrides.contains_key(key.name));
-    keys.map(|key| entry(key, layers.topic(key, overrides))).collect()
+    keys.map(|key| config_entry(key, layers.topic(key, overrides))).collect()
 }
 
-fn entry(key: &ConfigKey, resolved: ResolvedConfig<'_>) -> CreatableTopicConfigs {
-    let value = match resolved.value {
+fn config_entry(key: &ConfigKey, resolved_config: ResolvedConfig<'_>) -> CreatableTopicConfigs {
+    let value = match resolved_config.value {
         // Most values are static defaults, which need no copy.
         Some(value) if key.default == Some(&*value) => key.default.map(StrBytes::from_static_str),
         value => value.map(|value| StrBytes::from_string(value.into_owned())),
@@ -61,7 +61,7 @@ fn entry(key: &ConfigKey, resolved: ResolvedConfig<'_>) -> CreatableTopicConfigs
     CreatableTopicConfigs::default()
         .with_name(key.name.into())
         .with_value(value)
-        .with_config_source(resolved.source as i8)
+        .with_config_source(resolved_config.source as i8)
 }
 
 /// The last changes of the dynamic configuration layers, and the release of the brokers.
@@ -79,7 +79,7 @@ impl LayerMarks {
         Self {
             node: last_change(ConfigResource::broker(view.settings.node_id)),
             cluster: last_change(ConfigResource::cluster()),
-            is_kafka_3_9: kafka_3_9::is_every_broker(view.image),
+            is_kafka_3_9: kafka_3_9::has_only_3_9_brokers(view.image),
         }
     }
 }

@@ -11,20 +11,20 @@ use crate::ids::ConfigKind;
 use crate::refusal::{Refusal, invalid_config, invalid_request};
 use crate::rules::config_keys::{BROKER, ConfigKey, find};
 
-/// Checks name and values of a resource: `existing` is its current configuration, `resulting` the one after
+/// Checks name and values of a resource: `old_config` is its current configuration, `new_config` the one after
 /// the change. Values of brokers are not checked, because the forwarding broker has done that.
 pub fn resource(
     kind: ConfigKind,
     name: &str,
-    existing: &Overrides<'_>,
-    resulting: &Overrides<'_>,
+    old_config: &Overrides<'_>,
+    new_config: &Overrides<'_>,
     layers: &ConfigLayers<'_>,
 ) -> Result<(), Refusal> {
     match kind {
-        ConfigKind::Topic => topic::check(name, existing, resulting, layers),
+        ConfigKind::Topic => topic::validate_topic_config(name, old_config, new_config, layers),
         ConfigKind::Broker => check_broker_name(name),
-        ConfigKind::ClientMetrics => client_metrics::check(name, resulting),
-        ConfigKind::Group => group::check(name, resulting, layers),
+        ConfigKind::ClientMetrics => client_metrics::validate_client_metrics(name, new_config),
+        ConfigKind::Group => group::validate_group_config(name, new_config, layers),
     }
 }
 
@@ -47,14 +47,14 @@ fn check_broker_name(name: &str) -> Result<(), Refusal> {
 /// Parses every value. `unknown_key_error` creates the refusal for a key that is not in the table.
 fn check_values(
     table: &'static [ConfigKey],
-    resulting: &Overrides<'_>,
+    new_config: &Overrides<'_>,
     unknown_key_error: impl Fn(String) -> Refusal,
 ) -> Result<(), Refusal> {
     let lookup = |(name, text)| find(table, name).map(|key| (key, text)).ok_or(name);
-    if let Some(key) = resulting.iter().find_map(|(name, text)| lookup((*name, *text)).err()) {
+    if let Some(key) = new_config.iter().find_map(|(name, text)| lookup((*name, *text)).err()) {
         return Err(unknown_key_error(key.to_owned()));
     }
-    for (key, text) in resulting.iter().filter_map(|(name, text)| lookup((*name, *text)).ok()) {
+    for (key, text) in new_config.iter().filter_map(|(name, text)| lookup((*name, *text)).ok()) {
         parse(key, text).map_err(invalid_config)?;
     }
     Ok(())
@@ -64,16 +64,16 @@ fn check_values(
 fn resolve_number(
     table: &'static [ConfigKey],
     name: &str,
-    resulting: &Overrides<'_>,
+    new_config: &Overrides<'_>,
     layers: &ConfigLayers<'_>,
 ) -> i64 {
     let Some(key) = find(table, name) else {
         return 0;
     };
-    let configured =
-        resulting.get(name).map(|text| (*text).into()).or_else(|| layers.resolve(key).value);
-    as_number(key, configured.as_deref())
-        .or_else(|| as_number(key, key.default))
+    let configured_value =
+        new_config.get(name).map(|text| (*text).into()).or_else(|| layers.resolve(key).value);
+    parse_number(key, configured_value.as_deref())
+        .or_else(|| parse_number(key, key.default))
         .unwrap_or_default()
 }
 
@@ -81,13 +81,13 @@ fn broker_number(name: &str, layers: &ConfigLayers<'_>) -> i64 {
     let Some(key) = find(BROKER, name) else {
         return 0;
     };
-    let configured = layers.broker(name);
-    as_number(key, configured.as_deref())
-        .or_else(|| as_number(key, key.default))
+    let configured_value = layers.broker(name);
+    parse_number(key, configured_value.as_deref())
+        .or_else(|| parse_number(key, key.default))
         .unwrap_or_default()
 }
 
-fn as_number(key: &ConfigKey, text: Option<&str>) -> Option<i64> {
+fn parse_number(key: &ConfigKey, text: Option<&str>) -> Option<i64> {
     match parse(key, text?) {
         Ok(ConfigValue::Number(number)) => Some(number),
         _ => None,

@@ -22,19 +22,21 @@ pub enum ConfigValue {
 
 /// Parses `text` as a value of `key`. The error is a sentence that names both.
 pub fn parse(key: &ConfigKey, text: &str) -> Result<ConfigValue, String> {
-    let value = parse_type(key.kind, trim(text)).ok_or_else(|| match key.kind {
+    let value = parse_type(key.kind, java_trim(text)).ok_or_else(|| match key.kind {
         ConfigType::Boolean => {
-            invalid_value(key, text, "Expected value to be either true or false")
+            invalid_value_message(key, text, "Expected value to be either true or false")
         }
-        kind => invalid_value(key, text, &format!("Not a number of type {}", type_name(kind))),
+        kind => {
+            invalid_value_message(key, text, &format!("Not a number of type {}", type_name(kind)))
+        }
     })?;
-    check(key, text, &value)?;
+    validate_value(key, text, &value)?;
     Ok(value)
 }
 
 /// The value as Kafka prints it after parsing; unchanged if it cannot be parsed.
 pub fn canonical(key: &ConfigKey, text: &str) -> String {
-    match parse_type(key.kind, trim(text)) {
+    match parse_type(key.kind, java_trim(text)) {
         Some(value) => value.to_string(),
         None => text.to_owned(),
     }
@@ -60,7 +62,7 @@ fn parse_type(kind: ConfigType, text: &str) -> Option<ConfigValue> {
         ConfigType::String | ConfigType::Class | ConfigType::Password => {
             Some(ConfigValue::Text(text.to_owned()))
         }
-        ConfigType::List => Some(ConfigValue::List(elements(text))),
+        ConfigType::List => Some(ConfigValue::List(split_list(text))),
     }
 }
 
@@ -70,38 +72,38 @@ fn parse_double(text: &str) -> Option<f64> {
         return parse_hexadecimal(hex.trim_end_matches(['d', 'f']));
     }
     let text = text.strip_suffix(['d', 'D', 'f', 'F']).unwrap_or(text);
-    let unsigned = text.trim_start_matches(['+', '-']);
-    let is_number = !unsigned.contains(|c: char| c.is_alphabetic() && !"eE".contains(c));
-    let is_special = matches!(unsigned, "NaN" | "Infinity");
+    let unsigned_text = text.trim_start_matches(['+', '-']);
+    let is_number = !unsigned_text.contains(|c: char| c.is_alphabetic() && !"eE".contains(c));
+    let is_special = matches!(unsigned_text, "NaN" | "Infinity");
     (is_number || is_special).then(|| text.parse().ok()).flatten()
 }
 
 /// Parses `1.8p-3`: hexadecimal digits and a power of 2.
 fn parse_hexadecimal(text: &str) -> Option<f64> {
     let (digits, power) = text.split_once('p')?;
-    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-    let number = u64::from_str_radix(&format!("{whole}{fraction}"), 16).ok()?;
+    let (integer_part, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+    let number = u64::from_str_radix(&format!("{integer_part}{fraction}"), 16).ok()?;
     let power = power.parse::<i32>().ok()?.checked_sub(4 * fraction.len() as i32)?;
     Some(number as f64 * 2_f64.powi(power))
 }
 
-fn elements(text: &str) -> Vec<String> {
+fn split_list(text: &str) -> Vec<String> {
     if text.is_empty() {
         return Vec::new();
     }
-    text.split(',').map(|element| trim(element).to_owned()).collect()
+    text.split(',').map(|element| java_trim(element).to_owned()).collect()
 }
 
-fn check(key: &ConfigKey, text: &str, value: &ConfigValue) -> Result<(), String> {
+fn validate_value(key: &ConfigKey, text: &str, value: &ConfigValue) -> Result<(), String> {
     match (key.check, value) {
         (ConfigValidator::AtLeast(min), ConfigValue::Number(number)) if *number < min => {
-            Err(invalid_value(key, text, &format!("Value must be at least {min}")))
+            Err(invalid_value_message(key, text, &format!("Value must be at least {min}")))
         }
         (ConfigValidator::Between(min, _), ConfigValue::Number(number)) if *number < min => {
-            Err(invalid_value(key, text, &format!("Value must be at least {min}")))
+            Err(invalid_value_message(key, text, &format!("Value must be at least {min}")))
         }
         (ConfigValidator::Between(_, max), ConfigValue::Number(number)) if *number > max => {
-            Err(invalid_value(key, text, &format!("Value must be no more than {max}")))
+            Err(invalid_value_message(key, text, &format!("Value must be no more than {max}")))
         }
         (ConfigValidator::Between(min, max), ConfigValue::Double(number))
             if !(min as f64..=max as f64).contains(number) =>
@@ -111,32 +113,40 @@ fn check(key: &ConfigKey, text: &str, value: &ConfigValue) -> Result<(), String>
                 Some(_) => format!("no more than {max}"),
                 None => format!("between {min} and {max}"),
             };
-            Err(invalid_value(key, text, &format!("Value must be {requirement}")))
+            Err(invalid_value_message(key, text, &format!("Value must be {requirement}")))
         }
         (ConfigValidator::GzipLevel, ConfigValue::Number(number))
             if *number != -1 && !(1..=9).contains(number) =>
         {
-            Err(invalid_value(key, text, "Value must be between 1 and 9 or equal to -1"))
+            Err(invalid_value_message(key, text, "Value must be between 1 and 9 or equal to -1"))
         }
         (ConfigValidator::OneOf(allowed), ConfigValue::Text(selected))
             if !allowed.contains(&selected.as_str()) =>
         {
-            Err(invalid_value(key, text, &format!("String must be one of: {}", allowed.join(", "))))
+            Err(invalid_value_message(
+                key,
+                text,
+                &format!("String must be one of: {}", allowed.join(", ")),
+            ))
         }
-        (ConfigValidator::EachOf(allowed), ConfigValue::List(selected)) => {
-            check_distinct(key, selected)?;
-            check_allowed(key, allowed, selected)
+        (ConfigValidator::EachOf(allowed_values), ConfigValue::List(selected_values)) => {
+            check_no_duplicates(key, selected_values)?;
+            check_allowed_values(key, allowed_values, selected_values)
         }
-        (ConfigValidator::AnyOf(allowed), ConfigValue::List(selected)) => {
-            check_allowed(key, allowed, selected)
+        (ConfigValidator::AnyOf(allowed_values), ConfigValue::List(selected_values)) => {
+            check_allowed_values(key, allowed_values, selected_values)
         }
         // Brokers read this value without trimming it.
         (ConfigValidator::MessageFormat, _) if !is_message_format(text) => {
-            Err(invalid_value(key, text, &format!("Version {text} is not a valid version")))
+            Err(invalid_value_message(key, text, &format!("Version {text} is not a valid version")))
         }
-        (ConfigValidator::Distinct, ConfigValue::List(selected)) => check_distinct(key, selected),
-        (ConfigValidator::Replicas, ConfigValue::List(selected)) if !is_replicas(selected) => {
-            Err(invalid_value(
+        (ConfigValidator::Distinct, ConfigValue::List(selected_values)) => {
+            check_no_duplicates(key, selected_values)
+        }
+        (ConfigValidator::Replicas, ConfigValue::List(selected_values))
+            if !is_replica_list(selected_values) =>
+        {
+            Err(invalid_value_message(
                 key,
                 text,
                 &format!(
@@ -149,7 +159,7 @@ fn check(key: &ConfigKey, text: &str, value: &ConfigValue) -> Result<(), String>
         (ConfigValidator::OffsetReset, ConfigValue::Text(selected))
             if !is_offset_reset(selected) =>
         {
-            Err(invalid_value(
+            Err(invalid_value_message(
                 key,
                 text,
                 "The value must be either 'earliest', 'latest' or of the format \
@@ -160,31 +170,35 @@ fn check(key: &ConfigKey, text: &str, value: &ConfigValue) -> Result<(), String>
     }
 }
 
-fn check_allowed(key: &ConfigKey, allowed: &[&str], selected: &[String]) -> Result<(), String> {
-    match selected.iter().find(|element| !allowed.contains(&element.as_str())) {
-        Some(unknown) => Err(invalid_value(
+fn check_allowed_values(
+    key: &ConfigKey,
+    allowed_values: &[&str],
+    selected_values: &[String],
+) -> Result<(), String> {
+    match selected_values.iter().find(|element| !allowed_values.contains(&element.as_str())) {
+        Some(unknown_value) => Err(invalid_value_message(
             key,
-            unknown,
-            &format!("String must be one of: {}", allowed.join(", ")),
+            unknown_value,
+            &format!("String must be one of: {}", allowed_values.join(", ")),
         )),
         None => Ok(()),
     }
 }
 
-fn check_distinct(key: &ConfigKey, selected: &[String]) -> Result<(), String> {
-    let mut sorted: Vec<&String> = selected.iter().collect();
-    sorted.sort_unstable();
-    if sorted.windows(2).any(|pair| pair[0] == pair[1]) {
+fn check_no_duplicates(key: &ConfigKey, selected_values: &[String]) -> Result<(), String> {
+    let mut sorted_values: Vec<&String> = selected_values.iter().collect();
+    sorted_values.sort_unstable();
+    if sorted_values.windows(2).any(|pair| pair[0] == pair[1]) {
         return Err(format!("Configuration '{}' values must not be duplicated.", key.name));
     }
-    if selected.iter().any(String::is_empty) {
+    if selected_values.iter().any(String::is_empty) {
         return Err(format!("Configuration '{}' values must not be empty.", key.name));
     }
     Ok(())
 }
 
 /// `*`, or elements that are empty or `digits:digits`.
-fn is_replicas(selected: &[String]) -> bool {
+fn is_replica_list(selected_values: &[String]) -> bool {
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let is_replica = |element: &String| {
         element.is_empty()
@@ -192,7 +206,7 @@ fn is_replicas(selected: &[String]) -> bool {
                 .split_once(':')
                 .is_some_and(|(partition, broker)| is_number(partition) && is_number(broker))
     };
-    selected.iter().all(is_replica) || selected.concat() == "*"
+    selected_values.iter().all(is_replica) || selected_values.concat() == "*"
 }
 
 fn is_offset_reset(text: &str) -> bool {
@@ -203,23 +217,27 @@ fn is_offset_reset(text: &str) -> bool {
 /// Whether the text is an ISO 8601 duration that Java reads and that is not negative.
 fn is_positive_duration(text: &str) -> bool {
     let text = text.to_ascii_uppercase();
-    let Some(rest) = text.strip_prefix('P') else {
+    let Some(remaining_text) = text.strip_prefix('P') else {
         return false;
     };
-    let (days, time) = match rest.split_once('T') {
+    let (days, time) = match remaining_text.split_once('T') {
         Some((days, time)) => (days, Some(time)),
-        None => (rest, None),
+        None => (remaining_text, None),
     };
     let mut fields = 0;
-    let days_rest = take_field(days, 'D', false, &mut fields);
+    let days_rest = skip_duration_field(days, 'D', false, &mut fields);
     let time_rest = match time {
         None => Some(""),
         Some(time) => {
-            let before = fields;
-            let rest = take_field(time, 'H', false, &mut fields)
-                .and_then(|rest| take_field(rest, 'M', false, &mut fields))
-                .and_then(|rest| take_field(rest, 'S', true, &mut fields));
-            if fields == before { None } else { rest }
+            let fields_before = fields;
+            let remaining_text = skip_duration_field(time, 'H', false, &mut fields)
+                .and_then(|remaining_text| {
+                    skip_duration_field(remaining_text, 'M', false, &mut fields)
+                })
+                .and_then(|remaining_text| {
+                    skip_duration_field(remaining_text, 'S', true, &mut fields)
+                });
+            if fields == fields_before { None } else { remaining_text }
         }
     };
     fields > 0 && days_rest == Some("") && time_rest == Some("")
@@ -227,29 +245,34 @@ fn is_positive_duration(text: &str) -> bool {
 
 /// The rest of `text` after a field like `12D`, or all of it if it does not begin with such a field. `None`
 /// if the field is invalid.
-fn take_field<'a>(text: &'a str, unit: char, fraction: bool, fields: &mut u32) -> Option<&'a str> {
-    let Some((number, rest)) = text.split_once(unit) else {
+fn skip_duration_field<'a>(
+    text: &'a str,
+    unit: char,
+    fraction: bool,
+    fields: &mut u32,
+) -> Option<&'a str> {
+    let Some((number, remaining_text)) = text.split_once(unit) else {
         return Some(text);
     };
-    let (whole, part) = match number.split_once(['.', ',']) {
-        Some((whole, part)) if fraction => (whole, part),
+    let (integer_part, part) = match number.split_once(['.', ',']) {
+        Some((integer_part, part)) if fraction => (integer_part, part),
         Some(_) => return None,
         None => (number, ""),
     };
-    let digits = whole.strip_prefix('+').unwrap_or(whole);
+    let digits = integer_part.strip_prefix('+').unwrap_or(integer_part);
     let is_valid =
         digits.bytes().all(|byte| byte.is_ascii_digit()) && digits.parse::<i64>().is_ok();
     let is_fraction_valid = part.len() <= 9 && part.bytes().all(|byte| byte.is_ascii_digit());
     *fields += 1;
-    (is_valid && is_fraction_valid).then_some(rest)
+    (is_valid && is_fraction_valid).then_some(remaining_text)
 }
 
 /// Java's `trim`: removes all characters up to and including the space.
-fn trim(text: &str) -> &str {
+fn java_trim(text: &str) -> &str {
     text.trim_matches(|character| character <= ' ')
 }
 
-fn invalid_value(key: &ConfigKey, value: &str, reason: &str) -> String {
+fn invalid_value_message(key: &ConfigKey, value: &str, reason: &str) -> String {
     let display_value = if key.is_sensitive() { "[hidden]" } else { value };
     format!("Invalid value {display_value} for configuration {}: {reason}", key.name)
 }
@@ -297,14 +320,14 @@ mod tests {
     use super::*;
     use crate::rules::config_keys::{BROKER, CLIENT_METRICS, GROUP, TOPIC, find};
 
-    fn key(name: &str) -> &'static ConfigKey {
+    fn find_key(name: &str) -> &'static ConfigKey {
         let mut rows = [TOPIC, GROUP, CLIENT_METRICS, BROKER].iter().map(|table| find(table, name));
         rows.find_map(|row| row).expect(name)
     }
 
     #[test]
     fn values_are_read_and_printed_as_kafka_does() {
-        for (name, text, printed) in [
+        for (name, text, printed_text) in [
             ("retention.ms", " 100\n", "100"),
             ("retention.ms", "+5", "5"),
             ("retention.ms", "-1", "-1"),
@@ -329,9 +352,9 @@ mod tests {
             ("share.auto.offset.reset", "by_duration:p2dt3m", "by_duration:p2dt3m"),
             ("metrics", "", ""),
         ] {
-            let value = parse(key(name), text).unwrap_or_else(|error| panic!("{error}"));
-            assert_eq!(value.to_string(), printed, "{name}={text}");
-            assert_eq!(canonical(key(name), text), printed);
+            let value = parse(find_key(name), text).unwrap_or_else(|error| panic!("{error}"));
+            assert_eq!(value.to_string(), printed_text, "{name}={text}");
+            assert_eq!(canonical(find_key(name), text), printed_text);
         }
     }
 
@@ -369,7 +392,7 @@ mod tests {
             ("share.auto.offset.reset", "by_duration:PT-1S", "must be either"),
             ("share.auto.offset.reset", "by_duration:P", "must be either"),
         ] {
-            let error = parse(key(name), text).unwrap_err();
+            let error = parse(find_key(name), text).unwrap_err();
             assert!(error.contains(expected), "{name}={text}: {error}");
         }
     }

@@ -65,25 +65,30 @@ pub fn evaluate(cluster: &ClusterCondition<'_>) -> ClusterHealth {
     let is_complete = quorum.active;
     let partitions = PartitionProblems::from_context(&cluster.view);
     let failed_dirs = partitions.failed_dirs.clone();
-    let problems = problems(cluster, partitions);
+    let problems = find_problems(cluster, partitions);
     let mut health = ClusterHealth { node_id, is_complete, problems, moves: None, failed_dirs };
-    health.add_paths(&BTreeMap::new());
+    health.add_log_dir_paths(&BTreeMap::new());
     health
 }
 
 /// Most partitions and configurations that [`evaluate`] looks at.
 pub fn items_to_read(image: &Image) -> usize {
     let counts = image.counts();
-    let partitions = if PartitionProblems::may_exist_in(image) { counts.partitions } else { 0 };
+    let partitions =
+        if PartitionProblems::may_exist_in_image(image) { counts.partitions } else { 0 };
     partitions + if kafka_3_9::may_block_upgrade(image) { counts.topics } else { 0 }
 }
 
 /// All problems of the cluster, in the order of their kinds: the most urgent ones first.
-fn problems(cluster: &ClusterCondition<'_>, partitions: PartitionProblems) -> Vec<HealthProblem> {
+fn find_problems(
+    cluster: &ClusterCondition<'_>,
+    partitions: PartitionProblems,
+) -> Vec<HealthProblem> {
     let ClusterCondition { view, nodes, .. } = cluster;
     let image = view.image;
     let brokers = image.brokers().filter(|broker| broker.fenced).map(|broker| broker.id);
-    let diverged = cluster.diverged_brokers.iter().map(|diverged| diverged.broker);
+    let diverged_broker =
+        cluster.diverged_brokers.iter().map(|diverged_broker| diverged_broker.broker);
     let is_migrated = image.features().handed_over_by().is_some();
     let blocking_topics =
         if is_migrated { Vec::new() } else { kafka_3_9::topics_blocking_upgrade(image) };
@@ -100,20 +105,22 @@ fn problems(cluster: &ClusterCondition<'_>, partitions: PartitionProblems) -> Ve
             usize::from(nodes.iter().any(|node| node.old_controller_leads)),
             [],
         ),
-        HealthProblem::from_nodes("diverged_brokers", diverged),
+        HealthProblem::from_nodes("diverged_brokers", diverged_broker),
         cluster.refused_brokers(),
         HealthProblem::from_nodes("brokers_without_metadata", cluster.brokers_without_metadata()),
-        partitions.offline.problem("offline_partitions"),
-        partitions.under_min_isr.problem("under_min_isr_partitions"),
+        partitions.offline_partitions.into_problem("offline_partitions"),
+        partitions.under_min_isr.into_problem("under_min_isr_partitions"),
         HealthProblem::from_nodes("failed_log_dirs", partitions.failed_dirs.keys().copied()),
-        partitions.under_replicated.problem("under_replicated_partitions").map(|mut problem| {
-            if !partitions.failed_dirs.is_empty() {
-                problem.hint += " That does not help those in a failed log directory.";
-            }
-            problem
-        }),
+        partitions.under_replicated_partitions.into_problem("under_replicated_partitions").map(
+            |mut problem| {
+                if !partitions.failed_dirs.is_empty() {
+                    problem.hint += " That does not help those in a failed log directory.";
+                }
+                problem
+            },
+        ),
         HealthProblem::from_nodes("fenced_brokers", brokers),
-        HealthProblem::from_nodes("demoted_brokers", Demotions::of(image).demoted()),
+        HealthProblem::from_nodes("demoted_brokers", Demotions::of(image).demoted_brokers()),
         HealthProblem::from_nodes("offline_controllers", cluster.filter_voters(is_unresponsive)),
         HealthProblem::from_nodes("lagging_controllers", cluster.filter_voters(is_lagging)),
         HealthProblem::from_nodes("low_disk_space", cluster.filter_nodes(is_short_of_disk_space)),
@@ -138,12 +145,13 @@ impl ClusterCondition<'_> {
     /// The brokers that cannot register, with the reason of the first one as the hint. Diverged brokers have a problem
     /// of their own.
     fn refused_brokers(&self) -> Option<HealthProblem> {
-        let is_diverged = |id| self.diverged_brokers.iter().any(|diverged| diverged.broker == id);
-        let mut refused =
+        let is_diverged =
+            |id| self.diverged_brokers.iter().any(|diverged_broker| diverged_broker.broker == id);
+        let mut refusals =
             self.refused_brokers.iter().filter(|refusal| !is_diverged(refusal.0)).peekable();
-        let hint = refused.peek().map(|(id, reason)| format!("Broker {}: {reason}", id.0))?;
+        let hint = refusals.peek().map(|(id, reason)| format!("Broker {}: {reason}", id.0))?;
         let problem =
-            HealthProblem::from_nodes("refused_brokers", refused.map(|refusal| refusal.0))?;
+            HealthProblem::from_nodes("refused_brokers", refusals.map(|refusal| refusal.0))?;
         Some(HealthProblem { hint: hint.into(), ..problem })
     }
 
@@ -158,9 +166,9 @@ impl ClusterCondition<'_> {
             let mut rows = self.replicas.iter().filter(|replica| replica.id == id);
             rows.any(|replica| self.now - replica.last_caught_up_ms <= BROKER_FETCH_TIMEOUT_MS)
         };
-        let alive =
+        let unfenced_brokers =
             image.brokers().filter(|broker| !broker.fenced && !image.is_sessionless(broker.id));
-        alive.map(|broker| broker.id).filter(|id| !is_caught_up(*id)).collect()
+        unfenced_brokers.map(|broker| broker.id).filter(|id| !is_caught_up(*id)).collect()
     }
 
     /// The other voters with this property. Empty on a node that does not lead, because it does not know them, and on a new
@@ -173,9 +181,11 @@ impl ClusterCondition<'_> {
         let replica_state =
             |voter: &Voter| self.replicas.iter().find(|replica| voter.is_replica(replica));
         let knows_others = quorum.active && self.leading_ms > VOTER_FETCH_TIMEOUT_MS;
-        let others =
+        let other_voters =
             quorum.voters.iter().filter(move |voter| knows_others && voter.id != quorum.node_id);
-        others.filter(move |voter| predicate(replica_state(voter), self.now)).map(|voter| voter.id)
+        other_voters
+            .filter(move |voter| predicate(replica_state(voter), self.now))
+            .map(|voter| voter.id)
     }
 
     fn filter_nodes(
@@ -201,5 +211,5 @@ pub fn low_disk_bytes(size: Option<u64>) -> u64 {
 }
 
 fn is_short_of_disk_space(node: &NodeCondition) -> bool {
-    node.disk_free_bytes.is_some_and(|free| free < low_disk_bytes(node.disk_size_bytes))
+    node.disk_free_bytes.is_some_and(|free_bytes| free_bytes < low_disk_bytes(node.disk_size_bytes))
 }

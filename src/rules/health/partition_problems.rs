@@ -19,11 +19,11 @@ pub type FailedLogDirs = BTreeMap<BrokerId, BTreeSet<Uuid>>;
 #[derive(Default)]
 pub(super) struct PartitionProblems {
     /// They have no leader.
-    pub(super) offline: NamedPartitions,
+    pub(super) offline_partitions: NamedPartitions,
     /// They have a leader, but fewer replicas in sync than `min.insync.replicas`.
     pub(super) under_min_isr: NamedPartitions,
     /// Some replicas are out of sync.
-    pub(super) under_replicated: NamedPartitions,
+    pub(super) under_replicated_partitions: NamedPartitions,
     pub(super) failed_dirs: FailedLogDirs,
 }
 
@@ -36,35 +36,35 @@ pub(super) struct NamedPartitions {
 
 impl PartitionProblems {
     /// Whether the counters of the image show any.
-    pub(super) fn may_exist_in(image: &Image) -> bool {
+    pub(super) fn may_exist_in_image(image: &Image) -> bool {
         image.counts().leaderless > 0 || image.counts().under_replicated > 0
     }
 
     /// Looks at all partitions if any has a problem. That takes some 20 ms for a million of them.
     pub(super) fn from_context(view: &ReadContext<'_>) -> Self {
         let mut problems = Self::default();
-        if !Self::may_exist_in(view.image) {
+        if !Self::may_exist_in_image(view.image) {
             return problems;
         }
         let layers = ConfigLayers::of(view);
         // The partitions of a topic mostly follow each other.
-        let mut last: Option<(&str, i32)> = None;
+        let mut last_min_isr: Option<(&str, i32)> = None;
         let mut min_isr = |topic| {
-            let entry = last.filter(|(name, _)| *name == topic).unwrap_or_else(|| {
+            let entry = last_min_isr.filter(|(name, _)| *name == topic).unwrap_or_else(|| {
                 let topic_config = overrides(view.image, &ConfigResource::topic(topic));
                 (topic, layers.min_insync_replicas(&topic_config))
             });
-            last.insert(entry).1
+            last_min_isr.insert(entry).1
         };
         for partition in view.image.partitions() {
             if partition.leader().is_none() {
-                problems.offline.add(partition);
+                problems.offline_partitions.add(partition);
             }
             for (broker, id) in offline_replicas(view.image, partition) {
                 problems.failed_dirs.entry(broker).or_default().insert(id);
             }
             if partition.is_under_replicated() {
-                problems.under_replicated.add(partition);
+                problems.under_replicated_partitions.add(partition);
                 if partition.leader().is_some()
                     && is_under_min_isr(partition, min_isr(partition.topic_name()))
                 {
@@ -112,7 +112,7 @@ impl NamedPartitions {
         }
     }
 
-    pub(super) fn problem(self, name: &str) -> Option<HealthProblem> {
+    pub(super) fn into_problem(self, name: &str) -> Option<HealthProblem> {
         HealthProblem::new(name, self.count, self.names)
     }
 }

@@ -14,7 +14,7 @@ pub(super) struct ProblemKind {
 /// All kinds of problems, in the order in which they are shown.
 pub(super) const KINDS: &[ProblemKind] = {
     use ProblemSeverity::{Critical, Warning};
-    const fn kind(
+    const fn problem_kind(
         name: &'static str,
         severity: ProblemSeverity,
         object_type: &'static str,
@@ -24,28 +24,28 @@ pub(super) const KINDS: &[ProblemKind] = {
         ProblemKind { name, severity, object_type, summary, hint }
     }
     &[
-        kind(
+        problem_kind(
             "no_leader",
             Critical,
             "controller",
             "No active controller: metadata writes are unavailable",
             "A majority of the voters must run and reach each other. Start the controllers, and see their logs.",
         ),
-        kind(
+        problem_kind(
             "unreachable_leader",
             Critical,
             "controller",
             "This node cannot reach the leader",
             "Other nodes may still reach it. Check the network between this node and the leader, and the leader's log.",
         ),
-        kind(
+        problem_kind(
             "diverged_controllers",
             Critical,
             "controller",
             "Two metadata logs of one cluster",
             "Stop all controllers, and compare their directories with `yakt recover`.",
         ),
-        kind(
+        problem_kind(
             "old_controllers_active",
             Critical,
             "controller",
@@ -53,7 +53,7 @@ pub(super) const KINDS: &[ProblemKind] = {
             "Stop them at once, and prevent them from starting: brokers may register with them, and mark replicas stray. \
              The log names them.",
         ),
-        kind(
+        problem_kind(
             "diverged_brokers",
             Critical,
             "broker",
@@ -61,119 +61,119 @@ pub(super) const KINDS: &[ProblemKind] = {
             "Are the controllers' real disks mounted? Restore the newest ones; or stop the broker and run \
              `yakt let-go` on its host, which lists what it would lose.",
         ),
-        kind(
+        problem_kind(
             "refused_brokers",
             Critical,
             "broker",
             "{n} refused by the controllers, and cannot start",
             "See the log of the active controller.",
         ),
-        kind(
+        problem_kind(
             "brokers_without_metadata",
             Critical,
             "broker",
             "{n} alive, but does not read the metadata log",
             "It serves outdated metadata, and does not know new topics. See its log.",
         ),
-        kind(
+        problem_kind(
             "offline_partitions",
             Critical,
             "partition",
             "{n} offline (no leader)",
             "Clients can neither read nor write. Start the brokers that have the replicas.",
         ),
-        kind(
+        problem_kind(
             "under_min_isr_partitions",
             Critical,
             "partition",
             "{n} below min.insync.replicas",
             "Producers with acks=all are refused. Start the brokers that have the other replicas.",
         ),
-        kind(
+        problem_kind(
             "failed_log_dirs",
             Warning,
             "broker",
             "{n} running with replicas in a failed log directory",
             "",
         ),
-        kind(
+        problem_kind(
             "under_replicated_partitions",
             Warning,
             "partition",
             "{n} under-replicated",
             "Replicas are out of sync. Start the brokers that have them, or wait until they have caught up.",
         ),
-        kind(
+        problem_kind(
             "fenced_brokers",
             Warning,
             "broker",
             "{n} down (fenced)",
             "Start the broker. If it is lost permanently, replace its replicas with `yakt decommission`.",
         ),
-        kind(
+        problem_kind(
             "demoted_brokers",
             Warning,
             "broker",
             "{n} demoted",
             "It leads only where no other replica is in sync. After the maintenance, use `yakt demote ID --cancel`.",
         ),
-        kind(
+        problem_kind(
             "offline_controllers",
             Warning,
             "controller",
             "{n} down, or cannot be reached by the leader",
             "Start the controller. Metadata writes need a majority of the voters.",
         ),
-        kind(
+        problem_kind(
             "lagging_controllers",
             Warning,
             "controller",
             "{n} behind the leader",
             "Wait until the controller has caught up. If it does not, check its disk and its log.",
         ),
-        kind(
+        problem_kind(
             "low_disk_space",
             Warning,
             "controller",
             "{n} short of disk space",
             "A controller stops when the disk of its metadata log is full. Free space on it.",
         ),
-        kind(
+        problem_kind(
             "expiring_certificates",
             Warning,
             "controller",
             "{n} about to lose a certificate, which expires within 14 days",
             "Replace the certificate. A running controller loads the new file automatically.",
         ),
-        kind(
+        problem_kind(
             "blocked_moves",
             Warning,
             "operation",
             "Partition moves are blocked",
             "An operator has to act. `yakt moves` shows the reasons and their remedies.",
         ),
-        kind(
+        problem_kind(
             "policy_not_supported",
             Warning,
             "controller",
             "{n} too old for topic policies: they are not enforced while such a controller leads",
             "Upgrade the controller. While it leads, protected topics can be deleted.",
         ),
-        kind(
+        problem_kind(
             "unreadable_policy",
             Warning,
             "rule",
             "{n} not enforced in full: the stored entries are invalid",
             "`yakt policy` shows the reason. Store a valid file with `yakt policy --file`.",
         ),
-        kind(
+        problem_kind(
             "topics_block_upgrade",
             Warning,
             "topic",
             "{n} configured with a segment.bytes that keeps brokers of Kafka 4.1 and later from starting",
             "Before you upgrade a broker, set segment.bytes of these topics to 1048576 or more, or delete the key.",
         ),
-        kind(
+        problem_kind(
             "migrated_to_kafka",
             Warning,
             "controller",

@@ -11,12 +11,12 @@ use crate::rules::test_cluster::TestCluster;
 const MINUTE_MS: Millis = 60_000;
 
 /// A cluster without problems: three voters, three brokers, and a topic that needs two replicas in sync.
-fn healthy() -> TestCluster {
+fn healthy_cluster() -> TestCluster {
     let mut cluster = TestCluster::new()
-        .brokers(3)
-        .topic("a-b", &[&[1, 2, 3], &[2, 3, 1]])
-        .topic("c", &[&[3]])
-        .config(ConfigResource::topic("a-b"), "min.insync.replicas", "2");
+        .with_brokers(3)
+        .with_topic("a-b", &[&[1, 2, 3], &[2, 3, 1]])
+        .with_topic("c", &[&[3]])
+        .with_config(ConfigResource::topic("a-b"), "min.insync.replicas", "2");
     let voters = [3000, 3001, 3002].map(|id| Voter {
         id: BrokerId(id),
         directory_id: Uuid::from_u128(id as u128),
@@ -37,10 +37,18 @@ struct KnownState {
 }
 
 /// The problems of this cluster, in which all voters have just fetched everything, after an edit.
-fn check(cluster: &TestCluster, edit: impl FnOnce(&mut KnownState)) -> Vec<HealthProblem> {
+fn problems_after_edit(
+    cluster: &TestCluster,
+    edit: impl FnOnce(&mut KnownState),
+) -> Vec<HealthProblem> {
     let now = cluster.now;
     let mut state = KnownState {
-        replicas: cluster.quorum.voters.iter().map(|voter| replica(voter, now, now)).collect(),
+        replicas: cluster
+            .quorum
+            .voters
+            .iter()
+            .map(|voter| replica_state(voter, now, now))
+            .collect(),
         diverged_brokers: Vec::new(),
         refused_brokers: Vec::new(),
         leading_ms: 0,
@@ -49,7 +57,7 @@ fn check(cluster: &TestCluster, edit: impl FnOnce(&mut KnownState)) -> Vec<Healt
     };
     edit(&mut state);
     evaluate(&ClusterCondition {
-        view: cluster.ctx(0).view,
+        view: cluster.decision_context(0).view,
         replicas: &state.replicas,
         diverged_brokers: &state.diverged_brokers,
         refused_brokers: &state.refused_brokers,
@@ -61,7 +69,7 @@ fn check(cluster: &TestCluster, edit: impl FnOnce(&mut KnownState)) -> Vec<Healt
     .problems
 }
 
-fn replica(voter: &Voter, last_fetch_ms: Millis, last_caught_up_ms: Millis) -> ReplicaState {
+fn replica_state(voter: &Voter, last_fetch_ms: Millis, last_caught_up_ms: Millis) -> ReplicaState {
     let Voter { id, directory_id, .. } = voter;
     ReplicaState {
         id: *id,
@@ -82,17 +90,17 @@ fn format_problems(problems: &[HealthProblem]) -> Vec<String> {
 
 #[test]
 fn healthy_cluster_has_no_problems() {
-    assert_eq!(check(&healthy(), |_| {}), []);
+    assert_eq!(problems_after_edit(&healthy_cluster(), |_| {}), []);
 }
 
 #[test]
 fn partition_and_broker_problems_are_reported() {
-    let cluster = healthy()
-        .fenced(&[3])
-        .partition("a-b", 0, &[1, 2], 1, &[])
-        .partition("a-b", 1, &[2], 2, &[])
-        .partition("c", 0, &[3], -1, &[]);
-    let problems = check(&cluster, |_| {});
+    let cluster = healthy_cluster()
+        .with_fenced_brokers(&[3])
+        .with_partition_state("a-b", 0, &[1, 2], 1, &[])
+        .with_partition_state("a-b", 1, &[2], 2, &[])
+        .with_partition_state("c", 0, &[3], -1, &[]);
+    let problems = problems_after_edit(&cluster, |_| {});
     let expected = [
         "offline_partitions 1: c-0",
         "under_min_isr_partitions 1: a-b-1",
@@ -112,12 +120,12 @@ fn partition_and_broker_problems_are_reported() {
 
 #[test]
 fn failed_log_dir_is_named_by_id_or_path() {
-    let mut cluster = healthy().partition("a-b", 0, &[1, 3], 1, &[]);
+    let mut cluster = healthy_cluster().with_partition_state("a-b", 0, &[1, 3], 1, &[]);
     let change =
         crate::rules::broker_changes::change_of(cluster.image.broker(BrokerId(2)).unwrap());
     let log_dirs = vec![Uuid::from_u128(777)];
-    cluster.write([crate::records::BrokerRegistrationChangeRecord { log_dirs, ..change }]);
-    let problems = check(&cluster, |_| {});
+    cluster.write_records([crate::records::BrokerRegistrationChangeRecord { log_dirs, ..change }]);
+    let problems = problems_after_edit(&cluster, |_| {});
     assert_eq!(
         format_problems(&problems),
         ["failed_log_dirs 1: 2", "under_replicated_partitions 1: a-b-0"]
@@ -130,11 +138,11 @@ fn failed_log_dir_is_named_by_id_or_path() {
     );
     let failed_dirs = [(BrokerId(2), [id].into())].into();
     let mut health = ClusterHealth { problems, failed_dirs, ..ClusterHealth::default() };
-    health.add_paths(&[(BrokerId(2), vec!["/data/1".to_owned()])].into());
+    health.add_log_dir_paths(&[(BrokerId(2), vec!["/data/1".to_owned()])].into());
     assert!(health.problems[0].hint.starts_with("Broker 2: /data/1. Replace"));
     // A broker that starts with new disks has not assigned its replicas to them yet.
     assert!(
-        check(&cluster.fenced(&[2]), |_| {})
+        problems_after_edit(&cluster.with_fenced_brokers(&[2]), |_| {})
             .iter()
             .all(|problem| problem.name != "failed_log_dirs")
     );
@@ -142,28 +150,30 @@ fn failed_log_dir_is_named_by_id_or_path() {
 
 #[test]
 fn only_blocked_moves_are_a_problem() {
-    let health_in = |state| {
+    let health_for_state = |state| {
         let mut health = ClusterHealth::default();
         let report = MovesReport { state, partitions_left: 2, ..MovesReport::default() };
-        health.add_moves(&report, &[OperationKind::Decommission]);
+        health.add_move_problems(&report, &[OperationKind::Decommission]);
         (health.moves.unwrap(), format_problems(&health.problems))
     };
     assert_eq!(
-        health_in(MoveState::Moving),
+        health_for_state(MoveState::Moving),
         ("decommission: moving, 2 partitions left".to_owned(), vec![])
     );
-    assert_eq!(health_in(MoveState::Blocked).1, ["blocked_moves 1: decommission"]);
+    assert_eq!(health_for_state(MoveState::Blocked).1, ["blocked_moves 1: decommission"]);
 }
 
 #[test]
 fn topic_names_require_describe_permission() {
-    let mut cluster = healthy().partition("a-b", 0, &[1], 1, &[]).partition("c", 0, &[3], -1, &[]);
-    let problems = check(&cluster, |_| {});
+    let mut cluster = healthy_cluster()
+        .with_partition_state("a-b", 0, &[1], 1, &[])
+        .with_partition_state("c", 0, &[3], -1, &[]);
+    let problems = problems_after_edit(&cluster, |_| {});
     let mut health = ClusterHealth { problems, ..ClusterHealth::default() };
-    health.hide_topics(&cluster.ctx(0).view);
+    health.hide_topics(&cluster.decision_context(0).view);
     assert_eq!(format_problems(&health.problems)[0], "offline_partitions 1: c-0");
     cluster.settings.authorizer_is_set = true;
-    health.hide_topics(&cluster.ctx(0).view);
+    health.hide_topics(&cluster.decision_context(0).view);
     let expected = [
         "offline_partitions 1: ",
         "under_min_isr_partitions 1: ",
@@ -174,7 +184,7 @@ fn topic_names_require_describe_permission() {
 
 #[test]
 fn refused_and_non_fetching_brokers_are_reported() {
-    let cluster = healthy();
+    let cluster = healthy_cluster();
     let now = cluster.now;
     let row = |id: i32, last_caught_up_ms| ReplicaState {
         id: BrokerId(id),
@@ -183,7 +193,7 @@ fn refused_and_non_fetching_brokers_are_reported() {
         last_fetch_ms: now,
         last_caught_up_ms,
     };
-    let problems = check(&cluster, |state| {
+    let problems = problems_after_edit(&cluster, |state| {
         state.replicas.extend([row(1, now), row(2, now - MINUTE_MS)]);
         state.leading_ms = MINUTE_MS;
         state.refused_brokers.push((BrokerId(4), "It needs metadata.version 30.".to_owned()));
@@ -193,21 +203,22 @@ fn refused_and_non_fetching_brokers_are_reported() {
         ["refused_brokers 1: 4", "brokers_without_metadata 2: 2 3"]
     );
     assert_eq!(problems[0].hint, "Broker 4: It needs metadata.version 30.");
-    let new_leader = check(&cluster, |state| state.leading_ms = BROKER_FETCH_TIMEOUT_MS);
+    let new_leader =
+        problems_after_edit(&cluster, |state| state.leading_ms = BROKER_FETCH_TIMEOUT_MS);
     assert_eq!(new_leader, [], "brokers look for a new leader first");
 }
 
 #[test]
 fn offline_and_lagging_controllers_are_reported() {
-    let cluster = healthy();
+    let cluster = healthy_cluster();
     let now = cluster.now;
     let voters = cluster.quorum.voters.clone();
     let rows = [
-        replica(&voters[0], now, now),
-        replica(&voters[1], now - MINUTE_MS, now - MINUTE_MS),
-        replica(&voters[2], now, now - MINUTE_MS),
+        replica_state(&voters[0], now, now),
+        replica_state(&voters[1], now - MINUTE_MS, now - MINUTE_MS),
+        replica_state(&voters[2], now, now - MINUTE_MS),
     ];
-    let problems = check(&cluster, |state| {
+    let problems = problems_after_edit(&cluster, |state| {
         state.replicas = rows.to_vec();
         state.leading_ms = VOTER_FETCH_TIMEOUT_MS + 1;
     });
@@ -215,31 +226,31 @@ fn offline_and_lagging_controllers_are_reported() {
         format_problems(&problems),
         ["offline_controllers 1: 3001", "lagging_controllers 1: 3002"]
     );
-    let new_leader = check(&cluster, |state| state.replicas = rows[..1].to_vec());
+    let new_leader = problems_after_edit(&cluster, |state| state.replicas = rows[..1].to_vec());
     assert_eq!(new_leader, [], "a new leader has not heard from all");
-    let unknown = check(&cluster, |state| {
+    let timed_out_problems = problems_after_edit(&cluster, |state| {
         state.replicas = rows[..1].to_vec();
         state.leading_ms = VOTER_FETCH_TIMEOUT_MS + 1;
     });
-    assert_eq!(format_problems(&unknown), ["offline_controllers 2: 3001 3002"]);
+    assert_eq!(format_problems(&timed_out_problems), ["offline_controllers 2: 3001 3002"]);
 
-    let mut follower = healthy();
+    let mut follower = healthy_cluster();
     follower.quorum.active = false;
     assert_eq!(
-        check(&follower, |state| state.replicas.clear()),
+        problems_after_edit(&follower, |state| state.replicas.clear()),
         [],
         "only the leader knows the others"
     );
     follower.quorum.leader = None;
     assert_eq!(
-        format_problems(&check(&follower, |state| state.replicas.clear())),
+        format_problems(&problems_after_edit(&follower, |state| state.replicas.clear())),
         ["no_leader 1: "]
     );
 }
 
 #[test]
 fn node_local_problems_are_reported() {
-    let cluster = healthy();
+    let cluster = healthy_cluster();
     let nodes = [
         NodeCondition {
             node_id: 3000,
@@ -256,40 +267,45 @@ fn node_local_problems_are_reported() {
             old_controller_leads: true,
         },
     ];
-    assert_eq!(check(&cluster, |state| state.nodes = nodes[..1].to_vec()), []);
-    let problems = check(&cluster, |state| state.nodes = nodes.to_vec());
+    assert_eq!(problems_after_edit(&cluster, |state| state.nodes = nodes[..1].to_vec()), []);
+    let problems = problems_after_edit(&cluster, |state| state.nodes = nodes.to_vec());
     let expected =
         ["old_controllers_active 1: ", "low_disk_space 1: 3001", "expiring_certificates 1: 3001"];
     assert_eq!(format_problems(&problems), expected);
-    let small = DISK_LOW_BYTES / 2;
-    assert_eq!(low_disk_bytes(Some(small)), small / DISK_LOW_DIVISOR, "of a small disk a tenth");
+    let small_size = DISK_LOW_BYTES / 2;
+    assert_eq!(
+        low_disk_bytes(Some(small_size)),
+        small_size / DISK_LOW_DIVISOR,
+        "of a small disk a tenth"
+    );
 }
 
 #[test]
 fn upgrade_blocking_topic_names_require_describe() {
-    let mut cluster = kafka_3_9::tests::cluster_with_levels(&[21]).config(
+    let mut cluster = kafka_3_9::tests::cluster_with_levels(&[21]).with_config(
         ConfigResource::topic("t"),
         "segment.bytes",
         "14",
     );
-    let mut health = ClusterHealth { problems: check(&cluster, |_| {}), ..Default::default() };
+    let mut health =
+        ClusterHealth { problems: problems_after_edit(&cluster, |_| {}), ..Default::default() };
     assert_eq!(format_problems(&health.problems), ["topics_block_upgrade 1: t"]);
     cluster.settings.authorizer_is_set = true;
-    health.hide_topics(&cluster.ctx(0).view);
+    health.hide_topics(&cluster.decision_context(0).view);
     assert_eq!(format_problems(&health.problems), ["topics_block_upgrade 1: "]);
 }
 
 #[test]
 fn diverged_logs_are_reported() {
-    let diverged = DivergedBroker {
+    let diverged_broker = DivergedBroker {
         broker: BrokerId(2),
         directory_id: Uuid::from_u128(2),
         end_offset: 900,
         last_epoch: 7,
         divergence_offset: 5,
     };
-    let problems = check(&healthy(), |state| {
-        state.diverged_brokers.push(diverged);
+    let problems = problems_after_edit(&healthy_cluster(), |state| {
+        state.diverged_brokers.push(diverged_broker);
         state.divergence = Some("Controller 3002 has another metadata log");
     });
     assert_eq!(format_problems(&problems), ["diverged_controllers 1: ", "diverged_brokers 1: 2"]);

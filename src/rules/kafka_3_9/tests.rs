@@ -14,31 +14,32 @@ use crate::rules::test_cluster::TestCluster;
 /// A cluster at 3.9-IV0 with topic `t`, and a broker for each of these highest levels of `metadata.version`.
 pub(crate) fn cluster_with_levels(levels: &[i16]) -> TestCluster {
     let brokers = i32::try_from(levels.len()).unwrap();
-    let mut cluster = TestCluster::at_version(gate::KAFKA_3_9).brokers(brokers).topic("t", &[&[1]]);
+    let mut cluster =
+        TestCluster::at_version(gate::KAFKA_3_9).with_brokers(brokers).with_topic("t", &[&[1]]);
     for (id, level) in (1..).zip(levels) {
-        register(&mut cluster, id, *level);
+        register_broker(&mut cluster, id, *level);
     }
     cluster
 }
 
-fn register(cluster: &mut TestCluster, id: i32, level: i16) {
+fn register_broker(cluster: &mut TestCluster, id: i32, level: i16) {
     let mut record = cluster.image.broker(BrokerId(id)).unwrap().to_record();
     let feature = record.features.iter_mut().find(|feature| feature.name == METADATA_VERSION);
     feature.unwrap().max_supported_version = level;
-    cluster.write([record]);
+    cluster.write_records([record]);
 }
 
 /// Sets `key=value` of topic `t`, or deletes `key`. Returns the reason of a refusal.
-fn refusal(cluster: &TestCluster, setting: &str) -> Option<String> {
+fn alter_config_error(cluster: &TestCluster, setting: &str) -> Option<String> {
     let (key, value) =
         setting.split_once('=').map_or((setting, None), |pair| (pair.0, Some(pair.1)));
-    let named = [(key, value.map(str::to_owned))].into();
-    let changes = ConfigChanges { named, unnamed: Vec::new() };
-    let ctx = cluster.ctx(1);
+    let named_entries = [(key, value.map(str::to_owned))].into();
+    let changes = ConfigChanges { named: named_entries, unnamed: Vec::new() };
+    let ctx = cluster.decision_context(1);
     let topic = ConfigResource::topic("t");
-    let existing = overrides(ctx.image, &topic);
+    let old_config = overrides(ctx.image, &topic);
     let layers = ConfigLayers::of(&ctx);
-    let records = alter::records(&ctx, &topic, &existing, &changes, &layers, false);
+    let records = alter::records(&ctx, &topic, &old_config, &changes, &layers, false);
     records.err().map(|refusal| refusal.text.into_owned())
 }
 
@@ -48,15 +49,19 @@ fn release_is_derived_from_registrations() {
         [(&[21, 21][..], true, true), (&[21, 25], true, false), (&[25, 33], false, false)]
     {
         let image = cluster_with_levels(levels).image;
-        assert_eq!((is_any_broker(&image), is_every_broker(&image)), (any, every), "{levels:?}");
+        assert_eq!(
+            (has_any_3_9_broker(&image), has_only_3_9_brokers(&image)),
+            (any, every),
+            "{levels:?}"
+        );
     }
-    assert!(!is_every_broker(&TestCluster::at_version(gate::KAFKA_3_9).image));
+    assert!(!has_only_3_9_brokers(&TestCluster::at_version(gate::KAFKA_3_9).image));
 }
 
 #[test]
-fn values_of_3_9_are_accepted_until_a_later_broker_registers() {
-    let old = cluster_with_levels(&[21, 21]);
-    let mixed = cluster_with_levels(&[21, 33]);
+fn old_values_are_accepted_until_newer_broker_registers() {
+    let old_cluster = cluster_with_levels(&[21, 21]);
+    let mixed_cluster = cluster_with_levels(&[21, 33]);
     for setting in [
         "segment.bytes=14",
         "cleanup.policy=compact,compact",
@@ -67,12 +72,16 @@ fn values_of_3_9_are_accepted_until_a_later_broker_registers() {
         "message.format.version=2.8.1",
         "message.format.version=3.0-IV1",
     ] {
-        assert_eq!(refusal(&old, setting), None, "{setting}");
-        assert!(refusal(&mixed, setting).is_some(), "{setting}");
+        assert_eq!(alter_config_error(&old_cluster, setting), None, "{setting}");
+        assert!(alter_config_error(&mixed_cluster, setting).is_some(), "{setting}");
     }
     for setting in ["remote.copy.lag.ms=5", "internal.segment.bytes=100"] {
-        assert!(refusal(&old, setting).unwrap().starts_with("Unknown topic config name"));
-        assert_eq!(refusal(&mixed, setting), None, "{setting}");
+        assert!(
+            alter_config_error(&old_cluster, setting)
+                .unwrap()
+                .starts_with("Unknown topic config name")
+        );
+        assert_eq!(alter_config_error(&mixed_cluster, setting), None, "{setting}");
     }
     for (setting, reason) in [
         ("segment.bytes=13", "Value must be at least 14"),
@@ -85,7 +94,7 @@ fn values_of_3_9_are_accepted_until_a_later_broker_registers() {
         ("message.format.version=2.8-IV2", "not a valid version"),
         ("message.format.version=0.9.0-IV0", "not a valid version"),
     ] {
-        let text = refusal(&old, setting).unwrap_or_default();
+        let text = alter_config_error(&old_cluster, setting).unwrap_or_default();
         assert!(text.contains(reason), "{setting}: {text}");
     }
 }
@@ -94,12 +103,12 @@ fn values_of_3_9_are_accepted_until_a_later_broker_registers() {
 fn stored_values_do_not_block_changes_of_other_keys() {
     let topic = || ConfigResource::topic("t");
     let cluster = cluster_with_levels(&[33])
-        .config(topic(), "segment.bytes", "10000")
-        .config(topic(), "cleanup.policy", "compact,compact")
-        .config(topic(), "message.format.version", "0.10.2")
-        .config(topic(), "min.compaction.lag.ms", "9")
-        .config(topic(), "max.compaction.lag.ms", "5")
-        .config(topic(), "remote.storage.enable", "true");
+        .with_config(topic(), "segment.bytes", "10000")
+        .with_config(topic(), "cleanup.policy", "compact,compact")
+        .with_config(topic(), "message.format.version", "0.10.2")
+        .with_config(topic(), "min.compaction.lag.ms", "9")
+        .with_config(topic(), "max.compaction.lag.ms", "5")
+        .with_config(topic(), "remote.storage.enable", "true");
     for setting in [
         "leader.replication.throttled.replicas=*",
         "retention.ms=5",
@@ -109,7 +118,7 @@ fn stored_values_do_not_block_changes_of_other_keys() {
         "max.compaction.lag.ms=9",
         "cleanup.policy=delete",
     ] {
-        assert_eq!(refusal(&cluster, setting), None, "{setting}");
+        assert_eq!(alter_config_error(&cluster, setting), None, "{setting}");
     }
     for (setting, reason) in [
         ("segment.bytes=10001", "at least 1048576"),
@@ -119,7 +128,7 @@ fn stored_values_do_not_block_changes_of_other_keys() {
         ("local.retention.ms=-1", "must not be -1"),
         ("remote.storage.enable", "without deleting remote data"),
     ] {
-        let text = refusal(&cluster, setting).unwrap_or_default();
+        let text = alter_config_error(&cluster, setting).unwrap_or_default();
         assert!(text.contains(reason), "{setting}: {text}");
     }
 }
@@ -129,15 +138,16 @@ fn responses_have_the_keys_and_defaults_of_the_brokers() {
     const AFTER: &str = "message.timestamp.after.max.ms";
     let mut cluster = cluster_with_levels(&[21]);
     for (level, keys, default) in [(21, 36, "9223372036854775807"), (33, 37, "3600000")] {
-        register(&mut cluster, 1, level);
+        register_broker(&mut cluster, 1, level);
         let topic = CreatableTopic::default()
             .with_name(TopicName(format!("at-{level}").into()))
             .with_num_partitions(1)
             .with_replication_factor(1);
-        let created = cluster.send(&CreateTopicsRequest::default().with_topics(vec![topic]), 7);
-        let configs = created.topics[0].configs.as_ref().unwrap();
-        let after = configs.iter().find(|config| config.name.as_str() == AFTER).unwrap();
-        assert_eq!((configs.len(), after.value.as_deref()), (keys, Some(default)));
+        let create_response =
+            cluster.send_request(&CreateTopicsRequest::default().with_topics(vec![topic]), 7);
+        let configs = create_response.topics[0].configs.as_ref().unwrap();
+        let after_max_config = configs.iter().find(|config| config.name.as_str() == AFTER).unwrap();
+        assert_eq!((configs.len(), after_max_config.value.as_deref()), (keys, Some(default)));
 
         let resource = DescribeConfigsResource::default()
             .with_resource_type(ConfigKind::Topic as i8)
@@ -145,21 +155,24 @@ fn responses_have_the_keys_and_defaults_of_the_brokers() {
         let request = DescribeConfigsRequest::default()
             .with_resources(vec![resource])
             .with_include_synonyms(true);
-        let configs = request.answer(&cluster.ctx(4).view).results.remove(0).configs;
-        let after = configs.iter().find(|config| config.name.as_str() == AFTER).unwrap();
-        assert_eq!((configs.len(), after.value.as_deref()), (keys, Some(default)));
-        assert_eq!(after.synonyms[0].value.as_deref(), Some(default));
+        let configs = request.answer(&cluster.decision_context(4).view).results.remove(0).configs;
+        let after_max_config = configs.iter().find(|config| config.name.as_str() == AFTER).unwrap();
+        assert_eq!((configs.len(), after_max_config.value.as_deref()), (keys, Some(default)));
+        assert_eq!(after_max_config.synonyms[0].value.as_deref(), Some(default));
     }
 }
 
 #[test]
 fn upgrade_warning_lists_small_segment_topics() {
-    let mut cluster =
-        cluster_with_levels(&[21]).config(ConfigResource::topic("t"), SEGMENT_BYTES, "1048576");
+    let mut cluster = cluster_with_levels(&[21]).with_config(
+        ConfigResource::topic("t"),
+        SEGMENT_BYTES,
+        "1048576",
+    );
     assert_eq!(upgrade_warning(&cluster.image), None);
     for name in ('a'..='l').map(String::from) {
         let topic = ConfigResource::topic(&name);
-        cluster = cluster.topic(&name, &[&[1]]).config(topic, SEGMENT_BYTES, "1048575");
+        cluster = cluster.with_topic(&name, &[&[1]]).with_config(topic, SEGMENT_BYTES, "1048575");
     }
     let warning = upgrade_warning(&cluster.image).unwrap();
     assert!(warning.ends_with("for: a, b, c, d, e, f, g, h, i, j and 2 more"), "{warning}");

@@ -12,7 +12,7 @@ use crate::ids::{ApiKey, BrokerId};
 use crate::image::PartitionCursor;
 use crate::rules::ReadContext;
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
-use crate::rules::policy::voters_without;
+use crate::rules::policy::voters_without_feature;
 
 /// Most partitions that are named for one broker.
 const NAMED_PARTITIONS_MAX: usize = 20;
@@ -52,18 +52,20 @@ impl DemotionReport {
     /// The state of these brokers. It reads all their partitions.
     pub fn of(view: &ReadContext<'_>, brokers: &BTreeSet<BrokerId>) -> Self {
         let demotions = Demotions::of(view.image);
-        let demoted = demotions.demoted();
-        let outdated = voters_without(view, DEMOTION_FEATURE).filter(|ids| !ids.is_empty());
-        let warning = outdated.map(|ids| {
+        let demoted_brokers = demotions.demoted_brokers();
+        let outdated_voters =
+            voters_without_feature(view, DEMOTION_FEATURE).filter(|ids| !ids.is_empty());
+        let warning = outdated_voters.map(|ids| {
             format!(
                 "Demotions are not enforced while a controller of an older release leads: upgrade {}",
                 nodes_text("controller", &ids)
             )
         });
-        let row = |id: &BrokerId| BrokerDemotion::new(view, *id, demotions.state(*id), &demoted);
+        let row =
+            |id: &BrokerId| BrokerDemotion::new(view, *id, demotions.state(*id), &demoted_brokers);
         Self {
             brokers: brokers.iter().map(row).collect(),
-            demoted: demoted.iter().map(|id| id.0).collect(),
+            demoted: demoted_brokers.iter().map(|id| id.0).collect(),
             stop_check: None,
             warnings: Vec::from_iter(warning),
         }
@@ -83,18 +85,18 @@ impl DemotionReport {
 }
 
 impl BrokerDemotion {
-    /// `demoted` is sorted.
+    /// `demoted_brokers` is sorted.
     fn new(
         view: &ReadContext<'_>,
         id: BrokerId,
         state: DemotionState,
-        demoted: &[BrokerId],
+        demoted_brokers: &[BrokerId],
     ) -> Self {
         let image = view.image;
         let authorizer = RequestAuthorizer::of(view, ApiKey::Metadata);
-        let is_candidate = |other| {
-            demoted.binary_search(&other).is_err()
-                && image.broker(other).is_some_and(|broker| broker.is_active())
+        let is_candidate = |other_broker| {
+            demoted_brokers.binary_search(&other_broker).is_err()
+                && image.broker(other_broker).is_some_and(|broker| broker.is_active())
         };
         let mut row = Self {
             id: id.0,

@@ -59,13 +59,14 @@ impl<'a> Demotions<'a> {
     pub fn of(image: &'a Image) -> Self {
         let config = image.config(&ConfigResource::cluster());
         Self {
-            config: config.filter(|config| config.with_prefix(DEMOTION_PREFIX).next().is_some()),
+            config: config
+                .filter(|config| config.entries_with_prefix(DEMOTION_PREFIX).next().is_some()),
         }
     }
 
     /// The state of this broker.
     pub fn state(self, broker: BrokerId) -> DemotionState {
-        DemotionState::of(self.value(broker))
+        DemotionState::of(self.config_value(broker))
     }
 
     /// Whether this broker leads only where no other replica is in sync.
@@ -74,25 +75,26 @@ impl<'a> Demotions<'a> {
     }
 
     /// Whether the request with this id has demoted this broker.
-    pub fn is_by_request(self, broker: BrokerId, request_id: Uuid) -> bool {
-        self.value(broker) == Some(&demoted_value(Some(request_id)))
+    pub fn is_demoted_by_request(self, broker: BrokerId, request_id: Uuid) -> bool {
+        self.config_value(broker) == Some(&demotion_value(Some(request_id)))
     }
 
     /// The brokers that are demoted or returning, in the order of their ids.
     pub fn brokers(self) -> Vec<BrokerId> {
-        let keys = self.config.into_iter().flat_map(|config| config.with_prefix(DEMOTION_PREFIX));
+        let keys =
+            self.config.into_iter().flat_map(|config| config.entries_with_prefix(DEMOTION_PREFIX));
         let mut brokers: Vec<_> = keys.filter_map(|(key, _)| parse_key(key)).collect();
         brokers.sort_unstable();
         brokers
     }
 
     /// The demoted brokers, in the order of their ids.
-    pub fn demoted(self) -> Vec<BrokerId> {
+    pub fn demoted_brokers(self) -> Vec<BrokerId> {
         self.brokers().into_iter().filter(|id| self.is_demoted(*id)).collect()
     }
 
     /// The first of these replicas that is not demoted, or else the first one.
-    pub fn first_choice(self, replicas: &[BrokerId]) -> Option<BrokerId> {
+    pub fn preferred_replica(self, replicas: &[BrokerId]) -> Option<BrokerId> {
         replicas.iter().find(|id| !self.is_demoted(**id)).or_else(|| replicas.first()).copied()
     }
 
@@ -102,28 +104,28 @@ impl<'a> Demotions<'a> {
     }
 
     /// The record that demotes a broker, unless it is demoted.
-    pub fn demote(self, broker: BrokerId, request_id: Option<Uuid>) -> Option<Record> {
-        (!self.is_demoted(broker)).then(|| record(broker, Some(demoted_value(request_id))))
+    pub fn demotion_record(self, broker: BrokerId, request_id: Option<Uuid>) -> Option<Record> {
+        (!self.is_demoted(broker)).then(|| config_record(broker, Some(demotion_value(request_id))))
     }
 
     /// The record that cancels the demotion of a broker, if it is demoted.
     pub fn cancel(self, broker: BrokerId) -> Option<Record> {
-        self.is_demoted(broker).then(|| record(broker, Some(RETURNING.to_owned())))
+        self.is_demoted(broker).then(|| config_record(broker, Some(RETURNING.to_owned())))
     }
 
     /// The record that deletes the key of a broker, if it has one. No leader returns because of it.
     pub fn remove(self, broker: BrokerId) -> Option<Record> {
-        self.value(broker).map(|_| record(broker, None))
+        self.config_value(broker).map(|_| config_record(broker, None))
     }
 
-    fn value(self, broker: BrokerId) -> Option<&'a str> {
-        self.config?.get(&key(broker))
+    fn config_value(self, broker: BrokerId) -> Option<&'a str> {
+        self.config?.get(&demotion_key(broker))
     }
 }
 
 /// The broker whose demotion this key stores. Configuration requests can neither change nor delete such a key: AlterConfigs
 /// would suffice to move leaders, for which Kafka requires Alter.
-pub fn broker_of_key(resource: &ConfigResource, key: &str) -> Option<BrokerId> {
+pub fn broker_from_key(resource: &ConfigResource, key: &str) -> Option<BrokerId> {
     parse_key(key).filter(|_| resource.kind == ConfigKind::Broker && resource.name.is_empty())
 }
 
@@ -132,20 +134,20 @@ pub fn is_demotion_record(record: &Record) -> bool {
     matches!(record, Record::Config(config) if config.name.starts_with(DEMOTION_PREFIX))
 }
 
-fn key(broker: BrokerId) -> String {
+fn demotion_key(broker: BrokerId) -> String {
     format!("{DEMOTION_PREFIX}{}", broker.0)
 }
 
 fn parse_key(text: &str) -> Option<BrokerId> {
     let broker = BrokerId(text.strip_prefix(DEMOTION_PREFIX)?.parse().ok()?);
-    (key(broker) == text).then_some(broker)
+    (demotion_key(broker) == text).then_some(broker)
 }
 
-fn demoted_value(request_id: Option<Uuid>) -> String {
+fn demotion_value(request_id: Option<Uuid>) -> String {
     request_id.map_or_else(|| DEMOTED.to_owned(), |id| format!("{DEMOTED};request={id}"))
 }
 
-fn record(broker: BrokerId, value: Option<String>) -> Record {
+fn config_record(broker: BrokerId, value: Option<String>) -> Record {
     let (resource_type, resource_name) = (ConfigKind::Broker as i8, String::new());
-    ConfigRecord { resource_type, resource_name, name: key(broker), value }.into()
+    ConfigRecord { resource_type, resource_name, name: demotion_key(broker), value }.into()
 }

@@ -38,7 +38,7 @@ pub fn transfer_leaders(
     let eligibility = LeaderEligibility::of(ctx);
     let is_candidate = |id| !demotions.is_demoted(id) && is_responsive(ctx, demotions, id);
     let mut records = Vec::new();
-    let mut checked = 0;
+    let mut checked_count = 0;
     for broker in demotions.brokers().into_iter().filter(|id| id.0 >= from.broker) {
         let is_returning = demotions.state(broker) == DemotionState::Returning;
         if is_returning && image.broker(broker).is_none() {
@@ -50,13 +50,13 @@ pub fn transfer_leaders(
         if !has_work {
             continue;
         }
-        let first = TransferCursor { broker: broker.0, ..TransferCursor::default() };
-        let mut cursor = if broker.0 == from.broker { from } else { first };
+        let start_cursor = TransferCursor { broker: broker.0, ..TransferCursor::default() };
+        let mut cursor = if broker.0 == from.broker { from } else { start_cursor };
         for partition in image.partitions_on_broker(broker, cursor.position) {
-            if records.len() >= ELECTIONS_PER_RUN_MAX || checked >= PARTITIONS_PER_SLICE_MAX {
+            if records.len() >= ELECTIONS_PER_RUN_MAX || checked_count >= PARTITIONS_PER_SLICE_MAX {
                 return Decision::write(records, Some(cursor));
             }
-            checked += 1;
+            checked_count += 1;
             cursor.position = partition.next();
             let elect = |leader| {
                 eligibility.change(partition.topic(), &partition.to_owned(), |change| {

@@ -77,9 +77,9 @@ pub struct StopCheck<'a> {
     /// The brokers and controllers to stop.
     pub nodes: &'a BTreeSet<BrokerId>,
     /// Brokers that count as stopped because they send no heartbeats.
-    pub unresponsive: &'a [BrokerId],
+    pub unresponsive_brokers: &'a [BrokerId],
     /// Brokers that count as stopped because they are demoted. None of them can be among the nodes to stop.
-    pub demoted: &'a [BrokerId],
+    pub demoted_brokers: &'a [BrokerId],
     /// A voter counts as running if it has had the whole log since this time.
     pub began: Millis,
 }
@@ -87,17 +87,17 @@ pub struct StopCheck<'a> {
 /// The partitions that a stop would affect.
 #[derive(Default)]
 struct StopImpact {
-    blocking: AffectedPartitions,
+    blocking_partitions: AffectedPartitions,
     unavoidable: AffectedPartitions,
     /// The brokers that count as stopped and are in the ISR of a blocking partition.
-    assumed_stopped: BTreeSet<BrokerId>,
+    assumed_stopped_brokers: BTreeSet<BrokerId>,
 }
 
 #[derive(Default)]
 struct AffectedPartitions {
-    offline: usize,
+    offline_count: usize,
     under_min_isr: usize,
-    listed: Vec<AffectedPartition>,
+    listed_partitions: Vec<AffectedPartition>,
 }
 
 impl StopCheck<'_> {
@@ -105,24 +105,27 @@ impl StopCheck<'_> {
     pub fn report(&self, view: &ReadContext<'_>) -> StopReport {
         let nodes = self.nodes.iter().copied();
         let brokers: Vec<_> = nodes.clone().filter(|id| is_broker(view.image, *id)).collect();
-        let StopImpact { blocking, unavoidable, assumed_stopped } = self.impact(view, &brokers);
+        let StopImpact { blocking_partitions, unavoidable, assumed_stopped_brokers } =
+            self.stop_impact(view, &brokers);
         let mut report = StopReport {
             brokers: raw_ids(&brokers),
             controllers: nodes.filter(|id| is_controller(view, *id)).map(|id| id.0).collect(),
-            blocking_count: blocking.offline + blocking.under_min_isr,
-            unavoidable_count: unavoidable.offline + unavoidable.under_min_isr,
+            blocking_count: blocking_partitions.offline_count + blocking_partitions.under_min_isr,
+            unavoidable_count: unavoidable.offline_count + unavoidable.under_min_isr,
             ..StopReport::default()
         };
-        for id in self.demoted.iter().filter(|id| self.nodes.contains(*id)) {
+        for id in self.demoted_brokers.iter().filter(|id| self.nodes.contains(*id)) {
             report.reasons.push(format!(
                 "Broker {0} is demoted already, so another operation may be stopping it. If none is, use `yakt demote {0} --cancel`",
                 id.0
             ));
         }
-        report.reasons.extend(blocking.messages("", ""));
-        let (demoted, unresponsive): (Vec<_>, Vec<_>) =
-            assumed_stopped.into_iter().partition(|id| self.demoted.contains(id));
-        for (ids, cause) in [(demoted, "demoted"), (unresponsive, "no recent heartbeat")] {
+        report.reasons.extend(blocking_partitions.messages("", ""));
+        let (demoted_brokers, unresponsive_brokers): (Vec<_>, Vec<_>) =
+            assumed_stopped_brokers.into_iter().partition(|id| self.demoted_brokers.contains(id));
+        for (ids, cause) in
+            [(demoted_brokers, "demoted"), (unresponsive_brokers, "no recent heartbeat")]
+        {
             let text = format!("Counted as stopped ({cause}): {}", nodes_text("broker", &ids));
             report.reasons.extend((!ids.is_empty()).then_some(text));
         }
@@ -130,7 +133,8 @@ impl StopCheck<'_> {
             unavoidable.messages(": only one replica", ": no more replicas than the minimum");
         self.check_voters(view.quorum, &mut report);
         report.can_stop = report.reasons.is_empty();
-        for mut partitions in [blocking.listed, unavoidable.listed] {
+        for mut partitions in [blocking_partitions.listed_partitions, unavoidable.listed_partitions]
+        {
             partitions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
             report.partitions.extend(partitions);
         }
@@ -151,41 +155,42 @@ impl StopCheck<'_> {
             voter.id == quorum.node_id
                 || rows.any(|replica| replica.last_caught_up_ms >= self.began)
         };
-        let others = quorum.voters.iter().filter(|voter| !self.nodes.contains(&voter.id));
-        let (running, lagging): (Vec<_>, Vec<_>) = others.partition(is_running);
+        let other_voters = quorum.voters.iter().filter(|voter| !self.nodes.contains(&voter.id));
+        let (running_voters, lagging_voters): (Vec<_>, Vec<_>) = other_voters.partition(is_running);
         let voters = quorum.voters.len();
-        let remaining = running.len();
+        let remaining_count = running_voters.len();
         let majority = voters / 2 + 1;
-        if remaining + lagging.len() == voters || remaining >= majority {
+        if remaining_count + lagging_voters.len() == voters || remaining_count >= majority {
             return;
         }
         let text = format!(
-            "Metadata writes would be unavailable: {remaining} of {voters} voters would remain, and a majority is {majority}"
+            "Metadata writes would be unavailable: {remaining_count} of {voters} voters would remain, and a majority is {majority}"
         );
-        if remaining + 1 == voters {
+        if remaining_count + 1 == voters {
             return report.warnings.push(text);
         }
         report.reasons.push(text);
-        if !lagging.is_empty() {
-            let ids: Vec<_> = lagging.iter().map(|voter| voter.id).collect();
+        if !lagging_voters.is_empty() {
+            let ids: Vec<_> = lagging_voters.iter().map(|voter| voter.id).collect();
             let ids = nodes_text("controller", &ids);
             report.reasons.push(format!("Counted as stopped (down or behind the leader): {ids}"));
         }
     }
 
     /// `brokers` is sorted.
-    fn impact(&self, view: &ReadContext<'_>, brokers: &[BrokerId]) -> StopImpact {
+    fn stop_impact(&self, view: &ReadContext<'_>, brokers: &[BrokerId]) -> StopImpact {
         let image = view.image;
         let is_requested = |id: &BrokerId| brokers.binary_search(id).is_ok();
-        let mut stopped = [brokers, self.unresponsive, self.demoted].concat();
-        stopped.sort_unstable();
-        let remains = |id: &&BrokerId| stopped.binary_search(id).is_err();
+        let mut stopped_brokers =
+            [brokers, self.unresponsive_brokers, self.demoted_brokers].concat();
+        stopped_brokers.sort_unstable();
+        let remains = |id: &&BrokerId| stopped_brokers.binary_search(id).is_err();
         let layers = ConfigLayers::of(view);
         let authorizer = RequestAuthorizer::of(view, ApiKey::Metadata);
         // The partitions of a topic mostly follow each other.
         let mut last_topic: Option<(&str, usize, Option<bool>)> = None;
         let mut impact = StopImpact::default();
-        for partition in partitions_in_sync_on(image, brokers) {
+        for partition in partitions_with_isr_member(image, brokers) {
             let topic = partition.topic_name();
             last_topic.take_if(|(name, ..)| *name != topic);
             let (_, min_isr, is_visible) = last_topic.get_or_insert_with(|| {
@@ -200,26 +205,27 @@ impl StopCheck<'_> {
             let replica_count = partition.replica_count();
             // `Partition.effectiveMinIsr`, 4.3.1.
             let min_isr = (*min_isr).min(replica_count).max(1);
-            let remaining = isr.iter().filter(remains).count();
-            if remaining >= min_isr || partition.leader().is_none() {
+            let remaining_count = isr.iter().filter(remains).count();
+            if remaining_count >= min_isr || partition.leader().is_none() {
                 continue;
             }
-            let is_blocking = remaining + 1 < replica_count;
+            let is_blocking = remaining_count + 1 < replica_count;
             impact
-                .assumed_stopped
+                .assumed_stopped_brokers
                 .extend(isr.iter().filter(|id| !remains(id) && !is_requested(id)));
-            let affected = if is_blocking { &mut impact.blocking } else { &mut impact.unavoidable };
-            let (effect, count) = match remaining {
-                0 => (StopEffect::Offline, &mut affected.offline),
-                _ => (StopEffect::UnderMinIsr, &mut affected.under_min_isr),
+            let affected_partitions =
+                if is_blocking { &mut impact.blocking_partitions } else { &mut impact.unavoidable };
+            let (effect, count) = match remaining_count {
+                0 => (StopEffect::Offline, &mut affected_partitions.offline_count),
+                _ => (StopEffect::UnderMinIsr, &mut affected_partitions.under_min_isr),
             };
             *count += 1;
             let may_describe =
                 || authorizer.may_also(AclOperation::Describe, AclResource::Topic(topic));
-            if affected.listed.len() < AFFECTED_LISTED_MAX
+            if affected_partitions.listed_partitions.len() < AFFECTED_LISTED_MAX
                 && *is_visible.get_or_insert_with(may_describe)
             {
-                affected.listed.push(AffectedPartition {
+                affected_partitions.listed_partitions.push(AffectedPartition {
                     topic: topic.to_owned(),
                     partition: partition.index(),
                     effect,
@@ -238,7 +244,7 @@ impl StopCheck<'_> {
 impl AffectedPartitions {
     fn messages(&self, offline_cause: &str, under_min_isr_cause: &str) -> Vec<String> {
         let kinds = [
-            (self.offline, "offline", offline_cause),
+            (self.offline_count, "offline", offline_cause),
             (self.under_min_isr, "below min.insync.replicas", under_min_isr_cause),
         ];
         let message = |(count, effect, cause)| {
@@ -250,22 +256,22 @@ impl AffectedPartitions {
 }
 
 /// The partitions that have one of these brokers in their ISR, each once. `brokers` is sorted.
-fn partitions_in_sync_on<'a>(
+fn partitions_with_isr_member<'a>(
     image: &'a Image,
     brokers: &'a [BrokerId],
 ) -> Box<dyn Iterator<Item = PartitionView<'a>> + 'a> {
-    let first_requested = move |partition: &PartitionView<'_>| {
+    let first_isr_match = move |partition: &PartitionView<'_>| {
         partition.isr().iter().copied().find(|id| brokers.binary_search(id).is_ok())
     };
     let replicas: usize = brokers.iter().map(|id| image.replica_count(*id)).sum();
     if brokers.len() > 1 && replicas > image.counts().partitions / FULL_SCAN_DIVISOR {
         return Box::new(
-            image.partitions().filter(move |partition| first_requested(partition).is_some()),
+            image.partitions().filter(move |partition| first_isr_match(partition).is_some()),
         );
     }
     Box::new(brokers.iter().flat_map(move |id| {
         let partitions = image.partitions_on_broker(*id, PartitionCursor::default());
-        partitions.filter(move |partition| first_requested(partition) == Some(*id))
+        partitions.filter(move |partition| first_isr_match(partition) == Some(*id))
     }))
 }
 

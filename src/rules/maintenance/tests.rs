@@ -19,7 +19,7 @@ use crate::rules::moves::MoveContext;
 use crate::rules::moves::intent::MoveIntent;
 use crate::rules::moves::scheduler::MoveScheduler;
 use crate::rules::periodic_tasks::{ELECTIONS_PER_RUN_MAX, elect_preferred};
-use crate::rules::test_cluster::{NODE, TestCluster, ids, topic_id};
+use crate::rules::test_cluster::{NODE, TestCluster, broker_ids, topic_id};
 use crate::rules::{
     BrokerChangePlan, Decision, DisconnectedBroker, LeaderSoftState, broker_changes, new_partitions,
 };
@@ -27,41 +27,43 @@ use crate::rules::{
 const NONE: [&str; 0] = [];
 
 fn three_brokers() -> TestCluster {
-    let cluster = TestCluster::new().brokers(3).topic("a", &[&[1, 2, 3], &[2, 3, 1], &[1, 3, 2]]);
-    cluster.config(ConfigResource::cluster(), MIN_INSYNC_REPLICAS, "2").clear_records()
+    let cluster =
+        TestCluster::new().with_brokers(3).with_topic("a", &[&[1, 2, 3], &[2, 3, 1], &[1, 3, 2]]);
+    cluster.with_config(ConfigResource::cluster(), MIN_INSYNC_REPLICAS, "2").clear_records()
 }
 
-fn request(nodes: &[i32], action: MaintenanceAction) -> MaintenanceRequest {
+fn maintenance_request(nodes: &[i32], action: MaintenanceAction) -> MaintenanceRequest {
     MaintenanceRequest { nodes: nodes.to_vec(), action, is_dry_run: false, is_command: true }
 }
 
-fn send(
+fn send_request(
     cluster: &mut TestCluster,
     nodes: &[i32],
     action: MaintenanceAction,
 ) -> Result<YaktResponse, Refusal> {
-    let decision = YaktRequest::Maintenance(request(nodes, action)).decide(&cluster.ctx(0))?;
-    let response = cluster.apply(decision);
+    let decision = YaktRequest::Maintenance(maintenance_request(nodes, action))
+        .decide(&cluster.decision_context(0))?;
+    let response = cluster.apply_decision(decision);
     cluster.take_records();
     Ok(response)
 }
 
-fn demoted(mut cluster: TestCluster, brokers: &[i32]) -> TestCluster {
-    send(&mut cluster, brokers, MaintenanceAction::Demote).unwrap();
+fn demote_brokers(mut cluster: TestCluster, brokers: &[i32]) -> TestCluster {
+    send_request(&mut cluster, brokers, MaintenanceAction::Demote).unwrap();
     cluster
 }
 
-fn state(cluster: &TestCluster, broker: i32) -> DemotionState {
+fn demotion_state(cluster: &TestCluster, broker: i32) -> DemotionState {
     Demotions::of(&cluster.image).state(BrokerId(broker))
 }
 
 /// Runs the task over all partitions, and returns its changes of partitions.
-fn transfer(cluster: &mut TestCluster) -> Vec<String> {
-    let mut next = Some(TransferCursor::default());
-    while let Some(from) = next {
-        let decision = transfer_leaders(&cluster.ctx(0), from);
+fn run_leader_transfer(cluster: &mut TestCluster) -> Vec<String> {
+    let mut next_cursor = Some(TransferCursor::default());
+    while let Some(from) = next_cursor {
+        let decision = transfer_leaders(&cluster.decision_context(0), from);
         assert!(decision.records.len() <= ELECTIONS_PER_RUN_MAX + 1);
-        next = cluster.apply(decision);
+        next_cursor = cluster.apply_decision(decision);
     }
     cluster.take_records().into_iter().filter(|line| !line.starts_with("Config")).collect()
 }
@@ -72,23 +74,27 @@ fn run_plan(
     plan: fn(&BrokerRegistration) -> BrokerChangePlan,
 ) -> Vec<String> {
     let plan = plan(cluster.image.broker(BrokerId(broker)).unwrap());
-    let decision = broker_changes::add_plan(Decision::answer(()), &cluster.ctx(0), plan);
-    cluster.apply(decision);
+    let decision =
+        broker_changes::add_plan(Decision::answer(()), &cluster.decision_context(0), plan);
+    cluster.apply_decision(decision);
     cluster.take_records()
 }
 
-fn can_stop(cluster: &mut TestCluster, nodes: &[i32]) -> StopReport {
-    let Ok(YaktResponse::Liveness(liveness)) = send(cluster, nodes, MaintenanceAction::CanStop)
+fn stop_report(cluster: &mut TestCluster, nodes: &[i32]) -> StopReport {
+    let Ok(YaktResponse::Liveness(liveness)) =
+        send_request(cluster, nodes, MaintenanceAction::CanStop)
     else {
         panic!("the request is refused")
     };
-    request(nodes, MaintenanceAction::CanStop).check_stop(&cluster.ctx(0), &liveness).unwrap()
+    maintenance_request(nodes, MaintenanceAction::CanStop)
+        .check_stop(&cluster.decision_context(0), &liveness)
+        .unwrap()
 }
 
 /// The reasons for a refusal of `--if-can-stop`.
 fn demote_if_can_stop(cluster: &mut TestCluster, broker: i32, request_id: u128) -> Vec<String> {
     let action = MaintenanceAction::DemoteIfCanStop(Uuid::from_u128(request_id));
-    match send(cluster, &[broker], action).unwrap() {
+    match send_request(cluster, &[broker], action).unwrap() {
         YaktResponse::StopCheck(report) => report.reasons,
         _ => Vec::new(),
     }
@@ -96,53 +102,61 @@ fn demote_if_can_stop(cluster: &mut TestCluster, broker: i32, request_id: u128) 
 
 #[test]
 fn demotion_moves_leaders_only_within_isr() {
-    let cluster = three_brokers().topic("b", &[&[1], &[1, 2]]).partition("b", 1, &[1], 1, &[2]);
-    let mut cluster = demoted(cluster, &[1]);
-    let report = request(&[1], MaintenanceAction::Show).preview(&cluster.ctx(0)).unwrap();
+    let cluster = three_brokers().with_topic("b", &[&[1], &[1, 2]]).with_partition_state(
+        "b",
+        1,
+        &[1],
+        1,
+        &[2],
+    );
+    let mut cluster = demote_brokers(cluster, &[1]);
+    let report = maintenance_request(&[1], MaintenanceAction::Show)
+        .preview(&cluster.decision_context(0))
+        .unwrap();
     assert_eq!((report.brokers[0].moving_count, report.is_settled()), (2, false));
     assert_eq!(report.brokers[0].waiting, ["b-0", "b-1"]);
-    assert_eq!(transfer(&mut cluster), ["a-0 leader=2", "a-2 leader=3"]);
-    assert_eq!(transfer(&mut cluster), NONE, "a replica in the ELR is not elected");
-    let mut cluster = cluster.partition("b", 1, &[1, 2], 1, &[]).clear_records();
-    assert_eq!(transfer(&mut cluster), ["b-1 leader=2"]);
+    assert_eq!(run_leader_transfer(&mut cluster), ["a-0 leader=2", "a-2 leader=3"]);
+    assert_eq!(run_leader_transfer(&mut cluster), NONE, "a replica in the ELR is not elected");
+    let mut cluster = cluster.with_partition_state("b", 1, &[1, 2], 1, &[]).clear_records();
+    assert_eq!(run_leader_transfer(&mut cluster), ["b-1 leader=2"]);
 }
 
 #[test]
 fn leadership_does_not_move_between_demoted_brokers() {
-    let mut cluster = demoted(three_brokers().topic("b", &[&[1, 2]]), &[1, 2]);
-    assert_eq!(transfer(&mut cluster), ["a-0 leader=3", "a-2 leader=3", "a-1 leader=3"]);
-    assert_eq!(transfer(&mut cluster), NONE);
+    let mut cluster = demote_brokers(three_brokers().with_topic("b", &[&[1, 2]]), &[1, 2]);
+    assert_eq!(run_leader_transfer(&mut cluster), ["a-0 leader=3", "a-2 leader=3", "a-1 leader=3"]);
+    assert_eq!(run_leader_transfer(&mut cluster), NONE);
 }
 
 #[test]
 fn leadership_skips_unresponsive_and_crashed_brokers() {
-    let mut cluster = demoted(three_brokers(), &[1]);
+    let mut cluster = demote_brokers(three_brokers(), &[1]);
     cluster.advance_ms(4_501);
     cluster.receive_heartbeat(1);
-    assert_eq!(transfer(&mut cluster), NONE, "both are silent, and not fenced yet");
+    assert_eq!(run_leader_transfer(&mut cluster), NONE, "both are silent, and not fenced yet");
     cluster.receive_heartbeat(2);
     cluster.receive_heartbeat(3);
     let epoch = cluster.image.broker(BrokerId(2)).unwrap().epoch;
     let crash = DisconnectedBroker { broker: BrokerId(2), epoch, at: cluster.ticks, refuses: true };
     cluster.soft_state.disconnect(&crash);
-    assert_eq!(transfer(&mut cluster), ["a-0 leader=3", "a-2 leader=3"]);
+    assert_eq!(run_leader_transfer(&mut cluster), ["a-0 leader=3", "a-2 leader=3"]);
 }
 
 #[test]
 fn new_controller_resumes_transfer_after_heartbeats() {
-    let mut cluster = demoted(three_brokers(), &[1]);
+    let mut cluster = demote_brokers(three_brokers(), &[1]);
     cluster.soft_state = LeaderSoftState::begin(&cluster.image, cluster.ticks);
-    assert_eq!(transfer(&mut cluster), NONE);
-    assert!(!can_stop(&mut cluster, &[1]).can_stop);
+    assert_eq!(run_leader_transfer(&mut cluster), NONE);
+    assert!(!stop_report(&mut cluster, &[1]).can_stop);
     (2..=3).for_each(|id| cluster.receive_heartbeat(id));
-    assert_eq!(transfer(&mut cluster), ["a-0 leader=2", "a-2 leader=3"]);
-    assert!(can_stop(&mut cluster, &[1]).can_stop);
+    assert_eq!(run_leader_transfer(&mut cluster), ["a-0 leader=2", "a-2 leader=3"]);
+    assert!(stop_report(&mut cluster, &[1]).can_stop);
 }
 
 /// After a recovery from a backup, the stored ISR may name replicas that lack records.
 #[test]
 fn diverged_broker_log_blocks_leader_transfer() {
-    let mut cluster = demoted(three_brokers(), &[1]);
+    let mut cluster = demote_brokers(three_brokers(), &[1]);
     cluster.soft_state.broker_logs.diverged.push(DivergedBroker {
         broker: BrokerId(1),
         directory_id: Uuid::from_u128(1),
@@ -150,44 +164,56 @@ fn diverged_broker_log_blocks_leader_transfer() {
         last_epoch: 7,
         divergence_offset: 5,
     });
-    assert_eq!(transfer(&mut cluster), NONE);
+    assert_eq!(run_leader_transfer(&mut cluster), NONE);
 }
 
 #[test]
 fn demoted_broker_is_last_isr_candidate() {
     for elr in [0, 1] {
-        let cluster = TestCluster::new().feature(ELR_VERSION, elr).brokers(3);
-        let mut cluster = demoted(cluster.topic("a", &[&[1, 2, 3]]), &[2]);
+        let cluster = TestCluster::new().with_feature(ELR_VERSION, elr).with_brokers(3);
+        let mut cluster = demote_brokers(cluster.with_topic("a", &[&[1, 2, 3]]), &[2]);
         let fence = BrokerChangePlan::fence;
         assert_eq!(run_plan(&mut cluster, 1, fence)[0], "a-0 isr=[2, 3] leader=3");
         assert_eq!(run_plan(&mut cluster, 3, fence)[0], "a-0 isr=[2] leader=2");
     }
-    let cluster =
-        three_brokers().partition("a", 0, &[2, 1], 2, &[]).partition("a", 2, &[1], 1, &[3]);
-    let mut cluster = demoted(cluster, &[1]);
-    let written = run_plan(&mut cluster, 2, BrokerChangePlan::shut_down);
-    assert_eq!(written[1], "a-0 isr=[1] leader=1 elr=[2]");
-    assert_eq!(transfer(&mut cluster), NONE);
+    let cluster = three_brokers()
+        .with_partition_state("a", 0, &[2, 1], 2, &[])
+        .with_partition_state("a", 2, &[1], 1, &[3]);
+    let mut cluster = demote_brokers(cluster, &[1]);
+    let written_records = run_plan(&mut cluster, 2, BrokerChangePlan::shut_down);
+    assert_eq!(written_records[1], "a-0 isr=[1] leader=1 elr=[2]");
+    assert_eq!(run_leader_transfer(&mut cluster), NONE);
 }
 
 #[test]
 fn preferred_elections_do_not_elect_a_demoted_broker() {
-    let mut cluster = demoted(three_brokers().partition("a", 1, &[2, 3, 1], 3, &[]), &[1]);
-    transfer(&mut cluster);
-    let response = cluster.send(&ElectLeadersRequest::default().with_topic_partitions(None), 2);
+    let mut cluster =
+        demote_brokers(three_brokers().with_partition_state("a", 1, &[2, 3, 1], 3, &[]), &[1]);
+    run_leader_transfer(&mut cluster);
+    let response =
+        cluster.send_request(&ElectLeadersRequest::default().with_topic_partitions(None), 2);
     let results = &response.replica_election_results[0].partition_result;
     assert_eq!(results.iter().map(|result| result.error_code).collect::<Vec<_>>(), [80, 0, 80]);
     assert_eq!(cluster.take_records(), ["a-1 leader=2"]);
-    assert!(elect_preferred(&cluster.ctx(0), PartitionCursor::default()).records.is_empty());
+    assert!(
+        elect_preferred(&cluster.decision_context(0), PartitionCursor::default())
+            .records
+            .is_empty()
+    );
 }
 
 #[test]
 fn new_partition_avoids_demoted_leader() {
-    let cluster = demoted(three_brokers(), &[1]).fenced(&[3]);
+    let cluster = demote_brokers(three_brokers(), &[1]).with_fenced_brokers(&[3]);
     let leader = |replicas: &[i32]| {
-        let record = new_partitions::record(&cluster.ctx(0), topic_id("a"), 9, ids(replicas));
+        let record = new_partitions::record(
+            &cluster.decision_context(0),
+            topic_id("a"),
+            9,
+            broker_ids(replicas),
+        );
         let record = record.unwrap();
-        assert_eq!(record.replicas, ids(replicas));
+        assert_eq!(record.replicas, broker_ids(replicas));
         record.leader.0
     };
     assert_eq!([leader(&[1, 3, 2]), leader(&[1, 3]), leader(&[1])], [2, 1, 1]);
@@ -195,33 +221,34 @@ fn new_partition_avoids_demoted_leader() {
 
 #[test]
 fn completed_reassignment_does_not_elect_demoted_broker() {
-    let mut cluster = demoted(three_brokers(), &[3]);
-    let ctx = cluster.ctx(0);
+    let mut cluster = demote_brokers(three_brokers(), &[3]);
+    let ctx = cluster.decision_context(0);
     let view = cluster.image.partition(topic_id("a"), 0).unwrap();
     let record =
-        LeaderEligibility::of(&ctx).reassign(view.topic(), &view.to_owned(), &ids(&[3, 2]));
-    cluster.write(record);
+        LeaderEligibility::of(&ctx).reassign(view.topic(), &view.to_owned(), &broker_ids(&[3, 2]));
+    cluster.write_records(record);
     assert_eq!(cluster.image.partition(topic_id("a"), 0).unwrap().leader(), Some(BrokerId(2)));
 }
 
 #[test]
 fn rebalance_gives_demoted_broker_no_leadership() {
     let replicas: Vec<&[i32]> = [vec![&[2, 1, 3][..]; 8], vec![&[1, 2, 3][..]]].concat();
-    let mut cluster = demoted(TestCluster::new().brokers(3).topic("a", &replicas), &[1]);
-    transfer(&mut cluster);
+    let mut cluster =
+        demote_brokers(TestCluster::new().with_brokers(3).with_topic("a", &replicas), &[1]);
+    run_leader_transfer(&mut cluster);
     let action = MovesAction::Rebalance(Vec::new());
     let request = MovesRequest { action, throttle: None, is_dry_run: false, is_command: true };
-    let decision = YaktRequest::Moves(request).decide(&cluster.ctx(0)).unwrap();
-    cluster.apply(decision);
+    let decision = YaktRequest::Moves(request).decide(&cluster.decision_context(0)).unwrap();
+    cluster.apply_decision(decision);
     let mut scheduler = MoveScheduler::default();
     for _ in 0..20 {
         cluster.advance_ms(100);
-        let view = cluster.ctx(0).view;
+        let view = cluster.decision_context(0).view;
         let intent = MoveIntent::of(&cluster.image);
         let ctx =
             MoveContext { view, intent: &intent, sizes: &Default::default(), now: cluster.now };
-        let decision = scheduler.next_round(&ctx).0.decide(&cluster.ctx(0));
-        cluster.apply(decision);
+        let decision = scheduler.next_round(&ctx).0.decide(&cluster.decision_context(0));
+        cluster.apply_decision(decision);
         assert_eq!(cluster.image.leader_count(BrokerId(1)), 0);
     }
     assert!(MoveIntent::of(&cluster.image).is_idle());
@@ -230,64 +257,68 @@ fn rebalance_gives_demoted_broker_no_leadership() {
 
 #[test]
 fn leadership_returns_after_heartbeat_and_isr_rejoin() {
-    let mut cluster = demoted(three_brokers(), &[1]);
-    transfer(&mut cluster);
-    let mut cluster = cluster.partition("a", 2, &[3, 2], 3, &[]);
-    send(&mut cluster, &[1], MaintenanceAction::Cancel).unwrap();
-    assert_eq!(transfer(&mut cluster), NONE, "its process may have been killed");
+    let mut cluster = demote_brokers(three_brokers(), &[1]);
+    run_leader_transfer(&mut cluster);
+    let mut cluster = cluster.with_partition_state("a", 2, &[3, 2], 3, &[]);
+    send_request(&mut cluster, &[1], MaintenanceAction::Cancel).unwrap();
+    assert_eq!(run_leader_transfer(&mut cluster), NONE, "its process may have been killed");
     assert_eq!(
         demote_if_can_stop(&mut cluster, 2, 1)[1],
         "Counted as stopped (no recent heartbeat): broker 1"
     );
     cluster.receive_heartbeat(1);
-    assert_eq!(transfer(&mut cluster), ["a-0 leader=1"]);
-    assert_eq!(state(&cluster, 1), DemotionState::Returning);
-    let mut cluster = cluster.partition("a", 2, &[3, 2, 1], 3, &[]).clear_records();
-    assert_eq!(transfer(&mut cluster), ["a-2 leader=1"]);
-    assert_eq!(state(&cluster, 1), DemotionState::None);
+    assert_eq!(run_leader_transfer(&mut cluster), ["a-0 leader=1"]);
+    assert_eq!(demotion_state(&cluster, 1), DemotionState::Returning);
+    let mut cluster = cluster.with_partition_state("a", 2, &[3, 2, 1], 3, &[]).clear_records();
+    assert_eq!(run_leader_transfer(&mut cluster), ["a-2 leader=1"]);
+    assert_eq!(demotion_state(&cluster, 1), DemotionState::None);
 }
 
 #[test]
 fn many_leaders_move_and_return_in_several_runs() {
     let count = 2 * ELECTIONS_PER_RUN_MAX + 5;
-    let cluster = TestCluster::new().brokers(2).topic("a", &vec![&[1, 2][..]; count]);
-    let mut cluster = demoted(cluster, &[1]);
-    assert_eq!(transfer(&mut cluster).len(), count);
-    let mut cluster = cluster.partition("a", 0, &[2], 2, &[]);
-    send(&mut cluster, &[1], MaintenanceAction::Cancel).unwrap();
+    let cluster = TestCluster::new().with_brokers(2).with_topic("a", &vec![&[1, 2][..]; count]);
+    let mut cluster = demote_brokers(cluster, &[1]);
+    assert_eq!(run_leader_transfer(&mut cluster).len(), count);
+    let mut cluster = cluster.with_partition_state("a", 0, &[2], 2, &[]);
+    send_request(&mut cluster, &[1], MaintenanceAction::Cancel).unwrap();
     cluster.receive_heartbeat(1);
-    assert_eq!(transfer(&mut cluster).len(), count - 1);
-    assert_eq!(state(&cluster, 1), DemotionState::Returning, "the first run has left a partition");
+    assert_eq!(run_leader_transfer(&mut cluster).len(), count - 1);
+    assert_eq!(
+        demotion_state(&cluster, 1),
+        DemotionState::Returning,
+        "the first run has left a partition"
+    );
 }
 
 #[test]
 fn unregistration_removes_demotion() {
-    let mut cluster = demoted(three_brokers(), &[1, 2]);
+    let mut cluster = demote_brokers(three_brokers(), &[1, 2]);
     run_plan(&mut cluster, 1, BrokerChangePlan::unregister);
     assert_eq!(Demotions::of(&cluster.image).brokers(), [BrokerId(2)]);
     // An older release leaves the key.
-    let mut cluster = cluster.config(ConfigResource::cluster(), "yakt.demoted.1", "true");
-    send(&mut cluster, &[1], MaintenanceAction::Cancel).unwrap();
-    assert_eq!(state(&cluster, 1), DemotionState::None);
+    let mut cluster = cluster.with_config(ConfigResource::cluster(), "yakt.demoted.1", "true");
+    send_request(&mut cluster, &[1], MaintenanceAction::Cancel).unwrap();
+    assert_eq!(demotion_state(&cluster, 1), DemotionState::None);
 }
 
 #[test]
 fn out_of_sync_replica_blocks_broker_stop() {
     let mut cluster = three_brokers();
-    assert!(can_stop(&mut cluster, &[1]).can_stop);
-    let both = can_stop(&mut cluster, &[1, 2]);
-    assert_eq!(both.reasons, ["3 partitions would be below min.insync.replicas"]);
-    assert_eq!(can_stop(&mut cluster, &[1, 2, 3]).reasons, ["3 partitions would be offline"]);
-    let mut cluster = cluster.partition("a", 1, &[2, 1], 2, &[]);
-    assert_eq!([1, 2, 3].map(|id| can_stop(&mut cluster, &[id]).can_stop), [false, false, true]);
-    let report = can_stop(&mut cluster, &[1]);
+    assert!(stop_report(&mut cluster, &[1]).can_stop);
+    let both_report = stop_report(&mut cluster, &[1, 2]);
+    assert_eq!(both_report.reasons, ["3 partitions would be below min.insync.replicas"]);
+    assert_eq!(stop_report(&mut cluster, &[1, 2, 3]).reasons, ["3 partitions would be offline"]);
+    let mut cluster = cluster.with_partition_state("a", 1, &[2, 1], 2, &[]);
+    assert_eq!([1, 2, 3].map(|id| stop_report(&mut cluster, &[id]).can_stop), [false, false, true]);
+    let report = stop_report(&mut cluster, &[1]);
     let [partition] = &report.partitions[..] else { panic!("{report:?}") };
     assert_eq!(
         (partition.partition, &partition.isr_after[..], partition.min_isr),
         (1, &[2][..], 2)
     );
-    let mut cluster = cluster.config(ConfigResource::topic("a"), MIN_INSYNC_REPLICAS, "1");
-    assert!(can_stop(&mut cluster, &[1]).can_stop);
+    let mut cluster = cluster.with_config(ConfigResource::topic("a"), MIN_INSYNC_REPLICAS, "1");
+    assert!(stop_report(&mut cluster, &[1]).can_stop);
 }
 
 #[test]
@@ -295,45 +326,52 @@ fn unresponsive_broker_counts_as_stopped() {
     let mut cluster = three_brokers();
     cluster.advance_ms(4_501);
     (1..=2).for_each(|id| cluster.receive_heartbeat(id));
-    let reasons = can_stop(&mut cluster, &[1]).reasons;
+    let reasons = stop_report(&mut cluster, &[1]).reasons;
     assert_eq!(reasons[1], "Counted as stopped (no recent heartbeat): broker 3");
-    assert!(can_stop(&mut cluster, &[3]).can_stop);
+    assert!(stop_report(&mut cluster, &[3]).can_stop);
 }
 
 #[test]
 fn unavoidable_impact_is_only_a_warning() {
-    let mut cluster = three_brokers().topic("one", &[&[1]]).topic("two", &[&[1, 2]]);
-    let report = can_stop(&mut cluster, &[1]);
+    let mut cluster = three_brokers().with_topic("one", &[&[1]]).with_topic("two", &[&[1, 2]]);
+    let report = stop_report(&mut cluster, &[1]);
     let warnings = [
         "1 partition would be offline: only one replica",
         "1 partition would be below min.insync.replicas: no more replicas than the minimum",
     ];
     assert_eq!((report.can_stop, report.unavoidable_count), (true, 2));
     assert_eq!(report.warnings, warnings);
-    let mut cluster = cluster.partition("two", 0, &[1], 1, &[2]);
-    assert_eq!(can_stop(&mut cluster, &[1]).reasons, ["1 partition would be offline"]);
+    let mut cluster = cluster.with_partition_state("two", 0, &[1], 1, &[2]);
+    assert_eq!(stop_report(&mut cluster, &[1]).reasons, ["1 partition would be offline"]);
 }
 
 #[test]
 fn partitions_count_once_and_list_is_capped() {
     let count = AFFECTED_LISTED_MAX + 1;
-    for others in [0, 8 * count] {
-        let cluster = TestCluster::new().brokers(3).topic("a", &vec![&[2, 1][..]; count]);
-        let report = can_stop(&mut cluster.topic("b", &vec![&[3][..]; others]), &[1, 2, 2]);
+    for other_count in [0, 8 * count] {
+        let cluster = TestCluster::new().with_brokers(3).with_topic("a", &vec![&[2, 1][..]; count]);
+        let report =
+            stop_report(&mut cluster.with_topic("b", &vec![&[3][..]; other_count]), &[1, 2, 2]);
         assert_eq!((report.blocking_count, report.partitions.len()), (count, AFFECTED_LISTED_MAX));
     }
 }
 
 #[test]
 fn unauthorized_topics_are_counted_but_not_named() {
-    let mut cluster = demoted(three_brokers().topic("one", &[&[1]]), &[1]);
+    let mut cluster = demote_brokers(three_brokers().with_topic("one", &[&[1]]), &[1]);
     cluster.settings.authorizer_is_set = true;
-    let report = can_stop(&mut cluster, &[1, 2]);
+    let report = stop_report(&mut cluster, &[1, 2]);
     assert_eq!((report.blocking_count, report.partitions.len()), (3, 0));
-    let report = request(&[1], MaintenanceAction::Show).preview(&cluster.ctx(0)).unwrap();
+    let report = maintenance_request(&[1], MaintenanceAction::Show)
+        .preview(&cluster.decision_context(0))
+        .unwrap();
     assert_eq!((report.brokers[0].waiting_count, report.brokers[0].waiting.len()), (1, 0));
     for action in [MaintenanceAction::CanStop, MaintenanceAction::Demote] {
-        assert!(YaktRequest::Maintenance(request(&[1], action)).check(&cluster.ctx(0)).is_err());
+        assert!(
+            YaktRequest::Maintenance(maintenance_request(&[1], action))
+                .check(&cluster.decision_context(0))
+                .is_err()
+        );
     }
 }
 
@@ -344,14 +382,14 @@ fn conditional_demotion_is_exclusive_and_idempotent() {
     assert_eq!(demote_if_can_stop(&mut cluster, 2, 8)[1], "Counted as stopped (demoted): broker 1");
     assert!(demote_if_can_stop(&mut cluster, 1, 8)[0].starts_with("Broker 1 is demoted already"));
     assert_eq!(Demotions::of(&cluster.image).brokers(), [BrokerId(1)]);
-    let mut cluster = demoted(cluster, &[1]);
+    let mut cluster = demote_brokers(cluster, &[1]);
     assert_eq!(demote_if_can_stop(&mut cluster, 1, 7), NONE);
 }
 
 #[test]
 fn controller_stop_requires_caught_up_majority() {
     let mut cluster = three_brokers();
-    let report = can_stop(&mut cluster, &[NODE.0]);
+    let report = stop_report(&mut cluster, &[NODE.0]);
     assert!(report.can_stop && report.warnings[0].contains("0 of 1 voters"), "{report:?}");
     let voter = |id| Voter { id: BrokerId(id), directory_id: Uuid::nil(), endpoints: Vec::new() };
     let row = |id, caught_up_ms| ReplicaState {
@@ -363,14 +401,18 @@ fn controller_stop_requires_caught_up_majority() {
     };
     cluster.quorum.voters = [3000, 3001, 3002].map(voter).to_vec().into();
     cluster.quorum.replicas = vec![row(3001, cluster.now), row(3002, cluster.now - 1)].into();
-    let results = [3000, 3001, 3002, 1].map(|id| can_stop(&mut cluster, &[id]).can_stop);
+    let results = [3000, 3001, 3002, 1].map(|id| stop_report(&mut cluster, &[id]).can_stop);
     assert_eq!(results, [false, false, true, true]);
-    assert!(can_stop(&mut cluster, &[3001]).reasons[1].ends_with("controller 3002"));
-    assert!(!can_stop(&mut cluster, &[3001, 3002]).can_stop);
+    assert!(stop_report(&mut cluster, &[3001]).reasons[1].ends_with("controller 3002"));
+    assert!(!stop_report(&mut cluster, &[3001, 3002]).can_stop);
 
-    cluster
-        .write([RegisterControllerRecord { controller_id: BrokerId(3001), ..Default::default() }]);
-    let report = request(&[1], MaintenanceAction::Demote).preview(&cluster.ctx(0)).unwrap();
+    cluster.write_records([RegisterControllerRecord {
+        controller_id: BrokerId(3001),
+        ..Default::default()
+    }]);
+    let report = maintenance_request(&[1], MaintenanceAction::Demote)
+        .preview(&cluster.decision_context(0))
+        .unwrap();
     assert!(report.warnings[0].ends_with("upgrade controllers 3001, 3002"), "{report:?}");
 }
 
@@ -392,7 +434,7 @@ fn unknown_node_id_is_rejected() {
         ),
         (&[], MaintenanceAction::CanStop, "A request must name 1 to 1000 nodes."),
     ] {
-        assert_eq!(send(&mut cluster, nodes, action).unwrap_err().text, expected);
+        assert_eq!(send_request(&mut cluster, nodes, action).unwrap_err().text, expected);
     }
     assert!(Demotions::of(&cluster.image).brokers().is_empty());
 }

@@ -29,8 +29,8 @@ const GOLDEN_RATIO: u32 = 0x9E37_79B9;
 /// The loads that need no correction.
 #[derive(Clone, Copy)]
 pub(super) struct LoadBand {
-    low: u64,
-    high: u64,
+    min_load: u64,
+    max_load: u64,
     /// Two loads that differ by at most this much count as equal.
     tolerance: u64,
 }
@@ -44,31 +44,33 @@ impl LoadBand {
         let count = model.destinations().count().max(1) as u64;
         let tolerance_min = if measure == Measure::Bytes { TOLERANCE_BYTES_MIN } else { 0 };
         let tolerance = (sum / count / TOLERANCE_DIVISOR).max(tolerance_min);
-        let high = sum.div_ceil(count).saturating_add(tolerance);
-        Self { low: (sum / count).saturating_sub(tolerance), high, tolerance }
+        let max_load = sum.div_ceil(count).saturating_add(tolerance);
+        Self { min_load: (sum / count).saturating_sub(tolerance), max_load, tolerance }
     }
 
     /// The load below which a broker should take `weight` from one with this load. The two come closer by at least a
     /// quarter of the weight.
-    pub(super) fn limit(self, load: u64, weight: u64) -> u64 {
+    pub(super) fn destination_limit(self, load: u64, weight: u64) -> u64 {
         let threshold = load.saturating_sub(self.tolerance.max(weight + weight / 8));
-        if load > self.high { threshold } else { threshold.min(self.low) }
+        if load > self.max_load { threshold } else { threshold.min(self.min_load) }
     }
 
     /// Whether this load needs no correction.
     pub(super) fn contains(self, load: u64) -> bool {
-        (self.low..=self.high).contains(&load)
+        (self.min_load..=self.max_load).contains(&load)
     }
 
     /// Whether moving `weight` between two loads takes neither further out of the band than the other was.
-    fn allows(self, from: u64, to: u64, weight: u64) -> bool {
-        let after = (from.saturating_sub(weight), to.saturating_add(weight));
-        weight == 0 || after.1 <= from || (after.0 >= self.low && after.1 <= self.high)
+    fn allows_move(self, from: u64, to: u64, weight: u64) -> bool {
+        let loads_after = (from.saturating_sub(weight), to.saturating_add(weight));
+        weight == 0
+            || loads_after.1 <= from
+            || (loads_after.0 >= self.min_load && loads_after.1 <= self.max_load)
     }
 }
 
 /// Plans a whole rebalance.
-pub(super) fn balance(model: &mut ClusterModel<'_>) {
+pub(super) fn balance_cluster(model: &mut ClusterModel<'_>) {
     spread_over_racks(model);
     // A full broker keeps the lowest load, and would be tried for every replica.
     let space_min = model.mean_bytes().max(1);
@@ -82,7 +84,7 @@ pub(super) fn balance(model: &mut ClusterModel<'_>) {
             .as_flattened()
             .iter()
             .map(|(measure, fill_only)| balance_replicas(model, *measure, *fill_only, space_min));
-        if has_moved.filter(|moved| *moved).count() == 0 && !has_balanced_topics {
+        if has_moved.filter(|is_moved| *is_moved).count() == 0 && !has_balanced_topics {
             break;
         }
     }
@@ -91,7 +93,7 @@ pub(super) fn balance(model: &mut ClusterModel<'_>) {
 
 /// Moves replicas out of racks that have two more of a partition than another rack.
 fn spread_over_racks(model: &mut ClusterModel<'_>) {
-    model.rank_by(Measure::Replicas, 0);
+    model.rank_destinations(Measure::Replicas, 0);
     for partition in 0..model.partitions.len() as u32 {
         // Each move improves the spread, so the number of replicas limits them.
         for _ in 0..model.replicas(partition).len() {
@@ -103,7 +105,7 @@ fn spread_over_racks(model: &mut ClusterModel<'_>) {
 
 fn find_rack_move(model: &ClusterModel<'_>, partition: u32) -> Option<(u32, u32)> {
     let same_rack_count =
-        |broker: u32| model.others_in_rack(partition, broker, model.broker(broker).rack);
+        |broker: u32| model.count_other_rack_replicas(partition, broker, model.broker(broker).rack);
     let with_rack =
         model.replicas(partition).iter().copied().filter(|broker| model.broker(*broker).has_rack);
     let sharing_rack = with_rack.filter(|broker| same_rack_count(*broker) > 0);
@@ -112,8 +114,8 @@ fn find_rack_move(model: &ClusterModel<'_>, partition: u32) -> Option<(u32, u32)
     let mut levels =
         0..if model.partition(partition).is_movable { same_rack_count(from) } else { 0 };
     let to = levels.find_map(|level| {
-        let is_allowed = |rack| model.others_in_rack(partition, from, rack) == level;
-        model.least_loaded(partition, u64::MAX, usize::MAX, is_allowed, |broker| {
+        let is_allowed = |rack| model.count_other_rack_replicas(partition, from, rack) == level;
+        model.least_loaded_broker(partition, u64::MAX, usize::MAX, is_allowed, |broker| {
             model.broker(broker).has_rack
         })
     });
@@ -130,33 +132,38 @@ fn balance_replicas(
 ) -> bool {
     let band = LoadBand::new(model, measure);
     let bytes_band = LoadBand::new(model, Measure::Bytes);
-    let band = if fill_only { LoadBand { high: u64::MAX, ..band } } else { band };
-    model.rank_by(measure, space_min);
+    let band = if fill_only { LoadBand { max_load: u64::MAX, ..band } } else { band };
+    model.rank_destinations(measure, space_min);
     let mut has_moved = false;
     for_each_candidate(model, measure, band, |model, partition, from| {
         let bytes = model.partition(partition).bytes;
         let topic = model.partition(partition).topic;
         let weight = if measure == Measure::Bytes { bytes } else { 1 };
-        let limit = if weight == 0 { 0 } else { band.limit(model.load(from, measure), weight) };
+        let limit =
+            if weight == 0 { 0 } else { band.destination_limit(model.load(from, measure), weight) };
         let source_count = OnceCell::new();
         let is_allowed = |to| {
             let load = |broker| model.load(broker, Measure::Bytes);
             let source_count = || *source_count.get_or_init(|| model.topic_replicas(topic, from));
-            (measure == Measure::Bytes || bytes_band.allows(load(from), load(to), bytes))
+            (measure == Measure::Bytes || bytes_band.allows_move(load(from), load(to), bytes))
                 && model.topic_replicas(topic, to) < source_count()
         };
-        let keeps_spread = |rack| model.keeps_spread(partition, from, rack);
-        let target = match model.least_loaded(partition, limit, TRIES_MAX, keeps_spread, is_allowed)
-        {
+        let keeps_spread = |rack| model.keeps_rack_spread(partition, from, rack);
+        let target = match model.least_loaded_broker(
+            partition,
+            limit,
+            TRIES_MAX,
+            keeps_spread,
+            is_allowed,
+        ) {
             Some(to) => Some((to, None)),
-            None if measure == Measure::Bytes => {
-                find_exchange(model, band, partition, from).map(|(to, other)| (to, Some(other)))
-            }
+            None if measure == Measure::Bytes => find_exchange(model, band, partition, from)
+                .map(|(to, other_partition)| (to, Some(other_partition))),
             None => None,
         };
-        let Some((to, other)) = target else { return false };
+        let Some((to, other_partition)) = target else { return false };
         model.move_replica(partition, from, to);
-        other.inspect(|other| model.move_replica(*other, to, from));
+        other_partition.inspect(|other_partition| model.move_replica(*other_partition, to, from));
         has_moved = true;
         true
     });
@@ -174,34 +181,35 @@ fn find_exchange(
     let load = model.load(from, Measure::Bytes);
     let topic = &model.topics[model.partition(partition).topic as usize];
     // Two copies must be worth more than a small difference of sizes.
-    let smaller_max = bytes - bytes / 4;
-    if topic.bytes_min >= smaller_max {
+    let max_exchange_bytes = bytes - bytes / 4;
+    if topic.bytes_min >= max_exchange_bytes {
         return None;
     }
     let can_take = |partition, from, to| {
         !model.replicas(partition).contains(&to)
-            && model.fits(partition, to)
-            && model.keeps_spread(partition, from, model.broker(to).rack)
+            && model.has_space(partition, to)
+            && model.keeps_rack_spread(partition, from, model.broker(to).rack)
     };
     // The candidates are spread over the topic, and differ for each partition.
     let step = topic.partitions.len().div_ceil(EXCHANGES_MAX);
-    let others = topic.partitions.clone().skip(partition as usize % step).step_by(step);
-    let is_smaller = |other: &u32| {
-        model.partition(*other).is_movable && model.partition(*other).bytes < smaller_max
+    let other_partitions = topic.partitions.clone().skip(partition as usize % step).step_by(step);
+    let is_smaller = |other_partition: &u32| {
+        model.partition(*other_partition).is_movable
+            && model.partition(*other_partition).bytes < max_exchange_bytes
     };
-    let replicas = others
-        .filter(is_smaller)
-        .flat_map(|other| model.replicas(other).iter().map(move |to| (*to, other)));
-    let improves = |(to, other): &(u32, u32)| {
+    let replicas = other_partitions.filter(is_smaller).flat_map(|other_partition| {
+        model.replicas(other_partition).iter().map(move |to| (*to, other_partition))
+    });
+    let improves = |(to, other_partition): &(u32, u32)| {
         model.broker(*to).accepts_replicas
             && model.load(*to, Measure::Bytes)
-                < band.limit(load, bytes - model.partition(*other).bytes)
+                < band.destination_limit(load, bytes - model.partition(*other_partition).bytes)
             && can_take(partition, from, *to)
-            && can_take(*other, *to, from)
+            && can_take(*other_partition, *to, from)
     };
-    replicas
-        .filter(improves)
-        .min_by_key(|(to, other)| (model.load(*to, Measure::Bytes), model.partition(*other).bytes))
+    replicas.filter(improves).min_by_key(|(to, other_partition)| {
+        (model.load(*to, Measure::Bytes), model.partition(*other_partition).bytes)
+    })
 }
 
 /// Lets the broker with the highest load offer its replicas until `try_move` takes one, again and again. Each replica is
@@ -214,25 +222,26 @@ pub(super) fn for_each_candidate(
 ) {
     let mut sources: BinaryHeap<(u64, u32, usize)> =
         model.destinations().map(|broker| (model.load(broker, measure), broker, 0)).collect();
-    while let Some((load, from, mut next)) = sources.pop() {
-        let has_no_destination =
-            |lowest: Option<u64>| lowest.is_none_or(|lowest| lowest >= band.limit(load, 1));
+    while let Some((load, from, mut next_index)) = sources.pop() {
+        let has_no_destination = |lowest_load: Option<u64>| {
+            lowest_load.is_none_or(|lowest_load| lowest_load >= band.destination_limit(load, 1))
+        };
         if has_no_destination(model.lowest_load()) {
             return;
         }
         if measure != Measure::Leaders && has_no_destination(model.lowest_reachable_load(from)) {
             continue;
         }
-        if next == 0 {
+        if next_index == 0 {
             interleave_topics(model, from);
         }
-        while let Some(&partition) = model.broker(from).partitions.get(next) {
-            next += 1;
+        while let Some(&partition) = model.broker(from).partitions.get(next_index) {
+            next_index += 1;
             if model.partition(partition).is_movable
                 && model.replicas(partition).contains(&from)
                 && try_move(model, partition, from)
             {
-                sources.push((model.load(from, measure), from, next));
+                sources.push((model.load(from, measure), from, next_index));
                 break;
             }
         }

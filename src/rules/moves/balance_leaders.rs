@@ -13,7 +13,7 @@ const CHAIN_STEPS_MAX: usize = 64;
 
 pub(super) fn balance_leaders(model: &mut ClusterModel<'_>) {
     let band = LoadBand::new(model, Measure::Leaders);
-    model.rank_by(Measure::Leaders, 0);
+    model.rank_destinations(Measure::Leaders, 0);
     let mut counts = TopicSpread::new(model);
     for topic in 0..model.topics.len() as u32 {
         balance_topic_leaders(model, &mut counts, topic);
@@ -32,13 +32,13 @@ fn balance_topic_leaders(model: &mut ClusterModel<'_>, counts: &mut TopicSpread,
     }
     let mut has_changed = true;
     for _ in 0..PASSES_MAX {
-        counts.count(model, topic, Measure::Leaders);
-        let overloaded = counts.overloaded_brokers(model);
-        if overloaded.is_empty() {
+        counts.count_topic(model, topic, Measure::Leaders);
+        let overloaded_brokers = counts.overloaded_brokers(model);
+        if overloaded_brokers.is_empty() {
             return;
         }
         if !std::mem::take(&mut has_changed) {
-            return shift_along_chains(model, counts, topic, overloaded);
+            return shift_along_chains(model, counts, topic, overloaded_brokers);
         }
         let gap_max = counts.gap_max();
         for partition in partitions.clone() {
@@ -47,8 +47,8 @@ fn balance_topic_leaders(model: &mut ClusterModel<'_>, counts: &mut TopicSpread,
             if limit == 0 {
                 continue;
             }
-            let candidates =
-                followers(model, partition, from).filter(|broker| counts.get(*broker) < limit);
+            let candidates = eligible_followers(model, partition, from)
+                .filter(|broker| counts.get(*broker) < limit);
             if let Some(to) = candidates
                 .min_by_key(|broker| (counts.get(*broker), model.load(*broker, Measure::Leaders)))
             {
@@ -65,30 +65,38 @@ fn shift_along_chains(
     model: &mut ClusterModel<'_>,
     counts: &mut TopicSpread,
     topic: u32,
-    overloaded: Vec<u32>,
+    overloaded_brokers: Vec<u32>,
 ) {
     let partitions = model.topics[topic as usize].partitions.clone();
     let mut steps_left = partitions.len() * CHAIN_STEPS_MAX;
-    let leader_of = |partition: u32| Some((*model.replicas(partition).first()?, partition));
-    let mut leaderships: BTreeSet<(u32, u32)> = partitions.filter_map(leader_of).collect();
+    let leader_and_partition =
+        |partition: u32| Some((*model.replicas(partition).first()?, partition));
+    let mut leaderships: BTreeSet<(u32, u32)> =
+        partitions.filter_map(leader_and_partition).collect();
     // No chain from these brokers reaches one with fewer, so none from a broker with a lower count needs them.
-    let mut exhausted = BTreeSet::new();
-    let mut sources: BTreeSet<_> =
-        overloaded.into_iter().map(|broker| (Reverse(counts.get(broker)), broker)).collect();
+    let mut exhausted_brokers = BTreeSet::new();
+    let mut sources: BTreeSet<_> = overloaded_brokers
+        .into_iter()
+        .map(|broker| (Reverse(counts.get(broker)), broker))
+        .collect();
     while let Some((_, from)) = sources.pop_first().filter(|_| steps_left > 0) {
         let limit = counts.get(from).saturating_sub(counts.gap_max());
         // Each broker that the search has reached, with the partition that it would take.
-        let mut visited = BTreeMap::<u32, u32>::new();
+        let mut visited_brokers = BTreeMap::<u32, u32>::new();
         let mut queue = VecDeque::from([from]);
         let mut end = None;
         while let Some(leader) = queue.pop_front().filter(|_| end.is_none() && limit > 0) {
             for (_, partition) in leaderships.range((leader, 0)..=(leader, u32::MAX)) {
                 steps_left = steps_left.saturating_sub(1);
-                for next in followers(model, *partition, leader) {
-                    if next != from && !exhausted.contains(&next) && !visited.contains_key(&next) {
-                        visited.insert(next, *partition);
-                        queue.push_back(next);
-                        end = end.or_else(|| (counts.get(next) < limit).then_some(next));
+                for next_broker in eligible_followers(model, *partition, leader) {
+                    if next_broker != from
+                        && !exhausted_brokers.contains(&next_broker)
+                        && !visited_brokers.contains_key(&next_broker)
+                    {
+                        visited_brokers.insert(next_broker, *partition);
+                        queue.push_back(next_broker);
+                        end = end
+                            .or_else(|| (counts.get(next_broker) < limit).then_some(next_broker));
                     }
                 }
                 if end.is_some() {
@@ -97,10 +105,10 @@ fn shift_along_chains(
             }
         }
         let Some(mut to) = end else {
-            exhausted.extend(visited.into_keys().chain([from]));
+            exhausted_brokers.extend(visited_brokers.into_keys().chain([from]));
             continue;
         };
-        while let Some(&partition) = visited.get(&to) {
+        while let Some(&partition) = visited_brokers.get(&to) {
             let leader = model.replicas(partition)[0];
             move_leader(model, counts, partition, to);
             leaderships.remove(&(leader, partition));
@@ -123,10 +131,10 @@ fn balance_total_leaders(model: &mut ClusterModel<'_>, band: LoadBand, allow_rel
     let mut has_changed = false;
     let mut cannot_relay = BTreeSet::new();
     for_each_candidate(model, Measure::Leaders, band, |model, partition, from| {
-        let limit = band.limit(model.load(from, Measure::Leaders), 1);
+        let limit = band.destination_limit(model.load(from, Measure::Leaders), 1);
         let mut step = find_new_leader(model, partition, from, from, limit).map(|to| (to, None));
         let topic = model.partition(partition).topic;
-        for to in followers(model, partition, from).filter(|_| allow_relay) {
+        for to in eligible_followers(model, partition, from).filter(|_| allow_relay) {
             if step.is_some() {
                 break;
             }
@@ -139,21 +147,24 @@ fn balance_total_leaders(model: &mut ClusterModel<'_>, band: LoadBand, allow_rel
             if cannot_relay.contains(&(to, only_topic)) {
                 continue;
             }
-            let relay = |other: u32| {
-                let source = if model.partition(other).topic == topic { from } else { to };
-                Some((other, find_new_leader(model, other, to, source, limit)?))
+            let relay = |other_partition: u32| {
+                let source =
+                    if model.partition(other_partition).topic == topic { from } else { to };
+                Some((other_partition, find_new_leader(model, other_partition, to, source, limit)?))
             };
-            let relayed = match only_topic {
+            let relay_move = match only_topic {
                 Some(topic) => model.topics[topic as usize].partitions.clone().find_map(relay),
                 None => model.broker(to).partitions.iter().copied().find_map(relay),
             };
-            match relayed {
-                Some(_) => step = Some((to, relayed)),
+            match relay_move {
+                Some(_) => step = Some((to, relay_move)),
                 None => _ = cannot_relay.insert((to, only_topic)),
             }
         }
         let Some((to, relay)) = step else { return false };
-        relay.inspect(|(other, next)| model.set_preferred_leader(*other, *next));
+        relay.inspect(|(other_partition, next_broker)| {
+            model.set_preferred_leader(*other_partition, *next_broker)
+        });
         model.set_preferred_leader(partition, to);
         has_changed = true;
         true
@@ -171,12 +182,13 @@ fn find_new_leader(
 ) -> Option<u32> {
     let sum = |broker: &u32| model.load(*broker, Measure::Leaders);
     let topic_leaders = |broker| model.topic_leaders(model.partition(partition).topic, broker);
-    let candidates = followers(model, partition, leader).filter(|broker| sum(broker) < limit);
+    let candidates =
+        eligible_followers(model, partition, leader).filter(|broker| sum(broker) < limit);
     candidates.filter(|broker| topic_leaders(*broker) < topic_leaders(source)).min_by_key(sum)
 }
 
 /// The followers that can become the preferred leader of this partition, if `leader` is that now.
-fn followers<'a>(
+fn eligible_followers<'a>(
     model: &'a ClusterModel<'_>,
     partition: u32,
     leader: u32,

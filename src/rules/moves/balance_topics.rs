@@ -41,7 +41,7 @@ impl TopicSpread {
     }
 
     /// Begins again with this topic.
-    pub(super) fn count(&mut self, model: &ClusterModel<'_>, topic: u32, measure: Measure) {
+    pub(super) fn count_topic(&mut self, model: &ClusterModel<'_>, topic: u32, measure: Measure) {
         self.brokers.drain(..).for_each(|broker| self.counts[broker as usize] = 0);
         self.raised_floors.drain(..).for_each(|rack| self.floors[rack] = 0);
         self.sum = 0;
@@ -85,9 +85,9 @@ impl TopicSpread {
         let min_count =
             if is_on_all { brokers().map(|broker| self.get(broker)).min().unwrap_or(0) } else { 0 };
         let count_max = min_count + self.gap_max();
-        let overloaded =
+        let overloaded_brokers =
             self.brokers.iter().copied().filter(|broker| self.get(*broker) > count_max);
-        overloaded.filter(|broker| model.broker(*broker).accepts_replicas).collect()
+        overloaded_brokers.filter(|broker| model.broker(*broker).accepts_replicas).collect()
     }
 
     /// The ranked destination with the lowest count below `limit` that is not among the `replicas`, and has the space
@@ -100,30 +100,30 @@ impl TopicSpread {
         limit: u32,
         is_rack_allowed: impl Fn(usize) -> bool,
     ) -> Option<u32> {
-        let mut best = (limit, 0);
+        let mut best_score = (limit, 0);
         let mut destination = None;
         for (rack, members) in model.ranked_racks() {
             let floor = self.floors[rack];
             let head = members.first().map_or(0, |(load, _)| *load);
-            if (0, head) >= best {
+            if (0, head) >= best_score {
                 break;
             }
-            if (floor, head) >= best || !is_rack_allowed(rack) {
+            if (floor, head) >= best_score || !is_rack_allowed(rack) {
                 continue;
             }
             let mut min_count = u32::MAX;
             for (load, broker) in members {
-                if (floor, *load) >= best {
+                if (floor, *load) >= best_score {
                     min_count = floor;
                     break;
                 }
                 let count = self.get(*broker);
                 min_count = min_count.min(count);
-                if (count, *load) < best
+                if (count, *load) < best_score
                     && !replicas.contains(broker)
-                    && model.fits(partition, *broker)
+                    && model.has_space(partition, *broker)
                 {
-                    (best, destination) = ((count, *load), Some(*broker));
+                    (best_score, destination) = ((count, *load), Some(*broker));
                 }
             }
             if floor == 0 && min_count > 0 {
@@ -137,7 +137,7 @@ impl TopicSpread {
 
 /// One pass over all topics. Returns whether anything moved.
 pub(super) fn balance_topics(model: &mut ClusterModel<'_>) -> bool {
-    model.rank_by(Measure::Replicas, 1);
+    model.rank_destinations(Measure::Replicas, 1);
     let mut counts = TopicSpread::new(model);
     let topics = 0..model.topics.len() as u32;
     topics.filter(|topic| balance_topic(model, &mut counts, *topic)).count() > 0
@@ -145,10 +145,12 @@ pub(super) fn balance_topics(model: &mut ClusterModel<'_>) -> bool {
 
 /// Each replica of a crowded broker is offered once.
 fn balance_topic(model: &mut ClusterModel<'_>, counts: &mut TopicSpread, topic: u32) -> bool {
-    counts.count(model, topic, Measure::Replicas);
-    let overloaded = counts.overloaded_brokers(model);
+    counts.count_topic(model, topic, Measure::Replicas);
+    let overloaded_brokers = counts.overloaded_brokers(model);
     let gap_max = counts.gap_max();
-    let Some(overloaded_min) = overloaded.iter().map(|broker| counts.get(*broker)).min() else {
+    let Some(min_overloaded_count) =
+        overloaded_brokers.iter().map(|broker| counts.get(*broker)).min()
+    else {
         return false;
     };
     let mut candidates = Vec::new();
@@ -157,25 +159,25 @@ fn balance_topic(model: &mut ClusterModel<'_>, counts: &mut TopicSpread, topic: 
         let brokers = model
             .replicas(partition)
             .iter()
-            .filter(|broker| counts.get(**broker) >= overloaded_min);
+            .filter(|broker| counts.get(**broker) >= min_overloaded_count);
         candidates.extend(
             brokers.map(|broker| (*broker, candidate_order(*broker, partition), partition)),
         );
     }
     candidates.sort_unstable();
     let source = |broker: u32| {
-        let first = candidates.partition_point(|(other, ..)| *other < broker);
-        (counts.get(broker), model.load(broker, Measure::Replicas), broker, first)
+        let first_index = candidates.partition_point(|(other_broker, ..)| *other_broker < broker);
+        (counts.get(broker), model.load(broker, Measure::Replicas), broker, first_index)
     };
-    let mut sources: BinaryHeap<_> = overloaded.into_iter().map(source).collect();
+    let mut sources: BinaryHeap<_> = overloaded_brokers.into_iter().map(source).collect();
     let mut has_moved = false;
-    while let Some((count, _, from, mut next)) = sources.pop() {
+    while let Some((count, _, from, mut next_index)) = sources.pop() {
         let limit = count.saturating_sub(gap_max);
         while let Some(&(.., partition)) =
-            candidates.get(next).filter(|candidate| candidate.0 == from && limit > 0)
+            candidates.get(next_index).filter(|candidate| candidate.0 == from && limit > 0)
         {
-            next += 1;
-            let keeps_spread = |rack| model.keeps_spread(partition, from, rack);
+            next_index += 1;
+            let keeps_spread = |rack| model.keeps_rack_spread(partition, from, rack);
             if let Some(to) = counts.find_destination(
                 model,
                 partition,
@@ -186,7 +188,7 @@ fn balance_topic(model: &mut ClusterModel<'_>, counts: &mut TopicSpread, topic: 
                 model.move_replica(partition, from, to);
                 counts.remove(model, from);
                 counts.add(to);
-                sources.push((count - 1, model.load(from, Measure::Replicas), from, next));
+                sources.push((count - 1, model.load(from, Measure::Replicas), from, next_index));
                 has_moved = true;
                 break;
             }

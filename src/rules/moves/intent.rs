@@ -50,7 +50,7 @@ pub struct MoveIntent {
     /// The brokers to empty.
     pub decommissions: BTreeMap<BrokerId, Decommission>,
     /// Decommissioned brokers that are empty and unregistered. One that registers is among the `decommissions` again.
-    pub gone: BTreeSet<BrokerId>,
+    pub removed_brokers: BTreeSet<BrokerId>,
     /// The topics to rebalance; an empty set means all. `None`: no rebalance.
     pub rebalance: Option<BTreeSet<String>>,
     /// The options of the rebalance.
@@ -78,7 +78,7 @@ pub struct RebalanceLimits {
     /// Whether it changes only leaders, and copies nothing.
     pub is_leaders_only: bool,
     /// Topics that it does not change. They count in the load of their brokers.
-    pub excluded: BTreeSet<String>,
+    pub excluded_topics: BTreeSet<String>,
 }
 
 /// The requested replication factor of one topic.
@@ -101,7 +101,7 @@ impl MoveIntent {
         let (rebalance, limits) = rebalance.and_then(parse_rebalance).unzip();
         let mut intent = Self {
             decommissions: list(stored_decommissions(image)).filter_map(parse_entry).collect(),
-            gone: BTreeSet::new(),
+            removed_brokers: BTreeSet::new(),
             rebalance,
             rebalance_limits: limits.unwrap_or_default(),
             factors: list(config.get(FACTORS).unwrap_or_default())
@@ -122,7 +122,7 @@ impl MoveIntent {
             return;
         }
         if is_removed(image, broker) {
-            self.gone.insert(broker);
+            self.removed_brokers.insert(broker);
         } else if current_epoch(image, broker) != epoch {
             self.decommissions.insert(broker, Decommission::default());
             // An older release may also have cancelled the decommission before the restart, so the operator decides.
@@ -139,7 +139,7 @@ impl MoveIntent {
     /// Counts a decommissioned broker as gone.
     pub(super) fn mark_removed(&mut self, broker: BrokerId) {
         self.decommissions.remove(&broker);
-        self.gone.insert(broker);
+        self.removed_brokers.insert(broker);
     }
 
     /// Whether no operation is requested.
@@ -154,7 +154,7 @@ impl MoveIntent {
 
     /// Whether this topic is being rebalanced.
     pub fn rebalances(&self, topic: &str) -> bool {
-        self.counts_in_rebalance(topic) && !self.rebalance_limits.excluded.contains(topic)
+        self.counts_in_rebalance(topic) && !self.rebalance_limits.excluded_topics.contains(topic)
     }
 
     /// Whether the rebalance counts this topic in the load of the brokers.
@@ -168,7 +168,7 @@ impl MoveIntent {
     }
 
     /// The requested replication factor of this topic.
-    pub(super) fn factor_of(&self, topic: TopicView<'_>) -> Option<FactorChange> {
+    pub(super) fn requested_factor(&self, topic: TopicView<'_>) -> Option<FactorChange> {
         self.factors.get(topic.name()).copied().filter(|change| change.topic_id == topic.id())
     }
 
@@ -196,9 +196,13 @@ impl MoveIntent {
         let limits = &self.rebalance_limits;
         let rebalance = self.rebalance.as_ref().map(|topics| format_rebalance(topics, limits));
         let is_limited = *limits != RebalanceLimits::default();
-        let leaving = self.decommissions.keys().map(|id| (id, current_epoch(image, *id)));
-        let epochs: BTreeMap<_, _> =
-            self.gone.iter().map(|id| (id, NOT_REGISTERED)).chain(leaving).collect();
+        let leaving_epochs = self.decommissions.keys().map(|id| (id, current_epoch(image, *id)));
+        let epochs: BTreeMap<_, _> = self
+            .removed_brokers
+            .iter()
+            .map(|id| (id, NOT_REGISTERED))
+            .chain(leaving_epochs)
+            .collect();
         let epochs: Vec<_> = epochs.iter().map(|(id, epoch)| format!("{}:{epoch}", id.0)).collect();
         let values = [
             (DECOMMISSION, (!entries.is_empty()).then(|| entries.join(","))),
@@ -289,7 +293,7 @@ fn parse_rebalance(text: &str) -> Option<(BTreeSet<String>, RebalanceLimits)> {
     for part in parts {
         match part {
             LEADERS_ONLY => limits.is_leaders_only = true,
-            _ => limits.excluded = names(part.strip_prefix(EXCLUDE)?),
+            _ => limits.excluded_topics = names(part.strip_prefix(EXCLUDE)?),
         }
     }
     Some((topics, limits))
@@ -301,7 +305,8 @@ fn format_rebalance(topics: &BTreeSet<String>, limits: &RebalanceLimits) -> Stri
     let mut parts = vec![if topics.is_empty() { ALL_TOPICS.to_owned() } else { names(topics) }];
     parts.extend(limits.is_leaders_only.then(|| LEADERS_ONLY.to_owned()));
     parts.extend(
-        (!limits.excluded.is_empty()).then(|| format!("{EXCLUDE}{}", names(&limits.excluded))),
+        (!limits.excluded_topics.is_empty())
+            .then(|| format!("{EXCLUDE}{}", names(&limits.excluded_topics))),
     );
     parts.join(";")
 }

@@ -55,7 +55,7 @@ pub(super) struct ModelPartition {
     pub(super) topic: u32,
     pub(super) index: PartitionIndex,
     /// The position of its first replica.
-    first: u32,
+    first_replica: u32,
     count: u16,
     /// Whether the plan may change it.
     pub(super) is_movable: bool,
@@ -97,8 +97,11 @@ impl<'a> ClusterModel<'a> {
         topics.for_each(|topic| model.add_topic(ctx, topic, &mut is_movable));
         for partition in ctx.view.image.reassigning() {
             for broker in partition.adding() {
-                let position = model.position(*broker);
-                model.reserve(position, ctx.sizes.bytes_to_copy(partition_key(partition), *broker));
+                let position = model.broker_position(*broker);
+                model.reserve_space(
+                    position,
+                    ctx.sizes.bytes_to_copy(partition_key(partition), *broker),
+                );
             }
         }
         model
@@ -122,7 +125,7 @@ impl<'a> ClusterModel<'a> {
         for registration in image.brokers() {
             let id = registration.id;
             let percent = ctx.view.settings.yakt_moves_disk_max_percent;
-            let position = model.position(id) as usize;
+            let position = model.broker_position(id) as usize;
             model.locations[position] = ReplicaLocation::new(image, id);
             let broker = &mut model.brokers[position];
             // Brokers without a rack share one, as in Kafka's placement.
@@ -147,13 +150,15 @@ impl<'a> ClusterModel<'a> {
         view: TopicView<'a>,
         is_movable: &mut impl FnMut(PartitionView<'a>) -> bool,
     ) {
-        let first = self.partitions.len() as u32;
+        let first_partition = self.partitions.len() as u32;
         let first_slot = self.replicas.len();
         let bytes = ctx.sizes.of_topic(view.id());
         let mut bytes_min = u64::MAX;
         // A partition cannot have more replicas than there are brokers.
-        let factor =
-            ctx.intent.factor_of(view).map_or(0, |change| change.factor.min(self.brokers.len()));
+        let factor = ctx
+            .intent
+            .requested_factor(view)
+            .map_or(0, |change| change.factor.min(self.brokers.len()));
         for partition in view.partitions() {
             let size = bytes(partition.index());
             let end = self.replicas.len() + factor;
@@ -161,7 +166,7 @@ impl<'a> ClusterModel<'a> {
             self.replicas.resize(end.max(self.replicas.len()), FREE_SLOT);
             bytes_min = bytes_min.min(size);
         }
-        let partitions = first..self.partitions.len() as u32;
+        let partitions = first_partition..self.partitions.len() as u32;
         let slots = first_slot..self.replicas.len();
         let has_table = slots.len() >= TABLE_REPLICAS_MIN * self.brokers.len();
         let counts = vec![[0; 2]; if has_table { self.brokers.len() } else { 0 }];
@@ -172,30 +177,32 @@ impl<'a> ClusterModel<'a> {
             slots,
             counts,
         });
-        partitions.filter(|_| has_table).for_each(|partition| self.count_in_topic(partition, 1));
+        partitions
+            .filter(|_| has_table)
+            .for_each(|partition| self.update_topic_counts(partition, 1));
     }
 
     fn add_partition(&mut self, view: PartitionView<'a>, bytes: u64, is_movable: bool) {
         let partition = self.partitions.len() as u32;
-        let first = self.replicas.len();
+        let first_replica = self.replicas.len();
         for id in view.replicas().iter().filter(|id| !view.removing().contains(id)) {
-            let position = self.position(*id);
+            let position = self.broker_position(*id);
             let broker = &mut self.brokers[position as usize];
             broker.partitions.push(partition);
-            broker.add([1, bytes, u64::from(self.replicas.len() == first)]);
+            broker.add_loads([1, bytes, u64::from(self.replicas.len() == first_replica)]);
             self.replicas.push(position);
         }
         self.partitions.push(ModelPartition {
             bytes,
             topic: self.topics.len() as u32,
             index: view.index(),
-            first: first as u32,
-            count: (self.replicas.len() - first) as u16,
+            first_replica: first_replica as u32,
+            count: (self.replicas.len() - first_replica) as u16,
             is_movable,
             is_changed: false,
         });
         if !self.is_once_in_every_rack(partition) {
-            for broker in &self.replicas[first..] {
+            for broker in &self.replicas[first_replica..] {
                 self.brokers[*broker as usize].is_rack_bound = false;
             }
         }
@@ -204,28 +211,29 @@ impl<'a> ClusterModel<'a> {
     fn is_once_in_every_rack(&self, partition: u32) -> bool {
         let is_only_in_rack = |replica: &u32| {
             let broker = self.broker(*replica);
-            broker.accepts_replicas && self.others_in_rack(partition, *replica, broker.rack) == 0
+            broker.accepts_replicas
+                && self.count_other_rack_replicas(partition, *replica, broker.rack) == 0
         };
         let replicas = self.replicas(partition);
         replicas.len() == self.rack_count && replicas.iter().all(is_only_in_rack)
     }
 
     /// Keeps all partitions where they are that have a replica on one of these brokers.
-    pub(super) fn pin_partitions_on(&mut self, is_pinned: impl Fn(BrokerId) -> bool) {
-        let pinned = self.brokers.iter().filter(|broker| is_pinned(broker.id));
-        for partition in pinned.flat_map(|broker| &broker.partitions) {
+    pub(super) fn pin_broker_partitions(&mut self, is_pinned: impl Fn(BrokerId) -> bool) {
+        let pinned_brokers = self.brokers.iter().filter(|broker| is_pinned(broker.id));
+        for partition in pinned_brokers.flat_map(|broker| &broker.partitions) {
             self.partitions[*partition as usize].is_movable = false;
         }
     }
 
     /// Keeps all partitions as they are that the plan has not touched so far.
-    pub(super) fn pin_unchanged(&mut self) {
+    pub(super) fn pin_unchanged_partitions(&mut self) {
         self.partitions
             .iter_mut()
             .for_each(|partition| partition.is_movable &= partition.is_changed);
         // Later passes over the brokers then take time only for the others.
         self.brokers.iter_mut().for_each(|broker| broker.partitions.clear());
-        for partition in self.changed().collect::<Vec<_>>() {
+        for partition in self.changed_partitions().collect::<Vec<_>>() {
             for slot in 0..self.replicas(partition).len() {
                 let broker = self.replicas(partition)[slot];
                 self.brokers[broker as usize].partitions.push(partition);
@@ -234,17 +242,17 @@ impl<'a> ClusterModel<'a> {
     }
 
     /// Makes these brokers the last choice in their racks.
-    pub(super) fn deprioritize(&mut self, is_avoided: impl Fn(BrokerId) -> bool) {
-        let avoided = self.brokers.iter_mut().filter(|broker| is_avoided(broker.id));
-        avoided.for_each(|broker| broker.add([u64::MAX / 2, u64::MAX / 2, 0]));
+    pub(super) fn deprioritize_brokers(&mut self, is_avoided: impl Fn(BrokerId) -> bool) {
+        let avoided_brokers = self.brokers.iter_mut().filter(|broker| is_avoided(broker.id));
+        avoided_brokers.for_each(|broker| broker.add_loads([u64::MAX / 2, u64::MAX / 2, 0]));
     }
 
     /// The position of a broker. One that is not registered is added, in a rack of its own.
-    pub(super) fn position(&mut self, id: BrokerId) -> u32 {
+    pub(super) fn broker_position(&mut self, id: BrokerId) -> u32 {
         *self.positions.entry(id).or_insert_with(|| {
-            let unregistered =
+            let unregistered_location =
                 ReplicaLocation { rack: None, is_registered: false, is_active: false };
-            self.locations.push(unregistered);
+            self.locations.push(unregistered_location);
             self.brokers.push(ModelBroker {
                 id,
                 rack: self.brokers.len(),
@@ -267,7 +275,7 @@ impl<'a> ClusterModel<'a> {
         &self.partitions[partition as usize]
     }
 
-    pub(super) fn view(&self, partition: u32) -> PartitionView<'a> {
+    pub(super) fn partition_view(&self, partition: u32) -> PartitionView<'a> {
         let ModelPartition { topic, index, .. } = *self.partition(partition);
         self.topics[topic as usize]
             .view
@@ -282,8 +290,8 @@ impl<'a> ClusterModel<'a> {
 
     /// The replicas, the preferred leader first.
     pub(super) fn replicas(&self, partition: u32) -> &[u32] {
-        let ModelPartition { first, count, .. } = *self.partition(partition);
-        &self.replicas[first as usize..][..usize::from(count)]
+        let ModelPartition { first_replica, count, .. } = *self.partition(partition);
+        &self.replicas[first_replica as usize..][..usize::from(count)]
     }
 
     pub(super) fn load(&self, broker: u32, measure: Measure) -> u64 {
@@ -323,14 +331,19 @@ impl<'a> ClusterModel<'a> {
     }
 
     /// The partitions that the plan has touched. Some may be as before.
-    pub(super) fn changed(&self) -> impl Iterator<Item = u32> + '_ {
+    pub(super) fn changed_partitions(&self) -> impl Iterator<Item = u32> + '_ {
         (0..self.partitions.len() as u32).filter(|partition| self.partition(*partition).is_changed)
     }
 
     /// The number of a partition's replicas in this rack, without the one on `except`.
-    pub(super) fn others_in_rack(&self, partition: u32, except: u32, rack: usize) -> usize {
-        let others = self.replicas(partition).iter().filter(|replica| **replica != except);
-        others.filter(|replica| self.broker(**replica).rack == rack).count()
+    pub(super) fn count_other_rack_replicas(
+        &self,
+        partition: u32,
+        except: u32,
+        rack: usize,
+    ) -> usize {
+        let other_replicas = self.replicas(partition).iter().filter(|replica| **replica != except);
+        other_replicas.filter(|replica| self.broker(**replica).rack == rack).count()
     }
 
     /// What the partition loses if its replica on `from` moves to an active broker of this rack.
@@ -339,25 +352,25 @@ impl<'a> ClusterModel<'a> {
         let to = ReplicaLocation { is_active: true, ..self.locations[rack] };
         let replicas = self.replicas(partition);
         let locate = |replica: &u32| self.locations[*replica as usize];
-        let after =
+        let locations_after =
             replicas.iter().map(|replica| if *replica == from { to } else { locate(replica) });
-        rack_spread::loss(replicas.iter().map(locate), after)
+        rack_spread::rack_loss(replicas.iter().map(locate), locations_after)
     }
 
     /// Whether this broker has the space for the partition.
-    pub(super) fn fits(&self, partition: u32, broker: u32) -> bool {
+    pub(super) fn has_space(&self, partition: u32, broker: u32) -> bool {
         let FreeSpace { at_once, in_all } = self.broker(broker).space;
         in_all > 0 && self.partition(partition).bytes <= at_once.min(in_all)
     }
 
     /// Whether a replica may go from this broker to this rack without making the spread of its partition worse.
-    pub(super) fn keeps_spread(&self, partition: u32, from: u32, rack: usize) -> bool {
+    pub(super) fn keeps_rack_spread(&self, partition: u32, from: u32, rack: usize) -> bool {
         let source = self.broker(from);
         // A broker without a rack may be in any rack.
         rack == source.rack
             || ((self.brokers[rack].has_rack || !source.has_rack)
-                && self.others_in_rack(partition, from, rack)
-                    <= self.others_in_rack(partition, from, source.rack))
+                && self.count_other_rack_replicas(partition, from, rack)
+                    <= self.count_other_rack_replicas(partition, from, source.rack))
     }
 
     /// Moves a replica. The new one takes the place of the old one in the list.
@@ -366,14 +379,14 @@ impl<'a> ClusterModel<'a> {
         let entry = &mut self.partitions[partition as usize];
         entry.is_changed = true;
         let bytes = entry.bytes;
-        let is_first = slot == entry.first as usize;
-        self.count_in_topic(partition, -1);
+        let is_first = slot == entry.first_replica as usize;
+        self.update_topic_counts(partition, -1);
         self.replicas[slot] = to;
-        self.count_in_topic(partition, 1);
+        self.update_topic_counts(partition, 1);
         let is_rack_bound = self.broker(from).is_rack_bound;
         self.brokers[to as usize].is_rack_bound &= is_rack_bound;
         self.brokers[to as usize].partitions.push(partition);
-        self.reserve(to, bytes);
+        self.reserve_space(to, bytes);
         self.shift_loads(from, to, [1, bytes, u64::from(is_first)]);
     }
 
@@ -382,53 +395,55 @@ impl<'a> ClusterModel<'a> {
         let Some(slot) = self.replica_slot(partition, broker) else { return };
         let entry = &mut self.partitions[partition as usize];
         entry.is_changed = true;
-        let first = entry.first as usize;
-        self.count_in_topic(partition, -1);
-        self.replicas.swap(first, slot);
-        self.count_in_topic(partition, 1);
+        let first_replica = entry.first_replica as usize;
+        self.update_topic_counts(partition, -1);
+        self.replicas.swap(first_replica, slot);
+        self.update_topic_counts(partition, 1);
         self.shift_loads(self.replicas[slot], broker, [0, 0, 1]);
     }
 
     /// Gives a partition other replicas: fewer, or at most as many as the requested replication factor of its topic.
     pub(super) fn set_replicas(&mut self, partition: u32, replicas: &[u32]) {
-        let before = self.replicas(partition).to_vec();
+        let old_replicas = self.replicas(partition).to_vec();
         let bytes = self.partition(partition).bytes;
-        self.count_in_topic(partition, -1);
+        self.update_topic_counts(partition, -1);
         let entry = &mut self.partitions[partition as usize];
         (entry.is_changed, entry.count) = (true, replicas.len() as u16);
-        let slots = &mut self.replicas[entry.first as usize..];
-        slots[..before.len()].fill(FREE_SLOT);
+        let slots = &mut self.replicas[entry.first_replica as usize..];
+        slots[..old_replicas.len()].fill(FREE_SLOT);
         slots[..replicas.len()].copy_from_slice(replicas);
-        self.count_in_topic(partition, 1);
-        for (slot, broker) in before.iter().enumerate() {
+        self.update_topic_counts(partition, 1);
+        for (slot, broker) in old_replicas.iter().enumerate() {
             self.change_loads(*broker, [1, bytes, u64::from(slot == 0)], u64::saturating_sub);
         }
         for (slot, broker) in replicas.iter().enumerate() {
-            if !before.contains(broker) {
-                self.reserve(*broker, bytes);
+            if !old_replicas.contains(broker) {
+                self.reserve_space(*broker, bytes);
             }
             self.change_loads(*broker, [1, bytes, u64::from(slot == 0)], u64::saturating_add);
         }
     }
 
     /// Adds the replicas of a partition to the table of its topic, or with -1 subtracts them.
-    fn count_in_topic(&mut self, partition: u32, sign: i32) {
-        let ModelPartition { topic, first, count, .. } = *self.partition(partition);
-        let replicas = &self.replicas[first as usize..][..usize::from(count)];
+    fn update_topic_counts(&mut self, partition: u32, sign: i32) {
+        let ModelPartition { topic, first_replica, count, .. } = *self.partition(partition);
+        let replicas = &self.replicas[first_replica as usize..][..usize::from(count)];
         for (slot, broker) in replicas.iter().enumerate() {
             if let Some(counts) = self.topics[topic as usize].counts.get_mut(*broker as usize) {
-                let changed = &mut counts[..if slot == 0 { 2 } else { 1 }];
-                changed.iter_mut().for_each(|count| *count = count.saturating_add_signed(sign));
+                let changed_counts = &mut counts[..if slot == 0 { 2 } else { 1 }];
+                changed_counts
+                    .iter_mut()
+                    .for_each(|count| *count = count.saturating_add_signed(sign));
             }
         }
     }
 
     fn replica_slot(&self, partition: u32, broker: u32) -> Option<usize> {
         let index = self.replicas(partition).iter().position(|replica| *replica == broker)?;
-        Some(self.partition(partition).first as usize + index)
+        Some(self.partition(partition).first_replica as usize + index)
     }
 
-    fn reserve(&mut self, broker: u32, bytes: u64) {
+    fn reserve_space(&mut self, broker: u32, bytes: u64) {
         let space = &mut self.brokers[broker as usize].space;
         space.in_all = space.in_all.saturating_sub(bytes);
     }
@@ -439,15 +454,15 @@ impl<'a> ClusterModel<'a> {
     }
 
     fn change_loads(&mut self, broker: u32, deltas: [u64; 3], change: impl Fn(u64, u64) -> u64) {
-        self.rank(broker, false);
+        self.update_ranking(broker, false);
         let loads = self.brokers[broker as usize].loads.iter_mut().zip(deltas);
         loads.for_each(|(load, delta)| *load = change(*load, delta));
-        self.rank(broker, true);
+        self.update_ranking(broker, true);
     }
 }
 
 impl ModelBroker {
-    fn add(&mut self, loads: [u64; 3]) {
+    fn add_loads(&mut self, loads: [u64; 3]) {
         self.loads
             .iter_mut()
             .zip(loads)

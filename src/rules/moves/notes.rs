@@ -13,14 +13,14 @@ const LISTED_BROKERS_MAX: usize = 10;
 const NAMES_MAX: usize = 3;
 
 /// The notes of a report in this state.
-pub(super) fn notes(ctx: &MoveContext<'_>, state: MoveState) -> Vec<String> {
+pub(super) fn report_notes(ctx: &MoveContext<'_>, state: MoveState) -> Vec<String> {
     let image = ctx.view.image;
     let mut notes = Vec::new();
-    if !ctx.intent.gone.is_empty() {
+    if !ctx.intent.removed_brokers.is_empty() {
         notes.push(format!(
             "Unregistered brokers stay decommissioned if they start again: {}. Their ids are free {} s after the last \
              decommissioned broker has stopped, or after `yakt decommission ID --cancel`",
-            format_brokers(ctx.intent.gone.iter().copied()),
+            format_brokers(ctx.intent.removed_brokers.iter().copied()),
             ctx.view.settings.yakt_moves_broker_timeout_ms / 1_000
         ));
     }
@@ -53,10 +53,10 @@ pub(super) fn notes(ctx: &MoveContext<'_>, state: MoveState) -> Vec<String> {
     };
     let overridden: Vec<_> =
         image.brokers().filter_map(|broker| Some((broker.id, broker_rate(broker.id)?))).collect();
-    if let Some(lowest) = overridden.iter().map(|(_, rate)| *rate).min() {
+    if let Some(lowest_rate) = overridden.iter().map(|(_, rate)| *rate).min() {
         notes.push(format!(
             "Brokers with a throttled rate of their own use that one, the lowest being {}/s: {}",
-            size_text(lowest),
+            size_text(lowest_rate),
             format_brokers(overridden.iter().map(|(id, _)| *id))
         ));
     }
@@ -83,14 +83,14 @@ pub(super) fn unusable_brokers(ctx: &MoveContext<'_>) -> Vec<String> {
             format_brokers(without_rack)
         ));
     }
-    let cordoned =
+    let cordoned_brokers =
         image.brokers().filter(|broker| !has_uncordoned_dirs(broker)).map(|broker| broker.id);
-    let cordoned: Vec<_> = cordoned.filter(stays).collect();
-    if !cordoned.is_empty() {
+    let cordoned_brokers: Vec<_> = cordoned_brokers.filter(stays).collect();
+    if !cordoned_brokers.is_empty() {
         notes.push(format!(
             "Brokers whose log directories are all cordoned get no replicas: {}. Change their cordoned.log.dirs with \
              kafka-configs; it outlasts a registration",
-            format_brokers(cordoned)
+            format_brokers(cordoned_brokers)
         ));
     }
     if ctx.intent.rebalance.is_none() {
@@ -104,8 +104,8 @@ pub(super) fn unusable_brokers(ctx: &MoveContext<'_>) -> Vec<String> {
         Some(broker) => !broker.is_active(),
         None => image.replica_count(*id) > 0,
     };
-    let down: BTreeSet<_> = brokers.filter(stays).filter(is_down).collect();
-    notes.extend(down.iter().take(LISTED_BROKERS_MAX).map(|id| {
+    let down_brokers: BTreeSet<_> = brokers.filter(stays).filter(is_down).collect();
+    notes.extend(down_brokers.iter().take(LISTED_BROKERS_MAX).map(|id| {
         format!(
             "Broker {0} is down, so the rebalance gives it nothing and leaves its {1} unchanged. Start it, or use \
              `yakt decommission {0}`",
@@ -113,8 +113,8 @@ pub(super) fn unusable_brokers(ctx: &MoveContext<'_>) -> Vec<String> {
             count_text(image.replica_count(*id), "partition")
         )
     }));
-    let more = down.len().saturating_sub(LISTED_BROKERS_MAX);
-    notes.extend((more > 0).then(|| format!("The same holds for {more} more")));
+    let omitted_count = down_brokers.len().saturating_sub(LISTED_BROKERS_MAX);
+    notes.extend((omitted_count > 0).then(|| format!("The same holds for {omitted_count} more")));
     notes
 }
 
@@ -130,7 +130,7 @@ pub(super) fn format_brokers(brokers: impl IntoIterator<Item = BrokerId>) -> Str
 
 /// The first names, and `…` if there are more.
 pub(super) fn format_names(mut names: impl Iterator<Item = String>) -> String {
-    let mut first: Vec<_> = names.by_ref().take(NAMES_MAX).collect();
-    first.extend(names.next().map(|_| "…".to_owned()));
-    first.join(", ")
+    let mut first_names: Vec<_> = names.by_ref().take(NAMES_MAX).collect();
+    first_names.extend(names.next().map(|_| "…".to_owned()));
+    first_names.join(", ")
 }

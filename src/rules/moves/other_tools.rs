@@ -10,7 +10,7 @@ use super::throttles::{self, ThrottleLists};
 use crate::ids::BrokerId;
 use crate::image::{Image, PartitionView};
 use crate::records::Record;
-use crate::rules::reassignment::target_of;
+use crate::rules::reassignment::target_replicas;
 
 /// The conflicts of one request with the controller's moves.
 pub struct MoveConflicts<'a> {
@@ -35,7 +35,7 @@ impl<'a> MoveConflicts<'a> {
     pub fn note(&mut self, partition: PartitionView<'a>, target: Option<&[BrokerId]>) {
         // Moves outlast a cancelled intent until the next round. The rates exist as long as they do.
         let has_moves = !self.intent.is_idle() || throttles::has_rates(self.image);
-        if !has_moves || target.is_some_and(|replicas| *replicas == *target_of(partition)) {
+        if !has_moves || target.is_some_and(|replicas| *replicas == *target_replicas(partition)) {
             return;
         }
         let mark = self.lists.has_mark(partition);
@@ -43,15 +43,15 @@ impl<'a> MoveConflicts<'a> {
         let is_controller_move = partition.is_reassigning() && mark != Some(false);
         let replicas = partition.replicas();
         let is_added = |id: &&BrokerId| !replicas.contains(id) || partition.removing().contains(id);
-        let returning =
+        let returning_broker =
             target.unwrap_or_else(|| partition.removing()).iter().filter(is_added).find(is_leaving);
         if mark == Some(true) {
             self.lists.release(partition.topic_name(), partition.index());
         }
         let name = partition_name(partition);
-        let factor = self.intent.factor_of(partition.topic());
-        let reason = match (target, returning) {
-            (None, _) if is_controller_move || returning.is_some() => {
+        let factor = self.intent.requested_factor(partition.topic());
+        let reason = match (target, returning_broker) {
+            (None, _) if is_controller_move || returning_broker.is_some() => {
                 format!("another tool cancelled the move of {name}")
             }
             (Some(_), _) if is_controller_move => {

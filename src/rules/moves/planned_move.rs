@@ -4,7 +4,7 @@ use super::PartitionKey;
 use super::sizes::ReplicaSizes;
 use crate::ids::BrokerId;
 use crate::image::PartitionView;
-use crate::rules::reassignment::target_of;
+use crate::rules::reassignment::target_replicas;
 
 /// The change of one partition. With the same brokers in both lists, only the leader changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,17 +21,19 @@ impl PlannedMove {
     /// The move that a reassignment carries out. The order of the replicas before it is not stored, so each old replica is
     /// taken to have had the place of a new one.
     pub(super) fn from_reassignment(partition: PartitionView<'_>) -> Self {
-        let to = target_of(partition);
+        let to = target_replicas(partition);
         let is_new = |id: &BrokerId| partition.adding().contains(id);
-        let mut old = partition.removing().iter().copied().filter(|id| !is_new(id));
-        let mut from: Vec<_> =
-            to.iter().filter_map(|id| if is_new(id) { old.next() } else { Some(*id) }).collect();
-        from.extend(old);
+        let mut old_replicas = partition.removing().iter().copied().filter(|id| !is_new(id));
+        let mut from: Vec<_> = to
+            .iter()
+            .filter_map(|id| if is_new(id) { old_replicas.next() } else { Some(*id) })
+            .collect();
+        from.extend(old_replicas);
         Self { partition: super::partition_key(partition), from: from.into(), to: to.into() }
     }
 
     /// The bytes of all its copies.
-    pub(super) fn bytes(&self, sizes: &ReplicaSizes) -> u64 {
+    pub(super) fn copy_bytes(&self, sizes: &ReplicaSizes) -> u64 {
         sizes.bytes(self.partition).saturating_mul(self.adding().count() as u64)
     }
 

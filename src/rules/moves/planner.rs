@@ -24,7 +24,7 @@ use crate::image::PartitionView;
 use crate::rules::configs::ConfigLayers;
 use crate::rules::leader_eligibility::offline_replicas;
 use crate::rules::maintenance::demotions::Demotions;
-use crate::rules::reassignment::target_of;
+use crate::rules::reassignment::target_replicas;
 
 /// A partition below the mean size divided by this is placed by count, because its bytes hardly change the order of the
 /// brokers.
@@ -68,23 +68,23 @@ impl MovePlan {
 }
 
 /// The plan for the intent: that of the decommissions and replication factors while any are left, then that of the
-/// rebalance. `pinned` are the partitions that other tools have moved. A rebalance leaves them where they are.
-pub fn plan(ctx: &MoveContext<'_>, pinned: &BTreeSet<PartitionKey>) -> MovePlan {
+/// rebalance. `pinned_partitions` are the partitions that other tools have moved. A rebalance leaves them where they are.
+pub fn plan(ctx: &MoveContext<'_>, pinned_partitions: &BTreeSet<PartitionKey>) -> MovePlan {
     if ctx.intent.is_emptying(ctx.view.image) || !ctx.intent.factors.is_empty() {
-        plan_required_moves(ctx, pinned)
+        plan_required_moves(ctx, pinned_partitions)
     } else {
-        plan_rebalance(ctx, pinned, !ctx.intent.rebalance_limits.is_leaders_only)
+        plan_rebalance(ctx, pinned_partitions, !ctx.intent.rebalance_limits.is_leaders_only)
     }
 }
 
 /// The last step of a rebalance, which copies nothing: preferred leaders, and their elections.
-pub fn plan_leaders(ctx: &MoveContext<'_>, pinned: &BTreeSet<PartitionKey>) -> MovePlan {
-    plan_rebalance(ctx, pinned, false)
+pub fn plan_leaders(ctx: &MoveContext<'_>, pinned_partitions: &BTreeSet<PartitionKey>) -> MovePlan {
+    plan_rebalance(ctx, pinned_partitions, false)
 }
 
 fn plan_rebalance(
     ctx: &MoveContext<'_>,
-    pinned: &BTreeSet<PartitionKey>,
+    pinned_partitions: &BTreeSet<PartitionKey>,
     may_copy: bool,
 ) -> MovePlan {
     if ctx.intent.rebalance.is_none() {
@@ -94,8 +94,8 @@ fn plan_rebalance(
     let layers = ConfigLayers::of(&ctx.view);
     let topics = image.topics().filter(|topic| ctx.intent.counts_in_rebalance(topic.name()));
     let mut last_topic: Option<(TopicId, usize, bool)> = None;
-    let mut skipped = unevenness::SkippedPartitions::default();
-    let mut offline = Vec::new();
+    let mut skipped_partitions = unevenness::SkippedPartitions::default();
+    let mut replicas_to_replace = Vec::new();
     let mut positions = 0u32..;
     let is_movable = |partition: PartitionView<'_>| {
         let key = partition_key(partition);
@@ -105,13 +105,13 @@ fn plan_rebalance(
         let topic_settings =
             || (key.0, wait_reasons::min_isr(image, &layers, name), ctx.intent.rebalances(name));
         let (_, min_isr, is_included) = *last_topic.get_or_insert_with(topic_settings);
-        offline
+        replicas_to_replace
             .extend(offline_replicas(image, partition).filter_map(|(id, _)| Some((position?, id))));
-        let is_pinned = pinned.contains(&key);
+        let is_pinned = pinned_partitions.contains(&key);
         let stops_writes =
             !ctx.intent.rebalance_limits.is_leaders_only && partition.replica_count() < min_isr;
         if is_included {
-            skipped.add(partition, is_pinned, stops_writes);
+            skipped_partitions.add(partition, is_pinned, stops_writes);
         }
         is_included
             && partition.leader().is_some()
@@ -120,26 +120,31 @@ fn plan_rebalance(
             && !stops_writes
     };
     let mut model = ClusterModel::new(ctx, topics, is_movable);
-    model.pin_partitions_on(|id| {
+    model.pin_broker_partitions(|id| {
         image.broker(id).is_none_or(|broker| !broker.is_active()) || image.is_sessionless(id)
     });
-    let offline: Vec<_> =
-        offline.into_iter().map(|(partition, id)| (partition, model.position(id))).collect();
-    for (_, broker) in &offline {
+    let replicas_to_replace: Vec<_> = replicas_to_replace
+        .into_iter()
+        .map(|(partition, id)| (partition, model.broker_position(id)))
+        .collect();
+    for (_, broker) in &replicas_to_replace {
         model.brokers[*broker as usize].accepts_replicas = false;
     }
     if may_copy {
-        replace_offline_replicas(&mut model, &offline);
-        balance::balance(&mut model);
+        replace_offline_replicas(&mut model, &replicas_to_replace);
+        balance::balance_cluster(&mut model);
     } else {
         balance_leaders(&mut model);
     }
-    let notes = unevenness::rebalance_notes(ctx, &model, &skipped, &offline);
+    let notes = unevenness::rebalance_notes(ctx, &model, &skipped_partitions, &replicas_to_replace);
     if image.counts().not_preferred > 0 {
         for partition in 0..model.partitions.len() as u32 {
-            let first = model.replicas(partition).first().copied();
-            if model.partition(partition).is_movable && needs_election(model.view(partition)) {
-                first.inspect(|first| model.set_preferred_leader(partition, *first));
+            let first_replica = model.replicas(partition).first().copied();
+            if model.partition(partition).is_movable
+                && needs_election(model.partition_view(partition))
+            {
+                first_replica
+                    .inspect(|first_replica| model.set_preferred_leader(partition, *first_replica));
             }
         }
     }
@@ -147,9 +152,9 @@ fn plan_rebalance(
 }
 
 /// Moves the replicas in failed log directories to other brokers, as a decommission would.
-fn replace_offline_replicas(model: &mut ClusterModel<'_>, offline: &[(u32, u32)]) {
-    model.rank_by(Measure::Replicas, 0);
-    for &(partition, from) in offline {
+fn replace_offline_replicas(model: &mut ClusterModel<'_>, replicas_to_replace: &[(u32, u32)]) {
+    model.rank_destinations(Measure::Replicas, 0);
+    for &(partition, from) in replicas_to_replace {
         if model.partition(partition).is_movable
             && let Ok(to) = find_destination(model, partition, from, Decommission::default())
         {
@@ -160,29 +165,32 @@ fn replace_offline_replicas(model: &mut ClusterModel<'_>, offline: &[(u32, u32)]
 
 /// Whether the preferred leader could lead but does not.
 pub(super) fn needs_election(partition: PartitionView<'_>) -> bool {
-    let preferred = partition.preferred_leader();
-    partition.leader() != preferred
-        && preferred.is_some_and(|id| {
+    let preferred_leader = partition.preferred_leader();
+    partition.leader() != preferred_leader
+        && preferred_leader.is_some_and(|id| {
             partition.is_in_sync(id) && !Demotions::of(partition.image()).is_demoted(id)
         })
 }
 
 /// Replication factors come first, because a decommission may be impossible without them.
-fn plan_required_moves(ctx: &MoveContext<'_>, pinned: &BTreeSet<PartitionKey>) -> MovePlan {
+fn plan_required_moves(
+    ctx: &MoveContext<'_>,
+    pinned_partitions: &BTreeSet<PartitionKey>,
+) -> MovePlan {
     let image = ctx.view.image;
     let intent = ctx.intent;
     // A partition that the controller is moving can get a second move.
     let is_movable = |partition: PartitionView<'_>| {
-        !partition.is_reassigning() || !pinned.contains(&partition_key(partition))
+        !partition.is_reassigning() || !pinned_partitions.contains(&partition_key(partition))
     };
     let mut model = ClusterModel::new(ctx, image.topics(), is_movable);
     // No copy starts to a broker that does not report its free space while others do.
-    model.deprioritize(|id| ctx.sizes.is_known() && ctx.sizes.broker_bytes(id).is_none());
-    let factor_obstacles = replication_factor::plan(ctx, &mut model);
+    model.deprioritize_brokers(|id| ctx.sizes.is_known() && ctx.sizes.broker_bytes(id).is_none());
+    let factor_obstacles = replication_factor::plan_factor_changes(ctx, &mut model);
     let mut plan = MovePlan { factor_obstacles, ..MovePlan::default() };
     if intent.is_emptying(image) {
         plan.obstacles = drain_brokers(ctx, &mut model);
-        model.pin_unchanged();
+        model.pin_unchanged_partitions();
         balance_leaders(&mut model);
         if !plan.has_obstacles() && intent.rebalance.is_none() {
             plan.notes.extend(unevenness::decommission_note(&model));
@@ -194,7 +202,7 @@ fn plan_required_moves(ctx: &MoveContext<'_>, pinned: &BTreeSet<PartitionKey>) -
 fn drain_brokers(ctx: &MoveContext<'_>, model: &mut ClusterModel<'_>) -> Vec<MoveObstacle> {
     let mut replicas: Vec<(u32, u32)> = Vec::new();
     for id in ctx.intent.decommissions.keys() {
-        let broker = model.position(*id);
+        let broker = model.broker_position(*id);
         let partitions = model.broker(broker).partitions.iter();
         replicas.extend(
             partitions
@@ -206,29 +214,29 @@ fn drain_brokers(ctx: &MoveContext<'_>, model: &mut ClusterModel<'_>) -> Vec<Mov
     replicas.sort_by_key(|(partition, _)| {
         Reverse((model.replicas(*partition).len(), model.partition(*partition).bytes))
     });
-    let small = model.mean_bytes() / SMALL_PARTITION_DIVISOR;
-    let mut ranked_by = None;
-    let mut blocked = BTreeMap::<_, Vec<u32>>::new();
+    let small_partition_bytes = model.mean_bytes() / SMALL_PARTITION_DIVISOR;
+    let mut ranking_measure = None;
+    let mut blocked_partitions = BTreeMap::<_, Vec<u32>>::new();
     for (partition, from) in replicas {
-        let measure = if model.partition(partition).bytes > small {
+        let measure = if model.partition(partition).bytes > small_partition_bytes {
             Measure::Bytes
         } else {
             Measure::Replicas
         };
-        if ranked_by.replace(measure) != Some(measure) {
-            model.rank_by(measure, 0);
+        if ranking_measure.replace(measure) != Some(measure) {
+            model.rank_destinations(measure, 0);
         }
         let id = model.broker(from).id;
         let options = ctx.intent.decommissions.get(&id).copied().unwrap_or_default();
         match find_destination(model, partition, from, options) {
             Ok(to) => model.move_replica(partition, from, to),
-            Err(cause) => blocked.entry((id, cause)).or_default().push(partition),
+            Err(cause) => blocked_partitions.entry((id, cause)).or_default().push(partition),
         }
     }
     let obstacle = |((broker, cause), partitions): ((BrokerId, ObstacleCause), Vec<u32>)| {
         MoveObstacle { broker, text: describe_obstacle(ctx, model, broker, cause, &partitions) }
     };
-    blocked.into_iter().map(obstacle).collect()
+    blocked_partitions.into_iter().map(obstacle).collect()
 }
 
 /// The new place of a replica that must leave its broker.
@@ -238,7 +246,7 @@ fn find_destination(
     from: u32,
     options: Decommission,
 ) -> Result<u32, ObstacleCause> {
-    let replacement = options.to.map(|to| model.position(to));
+    let replacement = options.to.map(|to| model.broker_position(to));
     let replicas = model.replicas(partition);
     let loss = |rack| model.rack_loss(partition, from, rack);
     let forbidden_loss = |rack| loss(rack).filter(|_| !options.allows_fewer_racks);
@@ -247,7 +255,7 @@ fn find_destination(
         return match (
             broker.accepts_replicas,
             forbidden_loss(broker.rack),
-            model.fits(partition, to),
+            model.has_space(partition, to),
         ) {
             (false, _, _) => Err(ObstacleCause::ReplacementUnavailable),
             (_, Some(loss), _) => Err(ObstacleCause::Racks(loss)),
@@ -255,17 +263,17 @@ fn find_destination(
             _ => Ok(to),
         };
     }
-    let least_loaded = |may_lose: bool| {
+    let find_least_loaded = |may_lose: bool| {
         (0..replicas.len()).find_map(|level| {
             let is_allowed = |rack| {
-                model.others_in_rack(partition, from, rack) == level
+                model.count_other_rack_replicas(partition, from, rack) == level
                     && (may_lose || loss(rack).is_none())
             };
-            model.least_loaded(partition, u64::MAX, usize::MAX, is_allowed, |_| true)
+            model.least_loaded_broker(partition, u64::MAX, usize::MAX, is_allowed, |_| true)
         })
     };
-    let target =
-        least_loaded(false).or_else(|| options.allows_fewer_racks.then(|| least_loaded(true))?);
+    let target = find_least_loaded(false)
+        .or_else(|| options.allows_fewer_racks.then(|| find_least_loaded(true))?);
     target.ok_or_else(|| match model.free_racks(partition).map(forbidden_loss).min() {
         None => ObstacleCause::TooFewBrokers,
         Some(None) => ObstacleCause::NoSpace,
@@ -288,9 +296,9 @@ fn describe_obstacle(
                 .map(|partition| model.replicas(*partition).len())
                 .max()
                 .unwrap_or(0);
-            let available = count_text(model.destinations().count(), "broker");
+            let broker_count_text = count_text(model.destinations().count(), "broker");
             format!(
-                "the replication factor is {factor}, and {available} can take replicas. Add or start a broker, or \
+                "the replication factor is {factor}, and {broker_count_text} can take replicas. Add or start a broker, or \
                  lower the replication factor"
             )
         }
@@ -327,28 +335,30 @@ fn describe_obstacle(
 
 /// `a-0, a-1, a-2, …`.
 pub(super) fn format_partitions(model: &ClusterModel<'_>, partitions: &[u32]) -> String {
-    format_names(partitions.iter().map(|partition| partition_name(model.view(*partition))))
+    format_names(
+        partitions.iter().map(|partition| partition_name(model.partition_view(*partition))),
+    )
 }
 
 fn describe_rack_loss(ctx: &MoveContext<'_>, broker: BrokerId, loss: RackLoss) -> String {
     let image = ctx.view.image;
     let rack = image.broker(broker).map(|broker| broker.rack.as_deref());
-    let others = || image.brokers().filter(|other| other.id != broker);
-    let down = others().filter(|broker| !broker.is_active());
+    let other_brokers = || image.brokers().filter(|other_broker| other_broker.id != broker);
+    let down_brokers = other_brokers().filter(|broker| !broker.is_active());
     let (cause, remedy) = match (loss, rack) {
         (RackLoss::WhileBrokerIsDown, _) => (
             "one rack would have more of the replicas whose brokers are up".to_owned(),
-            format!("Start the brokers that are down ({})", format_brokers(down.map(|broker| broker.id))),
+            format!("Start the brokers that are down ({})", format_brokers(down_brokers.map(|broker| broker.id))),
         ),
         (RackLoss::UnknownRack, _) => {
-            let without_rack = others().filter(|broker| broker.rack.is_none()).map(|broker| broker.id);
+            let without_rack = other_brokers().filter(|broker| broker.rack.is_none()).map(|broker| broker.id);
             (
                 "they would go to a broker without a rack, which may share one with their other replicas".to_owned(),
                 format!("Set broker.rack on the brokers without one ({})", format_brokers(without_rack)),
             )
         }
         (_, Some(Some(rack))) => {
-            let mut spare = down.filter(|broker| broker.rack.as_deref() == Some(rack) && !ctx.intent.is_leaving(broker.id));
+            let mut spare = down_brokers.filter(|broker| broker.rack.as_deref() == Some(rack) && !ctx.intent.is_leaving(broker.id));
             (
                 match loss {
                     RackLoss::FewerRacks => format!("they would be in fewer racks without rack {rack}"),
@@ -372,11 +382,11 @@ fn describe_rack_loss(ctx: &MoveContext<'_>, broker: BrokerId, loss: RackLoss) -
 fn collect_moves(mut model: ClusterModel<'_>, with_elections: bool) -> Vec<PlannedMove> {
     // Their memory is needed for the moves.
     model.brokers.iter_mut().for_each(|broker| broker.partitions = Vec::new());
-    let mut moves = Vec::with_capacity(model.changed().count());
-    for partition in model.changed() {
-        let view = model.view(partition);
+    let mut moves = Vec::with_capacity(model.changed_partitions().count());
+    for partition in model.changed_partitions() {
+        let view = model.partition_view(partition);
         let from: Box<[BrokerId]> = if view.is_reassigning() {
-            target_of(view).into()
+            target_replicas(view).into()
         } else {
             view.replicas().iter().copied().collect()
         };
@@ -390,5 +400,5 @@ fn collect_moves(mut model: ClusterModel<'_>, with_elections: bool) -> Vec<Plann
         }
     }
     moves.sort_unstable_by_key(|(order, _)| *order);
-    moves.into_iter().map(|(_, planned)| planned).collect()
+    moves.into_iter().map(|(_, planned_move)| planned_move).collect()
 }

@@ -27,44 +27,51 @@ impl Layout {
     fn plan(&self, intent: &MoveIntent) -> MovePlan {
         let replicas: Vec<&[i32]> =
             self.partitions.iter().map(|(replicas, _)| &replicas[..]).collect();
-        let cluster = TestCluster::new().racks(&self.racks).topic("a", &replicas);
+        let cluster = TestCluster::new().with_racks(&self.racks).with_topic("a", &replicas);
         let size = |_: &str, index: i32| self.partitions[index as usize].1;
         let sizes = self
             .disk
             .map(|disk| reported_sizes(&cluster, size, |_| vec![disk]))
             .unwrap_or_default();
-        let ctx =
-            MoveContext { view: cluster.ctx(0).view, intent, sizes: &sizes, now: cluster.now };
+        let ctx = MoveContext {
+            view: cluster.decision_context(0).view,
+            intent,
+            sizes: &sizes,
+            now: cluster.now,
+        };
         planner::plan(&ctx, &BTreeSet::new())
     }
 
     /// The layout after the plan. Checks what holds for every plan.
     fn apply_plan(&self, intent: &MoveIntent) -> (Self, MovePlan) {
-        let (mut after, plan) = (self.clone(), self.plan(intent));
+        let (mut layout_after, plan) = (self.clone(), self.plan(intent));
         assert_eq!(plan, self.plan(intent), "the same input gives the same plan");
-        let mut incoming = BTreeMap::<i32, u64>::new();
-        for planned in &plan.moves {
-            let (replicas, bytes) = &mut after.partitions[planned.partition.1 as usize];
-            assert_eq!(*replicas, raw_ids(&planned.from), "each partition moves once");
-            *replicas = raw_ids(&planned.to);
-            assert_eq!(replicas.iter().collect::<BTreeSet<_>>().len(), planned.from.len());
+        let mut incoming_bytes = BTreeMap::<i32, u64>::new();
+        for planned_move in &plan.moves {
+            let (replicas, bytes) = &mut layout_after.partitions[planned_move.partition.1 as usize];
+            assert_eq!(*replicas, raw_ids(&planned_move.from), "each partition moves once");
+            *replicas = raw_ids(&planned_move.to);
+            assert_eq!(replicas.iter().collect::<BTreeSet<_>>().len(), planned_move.from.len());
             assert!(
-                self.rack_count(replicas) >= self.rack_count(&raw_ids(&planned.from)),
-                "{planned:?}"
+                self.rack_count(replicas) >= self.rack_count(&raw_ids(&planned_move.from)),
+                "{planned_move:?}"
             );
             assert!(
                 self.max_replicas_per_rack(replicas)
-                    <= self.max_replicas_per_rack(&raw_ids(&planned.from)),
-                "{planned:?}"
+                    <= self.max_replicas_per_rack(&raw_ids(&planned_move.from)),
+                "{planned_move:?}"
             );
-            assert!(!planned.adding().any(|broker| intent.is_leaving(broker)));
-            planned.adding().for_each(|broker| *incoming.entry(broker.0).or_default() += *bytes);
+            assert!(!planned_move.adding().any(|broker| intent.is_leaving(broker)));
+            planned_move
+                .adding()
+                .for_each(|broker| *incoming_bytes.entry(broker.0).or_default() += *bytes);
         }
-        for (broker, bytes) in incoming.into_iter().filter(|_| self.disk.is_some()) {
-            let (used, disk) = (self.loads(|bytes| bytes)[broker as usize - 1], self.disk.unwrap());
-            assert!(used + bytes <= disk - disk / 100 * 20, "broker {broker} is too full");
+        for (broker, bytes) in incoming_bytes.into_iter().filter(|_| self.disk.is_some()) {
+            let (used_bytes, disk) =
+                (self.loads(|bytes| bytes)[broker as usize - 1], self.disk.unwrap());
+            assert!(used_bytes + bytes <= disk - disk / 100 * 20, "broker {broker} is too full");
         }
-        (after, plan)
+        (layout_after, plan)
     }
 
     fn rack_count(&self, replicas: &[i32]) -> usize {
@@ -73,7 +80,8 @@ impl Layout {
 
     fn max_replicas_per_rack(&self, replicas: &[i32]) -> usize {
         let rack = |broker: &i32| self.racks[*broker as usize - 1];
-        let in_rack = |id| replicas.iter().filter(|other| rack(other) == rack(id)).count();
+        let in_rack =
+            |id| replicas.iter().filter(|other_replica| rack(other_replica) == rack(id)).count();
         replicas.iter().map(in_rack).max().unwrap()
     }
 
@@ -95,32 +103,38 @@ impl Layout {
         else {
             return self.max_load(weight);
         };
-        let free =
+        let free_brokers =
             (2..=self.racks.len() as i32).filter(|id| !self.partitions[index].0.contains(id));
-        let best = |to| {
-            let mut next = self.clone();
-            next.partitions[index].0.iter_mut().filter(|id| **id == 1).for_each(|id| *id = to);
-            next.optimal_max_load(weight)
+        let best_load = |to| {
+            let mut next_layout = self.clone();
+            next_layout.partitions[index]
+                .0
+                .iter_mut()
+                .filter(|id| **id == 1)
+                .for_each(|id| *id = to);
+            next_layout.optimal_max_load(weight)
         };
-        free.map(best).min().unwrap()
+        free_brokers.map(best_load).min().unwrap()
     }
 }
 
-/// Up to `partitions` partitions on the first `used` brokers, and `empty` more brokers.
-fn layouts(
-    used: usize,
-    empty: usize,
+/// Up to `partitions` partitions on the first `used_brokers` brokers, and `empty_brokers` more brokers.
+fn any_layouts(
+    used_brokers: usize,
+    empty_brokers: usize,
     racks: usize,
     partitions: usize,
 ) -> impl Strategy<Value = Layout> {
-    let brokers: Vec<i32> = (1..=used as i32).collect();
-    let replicas = prop::sample::subsequence(brokers, 1..=3.min(used - 1)).prop_shuffle();
+    let brokers: Vec<i32> = (1..=used_brokers as i32).collect();
+    let replicas = prop::sample::subsequence(brokers, 1..=3.min(used_brokers - 1)).prop_shuffle();
     let partitions = prop::collection::vec(
         (replicas, (0..100u64).prop_map(|size| size * size * MB)),
         1..=partitions,
     );
-    let racks =
-        prop::collection::vec(prop::sample::select(&["a", "b", "c"][..racks]), used + empty);
+    let racks = prop::collection::vec(
+        prop::sample::select(&["a", "b", "c"][..racks]),
+        used_brokers + empty_brokers,
+    );
     (racks, partitions).prop_map(|(racks, partitions)| Layout {
         racks,
         partitions,
@@ -128,17 +142,17 @@ fn layouts(
     })
 }
 
-fn decommission(brokers: &[i32]) -> MoveIntent {
+fn decommission_intent(brokers: &[i32]) -> MoveIntent {
     let decommissions = brokers.iter().map(|id| (BrokerId(*id), Decommission::default())).collect();
     MoveIntent { decommissions, ..MoveIntent::default() }
 }
 
-fn rebalance() -> MoveIntent {
+fn rebalance_intent() -> MoveIntent {
     MoveIntent { rebalance: Some(BTreeSet::new()), ..MoveIntent::default() }
 }
 
-fn copies(plan: &MovePlan) -> u64 {
-    plan.moves.iter().map(|planned| planned.adding().count() as u64).sum()
+fn copy_count(plan: &MovePlan) -> u64 {
+    plan.moves.iter().map(|planned_move| planned_move.adding().count() as u64).sum()
 }
 
 proptest! {
@@ -147,14 +161,14 @@ proptest! {
 
     #[test]
     fn decommission_moves_only_its_brokers_replicas(
-        layout in layouts(6, 0, 3, 40),
+        layout in any_layouts(6, 0, 3, 40),
         disk in prop::option::of(20_000 * MB..200_000 * MB),
     ) {
-        let (layout, intent) = (Layout { disk, ..layout }, decommission(&[1, 2]));
-        let (after, plan) = layout.apply_plan(&intent);
-        let on_leaving = |layout: &Layout| layout.loads(|_| 1)[..2].iter().sum::<u64>();
-        prop_assert_eq!(copies(&plan), on_leaving(&layout) - on_leaving(&after));
-        prop_assert_eq!(plan.obstacles.is_empty(), on_leaving(&after) == 0);
+        let (layout, intent) = (Layout { disk, ..layout }, decommission_intent(&[1, 2]));
+        let (layout_after, plan) = layout.apply_plan(&intent);
+        let leaving_replica_count = |layout: &Layout| layout.loads(|_| 1)[..2].iter().sum::<u64>();
+        prop_assert_eq!(copy_count(&plan), leaving_replica_count(&layout) - leaving_replica_count(&layout_after));
+        prop_assert_eq!(plan.obstacles.is_empty(), leaving_replica_count(&layout_after) == 0);
     }
 
     #[test]
@@ -163,52 +177,52 @@ proptest! {
         replicas in prop::collection::vec(prop::sample::subsequence((1..=8).collect::<Vec<i32>>(), 4..=6), 1..10),
     ) {
         let partitions = replicas.into_iter().map(|replicas| (replicas, 0)).collect();
-        let (after, plan) = Layout { racks, partitions, disk: None }.apply_plan(&decommission(&[1, 2]));
-        prop_assert_eq!(plan.obstacles.is_empty(), after.loads(|_| 1)[..2] == [0, 0]);
+        let (layout_after, plan) = Layout { racks, partitions, disk: None }.apply_plan(&decommission_intent(&[1, 2]));
+        prop_assert_eq!(plan.obstacles.is_empty(), layout_after.loads(|_| 1)[..2] == [0, 0]);
     }
 
     #[test]
-    fn decommission_is_near_optimal(layout in layouts(4, 0, 1, 6)) {
-        let (after, _) = layout.apply_plan(&decommission(&[1]));
-        let best = layout.optimal_max_load(|bytes| bytes);
-        let moved = layout.partitions.iter().filter(|(replicas, _)| replicas.contains(&1));
-        let largest = moved.map(|(_, bytes)| *bytes).max().unwrap_or(0);
-        prop_assert!(after.max_load(|bytes| bytes) <= best + best / 5 + largest, "{after:?} against {best}");
-        let (by_count, _) = Layout { disk: None, ..layout.clone() }.apply_plan(&decommission(&[1]));
+    fn decommission_is_near_optimal(layout in any_layouts(4, 0, 1, 6)) {
+        let (layout_after, _) = layout.apply_plan(&decommission_intent(&[1]));
+        let best_load = layout.optimal_max_load(|bytes| bytes);
+        let moved_partitions = layout.partitions.iter().filter(|(replicas, _)| replicas.contains(&1));
+        let largest_bytes = moved_partitions.map(|(_, bytes)| *bytes).max().unwrap_or(0);
+        prop_assert!(layout_after.max_load(|bytes| bytes) <= best_load + best_load / 5 + largest_bytes, "{layout_after:?} against {best_load}");
+        let (by_count, _) = Layout { disk: None, ..layout.clone() }.apply_plan(&decommission_intent(&[1]));
         prop_assert!(by_count.max_load(|_| 1) <= layout.optimal_max_load(|_| 1) + 1);
     }
 
     #[test]
-    fn rebalance_by_count_uses_fewest_copies(layout in layouts(4, 2, 1, 120)) {
+    fn rebalance_by_count_uses_fewest_copies(layout in any_layouts(4, 2, 1, 120)) {
         let layout = Layout { disk: None, ..layout };
-        let (after, plan) = layout.apply_plan(&rebalance());
+        let (layout_after, plan) = layout.apply_plan(&rebalance_intent());
         let sum: u64 = layout.loads(|_| 1).iter().sum();
-        let (low, high) = (sum / 6 - sum / 6 / 20, sum.div_ceil(6) + sum / 6 / 20);
-        prop_assert!(after.loads(|_| 1).iter().all(|load| (low..=high).contains(load)), "{:?}", after.loads(|_| 1));
-        let above: u64 = layout.loads(|_| 1).iter().map(|load| load.saturating_sub(high)).sum();
-        let below: u64 = layout.loads(|_| 1).iter().map(|load| low.saturating_sub(*load)).sum();
-        let fewest = above.max(below);
-        prop_assert!((fewest..=fewest + fewest.div_ceil(20)).contains(&copies(&plan)), "{} for {fewest}", copies(&plan));
+        let (min_load, max_load) = (sum / 6 - sum / 6 / 20, sum.div_ceil(6) + sum / 6 / 20);
+        prop_assert!(layout_after.loads(|_| 1).iter().all(|load| (min_load..=max_load).contains(load)), "{:?}", layout_after.loads(|_| 1));
+        let excess_load: u64 = layout.loads(|_| 1).iter().map(|load| load.saturating_sub(max_load)).sum();
+        let missing_load: u64 = layout.loads(|_| 1).iter().map(|load| min_load.saturating_sub(*load)).sum();
+        let fewest = excess_load.max(missing_load);
+        prop_assert!((fewest..=fewest + fewest.div_ceil(20)).contains(&copy_count(&plan)), "{} for {fewest}", copy_count(&plan));
     }
 
     #[test]
-    fn rebalanced_cluster_needs_no_further_move(layout in layouts(5, 1, 3, 60)) {
-        let (after, _) = layout.apply_plan(&rebalance());
-        prop_assert_eq!(after.plan(&rebalance()).moves, vec![]);
+    fn rebalanced_cluster_needs_no_further_move(layout in any_layouts(5, 1, 3, 60)) {
+        let (layout_after, _) = layout.apply_plan(&rebalance_intent());
+        prop_assert_eq!(layout_after.plan(&rebalance_intent()).moves, vec![]);
         let racks = layout.rack_count(&[1, 2, 3, 4, 5, 6]);
-        for (replicas, _) in &after.partitions {
-            prop_assert_eq!(after.rack_count(replicas), racks.min(replicas.len()));
+        for (replicas, _) in &layout_after.partitions {
+            prop_assert_eq!(layout_after.rack_count(replicas), racks.min(replicas.len()));
         }
     }
 
     #[test]
     fn rebalance_respects_peak_load_and_disk_limit(
-        layout in layouts(4, 2, 1, 60),
+        layout in any_layouts(4, 2, 1, 60),
         disk in 20_000 * MB..200_000 * MB,
     ) {
-        let (after, _) = Layout { disk: Some(disk), ..layout.clone() }.apply_plan(&rebalance());
+        let (layout_after, _) = Layout { disk: Some(disk), ..layout.clone() }.apply_plan(&rebalance_intent());
         let mean = layout.loads(|bytes| bytes).iter().sum::<u64>() / 6;
-        prop_assert!(after.max_load(|bytes| bytes) <= layout.max_load(|bytes| bytes).max(mean + mean / 20 + MB + 1));
+        prop_assert!(layout_after.max_load(|bytes| bytes) <= layout.max_load(|bytes| bytes).max(mean + mean / 20 + MB + 1));
     }
 }
 
@@ -223,15 +237,16 @@ fn new_broker_gets_even_share_of_load() {
         partitions: (0..400).map(partition).collect(),
         disk: LARGE_DISK,
     };
-    let (after, plan) = layout.apply_plan(&rebalance());
-    let leaders = (1..=5)
-        .map(|id| after.partitions.iter().filter(|(replicas, _)| replicas[0] == id).count() as u64);
-    for loads in [after.loads(|_| 1), after.loads(|bytes| bytes), leaders.collect()] {
+    let (layout_after, plan) = layout.apply_plan(&rebalance_intent());
+    let leaders = (1..=5).map(|id| {
+        layout_after.partitions.iter().filter(|(replicas, _)| replicas[0] == id).count() as u64
+    });
+    for loads in [layout_after.loads(|_| 1), layout_after.loads(|bytes| bytes), leaders.collect()] {
         let mean = loads.iter().sum::<u64>() / 5;
         assert!(loads.iter().all(|load| load.abs_diff(mean) <= mean / 20 + 1), "{loads:?}");
     }
-    let needed = 1200 / 5 * 95 / 100;
-    assert!(copies(&plan) <= needed * 105 / 100, "{} copies", copies(&plan));
+    let needed_load = 1200 / 5 * 95 / 100;
+    assert!(copy_count(&plan) <= needed_load * 105 / 100, "{} copies", copy_count(&plan));
 }
 
 #[test]
@@ -241,7 +256,7 @@ fn obstacle_messages_include_counts() {
         partitions: vec![(replicas.to_vec(), 900 * MB); 4],
         disk,
     };
-    let text = |layout: Layout| layout.plan(&decommission(&[1])).obstacles.remove(0).text;
+    let text = |layout: Layout| layout.plan(&decommission_intent(&[1])).obstacles.remove(0).text;
     let prefix = "4 replicas of broker 1 cannot move (a-0, a-1, a-2, …): ";
     let too_few_brokers = text(layout(&["a"; 3], &[1, 2, 3], None));
     assert!(
@@ -254,25 +269,27 @@ fn obstacle_messages_include_counts() {
         text(lone_rack.clone())
             .starts_with(&format!("{prefix}they would be in fewer racks without rack c"))
     );
-    let full = text(layout(&["a"; 2], &[1], Some(3_000 * MB)));
-    assert!(full.starts_with(
+    let full_disk_text = text(layout(&["a"; 2], &[1], Some(3_000 * MB)));
+    assert!(full_disk_text.starts_with(
         "2 replicas of broker 1 cannot move (a-2, a-3): no suitable broker has space for 1.8 GB"
     ));
 
-    let mut intent = decommission(&[1]);
+    let mut intent = decommission_intent(&[1]);
     intent.decommissions.insert(BrokerId(1), Decommission { to: None, allows_fewer_racks: true });
     let plan = lone_rack.plan(&intent);
-    assert_eq!((plan.obstacles.len(), copies(&plan)), (0, 4));
+    assert_eq!((plan.obstacles.len(), copy_count(&plan)), (0, 4));
 }
 
 #[test]
 fn replacement_broker_gets_all_missing_replicas() {
     let partitions = vec![(vec![1, 2], 0), (vec![2, 1], 0), (vec![1, 4], 0), (vec![4, 2], 0)];
-    let mut intent = decommission(&[1]);
+    let mut intent = decommission_intent(&[1]);
     intent
         .decommissions
         .insert(BrokerId(1), Decommission { to: Some(BrokerId(4)), allows_fewer_racks: false });
-    let (after, _) = Layout { racks: vec!["a"; 4], partitions, disk: None }.apply_plan(&intent);
-    let replicas: Vec<_> = after.partitions.into_iter().map(|(replicas, _)| replicas).collect();
+    let (layout_after, _) =
+        Layout { racks: vec!["a"; 4], partitions, disk: None }.apply_plan(&intent);
+    let replicas: Vec<_> =
+        layout_after.partitions.into_iter().map(|(replicas, _)| replicas).collect();
     assert_eq!(replicas, [[4, 2], [2, 4], [3, 4], [4, 2]]);
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::notes::notes;
+use super::notes::report_notes;
 use super::planned_move::PlannedMove;
 use super::planner::MovePlan;
 use super::report::{BrokerMoves, MoveState, MovesReport, PartitionMove, size_text};
@@ -26,8 +26,8 @@ const BACKLOG_WINDOW_MS: Millis = 10_000;
 /// What the scheduler knows in a round.
 pub(super) struct RoundState<'a> {
     pub(super) plan: &'a MovePlan,
-    pub(super) running: &'a BTreeMap<PartitionKey, PlannedMove>,
-    pub(super) stalled: &'a StalledCopies,
+    pub(super) running_moves: &'a BTreeMap<PartitionKey, PlannedMove>,
+    pub(super) stalled_copies: &'a StalledCopies,
     /// By position in the plan.
     pub(super) delays: &'a BTreeMap<usize, MoveDelay>,
     pub(super) operations: &'a OperationLog,
@@ -40,7 +40,7 @@ pub(super) struct RoundState<'a> {
 pub(super) struct MoveProgress {
     /// Times of measurements, each with the bytes that were copied and that were left then.
     samples: VecDeque<(Millis, u64, u64)>,
-    blocked_since: Option<Millis>,
+    block_start: Option<Millis>,
     /// Whether the last report had a planned move that only the limits held back.
     has_ready_moves: bool,
 }
@@ -79,25 +79,34 @@ impl MoveProgress {
     }
 
     /// The report of this round.
-    pub(super) fn report(&mut self, ctx: &MoveContext<'_>, state: &RoundState<'_>) -> MovesReport {
+    pub(super) fn build_report(
+        &mut self,
+        ctx: &MoveContext<'_>,
+        state: &RoundState<'_>,
+    ) -> MovesReport {
         let image = ctx.view.image;
         let throttle = throttles::rate(image, ctx.intent);
-        let last = state.operations.last(image);
-        if ctx.intent.is_idle() && state.running.is_empty() {
-            let notes = notes(ctx, MoveState::Idle);
-            return MovesReport { throttle, notes, last, ..MovesReport::default() };
+        let last_summary = state.operations.last_summary(image);
+        if ctx.intent.is_idle() && state.running_moves.is_empty() {
+            let notes = report_notes(ctx, MoveState::Idle);
+            return MovesReport { throttle, notes, last: last_summary, ..MovesReport::default() };
         }
         let mut builder = ReportBuilder::new(ctx, throttle);
         let find = |key: &PartitionKey| image.partition(key.0, key.1);
-        for (key, running) in state.running {
+        for (key, running_move) in state.running_moves {
             let Some(partition) = find(key) else { continue };
-            builder.add(partition, running, true, running_reason(ctx, state.stalled, partition));
+            builder.add_move(
+                partition,
+                running_move,
+                true,
+                running_reason(ctx, state.stalled_copies, partition),
+            );
         }
-        for (position, planned) in state.plan.moves.iter().enumerate() {
-            let Some(partition) = find(&planned.partition) else { continue };
+        for (position, planned_move) in state.plan.moves.iter().enumerate() {
+            let Some(partition) = find(&planned_move.partition) else { continue };
             let delay =
                 state.delays.get(&position).filter(|delay| **delay != MoveDelay::AfterRunningMove);
-            builder.add(partition, planned, false, delay.copied().map(ReasonKind::Delay));
+            builder.add_move(partition, planned_move, false, delay.copied().map(ReasonKind::Delay));
         }
         self.has_ready_moves = state.delays.len() < state.plan.moves.len();
         builder.add_obstacles(state);
@@ -105,13 +114,13 @@ impl MoveProgress {
         self.add_rate(&mut builder, bytes_completed);
         let mut report = MovesReport {
             partitions_done,
-            last,
+            last: last_summary,
             ..builder.finish(state.down_broker, self.has_ready_moves)
         };
         report.notes.extend(state.plan.notes.iter().cloned());
         let is_blocked = report.state == MoveState::Blocked;
-        self.blocked_since = is_blocked.then(|| self.blocked_since.unwrap_or(ctx.now));
-        let blocked_ms = self.blocked_since.map_or(0, |since| ctx.now - since);
+        self.block_start = is_blocked.then(|| self.block_start.unwrap_or(ctx.now));
+        let blocked_ms = self.block_start.map_or(0, |block_start| ctx.now - block_start);
         report.seconds_blocked = u64::try_from(blocked_ms / 1000).unwrap_or(0);
         report
     }
@@ -123,9 +132,9 @@ impl MoveProgress {
             return;
         }
         let measured_at = sizes.measured_at;
-        let done = bytes_completed.saturating_add(builder.bytes_copied);
-        if self.samples.back().is_none_or(|(last, ..)| *last != measured_at) {
-            self.samples.push_back((measured_at, done, builder.bytes_left));
+        let done_bytes = bytes_completed.saturating_add(builder.bytes_copied);
+        if self.samples.back().is_none_or(|(last_time, ..)| *last_time != measured_at) {
+            self.samples.push_back((measured_at, done_bytes, builder.bytes_left));
         }
         while self.samples.len() > 2
             && self
@@ -135,30 +144,36 @@ impl MoveProgress {
         {
             self.samples.pop_front();
         }
-        let window =
-            self.samples.front().zip(self.samples.back()).filter(|(first, last)| first.0 < last.0);
-        let rate = window.map(|(first, last)| {
-            last.1.saturating_sub(first.1).saturating_mul(1000) / (last.0 - first.0).unsigned_abs()
+        let window = self
+            .samples
+            .front()
+            .zip(self.samples.back())
+            .filter(|(first_sample, last_sample)| first_sample.0 < last_sample.0);
+        let rate = window.map(|(first_sample, last_sample)| {
+            last_sample.1.saturating_sub(first_sample.1).saturating_mul(1000)
+                / (last_sample.0 - first_sample.0).unsigned_abs()
         });
         let seconds = |((broker, receives), bytes): (&(BrokerId, bool), &u64)| {
             let broker_rate = throttles::broker_rate(builder.ctx.view.image, *broker, *receives);
             bytes.div_ceil(broker_rate.unwrap_or(report.throttle).max(1))
         };
         let at_throttle = builder.traffic.iter().map(seconds).max().unwrap_or(0);
-        let measured = rate.filter(|rate| *rate > 0).map(|rate| builder.bytes_left.div_ceil(rate));
+        let measured_seconds =
+            rate.filter(|rate| *rate > 0).map(|rate| builder.bytes_left.div_ceil(rate));
         report.bytes_per_second = rate.filter(|_| report.partitions_moving > 0);
         let is_stalled = report.partitions_moving > 0
-            && window.is_some_and(|(first, last)| {
-                last.0 - first.0 >= BACKLOG_WINDOW_MS && last.2 >= first.2
+            && window.is_some_and(|(first_sample, last_sample)| {
+                last_sample.0 - first_sample.0 >= BACKLOG_WINDOW_MS
+                    && last_sample.2 >= first_sample.2
             });
-        report.seconds_left = (!is_stalled).then(|| measured.unwrap_or(0).max(at_throttle));
-        (report.bytes_done, report.bytes_left) = (Some(done), Some(builder.bytes_left));
+        report.seconds_left = (!is_stalled).then(|| measured_seconds.unwrap_or(0).max(at_throttle));
+        (report.bytes_done, report.bytes_left) = (Some(done_bytes), Some(builder.bytes_left));
     }
 }
 
 fn running_reason(
     ctx: &MoveContext<'_>,
-    stalled: &StalledCopies,
+    stalled_copies: &StalledCopies,
     partition: PartitionView<'_>,
 ) -> Option<ReasonKind> {
     if partition.leader().is_none() {
@@ -171,7 +186,7 @@ fn running_reason(
         let key = partition_key(partition);
         let has_data = ctx.sizes.bytes_to_copy(key, *broker) < ctx.sizes.bytes(key);
         let kind = if has_data { ReasonKind::Stalled } else { ReasonKind::NotStarted };
-        stalled.contains(key, *broker).then(|| kind(*broker))
+        stalled_copies.contains(key, *broker).then(|| kind(*broker))
     })
 }
 
@@ -202,7 +217,7 @@ impl<'a> ReportBuilder<'a> {
             ctx,
             report: MovesReport {
                 throttle,
-                operations: OperationKind::requested(ctx.intent, image)
+                operations: OperationKind::requested_operations(ctx.intent, image)
                     .iter()
                     .map(|kind| kind.describe(ctx.intent))
                     .collect(),
@@ -218,40 +233,40 @@ impl<'a> ReportBuilder<'a> {
     }
 
     /// Adds a running or planned move.
-    fn add(
+    fn add_move(
         &mut self,
         partition: PartitionView<'_>,
-        planned: &PlannedMove,
+        planned_move: &PlannedMove,
         is_running: bool,
         reason: Option<ReasonKind>,
     ) {
         let sizes = self.ctx.sizes;
-        let size = sizes.bytes(planned.partition);
+        let size = sizes.bytes(planned_move.partition);
         let mut bytes = 0;
-        let mut remaining = 0;
-        for broker in planned.adding() {
-            let missing =
-                if is_running { sizes.bytes_to_copy(planned.partition, broker) } else { size };
-            (bytes, remaining) = (bytes + size, remaining + missing);
+        let mut remaining_bytes = 0;
+        for broker in planned_move.adding() {
+            let missing_bytes =
+                if is_running { sizes.bytes_to_copy(planned_move.partition, broker) } else { size };
+            (bytes, remaining_bytes) = (bytes + size, remaining_bytes + missing_bytes);
             for end in [(broker, true)].into_iter().chain(partition.leader().map(|id| (id, false)))
             {
                 let traffic = self.traffic.entry(end).or_default();
-                *traffic = traffic.saturating_add(missing);
+                *traffic = traffic.saturating_add(missing_bytes);
             }
             self.update_broker(broker, |row| {
                 // The image counts a replica from the start of its copy.
                 row.replicas -= usize::from(is_running);
                 row.replicas_after += usize::from(!is_running);
-                row.bytes_after = row.bytes_after.map(|bytes| bytes.saturating_add(missing));
+                row.bytes_after = row.bytes_after.map(|bytes| bytes.saturating_add(missing_bytes));
             });
         }
-        self.bytes_left = self.bytes_left.saturating_add(remaining);
-        self.bytes_copied += bytes - remaining;
+        self.bytes_left = self.bytes_left.saturating_add(remaining_bytes);
+        self.bytes_copied += bytes - remaining_bytes;
         // The second move of a partition begins with the leader that the first one leaves.
         let is_second = partition.is_reassigning() && !is_running;
         self.add_leader_change(
-            if is_second { planned.from.first().copied() } else { partition.leader() },
-            planned,
+            if is_second { planned_move.from.first().copied() } else { partition.leader() },
+            planned_move,
         );
         let state = match reason {
             Some(ReasonKind::Delay(delay)) if !delay.is_blocking() => MoveState::Waiting,
@@ -261,7 +276,7 @@ impl<'a> ReportBuilder<'a> {
         };
         let text =
             reason.map(|kind| self.record_reason(kind, state, self.reason_text(kind, partition)));
-        for broker in planned.removing() {
+        for broker in planned_move.removing() {
             // A broker does not report the replicas of a failed log directory.
             let is_offline =
                 offline_replicas(self.ctx.view.image, partition).any(|(id, _)| id == broker);
@@ -273,33 +288,38 @@ impl<'a> ReportBuilder<'a> {
             self.update_broker_state(broker, state, text.as_deref());
         }
         self.report.partitions_left += 1;
-        self.report.leader_changes_left += usize::from(planned.is_leader_change());
-        self.report.removals_left += usize::from(planned.changes_factor() && !planned.copies());
+        self.report.leader_changes_left += usize::from(planned_move.is_leader_change());
+        self.report.removals_left +=
+            usize::from(planned_move.changes_factor() && !planned_move.copies());
         self.report.partitions_moving += usize::from(is_running);
         self.report.state = self.report.state.max(state);
         if self.report.moves.len() < LISTED_MAX {
             let numbers = |list: &[BrokerId]| list.iter().map(|broker| broker.0).collect();
             let is_measured =
-                planned.from.iter().any(|broker| sizes.broker_bytes(*broker).is_some());
+                planned_move.from.iter().any(|broker| sizes.broker_bytes(*broker).is_some());
             self.report.moves.push(PartitionMove {
                 topic: partition.topic_name().to_owned(),
                 partition: partition.index(),
-                from: numbers(&planned.from),
-                to: numbers(&planned.to),
+                from: numbers(&planned_move.from),
+                to: numbers(&planned_move.to),
                 state,
                 reason: text,
                 bytes: is_measured.then_some(bytes),
-                bytes_left: is_measured.then_some(remaining),
+                bytes_left: is_measured.then_some(remaining_bytes),
             });
         }
     }
 
-    fn add_leader_change(&mut self, leader: Option<BrokerId>, planned: &PlannedMove) {
+    fn add_leader_change(&mut self, leader: Option<BrokerId>, planned_move: &PlannedMove) {
         let is_replaced =
-            |leader: &BrokerId| !planned.changes_factor() || !planned.to.contains(leader);
-        if let Some((old, new)) = leader.filter(is_replaced).zip(planned.to.first()) {
-            self.update_broker(*new, |row| row.leaders_after += 1);
-            self.update_broker(old, |row| row.leaders_after = row.leaders_after.saturating_sub(1));
+            |leader: &BrokerId| !planned_move.changes_factor() || !planned_move.to.contains(leader);
+        if let Some((old_leader, new_leader)) =
+            leader.filter(is_replaced).zip(planned_move.to.first())
+        {
+            self.update_broker(*new_leader, |row| row.leaders_after += 1);
+            self.update_broker(old_leader, |row| {
+                row.leaders_after = row.leaders_after.saturating_sub(1)
+            });
         }
     }
 
@@ -349,9 +369,9 @@ impl<'a> ReportBuilder<'a> {
             .view
             .image
             .reassigning()
-            .filter(|partition| !state.running.contains_key(&partition_key(*partition)))
+            .filter(|partition| !state.running_moves.contains_key(&partition_key(*partition)))
         {
-            if ctx.intent.factor_of(partition.topic()).is_some() {
+            if ctx.intent.requested_factor(partition.topic()).is_some() {
                 let text = self.reason_text(ReasonKind::OtherTool, partition);
                 self.record_reason(ReasonKind::OtherTool, MoveState::Waiting, text);
             }
@@ -372,11 +392,11 @@ impl<'a> ReportBuilder<'a> {
     fn update_broker_state(&mut self, broker: BrokerId, state: MoveState, reason: Option<&str>) {
         let state = if state == MoveState::Planned { MoveState::Moving } else { state };
         self.update_broker(broker, |row| {
-            let Some(before) = row.decommission else { return };
-            if reason.is_some() && (row.reason.is_none() || state > before) {
+            let Some(old_state) = row.decommission else { return };
+            if reason.is_some() && (row.reason.is_none() || state > old_state) {
                 row.reason = reason.map(str::to_owned);
             }
-            row.decommission = Some(before.max(state));
+            row.decommission = Some(old_state.max(state));
         });
     }
 
@@ -409,9 +429,9 @@ impl<'a> ReportBuilder<'a> {
             report
                 .reasons
                 .push(format!("Moves are paused: {reason}. `yakt moves --resume` continues them"));
-            let emptying =
+            let emptying_brokers =
                 brokers.values_mut().filter(|row| row.decommission > Some(MoveState::Empty));
-            emptying.for_each(|row| row.decommission = Some(MoveState::Paused));
+            emptying_brokers.for_each(|row| row.decommission = Some(MoveState::Paused));
         }
         report.reasons.extend(
             down_broker.map(|id| format!("The rebalance waits for broker {}, which is down", id.0)),
@@ -423,11 +443,11 @@ impl<'a> ReportBuilder<'a> {
             }
         }));
         // Replicas differ slightly in size, so the sum of the moves is not exact.
-        let emptied = brokers.values_mut().filter(|row| row.replicas_after == 0);
-        emptied.for_each(|row| row.bytes_after = row.bytes_after.map(|_| 0));
+        let emptied_brokers = brokers.values_mut().filter(|row| row.replicas_after == 0);
+        emptied_brokers.for_each(|row| row.bytes_after = row.bytes_after.map(|_| 0));
         MovesReport {
             brokers: brokers.into_values().collect(),
-            notes: notes(ctx, report.state),
+            notes: report_notes(ctx, report.state),
             ..report
         }
     }

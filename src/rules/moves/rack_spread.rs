@@ -40,8 +40,8 @@ impl<'a> ReplicaLocation<'a> {
     }
 
     /// Brokers without a rack share one, as in Kafka's placement.
-    fn shares_rack(&self, other: &Self) -> bool {
-        self.is_registered && other.is_registered && self.rack == other.rack
+    fn shares_rack(&self, other_location: &Self) -> bool {
+        self.is_registered && other_location.is_registered && self.rack == other_location.rack
     }
 }
 
@@ -49,32 +49,46 @@ impl<'a> ReplicaLocation<'a> {
 pub(super) fn forbidden_loss(
     image: &Image,
     intent: &MoveIntent,
-    planned: &PlannedMove,
+    planned_move: &PlannedMove,
 ) -> Option<RackLoss> {
     let is_allowed =
         |id| intent.decommissions.get(&id).is_some_and(|options| options.allows_fewer_racks);
     // Further replicas take no rack away.
-    if !planned.copies() || planned.changes_factor() || planned.removing().any(is_allowed) {
+    if !planned_move.copies()
+        || planned_move.changes_factor()
+        || planned_move.removing().any(is_allowed)
+    {
         return None;
     }
     let locate = |list: &[BrokerId]| -> Vec<_> {
         list.iter().map(|id| ReplicaLocation::new(image, *id)).collect()
     };
-    loss(locate(&planned.from).iter().copied(), locate(&planned.to).iter().copied())
+    rack_loss(locate(&planned_move.from).iter().copied(), locate(&planned_move.to).iter().copied())
 }
 
-/// The loss of a partition whose replicas are `before` and then `after`.
-pub(super) fn loss<'a>(before: impl Replicas<'a>, after: impl Replicas<'a>) -> Option<RackLoss> {
+/// The loss of a partition whose replicas are `replicas_before` and then `replicas_after`.
+pub(super) fn rack_loss<'a>(
+    replicas_before: impl Replicas<'a>,
+    replicas_after: impl Replicas<'a>,
+) -> Option<RackLoss> {
     let is_active = |replica: &ReplicaLocation<'_>| replica.is_active;
-    if before.clone().count() < 2 || before.clone().all(|replica| replica.rack.is_none()) {
+    if replicas_before.clone().count() < 2
+        || replicas_before.clone().all(|replica| replica.rack.is_none())
+    {
         None
-    } else if count_without_rack(after.clone()) > count_without_rack(before.clone()) {
+    } else if count_rackless_replicas(replicas_after.clone())
+        > count_rackless_replicas(replicas_before.clone())
+    {
         Some(RackLoss::UnknownRack)
-    } else if count_racks(after.clone()) < count_racks(before.clone()) {
+    } else if count_racks(replicas_after.clone()) < count_racks(replicas_before.clone()) {
         Some(RackLoss::FewerRacks)
-    } else if count_survivors(after.clone()) < count_survivors(before.clone()) {
+    } else if count_surviving_replicas(replicas_after.clone())
+        < count_surviving_replicas(replicas_before.clone())
+    {
         Some(RackLoss::CrowdedRack)
-    } else if count_survivors(after.filter(is_active)) < count_survivors(before.filter(is_active)) {
+    } else if count_surviving_replicas(replicas_after.filter(is_active))
+        < count_surviving_replicas(replicas_before.filter(is_active))
+    {
         Some(RackLoss::WhileBrokerIsDown)
     } else {
         None
@@ -86,21 +100,27 @@ pub(super) trait Replicas<'a>: Iterator<Item = ReplicaLocation<'a>> + Clone {}
 
 impl<'a, T: Iterator<Item = ReplicaLocation<'a>> + Clone> Replicas<'a> for T {}
 
-fn count_without_rack<'a>(replicas: impl Replicas<'a>) -> usize {
+fn count_rackless_replicas<'a>(replicas: impl Replicas<'a>) -> usize {
     replicas.filter(|replica| replica.is_registered && replica.rack.is_none()).count()
 }
 
 fn count_racks<'a>(replicas: impl Replicas<'a>) -> usize {
     let racks = replicas.filter_map(|replica| replica.rack);
-    let is_first =
-        |(index, rack): &(usize, &str)| !racks.clone().take(*index).any(|other| other == *rack);
+    let is_first = |(index, rack): &(usize, &str)| {
+        !racks.clone().take(*index).any(|other_rack| other_rack == *rack)
+    };
     racks.clone().enumerate().filter(is_first).count()
 }
 
 /// The replicas that remain if the rack with the most of them fails.
-fn count_survivors<'a>(replicas: impl Replicas<'a>) -> usize {
-    let in_rack =
-        |replica| replicas.clone().filter(|other| other.shares_rack(&replica)).count().max(1);
+fn count_surviving_replicas<'a>(replicas: impl Replicas<'a>) -> usize {
+    let in_rack = |replica| {
+        replicas
+            .clone()
+            .filter(|other_location| other_location.shares_rack(&replica))
+            .count()
+            .max(1)
+    };
     replicas.clone().count() - replicas.clone().map(in_rack).max().unwrap_or(0)
 }
 
@@ -110,7 +130,7 @@ mod tests {
     use super::*;
 
     /// A letter is a rack, `-` no rack and `?` an unregistered broker. `!` follows a broker that is down.
-    fn locations(text: &str) -> impl Replicas<'_> {
+    fn parse_locations(text: &str) -> impl Replicas<'_> {
         text.split(' ').map(|spec| ReplicaLocation {
             rack: Some(&spec[..1]).filter(|rack| !"-?".contains(rack)),
             is_registered: spec != "?",
@@ -138,8 +158,12 @@ mod tests {
             ("? a b", "- a b", Some(UnknownRack)),
             ("a a! b", "b a! b", Some(WhileBrokerIsDown)),
         ];
-        for (before, after, expected) in cases {
-            assert_eq!(loss(locations(before), locations(after)), expected, "{before} to {after}");
+        for (replicas_before, replicas_after, expected) in cases {
+            assert_eq!(
+                rack_loss(parse_locations(replicas_before), parse_locations(replicas_after)),
+                expected,
+                "{replicas_before} to {replicas_after}"
+            );
         }
     }
 }

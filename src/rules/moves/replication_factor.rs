@@ -28,19 +28,22 @@ enum FactorObstacle {
 }
 
 /// Changes the partitions that can be changed, and pins them. Returns the obstacles of the others, by topic.
-pub(super) fn plan(ctx: &MoveContext<'_>, model: &mut ClusterModel<'_>) -> Vec<(String, String)> {
+pub(super) fn plan_factor_changes(
+    ctx: &MoveContext<'_>,
+    model: &mut ClusterModel<'_>,
+) -> Vec<(String, String)> {
     let image = ctx.view.image;
     let layers = ConfigLayers::of(&ctx.view);
     let mut counts = TopicSpread::new(model);
     let mut obstacles = Vec::new();
     let racks = permanent_brokers(ctx, model);
-    model.rank_by(Measure::Replicas, 0);
+    model.rank_destinations(Measure::Replicas, 0);
     for topic in 0..model.topics.len() as u32 {
         let view = model.topics[topic as usize].view;
-        let Some(change) = ctx.intent.factor_of(view) else { continue };
+        let Some(change) = ctx.intent.requested_factor(view) else { continue };
         let min_isr = wait_reasons::min_isr(image, &layers, view.name());
-        counts.count(model, topic, Measure::Replicas);
-        let mut blocked = BTreeMap::<_, Vec<u32>>::new();
+        counts.count_topic(model, topic, Measure::Replicas);
+        let mut blocked_partitions = BTreeMap::<_, Vec<u32>>::new();
         for partition in model.topics[topic as usize].partitions.clone() {
             let count = model.replicas(partition).len();
             if count == change.factor || !model.partition(partition).is_movable {
@@ -66,10 +69,10 @@ pub(super) fn plan(ctx: &MoveContext<'_>, model: &mut ClusterModel<'_>) -> Vec<(
                     model.set_replicas(partition, &replicas);
                     model.partitions[partition as usize].is_movable = false;
                 }
-                Err(cause) => blocked.entry(cause).or_default().push(partition),
+                Err(cause) => blocked_partitions.entry(cause).or_default().push(partition),
             }
         }
-        obstacles.extend(blocked.into_iter().map(|(cause, partitions)| {
+        obstacles.extend(blocked_partitions.into_iter().map(|(cause, partitions)| {
             let text = format!(
                 "{} cannot get replication factor {} ({}): {}",
                 count_text(partitions.len(), "partition"),
@@ -149,7 +152,7 @@ fn remove_replicas(
     partition: u32,
     factor: usize,
 ) -> Vec<u32> {
-    let view = model.view(partition);
+    let view = model.partition_view(partition);
     let mut replicas = model.replicas(partition).to_vec();
     while replicas.len() > factor {
         let removal_priority = |index: &usize| {
@@ -159,8 +162,10 @@ fn remove_replicas(
             let is_offline =
                 || offline_replicas(ctx.view.image, view).any(|(id, _)| id == broker.id);
             let is_lost = is_lagging && (ctx.is_lost(broker.id) || is_offline());
-            let in_rack =
-                replicas.iter().filter(|other| model.broker(**other).rack == broker.rack).count();
+            let in_rack = replicas
+                .iter()
+                .filter(|other_replica| model.broker(**other_replica).rack == broker.rack)
+                .count();
             (
                 (is_lost, in_rack > 1 && factor > 1, ctx.intent.is_leaving(broker.id), is_lagging),
                 (

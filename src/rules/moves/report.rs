@@ -127,7 +127,7 @@ impl MovesReport {
     /// This report, corrected for a newer image; `None` if it needs no correction. Operators stop a broker that is reported
     /// as empty, so that must hold when they read it: since the report was made, the broker may have got a replica, or
     /// its decommission may have ended.
-    pub fn corrected_for(&self, image: &Image) -> Option<Self> {
+    pub fn corrected_report(&self, image: &Image) -> Option<Self> {
         let intent = MoveIntent::of(image);
         let is_stale = |row: &BrokerMoves| {
             let id = BrokerId(row.id);
@@ -203,8 +203,8 @@ mod tests {
         assert_eq!(texts, ["0 B", "999 B", "1.0 kB", "1.2 GB", "18446.7 PB"]);
         let rates = ["7", "80MB", "1.5 gb/s", "500kB"].map(|text| parse_throttle(text).unwrap());
         assert_eq!(rates, [7, 80_000_000, 1_500_000_000, 500_000]);
-        for invalid in ["", "0", "-1", "MB", "80Mb", "0.5", "1e30", "99999PB", "NaN"] {
-            assert!(parse_throttle(invalid).is_err(), "{invalid}");
+        for invalid_text in ["", "0", "-1", "MB", "80Mb", "0.5", "1e30", "99999PB", "NaN"] {
+            assert!(parse_throttle(invalid_text).is_err(), "{invalid_text}");
         }
     }
 }

@@ -21,7 +21,7 @@ use crate::rules::leader_eligibility::{LeaderEligibility, is_active};
 use crate::rules::maintenance::demotions::Demotions;
 use crate::rules::maintenance::is_responsive;
 use crate::rules::partition_change::{Election, PartitionChange};
-use crate::rules::reassignment::target_of;
+use crate::rules::reassignment::target_replicas;
 use crate::rules::{BrokerChangePlan, Decision, DecisionContext, broker_changes};
 use crate::settings::Settings;
 
@@ -35,7 +35,7 @@ pub struct MoveRound {
     /// The controller's running moves.
     pub running: Vec<RunningTarget>,
     /// Running moves that make no progress, and take no slot.
-    pub stalled: BTreeSet<PartitionKey>,
+    pub stalled_partitions: BTreeSet<PartitionKey>,
     /// Partitions whose move has ended.
     pub ended: Vec<PartitionKey>,
     /// Whether no further move is expected soon, so that the rates can be removed.
@@ -68,8 +68,8 @@ pub struct RunningTarget {
 #[derive(Default)]
 pub(super) struct MoveSlots {
     total: usize,
-    incoming: BTreeMap<BrokerId, usize>,
-    outgoing: BTreeMap<BrokerId, usize>,
+    incoming_counts: BTreeMap<BrokerId, usize>,
+    outgoing_counts: BTreeMap<BrokerId, usize>,
 }
 
 impl MoveSlots {
@@ -81,23 +81,23 @@ impl MoveSlots {
     ) {
         let Some(leader) = leader else { return };
         self.total += 1;
-        *self.outgoing.entry(leader).or_default() += 1;
-        adding.for_each(|id| *self.incoming.entry(id).or_default() += 1);
+        *self.outgoing_counts.entry(leader).or_default() += 1;
+        adding.for_each(|id| *self.incoming_counts.entry(id).or_default() += 1);
     }
 
     /// Whether this move may start.
-    pub(super) fn is_free(
+    pub(super) fn has_free_slot(
         &self,
         settings: &Settings,
         leader: Option<BrokerId>,
-        planned: &PlannedMove,
+        planned_move: &PlannedMove,
     ) -> bool {
         let has_slot = |counts: &BTreeMap<BrokerId, usize>, broker| {
             counts.get(&broker).is_none_or(|count| *count < settings.yakt_moves_max_per_broker)
         };
         self.total < settings.yakt_moves_max
-            && leader.is_some_and(|leader| has_slot(&self.outgoing, leader))
-            && planned.adding().all(|broker| has_slot(&self.incoming, broker))
+            && leader.is_some_and(|leader| has_slot(&self.outgoing_counts, leader))
+            && planned_move.adding().all(|broker| has_slot(&self.incoming_counts, broker))
     }
 }
 
@@ -120,8 +120,10 @@ impl MoveRound {
         {
             lists.release(partition.topic_name(), partition.index());
             // A decommission evens out leaders through the order of the targets, and has no later step that elects them.
-            let starts_again =
-                self.start.iter().any(|planned| planned.partition == partition_key(partition));
+            let starts_again = self
+                .start
+                .iter()
+                .any(|planned_move| planned_move.partition == partition_key(partition));
             if is_current
                 && !intent.decommissions.is_empty()
                 && !starts_again
@@ -132,26 +134,26 @@ impl MoveRound {
                 changes.extend(eligibility.change(partition.topic(), &partition.to_owned(), elect));
             }
         }
-        for running in &self.running {
+        for running_move in &self.running {
             let is_same = |partition: &PartitionView<'_>| {
-                partition.is_reassigning() && target_of(*partition) == running.to
+                partition.is_reassigning() && target_replicas(*partition) == running_move.to
             };
-            let Some(partition) = find(running.partition).filter(is_same) else { continue };
+            let Some(partition) = find(running_move.partition).filter(is_same) else { continue };
             lists.throttle(partition.topic_name(), &partition.to_owned());
-            if is_current && !running.abandoned.is_empty() {
-                changes.extend(abandon_copies(image, &eligibility, partition, running));
+            if is_current && !running_move.abandoned.is_empty() {
+                changes.extend(abandon_copies(image, &eligibility, partition, running_move));
             }
         }
-        let mut slots = running_slots(ctx, &self.stalled, &mut lists);
+        let mut slots = running_slots(ctx, &self.stalled_partitions, &mut lists);
         if is_current && intent.paused.is_none() {
             let layers = ConfigLayers::of(ctx);
-            for planned in &self.start {
+            for planned_move in &self.start {
                 changes.extend(start_move(
                     ctx,
                     &intent,
                     &eligibility,
                     &layers,
-                    planned,
+                    planned_move,
                     &mut slots,
                     &mut lists,
                 ));
@@ -177,17 +179,19 @@ impl MoveRound {
         }
         let summary =
             self.summary.as_ref().filter(|_| ends_factor_change == self.ends_factor_change);
-        records.extend(summary.and_then(|summary| summary.record(image)));
+        records.extend(summary.and_then(|summary| summary.to_record(image)));
         if self.frees_broker_ids {
-            intent.gone.clear();
+            intent.removed_brokers.clear();
         }
-        let leaving = self.intent.decommissions.keys();
-        leaving.filter(|id| is_removed(image, **id)).for_each(|id| intent.mark_removed(*id));
-        let stopped = find_stopped_empty_broker(ctx, &intent);
-        stopped.inspect(|broker| intent.mark_removed(broker.id));
+        let leaving_brokers = self.intent.decommissions.keys();
+        leaving_brokers
+            .filter(|id| is_removed(image, **id))
+            .for_each(|id| intent.mark_removed(*id));
+        let stopped_broker = find_stopped_empty_broker(ctx, &intent);
+        stopped_broker.inspect(|broker| intent.mark_removed(broker.id));
         records.extend(intent.records(image));
         let decision = Decision::write(records, ());
-        match stopped {
+        match stopped_broker {
             Some(broker) => {
                 broker_changes::add_plan(decision, ctx, BrokerChangePlan::unregister(broker))
             }
@@ -198,18 +202,20 @@ impl MoveRound {
 
 fn running_slots<'a>(
     ctx: &DecisionContext<'a>,
-    stalled: &BTreeSet<PartitionKey>,
+    stalled_partitions: &BTreeSet<PartitionKey>,
     lists: &mut ThrottleLists<'a>,
 ) -> MoveSlots {
     let mut slots = MoveSlots::default();
     // Without the rates no move of the controller runs, however many of other tools do.
     if throttles::has_rates(ctx.image) {
-        let moving = ctx
+        let moving_partitions = ctx
             .view
             .image
             .reassigning()
-            .filter(|partition| !stalled.contains(&partition_key(*partition)));
-        for partition in moving.filter(|partition| lists.has_mark(*partition) == Some(true)) {
+            .filter(|partition| !stalled_partitions.contains(&partition_key(*partition)));
+        for partition in
+            moving_partitions.filter(|partition| lists.has_mark(*partition) == Some(true))
+        {
             slots.acquire(partition.leader(), partition.adding().iter().copied());
         }
     }
@@ -221,38 +227,40 @@ fn start_move<'a>(
     intent: &MoveIntent,
     eligibility: &LeaderEligibility<'_>,
     layers: &ConfigLayers<'_>,
-    planned: &PlannedMove,
+    planned_move: &PlannedMove,
     slots: &mut MoveSlots,
     lists: &mut ThrottleLists<'a>,
 ) -> Option<PartitionChangeRecord> {
-    let view = ctx.view.image.partition(planned.partition.0, planned.partition.1)?;
+    let view = ctx.view.image.partition(planned_move.partition.0, planned_move.partition.1)?;
     let partition = view.to_owned();
-    if view.is_reassigning() || *partition.replicas != *planned.from {
+    if view.is_reassigning() || *partition.replicas != *planned_move.from {
         return None;
     }
-    wait_reasons::check_start(ctx.image, intent, layers, view, planned).ok()?;
-    if planned.to.len() < planned.from.len() {
-        let is_safe = planned.to.iter().all(|id| {
+    wait_reasons::check_move_start(ctx.image, intent, layers, view, planned_move).ok()?;
+    if planned_move.to.len() < planned_move.from.len() {
+        let is_safe = planned_move.to.iter().all(|id| {
             is_responsive(ctx, Demotions::of(ctx.image), *id) && has_read_intent(ctx, *id)
         });
-        return eligibility.reassign(view.topic(), &partition, &planned.to).filter(|_| is_safe);
+        return eligibility
+            .reassign(view.topic(), &partition, &planned_move.to)
+            .filter(|_| is_safe);
     }
-    if !planned.copies() {
+    if !planned_move.copies() {
         return eligibility.change(view.topic(), &partition, |change| {
-            change.replicas = planned.to.to_vec().into();
+            change.replicas = planned_move.to.to_vec().into();
             change.election = Election::Preferred;
         });
     }
-    if !planned.adding().all(|id| is_active(ctx, id))
-        || !slots.is_free(ctx.settings, view.leader(), planned)
+    if !planned_move.adding().all(|id| is_active(ctx, id))
+        || !slots.has_free_slot(ctx.settings, view.leader(), planned_move)
     {
         return None;
     }
-    let record = eligibility.reassign(view.topic(), &partition, &planned.to)?;
-    let moving = partition.merge(&record).ok()?;
-    lists.save(view.topic_name(), view.index());
-    lists.throttle(view.topic_name(), &moving);
-    slots.acquire(view.leader(), planned.adding());
+    let record = eligibility.reassign(view.topic(), &partition, &planned_move.to)?;
+    let moving_partition = partition.merge(&record).ok()?;
+    lists.save_entries(view.topic_name(), view.index());
+    lists.throttle(view.topic_name(), &moving_partition);
+    slots.acquire(view.leader(), planned_move.adding());
     Some(record)
 }
 
@@ -279,22 +287,26 @@ fn abandon_copies(
 ) -> Option<PartitionChangeRecord> {
     view.leader()?;
     let partition = view.to_owned();
-    let mut old: Vec<_> =
+    let mut old_replicas: Vec<_> =
         partition.removing.iter().filter(|id| !partition.adding.contains(id)).collect();
     let is_abandoned = |id: &BrokerId| {
         abandoned.contains(id) && !partition.isr.contains(id) && !partition.elr.contains(id)
     };
     let rack = |id: &BrokerId| ReplicaLocation::new(image, *id).rack;
-    let mut target = target_of(view);
+    let mut target = target_replicas(view);
     while let Some(index) = target.iter().position(is_abandoned) {
-        let staying = || target.iter().filter(|id| !is_abandoned(id));
+        let staying_replicas = || target.iter().filter(|id| !is_abandoned(id));
         // The old replica with the most records, and among those the one whose rack would lack a replica.
-        old.sort_by_key(|old| {
-            let in_rack = staying().filter(|id| rack(id) == rack(old)).count();
-            (partition.isr.contains(old), partition.elr.contains(old), Reverse(in_rack))
+        old_replicas.sort_by_key(|old_replica| {
+            let in_rack = staying_replicas().filter(|id| rack(id) == rack(old_replica)).count();
+            (
+                partition.isr.contains(old_replica),
+                partition.elr.contains(old_replica),
+                Reverse(in_rack),
+            )
         });
-        match old.pop() {
-            Some(old) => target[index] = *old,
+        match old_replicas.pop() {
+            Some(old_replica) => target[index] = *old_replica,
             None => _ = target.remove(index),
         }
     }

@@ -22,7 +22,7 @@ use crate::image::{Image, PartitionView};
 use crate::rules::configs::ConfigLayers;
 use crate::rules::leader_eligibility::is_online;
 use crate::rules::new_partitions::has_uncordoned_dirs;
-use crate::rules::reassignment::target_of;
+use crate::rules::reassignment::target_replicas;
 
 /// A plan that makes no progress is replaced after this time, plus a millisecond for every [`PARTITIONS_PER_MS`].
 const REPLAN_INTERVAL_MS: Millis = 5_000;
@@ -49,12 +49,12 @@ pub struct MoveScheduler {
     /// Whether the copies of the rebalance are done.
     only_leaders: bool,
     /// The controller's running moves.
-    running: BTreeMap<PartitionKey, PlannedMove>,
-    stalled: StalledCopies,
+    running_moves: BTreeMap<PartitionKey, PlannedMove>,
+    stalled_copies: StalledCopies,
     /// Copies of any tool that the newest sizes may not include yet, and when they were seen last.
     copies: BTreeMap<(PartitionKey, BrokerId), Millis>,
     /// Partitions that other tools have moved during the operation.
-    pinned: BTreeSet<PartitionKey>,
+    pinned_partitions: BTreeSet<PartitionKey>,
     /// Once brokers have reported their free space, no copy starts without it.
     had_sizes: bool,
     /// The first round in which a broker had failed to report.
@@ -62,7 +62,7 @@ pub struct MoveScheduler {
     /// Whether the last round found nothing that belongs to the controller.
     is_clean: bool,
     /// Since when this leader has seen that all decommissioned brokers are gone.
-    removed_since: Option<Millis>,
+    removal_time: Option<Millis>,
     progress: MoveProgress,
     operations: OperationLog,
 }
@@ -108,16 +108,19 @@ impl MoveScheduler {
         self.had_sizes |= ctx.sizes.is_known();
         self.first_failure =
             self.first_failure.or_else(|| ctx.sizes.failures().next().map(|_| ctx.now));
-        self.remove_started(ctx);
-        let ended = self.update_running(ctx);
+        self.remove_started_moves(ctx);
+        let ended_moves = self.update_running_moves(ctx);
         self.operations.update(ctx, &self.plan.notes);
-        let running: Vec<_> =
-            self.running.values().filter_map(|planned| running_target(ctx, planned)).collect();
-        self.is_outdated |= running.iter().any(|target| !target.abandoned.is_empty());
+        let running_targets: Vec<_> = self
+            .running_moves
+            .values()
+            .filter_map(|planned_move| running_target(ctx, planned_move))
+            .collect();
+        self.is_outdated |= running_targets.iter().any(|target| !target.abandoned.is_empty());
         let views =
-            self.running.keys().filter_map(|(topic, index)| image.partition(*topic, *index));
-        self.stalled.update(ctx, views);
-        let stalled = self.stalled.without_slot(ctx);
+            self.running_moves.keys().filter_map(|(topic, index)| image.partition(*topic, *index));
+        self.stalled_copies.update(ctx, views);
+        let stalled_partitions = self.stalled_copies.moves_without_slot(ctx);
         let down_broker = awaited_broker(ctx);
         if down_broker.is_none() && std::mem::take(&mut self.is_provisional) {
             self.discard_plan();
@@ -126,32 +129,32 @@ impl MoveScheduler {
         self.is_provisional |= down_broker.is_some() && may_plan;
         let ends_rebalance = may_plan && self.update_plan(ctx);
         let ends_factor_change = intent.are_factors_reached(image);
-        let ending = if ends_factor_change {
+        let ending_operation = if ends_factor_change {
             Some(OperationKind::ReplicationFactor)
         } else {
             ends_rebalance.then_some(OperationKind::Rebalance)
         };
-        let summary = self.operations.next_summary(ctx, ending, &self.plan.notes);
+        let summary = self.operations.next_summary(ctx, ending_operation, &self.plan.notes);
         let may_start = down_broker.is_none() && intent.paused.is_none();
-        let (start, delays) = self.select_moves(ctx, may_start, &stalled);
+        let (start, delays) = self.select_moves(ctx, may_start, &stalled_partitions);
         let state = RoundState {
             plan: &self.plan,
-            running: &self.running,
-            stalled: &self.stalled,
+            running_moves: &self.running_moves,
+            stalled_copies: &self.stalled_copies,
             delays: &delays,
             operations: &self.operations,
             down_broker,
         };
-        let report = self.progress.report(ctx, &state);
-        let is_quiet = self.plan.moves.iter().enumerate().all(|(position, planned)| {
-            !planned.copies() || delays.get(&position).is_some_and(|delay| delay.is_blocking())
+        let report = self.progress.build_report(ctx, &state);
+        let is_quiet = self.plan.moves.iter().enumerate().all(|(position, planned_move)| {
+            !planned_move.copies() || delays.get(&position).is_some_and(|delay| delay.is_blocking())
         }) || intent.paused.is_some();
         let frees_broker_ids = self.has_removal_timeout_elapsed(ctx);
-        if intent.is_idle() && running.is_empty() {
-            let removed_since = self.removed_since;
+        if intent.is_idle() && running_targets.is_empty() {
+            let removal_time = self.removal_time;
             let operations = std::mem::take(&mut self.operations);
-            let is_clean = ended.is_empty() && operations.is_settled();
-            *self = Self { is_clean, removed_since, operations, ..Self::default() };
+            let is_clean = ended_moves.is_empty() && operations.is_settled();
+            *self = Self { is_clean, removal_time, operations, ..Self::default() };
         } else {
             self.is_clean = false;
         }
@@ -159,9 +162,9 @@ impl MoveScheduler {
         let round = MoveRound {
             intent,
             start,
-            running,
-            stalled,
-            ended,
+            running: running_targets,
+            stalled_partitions,
+            ended: ended_moves,
             is_quiet,
             ends_rebalance,
             ends_factor_change,
@@ -174,36 +177,41 @@ impl MoveScheduler {
     /// Whether all decommissioned brokers have been gone for `yakt.moves.broker.timeout.ms`. Each leader counts from zero,
     /// because no broker can register while there is none.
     fn has_removal_timeout_elapsed(&mut self, ctx: &MoveContext<'_>) -> bool {
-        let are_removed = ctx.intent.decommissions.is_empty() && !ctx.intent.gone.is_empty();
-        self.removed_since = are_removed.then(|| self.removed_since.unwrap_or(ctx.now));
+        let are_brokers_removed =
+            ctx.intent.decommissions.is_empty() && !ctx.intent.removed_brokers.is_empty();
+        self.removal_time = are_brokers_removed.then(|| self.removal_time.unwrap_or(ctx.now));
         let timeout_ms = ctx.view.settings.yakt_moves_broker_timeout_ms;
-        self.removed_since.is_some_and(|since| ctx.now - since >= timeout_ms)
+        self.removal_time.is_some_and(|removal_time| ctx.now - removal_time >= timeout_ms)
     }
 
     /// Removes the moves from the plan that have started, or whose partition has changed otherwise.
-    fn remove_started(&mut self, ctx: &MoveContext<'_>) {
-        let Self { plan, running, copies, is_outdated, operations, .. } = self;
-        plan.moves.retain(|planned| {
-            let (topic, index) = planned.partition;
+    fn remove_started_moves(&mut self, ctx: &MoveContext<'_>) {
+        let Self { plan, running_moves, copies, is_outdated, operations, .. } = self;
+        plan.moves.retain(|planned_move| {
+            let (topic, index) = planned_move.partition;
             let Some(partition) = ctx.view.image.partition(topic, index) else { return false };
             let is_unchanged = if partition.is_reassigning() {
-                running.get(&planned.partition).is_some_and(|current| {
-                    current.to == planned.from && *current.to == *target_of(partition)
+                running_moves.get(&planned_move.partition).is_some_and(|current_move| {
+                    current_move.to == planned_move.from
+                        && *current_move.to == *target_replicas(partition)
                 })
             } else {
-                *partition.replicas() == *planned.from
+                *partition.replicas() == *planned_move.from
             };
-            if is_unchanged && (planned.from != planned.to || planner::needs_election(partition)) {
+            if is_unchanged
+                && (planned_move.from != planned_move.to || planner::needs_election(partition))
+            {
                 return true;
             }
-            if *target_of(partition) != *planned.to {
+            if *target_replicas(partition) != *planned_move.to {
                 *is_outdated = true;
-            } else if planned.copies() {
-                running.insert(planned.partition, planned.clone());
-                copies
-                    .extend(planned.adding().map(|broker| ((planned.partition, broker), ctx.now)));
+            } else if planned_move.copies() {
+                running_moves.insert(planned_move.partition, planned_move.clone());
+                copies.extend(
+                    planned_move.adding().map(|broker| ((planned_move.partition, broker), ctx.now)),
+                );
             } else {
-                operations.count_move(ctx, planned);
+                operations.count_move(ctx, planned_move);
             }
             false
         });
@@ -211,44 +219,44 @@ impl MoveScheduler {
 
     /// Updates the running moves from the image, and returns those that have ended. A move stays the controller's if
     /// another tool overwrites the throttle lists, so that its mark is written again.
-    fn update_running(&mut self, ctx: &MoveContext<'_>) -> Vec<PartitionKey> {
+    fn update_running_moves(&mut self, ctx: &MoveContext<'_>) -> Vec<PartitionKey> {
         let image = ctx.view.image;
-        let mut ended = BTreeSet::new();
-        self.running.retain(|key, running| {
+        let mut ended_moves = BTreeSet::new();
+        self.running_moves.retain(|key, running_move| {
             let Some(partition) = image.partition(key.0, key.1) else { return false };
-            let is_same = *target_of(partition) == *running.to;
+            let is_same = *target_replicas(partition) == *running_move.to;
             if !partition.is_reassigning() {
-                ended.insert(*key);
-                if is_same && running.copies() {
-                    self.operations.count_move(ctx, running);
+                ended_moves.insert(*key);
+                if is_same && running_move.copies() {
+                    self.operations.count_move(ctx, running_move);
                 }
             }
             self.is_outdated |= !is_same;
             is_same && partition.is_reassigning()
         });
-        let marked = throttles::marked_partitions(image).into_iter();
-        for partition in
-            marked.filter_map(|(topic, index)| image.topic_by_name(topic)?.partition(index))
+        let marked_partitions = throttles::marked_partitions(image).into_iter();
+        for partition in marked_partitions
+            .filter_map(|(topic, index)| image.topic_by_name(topic)?.partition(index))
         {
             if partition.is_reassigning() {
-                self.running
+                self.running_moves
                     .entry(partition_key(partition))
                     .or_insert_with(|| PlannedMove::from_reassignment(partition));
             } else {
-                ended.insert(partition_key(partition));
+                ended_moves.insert(partition_key(partition));
             }
         }
-        self.copies.retain(|_, last_seen| {
-            *last_seen + ROUND_MS_MAX >= ctx.sizes.measured_at && ctx.sizes.is_known()
+        self.copies.retain(|_, last_seen_at| {
+            *last_seen_at + ROUND_MS_MAX >= ctx.sizes.measured_at && ctx.sizes.is_known()
         });
         for partition in image.reassigning() {
             let key = partition_key(partition);
             self.copies.extend(partition.adding().iter().map(|broker| ((key, *broker), ctx.now)));
-            if !self.running.contains_key(&key) {
-                self.pinned.insert(key);
+            if !self.running_moves.contains_key(&key) {
+                self.pinned_partitions.insert(key);
             }
         }
-        ended.into_iter().collect()
+        ended_moves.into_iter().collect()
     }
 
     /// Plans again if that is necessary. Returns whether the rebalance is complete.
@@ -256,8 +264,8 @@ impl MoveScheduler {
         let basis = PlanBasis::from_context(ctx);
         let is_rebalancing = ctx.intent.is_rebalance_due(ctx.view.image);
         let planned_at =
-            self.basis.as_ref().filter(|(old, _)| *old == basis).map(|(_, time)| *time);
-        let is_done = self.plan.moves.is_empty() && self.running.is_empty();
+            self.basis.as_ref().filter(|(old_basis, _)| *old_basis == basis).map(|(_, time)| *time);
+        let is_done = self.plan.moves.is_empty() && self.running_moves.is_empty();
         match planned_at {
             None => {
                 self.only_leaders = false;
@@ -274,11 +282,11 @@ impl MoveScheduler {
                     .running_views(ctx.view.image)
                     .any(|partition| partition.leader().is_some());
                 let is_stuck = !is_copying && self.progress.is_delayed_or_done();
-                let may_be_stale = is_stuck || self.is_outdated || self.plan.has_obstacles();
+                let is_possibly_stale = is_stuck || self.is_outdated || self.plan.has_obstacles();
                 let partitions = ctx.view.image.counts().partitions;
                 let is_due = (ctx.now - time).abs()
                     >= REPLAN_INTERVAL_MS + (partitions / PARTITIONS_PER_MS) as Millis;
-                if !may_be_stale || !is_due {
+                if !is_possibly_stale || !is_due {
                     return false;
                 }
             }
@@ -286,7 +294,7 @@ impl MoveScheduler {
         // The old plan is freed first.
         let notes = std::mem::take(&mut self.plan).notes;
         let plan = if self.only_leaders { planner::plan_leaders } else { planner::plan };
-        self.plan = plan(ctx, &self.pinned);
+        self.plan = plan(ctx, &self.pinned_partitions);
         if self.only_leaders {
             // The plan of the copies knew why it left something as it is.
             self.plan.notes = notes;
@@ -300,46 +308,50 @@ impl MoveScheduler {
         &self,
         ctx: &MoveContext<'_>,
         may_start: bool,
-        stalled: &BTreeSet<PartitionKey>,
+        stalled_partitions: &BTreeSet<PartitionKey>,
     ) -> (Vec<PlannedMove>, BTreeMap<usize, MoveDelay>) {
         let image = ctx.view.image;
         let settings = ctx.view.settings;
         let mut slots = MoveSlots::default();
         self.running_views(image)
-            .filter(|partition| !stalled.contains(&partition_key(*partition)))
+            .filter(|partition| !stalled_partitions.contains(&partition_key(*partition)))
             .for_each(|partition| {
                 slots.acquire(partition.leader(), partition.adding().iter().copied())
             });
-        let mut reserved = BTreeMap::<BrokerId, u64>::new();
+        let mut reserved_bytes = BTreeMap::<BrokerId, u64>::new();
         for (key, broker) in self.copies.keys() {
-            *reserved.entry(*broker).or_default() += ctx.sizes.bytes_to_copy(*key, *broker);
+            *reserved_bytes.entry(*broker).or_default() += ctx.sizes.bytes_to_copy(*key, *broker);
         }
         let mut start = Vec::new();
         let mut delays = BTreeMap::new();
         let mut elections = 0;
         let layers = ConfigLayers::of(&ctx.view);
-        let last_topics = self.stalled.topics();
+        let last_topics = self.stalled_copies.stalled_topics();
         let moves = self.plan.moves.iter().enumerate();
-        let is_last =
-            |(_, planned): &(usize, &PlannedMove)| last_topics.contains(&planned.partition.0);
+        let is_last = |(_, planned_move): &(usize, &PlannedMove)| {
+            last_topics.contains(&planned_move.partition.0)
+        };
         for (position, planned) in
             moves.clone().filter(|entry| !is_last(entry)).chain(moves.filter(is_last))
         {
             let Some(partition) = image.partition(planned.partition.0, planned.partition.1) else {
                 continue;
             };
-            let checked = wait_reasons::check_start(image, ctx.intent, &layers, partition, planned);
-            match checked.and_then(|()| self.check_space(ctx, partition, planned, &reserved)) {
+            let check_result =
+                wait_reasons::check_move_start(image, ctx.intent, &layers, partition, planned);
+            match check_result
+                .and_then(|()| self.check_space(ctx, partition, planned, &reserved_bytes))
+            {
                 Err(delay) => _ = delays.insert(position, delay),
                 Ok(()) if !may_start => {}
                 Ok(()) if !planned.copies() => {
                     start.extend((elections < ELECTIONS_MAX).then(|| planned.clone()));
                     elections += 1;
                 }
-                Ok(()) if slots.is_free(settings, partition.leader(), planned) => {
+                Ok(()) if slots.has_free_slot(settings, partition.leader(), planned) => {
                     slots.acquire(partition.leader(), planned.adding());
                     let bytes = ctx.sizes.bytes(planned.partition);
-                    planned.adding().for_each(|id| *reserved.entry(id).or_default() += bytes);
+                    planned.adding().for_each(|id| *reserved_bytes.entry(id).or_default() += bytes);
                     start.push(planned.clone());
                 }
                 Ok(()) => {}
@@ -353,21 +365,21 @@ impl MoveScheduler {
         &self,
         ctx: &MoveContext<'_>,
         partition: PartitionView<'_>,
-        planned: &PlannedMove,
-        reserved: &BTreeMap<BrokerId, u64>,
+        planned_move: &PlannedMove,
+        reserved_bytes: &BTreeMap<BrokerId, u64>,
     ) -> Result<(), MoveDelay> {
-        let bytes = ctx.sizes.bytes(planned.partition);
+        let bytes = ctx.sizes.bytes(planned_move.partition);
         let mut outcome = Ok(());
         let is_awaiting_sizes =
             self.first_failure.is_some_and(|time| (ctx.now - time).abs() < SIZES_TIMEOUT_MS);
-        for broker in planned.adding().filter(|_| self.had_sizes || is_awaiting_sizes) {
+        for broker in planned_move.adding().filter(|_| self.had_sizes || is_awaiting_sizes) {
             ctx.sizes.broker_bytes(broker).ok_or(MoveDelay::SizesUnknown(broker))?;
             let percent = ctx.view.settings.yakt_moves_disk_max_percent;
             let Some(space) = ctx.sizes.free_space(broker, percent) else { continue };
             if bytes.max(1) > space.at_once {
                 return Err(MoveDelay::NoSpace(broker));
             }
-            if bytes + reserved.get(&broker).copied().unwrap_or(0) > space.at_once {
+            if bytes + reserved_bytes.get(&broker).copied().unwrap_or(0) > space.at_once {
                 outcome = Err(MoveDelay::SpaceReserved(broker));
             }
         }
@@ -376,7 +388,9 @@ impl MoveScheduler {
             |id: &BrokerId| partition.is_in_sync(*id) && ctx.sizes.broker_bytes(*id).is_some();
         match partition.leader() {
             Some(leader)
-                if self.had_sizes && planned.copies() && !planned.from.iter().any(is_measured) =>
+                if self.had_sizes
+                    && planned_move.copies()
+                    && !planned_move.from.iter().any(is_measured) =>
             {
                 Err(MoveDelay::SizesUnknown(leader))
             }
@@ -385,7 +399,7 @@ impl MoveScheduler {
     }
 
     fn running_views<'a>(&self, image: &'a Image) -> impl Iterator<Item = PartitionView<'a>> {
-        self.running.keys().filter_map(|(topic, index)| image.partition(*topic, *index))
+        self.running_moves.keys().filter_map(|(topic, index)| image.partition(*topic, *index))
     }
 }
 
@@ -395,7 +409,11 @@ impl PlanBasis {
         let brokers =
             image.brokers().filter(|broker| has_uncordoned_dirs(broker) && !ctx.is_lost(broker.id));
         Self {
-            intent: MoveIntent { throttle: None, gone: BTreeSet::new(), ..ctx.intent.clone() },
+            intent: MoveIntent {
+                throttle: None,
+                removed_brokers: BTreeSet::new(),
+                ..ctx.intent.clone()
+            },
             is_emptying: ctx.intent.is_emptying(image),
             has_sizes: ctx.sizes.is_known(),
             brokers: brokers.map(|broker| (broker.id, broker.rack.clone())).collect(),
@@ -405,43 +423,54 @@ impl PlanBasis {
 
 /// A running move with the new replicas that should be given up: all if its operation was cancelled, or if a broker has
 /// restarted in a rack that makes the move harmful.
-fn running_target(ctx: &MoveContext<'_>, running: &PlannedMove) -> Option<RunningTarget> {
+fn running_target(ctx: &MoveContext<'_>, running_move: &PlannedMove) -> Option<RunningTarget> {
     let intent = ctx.intent;
-    let partition = ctx.view.image.partition(running.partition.0, running.partition.1)?;
-    let is_requested = if running.changes_factor() {
-        intent.factor_of(partition.topic()).is_some_and(|change| change.factor >= running.to.len())
+    let partition = ctx.view.image.partition(running_move.partition.0, running_move.partition.1)?;
+    let is_requested = if running_move.changes_factor() {
+        intent
+            .requested_factor(partition.topic())
+            .is_some_and(|change| change.factor >= running_move.to.len())
     } else {
         let copies =
             intent.rebalances(partition.topic_name()) && !intent.rebalance_limits.is_leaders_only;
         copies || partition.removing().iter().any(|id| intent.is_leaving(*id))
     };
-    let loss = rack_spread::forbidden_loss(ctx.view.image, intent, running);
+    let loss = rack_spread::forbidden_loss(ctx.view.image, intent, running_move);
     // A broker that is down is no reason to discard a copy, or none would outlast a rolling restart.
     let should_continue =
         is_requested && loss.is_none_or(|loss| loss == RackLoss::WhileBrokerIsDown);
-    let new = partition.adding().iter().copied().filter(|id| !partition.is_in_sync(*id));
-    let abandoned = new.filter(|id| !should_continue || intent.is_leaving(*id) || ctx.is_lost(*id));
-    let mut abandoned: Vec<_> = abandoned.collect();
+    let new_replicas = partition.adding().iter().copied().filter(|id| !partition.is_in_sync(*id));
+    let abandoned_replicas =
+        new_replicas.filter(|id| !should_continue || intent.is_leaving(*id) || ctx.is_lost(*id));
+    let mut abandoned_replicas: Vec<_> = abandoned_replicas.collect();
     // If some new replicas stay, some old ones leave, first those that are out of sync. One that is only restarting may be
     // the last of its rack.
-    if abandoned.len() < partition.adding().len() && is_old_replica_returning(ctx, partition) {
-        abandoned.clear();
+    if abandoned_replicas.len() < partition.adding().len()
+        && is_old_replica_returning(ctx, partition)
+    {
+        abandoned_replicas.clear();
     }
-    let (from, to) = (running.from.to_vec(), running.to.to_vec());
-    Some(RunningTarget { partition: running.partition, from, to, abandoned })
+    let (from, to) = (running_move.from.to_vec(), running_move.to.to_vec());
+    Some(RunningTarget {
+        partition: running_move.partition,
+        from,
+        to,
+        abandoned: abandoned_replicas,
+    })
 }
 
 /// Whether a replica that the move removes is out of sync, and is expected to catch up.
 fn is_old_replica_returning(ctx: &MoveContext<'_>, partition: PartitionView<'_>) -> bool {
     let image = ctx.view.image;
-    let owned = partition.to_owned();
-    let mut old = owned.removing.iter().filter(|id| !owned.adding.contains(id));
-    old.any(|id| {
+    let owned_partition = partition.to_owned();
+    let mut old_replicas =
+        owned_partition.removing.iter().filter(|id| !owned_partition.adding.contains(id));
+    old_replicas.any(|id| {
         let has_disk = image
             .broker(*id)
-            .zip(owned.directory(*id))
+            .zip(owned_partition.directory(*id))
             .is_some_and(|(broker, dir)| is_online(broker, dir));
-        !owned.isr.contains(id) && has_disk && !ctx.is_lost(*id)
+        !owned_partition.isr.contains(id) && has_disk && !ctx.is_lost(*id)
     })
 }
 
@@ -451,6 +480,7 @@ fn awaited_broker(ctx: &MoveContext<'_>) -> Option<BrokerId> {
     if !ctx.intent.is_rebalance_due(image) {
         return None;
     }
-    let mut down = image.brokers().filter(|broker| !broker.is_active()).map(|broker| broker.id);
-    down.find(|id| !ctx.is_lost(*id) && !ctx.intent.is_leaving(*id))
+    let mut down_brokers =
+        image.brokers().filter(|broker| !broker.is_active()).map(|broker| broker.id);
+    down_brokers.find(|id| !ctx.is_lost(*id) && !ctx.intent.is_leaving(*id))
 }

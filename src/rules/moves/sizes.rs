@@ -57,25 +57,28 @@ impl ReplicaSizes {
 
     /// Adds the response of a broker, which has no error code.
     pub fn add(&mut self, image: &Image, broker: BrokerId, response: &DescribeLogDirsResponse) {
-        let cordoned = image.config_value(&ConfigResource::broker(broker), CORDONED_LOG_DIRS);
+        let cordoned_dirs = image.config_value(&ConfigResource::broker(broker), CORDONED_LOG_DIRS);
         let mut disks = BrokerDisks::default();
         for dir in response.results.iter().filter(|dir| dir.error_code != 0) {
             self.failed_dirs.entry(broker).or_default().push(dir.log_dir.to_string());
         }
         for dir in response.results.iter().filter(|dir| dir.error_code == 0) {
-            let is_cordoned = list(cordoned.unwrap_or_default()).any(|path| path == &*dir.log_dir);
+            let is_cordoned =
+                list(cordoned_dirs.unwrap_or_default()).any(|path| path == &*dir.log_dir);
             let volume = u64::try_from(dir.total_bytes).ok().zip(dir.usable_bytes.try_into().ok());
             disks.volumes.extend(volume.filter(|_| !is_cordoned));
-            for reported in &dir.topics {
-                let Some(topic) = image.topic_by_name(&reported.name) else { continue };
-                let largest = self.partitions.entry(topic.id()).or_default();
-                for replica in reported.partitions.iter().filter(|replica| !replica.is_future_key) {
+            for reported_topic in &dir.topics {
+                let Some(topic) = image.topic_by_name(&reported_topic.name) else { continue };
+                let largest_sizes = self.partitions.entry(topic.id()).or_default();
+                for replica in
+                    reported_topic.partitions.iter().filter(|replica| !replica.is_future_key)
+                {
                     let index = replica.partition_index;
                     let Some(partition) = topic.partition(index) else { continue };
                     let bytes =
                         u64::try_from(replica.partition_size).unwrap_or(0).min(REPLICA_BYTES_MAX);
                     disks.bytes = disks.bytes.saturating_add(bytes);
-                    let size = largest.entry(index).or_default();
+                    let size = largest_sizes.entry(index).or_default();
                     *size = bytes.max(*size);
                     if partition.adding().contains(&broker) {
                         self.copies.insert(((topic.id(), index), broker), bytes);
@@ -114,8 +117,8 @@ impl ReplicaSizes {
 
     /// The bytes that a new replica on this broker still lacks.
     pub fn bytes_to_copy(&self, partition: PartitionKey, broker: BrokerId) -> u64 {
-        let copied = self.copies.get(&(partition, broker)).copied().unwrap_or(0);
-        self.bytes(partition).saturating_sub(copied)
+        let copied_bytes = self.copies.get(&(partition, broker)).copied().unwrap_or(0);
+        self.bytes(partition).saturating_sub(copied_bytes)
     }
 
     /// The sum of a broker's replicas, if it has reported.
@@ -126,9 +129,9 @@ impl ReplicaSizes {
     /// The space that is left on a broker whose disks may be filled to `percent`; `None` if it is unknown.
     pub fn free_space(&self, broker: BrokerId, percent: u64) -> Option<FreeSpace> {
         let volumes = &self.brokers.get(&broker)?.volumes;
-        let free =
+        let free_bytes =
             |(total, usable): &(u64, u64)| usable.saturating_sub(total / 100 * (100 - percent));
-        let per_volume = volumes.iter().map(free).min()?;
+        let per_volume = volumes.iter().map(free_bytes).min()?;
         Some(FreeSpace {
             at_once: per_volume,
             in_all: per_volume.saturating_mul(volumes.len() as u64),

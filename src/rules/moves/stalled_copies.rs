@@ -19,7 +19,7 @@ pub(super) struct StalledCopies {
     /// The copies that are not stalled, by destination.
     backlogs: BTreeMap<BrokerId, CopyBacklog>,
     /// The stalled copies, each with the bytes that it lacked then.
-    stalled: BTreeMap<(PartitionKey, BrokerId), u64>,
+    missing_bytes_by_copy: BTreeMap<(PartitionKey, BrokerId), u64>,
 }
 
 /// The fewest bytes that the running copies to a broker have lacked.
@@ -27,7 +27,7 @@ pub(super) struct StalledCopies {
 struct CopyBacklog {
     partitions: Vec<PartitionKey>,
     bytes: u64,
-    since: Millis,
+    last_progress_at: Millis,
 }
 
 impl StalledCopies {
@@ -35,56 +35,65 @@ impl StalledCopies {
     pub(super) fn update<'a>(
         &mut self,
         ctx: &MoveContext<'_>,
-        running: impl Iterator<Item = PartitionView<'a>>,
+        running_moves: impl Iterator<Item = PartitionView<'a>>,
     ) {
         let throttle = throttles::rate(ctx.view.image, ctx.intent);
-        let before = std::mem::replace(self, Self { throttle, ..Self::default() });
-        let before = if before.throttle == throttle { before } else { Self::default() };
+        let previous_state = std::mem::replace(self, Self { throttle, ..Self::default() });
+        let previous_state =
+            if previous_state.throttle == throttle { previous_state } else { Self::default() };
         let is_measured = |id: &&BrokerId| ctx.sizes.broker_bytes(**id).is_some();
-        for partition in running.filter(|partition| partition.leader().is_some()) {
+        for partition in running_moves.filter(|partition| partition.leader().is_some()) {
             let key = partition_key(partition);
             for broker in partition.adding().iter().filter(is_measured) {
                 let bytes = ctx.sizes.bytes_to_copy(key, *broker);
-                if let Some(missing_bytes) =
-                    before.stalled.get(&(key, *broker)).filter(|missing| **missing <= bytes)
+                if let Some(missing_bytes) = previous_state
+                    .missing_bytes_by_copy
+                    .get(&(key, *broker))
+                    .filter(|stalled_bytes| **stalled_bytes <= bytes)
                 {
-                    self.stalled.insert((key, *broker), *missing_bytes);
+                    self.missing_bytes_by_copy.insert((key, *broker), *missing_bytes);
                     continue;
                 }
-                let empty = || CopyBacklog { partitions: Vec::new(), bytes: 0, since: ctx.now };
-                let backlog = self.backlogs.entry(*broker).or_insert_with(empty);
+                let empty_backlog =
+                    || CopyBacklog { partitions: Vec::new(), bytes: 0, last_progress_at: ctx.now };
+                let backlog = self.backlogs.entry(*broker).or_insert_with(empty_backlog);
                 backlog.partitions.push(key);
                 backlog.bytes += bytes;
             }
         }
-        for (broker, new) in &mut self.backlogs {
-            let has_no_progress =
-                |old: &&CopyBacklog| old.partitions == new.partitions && old.bytes <= new.bytes;
-            if let Some(old) = before.backlogs.get(broker).filter(has_no_progress) {
-                (new.bytes, new.since) = (old.bytes, old.since);
+        for (broker, new_backlog) in &mut self.backlogs {
+            let has_no_progress = |old_backlog: &&CopyBacklog| {
+                old_backlog.partitions == new_backlog.partitions
+                    && old_backlog.bytes <= new_backlog.bytes
+            };
+            if let Some(old_backlog) = previous_state.backlogs.get(broker).filter(has_no_progress) {
+                (new_backlog.bytes, new_backlog.last_progress_at) =
+                    (old_backlog.bytes, old_backlog.last_progress_at);
             }
-            if ctx.sizes.measured_at - new.since >= STALL_TIMEOUT_MS {
+            if ctx.sizes.measured_at - new_backlog.last_progress_at >= STALL_TIMEOUT_MS {
                 let with_missing_bytes =
                     |key: &PartitionKey| ((*key, *broker), ctx.sizes.bytes_to_copy(*key, *broker));
-                self.stalled.extend(new.partitions.iter().map(with_missing_bytes));
+                self.missing_bytes_by_copy
+                    .extend(new_backlog.partitions.iter().map(with_missing_bytes));
             }
         }
     }
 
     /// Whether the copy of this partition to this broker is stalled.
     pub(super) fn contains(&self, partition: PartitionKey, broker: BrokerId) -> bool {
-        self.stalled.contains_key(&(partition, broker))
+        self.missing_bytes_by_copy.contains_key(&(partition, broker))
     }
 
     /// The moves that take no slot. Each still reserves space on its destination, and may use its network, so there are at
     /// most `yakt.moves.max`.
-    pub(super) fn without_slot(&self, ctx: &MoveContext<'_>) -> BTreeSet<PartitionKey> {
-        let partitions: BTreeSet<_> = self.stalled.keys().map(|(key, _)| *key).collect();
+    pub(super) fn moves_without_slot(&self, ctx: &MoveContext<'_>) -> BTreeSet<PartitionKey> {
+        let partitions: BTreeSet<_> =
+            self.missing_bytes_by_copy.keys().map(|(key, _)| *key).collect();
         partitions.into_iter().take(ctx.view.settings.yakt_moves_max).collect()
     }
 
     /// The topics with a stalled copy. Their other partitions probably stall too.
-    pub(super) fn topics(&self) -> BTreeSet<TopicId> {
-        self.stalled.keys().map(|((topic, _), _)| *topic).collect()
+    pub(super) fn stalled_topics(&self) -> BTreeSet<TopicId> {
+        self.missing_bytes_by_copy.keys().map(|((topic, _), _)| *topic).collect()
     }
 }

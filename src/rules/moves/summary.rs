@@ -59,18 +59,18 @@ pub enum OperationKind {
 #[derive(Clone, Default)]
 pub(super) struct OperationLog {
     /// Those that run, each with the time at which this leader saw it first.
-    open: BTreeMap<OperationKind, (Millis, MoveSummary)>,
+    open_operations: BTreeMap<OperationKind, (Millis, MoveSummary)>,
     /// The intent of the last round.
     intent: Option<MoveIntent>,
     /// The operation that the last round was to end.
-    ending: Option<OperationKind>,
+    ending_operation: Option<OperationKind>,
     /// A result that the image does not have yet.
-    unsaved: Option<MoveSummary>,
+    unsaved_summary: Option<MoveSummary>,
 }
 
 impl OperationKind {
     /// The operations that have work left.
-    pub fn requested(intent: &MoveIntent, image: &Image) -> Vec<Self> {
+    pub fn requested_operations(intent: &MoveIntent, image: &Image) -> Vec<Self> {
         let kinds = [
             (!intent.factors.is_empty()).then_some(Self::ReplicationFactor),
             intent.is_emptying(image).then_some(Self::Decommission),
@@ -80,7 +80,7 @@ impl OperationKind {
     }
 
     /// Its name without topics, for callers who may not see them.
-    pub fn noun(self) -> &'static str {
+    pub fn generic_name(self) -> &'static str {
         match self {
             Self::ReplicationFactor => "change of the replication factor",
             Self::Decommission => "decommission",
@@ -96,7 +96,7 @@ impl OperationKind {
                     .factors
                     .iter()
                     .map(|(topic, change)| format!("{topic} to {}", change.factor));
-                format!("{} of {}", self.noun(), format_names(changes))
+                format!("{} of {}", self.generic_name(), format_names(changes))
             }
             Self::Decommission => {
                 let plural = if intent.decommissions.len() == 1 { "" } else { "s" };
@@ -112,10 +112,10 @@ impl OperationKind {
                         .then(|| format!("{prefix} {}", format_names(topics.iter().cloned())))
                 };
                 let parts = [
-                    Some(self.noun().to_owned()),
+                    Some(self.generic_name().to_owned()),
                     limits.is_leaders_only.then(|| "of leaders".to_owned()),
                     intent.rebalance.as_ref().and_then(|topics| part("of", topics)),
-                    part("except", &limits.excluded),
+                    part("except", &limits.excluded_topics),
                 ];
                 parts.into_iter().flatten().collect::<Vec<_>>().join(" ")
             }
@@ -142,7 +142,7 @@ impl MoveSummary {
     }
 
     /// The record that stores it. Its texts name a limited number of brokers and topics, so it fits into a value.
-    pub(super) fn record(&self, image: &Image) -> Option<Record> {
+    pub(super) fn to_record(&self, image: &Image) -> Option<Record> {
         let Self { ended_ms, seconds, partitions_moved, leader_changes, operation, .. } = self;
         let result = if self.is_cancelled { CANCELLED } else { COMPLETE };
         let bytes = self.bytes_copied.map(|bytes| bytes.to_string()).unwrap_or_default();
@@ -157,19 +157,24 @@ impl MoveSummary {
 
 impl OperationLog {
     /// Counts a move that has reached its target.
-    pub(super) fn count_move(&mut self, ctx: &MoveContext<'_>, completed: &PlannedMove) {
+    pub(super) fn count_move(&mut self, ctx: &MoveContext<'_>, completed_move: &PlannedMove) {
         let matches_kind = |kind: OperationKind| {
-            (kind == OperationKind::ReplicationFactor) == completed.changes_factor()
+            (kind == OperationKind::ReplicationFactor) == completed_move.changes_factor()
         };
-        let Some((_, (_, summary))) = self.open.iter_mut().find(|(kind, _)| matches_kind(**kind))
+        let Some((_, (_, summary))) =
+            self.open_operations.iter_mut().find(|(kind, _)| matches_kind(**kind))
         else {
             return;
         };
-        summary.leader_changes += usize::from(completed.is_leader_change());
-        summary.partitions_moved += usize::from(!completed.is_leader_change());
+        summary.leader_changes += usize::from(completed_move.is_leader_change());
+        summary.partitions_moved += usize::from(!completed_move.is_leader_change());
         if ctx.sizes.is_known() {
-            summary.bytes_copied =
-                Some(summary.bytes_copied.unwrap_or(0).saturating_add(completed.bytes(ctx.sizes)));
+            summary.bytes_copied = Some(
+                summary
+                    .bytes_copied
+                    .unwrap_or(0)
+                    .saturating_add(completed_move.copy_bytes(ctx.sizes)),
+            );
         }
     }
 
@@ -177,59 +182,65 @@ impl OperationLog {
     pub(super) fn update(&mut self, ctx: &MoveContext<'_>, notes: &[String]) {
         let image = ctx.view.image;
         let intent = ctx.intent;
-        self.unsaved.take_if(|summary| summary.record(image).is_none());
-        let requested = OperationKind::requested(intent, image);
-        let ending = self.ending.take();
-        let before = self.intent.replace(intent.clone());
-        for kind in
-            self.open.keys().copied().filter(|kind| !requested.contains(kind)).collect::<Vec<_>>()
+        self.unsaved_summary.take_if(|summary| summary.to_record(image).is_none());
+        let requested_kinds = OperationKind::requested_operations(intent, image);
+        let ending_operation = self.ending_operation.take();
+        let previous_intent = self.intent.replace(intent.clone());
+        for kind in self
+            .open_operations
+            .keys()
+            .copied()
+            .filter(|kind| !requested_kinds.contains(kind))
+            .collect::<Vec<_>>()
         {
-            let mut brokers = before.iter().flat_map(|intent| intent.decommissions.keys());
+            let mut brokers = previous_intent.iter().flat_map(|intent| intent.decommissions.keys());
             let is_emptied = kind == OperationKind::Decommission
                 && brokers.all(|id| image.replica_count(*id) == 0);
             // The round that ends an operation stores its summary too.
-            if ending != Some(kind) {
-                self.unsaved = self.summary(ctx, kind, !is_emptied, notes);
+            if ending_operation != Some(kind) {
+                self.unsaved_summary = self.summary(ctx, kind, !is_emptied, notes);
             }
-            self.open.remove(&kind);
+            self.open_operations.remove(&kind);
         }
-        for kind in requested {
+        for kind in requested_kinds {
             let is_partial = || {
-                before.is_none()
-                    && OperationKind::requested(&MoveIntent::of(image), image).contains(&kind)
+                previous_intent.is_none()
+                    && OperationKind::requested_operations(&MoveIntent::of(image), image)
+                        .contains(&kind)
             };
-            let new =
+            let new_entry =
                 || (ctx.now, MoveSummary { is_partial: is_partial(), ..MoveSummary::default() });
-            self.open.entry(kind).or_insert_with(new).1.operation = kind.describe(intent);
+            self.open_operations.entry(kind).or_insert_with(new_entry).1.operation =
+                kind.describe(intent);
         }
     }
 
-    /// The summary for the next round to store, if any. That round may be `ending` an operation.
+    /// The summary for the next round to store, if any. That round may be `ending_operation` an operation.
     pub(super) fn next_summary(
         &mut self,
         ctx: &MoveContext<'_>,
-        ending: Option<OperationKind>,
+        ending_operation: Option<OperationKind>,
         notes: &[String],
     ) -> Option<MoveSummary> {
-        self.ending = ending;
-        let Some(kind) = ending else { return self.unsaved.clone() };
-        self.unsaved = None;
+        self.ending_operation = ending_operation;
+        let Some(kind) = ending_operation else { return self.unsaved_summary.clone() };
+        self.unsaved_summary = None;
         self.summary(ctx, kind, false, notes)
     }
 
     /// The newest result.
-    pub(super) fn last(&self, image: &Image) -> Option<MoveSummary> {
-        self.unsaved.clone().or_else(|| MoveSummary::of(image))
+    pub(super) fn last_summary(&self, image: &Image) -> Option<MoveSummary> {
+        self.unsaved_summary.clone().or_else(|| MoveSummary::of(image))
     }
 
     /// Whether no operation runs, and the last result is stored.
     pub(super) fn is_settled(&self) -> bool {
-        self.open.is_empty() && self.unsaved.is_none()
+        self.open_operations.is_empty() && self.unsaved_summary.is_none()
     }
 
     /// The moves that the running operations have completed, and their bytes.
     pub(super) fn completed_totals(&self) -> (usize, u64) {
-        self.open.values().fold((0, 0), |(moves, bytes), (_, summary)| {
+        self.open_operations.values().fold((0, 0), |(moves, bytes), (_, summary)| {
             (
                 moves + summary.partitions_moved + summary.leader_changes,
                 bytes.saturating_add(summary.bytes_copied.unwrap_or(0)),
@@ -244,7 +255,7 @@ impl OperationLog {
         is_cancelled: bool,
         notes: &[String],
     ) -> Option<MoveSummary> {
-        let (start_ms, summary) = self.open.get(&kind)?;
+        let (start_ms, summary) = self.open_operations.get(&kind)?;
         let notes = match kind {
             _ if is_cancelled => Vec::new(),
             OperationKind::ReplicationFactor => Vec::new(),

@@ -24,7 +24,7 @@ use crate::records::{ConfigRecord, RemoveTopicRecord, UnregisterBrokerRecord};
 use crate::rules::configs::alter::{self, ConfigChanges};
 use crate::rules::configs::{ConfigLayers, MIN_INSYNC_REPLICAS, overrides};
 use crate::rules::leader_eligibility::{LeaderEligibility, is_active, offline_replicas};
-use crate::rules::test_cluster::{TestCluster, ids, raw_ids, topic_id};
+use crate::rules::test_cluster::{TestCluster, broker_ids, raw_ids, topic_id};
 use crate::rules::{BrokerChangePlan, Decision, SoftStateChange, broker_changes, new_partitions};
 
 pub(super) const MB: u64 = 1_000_000;
@@ -39,14 +39,14 @@ pub(super) fn reported_sizes(
 ) -> ReplicaSizes {
     let (image, mut sizes) = (&cluster.image, ReplicaSizes::new(cluster.now));
     for broker in image.brokers().filter(|broker| broker.is_active()) {
-        let (mut topics, mut used) = (Vec::new(), 0);
+        let (mut topics, mut used_bytes) = (Vec::new(), 0);
         for partition in image.partitions_on_broker(broker.id, Default::default()) {
             let bytes = if partition.adding().contains(&broker.id) {
                 0
             } else {
                 size(partition.topic_name(), partition.index())
             };
-            used += bytes;
+            used_bytes += bytes;
             let replica =
                 DescribeLogDirsPartition::default().with_partition_index(partition.index());
             let topic = DescribeLogDirsTopic::default()
@@ -57,7 +57,7 @@ pub(super) fn reported_sizes(
             DescribeLogDirsResult::default()
                 .with_topics(std::mem::take(&mut topics))
                 .with_total_bytes(total as i64)
-                .with_usable_bytes(total.saturating_sub(std::mem::take(&mut used)) as i64)
+                .with_usable_bytes(total.saturating_sub(std::mem::take(&mut used_bytes)) as i64)
         };
         let dirs = volumes(broker.id.0).into_iter().map(dir).collect();
         sizes.add(image, broker.id, &DescribeLogDirsResponse::default().with_results(dirs));
@@ -79,14 +79,14 @@ impl Operation {
     }
 
     /// Four brokers; broker 1 has `count` partitions with brokers 2 and 3.
-    pub(super) fn decommissioning(count: usize) -> Self {
+    pub(super) fn start_decommission(count: usize) -> Self {
         let replicas: Vec<&[i32]> = vec![&[1, 2, 3]; count];
-        Self::new(TestCluster::new().brokers(4).topic("a", &replicas)).decommission(&[1])
+        Self::new(TestCluster::new().with_brokers(4).with_topic("a", &replicas)).decommission(&[1])
     }
 
     pub(super) fn decommission(mut self, brokers: &[i32]) -> Self {
         let brokers = brokers.to_vec();
-        self.request(
+        self.send_request(
             MovesAction::Decommission {
                 brokers,
                 to: None,
@@ -98,19 +98,19 @@ impl Operation {
         self
     }
 
-    pub(super) fn with(self, edit: impl FnOnce(TestCluster) -> TestCluster) -> Self {
+    pub(super) fn edit_cluster(self, edit: impl FnOnce(TestCluster) -> TestCluster) -> Self {
         Self { cluster: edit(self.cluster), ..self }
     }
 
-    pub(super) fn request(&mut self, action: MovesAction, throttle: Option<u64>) {
+    pub(super) fn send_request(&mut self, action: MovesAction, throttle: Option<u64>) {
         let request = YaktRequest::Moves(MovesRequest {
             action,
             throttle,
             is_dry_run: false,
             is_command: true,
         });
-        let decision = request.decide(&self.cluster.ctx(0)).unwrap();
-        self.cluster.apply(decision);
+        let decision = request.decide(&self.cluster.decision_context(0)).unwrap();
+        self.cluster.apply_decision(decision);
     }
 
     pub(super) fn next_round(&mut self) -> (MoveRound, MovesReport) {
@@ -119,7 +119,7 @@ impl Operation {
             .volumes
             .map(|volumes| reported_sizes(cluster, |_, _| 100 * MB, volumes))
             .unwrap_or_default();
-        let (view, intent) = (cluster.ctx(0).view, MoveIntent::of(&cluster.image));
+        let (view, intent) = (cluster.decision_context(0).view, MoveIntent::of(&cluster.image));
         self.scheduler.next_round(&MoveContext {
             view,
             intent: &intent,
@@ -129,11 +129,11 @@ impl Operation {
     }
 
     pub(super) fn decide(&mut self, round: &MoveRound) {
-        let decision = round.decide(&self.cluster.ctx(0));
-        self.cluster.apply(decision);
+        let decision = round.decide(&self.cluster.decision_context(0));
+        self.cluster.apply_decision(decision);
     }
 
-    pub(super) fn round(&mut self) -> MovesReport {
+    pub(super) fn run_round(&mut self) -> MovesReport {
         self.cluster.advance_ms(500);
         let (round, report) = self.next_round();
         self.decide(&round);
@@ -142,13 +142,15 @@ impl Operation {
 
     /// All replicas on active brokers join the ISR.
     pub(super) fn catch_up(&mut self) {
-        let ctx = self.cluster.ctx(0);
+        let ctx = self.cluster.decision_context(0);
         let eligibility = LeaderEligibility::of(&ctx);
         let changes =
             ctx.image.partitions().filter(|partition| partition.leader().is_some()).filter_map(
                 |partition| {
-                    let is_offline =
-                        |id| offline_replicas(ctx.image, partition).any(|(other, _)| other == id);
+                    let is_offline = |id| {
+                        offline_replicas(ctx.image, partition)
+                            .any(|(offline_broker, _)| offline_broker == id)
+                    };
                     let isr: Vec<_> = partition
                         .replicas()
                         .iter()
@@ -161,36 +163,36 @@ impl Operation {
                 },
             );
         let changes: Vec<_> = changes.collect();
-        self.cluster.write(changes);
+        self.cluster.write_records(changes);
     }
 
-    pub(super) fn finish(&mut self) -> MovesReport {
+    pub(super) fn run_until_done(&mut self) -> MovesReport {
         for _ in 0..50 {
-            self.round();
+            self.run_round();
             self.catch_up();
         }
-        self.round()
+        self.run_round()
     }
 
-    pub(super) fn stop(&mut self, broker: i32) {
-        let ctx = self.cluster.ctx(0);
+    pub(super) fn stop_broker(&mut self, broker: i32) {
+        let ctx = self.cluster.decision_context(0);
         let plan = BrokerChangePlan::fence(ctx.image.broker(BrokerId(broker)).unwrap());
         let end = SoftStateChange::SessionOver { broker: BrokerId(broker) };
         let decision = broker_changes::add_plan(Decision::answer(()).with_live(end), &ctx, plan);
-        self.cluster.apply(decision);
+        self.cluster.apply_decision(decision);
     }
 
     /// A request of `kafka-reassign-partitions` for topic `a`.
     pub(super) fn reassign(&mut self, index: i32, target: Option<&[i32]>) {
         let partition = ReassignablePartition::default()
             .with_partition_index(index)
-            .with_replicas(target.map(ids));
+            .with_replicas(target.map(broker_ids));
         let topic = ReassignableTopic::default()
             .with_name(TopicName("a".into()))
             .with_partitions(vec![partition]);
         let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
-        let decision = request.decide(&self.cluster.ctx(0)).unwrap();
-        assert_eq!(self.cluster.apply(decision).responses[0].partitions[0].error_code, 0);
+        let decision = request.decide(&self.cluster.decision_context(0)).unwrap();
+        assert_eq!(self.cluster.apply_decision(decision).responses[0].partitions[0].error_code, 0);
     }
 
     pub(super) fn moving_count(&self) -> usize {
@@ -202,13 +204,14 @@ impl Operation {
     }
 
     /// The configurations that moves write, as `key=value`, without the broker epochs and the summary.
-    pub(super) fn configs(&self) -> Vec<String> {
-        let all = self.cluster.image.configs().flat_map(|(_, config)| config.iter());
-        all.filter(|(key, _)| {
-            ![MIN_INSYNC_REPLICAS, "yakt.decommission.epochs", "yakt.moves.last"].contains(key)
-        })
-        .map(|(key, value)| format!("{key}={value}"))
-        .collect()
+    pub(super) fn move_configs(&self) -> Vec<String> {
+        let all_configs = self.cluster.image.configs().flat_map(|(_, config)| config.iter());
+        all_configs
+            .filter(|(key, _)| {
+                ![MIN_INSYNC_REPLICAS, "yakt.decommission.epochs", "yakt.moves.last"].contains(key)
+            })
+            .map(|(key, value)| format!("{key}={value}"))
+            .collect()
     }
 
     pub(super) fn throttle_list(&self, key: &str) -> Option<&str> {
@@ -218,8 +221,8 @@ impl Operation {
 
 #[test]
 fn decommission_drains_then_unregisters_stopped_broker() {
-    let mut op = Operation::decommissioning(7);
-    let report = op.round();
+    let mut op = Operation::start_decommission(7);
+    let report = op.run_round();
     assert_eq!(
         (report.state, report.partitions_left, op.moving_count()),
         (MoveState::Moving, 7, 5)
@@ -228,180 +231,183 @@ fn decommission_drains_then_unregisters_stopped_broker() {
     assert_eq!((report.brokers[0].replicas_after, report.brokers[3].replicas_after), (0, 7));
     assert!(op.throttle_list(LEADERS).unwrap().starts_with("0:1,0:2,0:3,0:2147483647,1:1"));
     assert!(op.throttle_list(FOLLOWERS).unwrap().starts_with("0:4,0:2147483647,1:4"));
-    assert!(op.configs().contains(&"leader.replication.throttled.rate=50000000".to_owned()));
+    assert!(op.move_configs().contains(&"leader.replication.throttled.rate=50000000".to_owned()));
     assert_eq!(
-        new_partitions::racks(&op.cluster.ctx(0)).unfenced(),
+        new_partitions::racks(&op.cluster.decision_context(0)).unfenced(),
         3,
         "it gets no new partitions"
     );
-    assert_eq!(op.finish().state, MoveState::Empty);
+    assert_eq!(op.run_until_done().state, MoveState::Empty);
     assert_eq!(
-        (op.replicas(6), op.configs()),
+        (op.replicas(6), op.move_configs()),
         (vec![4, 2, 3], vec!["yakt.decommission=1".to_owned()])
     );
-    op.stop(1);
-    assert_eq!(op.finish().state, MoveState::Idle);
-    assert!(op.cluster.image.broker(BrokerId(1)).is_none() && op.configs().is_empty());
+    op.stop_broker(1);
+    assert_eq!(op.run_until_done().state, MoveState::Idle);
+    assert!(op.cluster.image.broker(BrokerId(1)).is_none() && op.move_configs().is_empty());
     op.cluster.advance_ms(600_000);
-    op.finish();
+    op.run_until_done();
     assert!(op.scheduler.is_idle(&op.cluster.image));
 }
 
 #[test]
 fn nothing_moves_without_a_request() {
-    let mut op =
-        Operation::new(TestCluster::new().brokers(4).topic("a", &[&[1][..]; 8]).clear_records());
-    assert_eq!((op.finish().state, op.cluster.take_records()), (MoveState::Idle, vec![]));
+    let mut op = Operation::new(
+        TestCluster::new().with_brokers(4).with_topic("a", &[&[1][..]; 8]).clear_records(),
+    );
+    assert_eq!((op.run_until_done().state, op.cluster.take_records()), (MoveState::Idle, vec![]));
 }
 
 #[test]
 fn move_limits_survive_failover_and_stale_round() {
-    let mut op = Operation::decommissioning(12);
+    let mut op = Operation::start_decommission(12);
     let (mut stale_round, _) = op.next_round();
-    op.round();
-    stale_round.start.iter_mut().for_each(|planned| planned.partition.1 += 5);
+    op.run_round();
+    stale_round.start.iter_mut().for_each(|planned_move| planned_move.partition.1 += 5);
     op.decide(&stale_round);
     op.scheduler = MoveScheduler::default();
-    assert_eq!((op.round().partitions_moving, op.moving_count()), (5, 5));
+    assert_eq!((op.run_round().partitions_moving, op.moving_count()), (5, 5));
     op.catch_up();
     op.scheduler = MoveScheduler::default();
-    op.finish();
-    assert_eq!(op.configs(), ["yakt.decommission=1"]);
+    op.run_until_done();
+    assert_eq!(op.move_configs(), ["yakt.decommission=1"]);
 }
 
 #[test]
 fn throttles_of_the_operator_are_kept() {
     let rate = "leader.replication.throttled.rate";
-    let mut op = Operation::decommissioning(2).with(|cluster| {
+    let mut op = Operation::start_decommission(2).edit_cluster(|cluster| {
         let topic = || ConfigResource::topic("a");
-        cluster.config(topic(), LEADERS, "9:1").config(topic(), FOLLOWERS, "*").config(
-            ConfigResource::cluster(),
-            rate,
-            "7",
-        )
+        cluster
+            .with_config(topic(), LEADERS, "9:1")
+            .with_config(topic(), FOLLOWERS, "*")
+            .with_config(ConfigResource::cluster(), rate, "7")
     });
-    let before = op.configs();
-    assert_eq!((op.round().throttle, op.throttle_list(FOLLOWERS)), (7, Some("*")));
-    op.request(MovesAction::Show, Some(9));
-    assert!(op.round().throttle == 9 && op.configs().contains(&format!("{rate}=9")));
-    let restored = ConfigsWithoutMoves::of(&op.cluster.image).get(&ConfigResource::cluster());
-    assert_eq!(restored.into_iter().collect::<Vec<_>>()[0], (rate.to_owned(), "7".to_owned()));
-    op.finish();
-    assert_eq!(op.configs()[..4], before);
+    let configs_before = op.move_configs();
+    assert_eq!((op.run_round().throttle, op.throttle_list(FOLLOWERS)), (7, Some("*")));
+    op.send_request(MovesAction::Show, Some(9));
+    assert!(op.run_round().throttle == 9 && op.move_configs().contains(&format!("{rate}=9")));
+    let restored_config =
+        ConfigsWithoutMoves::of(&op.cluster.image).get(&ConfigResource::cluster());
+    assert_eq!(
+        restored_config.into_iter().collect::<Vec<_>>()[0],
+        (rate.to_owned(), "7".to_owned())
+    );
+    op.run_until_done();
+    assert_eq!(op.move_configs()[..4], configs_before);
 }
 
 #[test]
 fn internal_topic_marker_is_preserved() {
-    let cluster = TestCluster::new().brokers(2).topic("__consumer_offsets", &[&[1]]);
-    let cluster = cluster.config(ConfigResource::topic("__consumer_offsets"), FOLLOWERS, "");
+    let cluster = TestCluster::new().with_brokers(2).with_topic("__consumer_offsets", &[&[1]]);
+    let cluster = cluster.with_config(ConfigResource::topic("__consumer_offsets"), FOLLOWERS, "");
     let mut op = Operation::new(cluster).decommission(&[1]);
-    assert_eq!(op.finish().state, MoveState::Empty);
-    assert_eq!(op.configs(), [format!("{FOLLOWERS}="), "yakt.decommission=1".to_owned()]);
+    assert_eq!(op.run_until_done().state, MoveState::Empty);
+    assert_eq!(op.move_configs(), [format!("{FOLLOWERS}="), "yakt.decommission=1".to_owned()]);
 }
 
 #[test]
 fn external_cancellation_pauses_moves_across_failover() {
-    let mut op = Operation::decommissioning(1);
-    op.round();
+    let mut op = Operation::start_decommission(1);
+    op.run_round();
     op.reassign(0, None);
     assert_eq!(op.throttle_list(LEADERS), None);
     op.scheduler = MoveScheduler::default();
-    let report = op.finish();
+    let report = op.run_until_done();
     assert_eq!((report.state, op.replicas(0)), (MoveState::Paused, vec![2, 3, 1]));
     assert!(report.reasons[0].contains("another tool cancelled the move of a-0"));
     assert!(!throttles::has_rates(&op.cluster.image));
-    op.request(MovesAction::Resume, None);
-    assert_eq!(op.finish().state, MoveState::Empty);
+    op.send_request(MovesAction::Resume, None);
+    assert_eq!(op.run_until_done().state, MoveState::Empty);
 }
 
 #[test]
 fn external_reassignment_pauses_moves_only_on_conflict() {
-    let cluster = TestCluster::new().brokers(4).topic("a", &[&[1, 2], &[2, 3], &[1, 3]]);
+    let cluster = TestCluster::new().with_brokers(4).with_topic("a", &[&[1, 2], &[2, 3], &[1, 3]]);
     let mut op = Operation::new(cluster).decommission(&[1]);
     op.reassign(2, Some(&[1, 4]));
     assert!(
-        op.round().reasons[0].contains("a-2 waits for the end of a reassignment of another tool")
+        op.run_round().reasons[0]
+            .contains("a-2 waits for the end of a reassignment of another tool")
     );
     op.reassign(1, Some(&[2, 4]));
     // The tool replaces the lists with entries for all running moves.
-    let mut op = op.with(|cluster| {
+    let mut op = op.edit_cluster(|cluster| {
         let topic = || ConfigResource::topic("a");
-        cluster.config(topic(), LEADERS, "0:1,1:2").config(topic(), FOLLOWERS, "0:4,1:4")
+        cluster.with_config(topic(), LEADERS, "0:1,1:2").with_config(topic(), FOLLOWERS, "0:4,1:4")
     });
-    assert_eq!((op.finish().state, op.replicas(1)), (MoveState::Empty, vec![2, 4]));
+    assert_eq!((op.run_until_done().state, op.replicas(1)), (MoveState::Empty, vec![2, 4]));
     assert_eq!(
         (op.throttle_list(LEADERS), op.throttle_list(FOLLOWERS)),
         (Some("1:2"), Some("1:4"))
     );
     op.reassign(1, Some(&[2, 1]));
-    assert_eq!((op.finish().state, op.replicas(1)), (MoveState::Paused, vec![2, 1]));
+    assert_eq!((op.run_until_done().state, op.replicas(1)), (MoveState::Paused, vec![2, 1]));
 }
 
 #[test]
 fn cancelled_decommission_reverts_running_moves() {
-    let mut op = Operation::decommissioning(2);
-    op.round();
-    op.request(MovesAction::CancelDecommission(vec![1]), None);
-    op.round();
+    let mut op = Operation::start_decommission(2);
+    op.run_round();
+    op.send_request(MovesAction::CancelDecommission(vec![1]), None);
+    op.run_round();
     assert_eq!((op.moving_count(), op.replicas(0)), (0, vec![1, 2, 3]));
-    assert_eq!((op.finish().state, op.configs()), (MoveState::Idle, vec![]));
+    assert_eq!((op.run_until_done().state, op.move_configs()), (MoveState::Idle, vec![]));
 }
 
 #[test]
 fn dead_destination_is_replaced_after_timeout() {
-    let mut op =
-        Operation::new(TestCluster::new().brokers(4).topic("a", &[&[1, 2]])).decommission(&[1]);
-    op.round();
+    let mut op = Operation::new(TestCluster::new().with_brokers(4).with_topic("a", &[&[1, 2]]))
+        .decommission(&[1]);
+    op.run_round();
     assert_eq!(op.replicas(0), [3, 2, 1]);
-    op.stop(3);
-    let report = op.finish();
+    op.stop_broker(3);
+    let report = op.run_until_done();
     assert_eq!((report.state, op.replicas(0)), (MoveState::Waiting, vec![3, 2, 1]));
     assert_eq!(report.reasons, ["a-0 waits for broker 3, which is down or cordoned"]);
     op.cluster.advance_ms(600_000);
-    assert_eq!((op.finish().state, op.replicas(0)), (MoveState::Empty, vec![4, 2]));
+    assert_eq!((op.run_until_done().state, op.replicas(0)), (MoveState::Empty, vec![4, 2]));
 }
 
 #[test]
 fn dead_broker_is_drained_except_sole_replicas() {
-    let mut op = Operation::new(TestCluster::new().brokers(3).topic("a", &[&[1, 2], &[1]]));
-    op.stop(1);
+    let mut op =
+        Operation::new(TestCluster::new().with_brokers(3).with_topic("a", &[&[1, 2], &[1]]));
+    op.stop_broker(1);
     let mut op = op.decommission(&[1]);
-    let report = op.finish();
+    let report = op.run_until_done();
     assert_eq!(
         (report.state, op.replicas(0), op.replicas(1)),
         (MoveState::Blocked, vec![3, 2], vec![1])
     );
     assert!(report.brokers[0].reason.as_ref().unwrap().starts_with("a-1 has no leader"));
     assert!(report.seconds_blocked >= 20 && op.cluster.image.broker(BrokerId(1)).is_some());
-    assert_eq!(op.configs(), ["yakt.decommission=1"], "no throttle without a move");
+    assert_eq!(op.move_configs(), ["yakt.decommission=1"], "no throttle without a move");
 }
 
 #[test]
 fn replicas_of_an_unregistered_broker_are_replaced() {
-    let mut op = Operation::new(TestCluster::new().brokers(3).topic("a", &[&[2, 1]]));
-    op.stop(1);
+    let mut op = Operation::new(TestCluster::new().with_brokers(3).with_topic("a", &[&[2, 1]]));
+    op.stop_broker(1);
     let broker_epoch = op.cluster.image.broker(BrokerId(1)).unwrap().epoch;
-    op.cluster.write([UnregisterBrokerRecord { broker_id: BrokerId(1), broker_epoch }]);
+    op.cluster.write_records([UnregisterBrokerRecord { broker_id: BrokerId(1), broker_epoch }]);
     let mut op = op.decommission(&[1]);
     assert_eq!(
-        (op.finish().state, op.replicas(0), op.configs()),
+        (op.run_until_done().state, op.replicas(0), op.move_configs()),
         (MoveState::Idle, vec![2, 3], vec![])
     );
 }
 
 #[test]
 fn under_replicated_partitions_move_only_to_recover() {
-    let mut op = Operation::decommissioning(3).with(|cluster| {
-        let cluster = cluster.config(ConfigResource::topic("a"), MIN_INSYNC_REPLICAS, "2");
-        cluster.partition("a", 0, &[1], 1, &[]).partition("a", 1, &[1, 2], 1, &[]).partition(
-            "a",
-            2,
-            &[2],
-            2,
-            &[],
-        )
+    let mut op = Operation::start_decommission(3).edit_cluster(|cluster| {
+        let cluster = cluster.with_config(ConfigResource::topic("a"), MIN_INSYNC_REPLICAS, "2");
+        cluster
+            .with_partition_state("a", 0, &[1], 1, &[])
+            .with_partition_state("a", 1, &[1, 2], 1, &[])
+            .with_partition_state("a", 2, &[2], 2, &[])
     });
-    let reasons = op.round().reasons;
+    let reasons = op.run_round().reasons;
     assert_eq!(reasons[0], "a-0 has fewer in-sync replicas than min.insync.replicas");
     assert_eq!(reasons[1], "a-1 waits until its replica on broker 3 is in sync");
     assert_eq!((op.moving_count(), op.replicas(2)), (1, vec![4, 2, 3, 1]));
@@ -410,53 +416,54 @@ fn under_replicated_partitions_move_only_to_recover() {
         Some("2:2147483647"),
         "the leader does not throttle broker 3"
     );
-    assert_eq!(op.finish().state, MoveState::Empty);
+    assert_eq!(op.run_until_done().state, MoveState::Empty);
 }
 
 #[test]
 fn move_that_would_stop_writes_is_blocked() {
     let min_isr = |value| {
         move |cluster: TestCluster| {
-            cluster.config(ConfigResource::topic("a"), MIN_INSYNC_REPLICAS, value)
+            cluster.with_config(ConfigResource::topic("a"), MIN_INSYNC_REPLICAS, value)
         }
     };
-    let cluster = || min_isr("2")(TestCluster::new().brokers(2).topic("a", &[&[1], &[1]]));
+    let cluster =
+        || min_isr("2")(TestCluster::new().with_brokers(2).with_topic("a", &[&[1], &[1]]));
     let mut op = Operation::new(cluster()).decommission(&[1]);
-    let report = op.finish();
+    let report = op.run_until_done();
     assert_eq!((report.state, op.replicas(0)), (MoveState::Blocked, vec![1]));
     assert!(report.reasons[0].contains("Set min.insync.replicas=1 for its topic"));
-    assert_eq!(op.with(min_isr("1")).finish().state, MoveState::Empty);
+    assert_eq!(op.edit_cluster(min_isr("1")).run_until_done().state, MoveState::Empty);
 
     let mut op = Operation::new(cluster());
-    op.request(MovesAction::Rebalance(Vec::new()), None);
+    op.send_request(MovesAction::Rebalance(Vec::new()), None);
     assert_eq!(
-        (op.finish().state, op.replicas(0), op.replicas(1)),
+        (op.run_until_done().state, op.replicas(0), op.replicas(1)),
         (MoveState::Idle, vec![1], vec![1])
     );
 }
 
 #[test]
 fn leaderless_moves_do_not_block_others() {
-    let cluster = TestCluster::new().brokers(3).topic("a", &[&[1][..]; 10]);
+    let cluster = TestCluster::new().with_brokers(3).with_topic("a", &[&[1][..]; 10]);
     let mut op = Operation::new(cluster).decommission(&[1]);
     op.cluster.settings.yakt_moves_max = 5;
-    op.round();
-    let mut op = op.with(|cluster| cluster.topic("b", &[&[2, 1]]));
-    op.stop(1);
-    assert_eq!((op.finish().state, op.moving_count()), (MoveState::Blocked, 5));
+    op.run_round();
+    let mut op = op.edit_cluster(|cluster| cluster.with_topic("b", &[&[2, 1]]));
+    op.stop_broker(1);
+    assert_eq!((op.run_until_done().state, op.moving_count()), (MoveState::Blocked, 5));
     assert_eq!(raw_ids(&op.cluster.image.partition(topic_id("b"), 0).unwrap().replicas()), [2, 3]);
 }
 
 #[test]
 fn external_reassignment_after_cancellation_is_not_reverted() {
-    let mut op =
-        Operation::new(TestCluster::new().brokers(4).topic("a", &[&[1, 2]])).decommission(&[1]);
-    op.round();
-    op.request(MovesAction::CancelDecommission(vec![1]), None);
+    let mut op = Operation::new(TestCluster::new().with_brokers(4).with_topic("a", &[&[1, 2]]))
+        .decommission(&[1]);
+    op.run_round();
+    op.send_request(MovesAction::CancelDecommission(vec![1]), None);
     op.reassign(0, Some(&[4, 2]));
-    op.round();
+    op.run_round();
     assert_eq!(
-        (op.finish().state, op.replicas(0), op.configs()),
+        (op.run_until_done().state, op.replicas(0), op.move_configs()),
         (MoveState::Idle, vec![4, 2], vec![])
     );
 }
@@ -464,41 +471,43 @@ fn external_reassignment_after_cancellation_is_not_reverted() {
 #[test]
 fn external_reassignment_pauses_rebalance_of_its_topic() {
     for (topic, state) in [("a", MoveState::Paused), ("b", MoveState::Idle)] {
-        let cluster = TestCluster::new().brokers(2).topic("a", &[&[1, 2], &[2, 1]]);
-        let mut op = Operation::new(cluster.topic("b", &[&[1]]));
-        op.request(MovesAction::Rebalance(vec![topic.to_owned()]), None);
+        let cluster = TestCluster::new().with_brokers(2).with_topic("a", &[&[1, 2], &[2, 1]]);
+        let mut op = Operation::new(cluster.with_topic("b", &[&[1]]));
+        op.send_request(MovesAction::Rebalance(vec![topic.to_owned()]), None);
         op.reassign(0, Some(&[2, 1]));
-        assert_eq!((op.finish().state, op.replicas(0)), (state, vec![2, 1]));
+        assert_eq!((op.run_until_done().state, op.replicas(0)), (state, vec![2, 1]));
     }
 }
 
 #[test]
 fn copy_requires_source_and_destination_sizes() {
-    let cluster =
-        TestCluster::new().brokers(4).topic("a", &[&[1, 2]]).partition("a", 0, &[2], 2, &[]);
+    let cluster = TestCluster::new()
+        .with_brokers(4)
+        .with_topic("a", &[&[1, 2]])
+        .with_partition_state("a", 0, &[2], 2, &[]);
     let mut op = Operation::new(cluster).decommission(&[1]);
-    let mut round_with = |reporting: &[i32]| {
+    let mut run_with_reports = |reporting_brokers: &[i32]| {
         let (image, mut sizes) = (&op.cluster.image, ReplicaSizes::new(op.cluster.now));
-        for broker in ids(reporting) {
+        for broker in broker_ids(reporting_brokers) {
             sizes.add(image, broker, &DescribeLogDirsResponse::default());
         }
-        let (view, intent) = (op.cluster.ctx(0).view, MoveIntent::of(image));
+        let (view, intent) = (op.cluster.decision_context(0).view, MoveIntent::of(image));
         op.scheduler.next_round(&MoveContext { view, intent: &intent, sizes: &sizes, now: 0 })
     };
-    let (round, report) = round_with(&[1, 4]);
+    let (round, report) = run_with_reports(&[1, 4]);
     assert!(round.start.is_empty());
     assert_eq!(report.reasons, ["a-0 waits until broker 2 reports its log directories"]);
     assert_eq!(report.moves[0].bytes, Some(0));
-    assert_eq!(round_with(&[4]).1.moves[0].bytes, None, "no replica has reported its size");
-    assert_eq!(raw_ids(&round_with(&[2, 4]).0.start[0].to), [4, 2]);
+    assert_eq!(run_with_reports(&[4]).1.moves[0].bytes, None, "no replica has reported its size");
+    assert_eq!(raw_ids(&run_with_reports(&[2, 4]).0.start[0].to), [4, 2]);
 }
 
 #[test]
 fn running_copies_fit_on_the_fullest_volume() {
-    let mut op = Operation::decommissioning(4);
+    let mut op = Operation::start_decommission(4);
     op.volumes =
         Some(|broker| if broker == 4 { vec![10_000 * MB, 300 * MB] } else { vec![10_000 * MB] });
-    let report = op.round();
+    let report = op.run_round();
     assert_eq!(
         (op.moving_count(), report.bytes_left, report.seconds_left),
         (2, Some(400 * MB), Some(8))
@@ -510,27 +519,27 @@ fn running_copies_fit_on_the_fullest_volume() {
     );
     op.catch_up();
     op.volumes = Some(|_| vec![10_000 * MB, 100 * MB]);
-    let report = op.round();
+    let report = op.run_round();
     assert_eq!(
         (report.state, report.bytes_done, op.moving_count()),
         (MoveState::Blocked, Some(200 * MB), 0)
     );
     op.volumes = None;
     assert_eq!(
-        (op.finish().state, op.moving_count()),
+        (op.run_until_done().state, op.moving_count()),
         (MoveState::Waiting, 0),
         "not by count once sizes were known"
     );
 }
 
 #[test]
-fn copies_start_by_count_only_if_brokers_keep_failing_to_report() {
-    let mut op = Operation::decommissioning(1);
+fn copies_start_unsized_after_repeated_report_failures() {
+    let mut op = Operation::start_decommission(1);
     let (intent, mut sizes) =
         (MoveIntent::of(&op.cluster.image), ReplicaSizes::new(op.cluster.now));
     sizes.add_failure(BrokerId(4), "it did not respond in time".to_owned());
     let starts = [0, 14_000, 15_000].map(|ms| {
-        let (view, now) = (op.cluster.ctx(0).view, op.cluster.now + ms);
+        let (view, now) = (op.cluster.decision_context(0).view, op.cluster.now + ms);
         let ctx = MoveContext { view, intent: &intent, sizes: &sizes, now };
         op.scheduler.next_round(&ctx).0.start.len()
     });
@@ -539,27 +548,31 @@ fn copies_start_by_count_only_if_brokers_keep_failing_to_report() {
 
 #[test]
 fn stalled_copy_is_blocked_until_throttle_changes() {
-    let mut op = Operation::decommissioning(1);
+    let mut op = Operation::start_decommission(1);
     op.volumes = Some(|_| vec![10_000 * MB]);
-    op.round();
-    assert_eq!(op.round().state, MoveState::Moving);
+    op.run_round();
+    assert_eq!(op.run_round().state, MoveState::Moving);
     op.cluster.advance_ms(STALL_TIMEOUT_MS);
-    let report = op.round();
+    let report = op.run_round();
     assert_eq!(report.state, MoveState::Blocked);
     assert!(report.reasons[0].contains("a-0 has no data on broker 4 after 2 minutes"));
-    op.request(MovesAction::Show, Some(80 * MB));
-    assert_eq!(op.round().state, MoveState::Moving);
+    op.send_request(MovesAction::Show, Some(80 * MB));
+    assert_eq!(op.run_round().state, MoveState::Moving);
 }
 
 #[test]
 fn rebalance_waits_for_restart_then_balances_leaders() {
-    let cluster =
-        || TestCluster::new().brokers(4).topic("a", &[&[1, 2][..]; 8]).topic("b", &[&[1][..]; 4]);
-    let mut op = Operation::new(cluster().fenced(&[4]));
-    op.request(MovesAction::Rebalance(Vec::new()), None);
-    assert_eq!(op.finish().reasons, ["The rebalance waits for broker 4, which is down"]);
+    let cluster = || {
+        TestCluster::new()
+            .with_brokers(4)
+            .with_topic("a", &[&[1, 2][..]; 8])
+            .with_topic("b", &[&[1][..]; 4])
+    };
+    let mut op = Operation::new(cluster().with_fenced_brokers(&[4]));
+    op.send_request(MovesAction::Rebalance(Vec::new()), None);
+    assert_eq!(op.run_until_done().reasons, ["The rebalance waits for broker 4, which is down"]);
     op.cluster.add_broker(4, None);
-    assert_eq!((op.finish().state, op.configs()), (MoveState::Idle, vec![]));
+    assert_eq!((op.run_until_done().state, op.move_configs()), (MoveState::Idle, vec![]));
     let image = &op.cluster.image;
     let loads: Vec<_> = image
         .brokers()
@@ -568,28 +581,28 @@ fn rebalance_waits_for_restart_then_balances_leaders() {
     assert_eq!(loads, [(5, 3); 4]);
 
     let mut op = Operation::new(cluster());
-    op.request(MovesAction::Rebalance(vec!["b".to_owned()]), None);
-    op.finish();
+    op.send_request(MovesAction::Rebalance(vec!["b".to_owned()]), None);
+    op.run_until_done();
     assert_eq!([1, 3].map(|id| op.cluster.image.replica_count(BrokerId(id))), [9, 1]);
 }
 
 #[test]
 fn topic_deletion_and_migration_remove_throttles() {
-    let mut op = Operation::decommissioning(7);
-    op.round();
-    op.cluster.write([RemoveTopicRecord { topic_id: topic_id("a") }]);
-    assert_eq!((op.round().state, op.configs().len()), (MoveState::Empty, 1));
+    let mut op = Operation::start_decommission(7);
+    op.run_round();
+    op.cluster.write_records([RemoveTopicRecord { topic_id: topic_id("a") }]);
+    assert_eq!((op.run_round().state, op.move_configs().len()), (MoveState::Empty, 1));
 
-    let mut op = Operation::decommissioning(7);
-    op.round();
-    op.cluster.write(removal_records(&op.cluster.image));
-    assert_eq!((op.moving_count(), op.configs()), (5, vec![]));
+    let mut op = Operation::start_decommission(7);
+    op.run_round();
+    op.cluster.write_records(removal_records(&op.cluster.image));
+    assert_eq!((op.moving_count(), op.move_configs()), (5, vec![]));
 }
 
 #[test]
 fn alter_configs_cannot_change_move_intent() {
-    let op = Operation::decommissioning(1);
-    let (ctx, resource) = (op.cluster.ctx(0), ConfigResource::cluster());
+    let op = Operation::start_decommission(1);
+    let (ctx, resource) = (op.cluster.decision_context(0), ConfigResource::cluster());
     let alter = |changes: ConfigChanges<'_>| {
         alter::records(
             &ctx,
@@ -622,7 +635,7 @@ fn move_intent_round_trips() {
         name: name.to_owned(),
         value: Some(value.to_owned()),
     };
-    cluster.write([
+    cluster.write_records([
         record("yakt.decommission", "3,4;to=7;fewer-racks"),
         record("yakt.decommission.epochs", "3:-1,4:-1,5:-1"),
         record("yakt.rebalance", "a,b"),

@@ -48,13 +48,14 @@ impl<'a> ThrottleLists<'a> {
     }
 
     /// Saves the entries that a partition has before its move.
-    pub(super) fn save(&mut self, topic: &'a str, index: PartitionIndex) {
+    pub(super) fn save_entries(&mut self, topic: &'a str, index: PartitionIndex) {
         for key in [LEADER_LIST, FOLLOWER_LIST] {
             if let Some(entries) =
                 self.entries(topic, key).filter(|entries| !entries.contains(&(index, MARK)))
             {
-                let saved: Vec<_> = brokers_of(entries, index).collect();
-                entries.extend(saved.into_iter().map(|broker| (saved_index(index), broker)));
+                let saved_brokers: Vec<_> = throttled_brokers(entries, index).collect();
+                entries
+                    .extend(saved_brokers.into_iter().map(|broker| (saved_index(index), broker)));
             }
         }
     }
@@ -64,10 +65,15 @@ impl<'a> ThrottleLists<'a> {
     pub fn throttle(&mut self, topic: &'a str, partition: &Partition) {
         let is_old = |broker: &&BrokerId| !partition.adding.contains(broker);
         let is_recovering = wait_reasons::recovering_replica(self.image, partition).is_some();
-        let old = partition.replicas.iter().filter(is_old).filter(|_| !is_recovering);
-        self.replace(topic, LEADER_LIST, partition.index, old.map(|id| id.0).chain([MARK]));
-        let new = partition.adding.iter().map(|id| id.0);
-        self.replace(topic, FOLLOWER_LIST, partition.index, new.chain([MARK]));
+        let old_replicas = partition.replicas.iter().filter(is_old).filter(|_| !is_recovering);
+        self.replace_entries(
+            topic,
+            LEADER_LIST,
+            partition.index,
+            old_replicas.map(|id| id.0).chain([MARK]),
+        );
+        let new_replicas = partition.adding.iter().map(|id| id.0);
+        self.replace_entries(topic, FOLLOWER_LIST, partition.index, new_replicas.chain([MARK]));
     }
 
     /// Removes the entries of a partition, except those that its remaining replicas had before the move.
@@ -77,10 +83,12 @@ impl<'a> ThrottleLists<'a> {
             |id| partition.is_some_and(|partition| partition.replicas().contains(&BrokerId(id)));
         for key in [LEADER_LIST, FOLLOWER_LIST] {
             if let Some(entries) = self.entries(topic, key) {
-                let restored: Vec<_> =
-                    brokers_of(entries, saved_index(index)).filter(|id| is_replica(*id)).collect();
-                entries.retain(|(other, _)| ![index, saved_index(index)].contains(other));
-                entries.extend(restored.into_iter().map(|broker| (index, broker)));
+                let restored_brokers: Vec<_> = throttled_brokers(entries, saved_index(index))
+                    .filter(|id| is_replica(*id))
+                    .collect();
+                entries
+                    .retain(|(entry_index, _)| ![index, saved_index(index)].contains(entry_index));
+                entries.extend(restored_brokers.into_iter().map(|broker| (index, broker)));
             }
         }
     }
@@ -108,7 +116,7 @@ impl<'a> ThrottleLists<'a> {
         self.lists.into_iter().filter_map(record).collect()
     }
 
-    fn replace(
+    fn replace_entries(
         &mut self,
         topic: &'a str,
         key: &'static str,
@@ -116,9 +124,9 @@ impl<'a> ThrottleLists<'a> {
         brokers: impl IntoIterator<Item = i32>,
     ) {
         if let Some(entries) = self.entries(topic, key) {
-            let saved: Vec<_> = brokers_of(entries, saved_index(index)).collect();
-            entries.retain(|(other, _)| *other != index);
-            entries.extend(brokers.into_iter().chain(saved).map(|broker| (index, broker)));
+            let saved_brokers: Vec<_> = throttled_brokers(entries, saved_index(index)).collect();
+            entries.retain(|(entry_index, _)| *entry_index != index);
+            entries.extend(brokers.into_iter().chain(saved_brokers).map(|broker| (index, broker)));
         }
     }
 
@@ -136,7 +144,7 @@ fn saved_index(index: PartitionIndex) -> PartitionIndex {
     PartitionIndex::MAX.saturating_sub(index)
 }
 
-fn brokers_of(entries: &Entries, index: PartitionIndex) -> impl Iterator<Item = i32> + '_ {
+fn throttled_brokers(entries: &Entries, index: PartitionIndex) -> impl Iterator<Item = i32> + '_ {
     entries.range((index, i32::MIN)..=(index, i32::MAX)).map(|(_, broker)| *broker)
 }
 
@@ -164,15 +172,15 @@ fn parse_entry(entry: &str) -> Option<(PartitionIndex, i32)> {
 
 /// The partitions with the controller's mark, by topic name. Their reassignments may have ended.
 pub fn marked_partitions(image: &Image) -> BTreeSet<(&str, PartitionIndex)> {
-    let mut marked = BTreeSet::new();
+    let mut marked_keys = BTreeSet::new();
     for (resource, config) in
         image.configs().filter(|(resource, _)| resource.kind == ConfigKind::Topic)
     {
         let texts = [LEADER_LIST, FOLLOWER_LIST].into_iter().filter_map(|key| config.get(key));
         let marks = texts.flat_map(list).filter_map(parse_entry).filter(|(_, id)| *id == MARK);
-        marked.extend(marks.map(|(index, _)| (resource.name.as_str(), index)));
+        marked_keys.extend(marks.map(|(index, _)| (resource.name.as_str(), index)));
     }
-    marked
+    marked_keys
 }
 
 /// Whether the controller's rates are set.
@@ -183,10 +191,14 @@ pub fn has_rates(image: &Image) -> bool {
 /// The rate of the moves in bytes per second. A cluster-wide rate that an operator has set with Kafka's tools counts,
 /// before the operation unless the intent names one, and at any time during it.
 pub fn rate(image: &Image, intent: &MoveIntent) -> u64 {
-    let stored = RATES.iter().filter_map(|key| image.config_value(&ConfigResource::cluster(), key));
-    let stored = stored.filter_map(|text| text.trim().parse().ok()).min();
-    let rate =
-        if has_rates(image) { stored.or(intent.throttle) } else { intent.throttle.or(stored) };
+    let stored_rates =
+        RATES.iter().filter_map(|key| image.config_value(&ConfigResource::cluster(), key));
+    let lowest_rate = stored_rates.filter_map(|text| text.trim().parse().ok()).min();
+    let rate = if has_rates(image) {
+        lowest_rate.or(intent.throttle)
+    } else {
+        intent.throttle.or(lowest_rate)
+    };
     rate.unwrap_or(THROTTLE_DEFAULT)
 }
 
@@ -199,9 +211,10 @@ pub(super) fn broker_rate(image: &Image, broker: BrokerId, receives: bool) -> Op
 /// The records that set both rates, and save the previous ones the first time.
 pub fn set_rates(image: &Image, rate: u64) -> Vec<Record> {
     let cluster = ConfigResource::cluster();
-    let previous = RATES.map(|key| image.config_value(&cluster, key).unwrap_or_default()).join("/");
-    let saved = (!has_rates(image)).then_some((SAVED_RATES, previous));
-    let values = saved.into_iter().chain(RATES.map(|key| (key, rate.to_string())));
+    let previous_rates =
+        RATES.map(|key| image.config_value(&cluster, key).unwrap_or_default()).join("/");
+    let saved_rates = (!has_rates(image)).then_some((SAVED_RATES, previous_rates));
+    let values = saved_rates.into_iter().chain(RATES.map(|key| (key, rate.to_string())));
     values.filter_map(|(key, value)| config_change(image, &cluster, key, Some(value))).collect()
 }
 
@@ -218,8 +231,8 @@ pub(super) fn ensure_rates(image: &Image, intent: &MoveIntent) -> Vec<Record> {
 /// The records that bring back the rates from before the operation.
 pub(super) fn restore_rates(image: &Image) -> Vec<Record> {
     let cluster = ConfigResource::cluster();
-    let Some(saved) = image.config_value(&cluster, SAVED_RATES) else { return Vec::new() };
-    let (leader, follower) = saved.split_once('/').unwrap_or_default();
+    let Some(saved_rates) = image.config_value(&cluster, SAVED_RATES) else { return Vec::new() };
+    let (leader, follower) = saved_rates.split_once('/').unwrap_or_default();
     let values = RATES.into_iter().zip([leader, follower]).chain([(SAVED_RATES, "")]);
     let change = |(key, value): (&str, &str)| {
         config_change(image, &cluster, key, (!value.is_empty()).then(|| value.to_owned()))

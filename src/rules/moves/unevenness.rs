@@ -36,30 +36,31 @@ impl SkippedPartitions {
     }
 }
 
-/// The notes on the model after a rebalance. `offline` are the replicas that were in failed log directories.
+/// The notes on the model after a rebalance. `offline_replicas` are the replicas that were in failed log directories.
 pub(super) fn rebalance_notes(
     ctx: &MoveContext<'_>,
     model: &ClusterModel<'_>,
-    skipped: &SkippedPartitions,
-    offline: &[(u32, u32)],
+    skipped_partitions: &SkippedPartitions,
+    offline_replicas: &[(u32, u32)],
 ) -> Vec<String> {
-    let mut notes = failed_directories(model, offline);
-    notes.extend(skipped.0.iter().map(|(reason, (count, first))| {
+    let mut notes = failed_directory_notes(model, offline_replicas);
+    notes.extend(skipped_partitions.0.iter().map(|(reason, (count, first_partition))| {
         format!(
-            "The rebalance leaves out {}, such as {first}: {reason}",
+            "The rebalance leaves out {}, such as {first_partition}: {reason}",
             count_text(*count, "partition")
         )
     }));
     if !ctx.intent.rebalance_limits.is_leaders_only {
-        let replicas = uneven_totals(model, Measure::Replicas).map(|(text, lowest)| {
-            let cause = placement_limit(model, lowest);
-            format!(
-                "{text}: {}",
-                cause.unwrap_or("further moves would make bytes or topics less even")
-            )
-        });
-        let bytes = uneven_totals(model, Measure::Bytes).map(|(text, lowest)| {
-            let cause = placement_limit(model, lowest);
+        let replicas =
+            uneven_totals(model, Measure::Replicas).map(|(text, least_loaded_broker)| {
+                let cause = placement_limit(model, least_loaded_broker);
+                format!(
+                    "{text}: {}",
+                    cause.unwrap_or("further moves would make bytes or topics less even")
+                )
+            });
+        let bytes = uneven_totals(model, Measure::Bytes).map(|(text, least_loaded_broker)| {
+            let cause = placement_limit(model, least_loaded_broker);
             format!(
                 "{text}: {}",
                 cause.unwrap_or("partitions are too large to be divided more evenly")
@@ -92,24 +93,29 @@ pub(super) fn decommission_note(model: &ClusterModel<'_>) -> Option<String> {
     ))
 }
 
-fn failed_directories(model: &ClusterModel<'_>, offline: &[(u32, u32)]) -> Vec<String> {
-    let brokers: BTreeSet<_> = offline.iter().map(|(_, broker)| model.broker(*broker).id).collect();
+fn failed_directory_notes(
+    model: &ClusterModel<'_>,
+    offline_replicas: &[(u32, u32)],
+) -> Vec<String> {
+    let brokers: BTreeSet<_> =
+        offline_replicas.iter().map(|(_, broker)| model.broker(*broker).id).collect();
     let stays = |(partition, broker): &&(u32, u32)| model.replicas(*partition).contains(broker);
-    let staying: Vec<_> = offline.iter().filter(stays).map(|(partition, _)| *partition).collect();
+    let staying_partitions: Vec<_> =
+        offline_replicas.iter().filter(stays).map(|(partition, _)| *partition).collect();
     let mut notes = Vec::new();
     if !brokers.is_empty() {
         notes.push(format!(
             "Brokers with a failed log directory get no replicas while it has any: {}. The plan replaces {} of {} there",
             format_brokers(brokers),
-            offline.len() - staying.len(),
-            count_text(offline.len(), "replica")
+            offline_replicas.len() - staying_partitions.len(),
+            count_text(offline_replicas.len(), "replica")
         ));
     }
-    if !staying.is_empty() {
+    if !staying_partitions.is_empty() {
         notes.push(format!(
             "Replicas stay offline in a failed log directory ({}): their partitions are left out, or no other broker has a \
              suitable rack and the space. Replace the disk and restart the broker, or add a broker",
-            format_partitions(model, &staying)
+            format_partitions(model, &staying_partitions)
         ));
     }
     notes
@@ -119,7 +125,7 @@ fn failed_directories(model: &ClusterModel<'_>, offline: &[(u32, u32)]) -> Vec<S
 fn uneven_totals(model: &ClusterModel<'_>, measure: Measure) -> Option<(String, u32)> {
     let band = LoadBand::new(model, measure);
     let load = |broker: &u32| model.load(*broker, measure);
-    let (lowest, highest) =
+    let (least_loaded_broker, most_loaded_broker) =
         (model.destinations().min_by_key(load)?, model.destinations().max_by_key(load)?);
     let format_load = |broker: u32| {
         let amount = if measure == Measure::Bytes {
@@ -129,17 +135,19 @@ fn uneven_totals(model: &ClusterModel<'_>, measure: Measure) -> Option<(String, 
         };
         format!("{amount} on broker {}", model.broker(broker).id.0)
     };
-    let is_even = (band.contains(load(&lowest)) && band.contains(load(&highest)))
-        || (measure == Measure::Bytes && load(&highest) - load(&lowest) <= model.mean_bytes());
+    let is_even = (band.contains(load(&least_loaded_broker))
+        && band.contains(load(&most_loaded_broker)))
+        || (measure == Measure::Bytes
+            && load(&most_loaded_broker) - load(&least_loaded_broker) <= model.mean_bytes());
     (!is_even).then(|| {
         (
             format!(
                 "{} stay uneven, from {} to {}",
                 measure_name(measure),
-                format_load(lowest),
-                format_load(highest)
+                format_load(least_loaded_broker),
+                format_load(most_loaded_broker)
             ),
-            lowest,
+            least_loaded_broker,
         )
     })
 }
@@ -152,7 +160,7 @@ fn uneven_topics(
     let mut counts = TopicSpread::new(model);
     let name = |topic: u32| model.topics[topic as usize].view.name();
     let is_uneven = |topic: &u32| {
-        counts.count(model, *topic, measure);
+        counts.count_topic(model, *topic, measure);
         !counts.overloaded_brokers(model).is_empty() && ctx.intent.rebalances(name(*topic))
     };
     let uneven: Vec<_> = (0..model.topics.len() as u32).filter(is_uneven).collect();

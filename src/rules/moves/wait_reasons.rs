@@ -87,12 +87,12 @@ impl MoveDelay {
 }
 
 /// Checks what the metadata says about the start of a move.
-pub(super) fn check_start(
+pub(super) fn check_move_start(
     image: &Image,
     intent: &MoveIntent,
     layers: &ConfigLayers<'_>,
     partition: PartitionView<'_>,
-    planned: &PlannedMove,
+    planned_move: &PlannedMove,
 ) -> Result<(), MoveDelay> {
     if partition.is_reassigning() {
         return Err(MoveDelay::AfterRunningMove);
@@ -103,29 +103,34 @@ pub(super) fn check_start(
     let accepts_replicas = |id| {
         image.broker(id).is_some_and(|broker| broker.is_active() && has_uncordoned_dirs(broker))
     };
-    if let Some(broker) = planned.adding().find(|broker| !accepts_replicas(*broker)) {
+    if let Some(broker) = planned_move.adding().find(|broker| !accepts_replicas(*broker)) {
         return Err(MoveDelay::DestinationUnavailable(broker));
     }
-    if rack_spread::forbidden_loss(image, intent, planned).is_some() {
+    if rack_spread::forbidden_loss(image, intent, planned_move).is_some() {
         return Err(MoveDelay::LosesRacks);
     }
     let min_isr = min_isr(image, layers, partition.topic_name());
-    if planned.to.len() < planned.from.len() {
-        return match planned.to.iter().find(|id| !partition.is_in_sync(**id)) {
-            _ if planned.to.len() < min_isr => Err(MoveDelay::BelowMinIsr),
+    if planned_move.to.len() < planned_move.from.len() {
+        return match planned_move.to.iter().find(|id| !partition.is_in_sync(**id)) {
+            _ if planned_move.to.len() < min_isr => Err(MoveDelay::BelowMinIsr),
             Some(broker) => Err(MoveDelay::CatchingUp(*broker)),
             None => Ok(()),
         };
     }
-    if planned.copies() && partition.replica_count() < min_isr && !partition.is_under_replicated() {
+    if planned_move.copies()
+        && partition.replica_count() < min_isr
+        && !partition.is_under_replicated()
+    {
         return Err(MoveDelay::StopsWrites);
     }
     // A move that replaces a replica outside the ISR adds a member to it.
-    if !partition.is_under_replicated() || planned.removing().any(|id| !partition.is_in_sync(id)) {
+    if !partition.is_under_replicated()
+        || planned_move.removing().any(|id| !partition.is_in_sync(id))
+    {
         return Ok(());
     }
     // So does a further replica.
-    if partition.isr_count() < min_isr && !planned.changes_factor() {
+    if partition.isr_count() < min_isr && !planned_move.changes_factor() {
         return Err(MoveDelay::UnderMinIsr);
     }
     recovering_replica(image, &partition.to_owned())
@@ -144,6 +149,7 @@ pub(super) fn recovering_replica(image: &Image, partition: &Partition) -> Option
         let broker = image.broker(id).filter(|broker| broker.is_active());
         broker.zip(partition.directory(id)).is_some_and(|(broker, dir)| is_online(broker, dir))
     };
-    let old = partition.replicas.iter().copied().filter(|id| !partition.adding.contains(id));
-    old.filter(|id| !partition.isr.contains(id)).find(|id| is_healthy(*id))
+    let old_replicas =
+        partition.replicas.iter().copied().filter(|id| !partition.adding.contains(id));
+    old_replicas.filter(|id| !partition.isr.contains(id)).find(|id| is_healthy(*id))
 }

@@ -2,16 +2,16 @@
 
 use super::*;
 
-fn ids(list: &[i32]) -> Vec<BrokerId> {
+fn broker_ids(list: &[i32]) -> Vec<BrokerId> {
     list.iter().copied().map(BrokerId).collect()
 }
 
 /// Three replicas in one directory each (1 in directory 101 and so on).
 fn partition(isr: &[i32], leader: i32) -> Partition {
     Partition {
-        replicas: ids(&[1, 2, 3]),
+        replicas: broker_ids(&[1, 2, 3]),
         directories: (101..104).map(Uuid::from_u128).collect(),
-        isr: ids(isr),
+        isr: broker_ids(isr),
         leader: (leader >= 0).then_some(BrokerId(leader)),
         topic_id: Uuid::from_u128(7),
         index: 0,
@@ -27,7 +27,7 @@ fn partition(isr: &[i32], leader: i32) -> Partition {
 
 struct Case {
     partition: Partition,
-    alive: &'static [i32],
+    alive_brokers: &'static [i32],
     elr: bool,
     min_isr: usize,
     metadata_version: i16,
@@ -35,10 +35,10 @@ struct Case {
 
 impl Case {
     fn new(partition: Partition) -> Self {
-        Self { partition, alive: &[1, 2, 3], elr: true, min_isr: 2, metadata_version: 30 }
+        Self { partition, alive_brokers: &[1, 2, 3], elr: true, min_isr: 2, metadata_version: 30 }
     }
-    fn alive(mut self, alive: &'static [i32]) -> Self {
-        self.alive = alive;
+    fn with_alive_brokers(mut self, alive_brokers: &'static [i32]) -> Self {
+        self.alive_brokers = alive_brokers;
         self
     }
     fn without_elr(mut self) -> Self {
@@ -49,7 +49,7 @@ impl Case {
         self.metadata_version = metadata_version;
         self
     }
-    fn record(
+    fn change_record(
         &self,
         target: impl FnOnce(&mut PartitionChange<'_>),
     ) -> Option<PartitionChangeRecord> {
@@ -57,7 +57,7 @@ impl Case {
             metadata_version: self.metadata_version,
             elr: self.elr,
             min_isr: self.min_isr,
-            acceptable: &|broker| self.alive.contains(&broker.0),
+            acceptable: &|broker| self.alive_brokers.contains(&broker.0),
             is_demoted: &|_| false,
             default_directory: &|broker| Uuid::from_u128(100 + broker.0 as u128),
         };
@@ -67,8 +67,8 @@ impl Case {
     }
     /// The fields of the record that change something, as text.
     #[track_caller]
-    fn check(&self, target: impl FnOnce(&mut PartitionChange<'_>), expected: &str) {
-        assert_eq!(format_record(self.record(target)), expected);
+    fn assert_change(&self, target: impl FnOnce(&mut PartitionChange<'_>), expected: &str) {
+        assert_eq!(format_record(self.change_record(target)), expected);
     }
 }
 
@@ -104,37 +104,44 @@ fn format_record(record: Option<PartitionChangeRecord>) -> String {
 #[test]
 fn shrinking_isr_moves_replicas_to_elr() {
     let isr = |list: &'static [i32]| {
-        move |change: &mut PartitionChange<'_>| change.isr = Cow::Owned(ids(list))
+        move |change: &mut PartitionChange<'_>| change.isr = Cow::Owned(broker_ids(list))
     };
-    Case::new(partition(&[1, 2, 3], 1)).alive(&[1, 2]).check(isr(&[1, 2]), "isr=[1, 2]");
-    Case::new(partition(&[1, 2], 1)).alive(&[1]).check(isr(&[1]), "isr=[1] elr=[2]");
-    let with_elr = |mut partition: Partition, elr: &[i32], last: &[i32]| {
-        partition.elr = ids(elr);
-        partition.last_known_elr = ids(last);
+    Case::new(partition(&[1, 2, 3], 1))
+        .with_alive_brokers(&[1, 2])
+        .assert_change(isr(&[1, 2]), "isr=[1, 2]");
+    Case::new(partition(&[1, 2], 1))
+        .with_alive_brokers(&[1])
+        .assert_change(isr(&[1]), "isr=[1] elr=[2]");
+    let with_elr = |mut partition: Partition, elr: &[i32], last_known_elr: &[i32]| {
+        partition.elr = broker_ids(elr);
+        partition.last_known_elr = broker_ids(last_known_elr);
         partition
     };
     Case::new(with_elr(partition(&[1], 1), &[2], &[]))
-        .alive(&[])
-        .check(isr(&[]), "isr=[] leader=-1 elr=[1, 2] last=[1]");
+        .with_alive_brokers(&[])
+        .assert_change(isr(&[]), "isr=[] leader=-1 elr=[1, 2] last=[1]");
     Case::new(with_elr(partition(&[], -1), &[1, 2], &[1]))
-        .alive(&[2])
-        .check(isr(&[]), "isr=[2] leader=2 elr=[1] last=[]");
-    Case::new(with_elr(partition(&[2], 2), &[1], &[])).check(isr(&[2, 1]), "isr=[2, 1] elr=[]");
+        .with_alive_brokers(&[2])
+        .assert_change(isr(&[]), "isr=[2] leader=2 elr=[1] last=[]");
+    Case::new(with_elr(partition(&[2], 2), &[1], &[]))
+        .assert_change(isr(&[2, 1]), "isr=[2, 1] elr=[]");
     // All brokers returned without their data, so only the last leader can lead again.
-    let lost = with_elr(partition(&[], -1), &[], &[1]);
-    Case::new(lost.clone()).alive(&[2]).check(isr(&[]), "nothing");
-    Case::new(lost).alive(&[1, 2]).check(isr(&[]), "isr=[1] leader=1 recovery=1 last=[]");
+    let lost_partition = with_elr(partition(&[], -1), &[], &[1]);
+    Case::new(lost_partition.clone()).with_alive_brokers(&[2]).assert_change(isr(&[]), "nothing");
+    Case::new(lost_partition)
+        .with_alive_brokers(&[1, 2])
+        .assert_change(isr(&[]), "isr=[1] leader=1 recovery=1 last=[]");
 }
 
 #[test]
 fn unclean_shutdown_removes_replica_from_elr() {
-    let mut leaderless = partition(&[], -1);
-    leaderless.elr = ids(&[1, 2]);
-    leaderless.last_known_elr = ids(&[1]);
-    Case::new(leaderless)
-        .alive(&[])
-        .check(|change| change.unclean_shutdown = Some(BrokerId(2)), "elr=[1]");
-    Case::new(partition(&[2], 2)).alive(&[]).check(
+    let mut leaderless_partition = partition(&[], -1);
+    leaderless_partition.elr = broker_ids(&[1, 2]);
+    leaderless_partition.last_known_elr = broker_ids(&[1]);
+    Case::new(leaderless_partition)
+        .with_alive_brokers(&[])
+        .assert_change(|change| change.unclean_shutdown = Some(BrokerId(2)), "elr=[1]");
+    Case::new(partition(&[2], 2)).with_alive_brokers(&[]).assert_change(
         |change| {
             change.isr = Cow::Borrowed(&[]);
             change.unclean_shutdown = Some(BrokerId(2));
@@ -146,131 +153,149 @@ fn unclean_shutdown_removes_replica_from_elr() {
 #[test]
 fn without_elr_the_last_replica_stays_in_sync() {
     let leave = |change: &mut PartitionChange<'_>| change.isr = Cow::Borrowed(&[]);
-    Case::new(partition(&[1], 1)).without_elr().alive(&[2]).check(leave, "leader=-1");
+    Case::new(partition(&[1], 1))
+        .without_elr()
+        .with_alive_brokers(&[2])
+        .assert_change(leave, "leader=-1");
     let mut leftover = partition(&[1, 2], 1);
-    leftover.elr = ids(&[3]);
+    leftover.elr = broker_ids(&[3]);
     Case::new(leftover)
         .without_elr()
-        .check(|change| change.isr = Cow::Owned(ids(&[1])), "isr=[1] elr=[]");
+        .assert_change(|change| change.isr = Cow::Owned(broker_ids(&[1])), "isr=[1] elr=[]");
 }
 
 #[test]
 fn each_election_type_picks_expected_leader() {
-    let with = |election| move |change: &mut PartitionChange<'_>| change.election = election;
-    let led_by_2 = || Case::new(partition(&[1, 2, 3], 2)).without_elr();
-    led_by_2().check(with(Election::Online), "nothing");
-    led_by_2().check(with(Election::Preferred), "leader=1");
-    led_by_2().alive(&[2, 3]).check(with(Election::Preferred), "nothing");
-    led_by_2().alive(&[3]).check(with(Election::Preferred), "leader=3");
-    led_by_2().alive(&[]).check(with(Election::Preferred), "leader=-1");
+    let with_election =
+        |election| move |change: &mut PartitionChange<'_>| change.election = election;
+    let leader_2_case = || Case::new(partition(&[1, 2, 3], 2)).without_elr();
+    leader_2_case().assert_change(with_election(Election::Online), "nothing");
+    leader_2_case().assert_change(with_election(Election::Preferred), "leader=1");
+    leader_2_case()
+        .with_alive_brokers(&[2, 3])
+        .assert_change(with_election(Election::Preferred), "nothing");
+    leader_2_case()
+        .with_alive_brokers(&[3])
+        .assert_change(with_election(Election::Preferred), "leader=3");
+    leader_2_case()
+        .with_alive_brokers(&[])
+        .assert_change(with_election(Election::Preferred), "leader=-1");
     // The order of the replicas matters, not that of the ISR.
     let out_of_order = || Case::new(partition(&[3, 1], 2)).without_elr();
-    out_of_order().check(with(Election::Online), "leader=1");
+    out_of_order().assert_change(with_election(Election::Online), "leader=1");
 
-    let lost = || Case::new(partition(&[1], -1)).without_elr().alive(&[2, 3]);
-    lost().check(with(Election::Online), "nothing");
-    lost().check(with(Election::Preferred), "nothing");
-    lost().check(with(Election::Unclean), "isr=[2] leader=2 recovery=1");
+    let lost_case = || Case::new(partition(&[1], -1)).without_elr().with_alive_brokers(&[2, 3]);
+    lost_case().assert_change(with_election(Election::Online), "nothing");
+    lost_case().assert_change(with_election(Election::Preferred), "nothing");
+    lost_case().assert_change(with_election(Election::Unclean), "isr=[2] leader=2 recovery=1");
 }
 
 #[test]
 fn recovery_state_is_written_only_on_change() {
-    let mut recovering = partition(&[1], 1);
-    recovering.recovering = true;
-    Case::new(recovering.clone())
-        .alive(&[2])
-        .check(|change| change.election = Election::Unclean, "isr=[2] leader=2");
-    Case::new(recovering).check(|change| change.recovering = false, "recovery=0");
+    let mut recovering_partition = partition(&[1], 1);
+    recovering_partition.recovering = true;
+    Case::new(recovering_partition.clone())
+        .with_alive_brokers(&[2])
+        .assert_change(|change| change.election = Election::Unclean, "isr=[2] leader=2");
+    Case::new(recovering_partition).assert_change(|change| change.recovering = false, "recovery=0");
 }
 
 #[test]
 fn any_change_can_complete_reassignment() {
-    let moving = || {
-        let mut moving = partition(&[1, 2], 1);
-        moving.replicas = ids(&[3, 2, 1]);
-        moving.directories = [103, 102, 101].map(Uuid::from_u128).to_vec();
-        moving.adding = ids(&[3]);
-        moving.removing = ids(&[1]);
-        Case::new(moving)
+    let moving_partition = || {
+        let mut moving_partition = partition(&[1, 2], 1);
+        moving_partition.replicas = broker_ids(&[3, 2, 1]);
+        moving_partition.directories = [103, 102, 101].map(Uuid::from_u128).to_vec();
+        moving_partition.adding = broker_ids(&[3]);
+        moving_partition.removing = broker_ids(&[1]);
+        Case::new(moving_partition)
     };
-    moving().check(|change| change.isr = Cow::Owned(ids(&[1, 2])), "nothing");
-    moving().check(
-        |change| change.isr = Cow::Owned(ids(&[1, 2, 3])),
+    moving_partition()
+        .assert_change(|change| change.isr = Cow::Owned(broker_ids(&[1, 2])), "nothing");
+    moving_partition().assert_change(
+        |change| change.isr = Cow::Owned(broker_ids(&[1, 2, 3])),
         "isr=[2, 3] leader=3 replicas=[3, 2] removing=[] adding=[] directories=[103, 102]",
     );
     // Removed replicas must learn about it, even if the leader stays.
-    let mut shrinking = partition(&[1, 2, 3], 1);
-    shrinking.removing = ids(&[3]);
-    Case::new(shrinking)
-        .check(|_| (), "isr=[1, 2] leader=1 replicas=[1, 2] removing=[] directories=[101, 102]");
+    let mut shrinking_partition = partition(&[1, 2, 3], 1);
+    shrinking_partition.removing = broker_ids(&[3]);
+    Case::new(shrinking_partition).assert_change(
+        |_| (),
+        "isr=[1, 2] leader=1 replicas=[1, 2] removing=[] directories=[101, 102]",
+    );
 }
 
 #[test]
 fn directories_follow_the_replicas() {
     let start = |change: &mut PartitionChange<'_>| {
-        change.replicas = Cow::Owned(ids(&[4, 1, 2, 3]));
-        change.adding = Cow::Owned(ids(&[4]));
+        change.replicas = Cow::Owned(broker_ids(&[4, 1, 2, 3]));
+        change.adding = Cow::Owned(broker_ids(&[4]));
     };
     let case = || Case::new(partition(&[1, 2, 3], 1));
     let fields = "replicas=[4, 1, 2, 3] adding=[4]";
-    case().check(start, &format!("{fields} directories=[104, 101, 102, 103]"));
-    case().at_version(16).check(start, fields);
+    case().assert_change(start, &format!("{fields} directories=[104, 101, 102, 103]"));
+    case().at_version(16).assert_change(start, fields);
     let report = |id| {
         move |change: &mut PartitionChange<'_>| {
             change.directory = Some((BrokerId(2), Uuid::from_u128(id)));
         }
     };
-    case().check(report(102), "nothing");
-    case().check(report(202), "directories=[101, 202, 103]");
+    case().assert_change(report(102), "nothing");
+    case().assert_change(report(202), "directories=[101, 202, 103]");
 }
 
 #[test]
 fn old_versions_bump_epoch_on_isr_shrink() {
-    let shrink = |change: &mut PartitionChange<'_>| change.isr = Cow::Owned(ids(&[1, 2]));
+    let shrink = |change: &mut PartitionChange<'_>| change.isr = Cow::Owned(broker_ids(&[1, 2]));
     let case = || Case::new(partition(&[1, 2, 3], 1)).without_elr();
-    case().at_version(11).check(shrink, "isr=[1, 2] leader=1");
-    case().at_version(12).check(shrink, "isr=[1, 2]");
+    case().at_version(11).assert_change(shrink, "isr=[1, 2] leader=1");
+    case().at_version(12).assert_change(shrink, "isr=[1, 2]");
 }
 
 /// A replica that a reassignment removes deletes its log. If it is added again, it is empty.
 #[test]
 fn removed_replica_is_dropped_from_elr() {
     let reassign = |change: &mut PartitionChange<'_>| {
-        change.isr = Cow::Owned(ids(&[2, 3]));
-        change.adding = Cow::Owned(ids(&[3]));
-        change.removing = Cow::Owned(ids(&[2]));
+        change.isr = Cow::Owned(broker_ids(&[2, 3]));
+        change.adding = Cow::Owned(broker_ids(&[3]));
+        change.removing = Cow::Owned(broker_ids(&[2]));
     };
-    let with_elr = |partition, elr: &[i32]| Partition { elr: ids(elr), ..partition };
-    let moving = with_elr(partition(&[2], 2), &[1]);
+    let with_elr = |partition, elr: &[i32]| Partition { elr: broker_ids(elr), ..partition };
+    let moving_partition = with_elr(partition(&[2], 2), &[1]);
     let expected = "isr=[3] leader=3 replicas=[1, 3] directories=[101, 103]";
-    Case::new(moving).alive(&[2, 3]).check(reassign, expected);
+    Case::new(moving_partition).with_alive_brokers(&[2, 3]).assert_change(reassign, expected);
     // A log can still contain a removed replica in the ELR. It is not eligible when it is added again.
-    let reduced = Partition { replicas: ids(&[1, 3]), ..with_elr(partition(&[3], 3), &[1, 2]) };
+    let reduced_partition =
+        Partition { replicas: broker_ids(&[1, 3]), ..with_elr(partition(&[3], 3), &[1, 2]) };
     let add_again =
-        |change: &mut PartitionChange<'_>| change.replicas = Cow::Owned(ids(&[2, 3, 1]));
-    let record = Case::new(reduced).alive(&[2, 3]).record(add_again).expect("a change");
-    assert_eq!(record.eligible_leader_replicas, Some(ids(&[1])));
+        |change: &mut PartitionChange<'_>| change.replicas = Cow::Owned(broker_ids(&[2, 3, 1]));
+    let record = Case::new(reduced_partition)
+        .with_alive_brokers(&[2, 3])
+        .change_record(add_again)
+        .expect("a change");
+    assert_eq!(record.eligible_leader_replicas, Some(broker_ids(&[1])));
 }
 
 /// The last leader can lead again without being in sync, unless a reassignment removed it.
 #[test]
 fn removed_last_known_leader_is_not_elected() {
     let cancel = |change: &mut PartitionChange<'_>| {
-        change.replicas = Cow::Owned(ids(&[1]));
-        change.isr = Cow::Owned(ids(&[1]));
+        change.replicas = Cow::Owned(broker_ids(&[1]));
+        change.isr = Cow::Owned(broker_ids(&[1]));
     };
     Case::new(partition(&[2], 2))
-        .alive(&[2, 3])
-        .check(cancel, "isr=[1] leader=-1 replicas=[1] directories=[101]");
+        .with_alive_brokers(&[2, 3])
+        .assert_change(cancel, "isr=[1] leader=-1 replicas=[1] directories=[101]");
     // The partition of a log that still contains such a last leader.
-    let lost = || {
-        let replicas = ids(&[1, 3]);
-        let last_known_elr = ids(&[2]);
-        Case::new(Partition { replicas, last_known_elr, ..partition(&[], -1) }).alive(&[2])
+    let lost_case = || {
+        let replicas = broker_ids(&[1, 3]);
+        let last_known_elr = broker_ids(&[2]);
+        Case::new(Partition { replicas, last_known_elr, ..partition(&[], -1) })
+            .with_alive_brokers(&[2])
     };
-    lost().check(|_| (), "last=[]");
+    lost_case().assert_change(|_| (), "last=[]");
     let add_again =
-        |change: &mut PartitionChange<'_>| change.replicas = Cow::Owned(ids(&[2, 1, 3]));
-    let record = lost().record(add_again).expect("a change");
+        |change: &mut PartitionChange<'_>| change.replicas = Cow::Owned(broker_ids(&[2, 1, 3]));
+    let record = lost_case().change_record(add_again).expect("a change");
     assert_eq!((record.leader, record.last_known_elr), (NO_LEADER_CHANGE, Some(vec![])));
 }

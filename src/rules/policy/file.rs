@@ -16,7 +16,7 @@ const QUOTED_MAX: usize = 100;
 
 /// The text of a file in UTF-8 or UTF-16, with or without a byte order mark; otherwise in ISO-8859-1.
 pub fn decode(bytes: &[u8]) -> Result<String, String> {
-    check_size(bytes.len())?;
+    check_file_size(bytes.len())?;
     Ok(match text_normalization::read(bytes).map_err(|error| error.to_string())? {
         Text::Letters(text) => text,
         Text::Bytes(bytes) => match std::str::from_utf8(bytes) {
@@ -28,7 +28,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, String> {
 
 /// The entries of a valid file. The error has one line for each mistake, which begins with the number of its line.
 pub fn parse(text: &str) -> Result<PolicyEntries, String> {
-    check_size(text.len())?;
+    check_file_size(text.len())?;
     let text = keep_backslashes(text);
     let mut entries = PolicyEntries::new();
     let mut line_numbers = BTreeMap::new();
@@ -43,34 +43,36 @@ pub fn parse(text: &str) -> Result<PolicyEntries, String> {
         if (key.is_empty() && value.is_empty()) || key.starts_with('#') {
             continue;
         }
-        if let Some(earlier) = line_numbers.get(key) {
+        if let Some(earlier_line) = line_numbers.get(key) {
             errors.push((
                 line_number,
-                quote(key, value),
-                format!("line {earlier} has the same key"),
+                quote_entry(key, value),
+                format!("line {earlier_line} has the same key"),
             ));
             continue;
         }
         if value.len() > TEXT_BYTES_MAX {
             let reason = format!("a value can have at most {TEXT_BYTES_MAX} bytes");
-            errors.push((line_number, quote(key, value), reason));
+            errors.push((line_number, quote_entry(key, value), reason));
         }
         line_numbers.insert(key.to_owned(), line_number);
         entries.insert(key.to_owned(), value.to_owned());
     }
-    check_count(&entries)?;
-    let invalid = rule::compile(&entries).errors.into_iter();
+    check_entry_count(&entries)?;
+    let compile_errors = rule::compile_rules(&entries).errors.into_iter();
     errors.extend(
-        invalid.map(|(key, reason)| (line_numbers[&key], quote(&key, &entries[&key]), reason)),
+        compile_errors
+            .map(|(key, reason)| (line_numbers[&key], quote_entry(&key, &entries[&key]), reason)),
     );
     errors.sort_by_key(|(number, ..)| *number);
     errors.dedup_by_key(|(number, ..)| *number);
     if errors.is_empty() {
         return Ok(entries);
     }
-    let listed = errors.iter().take(ERRORS_MAX);
-    let mut lines: Vec<_> =
-        listed.map(|(number, entry, reason)| format!("line {number}: {entry}: {reason}")).collect();
+    let listed_errors = errors.iter().take(ERRORS_MAX);
+    let mut lines: Vec<_> = listed_errors
+        .map(|(number, entry, reason)| format!("line {number}: {entry}: {reason}"))
+        .collect();
     if errors.len() > ERRORS_MAX {
         lines.push(format!("and {} more lines with errors", errors.len() - ERRORS_MAX));
     }
@@ -78,19 +80,19 @@ pub fn parse(text: &str) -> Result<PolicyEntries, String> {
 }
 
 /// A file with these entries. [`parse`] returns them again.
-pub(super) fn export(entries: &PolicyEntries) -> String {
+pub(super) fn export_entries(entries: &PolicyEntries) -> String {
     let line = |(key, value): (&String, &String)| format!("{key}={}\n", value.replace('\\', r"\\"));
     entries.iter().map(line).collect()
 }
 
-fn check_count(entries: &PolicyEntries) -> Result<(), String> {
+fn check_entry_count(entries: &PolicyEntries) -> Result<(), String> {
     match entries.len() {
         ..=ENTRIES_MAX => Ok(()),
         count => Err(format!("it has {count} entries, and may have at most {ENTRIES_MAX}")),
     }
 }
 
-fn check_size(bytes: usize) -> Result<(), String> {
+fn check_file_size(bytes: usize) -> Result<(), String> {
     match bytes {
         ..=FILE_BYTES_MAX => Ok(()),
         _ => Err(format!("it is larger than {FILE_BYTES_MAX} bytes")),
@@ -105,21 +107,21 @@ fn keep_backslashes(text: &str) -> String {
     while let Some(c) = chars.next() {
         out.push(c);
         if c == '\\' {
-            let next = chars.next();
-            if next.is_some_and(|c| !"\\\r\n=:#!u".contains(c)) {
+            let next_char = chars.next();
+            if next_char.is_some_and(|c| !"\\\r\n=:#!u".contains(c)) {
                 out.push('\\');
             }
-            out.extend(next);
+            out.extend(next_char);
         }
     }
     out
 }
 
 /// An entry for an error message.
-fn quote(key: &str, value: &str) -> String {
+fn quote_entry(key: &str, value: &str) -> String {
     let entry = if value.is_empty() { key.to_owned() } else { format!("{key}={value}") };
     let printable = entry.chars().map(|c| if c.is_control() { ' ' } else { c });
-    let mut quoted: String = printable.take(QUOTED_MAX).collect();
-    quoted.extend((entry.chars().count() > QUOTED_MAX).then_some('…'));
-    quoted
+    let mut quoted_entry: String = printable.take(QUOTED_MAX).collect();
+    quoted_entry.extend((entry.chars().count() > QUOTED_MAX).then_some('…'));
+    quoted_entry
 }

@@ -1,6 +1,6 @@
 //! Files of rules as people write and save them.
 
-use super::file::{decode, export, parse};
+use super::file::{decode, export_entries, parse};
 use super::values::AllowedValues::{self, Numbers, Range, Texts};
 
 #[test]
@@ -53,8 +53,8 @@ fn parse_error_names_line_and_remedy() {
         assert_eq!(error.lines().count(), 1, "{error}");
     }
     assert!(parse("a.topics=x\na.total.partitions=..5").unwrap_err().starts_with("line 2: "));
-    let many: String = (0..8).map(|number| format!("r{number}.x=1\n")).collect();
-    assert!(parse(&many).unwrap_err().ends_with("\nand 3 more lines with errors"));
+    let many_rules: String = (0..8).map(|number| format!("r{number}.x=1\n")).collect();
+    assert!(parse(&many_rules).unwrap_err().ends_with("\nand 3 more lines with errors"));
 }
 
 #[test]
@@ -71,7 +71,11 @@ fn every_encoding_and_line_end_gives_the_same_rules() {
         utf16(&format!("\u{feff}{}", text.replace('\n', "\r\n"))),
         text.chars().map(|c| c as u8).collect(),
     ] {
-        assert_eq!(export(&parse(&decode(&bytes).unwrap()).unwrap()), expected, "{bytes:?}");
+        assert_eq!(
+            export_entries(&parse(&decode(&bytes).unwrap()).unwrap()),
+            expected,
+            "{bytes:?}"
+        );
     }
 }
 
@@ -80,12 +84,12 @@ fn single_and_doubled_regex_backslashes_are_kept() {
     for text in [r"a.name=prod\.\d{1,3}", r"a.name=prod\\.\\d{1,3}"] {
         let entries = parse(text).unwrap();
         assert_eq!(entries["a.name"], r"prod\.\d{1,3}");
-        assert_eq!(parse(&export(&entries)).unwrap(), entries);
+        assert_eq!(parse(&export_entries(&entries)).unwrap(), entries);
     }
 }
 
 #[test]
-fn values_have_units() {
+fn values_are_parsed_with_units() {
     for (field, text, expected) in [
         ("retention.ms", "7d", Numbers(vec![604_800_000.0])),
         ("retention.ms", "90m .. 1.5 D", Range(Some(5_400_000.0), Some(129_600_000.0))),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use kafka_protocol::error::ResponseError;
 
-use super::values::{CLEANUP_POLICY, TopicDefaultValues, TopicValues, is_retention};
+use super::values::{CLEANUP_POLICY, TopicDefaultValues, TopicValues, is_retention_key};
 use super::violations::{PROTECTED_KEYS, TopicShape, Violation, may_delete_records};
 use super::{PolicyMode, TopicPolicy};
 use crate::ids::{ConfigKind, ConfigResource};
@@ -55,7 +55,7 @@ pub struct PolicyGuard<'a> {
     /// The partitions that the request has created so far.
     added_partitions: usize,
     /// For a protected key, the first protected topic that gets its value from the brokers' defaults.
-    inheriting: BTreeMap<&'static str, Option<&'a str>>,
+    inheriting_topics: BTreeMap<&'static str, Option<&'a str>>,
     violations: BTreeMap<Arc<str>, RuleViolations>,
 }
 
@@ -64,9 +64,9 @@ impl<'a> PolicyGuard<'a> {
     pub fn of(ctx: &DecisionContext<'a>) -> Self {
         Self {
             view: ctx.view,
-            policy: TopicPolicy::cached(&ctx.view, &ctx.soft_state.policy),
+            policy: TopicPolicy::from_cache(&ctx.view, &ctx.soft_state.policy),
             added_partitions: 0,
-            inheriting: BTreeMap::new(),
+            inheriting_topics: BTreeMap::new(),
             violations: BTreeMap::new(),
         }
     }
@@ -74,15 +74,15 @@ impl<'a> PolicyGuard<'a> {
     /// Checks a new topic.
     pub fn check_creation(&mut self, topic: NewTopicShape<'_>) -> Result<(), Refusal> {
         let NewTopicShape { name, partitions, replication_factor, defaults, configs } = topic;
-        let total = self.total_with(partitions);
-        self.check(|policy, report| {
-            let configs = values(configs, &policy.defaults);
+        let total = self.total_partitions_after_adding(partitions);
+        self.check_rules(|policy, report| {
+            let configs = topic_values(configs, &policy.defaults);
             let partitions = Some(partitions);
             let configs = Some(&configs);
-            let after = TopicShape { partitions, replication_factor, configs, defaults };
-            policy.violations(name, None, Some(after), report);
+            let shape_after = TopicShape { partitions, replication_factor, configs, defaults };
+            policy.report_violations(name, None, Some(shape_after), report);
             if partitions > Some(0) {
-                policy.total_violations(name, total, report);
+                policy.report_total_violations(name, total, report);
             }
         })
     }
@@ -94,19 +94,21 @@ impl<'a> PolicyGuard<'a> {
         count: usize,
         replication_factor: usize,
     ) -> Result<(), Refusal> {
-        let total = self.total_with(count);
-        self.check(|policy, report| {
-            let first =
-                topic.partitions().next().map(|partition| reassignment::target_of(partition).len());
+        let total = self.total_partitions_after_adding(count);
+        self.check_rules(|policy, report| {
+            let current_replica_count = topic
+                .partitions()
+                .next()
+                .map(|partition| reassignment::target_replicas(partition).len());
             let shape = |partitions, replication_factor| TopicShape {
                 partitions: Some(partitions),
                 replication_factor,
                 ..TopicShape::default()
             };
-            let before = shape(topic.partition_count(), first);
-            let after = shape(topic.partition_count() + count, Some(replication_factor));
-            policy.violations(topic.name(), Some(before), Some(after), report);
-            policy.total_violations(topic.name(), total, report);
+            let shape_before = shape(topic.partition_count(), current_replica_count);
+            let shape_after = shape(topic.partition_count() + count, Some(replication_factor));
+            policy.report_violations(topic.name(), Some(shape_before), Some(shape_after), report);
+            policy.report_total_violations(topic.name(), total, report);
         })
     }
 
@@ -115,22 +117,24 @@ impl<'a> PolicyGuard<'a> {
         self.added_partitions += count;
     }
 
-    /// Checks a reassignment that changes the number of replicas of a partition from `before` to `after`.
+    /// Checks a reassignment that changes the number of replicas of a partition from `replicas_before` to `replicas_after`.
     pub fn check_replicas(
         &mut self,
         topic: &str,
-        before: usize,
-        after: usize,
+        replicas_before: usize,
+        replicas_after: usize,
     ) -> Result<(), Refusal> {
         let shape =
             |count| Some(TopicShape { replication_factor: Some(count), ..TopicShape::default() });
-        self.check(|policy, report| policy.violations(topic, shape(before), shape(after), report))
+        self.check_rules(|policy, report| {
+            policy.report_violations(topic, shape(replicas_before), shape(replicas_after), report)
+        })
     }
 
     /// Checks the deletion of a topic.
     pub fn check_deletion(&mut self, topic: &str) -> Result<(), Refusal> {
-        self.check(|policy, report| {
-            policy.violations(topic, Some(TopicShape::default()), None, report)
+        self.check_rules(|policy, report| {
+            policy.report_violations(topic, Some(TopicShape::default()), None, report)
         })
     }
 
@@ -138,42 +142,49 @@ impl<'a> PolicyGuard<'a> {
     pub fn check_configs(
         &mut self,
         resource: &ConfigResource,
-        existing: &Overrides<'_>,
+        existing_overrides: &Overrides<'_>,
         records: &[Record],
         topics: &BTreeSet<&str>,
     ) -> Result<(), Refusal> {
         let Some(policy) = self.policy.clone() else { return Ok(()) };
-        let mut resulting = existing.clone();
+        let mut resulting_overrides = existing_overrides.clone();
         for record in records {
             let Record::Config(record) = record else { continue };
             match &record.value {
-                Some(value) => resulting.insert(&record.name, value),
-                None => resulting.remove(&*record.name),
+                Some(value) => resulting_overrides.insert(&record.name, value),
+                None => resulting_overrides.remove(&*record.name),
             };
         }
         match resource.kind {
-            ConfigKind::Topic => self.check(|policy, report| {
-                let (old, new) =
-                    (values(existing, &policy.defaults), values(&resulting, &policy.defaults));
-                policy.violations(
+            ConfigKind::Topic => self.check_rules(|policy, report| {
+                let (old_values, new_values) = (
+                    topic_values(existing_overrides, &policy.defaults),
+                    topic_values(&resulting_overrides, &policy.defaults),
+                );
+                policy.report_violations(
                     &resource.name,
-                    Some(shape_of(&old)),
-                    Some(shape_of(&new)),
+                    Some(shape_from_configs(&old_values)),
+                    Some(shape_from_configs(&new_values)),
                     report,
                 );
             }),
             ConfigKind::Broker => {
                 let view = self.view;
-                let empty = Overrides::new();
+                let no_overrides = Overrides::new();
                 let cluster = cluster_defaults(view.image);
                 let defaults = |layer| {
                     if resource.name.is_empty() {
-                        TopicDefaultValues::new(&view, &empty, layer)
+                        TopicDefaultValues::new(&view, &no_overrides, layer)
                     } else {
                         TopicDefaultValues::new(&view, layer, &cluster)
                     }
                 };
-                self.check_defaults(&policy, &defaults(existing), &defaults(&resulting), topics)
+                self.check_defaults(
+                    &policy,
+                    &defaults(existing_overrides),
+                    &defaults(&resulting_overrides),
+                    topics,
+                )
             }
             ConfigKind::Group | ConfigKind::ClientMetrics => Ok(()),
         }
@@ -188,7 +199,11 @@ impl<'a> PolicyGuard<'a> {
     }
 
     /// The same for a request that can only validate. Then nothing is logged or counted.
-    pub fn save_unless<R>(self, validate_only: bool, decision: Decision<R>) -> Decision<R> {
+    pub fn save_unless_validate_only<R>(
+        self,
+        validate_only: bool,
+        decision: Decision<R>,
+    ) -> Decision<R> {
         if validate_only { decision } else { self.save_in(decision) }
     }
 
@@ -197,15 +212,18 @@ impl<'a> PolicyGuard<'a> {
     fn check_defaults(
         &mut self,
         policy: &TopicPolicy,
-        before: &TopicDefaultValues,
-        after: &TopicDefaultValues,
+        defaults_before: &TopicDefaultValues,
+        defaults_after: &TopicDefaultValues,
         changed_topics: &BTreeSet<&str>,
     ) -> Result<(), Refusal> {
-        let (old, new) = (TopicValues::new([], before), TopicValues::new([], after));
+        let (old_values, new_values) =
+            (TopicValues::new([], defaults_before), TopicValues::new([], defaults_after));
         let image = self.view.image;
         for key in PROTECTED_KEYS {
-            let values = old.by_name(key).zip(new.by_name(key));
-            if !values.is_some_and(|(old, new)| may_delete_records(key, old, new)) {
+            let values = old_values.value_by_name(key).zip(new_values.value_by_name(key));
+            if !values
+                .is_some_and(|(old_value, new_value)| may_delete_records(key, old_value, new_value))
+            {
                 continue;
             }
             let inherits = |topic: &&str| {
@@ -214,21 +232,24 @@ impl<'a> PolicyGuard<'a> {
                     topic_value(CLEANUP_POLICY).is_some_and(|policy| !policy.contains("delete"));
                 // The same request may delete the topic's own values.
                 changed_topics.contains(topic)
-                    || (topic_value(key).is_none() && !(is_retention(key) && is_only_compacted))
+                    || (topic_value(key).is_none() && !(is_retention_key(key) && is_only_compacted))
             };
             let find = || {
                 let names = || image.topics().map(TopicView::name);
-                let enforced = names().filter(|name| policy.is_protected(name)).find(inherits);
-                enforced.or_else(|| {
+                let enforced_topic =
+                    names().filter(|name| policy.is_protected(name)).find(inherits);
+                enforced_topic.or_else(|| {
                     names().filter(|name| policy.warns_of_deletion(name)).find(inherits)
                 })
             };
-            let Some(topic) = *self.inheriting.entry(key).or_insert_with(find) else { continue };
-            self.check(|policy, report| {
-                policy.violations(
+            let Some(topic) = *self.inheriting_topics.entry(key).or_insert_with(find) else {
+                continue;
+            };
+            self.check_rules(|policy, report| {
+                policy.report_violations(
                     topic,
-                    Some(shape_of(&old)),
-                    Some(shape_of(&new)),
+                    Some(shape_from_configs(&old_values)),
+                    Some(shape_from_configs(&new_values)),
                     &mut |violation| {
                         if violation.protected_key() == Some(key) {
                             report(violation);
@@ -245,34 +266,34 @@ impl<'a> PolicyGuard<'a> {
         Ok(())
     }
 
-    fn total_with(&self, partitions: usize) -> usize {
+    fn total_partitions_after_adding(&self, partitions: usize) -> usize {
         self.view.image.counts().partitions + self.added_partitions + partitions
     }
 
     /// Runs a comparison with the rules, notes its violations, and refuses if an enforced rule is among them.
-    fn check(
+    fn check_rules(
         &mut self,
         compare: impl FnOnce(&TopicPolicy, &mut dyn FnMut(Violation<'_>)),
     ) -> Result<(), Refusal> {
         let Some(policy) = &self.policy else { return Ok(()) };
         let mut messages = Vec::new();
         let mut length = 0;
-        let mut omitted = 0;
+        let mut omitted_count = 0;
         compare(policy, &mut |violation| {
             let rule = violation.rule_name();
             let mode = violation.mode();
             let message =
                 || Refusal::new(ResponseError::PolicyViolation, violation.to_string()).text;
-            let first = |rule: &Arc<str>| RuleViolations {
+            let new_violations = |rule: &Arc<str>| RuleViolations {
                 rule: Arc::clone(rule),
                 mode,
                 count: 0,
                 message: message().into_owned(),
             };
-            self.violations.entry(rule).or_insert_with_key(first).count += 1;
+            self.violations.entry(rule).or_insert_with_key(new_violations).count += 1;
             match mode {
                 PolicyMode::Warn => {}
-                PolicyMode::Enforce if length >= MESSAGE_BYTES_MAX => omitted += 1,
+                PolicyMode::Enforce if length >= MESSAGE_BYTES_MAX => omitted_count += 1,
                 PolicyMode::Enforce => {
                     let message = message();
                     length += message.len();
@@ -283,15 +304,20 @@ impl<'a> PolicyGuard<'a> {
         if messages.is_empty() {
             return Ok(());
         }
-        messages.extend((omitted > 0).then(|| format!("Further violations: {omitted}.").into()));
+        messages.extend(
+            (omitted_count > 0).then(|| format!("Further violations: {omitted_count}.").into()),
+        );
         Err(Refusal { code: ResponseError::PolicyViolation, text: messages.join(" ").into() })
     }
 }
 
-fn values<'a>(overrides: &Overrides<'_>, defaults: &'a TopicDefaultValues) -> TopicValues<'a> {
+fn topic_values<'a>(
+    overrides: &Overrides<'_>,
+    defaults: &'a TopicDefaultValues,
+) -> TopicValues<'a> {
     TopicValues::new(overrides.iter().map(|(key, value)| (*key, *value)), defaults)
 }
 
-fn shape_of<'a>(configs: &'a TopicValues<'a>) -> TopicShape<'a> {
+fn shape_from_configs<'a>(configs: &'a TopicValues<'a>) -> TopicShape<'a> {
     TopicShape { configs: Some(configs), ..TopicShape::default() }
 }

@@ -9,7 +9,8 @@ use utoipa::ToSchema;
 use super::values::TopicValues;
 use super::violations::{TopicShape, Violation};
 use super::{
-    PolicyMode, TopicPolicy, file, outdated_voters, protected_by_name, stored_entries, stored_modes,
+    PolicyMode, TopicPolicy, file, outdated_voters, stored_entries, stored_modes,
+    topics_protected_by_name,
 };
 use crate::ids::{ApiKey, ConfigResource, listed};
 use crate::image::{Image, TopicView};
@@ -116,26 +117,26 @@ pub struct PolicyListing {
 }
 
 impl PolicyReport {
-    /// The report of `after`, and its differences to `before`. The ACLs of `view` say what the caller sees.
+    /// The report of `image_after`, and its differences to `image_before`. The ACLs of `view` say what the caller sees.
     pub fn of(
         view: &ReadContext<'_>,
-        before: Option<&Image>,
-        after: &Image,
+        image_before: Option<&Image>,
+        image_after: &Image,
         listing: &PolicyListing,
     ) -> Self {
         let compile = |image| TopicPolicy::of(&ReadContext { image, ..*view });
-        let old = before.map(compile);
-        let policy = compile(after);
-        let mut lists = ReportLists::new(&policy, old.as_ref(), listing);
+        let old_policy = image_before.map(compile);
+        let policy = compile(image_after);
+        let mut lists = ReportLists::new(&policy, old_policy.as_ref(), listing);
         if listing.topic.is_none() {
-            let total = after.counts().partitions;
+            let total = image_after.counts().partitions;
             lists.add_violations(|policy, on_violation| {
-                policy.total_violations("", total, on_violation)
+                policy.report_total_violations("", total, on_violation)
             });
         }
         let authorizer = RequestAuthorizer::of(view, ApiKey::DescribeConfigs);
-        let is_needed = super::is_in_use(after) || before.is_some_and(super::is_in_use);
-        let topics = after.topics_from(listing.topic.as_deref().unwrap_or_default());
+        let is_needed = super::is_in_use(image_after) || image_before.is_some_and(super::is_in_use);
+        let topics = image_after.topics_from(listing.topic.as_deref().unwrap_or_default());
         let is_requested = |topic: &TopicView<'_>| {
             is_needed && listing.topic.as_ref().is_none_or(|name| name == topic.name())
         };
@@ -146,28 +147,32 @@ impl PolicyReport {
                 lists.add_topic(topic.name());
                 if is_allowed(AclOperation::DescribeConfigs) {
                     lists.add_violations(|policy, on_violation| {
-                        compare(policy, after, topic, on_violation)
+                        compare_topic(policy, image_after, topic, on_violation)
                     });
                 }
             }
         }
-        let mut report = lists.into_report(after);
-        report.changes = before.map(|before| changes(before, after)).unwrap_or_default();
-        report.warnings = warnings(&ReadContext { image: after, ..*view }, &policy);
+        let mut report = lists.into_report(image_after);
+        report.changes = image_before
+            .map(|image_before| entry_changes(image_before, image_after))
+            .unwrap_or_default();
+        report.warnings = policy_warnings(&ReadContext { image: image_after, ..*view }, &policy);
         let is_missing = |topic: &&str| {
-            after.topic_by_name(topic).is_none()
+            image_after.topic_by_name(topic).is_none()
                 && authorizer.may_also(AclOperation::Describe, AclResource::Topic(topic))
         };
-        let missing = protected_by_name(after).filter(is_missing).take(listing.limit);
+        let missing_topics =
+            topics_protected_by_name(image_after).filter(is_missing).take(listing.limit);
         report.warnings.extend(
-            missing.map(|topic| format!("Topic {topic} is protected by name, but does not exist.")),
+            missing_topics
+                .map(|topic| format!("Topic {topic} is protected by name, but does not exist.")),
         );
         report
     }
 }
 
 /// Compares an existing topic with the rules. Of partitions with different numbers of replicas, the fewest and the most count.
-fn compare(
+fn compare_topic(
     policy: &TopicPolicy,
     image: &Image,
     topic: TopicView<'_>,
@@ -188,18 +193,23 @@ fn compare(
         configs: Some(&configs),
         ..TopicShape::default()
     };
-    policy.violations(topic.name(), None, Some(shape), on_violation);
+    policy.report_violations(topic.name(), None, Some(shape), on_violation);
     if max_replicas != min_replicas {
         let shape =
             |replication_factor| Some(TopicShape { replication_factor, ..TopicShape::default() });
-        policy.violations(topic.name(), shape(min_replicas), shape(max_replicas), on_violation);
+        policy.report_violations(
+            topic.name(),
+            shape(min_replicas),
+            shape(max_replicas),
+            on_violation,
+        );
     }
 }
 
 /// A report while the topics are read.
 struct ReportLists<'a> {
     policy: &'a TopicPolicy,
-    old: Option<&'a TopicPolicy>,
+    old_policy: Option<&'a TopicPolicy>,
     listing: &'a PolicyListing,
     report: PolicyReport,
     new_violations: Vec<ViolationReport>,
@@ -210,13 +220,13 @@ struct ReportLists<'a> {
 impl<'a> ReportLists<'a> {
     fn new(
         policy: &'a TopicPolicy,
-        old: Option<&'a TopicPolicy>,
+        old_policy: Option<&'a TopicPolicy>,
         listing: &'a PolicyListing,
     ) -> Self {
         let counts = vec![(0, 0); policy.rules.len()];
         Self {
             policy,
-            old,
+            old_policy,
             listing,
             report: PolicyReport::default(),
             new_violations: Vec::new(),
@@ -233,7 +243,7 @@ impl<'a> ReportLists<'a> {
     fn add_topic(&mut self, topic: &str) {
         let matches = self.policy.patterns.matches(topic.as_bytes());
         for (rule, (topics, _)) in self.policy.rules.iter().zip(&mut self.counts) {
-            *topics += usize::from(rule.applies(&matches));
+            *topics += usize::from(rule.applies_to_topic(&matches));
         }
         if self.policy.is_protected(topic) {
             if self.is_listed(self.report.protected_count) {
@@ -244,7 +254,7 @@ impl<'a> ReportLists<'a> {
                 });
             }
             self.report.protected_count += 1;
-        } else if self.old.is_some_and(|old| old.is_protected(topic)) {
+        } else if self.old_policy.is_some_and(|old_policy| old_policy.is_protected(topic)) {
             if self.is_listed(self.report.unprotected_count) {
                 self.report.unprotected.push(topic.to_owned());
             }
@@ -253,21 +263,22 @@ impl<'a> ReportLists<'a> {
     }
 
     fn add_violations(&mut self, compare: impl Fn(&TopicPolicy, &mut dyn FnMut(Violation<'_>))) {
-        let mut previous = BTreeSet::new();
-        if let Some(old) = self.old {
-            compare(old, &mut |violation| {
-                _ = previous.insert((violation.rule_name(), violation.field()))
+        let mut previous_violations = BTreeSet::new();
+        if let Some(old_policy) = self.old_policy {
+            compare(old_policy, &mut |violation| {
+                _ = previous_violations.insert((violation.rule_name(), violation.field_name()))
             });
         }
         compare(self.policy, &mut |violation| {
             let rule = violation.rule_name();
-            let field = violation.field();
-            if let Ok(position) = self.policy.rules.binary_search_by(|other| other.name.cmp(&rule))
+            let field = violation.field_name();
+            if let Ok(position) =
+                self.policy.rules.binary_search_by(|other_rule| other_rule.name.cmp(&rule))
             {
                 self.counts[position].1 += 1;
             }
             let key = (rule, field);
-            let is_new = self.old.is_some() && !previous.contains(&key);
+            let is_new = self.old_policy.is_some() && !previous_violations.contains(&key);
             let PolicyReport { violation_count, new_violation_count, .. } = self.report;
             let position =
                 if is_new { new_violation_count } else { violation_count - new_violation_count };
@@ -305,23 +316,25 @@ impl<'a> ReportLists<'a> {
             let fields = fields.collect();
             self.report.rules.push(RuleReport { name, mode, fields, topic_count, violation_count });
         }
-        PolicyReport { file: file::export(&entries), ..self.report }
+        PolicyReport { file: file::export_entries(&entries), ..self.report }
     }
 }
 
-fn changes(before: &Image, after: &Image) -> Vec<PolicyEntryChange> {
-    let (before, after) = (stored_entries(before), stored_entries(after));
-    let keys: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
-    let changed = keys.into_iter().filter(|key| before.get(*key) != after.get(*key));
+fn entry_changes(image_before: &Image, image_after: &Image) -> Vec<PolicyEntryChange> {
+    let (entries_before, entries_after) =
+        (stored_entries(image_before), stored_entries(image_after));
+    let keys: BTreeSet<&String> = entries_before.keys().chain(entries_after.keys()).collect();
+    let changed_keys =
+        keys.into_iter().filter(|key| entries_before.get(*key) != entries_after.get(*key));
     let change = |key: &String| PolicyEntryChange {
         key: key.clone(),
-        before: before.get(key).cloned(),
-        after: after.get(key).cloned(),
+        before: entries_before.get(key).cloned(),
+        after: entries_after.get(key).cloned(),
     };
-    changed.map(change).collect()
+    changed_keys.map(change).collect()
 }
 
-fn warnings(view: &ReadContext<'_>, policy: &TopicPolicy) -> Vec<String> {
+fn policy_warnings(view: &ReadContext<'_>, policy: &TopicPolicy) -> Vec<String> {
     if !super::is_in_use(view.image) {
         return Vec::new();
     }

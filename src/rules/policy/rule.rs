@@ -84,7 +84,7 @@ pub(super) struct PolicyRule {
     topics: Option<usize>,
     except: Option<usize>,
     /// The expression for the names of new topics, and its text.
-    pub(super) naming: Option<(usize, String)>,
+    pub(super) name_pattern: Option<(usize, String)>,
     pub(super) limits: Vec<(LimitedField, AllowedValues)>,
     pub(super) protects: bool,
     pub(super) total_partitions_max: Option<usize>,
@@ -100,7 +100,7 @@ pub(super) struct CompiledRules {
 
 /// Compiles the valid entries. A rule with an invalid `topics` or `except` is left out as a whole, because it would
 /// apply to other topics than it should.
-pub(super) fn compile(entries: &PolicyEntries) -> CompiledRules {
+pub(super) fn compile_rules(entries: &PolicyEntries) -> CompiledRules {
     let mut by_name: BTreeMap<&str, Vec<(&String, &str, &str)>> = BTreeMap::new();
     let mut rules = Vec::new();
     let mut patterns = Vec::new();
@@ -116,7 +116,7 @@ pub(super) fn compile(entries: &PolicyEntries) -> CompiledRules {
         let has_scope = fields.iter().any(|(_, field, _)| [TOPICS, EXCEPT].contains(field));
         let mut is_usable = true;
         for (key, field, value) in &fields {
-            if let Err(reason) = rule.set(field, value, has_scope, &mut patterns) {
+            if let Err(reason) = rule.set_field(field, value, has_scope, &mut patterns) {
                 is_usable &= ![TOPICS, EXCEPT].contains(field);
                 errors.push(((*key).clone(), reason));
             }
@@ -128,13 +128,19 @@ pub(super) fn compile(entries: &PolicyEntries) -> CompiledRules {
         }
         rules.extend(is_usable.then_some(rule));
     }
-    let anchored = patterns.iter().map(|(_, pattern)| format!(r"\A(?:{pattern})\z"));
-    match RegexSetBuilder::new(anchored).unicode(false).size_limit(PATTERNS_BYTES_MAX).build() {
+    let anchored_patterns = patterns.iter().map(|(_, pattern)| format!(r"\A(?:{pattern})\z"));
+    match RegexSetBuilder::new(anchored_patterns)
+        .unicode(false)
+        .size_limit(PATTERNS_BYTES_MAX)
+        .build()
+    {
         Ok(patterns) => CompiledRules { rules, patterns, errors },
         Err(_) => {
             let reason = "the regular expressions of all rules together are too large";
             errors.extend(patterns.into_iter().map(|(key, _)| (key, reason.to_owned())));
-            rules.retain(|rule| rule.topics.or(rule.except).is_none() && rule.naming.is_none());
+            rules.retain(|rule| {
+                rule.topics.or(rule.except).is_none() && rule.name_pattern.is_none()
+            });
             CompiledRules { rules, patterns: RegexSet::empty(), errors }
         }
     }
@@ -142,13 +148,13 @@ pub(super) fn compile(entries: &PolicyEntries) -> CompiledRules {
 
 impl PolicyRule {
     /// Whether the rule applies to a topic whose name has these matches.
-    pub(super) fn applies(&self, matches: &SetMatches) -> bool {
+    pub(super) fn applies_to_topic(&self, matches: &SetMatches) -> bool {
         self.topics.is_none_or(|index| matches.matched(index))
             && self.except.is_none_or(|index| !matches.matched(index))
     }
 
     /// Sets a field. `patterns` collects the distinct expressions, each with its first key.
-    fn set(
+    fn set_field(
         &mut self,
         field: &str,
         value: &str,
@@ -160,8 +166,10 @@ impl PolicyRule {
         }
         let mut pattern = || {
             // Rules often share an expression, and each match in the set takes time.
-            if let Some(existing) = patterns.iter().position(|(_, existing)| existing == value) {
-                return Ok(existing);
+            if let Some(existing_index) =
+                patterns.iter().position(|(_, existing_index)| existing_index == value)
+            {
+                return Ok(existing_index);
             }
             check_pattern(value)?;
             patterns.push((format!("{}.{field}", self.name), value.to_owned()));
@@ -170,23 +178,23 @@ impl PolicyRule {
         match field {
             TOPICS => self.topics = Some(pattern()?),
             EXCEPT => self.except = Some(pattern()?),
-            NAME => self.naming = Some((pattern()?, value.to_owned())),
+            NAME => self.name_pattern = Some((pattern()?, value.to_owned())),
             MODE => self.mode = PolicyMode::parse(value).ok_or("it must be enforce or warn")?,
             PROTECT => {
-                let parsed = value.to_ascii_lowercase().parse();
-                self.protects = parsed.map_err(|_| "it must be true or false")?;
+                let parsed_flag = value.to_ascii_lowercase().parse();
+                self.protects = parsed_flag.map_err(|_| "it must be true or false")?;
             }
             TOTAL_PARTITIONS if has_scope => {
                 return Err("it counts all topics, so its rule cannot have topics or except".into());
             }
             TOTAL_PARTITIONS => match AllowedValues::parse(field, value)? {
-                AllowedValues::Range(None, Some(max)) => {
-                    self.total_partitions_max = Some(max as usize);
+                AllowedValues::Range(None, Some(max_partitions)) => {
+                    self.total_partitions_max = Some(max_partitions as usize);
                 }
                 _ => return Err("it must be a maximum, such as ..20000".to_owned()),
             },
             _ => {
-                let field = limited_field(field)?;
+                let field = parse_limited_field(field)?;
                 self.limits.push((field, AllowedValues::parse(field.name(), value)?));
             }
         }
@@ -198,7 +206,7 @@ fn split_key(key: &str) -> Result<(&str, &str), String> {
     let is_name_char = |c: char| c.is_alphanumeric() || matches!(c, '-' | '_');
     match key.split_once('.') {
         _ if FIELDS.contains(&key)
-            || key.strip_prefix(CONFIG_PREFIX).and_then(values::position).is_some() =>
+            || key.strip_prefix(CONFIG_PREFIX).and_then(values::topic_key_index).is_some() =>
         {
             Err(format!("the name of a rule is missing, as in all.{key}"))
         }
@@ -213,24 +221,24 @@ fn split_key(key: &str) -> Result<(&str, &str), String> {
     }
 }
 
-fn limited_field(field: &str) -> Result<LimitedField, String> {
+fn parse_limited_field(field: &str) -> Result<LimitedField, String> {
     let suggestion =
         |name: Option<&str>| name.map_or_else(String::new, |name| format!(" Did you mean {name}?"));
     match (field, field.strip_prefix(CONFIG_PREFIX)) {
         (PARTITIONS, _) => Ok(LimitedField::Partitions),
         (REPLICATION_FACTOR, _) => Ok(LimitedField::ReplicationFactor),
-        (_, Some(name)) if values::is_throttle(name) => {
+        (_, Some(name)) if values::is_throttle_key(name) => {
             Err("rules do not apply to throttles".into())
         }
-        (_, Some(name)) => match values::position(name) {
-            Some(key) => Ok(LimitedField::Config(key, values::is_retention(name))),
+        (_, Some(name)) => match values::topic_key_index(name) {
+            Some(key) => Ok(LimitedField::Config(key, values::is_retention_key(name))),
             None => {
                 let hint = suggestion(closest_name(name, TOPIC.iter().map(|key| key.name)));
                 Err(format!("{name} is not a topic configuration.{hint}"))
             }
         },
         (_, None) => {
-            let config = values::position(field).map(|_| format!("{CONFIG_PREFIX}{field}"));
+            let config = values::topic_key_index(field).map(|_| format!("{CONFIG_PREFIX}{field}"));
             let hint = suggestion(config.as_deref().or_else(|| closest_name(field, FIELDS)));
             Err(format!(
                 "{field} is not a field; the fields are {}, config.KEY.{hint}",

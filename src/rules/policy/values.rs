@@ -42,7 +42,9 @@ impl PolicyValue {
     pub(super) fn new(key: &ConfigKey, text: &str) -> Self {
         let text = values::canonical(key, text);
         match text.parse::<f64>() {
-            Ok(number) if is_number(key) => Self::Number(with_unlimited(key.name, number)),
+            Ok(number) if is_numeric_key(key) => {
+                Self::Number(normalize_unlimited(key.name, number))
+            }
             _ => {
                 let mut elements: Vec<String> = list(&text).map(str::to_owned).collect();
                 elements.sort_unstable();
@@ -52,7 +54,7 @@ impl PolicyValue {
     }
 
     /// The value for a message, with the unit of the field.
-    pub(super) fn text(&self, field: &str) -> String {
+    pub(super) fn display_text(&self, field: &str) -> String {
         match self {
             Self::Number(number) => NumberText(*number, field).to_string(),
             Self::Texts(elements) if elements.is_empty() => "empty".to_owned(),
@@ -99,9 +101,9 @@ impl<'a> TopicValues<'a> {
         overrides: impl IntoIterator<Item = (&'k str, &'k str)>,
         defaults: &'a TopicDefaultValues,
     ) -> Self {
-        let overrides = overrides.into_iter().filter(|(name, _)| !is_throttle(name));
+        let overrides = overrides.into_iter().filter(|(name, _)| !is_throttle_key(name));
         let overrides = overrides.filter_map(|(name, text)| {
-            let key = position(name)?;
+            let key = topic_key_index(name)?;
             Some((key, PolicyValue::new(&TOPIC[key], text)))
         });
         Self { overrides: overrides.collect(), defaults }
@@ -109,29 +111,31 @@ impl<'a> TopicValues<'a> {
 
     /// Whether the topic does not set this key.
     pub(super) fn is_default(&self, key: usize) -> bool {
-        self.overrides.iter().all(|(other, _)| *other != key)
+        self.overrides.iter().all(|(override_key, _)| *override_key != key)
     }
 
-    pub(super) fn get(&self, key: usize) -> Option<&PolicyValue> {
-        let configured = self
+    pub(super) fn value_at(&self, key: usize) -> Option<&PolicyValue> {
+        let configured_value = self
             .overrides
             .iter()
-            .find(|(configured, _)| *configured == key)
+            .find(|(override_key, _)| *override_key == key)
             .map(|(_, value)| value);
-        let value = configured.or(self.defaults.0[key].as_ref())?;
+        let value = configured_value.or(self.defaults.0[key].as_ref())?;
         match TOPIC[key].name.strip_prefix("local.") {
-            Some(name) if *value == PolicyValue::Number(SAME_AS_RETENTION) => self.by_name(name),
+            Some(name) if *value == PolicyValue::Number(SAME_AS_RETENTION) => {
+                self.value_by_name(name)
+            }
             _ => Some(value),
         }
     }
 
-    pub(super) fn by_name(&self, name: &str) -> Option<&PolicyValue> {
-        self.get(position(name)?)
+    pub(super) fn value_by_name(&self, name: &str) -> Option<&PolicyValue> {
+        self.value_at(topic_key_index(name)?)
     }
 
     /// Whether `cleanup.policy` includes `delete`. Otherwise the retention has no effect.
     pub(super) fn has_delete_policy(&self) -> bool {
-        let policy = self.by_name(CLEANUP_POLICY);
+        let policy = self.value_by_name(CLEANUP_POLICY);
         matches!(policy, Some(PolicyValue::Texts(policies)) if policies.iter().any(|policies| policies == "delete"))
     }
 }
@@ -150,7 +154,7 @@ impl AllowedValues {
     /// sentence that begins with the entry.
     pub(super) fn parse(field: &str, text: &str) -> Result<Self, String> {
         let key = config_keys::find(TOPIC, field);
-        if let Some(key) = key.filter(|key| !is_number(key)) {
+        if let Some(key) = key.filter(|key| !is_numeric_key(key)) {
             let element = |text: &str| match values::parse(key, trim(text)) {
                 Ok(value) if !trim(text).is_empty() => Ok(value.to_string()),
                 Ok(_) => Err("the list has an empty element".to_owned()),
@@ -167,90 +171,97 @@ impl AllowedValues {
                 Ok(number)
             }
         };
-        let Some((min, max)) = text.split_once("..") else {
+        let Some((lower_bound, upper_bound)) = text.split_once("..") else {
             return text.split(',').map(number).collect::<Result<_, _>>().map(Self::Numbers);
         };
         let end = |text: &str| (!trim(text).is_empty()).then(|| number(text)).transpose();
-        match (end(min)?, end(max)?) {
+        match (end(lower_bound)?, end(upper_bound)?) {
             (None, None) => Err("a range needs at least one end, as in 3.. or ..200".to_owned()),
             (Some(f64::INFINITY), _) => {
                 Err("-1 means unlimited, so it cannot be the lower end of a range".to_owned())
             }
-            (Some(min), Some(max)) if min > max => {
+            (Some(lower_bound), Some(upper_bound)) if lower_bound > upper_bound => {
                 Err("the lower end of the range is above the upper end".to_owned())
             }
-            (min, max) => Ok(Self::Range(min, max)),
+            (lower_bound, upper_bound) => Ok(Self::Range(lower_bound, upper_bound)),
         }
     }
 
     /// How far the value is from what is allowed; 0 if it is allowed. For a list, the number of other elements.
     pub(super) fn distance(&self, value: &PolicyValue) -> f64 {
-        let between = |a: f64, b: f64| if a == b { 0.0 } else { (a - b).abs() };
+        let distance_between = |a: f64, b: f64| if a == b { 0.0 } else { (a - b).abs() };
         match (self, value) {
-            (Self::Range(Some(min), _), PolicyValue::Number(number)) if number < min => {
-                min - number
+            (Self::Range(Some(lower_bound), _), PolicyValue::Number(number))
+                if number < lower_bound =>
+            {
+                lower_bound - number
             }
-            (Self::Range(_, Some(max)), PolicyValue::Number(number)) if number > max => {
-                number - max
+            (Self::Range(_, Some(upper_bound)), PolicyValue::Number(number))
+                if number > upper_bound =>
+            {
+                number - upper_bound
             }
             (Self::Range(..), PolicyValue::Number(_)) => 0.0,
-            (Self::Numbers(allowed), PolicyValue::Number(number)) => {
-                allowed.iter().map(|other| between(*number, *other)).fold(f64::INFINITY, f64::min)
-            }
-            (Self::Texts(allowed), PolicyValue::Texts(elements)) if !elements.is_empty() => {
-                elements.iter().filter(|element| !allowed.contains(element)).count() as f64
+            (Self::Numbers(allowed_numbers), PolicyValue::Number(number)) => allowed_numbers
+                .iter()
+                .map(|allowed_number| distance_between(*number, *allowed_number))
+                .fold(f64::INFINITY, f64::min),
+            (Self::Texts(allowed_texts), PolicyValue::Texts(elements)) if !elements.is_empty() => {
+                elements.iter().filter(|element| !allowed_texts.contains(element)).count() as f64
             }
             _ => f64::INFINITY,
         }
     }
 
     /// What follows "must be" in a message.
-    pub(super) fn text(&self, field: &str) -> String {
+    pub(super) fn display_text(&self, field: &str) -> String {
         let display = |number: &f64| NumberText(*number, field);
-        let one_of = |texts: &[String]| match texts {
+        let format_choices = |texts: &[String]| match texts {
             [only] => only.clone(),
             _ => format!("one of {}", texts.join(", ")),
         };
         match self {
-            Self::Range(Some(min), Some(max)) => {
-                format!("between {} and {}", display(min), display(max))
+            Self::Range(Some(lower_bound), Some(upper_bound)) => {
+                format!("between {} and {}", display(lower_bound), display(upper_bound))
             }
-            Self::Range(Some(min), None) => format!("at least {}", display(min)),
-            Self::Range(None, max) => format!("at most {}", display(&max.unwrap_or(f64::INFINITY))),
-            Self::Numbers(numbers) => one_of(
+            Self::Range(Some(lower_bound), None) => format!("at least {}", display(lower_bound)),
+            Self::Range(None, upper_bound) => {
+                format!("at most {}", display(&upper_bound.unwrap_or(f64::INFINITY)))
+            }
+            Self::Numbers(numbers) => format_choices(
                 &numbers.iter().map(|number| display(number).to_string()).collect::<Vec<_>>(),
             ),
-            Self::Texts(texts) => one_of(texts),
+            Self::Texts(texts) => format_choices(texts),
         }
     }
 }
 
 /// The position of a key in [`TOPIC`].
-pub(super) fn position(name: &str) -> Option<usize> {
+pub(super) fn topic_key_index(name: &str) -> Option<usize> {
     TOPIC.binary_search_by(|key| key.name.cmp(name)).ok()
 }
 
 /// Whether this key lists throttled replicas. Rules never refuse a throttle.
-pub(super) fn is_throttle(name: &str) -> bool {
+pub(super) fn is_throttle_key(name: &str) -> bool {
     name.ends_with(".replication.throttled.replicas")
 }
 
 /// Whether this key limits the age or the size of a log.
-pub(super) fn is_retention(name: &str) -> bool {
+pub(super) fn is_retention_key(name: &str) -> bool {
     matches!(name.strip_prefix("local.").unwrap_or(name), RETENTION_MS | RETENTION_BYTES)
 }
 
-fn is_number(key: &ConfigKey) -> bool {
+fn is_numeric_key(key: &ConfigKey) -> bool {
     matches!(key.kind, ConfigType::Short | ConfigType::Int | ConfigType::Long | ConfigType::Double)
 }
 
 /// Brokers treat every negative retention as unlimited (`UnifiedLog.deleteRetentionSizeBreachedSegments`, 4.3.1).
-fn with_unlimited(field: &str, number: f64) -> f64 {
+fn normalize_unlimited(field: &str, number: f64) -> f64 {
     let is_inherited = number == SAME_AS_RETENTION && field.starts_with("local.");
-    if number < 0.0 && is_retention(field) && !is_inherited { f64::INFINITY } else { number }
+    if number < 0.0 && is_retention_key(field) && !is_inherited { f64::INFINITY } else { number }
 }
 
-fn units(field: &str) -> &'static [(&'static str, f64)] {
+fn field_units(field: &str) -> &'static [(&'static str, f64)] {
     match field.rsplit_once('.') {
         Some((_, "ms")) => TIME_UNITS,
         Some((_, "bytes")) => SIZE_UNITS,
@@ -263,12 +274,13 @@ fn parse_number(field: &str, text: &str, has_fraction: bool) -> Result<f64, Stri
     let (digits, unit) = (&text[..end], trim(&text[end..]));
     // M could mean minutes or months.
     let known_unit =
-        units(field).iter().find(|(name, _)| name.eq_ignore_ascii_case(unit) && unit != "M");
+        field_units(field).iter().find(|(name, _)| name.eq_ignore_ascii_case(unit) && unit != "M");
     let factor = known_unit.map(|(_, factor)| *factor).or_else(|| unit.is_empty().then_some(1.0));
     // 1,000 and 1.000 would otherwise be read as the values 1 and 0, and as 1.
-    let (whole, fraction) = digits.split_once('.').unzip();
-    let whole = whole.unwrap_or(digits);
-    let is_plain = !whole.is_empty() && (whole.len() == 1 || !whole.starts_with('0'));
+    let (integer_part, fraction) = digits.split_once('.').unzip();
+    let integer_part = integer_part.unwrap_or(digits);
+    let is_plain =
+        !integer_part.is_empty() && (integer_part.len() == 1 || !integer_part.starts_with('0'));
     let may_be_fraction =
         fraction.is_none_or(|digits| has_fraction || (known_unit.is_some() && digits.len() < 3));
     let number = digits
@@ -277,9 +289,9 @@ fn parse_number(field: &str, text: &str, has_fraction: bool) -> Result<f64, Stri
         .filter(|number| number.is_finite() && is_plain && may_be_fraction);
     match number.zip(factor) {
         Some((number, _)) if has_fraction => Ok(number),
-        Some((number, factor)) => Ok(with_unlimited(field, (number * factor).round())),
+        Some((number, factor)) => Ok(normalize_unlimited(field, (number * factor).round())),
         None => {
-            let names: Vec<_> = units(field).iter().rev().map(|(name, _)| *name).collect();
+            let names: Vec<_> = field_units(field).iter().rev().map(|(name, _)| *name).collect();
             let units = if names.is_empty() {
                 String::new()
             } else {
@@ -307,7 +319,7 @@ impl fmt::Display for NumberText<'_> {
             return write!(f, "{}", i64::MAX);
         }
         let divides = |factor: f64| factor > 1.0 && number > 0.0 && number % factor == 0.0;
-        match units(field).iter().find(|(_, factor)| divides(*factor)) {
+        match field_units(field).iter().find(|(_, factor)| divides(*factor)) {
             Some((unit, factor)) => write!(f, "{number} ({}{unit})", number / factor),
             None => write!(f, "{number}"),
         }

@@ -1,5 +1,5 @@
 //! Compares a topic, before and after a change, with the rules. Every API and every report uses
-//! [`TopicPolicy::violations`].
+//! [`TopicPolicy::report_violations`].
 
 use std::fmt;
 use std::sync::Arc;
@@ -40,61 +40,71 @@ enum ViolationCause<'a> {
         field: LimitedField,
         value: &'a PolicyValue,
         is_default: bool,
-        allowed: &'a AllowedValues,
+        allowed_values: &'a AllowedValues,
     },
     Deletion,
     ProtectedKey {
         key: &'static str,
-        before: &'a PolicyValue,
-        after: &'a PolicyValue,
+        value_before: &'a PolicyValue,
+        value_after: &'a PolicyValue,
     },
     TotalPartitions {
         total: usize,
-        max: usize,
+        max_partitions: usize,
     },
 }
 
 impl TopicPolicy {
-    /// Reports each violation of a change. Without `before` the topic is new, or is checked as it is; without `after` it
+    /// Reports each violation of a change. Without `shape_before` the topic is new, or is checked as it is; without `shape_after` it
     /// is deleted. A value that violated a rule before may stay, or come nearer to what is allowed.
-    pub(super) fn violations(
+    pub(super) fn report_violations(
         &self,
         topic: &str,
-        before: Option<TopicShape<'_>>,
-        after: Option<TopicShape<'_>>,
+        shape_before: Option<TopicShape<'_>>,
+        shape_after: Option<TopicShape<'_>>,
         report: &mut dyn FnMut(Violation<'_>),
     ) {
         let matches = self.patterns.matches(topic.as_bytes());
-        let (old, new) = (before.map(ShapeValues::new), after.map(ShapeValues::new));
-        if before.is_some() && self.is_protected_by_name(topic) {
-            check_protection(before, after, &mut |cause| {
+        let (old_values, new_values) =
+            (shape_before.map(ShapeValues::new), shape_after.map(ShapeValues::new));
+        if shape_before.is_some() && self.is_protected_by_name(topic) {
+            check_protection(shape_before, shape_after, &mut |cause| {
                 report(Violation { rule: None, topic, cause })
             });
         }
         let is_exempt = is_exempt(topic);
-        for rule in self.rules.iter().filter(|rule| rule.applies(&matches)) {
+        for rule in self.rules.iter().filter(|rule| rule.applies_to_topic(&matches)) {
             let mut report =
                 |cause: ViolationCause<'_>| report(Violation { rule: Some(rule), topic, cause });
             if rule.protects {
-                check_protection(before, after, &mut report);
+                check_protection(shape_before, shape_after, &mut report);
             }
-            let Some(new) = new.as_ref().filter(|_| !is_exempt) else { continue };
-            if let Some((pattern, text)) = &rule.naming
-                && before.is_none()
+            let Some(new_values) = new_values.as_ref().filter(|_| !is_exempt) else { continue };
+            if let Some((pattern, text)) = &rule.name_pattern
+                && shape_before.is_none()
                 && !matches.matched(*pattern)
             {
                 report(ViolationCause::Name(text));
             }
-            for (field, allowed) in &rule.limits {
-                let Some(value) = new.get(*field) else { continue };
-                let distance = allowed.distance(value);
-                let is_no_worse =
-                    |old: &PolicyValue| old == value || distance < allowed.distance(old);
+            for (field, allowed_values) in &rule.limits {
+                let Some(value) = new_values.field_value(*field) else { continue };
+                let distance = allowed_values.distance(value);
+                let is_no_worse = |old_value: &PolicyValue| {
+                    old_value == value || distance < allowed_values.distance(old_value)
+                };
                 if distance > 0.0
-                    && !old.as_ref().and_then(|values| values.get(*field)).is_some_and(is_no_worse)
+                    && !old_values
+                        .as_ref()
+                        .and_then(|values| values.field_value(*field))
+                        .is_some_and(is_no_worse)
                 {
-                    let is_default = new.is_default(*field);
-                    report(ViolationCause::Value { field: *field, value, is_default, allowed });
+                    let is_default = new_values.is_default(*field);
+                    report(ViolationCause::Value {
+                        field: *field,
+                        value,
+                        is_default,
+                        allowed_values,
+                    });
                 }
             }
         }
@@ -102,17 +112,18 @@ impl TopicPolicy {
 
     /// Reports the rules that forbid this number of partitions in the cluster. `topic` gets partitions; it is empty if the
     /// cluster is checked as it is.
-    pub(super) fn total_violations(
+    pub(super) fn report_total_violations(
         &self,
         topic: &str,
         total: usize,
         report: &mut dyn FnMut(Violation<'_>),
     ) {
         for rule in &self.rules {
-            if let Some(max) =
-                rule.total_partitions_max.filter(|max| total > *max && !is_exempt(topic))
+            if let Some(max_partitions) = rule
+                .total_partitions_max
+                .filter(|max_partitions| total > *max_partitions && !is_exempt(topic))
             {
-                let cause = ViolationCause::TotalPartitions { total, max };
+                let cause = ViolationCause::TotalPartitions { total, max_partitions };
                 report(Violation { rule: Some(rule), topic, cause });
             }
         }
@@ -126,28 +137,39 @@ fn is_exempt(topic: &str) -> bool {
 
 /// Reports what a protected topic does not allow.
 fn check_protection(
-    before: Option<TopicShape<'_>>,
-    after: Option<TopicShape<'_>>,
+    shape_before: Option<TopicShape<'_>>,
+    shape_after: Option<TopicShape<'_>>,
     report: &mut dyn FnMut(ViolationCause<'_>),
 ) {
-    let Some(before) = before else { return };
-    let Some(after) = after else { return report(ViolationCause::Deletion) };
-    let Some((old, new)) = before.configs.zip(after.configs) else { return };
+    let Some(shape_before) = shape_before else { return };
+    let Some(shape_after) = shape_after else { return report(ViolationCause::Deletion) };
+    let Some((old_values, new_values)) = shape_before.configs.zip(shape_after.configs) else {
+        return;
+    };
     for key in PROTECTED_KEYS {
-        if let Some((before, after)) = old.by_name(key).zip(new.by_name(key))
-            && may_delete_records(key, before, after)
+        if let Some((value_before, value_after)) =
+            old_values.value_by_name(key).zip(new_values.value_by_name(key))
+            && may_delete_records(key, value_before, value_after)
         {
-            report(ViolationCause::ProtectedKey { key, before, after });
+            report(ViolationCause::ProtectedKey { key, value_before, value_after });
         }
     }
 }
 
 /// Whether this change of one of the [`PROTECTED_KEYS`] can make brokers delete records.
-pub(super) fn may_delete_records(key: &str, before: &PolicyValue, after: &PolicyValue) -> bool {
-    match (before, after) {
-        (PolicyValue::Number(before), PolicyValue::Number(after)) => after < before,
-        _ if key == REMOTE_STORAGE => before != after && after.text(key) == "false",
-        _ => before != after,
+pub(super) fn may_delete_records(
+    key: &str,
+    value_before: &PolicyValue,
+    value_after: &PolicyValue,
+) -> bool {
+    match (value_before, value_after) {
+        (PolicyValue::Number(number_before), PolicyValue::Number(number_after)) => {
+            number_after < number_before
+        }
+        _ if key == REMOTE_STORAGE => {
+            value_before != value_after && value_after.display_text(key) == "false"
+        }
+        _ => value_before != value_after,
     }
 }
 
@@ -170,12 +192,12 @@ impl<'a> ShapeValues<'a> {
         }
     }
 
-    fn get(&self, field: LimitedField) -> Option<&PolicyValue> {
+    fn field_value(&self, field: LimitedField) -> Option<&PolicyValue> {
         match field {
             LimitedField::Partitions => self.partitions.as_ref(),
             LimitedField::ReplicationFactor => self.replication_factor.as_ref(),
             LimitedField::Config(_, true) if !self.has_delete_policy => None,
-            LimitedField::Config(key, _) => self.shape.configs?.get(key),
+            LimitedField::Config(key, _) => self.shape.configs?.value_at(key),
         }
     }
 
@@ -200,7 +222,7 @@ impl Violation<'_> {
     }
 
     /// The field of the rule; for a configuration, its key.
-    pub(super) fn field(&self) -> &'static str {
+    pub(super) fn field_name(&self) -> &'static str {
         match self.cause {
             ViolationCause::Name(_) => rule::NAME,
             ViolationCause::Value { field, .. } => field.name(),
@@ -236,30 +258,30 @@ impl fmt::Display for Violation<'_> {
         }
         match self.cause {
             ViolationCause::Name(pattern) => write!(f, "the name {topic} must match {pattern}."),
-            ViolationCause::Value { field, value, is_default, allowed } => {
+            ViolationCause::Value { field, value, is_default, allowed_values: allowed } => {
                 let field = field.name();
                 let source = if is_default { " by default" } else { "" };
-                let value = value.text(field);
-                let allowed = allowed.text(field);
+                let value = value.display_text(field);
+                let allowed = allowed.display_text(field);
                 write!(f, "{field} of {topic} is {value}{source}, and must be {allowed}.")
             }
             ViolationCause::Deletion => {
                 write!(f, "{topic} is protected, and cannot be deleted.")?;
                 self.write_remedy(f)
             }
-            ViolationCause::ProtectedKey { key, before, after } => {
-                let verb = if values::is_retention(key) { "lowered" } else { "changed" };
-                let (before, after) = (before.text(key), after.text(key));
+            ViolationCause::ProtectedKey { key, value_before: before, value_after: after } => {
+                let verb = if values::is_retention_key(key) { "lowered" } else { "changed" };
+                let (before, after) = (before.display_text(key), after.display_text(key));
                 write!(
                     f,
                     "{topic} is protected, and its {key} cannot be {verb} from {before} to {after}."
                 )?;
                 self.write_remedy(f)
             }
-            ViolationCause::TotalPartitions { total, max } if topic.is_empty() => {
+            ViolationCause::TotalPartitions { total, max_partitions: max } if topic.is_empty() => {
                 write!(f, "total.partitions of the cluster is {total}, and must be at most {max}.")
             }
-            ViolationCause::TotalPartitions { total, max } => write!(
+            ViolationCause::TotalPartitions { total, max_partitions: max } => write!(
                 f,
                 "total.partitions of the cluster would be {total} with {topic}, and must be at most {max}."
             ),

@@ -7,7 +7,7 @@ use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_RSA_SHA256, SignatureAlgorithm
 use serde_json::json;
 
 use super::*;
-use crate::sasl::tests::{TestConnection, clock_at, server};
+use crate::sasl::tests::{TestConnection, clock_at, sasl_server};
 use crate::time_and_random::Ticks;
 
 /// In seconds, as tokens have it.
@@ -52,7 +52,7 @@ impl Issuer {
         key
     }
 
-    fn sign(&self, id: Option<&str>, claims: &Value) -> String {
+    fn sign_token(&self, id: Option<&str>, claims: &Value) -> String {
         let mut header = Header::new(self.algorithm);
         header.kid = id.map(str::to_owned);
         jsonwebtoken::encode(&header, claims, &self.key).expect("signed")
@@ -79,9 +79,13 @@ fn oauth_config(overrides: &[(&str, &str)]) -> OauthKeys {
 }
 
 /// `Ok`: who is in until when; else why not.
-fn login(message: &[u8], config: &OauthKeys, keys: &SigningKeys) -> Result<(String, i64), String> {
+fn verify_login(
+    message: &[u8],
+    config: &OauthKeys,
+    keys: &SigningKeys,
+) -> Result<(String, i64), String> {
     let now = ClockReading { wall: NOW * 1000, ticks: Ticks(0) };
-    match check(message, Some(config), Some(keys), now) {
+    match verify_message(message, Some(config), Some(keys), now) {
         Ok(proof) => Ok((proof.principal, proof.expiry_ms.expect("an end") / 1000 - NOW)),
         Err(rejection) => Err(rejection.detail),
     }
@@ -94,7 +98,7 @@ fn bearer_message(token: &str) -> Vec<u8> {
     })
 }
 
-fn claims() -> Value {
+fn valid_claims() -> Value {
     json!({ "sub": "a", "iat": NOW - 10, "exp": NOW + 60 })
 }
 
@@ -102,7 +106,7 @@ fn claims() -> Value {
 fn only_issuer_signatures_are_accepted() {
     let (ec, rsa) = (Issuer::new(Algorithm::ES256, "e"), Issuer::new(Algorithm::RS256, "r"));
     let keys = signing_keys(&[ec.jwk(), rsa.jwk()]);
-    let unknown = Issuer::new(Algorithm::ES256, "e");
+    let unknown_issuer = Issuer::new(Algorithm::ES256, "e");
     let config = oauth_config(&[]);
     for (issuer, id, expected) in [
         (&ec, Some("e"), Ok(())),
@@ -111,11 +115,11 @@ fn only_issuer_signatures_are_accepted() {
         (&ec, None, Ok(())),
         (&ec, Some("new"), Err("the issuer does not publish")),
         (&ec, Some("r"), Err("the issuer does not publish")),
-        (&unknown, Some("e"), Err("wrong signature")),
-        (&unknown, None, Err("wrong signature")),
+        (&unknown_issuer, Some("e"), Err("wrong signature")),
+        (&unknown_issuer, None, Err("wrong signature")),
     ] {
-        let token = issuer.sign(id, &claims());
-        let actual = login(&bearer_message(&token), &config, &keys);
+        let token = issuer.sign_token(id, &valid_claims());
+        let actual = verify_login(&bearer_message(&token), &config, &keys);
         match expected {
             Ok(()) => assert_eq!(actual, Ok(("User:a".to_owned(), 60))),
             Err(reason) => {
@@ -123,21 +127,22 @@ fn only_issuer_signatures_are_accepted() {
             }
         }
     }
-    let token = ec.sign(None, &claims());
+    let token = ec.sign_token(None, &valid_claims());
     let mut parts = token.split('.');
     let (header, body) = (parts.next().unwrap(), parts.next().unwrap());
     // {"alg":"none"}
-    for forged in [format!("eyJhbGciOiJub25lIn0.{body}."), format!("{header}.{body}."), body.into()]
+    for forged_token in
+        [format!("eyJhbGciOiJub25lIn0.{body}."), format!("{header}.{body}."), body.into()]
     {
-        login(&bearer_message(&forged), &config, &keys).expect_err(&forged);
+        verify_login(&bearer_message(&forged_token), &config, &keys).expect_err(&forged_token);
     }
     // The public key, which everybody has, as a password.
-    let public = rsa.jwk()["n"].as_str().unwrap().as_bytes().to_vec();
-    let secret = EncodingKey::from_secret(&public).expect("a secret");
+    let public_key = rsa.jwk()["n"].as_str().unwrap().as_bytes().to_vec();
+    let secret = EncodingKey::from_secret(&public_key).expect("a secret");
     let mut header = Header::new(Algorithm::HS256);
     header.kid = Some("r".to_owned());
-    let forged = jsonwebtoken::encode(&header, &claims(), &secret).expect("signed");
-    let reason = login(&bearer_message(&forged), &config, &keys).expect_err("forged");
+    let forged_token = jsonwebtoken::encode(&header, &valid_claims(), &secret).expect("signed");
+    let reason = verify_login(&bearer_message(&forged_token), &config, &keys).expect_err("forged");
     assert!(reason.contains("HS256"), "{reason}");
 }
 
@@ -150,61 +155,66 @@ fn valid_token_authenticates_its_user() {
     keys.replace(document.as_bytes()).expect("valid");
     let log_in = |token: String, keys: &Arc<SigningKeys>| {
         let mut connection =
-            TestConnection::new(server(OPTIONS).with_signing_keys(Some(Arc::clone(keys))));
+            TestConnection::new(sasl_server(OPTIONS).with_signing_keys(Some(Arc::clone(keys))));
         let steps = [
-            connection.send("handshake 1 OAUTHBEARER"),
-            connection.login(1, &bearer_message(&token)),
+            connection.send_command("handshake 1 OAUTHBEARER"),
+            connection.send_authenticate(1, &bearer_message(&token)),
         ];
         (steps[1].clone(), connection)
     };
-    let mut claims = claims();
+    let mut claims = valid_claims();
     claims["iat"] = json!(clock_at(0).wall / 1000);
     claims["exp"] = json!(clock_at(0).wall / 1000 + 60);
-    let (outcome, connection) = log_in(issuer.sign(Some("e"), &claims), &keys);
+    let (outcome, connection) = log_in(issuer.sign_token(Some("e"), &claims), &keys);
     assert_eq!((outcome.as_str(), connection.lifetime), ("0 in User:a", 60_000));
     assert!(keys.refresh_requested().now_or_never().is_none());
-    let token = bearer_message(&issuer.sign(Some("new"), &claims));
+    let token = bearer_message(&issuer.sign_token(Some("new"), &claims));
     let mut connection =
-        TestConnection::new(server(OPTIONS).with_signing_keys(Some(Arc::clone(&keys))));
-    connection.send("handshake 1 OAUTHBEARER");
-    assert_eq!(connection.login(1, &token), "again", "its issuer may have taken another key");
+        TestConnection::new(sasl_server(OPTIONS).with_signing_keys(Some(Arc::clone(&keys))));
+    connection.send_command("handshake 1 OAUTHBEARER");
+    assert_eq!(
+        connection.send_authenticate(1, &token),
+        "again",
+        "its issuer may have taken another key"
+    );
     let refresh = keys.request_refresh().expect("there is room");
     assert!(keys.refresh_requested().now_or_never().is_some());
     keys.refresh_done();
     assert!(refresh.now_or_never().is_some() && keys.refresh_requested().now_or_never().is_none());
-    assert_eq!(connection.login(1, &token), "0");
+    assert_eq!(connection.send_authenticate(1, &token), "0");
     assert_eq!(&*connection.token, INVALID_TOKEN_RESPONSE.as_bytes());
     // Whatever comes then: nobody guesses on without waiting.
-    assert_eq!(connection.login(1, b"\x01"), "58 later");
-    let token = issuer.sign(None, &claims);
-    let other = [&b"n,a=b,\x01auth=Bearer "[..], token.as_bytes(), &b"\x01\x01"[..]];
+    assert_eq!(connection.send_authenticate(1, b"\x01"), "58 later");
+    let token = issuer.sign_token(None, &claims);
+    let other_user_message = [&b"n,a=b,\x01auth=Bearer "[..], token.as_bytes(), &b"\x01\x01"[..]];
     let mut connection =
-        TestConnection::new(server(OPTIONS).with_signing_keys(Some(Arc::clone(&keys))));
-    connection.send("handshake 1 OAUTHBEARER");
-    assert_eq!(connection.login(1, &other.concat()), "58 later");
+        TestConnection::new(sasl_server(OPTIONS).with_signing_keys(Some(Arc::clone(&keys))));
+    connection.send_command("handshake 1 OAUTHBEARER");
+    assert_eq!(connection.send_authenticate(1, &other_user_message.concat()), "58 later");
 }
 
 #[test]
 fn waiting_login_uses_refreshed_key() {
-    let (old, new) = (Issuer::new(Algorithm::ES256, "old"), Issuer::new(Algorithm::ES256, "new"));
-    let keys = Arc::new(signing_keys(&[old.jwk()]));
+    let (old_issuer, new_issuer) =
+        (Issuer::new(Algorithm::ES256, "old"), Issuer::new(Algorithm::ES256, "new"));
+    let keys = Arc::new(signing_keys(&[old_issuer.jwk()]));
     let now = clock_at(0).wall / 1000;
     let claims = json!({ "sub": "a", "iat": now, "exp": now + 60 });
-    let token = bearer_message(&new.sign(Some("new"), &claims));
+    let token = bearer_message(&new_issuer.sign_token(Some("new"), &claims));
     for handshake in ["handshake 1 OAUTHBEARER", "handshake 0 OAUTHBEARER"] {
-        keys.replace(json!({ "keys": [old.jwk()] }).to_string().as_bytes()).expect("valid");
+        keys.replace(json!({ "keys": [old_issuer.jwk()] }).to_string().as_bytes()).expect("valid");
         let mut connection =
-            TestConnection::new(server(OPTIONS).with_signing_keys(Some(Arc::clone(&keys))));
-        connection.send(handshake);
+            TestConnection::new(sasl_server(OPTIONS).with_signing_keys(Some(Arc::clone(&keys))));
+        connection.send_command(handshake);
         let mut send_token = || {
             if handshake.contains(" 0 ") {
-                connection.send_raw(&token)
+                connection.send_raw_token(&token)
             } else {
-                connection.login(1, &token)
+                connection.send_authenticate(1, &token)
             }
         };
         assert_eq!(send_token(), "again");
-        let document = json!({ "keys": [old.jwk(), new.jwk()] }).to_string();
+        let document = json!({ "keys": [old_issuer.jwk(), new_issuer.jwk()] }).to_string();
         keys.replace(document.as_bytes()).expect("valid");
         assert!(send_token().ends_with("in User:a"));
     }
@@ -213,24 +223,24 @@ fn waiting_login_uses_refreshed_key() {
 #[test]
 fn token_of_node_user_gets_same_user_role() {
     let issuer = Issuer::new(Algorithm::ES256, "e");
-    let other = Issuer::new(Algorithm::ES256, "e");
+    let other_issuer = Issuer::new(Algorithm::ES256, "e");
     let keys = Arc::new(signing_keys(&[issuer.jwk()]));
     let now = ClockReading { wall: NOW * 1000, ticks: Ticks(0) };
     let is_same_user = |user: &str| {
-        let mut claims = claims();
+        let mut claims = valid_claims();
         claims["sub"] = json!(user);
-        let message = bearer_message(&issuer.sign(None, &claims));
-        check(&message, Some(&oauth_config(&[])), Some(&keys), now)
+        let message = bearer_message(&issuer.sign_token(None, &claims));
+        verify_message(&message, Some(&oauth_config(&[])), Some(&keys), now)
             .map(|proof| proof.role == LoginRole::SameUser)
             .ok()
     };
     assert_eq!(is_same_user("a"), Some(false), "it has no token itself");
     let set_own_token = |issuer: &Issuer| {
         // A new one may be on its way.
-        let expired = json!({ "sub": "a", "iat": NOW - 99, "exp": NOW - 50 });
-        keys.set_own_token(issuer.sign(None, &expired).into_bytes().into());
+        let expired_claims = json!({ "sub": "a", "iat": NOW - 99, "exp": NOW - 50 });
+        keys.set_own_token(issuer.sign_token(None, &expired_claims).into_bytes().into());
     };
-    set_own_token(&other);
+    set_own_token(&other_issuer);
     assert_eq!(is_same_user("a"), Some(false), "its issuer is not accepted here");
     set_own_token(&issuer);
     assert_eq!((is_same_user("a"), is_same_user("b")), (Some(true), Some(false)));
@@ -282,13 +292,16 @@ fn claims_are_evaluated_as_kafka_does() {
         (audience, "aud", json!(7), Some("has an invalid aud")),
         (audience, "aud", json!(["x", 7]), Some("has an invalid aud")),
     ] {
-        let mut claims = claims();
+        let mut claims = valid_claims();
         claims[claim] = value.clone();
         if value.is_null() {
             claims.as_object_mut().unwrap().remove(claim);
         }
-        let actual =
-            login(&bearer_message(&issuer.sign(None, &claims)), &oauth_config(overrides), &keys);
+        let actual = verify_login(
+            &bearer_message(&issuer.sign_token(None, &claims)),
+            &oauth_config(overrides),
+            &keys,
+        );
         match (actual, expected) {
             (Ok((user, _)), None) => assert_eq!(user, "User:a"),
             (Err(reason), Some(expected)) => assert!(reason.contains(expected), "{reason}"),
@@ -309,21 +322,25 @@ fn user_name_is_trimmed_as_in_kafka() {
         ("\u{3000}a", "User:\u{3000}a"),
         ("a\u{85}", "User:a\u{85}"),
     ] {
-        let mut claims = claims();
+        let mut claims = valid_claims();
         claims["sub"] = json!(sub);
-        let actual = login(&bearer_message(&issuer.sign(None, &claims)), &oauth_config(&[]), &keys);
+        let actual = verify_login(
+            &bearer_message(&issuer.sign_token(None, &claims)),
+            &oauth_config(&[]),
+            &keys,
+        );
         assert_eq!(actual.map(|(user, _)| user).as_deref(), Ok(user));
     }
 }
 
 #[test]
 fn bearer_messages_are_parsed() {
-    let read = |text: &'static str| {
+    let parse_message = |text: &'static str| {
         OauthBearerMessage::parse(text.as_bytes()).map(|message| (message.authzid, message.token))
     };
-    assert_eq!(read("n,,\u{1}auth=Bearer t\u{1}\u{1}"), Some(("", "t")));
-    assert_eq!(read("n,a=u,\u{1}x=y\u{1}auth=bearer  t.u\u{1}\u{1}"), Some(("u", "t.u")));
-    for invalid in [
+    assert_eq!(parse_message("n,,\u{1}auth=Bearer t\u{1}\u{1}"), Some(("", "t")));
+    assert_eq!(parse_message("n,a=u,\u{1}x=y\u{1}auth=bearer  t.u\u{1}\u{1}"), Some(("u", "t.u")));
+    for invalid_message in [
         "",
         "\u{1}",
         "n,,\u{1}auth=Bearer t\u{1}",
@@ -333,7 +350,7 @@ fn bearer_messages_are_parsed() {
         "y,,\u{1}auth=Bearer t\u{1}\u{1}",
         "n,u,\u{1}auth=Bearer t\u{1}\u{1}",
     ] {
-        assert_eq!(read(invalid), None, "{invalid:?}");
+        assert_eq!(parse_message(invalid_message), None, "{invalid_message:?}");
     }
 }
 
@@ -345,14 +362,14 @@ fn jwks_keys_of_other_types_are_ignored() {
     let keys = json!({ "keys": [{ "kty": "new", "kid": 7 }, issuer.jwk(), encryption_key, 5] });
     let signing_keys = SigningKeys::default();
     assert_eq!(signing_keys.replace(keys.to_string().as_bytes()), Ok(1));
-    for invalid in ["", "[]", "{}", "{\"keys\": []}", "{\"keys\": [{\"kty\": \"oct\"}]}"] {
-        signing_keys.replace(invalid.as_bytes()).expect_err(invalid);
+    for invalid_jwks in ["", "[]", "{}", "{\"keys\": []}", "{\"keys\": [{\"kty\": \"oct\"}]}"] {
+        signing_keys.replace(invalid_jwks.as_bytes()).expect_err(invalid_jwks);
     }
-    let too_many = json!({ "keys": vec![issuer.jwk(); 101] }).to_string();
-    signing_keys.replace(too_many.as_bytes()).expect_err("too many");
-    let token = issuer.sign(Some("e"), &claims());
+    let too_many_keys = json!({ "keys": vec![issuer.jwk(); 101] }).to_string();
+    signing_keys.replace(too_many_keys.as_bytes()).expect_err("too many");
+    let token = issuer.sign_token(Some("e"), &valid_claims());
     assert!(
-        login(&bearer_message(&token), &oauth_config(&[]), &signing_keys).is_ok(),
+        verify_login(&bearer_message(&token), &oauth_config(&[]), &signing_keys).is_ok(),
         "the keys before stay"
     );
 }

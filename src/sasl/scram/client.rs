@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use super::{ServerFirst, auth_message, escape, xor};
+use super::{ServerFirst, auth_message, escape_name, xor_bytes};
 use crate::rules::derive_scram_keys::{ITERATIONS, ScramHash};
 use crate::sasl::constant_time_eq;
 use crate::settings::sasl::LoginCredentials;
@@ -28,7 +28,7 @@ impl ScramClientFirst {
         login: &LoginCredentials,
         nonce: String,
     ) -> Self {
-        let bare = format!("n={},r={nonce}", escape(&login.username));
+        let bare = format!("n={},r={nonce}", escape_name(&login.username));
         Self { mechanism, nonce, bare }
     }
 
@@ -49,22 +49,22 @@ impl ScramClientFirst {
         if !challenge.nonce.starts_with(&self.nonce) || challenge.nonce.len() == self.nonce.len() {
             return Err("its nonce does not begin with this node's".to_owned());
         }
-        let allowed = *ITERATIONS.start()..=ITERATIONS_MAX;
-        if !allowed.contains(&challenge.iterations) {
+        let allowed_iterations = *ITERATIONS.start()..=ITERATIONS_MAX;
+        if !allowed_iterations.contains(&challenge.iterations) {
             return Err(format!(
                 "it requests {} iterations, more than the limit",
                 challenge.iterations
             ));
         }
         let password = &login.password.0;
-        let salted =
+        let salted_password =
             self.mechanism.salted_password(password, &challenge.salt, challenge.iterations);
         let without_proof = format!("{NO_BINDING},r={}", challenge.nonce);
         let signed_bytes = auth_message(&self.bare, server_first, &without_proof);
-        let client_key = self.mechanism.hmac(&salted, b"Client Key");
+        let client_key = self.mechanism.hmac(&salted_password, b"Client Key");
         let signature = self.mechanism.hmac(&self.mechanism.hash(&client_key), &signed_bytes);
-        let proof = STANDARD.encode(xor(&client_key, &signature));
-        let server_key = self.mechanism.hmac(&salted, b"Server Key");
+        let proof = STANDARD.encode(xor_bytes(&client_key, &signature));
+        let server_key = self.mechanism.hmac(&salted_password, b"Server Key");
         let expected = ScramServerSignature(self.mechanism.hmac(&server_key, &signed_bytes));
         Ok((format!("{without_proof},p={proof}").into_bytes(), expected))
     }
@@ -75,9 +75,10 @@ pub(in crate::sasl) struct ScramServerSignature(Vec<u8>);
 
 impl ScramServerSignature {
     /// Whether the server's last message contains it.
-    pub(in crate::sasl) fn matches(&self, response: &[u8]) -> bool {
-        let signature =
-            response.strip_prefix(b"v=").and_then(|encoded| STANDARD.decode(encoded).ok());
+    pub(in crate::sasl) fn matches_response(&self, response: &[u8]) -> bool {
+        let signature = response
+            .strip_prefix(b"v=")
+            .and_then(|encoded_signature| STANDARD.decode(encoded_signature).ok());
         signature.is_some_and(|signature| constant_time_eq(&signature, &self.0))
     }
 }

@@ -38,40 +38,40 @@ pub(in crate::sasl) struct ScramChallenge {
 
 impl ScramChallenge {
     /// Handles the client's first message.
-    pub(in crate::sasl) fn begin(
+    pub(in crate::sasl) fn handle_client_first(
         mechanism: ScramHash,
         message: &[u8],
-        enabled: &EnabledMechanism,
-        VerificationContext { users, shared, now, .. }: &VerificationContext<'_>,
+        enabled_mechanism: &EnabledMechanism,
+        VerificationContext { users, shared_state: shared, now, .. }: &VerificationContext<'_>,
     ) -> Result<(Self, Vec<u8>), LoginRejection> {
-        let client_first = ClientFirst::parse(message).ok_or_else(malformed_message)?;
+        let client_first = ClientFirst::parse(message).ok_or_else(malformed_message_rejection)?;
         let user = client_first.user;
         if client_first.authzid.is_some_and(|authzid| authzid != user) {
             return Err(LoginRejection::authzid_mismatch(&user));
         }
         let token = client_first.is_token.then(|| users.token(&user)).flatten();
         let token = token.filter(|token| token.ends > now.wall);
-        let stored = if client_first.is_token {
+        let stored_credential = if client_first.is_token {
             None
         } else {
             users
                 .scram(&user, mechanism)
                 .filter(|credential| credential.iterations >= *ITERATIONS.start())
         };
-        let node_login = enabled
+        let node_login = enabled_mechanism
             .own
             .as_ref()
             .filter(|node_login| !client_first.is_token && node_login.username == user);
         let controller_passwords = node_login.into_iter().flat_map(|node_login| {
-            [&node_login.password].into_iter().chain(&enabled.secondary_password).cloned()
+            [&node_login.password].into_iter().chain(&enabled_mechanism.secondary_password).cloned()
         });
-        let is_stored = stored.is_some();
-        let credential = stored.unwrap_or_else(|| ScramCredential {
+        let is_stored = stored_credential.is_some();
+        let credential = stored_credential.unwrap_or_else(|| ScramCredential {
             salt: shared.fake_salt(&user).into(),
             iterations: *ITERATIONS.start(),
             ..ScramCredential::default()
         });
-        let nonce = shared.nonce();
+        let nonce = shared.generate_nonce();
         let salt = STANDARD.encode(&credential.salt.0);
         let server_first =
             format!("r={}{nonce},s={salt},i={}", client_first.nonce, credential.iterations);
@@ -92,12 +92,12 @@ impl ScramChallenge {
     }
 
     /// Checks the proof, and returns the signature that proves the server's knowledge of the password.
-    pub(in crate::sasl) fn finish(
+    pub(in crate::sasl) fn handle_client_final(
         self,
         message: &[u8],
         verification: &VerificationContext<'_>,
     ) -> Result<(Vec<u8>, VerifiedProof), LoginRejection> {
-        let client_final = ClientFinal::parse(message).ok_or_else(malformed_message)?;
+        let client_final = ClientFinal::parse(message).ok_or_else(malformed_message_rejection)?;
         // librdkafka up to 2.0 puts its own part before both. Kafka checks only the end as well
         // (`ScramSaslServer.evaluateResponse`, 4.3.1).
         if !client_final.nonce.ends_with(&self.nonce) {
@@ -116,7 +116,7 @@ impl ScramChallenge {
         };
         let derive = |password: &Secret| {
             let ScramCredential { salt, iterations, .. } = &self.credential;
-            verification.shared.derive_credential(
+            verification.shared_state.derive_credential(
                 self.mechanism,
                 &self.user,
                 password,
@@ -140,7 +140,7 @@ impl ScramChallenge {
                     |password| constant_time_eq(&derive(password).stored_key.0, stored_key);
                 let is_controller = self.controller_passwords.iter().any(matches_stored_key);
                 let role = if is_controller { LoginRole::Controller } else { LoginRole::User };
-                (Some(signature), VerifiedProof::user(&self.user, role))
+                (Some(signature), VerifiedProof::for_user(&self.user, role))
             } else {
                 let signature = self
                     .controller_passwords
@@ -149,7 +149,7 @@ impl ScramChallenge {
                 if signature.is_some() && !verification.is_controller_client {
                     return Err(self.controller_only_rejection());
                 }
-                (signature, VerifiedProof::user(&self.user, LoginRole::ControllerOnly))
+                (signature, VerifiedProof::for_user(&self.user, LoginRole::ControllerOnly))
             };
         let signature = signature.ok_or_else(|| {
             LoginRejection::without_text(self.failure_reason(verification.is_controller_client))
@@ -199,7 +199,7 @@ impl ScramChallenge {
     }
 }
 
-fn malformed_message() -> LoginRejection {
+fn malformed_message_rejection() -> LoginRejection {
     let reason = "its SCRAM message is invalid".to_owned();
     LoginRejection::without_text(reason).with_reason(LoginFailure::Malformed)
 }

@@ -25,7 +25,7 @@ fn run_exchange(
             SaslServerStep::Close(_) => return Err(client.closed()),
         };
         match client.next(response)? {
-            SaslClientStep::Send(next) => request = next,
+            SaslClientStep::Send(next_request) => request = next_request,
             SaslClientStep::Authenticated { renew_after_ms } => {
                 let identity = identity.expect("both know it");
                 let end = identity.session_ends.map(|end| end.ms_since(clock_at(0).ticks));
@@ -48,8 +48,8 @@ fn log_in(
     credentials: &TestCredentials,
     overrides: &[(&str, &str)],
 ) -> Result<AuthenticatedPrincipal, String> {
-    let mut client = SaslClient::new(&keys(outbound, &[]), [3; 32]).expect("it dials");
-    let mut server = server(overrides);
+    let mut client = SaslClient::new(&sasl_keys(outbound, &[]), [3; 32]).expect("it dials");
+    let mut server = sasl_server(overrides);
     let client_first = run_exchange(&mut client, &mut server, credentials)?;
     if client_first.session_ends.is_some() {
         assert_eq!(
@@ -83,7 +83,7 @@ fn controller_role_requires_the_jaas_entry_password() {
     use LoginRole::{Controller, ControllerOnly, User};
     const SCRAM_JAAS_KEY: &str = "listener.name.c.scram-sha-512.sasl.jaas.config";
     let scram = Mechanism::ScramSha512;
-    for (committed, entry, role) in [
+    for (committed_password, entry, role) in [
         (Some("s"), "username=c password=s", Some(Controller)),
         // The user has another password by now: this one is for controllers alone.
         (Some("new"), "username=c password=s", Some(ControllerOnly)),
@@ -98,13 +98,17 @@ fn controller_role_requires_the_jaas_entry_password() {
         (None, "username=other password=s secondary_password=s", None),
     ] {
         let credentials =
-            committed.iter().fold(TestCredentials::default(), |credentials, password| {
+            committed_password.iter().fold(TestCredentials::default(), |credentials, password| {
                 credentials.with_user("c", ScramHash::Sha512, password)
             });
         let entry = format!("{SCRAM} {entry};");
         let actual =
             log_in(scram, &credentials, &[(SCRAM_JAAS_KEY, &entry)]).map(|identity| identity.role);
-        assert_eq!(actual.as_ref().ok(), role.as_ref(), "{committed:?}, {entry}: {actual:?}");
+        assert_eq!(
+            actual.as_ref().ok(),
+            role.as_ref(),
+            "{committed_password:?}, {entry}: {actual:?}"
+        );
     }
     const PLAIN_JAAS_KEY: &str = "listener.name.c.plain.sasl.jaas.config";
     for (entry, role) in [
@@ -126,29 +130,29 @@ fn controller_role_requires_the_jaas_entry_password() {
 /// Kafka refuses it, too.
 #[test]
 fn controller_only_password_is_rejected_for_clients() {
-    let unchanged = |text| text;
-    for committed in [None, Some("new")] {
-        let mut connection = TestConnection::new(server(&[]));
-        if let Some(password) = committed {
+    let keep_text = |text| text;
+    for committed_password in [None, Some("new")] {
+        let mut connection = TestConnection::new(sasl_server(&[]));
+        if let Some(password) = committed_password {
             connection.credentials =
                 TestCredentials::default().with_user("c", ScramHash::Sha256, password);
             assert_eq!(
-                scram_login(&mut connection, "n,,n=c,r=x", password, unchanged),
+                scram_login(&mut connection, "n,,n=c,r=x", password, keep_text),
                 "0 in User:c"
             );
-            connection.server = server(&[]);
+            connection.server = sasl_server(&[]);
         }
         assert_eq!(
-            scram_login(&mut connection, "n,,n=c,r=x", "s", unchanged),
+            scram_login(&mut connection, "n,,n=c,r=x", "s", keep_text),
             "58 later",
-            "{committed:?}"
+            "{committed_password:?}"
         );
     }
     // A command says what to do instead.
-    let mut command = SaslKeys::clone(&keys(Mechanism::ScramSha256, &[]));
+    let mut command = SaslKeys::clone(&sasl_keys(Mechanism::ScramSha256, &[]));
     command.enabled.clear();
     let mut client = SaslClient::new(&command, [3; 32]).expect("it dials");
-    let error = run_exchange(&mut client, &mut server(&[]), &TestCredentials::default())
+    let error = run_exchange(&mut client, &mut sasl_server(&[]), &TestCredentials::default())
         .expect_err("refused");
     assert!(error.contains("kafka-configs --alter --entity-type users --entity-name c"), "{error}");
 }
@@ -173,7 +177,7 @@ fn client_error_names_the_misconfiguration() {
             .expect_err(expected);
         assert!(error.contains(expected), "{error}");
     }
-    let mut client = SaslClient::new(&keys(Mechanism::Plain, &[]), [3; 32]).expect("it dials");
+    let mut client = SaslClient::new(&sasl_keys(Mechanism::Plain, &[]), [3; 32]).expect("it dials");
     client.correlation = 6;
     client.begin();
     // What a listener without SASL answers.
@@ -189,8 +193,8 @@ fn client_error_names_the_misconfiguration() {
 #[test]
 fn client_rejects_forged_server_signature() {
     let mut client =
-        SaslClient::new(&keys(Mechanism::ScramSha256, &[]), [3; 32]).expect("it dials");
-    let mut server = server(&[]);
+        SaslClient::new(&sasl_keys(Mechanism::ScramSha256, &[]), [3; 32]).expect("it dials");
+    let mut server = sasl_server(&[]);
     let mut frame = client.begin();
     for _ in 0..2 {
         let SaslServerStep::Send(response) =
@@ -198,20 +202,21 @@ fn client_rejects_forged_server_signature() {
         else {
             panic!("a step is missing");
         };
-        let SaslClientStep::Send(next) = client.next(response).expect("so far it is right") else {
+        let SaslClientStep::Send(next_request) = client.next(response).expect("so far it is right")
+        else {
             panic!("a step is missing");
         };
-        frame = next;
+        frame = next_request;
     }
     let SaslServerStep::Authenticated(response, _) =
         server.take(frame, &TestCredentials::default(), clock_at(0))
     else {
         panic!("it is in");
     };
-    let mut forged = response.to_vec();
-    let index = forged.windows(2).position(|window| window == b"v=").expect("a signature");
-    forged[index + 2] ^= 1;
-    let error = client.next(forged.into()).expect_err("forged");
+    let mut forged_response = response.to_vec();
+    let index = forged_response.windows(2).position(|window| window == b"v=").expect("a signature");
+    forged_response[index + 2] ^= 1;
+    let error = client.next(forged_response.into()).expect_err("forged");
     assert!(error.contains("does not know the password itself"), "{error}");
 }
 
@@ -223,8 +228,8 @@ fn scram_login(
     change: fn(String) -> String,
 ) -> String {
     let mechanism = ScramHash::Sha256;
-    assert_eq!(connection.send("handshake 1 SCRAM-SHA-256"), "0");
-    let outcome = connection.login(1, client_first.as_bytes());
+    assert_eq!(connection.send_command("handshake 1 SCRAM-SHA-256"), "0");
+    let outcome = connection.send_authenticate(1, client_first.as_bytes());
     if outcome != "0" {
         return outcome;
     }
@@ -232,36 +237,37 @@ fn scram_login(
     let challenge = scram::ServerFirst::parse(&server_first).expect("a challenge");
     let without_proof = change(format!("c=biws,r={}", challenge.nonce));
     let bare = client_first.splitn(3, ',').last().unwrap();
-    let signed = [bare, &server_first, &without_proof].join(",");
-    let salted =
+    let auth_message = [bare, &server_first, &without_proof].join(",");
+    let salted_password =
         mechanism.salted_password(password.as_bytes(), &challenge.salt, challenge.iterations);
-    let key = mechanism.hmac(&salted, b"Client Key");
-    let signature = mechanism.hmac(&mechanism.hash(&key), signed.as_bytes());
+    let key = mechanism.hmac(&salted_password, b"Client Key");
+    let signature = mechanism.hmac(&mechanism.hash(&key), auth_message.as_bytes());
     let proof: Vec<u8> = key.iter().zip(signature).map(|(a, b)| a ^ b).collect();
-    connection.login(1, format!("{without_proof},p={}", STANDARD.encode(proof)).as_bytes())
+    connection
+        .send_authenticate(1, format!("{without_proof},p={}", STANDARD.encode(proof)).as_bytes())
 }
 
 #[test]
 fn scram_messages_are_validated_as_in_kafka() {
-    let unchanged = |text| text;
+    let keep_text = |text| text;
     for (client_first, password, change, expected) in [
-        ("n,,n=a,r=x", "pw", unchanged as fn(String) -> String, "0 in User:a"),
-        ("n,a=a,n=a,r=x", "pw", unchanged, "0 in User:a"),
-        ("n,a=b,n=a,r=x", "pw", unchanged, "58 later"),
-        ("n,,n=a,r=x,ext=1", "pw", unchanged, "0 in User:a"),
-        ("n,,n=a,r=x,tokenauth=false", "pw", unchanged, "0 in User:a"),
-        ("n,,n=a,r=x,tokenauth=true", "pw", unchanged, "58 later"),
-        ("n,,n=a=2C=3Dö,r=x", "pö", unchanged, "0 in User:a,=ö"),
-        ("n,,n=a,r=x", "wrong", unchanged, "58 later"),
-        ("n,,n=a,r=x", "", unchanged, "58 later"),
-        ("n,,n=nobody,r=x", "pw", unchanged, "58 later"),
-        ("y,,n=a,r=x", "pw", unchanged, "58 later"),
-        ("p=tls-unique,,n=a,r=x", "pw", unchanged, "58 later"),
-        ("n,,m=1,n=a,r=x", "pw", unchanged, "58 later"),
-        ("n,,n=a=2,r=x", "pw", unchanged, "58 later"),
-        ("n,,n=,r=x", "pw", unchanged, "58 later"),
-        ("n,,n=a,r=", "pw", unchanged, "58 later"),
-        ("n,,n=a", "pw", unchanged, "58 later"),
+        ("n,,n=a,r=x", "pw", keep_text as fn(String) -> String, "0 in User:a"),
+        ("n,a=a,n=a,r=x", "pw", keep_text, "0 in User:a"),
+        ("n,a=b,n=a,r=x", "pw", keep_text, "58 later"),
+        ("n,,n=a,r=x,ext=1", "pw", keep_text, "0 in User:a"),
+        ("n,,n=a,r=x,tokenauth=false", "pw", keep_text, "0 in User:a"),
+        ("n,,n=a,r=x,tokenauth=true", "pw", keep_text, "58 later"),
+        ("n,,n=a=2C=3Dö,r=x", "pö", keep_text, "0 in User:a,=ö"),
+        ("n,,n=a,r=x", "wrong", keep_text, "58 later"),
+        ("n,,n=a,r=x", "", keep_text, "58 later"),
+        ("n,,n=nobody,r=x", "pw", keep_text, "58 later"),
+        ("y,,n=a,r=x", "pw", keep_text, "58 later"),
+        ("p=tls-unique,,n=a,r=x", "pw", keep_text, "58 later"),
+        ("n,,m=1,n=a,r=x", "pw", keep_text, "58 later"),
+        ("n,,n=a=2,r=x", "pw", keep_text, "58 later"),
+        ("n,,n=,r=x", "pw", keep_text, "58 later"),
+        ("n,,n=a,r=", "pw", keep_text, "58 later"),
+        ("n,,n=a", "pw", keep_text, "58 later"),
         // Lies about the channel do no harm, since nothing is bound to it.
         ("n,,n=a,r=x", "pw", |text| text.replace("biws", "eSws"), "0 in User:a"),
         ("n,,n=a,r=x", "pw", |text| text + ",ext=1", "0 in User:a"),
@@ -269,7 +275,7 @@ fn scram_messages_are_validated_as_in_kafka() {
         ("n,,n=a,r=x", "pw", |text| text + "x", "58 later"),
         ("n,,n=a,r=x", "pw", |text| text.replace("c=biws,", ""), "58 later"),
     ] {
-        let mut connection = TestConnection::new(server(&[]));
+        let mut connection = TestConnection::new(sasl_server(&[]));
         connection.credentials = TestCredentials::default()
             .with_user("a", ScramHash::Sha256, "pw")
             .with_user("a,=ö", ScramHash::Sha256, "pö");
@@ -284,10 +290,10 @@ fn scram_messages_are_validated_as_in_kafka() {
 #[test]
 fn scram_challenge_hides_which_users_exist() {
     let challenge = |user: &str| {
-        let mut connection = TestConnection::new(server(&[]));
+        let mut connection = TestConnection::new(sasl_server(&[]));
         connection.credentials = TestCredentials::default().with_user("a", ScramHash::Sha256, "pw");
-        connection.send("handshake 1 SCRAM-SHA-256");
-        assert_eq!(connection.login(1, format!("n,,n={user},r=x").as_bytes()), "0");
+        connection.send_command("handshake 1 SCRAM-SHA-256");
+        assert_eq!(connection.send_authenticate(1, format!("n,,n={user},r=x").as_bytes()), "0");
         let text = String::from_utf8(connection.token.to_vec()).unwrap();
         text.split_once(",s=").expect("a salt").1.to_owned()
     };
@@ -298,7 +304,7 @@ fn scram_challenge_hides_which_users_exist() {
 
 #[test]
 fn credential_with_too_few_iterations_is_rejected() {
-    let mut connection = TestConnection::new(server(&[]));
+    let mut connection = TestConnection::new(sasl_server(&[]));
     connection.credentials = TestCredentials::default().with_user("a", ScramHash::Sha256, "pw");
     let weak = ScramHash::Sha256.salted_password(b"pw", b"salt", 4095);
     let weak = ScramHash::Sha256.credential("a", b"salt".to_vec(), &weak, 4095);
@@ -323,7 +329,8 @@ fn delegation_token_authenticates_as_its_owner() {
         // This node's own name is no token.
         ("n,,n=c,r=x,tokenauth=true", 5_000, "58 later"),
     ] {
-        let mut connection = TestConnection::new(server(&[("connections.max.reauth.ms", "9000")]));
+        let mut connection =
+            TestConnection::new(sasl_server(&[("connections.max.reauth.ms", "9000")]));
         connection.credentials.tokens.insert("id".to_owned(), token(clock_at(expiry_ms).wall));
         assert_eq!(
             scram_login(&mut connection, client_first, &password, |text| text),
@@ -352,10 +359,15 @@ fn scram_messages_match_rfc_7677() {
         "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,\
          p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="
     );
-    assert!(expected.matches(b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="));
-    assert!(!expected.matches(b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G5="));
-    for invalid in ["r=rOprNGfwEbeRWgbNEkqO,s=YQ==,i=4096", "r=x,s=YQ==,i=4096", "e=other-error"] {
-        assert!(client.final_message(&login, invalid.as_bytes()).is_err(), "{invalid}");
+    assert!(expected.matches_response(b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="));
+    assert!(!expected.matches_response(b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G5="));
+    for invalid_challenge in
+        ["r=rOprNGfwEbeRWgbNEkqO,s=YQ==,i=4096", "r=x,s=YQ==,i=4096", "e=other-error"]
+    {
+        assert!(
+            client.final_message(&login, invalid_challenge.as_bytes()).is_err(),
+            "{invalid_challenge}"
+        );
     }
     for iterations in ["1", "4095", "65537", "99999999999"] {
         let response = format!("r=rOprNGfwEbeRWgbNEkqOx,s=YQ==,i={iterations}");

@@ -5,13 +5,15 @@ use crate::ids::header::PEER_KEY_MIN;
 
 /// Each step is `what is sent: what comes of it`, one after another on one connection.
 #[track_caller]
-fn check(overrides: &[(&str, &str)], steps: &[&str]) -> TestConnection {
-    let mut connection = TestConnection::new(server(overrides));
+fn assert_steps(overrides: &[(&str, &str)], steps: &[&str]) -> TestConnection {
+    let mut connection = TestConnection::new(sasl_server(overrides));
     for step in steps {
         let (command, expected) = step.split_once(": ").expect("what is sent: what comes");
         match command.strip_prefix("after ") {
             Some(ms) => connection.now_ms += ms.parse::<i64>().unwrap(),
-            None => assert_eq!(connection.send(command), expected, "{command} of {steps:?}"),
+            None => {
+                assert_eq!(connection.send_command(command), expected, "{command} of {steps:?}")
+            }
         }
     }
     connection
@@ -32,7 +34,7 @@ fn requests_before_handshake_follow_kafka() {
         &["bytes GET / HTTP/1.1: closed"],
         &["bytes x: closed"],
     ] {
-        check(&[], steps);
+        assert_steps(&[], steps);
     }
 }
 
@@ -50,7 +52,7 @@ fn requests_after_handshake_v1_follow_kafka() {
         &["handshake 1 PLAIN: 0", "metadata: later"],
         &["handshake 1 PLAIN: 0", "bytes x: closed"],
     ] {
-        check(&[], steps);
+        assert_steps(&[], steps);
     }
 }
 
@@ -61,7 +63,7 @@ fn handshake_v0_uses_raw_tokens() {
         &["handshake 0 PLAIN: 0", "raw /c/x: later"],
         &["handshake 0 PLAIN: 0", "login 1 /c/p: later"],
     ] {
-        let connection = check(&[], steps);
+        let connection = assert_steps(&[], steps);
         assert_eq!(connection.token, "");
     }
 }
@@ -77,11 +79,11 @@ fn plain_tokens_are_validated() {
         ("/b", "58 later"),
         ("/b/q/", "58 later"),
     ] {
-        check(&[], &["handshake 1 PLAIN: 0", &format!("login 1 {token}: {expected}")]);
+        assert_steps(&[], &["handshake 1 PLAIN: 0", &format!("login 1 {token}: {expected}")]);
     }
     for (token, expected) in [(&b"b\0b\0q"[..], "0 in User:b"), (b"c\0b\0q", "58 later")] {
-        let mut connection = check(&[], &["handshake 1 PLAIN: 0"]);
-        assert_eq!(connection.login(1, token), expected, "{}", token.escape_ascii());
+        let mut connection = assert_steps(&[], &["handshake 1 PLAIN: 0"]);
+        assert_eq!(connection.send_authenticate(1, token), expected, "{}", token.escape_ascii());
     }
 }
 
@@ -90,7 +92,8 @@ const HOURLY_REAUTH: (&str, &str) = ("connections.max.reauth.ms", "3600000");
 #[test]
 fn sessions_are_renewed() {
     let login_steps = ["handshake 1 PLAIN: 0", "login 1 /b/q: 0 in User:b"];
-    let check = |steps: &[&str]| check(&[HOURLY_REAUTH], &[&login_steps[..], steps].concat());
+    let check =
+        |steps: &[&str]| assert_steps(&[HOURLY_REAUTH], &[&login_steps[..], steps].concat());
     let reauth_steps = ["handshake 1 PLAIN: 0", "login 2 /b/q: 0 in User:b", "metadata: Request"];
     assert_eq!(check(&[]).lifetime, 3_600_000);
     assert_eq!(check(&reauth_steps).lifetime, 3_600_000);
@@ -117,7 +120,7 @@ fn peer_requests_continue_after_session_expiry() {
     ] {
         let steps = ["handshake 1 PLAIN: 0", &format!("login 1 {login}"), "after 3600001: "];
         let connection =
-            check(&[HOURLY_REAUTH], &[&steps[..], &["metadata: SessionExpired"]].concat());
+            assert_steps(&[HOURLY_REAUTH], &[&steps[..], &["metadata: SessionExpired"]].concat());
         assert_eq!(
             connection.server.expected_frame(PEER_KEY_MIN, clock_at(connection.now_ms).ticks),
             expected,
@@ -129,24 +132,26 @@ fn peer_requests_continue_after_session_expiry() {
 #[test]
 fn reauth_interval_is_per_mechanism() {
     let overrides = [HOURLY_REAUTH, ("listener.name.c.plain.connections.max.reauth.ms", "0")];
-    let connection = check(&overrides, &["handshake 1 PLAIN: 0", "login 1 /b/q: 0 in User:b"]);
+    let connection =
+        assert_steps(&overrides, &["handshake 1 PLAIN: 0", "login 1 /b/q: 0 in User:b"]);
     assert_eq!(connection.lifetime, 0);
 }
 
 #[test]
 fn frame_limit_applies_only_before_authentication() {
     let overrides = [("sasl.server.max.receive.size", "40")];
-    let mut connection = check(&overrides, &["handshake 1 PLAIN: 0"]);
+    let mut connection = assert_steps(&overrides, &["handshake 1 PLAIN: 0"]);
     assert_eq!(connection.server.frame_bytes_max(), Some(40));
-    assert_eq!(connection.login(1, &[b'x'; 40]), "closed");
-    let connection = check(&overrides, &["handshake 1 PLAIN: 0", "login 1 /c/p: 0 in User:c"]);
+    assert_eq!(connection.send_authenticate(1, &[b'x'; 40]), "closed");
+    let connection =
+        assert_steps(&overrides, &["handshake 1 PLAIN: 0", "login 1 /c/p: 0 in User:c"]);
     assert_eq!(connection.server.frame_bytes_max(), None);
 }
 
 #[test]
 fn failure_has_log_detail_and_metric_reason() {
     let failed_login = |steps: &[&str], token: &str| {
-        let mut connection = check(&[], steps);
+        let mut connection = assert_steps(&[], steps);
         let request = SaslAuthenticateRequest::default()
             .with_auth_bytes(Bytes::from(token.replace('/', "\0")));
         let frame = request_codec::encode_request("x", ApiKey::SaslAuthenticate, 1, 1, &request);

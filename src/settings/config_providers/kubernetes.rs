@@ -65,16 +65,18 @@ impl KubernetesProvider {
     }
 
     /// The object that a variable with this path means.
-    pub(super) fn object(&self, path: &str) -> Result<ObjectReference, String> {
+    pub(super) fn object_reference(&self, path: &str) -> Result<ObjectReference, String> {
         let (namespace, name) = match path.split_once('/') {
             Some((namespace, name)) => (Some(namespace), name),
             None => (None, path),
         };
         let is_name = |text: &str| {
-            let allowed = |byte: u8| {
+            let is_allowed_byte = |byte: u8| {
                 byte.is_ascii_lowercase() || byte.is_ascii_digit() || b".-".contains(&byte)
             };
-            !text.is_empty() && text.bytes().all(allowed) && !text.bytes().all(|byte| byte == b'.')
+            !text.is_empty()
+                && text.bytes().all(is_allowed_byte)
+                && !text.bytes().all(|byte| byte == b'.')
         };
         if !is_name(name) || !namespace.is_none_or(is_name) {
             return Err(format!("{path} is not the name of a {:?}, or NAMESPACE/NAME", self.kind));
@@ -87,7 +89,7 @@ impl KubernetesProvider {
     }
 
     /// The values of the entries that match this key. Without a match the value is empty, as in Strimzi's provider.
-    pub(super) fn value(
+    pub(super) fn matching_values(
         &self,
         entries: &BTreeMap<String, String>,
         key: &str,
@@ -107,7 +109,7 @@ impl KubernetesProvider {
 mod tests {
     use super::*;
 
-    fn provider(class: &str, separator: Option<&str>) -> KubernetesProvider {
+    fn kubernetes_provider(class: &str, separator: Option<&str>) -> KubernetesProvider {
         KubernetesProvider::from_class(&format!("{PACKAGE}{class}"), separator)
             .expect("a known class")
     }
@@ -117,7 +119,7 @@ mod tests {
     fn key_is_a_glob_over_entry_names() {
         let entries = [("b.crt", "B"), ("a.crt", "A"), ("a.key", "K"), ("c", "C"), ("a-b.crt", "")];
         let entries = entries.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-        let secret = provider("KubernetesSecretConfigProvider", None);
+        let secret = kubernetes_provider("KubernetesSecretConfigProvider", None);
         for (key, expected) in [
             ("a.crt", "A"),
             ("*.crt", "\nA\nB"),
@@ -129,17 +131,17 @@ mod tests {
             ("A.crt", ""),
             ("missing", ""),
         ] {
-            assert_eq!(secret.value(&entries, key).as_deref(), Ok(expected), "{key}");
+            assert_eq!(secret.matching_values(&entries, key).as_deref(), Ok(expected), "{key}");
         }
-        let config_map = provider("KubernetesConfigMapConfigProvider", Some(";"));
-        assert_eq!(config_map.value(&entries, "?.*").as_deref(), Ok("A;K;B"));
-        assert!(secret.value(&entries, "[a").is_err());
+        let config_map = kubernetes_provider("KubernetesConfigMapConfigProvider", Some(";"));
+        assert_eq!(config_map.matching_values(&entries, "?.*").as_deref(), Ok("A;K;B"));
+        assert!(secret.matching_values(&entries, "[a").is_err());
     }
 
     #[test]
     fn path_is_parsed_as_object_reference() {
-        let secret = provider("KubernetesSecretConfigProvider", None);
-        let display = |path| secret.object(path).map(|object| object.to_string());
+        let secret = kubernetes_provider("KubernetesSecretConfigProvider", None);
+        let display = |path| secret.object_reference(path).map(|object| object.to_string());
         assert_eq!(display("kafka/tls.1").as_deref(), Ok("Secret kafka/tls.1"));
         assert_eq!(display("tls").as_deref(), Ok("Secret tls"));
         for path in ["", "/a", "a/", "a/b/c", "a/../b", "..", "A", "a b", "a?x", "a%2f"] {

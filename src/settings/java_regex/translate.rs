@@ -73,7 +73,7 @@ enum Atom {
 }
 
 /// Translates a pattern. The error says what is not supported.
-pub(super) fn translate(pattern: &str) -> Result<String, String> {
+pub(super) fn translate_java_pattern(pattern: &str) -> Result<String, String> {
     let chars = pattern.chars().collect();
     let flags = Flags::default();
     let mut translator = Translator { chars, position: 0, out: String::new(), flags };
@@ -89,52 +89,52 @@ struct Translator {
 }
 
 impl Translator {
-    fn rest(&self) -> &[char] {
+    fn remaining_chars(&self) -> &[char] {
         self.chars.get(self.position..).unwrap_or_default()
     }
 
-    fn next(&mut self) -> Option<char> {
-        let next = self.rest().first().copied();
-        self.position += usize::from(next.is_some());
-        next
+    fn next_char(&mut self) -> Option<char> {
+        let next_char = self.remaining_chars().first().copied();
+        self.position += usize::from(next_char.is_some());
+        next_char
     }
 
     /// Passes over this if it is next.
-    fn skip(&mut self, text: &str) -> bool {
+    fn skip_prefix(&mut self, text: &str) -> bool {
         let length = text.chars().count();
-        let is_next = self.rest().iter().take(length).copied().eq(text.chars());
+        let is_next = self.remaining_chars().iter().take(length).copied().eq(text.chars());
         self.position += if is_next { length } else { 0 };
         is_next
     }
 
     /// So many letters.
-    fn take(&mut self, count: usize) -> String {
-        let text: String = self.rest().iter().take(count).collect();
+    fn take_chars(&mut self, count: usize) -> String {
+        let text: String = self.remaining_chars().iter().take(count).collect();
         self.position += text.chars().count();
         text
     }
 
     /// The text before this character; the character is skipped.
     fn take_until(&mut self, end: char) -> Option<String> {
-        let length = self.rest().iter().position(|ch| *ch == end)?;
-        let text = self.take(length);
-        self.next();
+        let length = self.remaining_chars().iter().position(|ch| *ch == end)?;
+        let text = self.take_chars(length);
+        self.next_char();
         Some(text)
     }
 
     fn translate_pattern(&mut self) -> Result<(), String> {
         let mut outer_flags = Vec::new();
         let mut after_quantifier = false;
-        while let Some(ch) = self.next() {
+        while let Some(ch) = self.next_char() {
             let was_quantifier = std::mem::take(&mut after_quantifier);
             match ch {
                 _ if self.flags.has_comments && is_space(ch) => {}
                 '#' if self.flags.has_comments => {
                     let is_comment = |ch: &&char| !['\n', '\r'].contains(*ch);
-                    self.position += self.rest().iter().take_while(is_comment).count();
+                    self.position += self.remaining_chars().iter().take_while(is_comment).count();
                 }
-                '\\' if self.skip("Q") => {
-                    for ch in self.read_quoted() {
+                '\\' if self.skip_prefix("Q") => {
+                    for ch in self.read_quoted_chars() {
                         self.push_literal(ch);
                     }
                 }
@@ -156,9 +156,9 @@ impl Translator {
                 }
                 '^' | '$' | '|' => self.out.push(ch),
                 '(' => {
-                    let before = self.flags;
+                    let flags_before = self.flags;
                     if self.translate_group()? {
-                        outer_flags.push(before);
+                        outer_flags.push(flags_before);
                     }
                 }
                 ')' => {
@@ -171,7 +171,7 @@ impl Translator {
                 '*' | '+' | '?' => {
                     let is_lazy = was_quantifier && ch == '?';
                     if was_quantifier && !is_lazy
-                        || is_lazy && matches!(self.rest(), ['*' | '+' | '?', ..])
+                        || is_lazy && matches!(self.remaining_chars(), ['*' | '+' | '?', ..])
                     {
                         return Err(format!("its quantifier {ch} has nothing to repeat"));
                     }
@@ -197,17 +197,17 @@ impl Translator {
 
     /// After `(`. Returns whether a group begins there, and not only flags.
     fn translate_group(&mut self) -> Result<bool, String> {
-        if !self.skip("?") {
+        if !self.skip_prefix("?") {
             self.out.push('(');
             return Ok(true);
         }
-        if ["=", "!", "<=", "<!"].iter().any(|prefix| self.skip(prefix)) {
+        if ["=", "!", "<=", "<!"].iter().any(|prefix| self.skip_prefix(prefix)) {
             return Err("lookahead and lookbehind are not supported".to_owned());
         }
-        if self.skip(">") {
+        if self.skip_prefix(">") {
             return Err("independent groups, (?>...), are not supported".to_owned());
         }
-        if self.skip("<") {
+        if self.skip_prefix("<") {
             let is_name = |text: &String| text.chars().all(|text| text.is_ascii_alphanumeric());
             let name = self.take_until('>').filter(is_name);
             let name = name.ok_or("the name of a group must be letters and digits")?;
@@ -217,7 +217,7 @@ impl Translator {
         let mut flags = self.flags;
         let mut is_on = true;
         loop {
-            match self.next().ok_or("unclosed group")? {
+            match self.next_char().ok_or("unclosed group")? {
                 '-' => is_on = false,
                 'i' => flags.ignores_case = is_on,
                 's' => flags.is_dotall = is_on,
@@ -237,12 +237,12 @@ impl Translator {
     /// After `[`.
     fn translate_class(&mut self) -> Result<(), String> {
         self.out.push('[');
-        if self.skip("^") {
+        if self.skip_prefix("^") {
             self.out.push('^');
         }
         let mut is_first = true;
         loop {
-            let ch = self.next().ok_or("unclosed character class")?;
+            let ch = self.next_char().ok_or("unclosed character class")?;
             let atom = match ch {
                 // A `]` at the beginning does not end the set.
                 ']' if !is_first => break,
@@ -251,17 +251,17 @@ impl Translator {
                     is_first = false;
                     continue;
                 }
-                '&' if self.skip("&") => {
+                '&' if self.skip_prefix("&") => {
                     // Java takes no letters there for all of them.
-                    if is_first || self.rest().first() == Some(&']') {
+                    if is_first || self.remaining_chars().first() == Some(&']') {
                         return Err("&& needs letters on both sides".to_owned());
                     }
                     self.out.push_str("&&");
                     continue;
                 }
                 _ if self.flags.has_comments && is_space(ch) => continue,
-                '\\' if self.skip("Q") => {
-                    for ch in self.read_quoted() {
+                '\\' if self.skip_prefix("Q") => {
+                    for ch in self.read_quoted_chars() {
                         self.push_range((ch, ch));
                     }
                     is_first = false;
@@ -271,15 +271,17 @@ impl Translator {
                 other => Atom::Char(other),
             };
             is_first = false;
-            match (atom, self.rest()) {
-                (Atom::Char(first), ['-', end, ..]) if !['[', ']'].contains(end) => {
-                    self.next();
-                    let last = match self.next() {
+            match (atom, self.remaining_chars()) {
+                (Atom::Char(first_char), ['-', end, ..]) if !['[', ']'].contains(end) => {
+                    self.next_char();
+                    let last_char = match self.next_char() {
                         Some('\\') => self.parse_escape()?,
                         last => Atom::Char(last.unwrap_or_default()),
                     };
-                    match last {
-                        Atom::Char(last) if first <= last => self.push_range((first, last)),
+                    match last_char {
+                        Atom::Char(last_char) if first_char <= last_char => {
+                            self.push_range((first_char, last_char))
+                        }
                         _ => {
                             return Err(
                                 "a range of letters has no end, or one before its beginning"
@@ -299,10 +301,10 @@ impl Translator {
     }
 
     /// After `\Q`.
-    fn read_quoted(&mut self) -> Vec<char> {
+    fn read_quoted_chars(&mut self) -> Vec<char> {
         let mut chars = Vec::new();
-        while !self.skip("\\E") {
-            let Some(ch) = self.next() else { break };
+        while !self.skip_prefix("\\E") {
+            let Some(ch) = self.next_char() else { break };
             chars.push(ch);
         }
         chars
@@ -310,7 +312,7 @@ impl Translator {
 
     /// After a backslash.
     fn parse_escape(&mut self) -> Result<Atom, String> {
-        let ch = self.next().ok_or("nothing follows its last backslash")?;
+        let ch = self.next_char().ok_or("nothing follows its last backslash")?;
         let is_upper = ch.is_ascii_uppercase();
         let code = match ch {
             'd' | 'D' => return Ok(Atom::Set(DIGITS, is_upper)),
@@ -326,33 +328,37 @@ impl Translator {
             'f' => return Ok(Atom::Char('\x0C')),
             'a' => return Ok(Atom::Char('\x07')),
             'e' => return Ok(Atom::Char('\x1B')),
-            'x' if self.skip("{") => self.take_until('}').unwrap_or_default(),
-            'x' if self.rest().len() >= 2 => self.take(2),
-            'u' if self.rest().len() >= 4 => self.take(4),
+            'x' if self.skip_prefix("{") => self.take_until('}').unwrap_or_default(),
+            'x' if self.remaining_chars().len() >= 2 => self.take_chars(2),
+            'u' if self.remaining_chars().len() >= 4 => self.take_chars(4),
             '1'..='9' | 'k' => return Err("back references are not supported".to_owned()),
             other if other.is_ascii_alphanumeric() => {
                 return Err(format!("\\{other} is not supported"));
             }
             other => return Ok(Atom::Char(other)),
         };
-        let decoded = u32::from_str_radix(&code, 16).ok().and_then(char::from_u32);
-        decoded.map(Atom::Char).ok_or_else(|| format!("{code} is no character code"))
+        let decoded_char = u32::from_str_radix(&code, 16).ok().and_then(char::from_u32);
+        decoded_char.map(Atom::Char).ok_or_else(|| format!("{code} is no character code"))
     }
 
     /// After `\p`.
     fn parse_property(&mut self, is_negated: bool) -> Result<Atom, String> {
-        let name =
-            if self.skip("{") { self.take_until('}').unwrap_or_default() } else { self.take(1) };
+        let name = if self.skip_prefix("{") {
+            self.take_until('}').unwrap_or_default()
+        } else {
+            self.take_chars(1)
+        };
         if let Some((_, ranges)) = CLASSES.iter().find(|(class_name, _)| *class_name == name) {
             return Ok(Atom::Set(ranges, is_negated));
         }
         let category = name.strip_prefix("Is").unwrap_or(&name);
         let mut chars = category.chars();
-        let (first, second, third) = (chars.next(), chars.next(), chars.next());
-        let entry = CATEGORIES.iter().find(|(entry, _)| Some(*entry) == first);
+        let (first_char, second_char, third_char) = (chars.next(), chars.next(), chars.next());
+        let entry = CATEGORIES.iter().find(|(entry, _)| Some(*entry) == first_char);
         match entry {
             Some((_, subcategories))
-                if third.is_none() && second.is_none_or(|ch| subcategories.contains(ch)) =>
+                if third_char.is_none()
+                    && second_char.is_none_or(|ch| subcategories.contains(ch)) =>
             {
                 Ok(Atom::Category(category.to_owned(), is_negated))
             }
@@ -395,8 +401,8 @@ impl Translator {
 
     /// Writes it as a part of a set, in both cases if the flag requires it.
     fn push_range(&mut self, (first, last): Range) {
-        let mut push = |first: char, last: char| {
-            write!(self.out, "\\x{{{:X}}}-\\x{{{:X}}}", first as u32, last as u32)
+        let mut push = |first_char: char, last_char: char| {
+            write!(self.out, "\\x{{{:X}}}-\\x{{{:X}}}", first_char as u32, last_char as u32)
                 .expect("a String takes everything");
         };
         push(first, last);
@@ -416,5 +422,5 @@ impl Translator {
 }
 
 fn is_space(ch: char) -> bool {
-    SPACES.iter().any(|(first, last)| (*first..=*last).contains(&ch))
+    SPACES.iter().any(|(first_char, last_char)| (*first_char..=*last_char).contains(&ch))
 }

@@ -63,15 +63,18 @@ pub struct OauthKeys {
 
 impl OauthKeys {
     pub(super) fn read(
-        scoped: &PerListenerKeys<'_>,
+        listener_keys: &PerListenerKeys<'_>,
         entry: Option<&JaasEntry>,
     ) -> Result<Self, String> {
         // Without it, the same file would work here but leave a Kafka controller open to everyone.
         let reason = "since without it Kafka accepts tokens without a signature";
-        check_class(scoped, HANDLER, &VALIDATORS, reason)?;
+        check_handler_class(listener_keys, HANDLER, &VALIDATORS, reason)?;
         let text = |key: &str| {
-            let setting =
-                mechanism_value(scoped, Mechanism::OauthBearer, &format!("sasl.oauthbearer.{key}"));
+            let setting = mechanism_value(
+                listener_keys,
+                Mechanism::OauthBearer,
+                &format!("sasl.oauthbearer.{key}"),
+            );
             setting.filter(|(_, value)| !value.is_empty())
         };
         let number = |key, range, default| match text(key) {
@@ -79,7 +82,7 @@ impl OauthKeys {
             None => Ok(default),
         };
         let (name, url) = text("jwks.endpoint.url").ok_or_else(|| {
-            let name = scoped.name("sasl.oauthbearer.jwks.endpoint.url");
+            let name = listener_keys.name("sasl.oauthbearer.jwks.endpoint.url");
             format!("OAUTHBEARER needs {name}, the location of the keys that sign tokens")
         })?;
         if let Some((name, class)) = text("jwt.validator.class")
@@ -134,21 +137,21 @@ impl OauthKeys {
                 .map_or("scope", |(_, value)| value)
                 .to_owned(),
             sub_claim_name: text("sub.claim.name").map_or("sub", |(_, value)| value).to_owned(),
-            tls: read_tls_keys(scoped, entry)?,
+            tls: read_tls_keys(listener_keys, entry)?,
         })
     }
 }
 
 /// Checks that a handler's class is one of these, by the name that it has or had: its default does without signatures.
-pub(super) fn check_class(
-    scoped: &PerListenerKeys<'_>,
+pub(super) fn check_handler_class(
+    listener_keys: &PerListenerKeys<'_>,
     key: &str,
     classes: &[&str; 2],
     reason: &str,
 ) -> Result<(), String> {
     let name = Mechanism::OauthBearer.name();
-    let full_key = scoped.name_of(name, key);
-    match scoped.of(name, key) {
+    let full_key = listener_keys.name_of(name, key);
+    match listener_keys.of(name, key) {
         Some(class) if classes.contains(&class) => Ok(()),
         None | Some("") => {
             Err(format!("OAUTHBEARER needs a line {full_key}={}, {reason}", classes[0]))
@@ -162,7 +165,7 @@ pub(super) fn check_class(
 
 /// The TLS options of the JAAS entry for https addresses.
 pub(super) fn read_tls_keys(
-    scoped: &PerListenerKeys<'_>,
+    listener_keys: &PerListenerKeys<'_>,
     entry: Option<&JaasEntry>,
 ) -> Result<Option<TlsKeys>, String> {
     let options = entry.into_iter().flat_map(JaasEntry::options);
@@ -171,7 +174,7 @@ pub(super) fn read_tls_keys(
         options.map(|(option, value)| (option.to_owned(), value.to_owned())).collect();
     let keys = (!properties.is_empty())
         .then(|| TlsKeys::read(&PerListenerKeys::new(&properties, ""), false));
-    let key = scoped.name_of(Mechanism::OauthBearer.name(), "sasl.jaas.config");
+    let key = listener_keys.name_of(Mechanism::OauthBearer.name(), "sasl.jaas.config");
     keys.transpose().map_err(|reason| format!("{key}: {reason}"))
 }
 

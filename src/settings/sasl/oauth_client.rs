@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use super::oauth::{OauthEndpoint, check_class, parse_endpoint, read_tls_keys};
+use super::oauth::{OauthEndpoint, check_handler_class, parse_endpoint, read_tls_keys};
 use super::{JaasEntry, Mechanism, PerListenerKeys, mechanism_value, parse_integer};
 use crate::ids::Secret;
 use crate::settings::tls::TlsKeys;
@@ -63,13 +63,13 @@ pub enum OauthClientAuth {
 
 impl OauthClientKeys {
     pub(super) fn read(
-        scoped: &PerListenerKeys<'_>,
+        listener_keys: &PerListenerKeys<'_>,
         entry: Option<&JaasEntry>,
     ) -> Result<Self, String> {
         let reason = "since without it Kafka creates tokens without a signature";
-        check_class(scoped, HANDLER, &HANDLERS, reason)?;
+        check_handler_class(listener_keys, HANDLER, &HANDLERS, reason)?;
         let lookup = |name: &str| {
-            let setting = mechanism_value(scoped, Mechanism::OauthBearer, name);
+            let setting = mechanism_value(listener_keys, Mechanism::OauthBearer, name);
             setting.filter(|(_, value)| !value.is_empty())
         };
         let text = |key: &str| lookup(&format!("sasl.oauthbearer.{key}"));
@@ -78,7 +78,7 @@ impl OauthClientKeys {
             None => Ok(default),
         };
         let (name, url) = text("token.endpoint.url").ok_or_else(|| {
-            let name = scoped.name("sasl.oauthbearer.token.endpoint.url");
+            let name = listener_keys.name("sasl.oauthbearer.token.endpoint.url");
             format!(
                 "to log in to other controllers OAUTHBEARER needs {name}, the source of this \
              node's token"
@@ -100,18 +100,18 @@ impl OauthClientKeys {
         let id = key_or_option("client.credentials.client.id", "clientId");
         let proof = match (retriever, is_file) {
             ("DefaultJwtRetriever" | "FileJwtRetriever", true) => OauthClientAuth::None,
-            ("JwtBearerJwtRetriever", false) => {
-                OauthClientAuth::Exchange(assertion.ok_or_else(|| missing_assertion_error(scoped))?)
-            }
+            ("JwtBearerJwtRetriever", false) => OauthClientAuth::Exchange(
+                assertion.ok_or_else(|| missing_assertion_error(listener_keys))?,
+            ),
             ("DefaultJwtRetriever" | "ClientCredentialsJwtRetriever", false) => match assertion {
                 Some(file) => OauthClientAuth::Assertion { id, file },
                 None if text("assertion.claim.iss").is_some() => {
-                    return Err(missing_assertion_error(scoped));
+                    return Err(missing_assertion_error(listener_keys));
                 }
                 None => {
                     let secret = key_or_option("client.credentials.client.secret", "clientSecret");
                     let (Some(id), Some(secret)) = (id, secret) else {
-                        return Err(missing_credentials_error(scoped));
+                        return Err(missing_credentials_error(listener_keys));
                     };
                     let urlencode = text("header.urlencode");
                     let is_encoded =
@@ -133,18 +133,18 @@ impl OauthClientKeys {
             scope: key_or_option("scope", "scope"),
             sasl_login_retry_backoff_ms: millis("sasl.login.retry.backoff.ms", 100)?,
             sasl_login_retry_backoff_max_ms: millis("sasl.login.retry.backoff.max.ms", 10_000)?,
-            tls: read_tls_keys(scoped, entry)?,
+            tls: read_tls_keys(listener_keys, entry)?,
         })
     }
 }
 
-fn missing_assertion_error(scoped: &PerListenerKeys<'_>) -> String {
-    let name = scoped.name("sasl.oauthbearer.assertion.file");
+fn missing_assertion_error(listener_keys: &PerListenerKeys<'_>) -> String {
+    let name = listener_keys.name("sasl.oauthbearer.assertion.file");
     format!("YAKt does not sign assertions: {name} must name a file with a signed one")
 }
 
-fn missing_credentials_error(scoped: &PerListenerKeys<'_>) -> String {
-    let name = scoped.name("sasl.oauthbearer.client.credentials.client");
+fn missing_credentials_error(listener_keys: &PerListenerKeys<'_>) -> String {
+    let name = listener_keys.name("sasl.oauthbearer.client.credentials.client");
     format!(
         "{name}.id and {name}.secret must be set, with which this node gets its token; or clientId \
          and clientSecret in the JAAS entry"

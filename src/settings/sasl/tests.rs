@@ -8,7 +8,7 @@ const VALIDATOR: &str = "@oauthbearer.sasl.server.callback.handler.class=\
 
 /// What `key=value` lines say to the listener CONTROLLER; `@` in front of a key stands for its prefix, and PLAIN
 /// and SCRAM in a value for the login module.
-fn read(lines: &[&str], is_outbound: bool) -> Result<SaslKeys, String> {
+fn read_sasl_keys(lines: &[&str], is_outbound: bool) -> Result<SaslKeys, String> {
     let properties = lines.iter().map(|line| {
         let (key, value) = line.split_once('=').expect("key=value");
         let value = value.replace("PLAIN!", PLAIN).replace("SCRAM!", SCRAM);
@@ -19,7 +19,7 @@ fn read(lines: &[&str], is_outbound: bool) -> Result<SaslKeys, String> {
 
 #[test]
 fn listener_and_mechanism_keys_are_read() {
-    let keys = read(
+    let keys = read_sasl_keys(
         &[
             "sasl.enabled.mechanisms=GSSAPI",
             "@sasl.enabled.mechanisms=PLAIN, SCRAM-SHA-512,PLAIN",
@@ -38,14 +38,18 @@ fn listener_and_mechanism_keys_are_read() {
         username: username.to_owned(),
         password: password.as_bytes().to_vec().into(),
     };
-    let mechanisms: Vec<_> = keys.enabled.iter().map(|enabled| enabled.mechanism).collect();
+    let mechanisms: Vec<_> =
+        keys.enabled.iter().map(|enabled_mechanism| enabled_mechanism.mechanism).collect();
     assert_eq!(mechanisms, [Mechanism::Plain, Mechanism::ScramSha512]);
-    let plain = keys.of(Mechanism::Plain).expect("enabled");
-    assert_eq!(plain.own, Some(user("c", "p")));
-    assert_eq!(plain.users.keys().collect::<Vec<_>>(), ["b", "c"]);
-    assert_eq!(plain.users["b"].0, b"q r");
+    let plain_mechanism = keys.of(Mechanism::Plain).expect("enabled");
+    assert_eq!(plain_mechanism.own, Some(user("c", "p")));
+    assert_eq!(plain_mechanism.users.keys().collect::<Vec<_>>(), ["b", "c"]);
+    assert_eq!(plain_mechanism.users["b"].0, b"q r");
     let scram = keys.of(Mechanism::ScramSha512).expect("enabled");
-    assert_eq!((plain.connections_max_reauth_ms, scram.connections_max_reauth_ms), (5000, 9000));
+    assert_eq!(
+        (plain_mechanism.connections_max_reauth_ms, scram.connections_max_reauth_ms),
+        (5000, 9000)
+    );
     let Some(OutboundLogin::Password(mechanism, login)) = &keys.outbound else {
         panic!("a password")
     };
@@ -62,7 +66,7 @@ fn listener_and_mechanism_keys_are_read() {
 
 #[test]
 fn unset_keys_have_kafka_defaults() {
-    let keys = read(&["sasl.enabled.mechanisms=SCRAM-SHA-256"], false).expect("valid");
+    let keys = read_sasl_keys(&["sasl.enabled.mechanisms=SCRAM-SHA-256"], false).expect("valid");
     let scram = keys.of(Mechanism::ScramSha256).expect("enabled");
     assert_eq!((scram.connections_max_reauth_ms, &scram.own), (0, &None));
     assert!(keys.outbound.is_none());
@@ -72,7 +76,7 @@ fn unset_keys_have_kafka_defaults() {
 
 #[test]
 fn invalid_configuration_error_names_the_fix() {
-    let enabled = "sasl.enabled.mechanisms=PLAIN";
+    let enabled_line = "sasl.enabled.mechanisms=PLAIN";
     let entry = "@plain.sasl.jaas.config=PLAIN! username=c password=p user_c=p;";
     let scram = "@scram-sha-256.sasl.jaas.config=SCRAM! username=c password=p;";
     for (lines, expected) in [
@@ -88,24 +92,27 @@ fn invalid_configuration_error_names_the_fix() {
         ),
         (&["sasl.enabled.mechanisms="], "sasl.enabled.mechanisms is empty"),
         (
-            &[enabled],
+            &[enabled_line],
             "PLAIN needs a line listener.name.controller.plain.sasl.jaas.config=org.apache",
         ),
         (
-            &[enabled, "sasl.jaas.config=PLAIN! user_a=secret;"],
+            &[enabled_line, "sasl.jaas.config=PLAIN! user_a=secret;"],
             "sasl.jaas.config has no effect on this listener; its name must be \
              listener.name.controller.plain.sasl.jaas.config",
         ),
         (
-            &[enabled, "plain.sasl.jaas.config=PLAIN! user_a=secret;"],
+            &[enabled_line, "plain.sasl.jaas.config=PLAIN! user_a=secret;"],
             "plain.sasl.jaas.config has no effect",
         ),
         (
-            &[enabled, "@sasl.jaas.config=PLAIN! user_a=secret;"],
+            &[enabled_line, "@sasl.jaas.config=PLAIN! user_a=secret;"],
             "controller.sasl.jaas.config has no effect",
         ),
         (
-            &[enabled, "listener.name.CONTROLLER.PLAIN.sasl.jaas.config=PLAIN! user_a=secret;"],
+            &[
+                enabled_line,
+                "listener.name.CONTROLLER.PLAIN.sasl.jaas.config=PLAIN! user_a=secret;",
+            ],
             "listener.name.CONTROLLER.PLAIN.sasl.jaas.config has no effect",
         ),
         (
@@ -113,32 +120,35 @@ fn invalid_configuration_error_names_the_fix() {
             "listener.name.controller.scram-sha256.sasl.jaas.config has no effect",
         ),
         (
-            &[enabled, "@plain.sasl.jaas.config=PLAIN! user_a=se#cret;"],
+            &[enabled_line, "@plain.sasl.jaas.config=PLAIN! user_a=se#cret;"],
             "config: its option 2 cannot",
         ),
         (
-            &[enabled, "@plain.sasl.jaas.config=SCRAM! user_a=secret;"],
+            &[enabled_line, "@plain.sasl.jaas.config=SCRAM! user_a=secret;"],
             "its module must be org.apache",
         ),
         (
-            &[enabled, "@plain.sasl.jaas.config=PLAIN! user_a='';"],
+            &[enabled_line, "@plain.sasl.jaas.config=PLAIN! user_a='';"],
             "must have a name and a password",
         ),
         (
-            &[enabled, entry, "@plain.sasl.server.callback.handler.class=io.strimzi.X"],
+            &[enabled_line, entry, "@plain.sasl.server.callback.handler.class=io.strimzi.X"],
             "controller.plain.sasl.server.callback.handler.class=io.strimzi.X: it must be empty",
         ),
         (
-            &[enabled, entry, "principal.builder.class=a.B"],
+            &[enabled_line, entry, "principal.builder.class=a.B"],
             "principal.builder.class=a.B: it must be empty",
         ),
-        (&[enabled, entry], "sasl.mechanism.controller.protocol is not set: GSSAPI (Kerberos)"),
         (
-            &[enabled, entry, "sasl.mechanism.controller.protocol=Plain"],
+            &[enabled_line, entry],
+            "sasl.mechanism.controller.protocol is not set: GSSAPI (Kerberos)",
+        ),
+        (
+            &[enabled_line, entry, "sasl.mechanism.controller.protocol=Plain"],
             "sasl.mechanism.controller.protocol=Plain: Plain must be written PLAIN",
         ),
         (
-            &[enabled, entry, "sasl.mechanism.controller.protocol=SCRAM-SHA-256"],
+            &[enabled_line, entry, "sasl.mechanism.controller.protocol=SCRAM-SHA-256"],
             "SCRAM-SHA-256 needs a line listener.name.controller.scram-sha-256.sasl.jaas.config=",
         ),
         (
@@ -167,12 +177,12 @@ fn invalid_configuration_error_names_the_fix() {
             "scram-sha-256.sasl.login.callback.handler.class=a.B: it must be empty",
         ),
         (
-            &[enabled, entry, "@plain.connections.max.reauth.ms=soon"],
+            &[enabled_line, entry, "@plain.connections.max.reauth.ms=soon"],
             "reauth.ms=soon: it must be a",
         ),
         (
             &[
-                enabled,
+                enabled_line,
                 entry,
                 "connections.max.idle.ms=50",
                 "connection.failed.authentication.delay.ms=50",
@@ -181,7 +191,7 @@ fn invalid_configuration_error_names_the_fix() {
             "delay.ms=50: it must be a whole number from 0 to 49",
         ),
     ] {
-        let error = read(lines, true).expect_err(expected);
+        let error = read_sasl_keys(lines, true).expect_err(expected);
         assert!(error.contains(expected), "{lines:?}: {error}");
         assert!(!error.contains("secret"), "{error}");
     }
@@ -194,7 +204,7 @@ fn outbound_oauth_login_is_read_and_validated() {
                  clientSecret=secret;";
     let handler = "@oauthbearer.sasl.login.callback.handler.class=\
                    org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler";
-    let common = [
+    let common_lines = [
         "sasl.enabled.mechanisms=OAUTHBEARER",
         "sasl.mechanism.controller.protocol=OAUTHBEARER",
         "sasl.oauthbearer.jwks.endpoint.url=https://h/keys",
@@ -202,9 +212,11 @@ fn outbound_oauth_login_is_read_and_validated() {
         "sasl.oauthbearer.expected.audience=a",
         VALIDATOR,
     ];
-    let read = |extra_lines: &[&str]| read(&[&common[..], extra_lines].concat(), true);
+    let read_with_lines =
+        |extra_lines: &[&str]| read_sasl_keys(&[&common_lines[..], extra_lines].concat(), true);
     let url = "@oauthbearer.sasl.oauthbearer.token.endpoint.url=https://h/token?a=secret";
-    let keys = read(&[entry, handler, url, "sasl.login.retry.backoff.ms=7"]).expect("valid");
+    let keys =
+        read_with_lines(&[entry, handler, url, "sasl.login.retry.backoff.ms=7"]).expect("valid");
     let Some(OutboundLogin::Token(client_keys)) = &keys.outbound else { panic!("a token") };
     assert_eq!(client_keys.token_endpoint_url.to_string(), "h/token");
     assert_eq!((client_keys.sasl_login_retry_backoff_ms, client_keys.scope.as_deref()), (7, None));
@@ -216,7 +228,7 @@ fn outbound_oauth_login_is_read_and_validated() {
     let file_retriever =
         format!("{class}=org.apache.kafka.common.security.oauthbearer.FileJwtRetriever");
     for extra_lines in [&[entry, handler, file][..], &[entry, handler, file, &file_retriever]] {
-        assert!(read(extra_lines).is_ok(), "{extra_lines:?}");
+        assert!(read_with_lines(extra_lines).is_ok(), "{extra_lines:?}");
     }
     for (extra_lines, expected) in [
         (
@@ -236,7 +248,7 @@ fn outbound_oauth_login_is_read_and_validated() {
             "sasl.oauthbearer.client.credentials.client.id and",
         ),
     ] {
-        let error = read(extra_lines).expect_err(expected);
+        let error = read_with_lines(extra_lines).expect_err(expected);
         assert!(error.contains(expected) && !error.contains("secret\""), "{error}");
     }
 }
@@ -244,20 +256,25 @@ fn outbound_oauth_login_is_read_and_validated() {
 #[test]
 fn controllers_that_would_refuse_each_other_are_noted() {
     let outbound_mechanism = "sasl.mechanism.controller.protocol=PLAIN";
-    let note = |lines: &[&str]| read(lines, true).expect("valid").notes.concat();
+    let note = |lines: &[&str]| read_sasl_keys(lines, true).expect("valid").notes.concat();
     let entry = "@plain.sasl.jaas.config=PLAIN! username=c password=p;";
-    let missing = note(&["sasl.enabled.mechanisms=PLAIN", outbound_mechanism, entry]);
-    assert!(missing.contains("has no user_c with the password of username=\"c\""), "{missing}");
-    let other = note(&["@sasl.enabled.mechanisms=SCRAM-SHA-256", outbound_mechanism, entry]);
+    let missing_user_note = note(&["sasl.enabled.mechanisms=PLAIN", outbound_mechanism, entry]);
     assert!(
-        other.contains("listener.name.controller.sasl.enabled.mechanisms does not contain it"),
-        "{other}"
+        missing_user_note.contains("has no user_c with the password of username=\"c\""),
+        "{missing_user_note}"
+    );
+    let other_mechanism_note =
+        note(&["@sasl.enabled.mechanisms=SCRAM-SHA-256", outbound_mechanism, entry]);
+    assert!(
+        other_mechanism_note
+            .contains("listener.name.controller.sasl.enabled.mechanisms does not contain it"),
+        "{other_mechanism_note}"
     );
 }
 
 #[test]
 fn oauth_validation_keys_are_read() {
-    let keys = read(
+    let keys = read_sasl_keys(
         &[
             "sasl.enabled.mechanisms=OAUTHBEARER",
             VALIDATOR,
@@ -271,8 +288,10 @@ fn oauth_validation_keys_are_read() {
         false,
     );
     let keys = keys.expect("valid");
-    let oauth =
-        keys.of(Mechanism::OauthBearer).and_then(|enabled| enabled.oauth.as_ref()).expect("there");
+    let oauth = keys
+        .of(Mechanism::OauthBearer)
+        .and_then(|enabled_mechanism| enabled_mechanism.oauth.as_ref())
+        .expect("there");
     assert_eq!((oauth.expected_audience.join("+").as_str(), oauth.clock_skew_seconds), ("a+b", 5));
     assert_eq!(
         (oauth.expected_issuer.as_deref(), oauth.sub_claim_name.as_str()),
@@ -291,12 +310,12 @@ fn oauth_validation_keys_are_read() {
 #[test]
 fn unverified_issuer_or_audience_needs_opt_in() {
     let validate = |extra_lines: &[&str]| {
-        let common = [
+        let common_lines = [
             "sasl.enabled.mechanisms=OAUTHBEARER",
             VALIDATOR,
             "sasl.oauthbearer.jwks.endpoint.url=https://h/keys",
         ];
-        read(&[&common[..], extra_lines].concat(), false).map(|_| ())
+        read_sasl_keys(&[&common_lines[..], extra_lines].concat(), false).map(|_| ())
     };
     let issuer = "sasl.oauthbearer.expected.issuer=i";
     let audience = "@sasl.oauthbearer.expected.audience=a";

@@ -7,7 +7,7 @@ use crate::rules::config_keys;
 const CONTROLLER_CONFIG: &str = "process.roles=controller\nnode.id=1\ncontroller.quorum.voters=1@a:1,2@b:1,3@c:1\n\
                      listeners=CONTROLLER://a:1\ncontroller.listener.names=CONTROLLER\nlog.dirs=data\n";
 
-fn load(
+fn load_settings(
     file: Option<&[u8]>,
     environment: &[(&str, &str)],
     overrides: &[&str],
@@ -37,7 +37,7 @@ fn load(
 #[track_caller]
 fn assert_formation_errors(file: &str, expected: &[&str]) {
     assert_eq!(
-        load(Some(file.as_bytes()), &[], &[]).expect(file).formation_errors,
+        load_settings(Some(file.as_bytes()), &[], &[]).expect(file).formation_errors,
         expected,
         "{file}"
     );
@@ -45,7 +45,7 @@ fn assert_formation_errors(file: &str, expected: &[&str]) {
 
 #[track_caller]
 fn assert_rejected(file: &str, expected: &str) {
-    assert_eq!(load(Some(file.as_bytes()), &[], &[]).expect_err(file), expected);
+    assert_eq!(load_settings(Some(file.as_bytes()), &[], &[]).expect_err(file), expected);
 }
 
 #[test]
@@ -59,21 +59,22 @@ fn valid_configurations_have_no_formation_errors() {
         "process.roles=controller\nbroker.id=1\nlisteners=CONTROLLER://:0",
         &[],
     );
-    let settings = load(None, &[], &["listeners=CONTROLLER://127.0.0.1:19093", "node.id=5"]);
+    let settings =
+        load_settings(None, &[], &["listeners=CONTROLLER://127.0.0.1:19093", "node.id=5"]);
     assert_eq!(settings.expect("valid").formation_errors, Vec::<String>::new());
 }
 
 #[test]
 fn missing_controller_keys_are_reported() {
-    let replaced = |from: &str, to: &str| CONTROLLER_CONFIG.replace(from, to);
+    let edited_config = |from: &str, to: &str| CONTROLLER_CONFIG.replace(from, to);
     assert_formation_errors(
-        &replaced("voters=", "voter="),
+        &edited_config("voters=", "voter="),
         &["server.properties describes a controller without controller.quorum.voters or \
            controller.quorum.bootstrap.servers; it has controller.quorum.voter, which is no key: \
            controller.quorum.voters is"],
     );
     assert_formation_errors(
-        &replaced("listeners=", "listener="),
+        &edited_config("listeners=", "listener="),
         &[
             "server.properties describes a controller without listeners; it has listener, which is no key: listeners \
            is",
@@ -81,7 +82,7 @@ fn missing_controller_keys_are_reported() {
     );
     // The default node id is not among the voters, but the missing keys are reported first.
     assert_rejected(
-        &replaced("node.id", "Node.Id"),
+        &edited_config("node.id", "Node.Id"),
         "server.properties describes a controller without node.id; it has Node.Id, which is no key: node.id is",
     );
     assert_formation_errors(
@@ -135,9 +136,9 @@ fn broker_role_is_rejected_with_a_hint() {
 
 #[test]
 fn implausible_values_are_formation_errors() {
-    let config_with = |key: &str, value: &str| format!("{CONTROLLER_CONFIG}{key}={value}");
-    let settings = load(
-        Some(config_with("controller.quorum.voters", "1@a:1,\\ \n 2@b:1").as_bytes()),
+    let config_with_key = |key: &str, value: &str| format!("{CONTROLLER_CONFIG}{key}={value}");
+    let settings = load_settings(
+        Some(config_with_key("controller.quorum.voters", "1@a:1,\\ \n 2@b:1").as_bytes()),
         &[],
         &[],
     );
@@ -149,7 +150,7 @@ fn implausible_values_are_formation_errors() {
         ]
     );
     assert_formation_errors(
-        &config_with("controller.quorum.voters", "1@a:1,2@a:1"),
+        &config_with_key("controller.quorum.voters", "1@a:1,2@a:1"),
         &["controller.quorum.voters: 1 and 2 have the same address, a:1"],
     );
     for (directory, reason) in [
@@ -164,26 +165,27 @@ fn implausible_values_are_formation_errors() {
         ("C:/kafka", "there are no drives here; write a path like /srv/kafka"),
     ] {
         assert_formation_errors(
-            &config_with("log.dirs", directory),
+            &config_with_key("log.dirs", directory),
             &[&format!("log.dirs={directory}: {reason}")],
         );
     }
     assert_formation_errors(
-        &config_with("log.dirs", "/srv/für"),
+        &config_with_key("log.dirs", "/srv/für"),
         &[
             "log.dirs=/srv/fÃ¼r: Java's properties files are no UTF-8; for /srv/für write /srv/f\\u00FCr",
         ],
     );
-    assert_formation_errors(&config_with("log.dirs", "/srv/f\\u00FCr,/srv/a b,/srv/a#b"), &[]);
+    assert_formation_errors(&config_with_key("log.dirs", "/srv/f\\u00FCr,/srv/a b,/srv/a#b"), &[]);
 }
 
 #[test]
 fn bom_and_utf_16_files_are_decoded() {
     let with_bom = format!("\u{feff}{}", CONTROLLER_CONFIG.replace('\n', "\r\n"));
     let utf_16: Vec<u8> = with_bom.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let expected = load(Some(CONTROLLER_CONFIG.as_bytes()), &[], &[]).expect("valid").given;
+    let expected =
+        load_settings(Some(CONTROLLER_CONFIG.as_bytes()), &[], &[]).expect("valid").given;
     for text in [with_bom.as_bytes(), &utf_16] {
-        assert_eq!(load(Some(text), &[], &[]).expect("valid").given, expected);
+        assert_eq!(load_settings(Some(text), &[], &[]).expect("valid").given, expected);
     }
 }
 
@@ -196,7 +198,8 @@ fn kafka_keys_are_read_from_the_environment() {
         ("KAFKA_CFG_MIN_INSYNC_REPLICAS", "5"),
         ("KAFKA_MIN_INSYNC_REPLICAS", "2"),
     ];
-    let settings = load(Some(CONTROLLER_CONFIG.as_bytes()), &environment, &[]).expect("valid");
+    let settings =
+        load_settings(Some(CONTROLLER_CONFIG.as_bytes()), &environment, &[]).expect("valid");
     assert_eq!(settings.given["log.retention.hours"], "2");
     assert_eq!(settings.given["message.max.bytes"], "5000000");
     assert_eq!((settings.num_partitions, settings.min_insync_replicas), (4, 2));
@@ -216,10 +219,10 @@ fn environment_alone_can_configure_a_controller() {
             variables.map(|(name, value)| (name.replace("KAFKA_CFG_", prefix), value));
         let environment: Vec<(&str, &str)> =
             environment.iter().map(|(name, value)| (&**name, *value)).collect();
-        let settings = load(None, &environment, &[]).expect("valid");
+        let settings = load_settings(None, &environment, &[]).expect("valid");
         assert_eq!((settings.node_id.0, settings.controller_quorum_voters.len()), (1, 2));
         assert_eq!(settings.formation_errors, Vec::<String>::new());
-        let settings = load(None, &environment[..4], &[]).expect("valid");
+        let settings = load_settings(None, &environment[..4], &[]).expect("valid");
         assert_eq!(
             settings.formation_errors,
             ["the environment describes a controller without controller.quorum.voters or \
@@ -242,10 +245,10 @@ fn misspelled_environment_variable_is_reported() {
     };
     let voter = note("KAFKA_CONTROLLER_QUORUM_VOTER", "KAFKA_CONTROLLER_QUORUM_VOTERS");
     let http = note("YAKT_HTTP_LISTENER", "YAKT_HTTP_LISTENERS");
-    let settings = load(None, &environment, &[]).expect("valid");
+    let settings = load_settings(None, &environment, &[]).expect("valid");
     assert_eq!((settings.notes, settings.formation_errors.len()), (vec![voter.clone(), http], 0));
     let node = [("KAFKA_PROCESS_ROLES", "controller"), ("KAFKA_NODE_ID", "1"), environment[1]];
-    let errors = load(None, &node, &[]).expect("valid").formation_errors;
+    let errors = load_settings(None, &node, &[]).expect("valid").formation_errors;
     assert!(errors[0].ends_with(&voter), "{errors:?}");
 }
 
@@ -267,7 +270,7 @@ fn kubernetes_service_variables_are_ignored() {
     }
     let environment: Vec<(&str, &str)> =
         environment.iter().map(|(name, value)| (&**name, *value)).collect();
-    let settings = load(None, &environment, &[]).expect("valid");
+    let settings = load_settings(None, &environment, &[]).expect("valid");
     assert_eq!(
         (settings.given.len(), settings.formation_errors.len(), settings.notes.len()),
         (0, 0, 0)
@@ -287,7 +290,7 @@ fn existing_log_dir_with_comma_is_kept() {
     let name = format!("{}/one,two", root.path().display());
     let load = || {
         let file = format!("num.partitions=1\nlog.dir={name}");
-        let settings = load(Some(file.as_bytes()), &[], &[]).expect("valid");
+        let settings = load_settings(Some(file.as_bytes()), &[], &[]).expect("valid");
         (settings.metadata_log_dir, settings.log_dirs.len())
     };
     assert_eq!(load(), (root.path().join("one"), 2));
@@ -300,7 +303,8 @@ fn existing_log_dir_with_comma_is_kept() {
 fn unresolved_provider_variable_is_rejected() {
     let assert_unresolved = |environment: &[(&str, &str)], file: &str| {
         let file = format!("{}{file}", CONTROLLER_CONFIG.replace("log.dirs=data\n", ""));
-        let error = load(Some(file.as_bytes()), environment, &[]).expect_err("must be refused");
+        let error =
+            load_settings(Some(file.as_bytes()), environment, &[]).expect_err("must be refused");
         assert_eq!(
             error,
             "log.dirs: ${env:DATA} cannot be resolved: config.providers.env.class is not set; write the value \
@@ -309,7 +313,7 @@ fn unresolved_provider_variable_is_rejected() {
     };
     let directory = |environment: &[(&str, &str)], file: &str| {
         let file = format!("{}{file}", CONTROLLER_CONFIG.replace("log.dirs=data\n", ""));
-        load(Some(file.as_bytes()), environment, &[]).expect("valid").metadata_log_dir
+        load_settings(Some(file.as_bytes()), environment, &[]).expect("valid").metadata_log_dir
     };
     assert_unresolved(&[], "config.providers=env\nlog.dirs=${env:DATA}");
     assert_unresolved(&[("KAFKA_CONFIG_PROVIDERS", "env")], "log.dirs=/a,${env:DATA}");
@@ -333,7 +337,7 @@ fn environment_sets_per_listener_keys() {
         ("KAFKA_LISTENERSNAME_X", "d"),
     ];
     let environment = environment.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    let properties = from_environment(environment, KafkaKeys::default());
+    let properties = properties_from_environment(environment, KafkaKeys::default());
     let expected = [
         ("listener.name.controller.scram-sha-512.sasl.jaas.config", "a"),
         ("listener.name.plane_1.ssl.key.password", "c"),

@@ -47,32 +47,35 @@ impl PrincipalMappingRules {
     /// allowed.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut rules = Vec::new();
-        let mut rest = text.trim();
-        while !rest.is_empty() {
-            let after = match rest.strip_prefix("RULE:") {
+        let mut remaining_text = text.trim();
+        while !remaining_text.is_empty() {
+            let after_rule = match remaining_text.strip_prefix("RULE:") {
                 Some(rule) => {
-                    let (pattern, rule) = split_at_slash(rule).ok_or_else(|| malformed(rest))?;
+                    let (pattern, rule) =
+                        split_at_slash(rule).ok_or_else(|| malformed_rule_error(remaining_text))?;
                     let (replacement, rule) =
-                        split_at_slash(rule).ok_or_else(|| malformed(rest))?;
+                        split_at_slash(rule).ok_or_else(|| malformed_rule_error(remaining_text))?;
                     let (case, rule) = match rule.as_bytes().first() {
                         Some(b'L') => (LetterCase::Lower, &rule[1..]),
                         Some(b'U') => (LetterCase::Upper, &rule[1..]),
                         _ => (LetterCase::Unchanged, rule),
                     };
-                    rules.push(PrincipalMappingRule::replace(pattern, replacement, case)?);
+                    rules.push(PrincipalMappingRule::new_replacement(pattern, replacement, case)?);
                     rule
                 }
-                None if rest.starts_with(',') => rest,
+                None if remaining_text.starts_with(',') => remaining_text,
                 None => {
                     rules.push(PrincipalMappingRule::Default);
-                    rest.strip_prefix("DEFAULT").ok_or_else(|| malformed(rest))?
+                    remaining_text
+                        .strip_prefix("DEFAULT")
+                        .ok_or_else(|| malformed_rule_error(remaining_text))?
                 }
             };
-            let after = after.trim_start();
-            rest = match after.strip_prefix(',') {
-                Some(next) => next.trim_start(),
-                None if after.is_empty() => after,
-                None => return Err(malformed(rest)),
+            let after_rule = after_rule.trim_start();
+            remaining_text = match after_rule.strip_prefix(',') {
+                Some(next_rules) => next_rules.trim_start(),
+                None if after_rule.is_empty() => after_rule,
+                None => return Err(malformed_rule_error(remaining_text)),
             };
             if rules.len() > RULES_MAX {
                 return Err(format!("it must have at most {RULES_MAX} rules"));
@@ -87,7 +90,7 @@ impl PrincipalMappingRules {
     }
 }
 
-fn malformed(rule: &str) -> String {
+fn malformed_rule_error(rule: &str) -> String {
     let rule = rule.split(',').next().unwrap_or(rule);
     format!(
         "its rules must be DEFAULT or RULE:pattern/replacement/ with L or U at the end, but {rule} is not"
@@ -96,19 +99,19 @@ fn malformed(rule: &str) -> String {
 
 /// Up to the next slash without a backslash before it.
 fn split_at_slash(text: &str) -> Option<(&str, &str)> {
-    let mut escaped = false;
+    let mut is_escaped = false;
     let end = text.find(|ch: char| {
-        let is_end = ch == '/' && !escaped;
-        escaped = ch == '\\' && !escaped;
+        let is_end = ch == '/' && !is_escaped;
+        is_escaped = ch == '\\' && !is_escaped;
         is_end
     })?;
     Some((&text[..end], &text[end + 1..]))
 }
 
 impl PrincipalMappingRule {
-    fn replace(pattern: &str, replacement: &str, case: LetterCase) -> Result<Self, String> {
-        let invalid = |reason| format!("its pattern {pattern} cannot be used: {reason}");
-        let pattern = JavaRegex::of_java(pattern).map_err(invalid)?;
+    fn new_replacement(pattern: &str, replacement: &str, case: LetterCase) -> Result<Self, String> {
+        let pattern_error = |reason| format!("its pattern {pattern} cannot be used: {reason}");
+        let pattern = JavaRegex::of_java(pattern).map_err(pattern_error)?;
         let replacement = parse_replacement(replacement, &pattern.part)?;
         Ok(Self::Replace { pattern, replacement, case })
     }
@@ -135,15 +138,15 @@ fn replace_all(pattern: &Regex, subject: &str, replacement: &[ReplacementPart]) 
     let mut copied_end = 0;
     let mut from = 0;
     while let Some(captures) = pattern.captures_at(subject, from) {
-        let matched = captures.get(0)?;
-        name.push_str(&subject[copied_end..matched.start()]);
-        replacement.iter().for_each(|part| part.append_to(&mut name, &captures));
+        let whole_match = captures.get(0)?;
+        name.push_str(&subject[copied_end..whole_match.start()]);
+        replacement.iter().for_each(|part| part.append_to_name(&mut name, &captures));
         if name.len() > NAME_BYTES_MAX {
             return None;
         }
-        copied_end = matched.end();
+        copied_end = whole_match.end();
         from = copied_end;
-        if matched.is_empty() {
+        if whole_match.is_empty() {
             let Some(ch) = subject[copied_end..].chars().next() else {
                 break;
             };
@@ -155,7 +158,7 @@ fn replace_all(pattern: &Regex, subject: &str, replacement: &[ReplacementPart]) 
 }
 
 impl ReplacementPart {
-    fn append_to(&self, name: &mut String, captures: &Captures<'_>) {
+    fn append_to_name(&self, name: &mut String, captures: &Captures<'_>) {
         let group = match self {
             Self::Text(text) => return name.push_str(text),
             Self::Group(number) => captures.get(*number),
@@ -167,7 +170,8 @@ impl ReplacementPart {
 
 /// The parts of a replacement. As in Kafka, `$4` is plain text if the pattern has fewer groups.
 fn parse_replacement(text: &str, pattern: &Regex) -> Result<Vec<ReplacementPart>, String> {
-    let invalid = |reason: &str| format!("its replacement {text} cannot be used: {reason}");
+    let replacement_error =
+        |reason: &str| format!("its replacement {text} cannot be used: {reason}");
     let groups = pattern.captures_len() - 1;
     let mut parts = Vec::new();
     let mut literal = String::new();
@@ -176,38 +180,42 @@ fn parse_replacement(text: &str, pattern: &Regex) -> Result<Vec<ReplacementPart>
         let part = match ch {
             '\\' => {
                 literal.push(
-                    chars.next().ok_or_else(|| invalid("nothing follows its last backslash"))?,
+                    chars
+                        .next()
+                        .ok_or_else(|| replacement_error("nothing follows its last backslash"))?,
                 );
                 continue;
             }
             '$' if chars.as_str().starts_with('{') => {
-                let (name, rest) = chars.as_str()[1..].split_once('}').unwrap_or_default();
+                let (name, remaining_text) =
+                    chars.as_str()[1..].split_once('}').unwrap_or_default();
                 if !pattern.capture_names().any(|group| group == Some(name)) {
-                    return Err(invalid("the pattern has no group of that name"));
+                    return Err(replacement_error("the pattern has no group of that name"));
                 }
-                chars = rest.chars();
+                chars = remaining_text.chars();
                 ReplacementPart::Named(name.to_owned())
             }
             '$' => {
                 let digits = chars.as_str();
-                let first = digits.chars().next().and_then(|ch| ch.to_digit(10));
-                let mut number =
-                    first.ok_or_else(|| invalid("a $ that is no group needs a backslash"))?;
+                let first_digit = digits.chars().next().and_then(|ch| ch.to_digit(10));
+                let mut number = first_digit
+                    .ok_or_else(|| replacement_error("a $ that is no group needs a backslash"))?;
                 if number as usize > groups {
                     if groups == 0 {
-                        return Err(invalid("the pattern has no group"));
+                        return Err(replacement_error("the pattern has no group"));
                     }
                     literal.push('$');
                     continue;
                 }
                 chars.next();
-                while let Some(next) = chars.as_str().chars().next().and_then(|ch| ch.to_digit(10))
+                while let Some(next_digit) =
+                    chars.as_str().chars().next().and_then(|ch| ch.to_digit(10))
                 {
-                    let extended = number.saturating_mul(10).saturating_add(next);
-                    if extended as usize > groups {
+                    let extended_number = number.saturating_mul(10).saturating_add(next_digit);
+                    if extended_number as usize > groups {
                         break;
                     }
-                    number = extended;
+                    number = extended_number;
                     chars.next();
                 }
                 ReplacementPart::Group(number as usize)
@@ -233,7 +241,7 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn check(rules: &str, subject: &str, name: Option<&str>) {
+    fn assert_maps_to(rules: &str, subject: &str, name: Option<&str>) {
         let actual = PrincipalMappingRules::parse(rules).expect("good rules").name_of(subject);
         assert_eq!(actual.as_deref(), name, "{rules} of {subject}");
     }
@@ -243,31 +251,31 @@ mod tests {
     /// Each as Kafka 4.3.1 maps it.
     #[test]
     fn principal_names_match_kafka() {
-        check("DEFAULT", SUBJECT, Some(SUBJECT));
-        check("RULE:.*/x/", SUBJECT, Some("xx"));
-        check("RULE:^CN=(.*?),.*$/$1/", SUBJECT, Some("kafka1"));
-        check("RULE:^CN=(.*?),OU=(.*?),.*$/$1@$2/U", SUBJECT, Some("KAFKA1@OPS"));
-        check("RULE:^CN=(.*?),.*$/$1 $4/L , DEFAULT", SUBJECT, Some("kafka1 $4"));
-        check("RULE:^CN=b$/x/, RULE:^CN=([^,]+),.*$/$1/,DEFAULT", SUBJECT, Some("kafka1"));
-        check("RULE:^CN=b$/x/ ,DEFAULT", SUBJECT, Some(SUBJECT));
-        check("RULE:^CN=b$/x/", SUBJECT, None);
-        check("RULE:CN=kafka1/x/", SUBJECT, None);
-        check("", SUBJECT, None);
-        check(r"RULE:^CN=a\/b(.*)$/c\/d$1/", "CN=a/b,O=x", Some("c/d,O=x"));
-        check("RULE:(?<who>CN=.*?),.*/${who}/", SUBJECT, Some("CN=kafka1"));
+        assert_maps_to("DEFAULT", SUBJECT, Some(SUBJECT));
+        assert_maps_to("RULE:.*/x/", SUBJECT, Some("xx"));
+        assert_maps_to("RULE:^CN=(.*?),.*$/$1/", SUBJECT, Some("kafka1"));
+        assert_maps_to("RULE:^CN=(.*?),OU=(.*?),.*$/$1@$2/U", SUBJECT, Some("KAFKA1@OPS"));
+        assert_maps_to("RULE:^CN=(.*?),.*$/$1 $4/L , DEFAULT", SUBJECT, Some("kafka1 $4"));
+        assert_maps_to("RULE:^CN=b$/x/, RULE:^CN=([^,]+),.*$/$1/,DEFAULT", SUBJECT, Some("kafka1"));
+        assert_maps_to("RULE:^CN=b$/x/ ,DEFAULT", SUBJECT, Some(SUBJECT));
+        assert_maps_to("RULE:^CN=b$/x/", SUBJECT, None);
+        assert_maps_to("RULE:CN=kafka1/x/", SUBJECT, None);
+        assert_maps_to("", SUBJECT, None);
+        assert_maps_to(r"RULE:^CN=a\/b(.*)$/c\/d$1/", "CN=a/b,O=x", Some("c/d,O=x"));
+        assert_maps_to("RULE:(?<who>CN=.*?),.*/${who}/", SUBJECT, Some("CN=kafka1"));
     }
 
     #[test]
     fn rule_matching_follows_java_semantics() {
-        check(r"RULE:^CN=(\w+)$/$1/", "CN=größe", None);
-        check(r"RULE:^CN=(\w+)$/$1/", "CN=a_1", Some("a_1"));
-        check(r"RULE:^CN=([\w.-]+)$/$1/", "CN=a.b-1", Some("a.b-1"));
-        check(r"RULE:^CN=\Qa.b\E(.*)$/$1/", "CN=a.bc", Some("c"));
-        check(r"RULE:^CN=\Qa.b\E(.*)$/$1/", "CN=axbc", None);
-        check(r"RULE:^CN=(\d+)\-(.+?)$/$2/", "CN=12-x", Some("x"));
-        check("RULE:CN=.*/x/", "CN=a\rb", None);
-        check("RULE:a*/-/", "baac", None);
-        check("RULE:[a-c]*?/-/", "ab", Some("-a-b-"));
+        assert_maps_to(r"RULE:^CN=(\w+)$/$1/", "CN=größe", None);
+        assert_maps_to(r"RULE:^CN=(\w+)$/$1/", "CN=a_1", Some("a_1"));
+        assert_maps_to(r"RULE:^CN=([\w.-]+)$/$1/", "CN=a.b-1", Some("a.b-1"));
+        assert_maps_to(r"RULE:^CN=\Qa.b\E(.*)$/$1/", "CN=a.bc", Some("c"));
+        assert_maps_to(r"RULE:^CN=\Qa.b\E(.*)$/$1/", "CN=axbc", None);
+        assert_maps_to(r"RULE:^CN=(\d+)\-(.+?)$/$2/", "CN=12-x", Some("x"));
+        assert_maps_to("RULE:CN=.*/x/", "CN=a\rb", None);
+        assert_maps_to("RULE:a*/-/", "baac", None);
+        assert_maps_to("RULE:[a-c]*?/-/", "ab", Some("-a-b-"));
     }
 
     /// Features of Java that Rust's engine lacks, or has only with large tables.
@@ -299,14 +307,15 @@ mod tests {
         for line in java_results.lines() {
             let [pattern, text, java] = line.split('\t').collect::<Vec<_>>().try_into().unwrap();
             let text = text.replace("\\n", "\n").replace("\\r", "\r");
-            let actual = match PrincipalMappingRule::replace(pattern, "<$0>", LetterCase::Unchanged)
-            {
-                Err(_) if UNSUPPORTED_PATTERNS.contains(&pattern) => continue,
-                Err(reason) => format!("error {reason}"),
-                Ok(rule) => {
-                    rule.apply(&text).map_or_else(|| "no".to_owned(), |name| format!("yes {name}"))
-                }
-            };
+            let actual =
+                match PrincipalMappingRule::new_replacement(pattern, "<$0>", LetterCase::Unchanged)
+                {
+                    Err(_) if UNSUPPORTED_PATTERNS.contains(&pattern) => continue,
+                    Err(reason) => format!("error {reason}"),
+                    Ok(rule) => rule
+                        .apply(&text)
+                        .map_or_else(|| "no".to_owned(), |name| format!("yes {name}")),
+                };
             let actual = actual.replace('\n', "\\n").replace('\r', "\\r");
             if actual != java && !(actual.starts_with("error") && java.starts_with("error")) {
                 mismatches.push(format!("{line}, ours: {actual}"));

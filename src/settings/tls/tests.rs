@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use super::*;
 
 /// The keys of a listener called CONTROLLER.
-fn read(text: &str, is_sasl: bool) -> Result<TlsKeys, String> {
+fn read_tls_keys(text: &str, is_sasl: bool) -> Result<TlsKeys, String> {
     let entries = text.lines().filter_map(|line| line.trim().split_once('='));
     let properties: BTreeMap<String, String> =
         entries.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
@@ -12,13 +12,13 @@ fn read(text: &str, is_sasl: bool) -> Result<TlsKeys, String> {
 
 #[track_caller]
 fn assert_rejected(text: &str, expected: &str) {
-    let error = read(text, false).expect_err(text);
+    let error = read_tls_keys(text, false).expect_err(text);
     assert!(error.starts_with(expected), "{text}: {error}");
 }
 
 #[test]
 fn unset_keys_have_kafka_defaults() {
-    let keys = read("", false).unwrap();
+    let keys = read_tls_keys("", false).unwrap();
     assert_eq!(
         (keys.key_store, keys.trust_store, keys.client_auth),
         (None, None, ClientAuth::None)
@@ -30,7 +30,7 @@ fn unset_keys_have_kafka_defaults() {
 
 #[test]
 fn store_is_a_file_or_inline_pem() {
-    let keys = read(
+    let keys = read_tls_keys(
         "listener.name.controller.ssl.keystore.location=/own.jks
         ssl.keystore.location=/other.jks
         ssl.keystore.type=jks
@@ -60,7 +60,7 @@ fn store_is_a_file_or_inline_pem() {
 fn debug_output_hides_secrets() {
     let text = "ssl.keystore.key=hush\nssl.keystore.certificate.chain=hush\nssl.key.password=hush
         ssl.truststore.location=/t\nssl.truststore.password=hush";
-    let debug_output = format!("{:?}", read(text, false).unwrap());
+    let debug_output = format!("{:?}", read_tls_keys(text, false).unwrap());
     assert!(
         debug_output.contains("ssl.key.password") && !debug_output.contains("hush"),
         "{debug_output}"
@@ -69,23 +69,26 @@ fn debug_output_hides_secrets() {
 
 #[test]
 fn sasl_listener_needs_prefixed_client_auth_key() {
-    let keys = read("ssl.client.auth=required", true).unwrap();
+    let keys = read_tls_keys("ssl.client.auth=required", true).unwrap();
     assert_eq!(keys.client_auth, ClientAuth::None);
     assert_eq!(
         keys.notes,
         ["ssl.client.auth=required has no effect on a listener with SASL; set \
           listener.name.controller.ssl.client.auth instead"]
     );
-    let keys = read("listener.name.controller.ssl.client.auth=requested", true).unwrap();
+    let keys = read_tls_keys("listener.name.controller.ssl.client.auth=requested", true).unwrap();
     assert_eq!((keys.client_auth, keys.notes.len()), (ClientAuth::Requested, 0));
-    assert_eq!(read("ssl.client.auth=required", false).unwrap().client_auth, ClientAuth::Required);
+    assert_eq!(
+        read_tls_keys("ssl.client.auth=required", false).unwrap().client_auth,
+        ClientAuth::Required
+    );
     // Who somebody is, SASL says there.
-    assert!(read("ssl.principal.mapping.rules=RULE:(?=a)/b/", true).is_ok());
+    assert!(read_tls_keys("ssl.principal.mapping.rules=RULE:(?=a)/b/", true).is_ok());
 }
 
 #[test]
 fn unsupported_protocols_and_suites_are_noted() {
-    let keys = read(
+    let keys = read_tls_keys(
         "ssl.enabled.protocols=TLSv1.2, TLSv1.1,TLSv1
         ssl.cipher.suites=TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,TLS_RSA_WITH_AES_128_CBC_SHA,TLS_AES_128_GCM_SHA256
         ssl.endpoint.identification.algorithm=
@@ -151,5 +154,5 @@ fn invalid_value_error_names_the_key() {
     );
     assert_rejected("ssl.allow.dn.changes=1", "ssl.allow.dn.changes=1: it must be true or false");
     // A type without a store is nobody's mistake.
-    assert!(read("ssl.truststore.type=BCFKS", false).is_ok());
+    assert!(read_tls_keys("ssl.truststore.type=BCFKS", false).is_ok());
 }

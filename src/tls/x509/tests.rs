@@ -1,7 +1,7 @@
 use rustls::pki_types::pem::PemObject;
 
 use super::*;
-use crate::tls::testing::openssl;
+use crate::tls::testing::run_openssl;
 
 /// A certificate that openssl makes for this subject, in openssl's way to write one.
 fn generate_certificate(subject: &str) -> CertificateInfo {
@@ -9,7 +9,7 @@ fn generate_certificate(subject: &str) -> CertificateInfo {
         ["req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"];
     let arguments =
         [&arguments[..], &["-keyout", "/dev/null", "-utf8", "-multivalue-rdn", "-subj", subject]];
-    let pem = openssl(&arguments.concat(), b"");
+    let pem = run_openssl(&arguments.concat(), b"");
     CertificateInfo::read(&CertificateDer::from_pem_slice(&pem).unwrap()).unwrap()
 }
 

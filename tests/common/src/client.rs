@@ -30,20 +30,20 @@ pub struct Versions {
 
 impl Versions {
     /// The newest version that both sides know.
-    fn highest_common<R: Request>(&self) -> Result<i16> {
+    fn highest_common_version<R: Request>(&self) -> Result<i16> {
         let api = self.response.api_keys.iter().find(|api| api.api_key == R::KEY);
         let api = api.with_context(|| format!("api {} is not served", R::KEY))?;
         Ok(api.max_version.min(R::VERSIONS.max))
     }
 
     /// The oldest and the newest version of an API that the controller serves.
-    pub fn range(&self, api_key: i16) -> Option<(i16, i16)> {
+    pub fn version_range(&self, api_key: i16) -> Option<(i16, i16)> {
         let api = self.response.api_keys.iter().find(|api| api.api_key == api_key);
         api.map(|api| (api.min_version, api.max_version))
     }
 
     /// Features with the range of levels that the controller supports.
-    pub fn features(&self) -> impl Iterator<Item = (StrBytes, i16, i16)> {
+    pub fn supported_features(&self) -> impl Iterator<Item = (StrBytes, i16, i16)> {
         let features = self.response.supported_features.iter();
         features.map(|feature| (feature.name.clone(), feature.min_version, feature.max_version))
     }
@@ -86,7 +86,7 @@ impl Client {
             .with_client_software_name(StrBytes::from_static_str("yakt-bench"))
             .with_client_software_version(StrBytes::from_static_str("1"));
         client.encode_request(&request, API_VERSIONS)?;
-        client.send().await?;
+        client.send_enqueued_requests().await?;
         let response = tokio::time::timeout(
             REQUEST_TIMEOUT,
             client.read_response::<ApiVersionsRequest>(API_VERSIONS),
@@ -124,20 +124,20 @@ impl Client {
     }
 
     /// Sends a request, and waits for the response.
-    pub async fn call<R: Request>(&mut self, request: &R) -> Result<R::Response> {
-        self.enqueue(request)?;
-        self.send().await?;
-        let response = tokio::time::timeout(REQUEST_TIMEOUT, self.receive::<R>()).await;
+    pub async fn call_api<R: Request>(&mut self, request: &R) -> Result<R::Response> {
+        self.enqueue_request(request)?;
+        self.send_enqueued_requests().await?;
+        let response = tokio::time::timeout(REQUEST_TIMEOUT, self.receive_response::<R>()).await;
         response.with_context(|| format!("no answer to api {} in {REQUEST_TIMEOUT:?}", R::KEY))?
     }
 
     /// Repeats the request until the controller is active and allocates the ids.
-    pub async fn retry_until_allocated(
+    pub async fn retry_id_allocation(
         &mut self,
         request: &AllocateProducerIdsRequest,
     ) -> Result<()> {
         let retries = async {
-            while self.call(request).await?.error_code != 0 {
+            while self.call_api(request).await?.error_code != 0 {
                 tokio::time::sleep(RETRY_DELAY).await;
             }
             Ok(())
@@ -145,14 +145,14 @@ impl Client {
         tokio::time::timeout(REQUEST_TIMEOUT, retries).await.context("nothing is granted")?
     }
 
-    /// Puts a request behind those that [`Self::send`] will send.
-    pub fn enqueue<R: Request>(&mut self, request: &R) -> Result<()> {
-        self.encode_request(request, self.versions.highest_common::<R>()?)
+    /// Puts a request behind those that [`Self::send_enqueued_requests`] will send.
+    pub fn enqueue_request<R: Request>(&mut self, request: &R) -> Result<()> {
+        self.encode_request(request, self.versions.highest_common_version::<R>()?)
     }
 
     /// Sends a body that is encoded already, behind a header of this version, and waits for the
     /// response frame: header and body.
-    pub async fn exchange(
+    pub async fn exchange_raw_body(
         &mut self,
         api_key: i16,
         version: i16,
@@ -163,7 +163,7 @@ impl Client {
             out.put_slice(body);
             Ok(())
         })?;
-        self.send().await?;
+        self.send_enqueued_requests().await?;
         let frame = tokio::time::timeout(REQUEST_TIMEOUT, self.read_frame()).await;
         frame.with_context(|| format!("no answer to api {api_key} in {REQUEST_TIMEOUT:?}"))?
     }
@@ -197,7 +197,7 @@ impl Client {
     }
 
     /// Sends the enqueued requests.
-    pub async fn send(&mut self) -> Result<()> {
+    pub async fn send_enqueued_requests(&mut self) -> Result<()> {
         self.stream.write_all(&self.write_buffer).await?;
         self.stream.flush().await?;
         self.write_buffer.clear();
@@ -205,14 +205,14 @@ impl Client {
     }
 
     /// The response to the oldest request in flight. It has no timeout: callers set one.
-    pub async fn receive<R: Request>(&mut self) -> Result<R::Response> {
-        let version = self.versions.highest_common::<R>()?;
+    pub async fn receive_response<R: Request>(&mut self) -> Result<R::Response> {
+        let version = self.versions.highest_common_version::<R>()?;
         self.read_response::<R>(version).await
     }
 
     /// The body of that response, not decoded, and its version.
     pub async fn receive_body<R: Request>(&mut self) -> Result<(Bytes, i16)> {
-        let version = self.versions.highest_common::<R>()?;
+        let version = self.versions.highest_common_version::<R>()?;
         Ok((self.read_body::<R>(version).await?, version))
     }
 

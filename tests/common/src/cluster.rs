@@ -96,12 +96,12 @@ impl Environment {
     }
 
     /// YAKt's command line.
-    pub fn yakt(&self) -> Command {
+    pub fn yakt_command(&self) -> Command {
         Command::new(&self.yakt)
     }
 
     /// A Java program with the jars of Apache Kafka. [`configure_logging`] must have prepared the directory.
-    pub fn java(&self, directory: &Path, main_class: &str, flags: &[&str]) -> Command {
+    pub fn java_command(&self, directory: &Path, main_class: &str, flags: &[&str]) -> Command {
         let mut command = Command::new("java");
         let log4j =
             format!("-Dlog4j2.configurationFile={}", directory.join("log4j2.yaml").display());
@@ -147,7 +147,7 @@ impl<'a> Cluster<'a> {
         nodes: usize,
         extra_properties: &str,
     ) -> Result<Self> {
-        Self::start_with(env, subject, nodes, false, "", extra_properties).await
+        Self::start_with_options(env, subject, nodes, false, "", extra_properties).await
     }
 
     /// Formats one controller with `--standalone` and these further arguments, and starts it with
@@ -158,10 +158,10 @@ impl<'a> Cluster<'a> {
         format: &str,
         extra_properties: &str,
     ) -> Result<Self> {
-        Self::start_with(env, subject, 1, true, format, extra_properties).await
+        Self::start_with_options(env, subject, 1, true, format, extra_properties).await
     }
 
-    async fn start_with(
+    async fn start_with_options(
         env: &'a Environment,
         subject: Subject,
         nodes: usize,
@@ -169,11 +169,11 @@ impl<'a> Cluster<'a> {
         format: &str,
         extra_properties: &str,
     ) -> Result<Self> {
-        let id = cluster_id();
+        let id = random_cluster_id();
         let directory = |node| env.work_dir.join(format!("{id}-{node}"));
         let nodes = (0..nodes).map(|node| Node {
             id: FIRST_ID + node,
-            address: ports::address(),
+            address: ports::free_address(),
             directory: directory(node),
             data_dir_name: "data",
             process: None,
@@ -189,31 +189,32 @@ impl<'a> Cluster<'a> {
             nodes,
         };
         for node in &cluster.nodes {
-            cluster.format(node)?;
+            cluster.format_node(node)?;
         }
         for node in 0..cluster.nodes.len() {
             cluster.start_node(node)?;
         }
-        cluster.leader().await?;
+        cluster.wait_for_leader().await?;
         Ok(cluster)
     }
 
-    fn format(&self, node: &Node) -> Result<()> {
-        let (directory, properties) = (&node.directory, node.properties());
+    fn format_node(&self, node: &Node) -> Result<()> {
+        let (directory, properties) = (&node.directory, node.properties_path());
         if directory.exists() {
             std::fs::remove_dir_all(directory)?;
         }
         std::fs::create_dir_all(directory)?;
         configure_logging(directory)?;
-        std::fs::write(&properties, self.properties(node))?;
+        std::fs::write(&properties, self.node_properties(node))?;
         let mut command = match self.subject {
             Subject::Yakt => {
-                let mut command = self.env.yakt();
+                let mut command = self.env.yakt_command();
                 command.arg("format");
                 command
             }
             _ => {
-                let mut java = self.env.java(directory, "kafka.tools.StorageTool", &["-Xmx256m"]);
+                let mut java =
+                    self.env.java_command(directory, "kafka.tools.StorageTool", &["-Xmx256m"]);
                 java.arg("format");
                 java
             }
@@ -223,28 +224,28 @@ impl<'a> Cluster<'a> {
             .arg(&properties)
             .args(self.standalone.then_some("--standalone"))
             .args(self.format.split_whitespace());
-        output(&mut command).context("format").map(drop)
+        command_output(&mut command).context("format").map(drop)
     }
 
     /// Writes YAKt's snapshot of a node that was stopped into a directory, as Kafka's own file.
     pub fn export_snapshot(&self, node: usize, path: &Path) -> Result<()> {
-        let mut command = self.env.yakt();
+        let mut command = self.env.yakt_command();
         command.args(["export", "--snapshot", "-c"]);
-        command.arg(self.nodes[node].properties()).arg("-o").arg(path);
-        output(&mut command).context("export").map(drop)
+        command.arg(self.nodes[node].properties_path()).arg("-o").arg(path);
+        command_output(&mut command).context("export").map(drop)
     }
 
     /// What Kafka's kafka-dump-log says of a file of the metadata log.
-    pub fn dump(&self, file: &Path) -> Result<String> {
+    pub fn dump_log_file(&self, file: &Path) -> Result<String> {
         let directory = file.parent().context("a file without directory")?;
         configure_logging(directory)?;
         let main_class = "org.apache.kafka.tools.DumpLogSegments";
-        let mut java = self.env.java(directory, main_class, &["-Xmx256m"]);
+        let mut java = self.env.java_command(directory, main_class, &["-Xmx256m"]);
         java.args(["--cluster-metadata-decoder", "--files"]).arg(file);
-        output(&mut java).context("kafka-dump-log")
+        command_output(&mut java).context("kafka-dump-log")
     }
 
-    fn properties(&self, node: &Node) -> String {
+    fn node_properties(&self, node: &Node) -> String {
         let voters: Vec<String> =
             self.nodes.iter().map(|voter| format!("{}@{}", voter.id, voter.address)).collect();
         let quorum = if self.standalone {
@@ -275,7 +276,7 @@ impl<'a> Cluster<'a> {
             node.data_dir_name = "yakt";
         }
         for node in &self.nodes {
-            std::fs::write(node.properties(), self.properties(node))?;
+            std::fs::write(node.properties_path(), self.node_properties(node))?;
         }
         Ok(())
     }
@@ -285,19 +286,19 @@ impl<'a> Cluster<'a> {
         let node = &mut self.nodes[node];
         let mut command = match self.subject {
             Subject::Yakt => {
-                let mut command = self.env.yakt();
+                let mut command = self.env.yakt_command();
                 command.arg("run");
                 command
             }
-            _ => self.env.java(&node.directory, "kafka.Kafka", JVM),
+            _ => self.env.java_command(&node.directory, "kafka.Kafka", JVM),
         };
-        command.arg(node.properties());
+        command.arg(node.properties_path());
         node.process = Some(Process::spawn_with_log(&mut command, &node.directory.join("log"))?);
         Ok(())
     }
 
     /// The node that leads, waiting for one if need be.
-    pub async fn leader(&mut self) -> Result<usize> {
+    pub async fn wait_for_leader(&mut self) -> Result<usize> {
         let start = Instant::now();
         while start.elapsed() < START_TIMEOUT {
             for index in 0..self.nodes.len() {
@@ -316,7 +317,7 @@ impl<'a> Cluster<'a> {
 
     /// A connection to the leader.
     pub async fn connect(&mut self) -> Result<Client> {
-        let leader = self.leader().await?;
+        let leader = self.wait_for_leader().await?;
         Client::connect(&self.nodes[leader].address).await
     }
 }
@@ -347,12 +348,12 @@ impl Node {
     }
 
     /// The directory of its metadata log, as Kafka lays it out.
-    pub fn metadata_log(&self) -> PathBuf {
+    pub fn metadata_log_dir(&self) -> PathBuf {
         self.data_dir().join("__cluster_metadata-0")
     }
 
     /// The path of the configuration file.
-    pub fn properties(&self) -> PathBuf {
+    pub fn properties_path(&self) -> PathBuf {
         self.directory.join("controller.properties")
     }
 
@@ -368,11 +369,11 @@ impl Node {
 
     /// Sends SIGTERM, and does not wait.
     pub fn terminate(&self) -> Result<()> {
-        self.process.as_ref().context("it does not run")?.signal(Signal::TERM)
+        self.process.as_ref().context("it does not run")?.send_signal(Signal::TERM)
     }
 
     /// Waits until the process has exited after [`Self::terminate`]. Kills it after a timeout.
-    pub async fn wait(&mut self) {
+    pub async fn wait_for_exit(&mut self) {
         if let Some(mut process) = self.process.take() {
             process.wait_for_exit(STOP_TIMEOUT).await.ok();
         }
@@ -406,7 +407,7 @@ pub async fn quorum_state(address: &str) -> Result<QuorumState> {
         .with_topic_name(TopicName(StrBytes::from_static_str("__cluster_metadata")))
         .with_partitions(vec![PartitionData::default()]);
     let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
-    let response = Client::connect(address).await?.call(&request).await?;
+    let response = Client::connect(address).await?.call_api(&request).await?;
     check_error_code(response.error_code)?;
     let topic = response.topics.into_iter().next();
     let state = topic.and_then(|topic| topic.partitions.into_iter().next());
@@ -417,7 +418,7 @@ pub async fn quorum_state(address: &str) -> Result<QuorumState> {
 }
 
 /// A new cluster's id. One that begins with a hyphen is an option to command lines.
-fn cluster_id() -> String {
+fn random_cluster_id() -> String {
     loop {
         let id = BASE64_URL_SAFE_NO_PAD.encode(uuid::Uuid::new_v4());
         if !id.starts_with('-') {
@@ -432,7 +433,7 @@ pub fn configure_logging(directory: &Path) -> Result<()> {
 }
 
 /// What a command prints that is over soon and must succeed.
-pub fn output(command: &mut Command) -> Result<String> {
+pub fn command_output(command: &mut Command) -> Result<String> {
     let output = command.output()?;
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     let stderr = String::from_utf8_lossy(&output.stderr);

@@ -32,7 +32,7 @@ impl HttpResponse {
         lines.find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
     }
     /// The end offset of the metadata in the response. Panics without that header.
-    pub fn offset(&self) -> i64 {
+    pub fn metadata_offset(&self) -> i64 {
         self.header("YAKt-Offset")
             .and_then(|value| value.parse().ok())
             .expect("every response has it")
@@ -40,7 +40,7 @@ impl HttpResponse {
 }
 
 /// Sends one request on a new connection. `Host` is the address unless it is among the headers.
-pub async fn send(
+pub async fn send_request(
     address: &str,
     method: &str,
     path: &str,
@@ -63,7 +63,7 @@ pub async fn send(
 
 /// Sends a GET request. Any other status than 200 is an error.
 pub async fn get(address: &str, path: &str) -> Result<HttpResponse> {
-    let response = send(address, "GET", path, &[], "").await?;
+    let response = send_request(address, "GET", path, &[], "").await?;
     ensure!(response.status == 200, "{path} has status {}", response.status);
     Ok(response)
 }
@@ -95,13 +95,13 @@ fn parse_response(text: &str) -> Option<HttpResponse> {
 
 fn join_chunks(mut text: &str) -> Option<String> {
     let mut body = String::new();
-    while let Some((size, rest)) = text.split_once("\r\n") {
+    while let Some((size, remaining_text)) = text.split_once("\r\n") {
         let size = usize::from_str_radix(size, 16).ok()?;
         if size == 0 {
             break;
         }
-        body += rest.get(..size)?;
-        text = rest.get(size + 2..)?;
+        body += remaining_text.get(..size)?;
+        text = remaining_text.get(size + 2..)?;
     }
     Some(body)
 }
@@ -118,12 +118,12 @@ impl Watcher {
         let mut stream = TcpStream::connect(address).await?;
         stream.write_all(format_request(address, "GET", "/v1/watch", &[], "").as_bytes()).await?;
         let mut watcher = Self { stream, buffer: Vec::new() };
-        watcher.wait_for(b"event: hello").await?;
+        watcher.wait_for_bytes(b"event: hello").await?;
         Ok(watcher)
     }
 
     /// Reads until these bytes have arrived.
-    pub async fn wait_for(&mut self, expected: &[u8]) -> Result<()> {
+    pub async fn wait_for_bytes(&mut self, expected: &[u8]) -> Result<()> {
         loop {
             if let Some(position) =
                 self.buffer.windows(expected.len()).position(|window| window == expected)
@@ -132,8 +132,8 @@ impl Watcher {
                 return Ok(());
             }
             // The buffer is kept: it can end with the first of the expected bytes.
-            let read = timeout(TIMEOUT, self.stream.read_buf(&mut self.buffer)).await;
-            ensure!(read.context("no event arrives")?? > 0, "the stream has ended");
+            let read_result = timeout(TIMEOUT, self.stream.read_buf(&mut self.buffer)).await;
+            ensure!(read_result.context("no event arrives")?? > 0, "the stream has ended");
         }
     }
 

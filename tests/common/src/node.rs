@@ -69,7 +69,7 @@ impl Node {
         }
         let stderr = process.child.stderr.take().map(|pipe| io::read_to_string(pipe).unwrap());
         process.child.wait().unwrap();
-        panic!("the node did not start: {}", stderr.unwrap_or_else(|| process.log().unwrap()));
+        panic!("the node did not start: {}", stderr.unwrap_or_else(|| process.read_log().unwrap()));
     }
 
     /// The rest of the line of the banner that has this prefix.
@@ -80,13 +80,13 @@ impl Node {
 
     /// Waits until the node is a caught-up member of a quorum with a leader.
     pub fn wait_until_ready(&self) {
-        self.wait_for("/readyz", "HTTP/1.1 200");
+        self.wait_for_response_text("/readyz", "HTTP/1.1 200");
     }
 
     /// Waits until the HTTP response for this path has this text.
-    pub fn wait_for(&self, path: &str, text: &str) {
+    pub fn wait_for_response_text(&self, path: &str, text: &str) {
         for _ in 0..POLLS_MAX {
-            if self.http("GET", path, "").contains(text) {
+            if self.http_request("GET", path, "").contains(text) {
                 return;
             }
             std::thread::sleep(POLL_INTERVAL);
@@ -97,7 +97,7 @@ impl Node {
     /// Waits until its log has this text.
     pub fn wait_for_log(&self, text: &str) {
         for _ in 0..POLLS_MAX {
-            if self.process.log().unwrap().contains(text) {
+            if self.process.read_log().unwrap().contains(text) {
                 return;
             }
             std::thread::sleep(POLL_INTERVAL);
@@ -106,18 +106,18 @@ impl Node {
     }
 
     /// The address of its first Kafka listener.
-    pub fn kafka(&self) -> &str {
+    pub fn kafka_address(&self) -> &str {
         self.banner_value("Kafka").split([',', ' ']).next().unwrap()
     }
 
     /// Sends a request of a flexible version on a connection of its own.
-    pub fn request<R: Request>(&self, request: &R, version: i16) -> R::Response {
-        body(self.send(framed(request, version)), version)
+    pub fn send_request<R: Request>(&self, request: &R, version: i16) -> R::Response {
+        decode_response_body(self.send_frame(encode_request(request, version)), version)
     }
 
     /// Sends a frame; returns the response frame.
-    pub fn send(&self, frame: Bytes) -> Bytes {
-        let mut stream = TcpStream::connect(self.kafka()).unwrap();
+    pub fn send_frame(&self, frame: Bytes) -> Bytes {
+        let mut stream = TcpStream::connect(self.kafka_address()).unwrap();
         let length = (frame.len() as u32).to_be_bytes();
         stream.write_all(&length).unwrap();
         stream.write_all(&frame).unwrap();
@@ -130,22 +130,22 @@ impl Node {
 
     /// Sends a frame that is not answered, and waits until the node has closed the connection.
     pub fn assert_closes_on(&self, frame: &[u8]) {
-        let mut stream = TcpStream::connect(self.kafka()).unwrap();
+        let mut stream = TcpStream::connect(self.kafka_address()).unwrap();
         stream.write_all(&(frame.len() as u32).to_be_bytes()).unwrap();
         stream.write_all(frame).unwrap();
         assert_eq!(stream.read_to_end(&mut Vec::new()).unwrap_or_default(), 0);
     }
 
     /// Sends a request in an envelope, as a broker does for this user.
-    pub fn forward<R: Request>(
+    pub fn forward_request<R: Request>(
         &self,
         request: &R,
         version: i16,
         user: &'static str,
     ) -> R::Response {
-        let response = self.forward_bytes(framed(request, version), user);
+        let response = self.forward_bytes(encode_request(request, version), user);
         assert_eq!(response.error_code, 0);
-        body(response.response_data.unwrap(), version)
+        decode_response_body(response.response_data.unwrap(), version)
     }
 
     /// Sends any bytes in an envelope.
@@ -161,23 +161,23 @@ impl Node {
             .with_request_data(request)
             .with_request_principal(Some(principal.freeze()))
             .with_client_host_address(vec![127, 0, 0, 1].into());
-        self.request(&envelope, 0)
+        self.send_request(&envelope, 0)
     }
 
     /// The HTTP response for this path, with its head. The status must be 200.
-    pub fn get(&self, path: &str) -> String {
-        let response = self.http("GET", path, "");
+    pub fn http_get(&self, path: &str) -> String {
+        let response = self.http_request("GET", path, "");
         assert!(response.starts_with("HTTP/1.1 200"), "{path}: {response}");
         response
     }
 
     /// The JSON body for this path.
-    pub fn json(&self, path: &str) -> serde_json::Value {
-        serde_json::from_str(self.get(path).split_once("\r\n\r\n").unwrap().1).unwrap()
+    pub fn get_json(&self, path: &str) -> serde_json::Value {
+        serde_json::from_str(self.http_get(path).split_once("\r\n\r\n").unwrap().1).unwrap()
     }
 
     /// Sends an HTTP request; returns the response with its head.
-    pub fn http(&self, method: &str, path: &str, body: &str) -> String {
+    pub fn http_request(&self, method: &str, path: &str, body: &str) -> String {
         let address = self.banner_value("HTTP");
         let headers = [("Host", "localhost"), ("Content-Type", "application/json")];
         let request = format_request(address, method, path, &headers, body);
@@ -196,23 +196,23 @@ impl Node {
     /// Stops the node with SIGTERM, and returns its log file.
     pub fn stop(mut self) -> String {
         self.signal_and_wait(Signal::TERM);
-        self.process.log().unwrap()
+        self.process.read_log().unwrap()
     }
 
     /// Stops the node with this signal, and returns its exit code.
-    pub fn stop_with(mut self, signal: Signal) -> Option<i32> {
+    pub fn stop_with_signal(mut self, signal: Signal) -> Option<i32> {
         self.signal_and_wait(signal)
     }
 
     fn signal_and_wait(&mut self, signal: Signal) -> Option<i32> {
-        self.process.signal(signal).unwrap();
+        self.process.send_signal(signal).unwrap();
         self.process.child.wait().unwrap().code()
     }
 }
 
 /// The lines of the files of the static voters 1 to 3, each with a free port, and the addresses of all.
-pub fn three_voters() -> ([String; 3], [String; 3]) {
-    let addresses = [(); 3].map(|()| ports::address());
+pub fn three_voter_configs() -> ([String; 3], [String; 3]) {
+    let addresses = [(); 3].map(|()| ports::free_address());
     let voters = (1..).zip(&addresses).map(|(id, address)| format!("{id}@{address}"));
     let voters = voters.collect::<Vec<_>>().join(",");
     let lines = std::array::from_fn(|index| {
@@ -226,7 +226,7 @@ pub fn three_voters() -> ([String; 3], [String; 3]) {
 }
 
 /// A request with the header of flexible versions.
-pub fn framed<R: Request>(request: &R, version: i16) -> Bytes {
+pub fn encode_request<R: Request>(request: &R, version: i16) -> Bytes {
     let mut frame = BytesMut::new();
     frame.put_i16(R::KEY);
     frame.put_i16(version);
@@ -239,7 +239,7 @@ pub fn framed<R: Request>(request: &R, version: i16) -> Bytes {
 }
 
 /// Decodes the response body that follows such a header.
-pub fn body<R: Decodable>(mut response: Bytes, version: i16) -> R {
+pub fn decode_response_body<R: Decodable>(mut response: Bytes, version: i16) -> R {
     response.advance(4 + 1);
     R::decode(&mut response, version).unwrap()
 }

@@ -18,18 +18,18 @@ const EPHEMERAL_PORT_MIN: u16 = 32_768;
 static ALLOCATED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
 
 /// A free port with its host, `127.0.0.1:PORT`.
-pub fn address() -> String {
-    format!("127.0.0.1:{}", allocate())
+pub fn free_address() -> String {
+    format!("127.0.0.1:{}", allocate_port())
 }
 
 /// A free port of 127.0.0.1.
-pub fn allocate() -> u16 {
-    let mut allocated = ALLOCATED.lock().unwrap_or_else(PoisonError::into_inner);
+pub fn allocate_port() -> u16 {
+    let mut allocated_ports = ALLOCATED.lock().unwrap_or_else(PoisonError::into_inner);
     let mut random = SmallRng::from_os_rng();
     loop {
         let port = random.random_range(PORT_MIN..first_ephemeral_port());
-        if !allocated.contains(&port) && TcpListener::bind(("127.0.0.1", port)).is_ok() {
-            allocated.insert(port);
+        if !allocated_ports.contains(&port) && TcpListener::bind(("127.0.0.1", port)).is_ok() {
+            allocated_ports.insert(port);
             return port;
         }
     }
@@ -37,6 +37,6 @@ pub fn allocate() -> u16 {
 
 fn first_ephemeral_port() -> u16 {
     let range = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range");
-    let first = range.ok().and_then(|range| range.split_whitespace().next()?.parse().ok());
-    first.unwrap_or(EPHEMERAL_PORT_MIN).max(PORT_MIN + 1_000)
+    let first_port = range.ok().and_then(|range| range.split_whitespace().next()?.parse().ok());
+    first_port.unwrap_or(EPHEMERAL_PORT_MIN).max(PORT_MIN + 1_000)
 }

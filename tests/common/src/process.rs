@@ -43,7 +43,7 @@ impl Process {
     }
 
     /// Sends a signal, and does not wait for its effect.
-    pub fn signal(&self, signal: Signal) -> Result<()> {
+    pub fn send_signal(&self, signal: Signal) -> Result<()> {
         Ok(kill_process(Pid::from_child(&self.child), signal)?)
     }
 
@@ -70,14 +70,14 @@ impl Process {
     }
 
     /// The contents of the log file.
-    pub fn log(&self) -> Result<String> {
+    pub fn read_log(&self) -> Result<String> {
         let path = self.log.as_ref().context("the process has no log file")?;
         Ok(String::from_utf8_lossy(&fs::read(path)?).into_owned())
     }
 
     /// The last lines of the log, as one line.
     pub fn log_tail(&self) -> String {
-        let log = self.log().unwrap_or_default();
+        let log = self.read_log().unwrap_or_default();
         let lines: Vec<_> = log.lines().collect();
         lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join(" / ")
     }

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Message, Request, StrBytes};
 use uuid::Uuid;
 
-use super::{Generator, text};
+use super::{Generator, str_bytes};
 use crate::encoded_request::EncodedRequest;
 
 /// Features of a broker that supports all that Kafka 4.4 knows.
@@ -29,7 +29,7 @@ const MIN_ISR_MAX: usize = 3;
 const CORDONED_TAG: i32 = 1;
 
 /// The log directories of a broker, the same for ever: one, or two for those with even ids.
-fn directories(id: BrokerId) -> Vec<Uuid> {
+fn log_directories(id: BrokerId) -> Vec<Uuid> {
     let base = (id.0 as u128).wrapping_mul(1_000).wrapping_add(1_000_000);
     (0..2 - (id.0 as u128 & 1)).map(|index| Uuid::from_u128(base.wrapping_add(index))).collect()
 }
@@ -39,59 +39,59 @@ pub(crate) fn valid_registration(
     generator: &mut Generator<'_>,
     id: BrokerId,
 ) -> Result<EncodedRequest> {
-    let request = registration(generator, id);
+    let request = registration_request(generator, id);
     EncodedRequest::new(&request, BrokerRegistrationRequest::VERSIONS.max)
 }
 
-fn registration(generator: &mut Generator<'_>, id: BrokerId) -> BrokerRegistrationRequest {
+fn registration_request(generator: &mut Generator<'_>, id: BrokerId) -> BrokerRegistrationRequest {
     let listener = Listener::default()
-        .with_name(text("PLAINTEXT"))
-        .with_host(text("localhost"))
+        .with_name(str_bytes("PLAINTEXT"))
+        .with_host(str_bytes("localhost"))
         .with_port(10_000 + (id.0 as u16 & 255));
-    let features = FEATURES.iter().map(|(name, min, max)| {
+    let features = FEATURES.iter().map(|(name, min_version, max_version)| {
         Feature::default()
-            .with_name(text(name))
-            .with_min_supported_version(*min)
-            .with_max_supported_version(*max)
+            .with_name(str_bytes(name))
+            .with_min_supported_version(*min_version)
+            .with_max_supported_version(*max_version)
     });
     let rack = ["a", "a", "b", "b", "c"].get(id.0 as usize % 6);
     BrokerRegistrationRequest::default()
         .with_broker_id(id)
-        .with_cluster_id(text(generator.cluster_id))
-        .with_incarnation_id(generator.uuid())
+        .with_cluster_id(str_bytes(generator.cluster_id))
+        .with_incarnation_id(generator.random_uuid())
         .with_listeners(vec![listener])
         .with_features(features.collect())
-        .with_rack(rack.map(|rack| text(rack)))
-        .with_log_dirs(directories(id))
+        .with_rack(rack.map(|rack| str_bytes(rack)))
+        .with_log_dirs(log_directories(id))
         .with_previous_broker_epoch(generator.image.broker(id).map_or(-1, |broker| broker.epoch))
 }
 
 /// BrokerRegistration.
-pub(crate) fn register(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let id = if generator.chance(97) {
-        generator.one_of(&[1, 2, 3, 4, 5, 6].map(BrokerId))
+pub(crate) fn draw_registration(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let id = if generator.percent_chance(97) {
+        generator.pick_one(&[1, 2, 3, 4, 5, 6].map(BrokerId))
     } else {
         BrokerId(9)
     };
-    let mut request = registration(generator, id);
-    if generator.chance(50)
+    let mut request = registration_request(generator, id);
+    if generator.percent_chance(50)
         && let Some(broker) = generator.image.broker(id)
     {
         request.incarnation_id = broker.incarnation_id;
     }
-    if generator.chance(20) {
-        request.previous_broker_epoch = generator.one_of(&[-1, 0, i64::MAX]);
+    if generator.percent_chance(20) {
+        request.previous_broker_epoch = generator.pick_one(&[-1, 0, i64::MAX]);
     }
-    if generator.chance(30) {
-        make_invalid(generator, &mut request);
+    if generator.percent_chance(30) {
+        corrupt_registration(generator, &mut request);
     }
-    let version = generator.version::<BrokerRegistrationRequest>();
+    let version = generator.random_version::<BrokerRegistrationRequest>();
     EncodedRequest::new(&request, version)
 }
 
 /// BrokerRegistration with a listener that has an unknown security protocol.
 pub(crate) fn register_unknown_protocol(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let mut request = registration(generator, BrokerId(6));
+    let mut request = registration_request(generator, BrokerId(6));
     request.listeners[0].security_protocol = 9;
     EncodedRequest::new(&request, BrokerRegistrationRequest::VERSIONS.max)
 }
@@ -101,13 +101,13 @@ pub(crate) fn register_with_voter_id(generator: &mut Generator<'_>) -> Result<En
     valid_registration(generator, BrokerId(3000))
 }
 
-fn make_invalid(generator: &mut Generator<'_>, request: &mut BrokerRegistrationRequest) {
-    match generator.below(14) {
-        0 => request.cluster_id = text("another"),
+fn corrupt_registration(generator: &mut Generator<'_>, request: &mut BrokerRegistrationRequest) {
+    match generator.random_below(14) {
+        0 => request.cluster_id = str_bytes("another"),
         1 => request.log_dirs.clear(),
-        2 => request.log_dirs.push(Uuid::from_u128(generator.one_of(&[0, 1, 2, 99]))),
+        2 => request.log_dirs.push(Uuid::from_u128(generator.pick_one(&[0, 1, 2, 99]))),
         3 => request.log_dirs.extend_from_within(..),
-        4 => request.log_dirs.extend(directories(BrokerId(request.broker_id.0 % 6 + 1))),
+        4 => request.log_dirs.extend(log_directories(BrokerId(request.broker_id.0 % 6 + 1))),
         5 => request.features.clear(),
         6 => request.features.retain(|feature| feature.name != *"eligible.leader.replicas.version"),
         7 => request.features[0].max_supported_version = 29,
@@ -139,42 +139,45 @@ fn heartbeat_at_offset(
 
 /// BrokerHeartbeat. Whether a broker may leave depends on how far the others say they have read, and
 /// Kafka forgets that at odd moments; so they say it first.
-pub(crate) fn heartbeat(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let mut encoded = random_heartbeat(generator)?;
+pub(crate) fn draw_heartbeat(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let mut encoded_request = random_heartbeat(generator)?;
     let is_any_shutting_down =
         generator.image.brokers().any(|broker| broker.in_controlled_shutdown && !broker.fenced);
     if is_any_shutting_down {
-        let mut active: Vec<BrokerId> = generator
+        let mut active_brokers: Vec<BrokerId> = generator
             .image
             .brokers()
             .filter(|broker| broker.is_active())
             .map(|broker| broker.id)
             .collect();
-        let lagging = generator.chance(20).then(|| active.pop()).flatten();
-        let mut before: Vec<_> =
-            active.into_iter().map(|id| heartbeat_at_offset(generator, id, i64::MAX / 2)).collect();
-        before.extend(lagging.map(|id| heartbeat_at_offset(generator, id, 0)));
-        encoded.preceding = before.into_iter().collect::<Result<_>>()?;
+        let lagging_broker = generator.percent_chance(20).then(|| active_brokers.pop()).flatten();
+        let mut preceding_heartbeats: Vec<_> = active_brokers
+            .into_iter()
+            .map(|id| heartbeat_at_offset(generator, id, i64::MAX / 2))
+            .collect();
+        preceding_heartbeats.extend(lagging_broker.map(|id| heartbeat_at_offset(generator, id, 0)));
+        encoded_request.preceding_requests =
+            preceding_heartbeats.into_iter().collect::<Result<_>>()?;
     }
-    Ok(encoded)
+    Ok(encoded_request)
 }
 
 fn random_heartbeat(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let id = if generator.chance(95) {
+    let id = if generator.percent_chance(95) {
         generator.registered_broker().unwrap_or(BrokerId(1))
     } else {
-        generator.broker()
+        generator.random_broker()
     };
     let mut request = BrokerHeartbeatRequest::default()
         .with_broker_id(id)
-        .with_broker_epoch(generator.epoch_of(id))
-        .with_current_metadata_offset(if generator.chance(85) {
+        .with_broker_epoch(generator.draw_broker_epoch(id))
+        .with_current_metadata_offset(if generator.percent_chance(85) {
             i64::MAX / 2
         } else {
-            generator.one_of(&[0, -1])
+            generator.pick_one(&[0, -1])
         })
-        .with_want_fence(generator.chance(15))
-        .with_want_shut_down(generator.chance(12));
+        .with_want_fence(generator.percent_chance(15))
+        .with_want_shut_down(generator.percent_chance(12));
     // A broker that has stopped comes back with a new registration. Of one that does not, Kafka's leader
     // believes what it remembers and not what its records say.
     if generator
@@ -184,29 +187,31 @@ fn random_heartbeat(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     {
         request.want_fence = true;
     }
-    let log_dirs = directories(id);
+    let log_dirs = log_directories(id);
     // Over those of a broker that leaves at once Kafka's controller may stumble; one that comes back is elected
     // for them, and YAKt lets it wait.
     let is_fenced = generator.image.broker(id).is_some_and(|broker| broker.fenced);
-    if !request.want_shut_down && !is_fenced && generator.chance(8) {
-        request.offline_log_dirs = vec![generator.one_of(&log_dirs)];
-        if generator.chance(20) {
-            request.offline_log_dirs.push(generator.uuid());
+    if !request.want_shut_down && !is_fenced && generator.percent_chance(8) {
+        request.offline_log_dirs = vec![generator.pick_one(&log_dirs)];
+        if generator.percent_chance(20) {
+            request.offline_log_dirs.push(generator.random_uuid());
         }
     }
-    let newest = (generator.range)(BrokerHeartbeatRequest::KEY).map_or(0, |(_, newest)| newest);
-    if newest >= 2 && generator.chance(40) {
-        let cordoned = match generator.below(8) {
+    let newest_version = (generator.range)(BrokerHeartbeatRequest::KEY)
+        .map_or(0, |(_, newest_version)| newest_version);
+    if newest_version >= 2 && generator.percent_chance(40) {
+        let cordoned_dirs = match generator.random_below(8) {
             0 => None,
             1 | 2 => Some(log_dirs),
-            3 => Some(vec![generator.uuid()]),
+            3 => Some(vec![generator.random_uuid()]),
             _ => Some(Vec::new()),
         };
-        request = request.with_unknown_tagged_field(CORDONED_TAG, nullable_uuids(cordoned));
+        request = request.with_unknown_tagged_field(CORDONED_TAG, nullable_uuids(cordoned_dirs));
         return Ok(EncodedRequest::new(&request, 1)?.with_declared_version(2));
     }
-    let version =
-        generator.version::<BrokerHeartbeatRequest>().min(BrokerHeartbeatRequest::VERSIONS.max);
+    let version = generator
+        .random_version::<BrokerHeartbeatRequest>()
+        .min(BrokerHeartbeatRequest::VERSIONS.max);
     EncodedRequest::new(&request, version)
 }
 
@@ -222,11 +227,11 @@ fn nullable_uuids(uuids: Option<Vec<Uuid>>) -> Bytes {
 
 /// UnregisterBroker, of a broker that is not about to become eligible: Kafka keeps the dead id then,
 /// see the epilogue.
-pub(crate) fn unregister(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let id = if generator.chance(20) {
-        generator.one_of(&[3000, -1].map(BrokerId))
+pub(crate) fn unregister_broker(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let id = if generator.percent_chance(20) {
+        generator.pick_one(&[3000, -1].map(BrokerId))
     } else {
-        generator.broker()
+        generator.random_broker()
     };
     let becomes_eligible = generator.image.partitions().any(|partition| {
         partition.elr().contains(&id)
@@ -239,9 +244,9 @@ pub(crate) fn unregister(generator: &mut Generator<'_>) -> Result<EncodedRequest
 
 /// AllocateProducerIds.
 pub(crate) fn allocate_producer_ids(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let id = generator.broker();
+    let id = generator.random_broker();
     let request = AllocateProducerIdsRequest::default()
         .with_broker_id(id)
-        .with_broker_epoch(generator.epoch_of(id));
+        .with_broker_epoch(generator.draw_broker_epoch(id));
     EncodedRequest::new(&request, 0)
 }

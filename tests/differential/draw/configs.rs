@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::{BROKERS, Generator, text};
+use super::{BROKERS, Generator, str_bytes};
 use crate::encoded_request::EncodedRequest;
 
 const TOPIC: i8 = 2;
@@ -108,32 +108,32 @@ const GROUP_KEYS: &[(&str, &[&str])] = &[
 ];
 
 /// A key and a value for a topic.
-pub(crate) fn topic_entry(generator: &mut Generator<'_>) -> (StrBytes, Option<StrBytes>) {
-    entry(generator, TOPIC)
+pub(crate) fn topic_config_entry(generator: &mut Generator<'_>) -> (StrBytes, Option<StrBytes>) {
+    config_entry(generator, TOPIC)
 }
 
-fn entry(generator: &mut Generator<'_>, kind: i8) -> (StrBytes, Option<StrBytes>) {
+fn config_entry(generator: &mut Generator<'_>, kind: i8) -> (StrBytes, Option<StrBytes>) {
     let keys = match kind {
         BROKER => BROKER_KEYS,
         CLIENT_METRICS => CLIENT_METRICS_KEYS,
         GROUP => GROUP_KEYS,
         _ => TOPIC_KEYS,
     };
-    let (key, values) = generator.one_of(keys);
-    let value = match generator.below(50) {
+    let (key, values) = generator.pick_one(keys);
+    let value = match generator.random_below(50) {
         0 => None,
         // Elsewhere the value would be in the error message, and be too long for Kafka's answer.
-        1..=2 if kind != BROKER => Some(generator.one_of(values).to_owned()),
+        1..=2 if kind != BROKER => Some(generator.pick_one(values).to_owned()),
         1 => Some("y".repeat(32_767)),
         2 => Some("y".repeat(32_768)),
-        _ => Some(generator.one_of(values).to_owned()),
+        _ => Some(generator.pick_one(values).to_owned()),
     };
-    (text(key), value.map(|value| text(&value)))
+    (str_bytes(key), value.map(|value| str_bytes(&value)))
 }
 
 /// A kind of resource and the name of one.
-fn resource(generator: &mut Generator<'_>) -> (i8, StrBytes) {
-    let kind = generator.one_of(&[
+fn config_resource(generator: &mut Generator<'_>) -> (i8, StrBytes) {
+    let kind = generator.pick_one(&[
         TOPIC,
         TOPIC,
         TOPIC,
@@ -150,42 +150,44 @@ fn resource(generator: &mut Generator<'_>) -> (i8, StrBytes) {
         -1,
     ]);
     let name = match kind {
-        TOPIC => generator.topic_name(),
+        TOPIC => generator.random_topic_name(),
         BROKER => {
             // Below metadata.version 3.7 Kafka knows no controllers but those in its configuration.
             let controllers = generator.image.controllers().next();
             let controller = controllers.map_or("1", |_| "3000");
-            text(generator.one_of(&["", "", "1", "2", controller, "7", "-1", "one", "01"]))
+            str_bytes(generator.pick_one(&["", "", "1", "2", controller, "7", "-1", "one", "01"]))
         }
-        BROKER_LOGGER => text(generator.one_of(&["1", "7", "", "one"])),
+        BROKER_LOGGER => str_bytes(generator.pick_one(&["1", "7", "", "one"])),
         CLIENT_METRICS | GROUP => {
-            let long = "g".repeat(1_000);
-            text(generator.one_of(&["", "g1", "g1", "g2", "g2", "m1", "m1", "é", &long]))
+            let long_name = "g".repeat(1_000);
+            str_bytes(
+                generator.pick_one(&["", "g1", "g1", "g2", "g2", "m1", "m1", "é", &long_name]),
+            )
         }
-        _ => text(generator.one_of(&["u1", "u2", "u3"])),
+        _ => str_bytes(generator.pick_one(&["u1", "u2", "u3"])),
     };
     (kind, name)
 }
 
 /// Keeps the first of all resources of unknown types that have the same name: where there are two,
 /// Kafka does not answer, see the epilogue.
-fn dedup_unknown_resources<T>(resources: &mut Vec<T>, key_of: impl Fn(&T) -> (i8, StrBytes)) {
-    let mut seen = BTreeSet::new();
+fn dedup_unknown_resources<T>(resources: &mut Vec<T>, resource_key: impl Fn(&T) -> (i8, StrBytes)) {
+    let mut seen_resources = BTreeSet::new();
     resources.retain(|resource| {
-        let (kind, name) = key_of(resource);
-        KINDS.contains(&kind) || seen.insert(name)
+        let (kind, name) = resource_key(resource);
+        KINDS.contains(&kind) || seen_resources.insert(name)
     });
 }
 
 /// IncrementalAlterConfigs.
-pub(crate) fn incremental_alter(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let mut resources = generator.several(|generator| {
-        let (kind, name) = resource(generator);
-        let configs = generator.several(|generator| {
-            let (key, value) = entry(generator, kind);
-            let operation = generator.one_of(&[0, 0, 0, 0, 1, 2, 3]);
+pub(crate) fn incremental_alter_configs(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let mut resources = generator.draw_several(|generator| {
+        let (kind, name) = config_resource(generator);
+        let configs = generator.draw_several(|generator| {
+            let (key, value) = config_entry(generator, kind);
+            let operation = generator.pick_one(&[0, 0, 0, 0, 1, 2, 3]);
             // Kafka's controller resigns over these: see the epilogue.
-            let value = if operation >= 2 { value.or_else(|| Some(text("a"))) } else { value };
+            let value = if operation >= 2 { value.or_else(|| Some(str_bytes("a"))) } else { value };
             incremental::AlterableConfig::default()
                 .with_name(key)
                 .with_config_operation(operation)
@@ -201,17 +203,17 @@ pub(crate) fn incremental_alter(generator: &mut Generator<'_>) -> Result<Encoded
     });
     let request = IncrementalAlterConfigsRequest::default()
         .with_resources(resources)
-        .with_validate_only(generator.chance(15));
-    let version = generator.version::<IncrementalAlterConfigsRequest>();
+        .with_validate_only(generator.percent_chance(15));
+    let version = generator.random_version::<IncrementalAlterConfigsRequest>();
     EncodedRequest::new(&request, version)
 }
 
 /// AlterConfigs.
-pub(crate) fn alter(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let mut resources = generator.several(|generator| {
-        let (kind, name) = resource(generator);
-        let configs = generator.several(|generator| {
-            let (key, value) = entry(generator, kind);
+pub(crate) fn alter_configs(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let mut resources = generator.draw_several(|generator| {
+        let (kind, name) = config_resource(generator);
+        let configs = generator.draw_several(|generator| {
+            let (key, value) = config_entry(generator, kind);
             legacy::AlterableConfig::default().with_name(key).with_value(value)
         });
         legacy::AlterConfigsResource::default()
@@ -224,38 +226,38 @@ pub(crate) fn alter(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     });
     let request = AlterConfigsRequest::default()
         .with_resources(resources)
-        .with_validate_only(generator.chance(15));
-    let version = generator.version::<AlterConfigsRequest>();
+        .with_validate_only(generator.percent_chance(15));
+    let version = generator.random_version::<AlterConfigsRequest>();
     EncodedRequest::new(&request, version)
 }
 
 /// DescribeConfigs.
-pub(crate) fn describe(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let resources = generator.several(|generator| {
-        let (kind, mut name) = resource(generator);
+pub(crate) fn describe_configs(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let resources = generator.draw_several(|generator| {
+        let (kind, mut name) = config_resource(generator);
         // YAKt answers for registered brokers, too: see the epilogue.
         if kind == BROKER && name.parse().is_ok_and(|id| BROKERS.contains(&id)) {
-            name = text("3000");
+            name = str_bytes("3000");
         }
-        let keys = generator.several(|generator| entry(generator, kind).0);
+        let keys = generator.draw_several(|generator| config_entry(generator, kind).0);
         described::DescribeConfigsResource::default()
             .with_resource_type(kind)
             .with_resource_name(name)
-            .with_configuration_keys(generator.chance(50).then_some(keys))
+            .with_configuration_keys(generator.percent_chance(50).then_some(keys))
     });
     let request = DescribeConfigsRequest::default()
         .with_resources(resources)
-        .with_include_synonyms(generator.chance(50))
-        .with_include_documentation(generator.chance(20));
-    let version = generator.version::<DescribeConfigsRequest>();
+        .with_include_synonyms(generator.percent_chance(50))
+        .with_include_documentation(generator.percent_chance(20));
+    let version = generator.random_version::<DescribeConfigsRequest>();
     EncodedRequest::new(&request, version)
 }
 
 /// The same 32 kB again: Kafka writes a broker's configuration even where nothing changes.
-pub(crate) fn pad(_: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn padding_request(_: &mut Generator<'_>) -> Result<EncodedRequest> {
     let config = incremental::AlterableConfig::default()
-        .with_name(text("padding"))
-        .with_value(Some(text(&"z".repeat(32_000))));
+        .with_name(str_bytes("padding"))
+        .with_value(Some(str_bytes(&"z".repeat(32_000))));
     let resource = incremental::AlterConfigsResource::default()
         .with_resource_type(BROKER)
         .with_configs(vec![config]);

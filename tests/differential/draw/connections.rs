@@ -10,8 +10,8 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::Message;
 use yakt::ids::ApiKey;
 
-use super::{Generator, text};
-use crate::encoded_request::{EncodedRequest, inner_request, principal_bytes};
+use super::{Generator, str_bytes};
+use crate::encoded_request::{EncodedRequest, encode_inner_request, principal_bytes};
 
 /// An unknown version of ApiVersions.
 const UNKNOWN_VERSION: i16 = 9;
@@ -22,17 +22,20 @@ const PRINCIPAL: &str = "User:ANONYMOUS";
 
 /// ApiVersions.
 pub(crate) fn api_versions(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let long = "x".repeat(1_000);
-    let names: &[&str] = &["kcat", "a-b.c", "-kcat", "kcat-", "k cat", "", "é", &long];
+    let long_name = "x".repeat(1_000);
+    let names: &[&str] = &["kcat", "a-b.c", "-kcat", "kcat-", "k cat", "", "é", &long_name];
     let request = ApiVersionsRequest::default()
-        .with_client_software_name(text(generator.one_of(names)))
-        .with_client_software_version(text(generator.one_of(&["1", "1", "1.2-3", "", ".1"])));
-    if generator.chance(10) {
-        let newest = ApiVersionsRequest::VERSIONS.max;
-        let encoded = EncodedRequest::new(&request, newest)?.with_declared_version(UNKNOWN_VERSION);
-        return Ok(encoded.with_response_version(0));
+        .with_client_software_name(str_bytes(generator.pick_one(names)))
+        .with_client_software_version(str_bytes(
+            generator.pick_one(&["1", "1", "1.2-3", "", ".1"]),
+        ));
+    if generator.percent_chance(10) {
+        let newest_version = ApiVersionsRequest::VERSIONS.max;
+        let encoded_request =
+            EncodedRequest::new(&request, newest_version)?.with_declared_version(UNKNOWN_VERSION);
+        return Ok(encoded_request.with_response_version(0));
     }
-    let version = generator.version::<ApiVersionsRequest>();
+    let version = generator.random_version::<ApiVersionsRequest>();
     if version < 3 {
         return EncodedRequest::new(&ApiVersionsRequest::default(), version);
     }
@@ -40,31 +43,33 @@ pub(crate) fn api_versions(generator: &mut Generator<'_>) -> Result<EncodedReque
         return EncodedRequest::new(&request, version);
     }
     // Cluster id and node id, or neither: null and -1.
-    let cluster: &[u8] = generator.one_of(&[b"\0".as_slice(), b"\0", b"\x08another", b"\x01"]);
-    let node = generator.one_of(&[-1_i32, -1, 3000, 7]).to_be_bytes();
-    let encoded = EncodedRequest::new(&request, ApiVersionsRequest::VERSIONS.max)?;
-    Ok(encoded.with_fields(&[cluster, &node].concat()).with_declared_version(version))
+    let cluster: &[u8] = generator.pick_one(&[b"\0".as_slice(), b"\0", b"\x08another", b"\x01"]);
+    let node = generator.pick_one(&[-1_i32, -1, 3000, 7]).to_be_bytes();
+    let encoded_request = EncodedRequest::new(&request, ApiVersionsRequest::VERSIONS.max)?;
+    Ok(encoded_request
+        .with_unknown_fields(&[cluster, &node].concat())
+        .with_declared_version(version))
 }
 
 /// SaslHandshake, to a listener without SASL.
 pub(crate) fn sasl_handshake(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let request = SaslHandshakeRequest::default()
-        .with_mechanism(text(generator.one_of(&["PLAIN", "NOSUCH", ""])));
-    let version = generator.version::<SaslHandshakeRequest>();
+        .with_mechanism(str_bytes(generator.pick_one(&["PLAIN", "NOSUCH", ""])));
+    let version = generator.random_version::<SaslHandshakeRequest>();
     EncodedRequest::new(&request, version)
 }
 
 /// SaslAuthenticate, to a listener without SASL.
 pub(crate) fn sasl_authenticate(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let request = SaslAuthenticateRequest::default().with_auth_bytes(Bytes::from_static(b"\0a\0b"));
-    let version = generator.version::<SaslAuthenticateRequest>();
+    let version = generator.random_version::<SaslAuthenticateRequest>();
     EncodedRequest::new(&request, version)
 }
 
 /// DescribeDelegationToken, of nobody's.
 pub(crate) fn describe_tokens(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let request = DescribeDelegationTokenRequest::default().with_owners(Some(Vec::new()));
-    let version = generator.version::<DescribeDelegationTokenRequest>();
+    let version = generator.random_version::<DescribeDelegationTokenRequest>();
     EncodedRequest::new(&request, version)
 }
 
@@ -81,24 +86,24 @@ pub(crate) fn describe_all_scram(_: &mut Generator<'_>) -> Result<EncodedRequest
 }
 
 /// An Envelope with something wrong in it.
-pub(crate) fn envelope(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn invalid_envelope(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let api = ApiKey::ListPartitionReassignments;
     // No timeout, an empty list of topics (null would ask for all, in any order), no tagged fields.
-    let valid_request = inner_request(api, 0, &[0, 0, 0, 0, 1, 0])?;
+    let valid_request = encode_inner_request(api, 0, &[0, 0, 0, 0, 1, 0])?;
     let mut request = EnvelopeRequest::default()
         .with_request_data(valid_request)
         .with_request_principal(Some(principal_bytes(PRINCIPAL)?))
         .with_client_host_address(Bytes::from_static(&[127, 0, 0, 1]));
     let data = &mut request.request_data;
-    match generator.below(13) {
+    match generator.random_below(13) {
         0 => request.request_principal = None,
         1 => request.request_principal = Some(Bytes::from_static(b"\0\0\xff")),
         2 => request.request_principal = Some(Bytes::from_static(b"\0\x09\x05User\x02a\0\0")),
         3 => request.client_host_address = Bytes::from_static(&[127, 0, 0]),
         4 => request.client_host_address = Bytes::new(),
-        5 => *data = inner_request(ApiKey::ApiVersions, 0, &[])?,
-        6 => *data = inner_request(ApiKey::Envelope, 0, &[0, 0, 0, 0])?,
-        7 => *data = inner_request(ApiKey::CreateTopics, 99, &[])?,
+        5 => *data = encode_inner_request(ApiKey::ApiVersions, 0, &[])?,
+        6 => *data = encode_inner_request(ApiKey::Envelope, 0, &[0, 0, 0, 0])?,
+        7 => *data = encode_inner_request(ApiKey::CreateTopics, 99, &[])?,
         8 => data.truncate(1),
         9 => data.truncate(data.len() - 4),
         10 => data.clear(),

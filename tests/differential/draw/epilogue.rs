@@ -28,8 +28,8 @@ use kafka_protocol::messages::{
 
 use super::limits::{self, RECORDS_MAX};
 use super::{
-    Draw, Generator, TIMEOUT_MS, brokers, cluster, connections, quotas, security, text, topic_name,
-    topics, voters,
+    Draw, Generator, TIMEOUT_MS, brokers, cluster, connections, quotas, security, str_bytes,
+    to_topic_name, topics, voters,
 };
 use crate::encoded_request::EncodedRequest;
 
@@ -57,41 +57,44 @@ pub(crate) const SCENARIOS: &[&[Draw]] = &[
     &[
         voters::add_unreachable_voter,
         // A change of the ISR ends the move, and the leader is another.
-        |_| create("handed-over", &[&[1]], &[]),
-        |_| reassign("handed-over", &[2], 1),
+        |_| create_topic("handed-over", &[&[1]], &[]),
+        |_| reassign_partition("handed-over", &[2], 1),
         |generator| alter_isr(generator, "handed-over", &[1, 2], 0),
         // As many ACLs as one request may create, one more, and then all at once.
-        |_| limits::acls(RECORDS_MAX),
-        |_| limits::acls(TOO_MANY),
+        |_| limits::large_create_acls(RECORDS_MAX),
+        |_| limits::large_create_acls(TOO_MANY),
         |_| security::delete_all_acls(),
         // Each time that the partition is named there is a record.
-        |_| create("named-often", &[&[1, 2, 3]], &[]),
-        |_| reassign("named-often", &[2, 1, 3], 1),
-        |_| elect("named-often", TOO_MANY),
+        |_| create_topic("named-often", &[&[1, 2, 3]], &[]),
+        |_| reassign_partition("named-often", &[2, 1, 3], 1),
+        |_| elect_leaders("named-often", TOO_MANY),
         |_| {
-            Ok(reassign("named-often", &[1, 2, 3], TOO_MANY)?
+            Ok(reassign_partition("named-often", &[1, 2, 3], TOO_MANY)?
                 .with_scenario("more moves than a batch holds"))
         },
     ],
     &[
-        |_| create_many(0..TOPICS_MAX),
-        |_| create_many(TOPICS_MAX..RECORDS_MAX),
-        |_| create_many(RECORDS_MAX..TOO_MANY),
-        |_| Ok(unregister(1)?.with_scenario("a broker in more partitions than a batch holds")),
-        delete_too_many,
+        |_| create_numbered_topics(0..TOPICS_MAX),
+        |_| create_numbered_topics(TOPICS_MAX..RECORDS_MAX),
+        |_| create_numbered_topics(RECORDS_MAX..TOO_MANY),
+        |_| {
+            Ok(unregister_broker(1)?
+                .with_scenario("a broker in more partitions than a batch holds"))
+        },
+        delete_too_many_topics,
     ],
     &[create_colliding_topics],
     &[
-        |_| create("moved", &[&[1, 2]], &[]),
-        |_| reassign("moved", &[3, 4], 1),
-        |_| Ok(reassign("moved", &[3, 5], 1)?.with_scenario("a second reassignment")),
+        |_| create_topic("moved", &[&[1, 2]], &[]),
+        |_| reassign_partition("moved", &[3, 4], 1),
+        |_| Ok(reassign_partition("moved", &[3, 5], 1)?.with_scenario("a second reassignment")),
     ],
     &[|_| Ok(quotas::set_quotas("eve", RATE, &[1_000.0, 2_000.0])?.with_scenario("quotas twice"))],
     &[
-        |_| create("kept", &[&[1, 2]], &[("min.insync.replicas", "2")]),
-        |_| Ok(unregister(2)?.with_scenario("a broker in sync is unregistered")),
+        |_| create_topic("kept", &[&[1, 2]], &[("min.insync.replicas", "2")]),
+        |_| Ok(unregister_broker(2)?.with_scenario("a broker in sync is unregistered")),
     ],
-    &[|_| create("wide", &[&[1]], &[]), create_too_many_partitions],
+    &[|_| create_topic("wide", &[&[1]], &[]), create_too_many_partitions],
     &[|generator| {
         Ok(brokers::register_unknown_protocol(generator)?.with_scenario("an unknown protocol"))
     }],
@@ -102,34 +105,34 @@ pub(crate) const SCENARIOS: &[&[Draw]] = &[
         Ok(brokers::register_with_voter_id(generator)?.with_scenario("a broker with a voter's id"))
     }],
     &[
-        |_| create("listed", &[&[1]], &[]),
+        |_| create_topic("listed", &[&[1]], &[]),
         |_| Ok(alter_topic_config(LIST, 2, None)?.with_scenario("an operation without value")),
     ],
     &[
-        |_| create("listed", &[&[1]], &[]),
+        |_| create_topic("listed", &[&[1]], &[]),
         |_| {
             Ok(alter_topic_config(LIST, UNKNOWN_ENUM_VALUE, Some("a"))?
                 .with_scenario("an unknown operation"))
         },
     ],
     &[
-        |_| create("listed", &[&[1]], &[]),
+        |_| create_topic("listed", &[&[1]], &[]),
         |_| {
             Ok(alter_topic_config(RATIO, 0, Some("NaN"))?
                 .with_scenario("a ratio that is no number"))
         },
     ],
     &[
-        |_| create("recovering", &[&[1]], &[]),
+        |_| create_topic("recovering", &[&[1]], &[]),
         |generator| {
-            let encoded = alter_isr(generator, "recovering", &[1], UNKNOWN_ENUM_VALUE)?;
-            Ok(encoded.with_scenario("an unknown recovery state"))
+            let encoded_request = alter_isr(generator, "recovering", &[1], UNKNOWN_ENUM_VALUE)?;
+            Ok(encoded_request.with_scenario("an unknown recovery state"))
         },
     ],
     &[
-        |_| create("everywhere", &[&[1, 2, 3, 4, 5]], &[]),
+        |_| create_topic("everywhere", &[&[1, 2, 3, 4, 5]], &[]),
         // The one that is fenced.
-        |_| unregister(5),
+        |_| unregister_broker(5),
         add_partition_on_all_brokers,
     ],
 ];
@@ -137,16 +140,16 @@ pub(crate) const SCENARIOS: &[&[Draw]] = &[
 /// The scene of two controllers without authorizer and secret, where no topic may be deleted. The token
 /// of the fixed beginning belongs to it.
 pub(crate) const FEATURES_DISABLED: &[Draw] = &[
-    |_| limits::acls(1),
+    |_| limits::large_create_acls(1),
     |_| security::describe_all_acls(),
     |_| security::delete_all_acls(),
     |_| {
         Ok(EncodedRequest::new(&RenewDelegationTokenRequest::default(), 2)?
-            .forwarded_for(TOKEN_OWNER))
+            .with_forwarded_principal(TOKEN_OWNER))
     },
     |_| {
         Ok(EncodedRequest::new(&ExpireDelegationTokenRequest::default(), 2)?
-            .forwarded_for(TOKEN_OWNER))
+            .with_forwarded_principal(TOKEN_OWNER))
     },
     |_| topics::delete_by_name(&["any".to_owned()]),
 ];
@@ -154,15 +157,15 @@ pub(crate) const FEATURES_DISABLED: &[Draw] = &[
 fn describe_broker_config(_: &mut Generator<'_>) -> Result<EncodedRequest> {
     let resource = described::DescribeConfigsResource::default()
         .with_resource_type(4)
-        .with_resource_name(text("1"))
-        .with_configuration_keys(Some(vec![text("log.cleaner.threads")]));
+        .with_resource_name(str_bytes("1"))
+        .with_configuration_keys(Some(vec![str_bytes("log.cleaner.threads")]));
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
     Ok(EncodedRequest::new(&request, 4)?.with_scenario("a broker's configuration"))
 }
 
 fn upsert_without_password(_: &mut Generator<'_>) -> Result<EncodedRequest> {
     let upsertion = ScramCredentialUpsertion::default()
-        .with_name(text("eve"))
+        .with_name(str_bytes("eve"))
         .with_mechanism(1)
         .with_iterations(4_096)
         .with_salt(Bytes::from_static(b"salt"));
@@ -173,9 +176,10 @@ fn upsert_without_password(_: &mut Generator<'_>) -> Result<EncodedRequest> {
 fn create_token_without_owner_type(_: &mut Generator<'_>) -> Result<EncodedRequest> {
     let request = CreateDelegationTokenRequest::default()
         .with_owner_principal_type(None)
-        .with_owner_principal_name(Some(text("eve")));
-    let encoded = EncodedRequest::new(&request, 3)?.forwarded_for("User:ANONYMOUS");
-    Ok(encoded.with_scenario("an owner without type"))
+        .with_owner_principal_name(Some(str_bytes("eve")));
+    let encoded_request =
+        EncodedRequest::new(&request, 3)?.with_forwarded_principal("User:ANONYMOUS");
+    Ok(encoded_request.with_scenario("an owner without type"))
 }
 
 fn create_acls_with_any_pattern(_: &mut Generator<'_>) -> Result<EncodedRequest> {
@@ -188,11 +192,11 @@ fn describe_all_users(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
 }
 
 fn create_colliding_topics(_: &mut Generator<'_>) -> Result<EncodedRequest> {
-    Ok(create_all(&["x.y", "x_y"])?.with_scenario("two topics that collide"))
+    Ok(create_named_topics(&["x.y", "x_y"])?.with_scenario("two topics that collide"))
 }
 
-fn create_many(numbers: Range<usize>) -> Result<EncodedRequest> {
-    create_all(&topic_names(numbers))
+fn create_numbered_topics(numbers: Range<usize>) -> Result<EncodedRequest> {
+    create_named_topics(&topic_names(numbers))
 }
 
 fn topic_names(numbers: Range<usize>) -> Vec<String> {
@@ -200,27 +204,27 @@ fn topic_names(numbers: Range<usize>) -> Vec<String> {
 }
 
 /// CreateTopics of a partition each, in a version that does not tell their configurations.
-fn create_all(names: &[impl AsRef<str>]) -> Result<EncodedRequest> {
-    let topics = names.iter().map(|name| topic(name.as_ref(), &[&[1]]));
+fn create_named_topics(names: &[impl AsRef<str>]) -> Result<EncodedRequest> {
+    let topics = names.iter().map(|name| creatable_topic(name.as_ref(), &[&[1]]));
     let request =
         CreateTopicsRequest::default().with_topics(topics.collect()).with_timeout_ms(TIMEOUT_MS);
     EncodedRequest::new(&request, 4)
 }
 
-fn delete_too_many(_: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let encoded = topics::delete_by_name(&topic_names(0..TOO_MANY))?;
-    Ok(encoded.with_scenario("more topics than a batch holds"))
+fn delete_too_many_topics(_: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let encoded_request = topics::delete_by_name(&topic_names(0..TOO_MANY))?;
+    Ok(encoded_request.with_scenario("more topics than a batch holds"))
 }
 
-fn unregister(broker: i32) -> Result<EncodedRequest> {
+fn unregister_broker(broker: i32) -> Result<EncodedRequest> {
     let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(broker));
     EncodedRequest::new(&request, 0)
 }
 
 /// ElectLeaders that names the only partition of a topic so many times.
-fn elect(name: &str, times: usize) -> Result<EncodedRequest> {
+fn elect_leaders(name: &str, times: usize) -> Result<EncodedRequest> {
     let topic = TopicPartitions::default()
-        .with_topic(topic_name(text(name)))
+        .with_topic(to_topic_name(str_bytes(name)))
         .with_partitions(vec![0; times]);
     let request = ElectLeadersRequest::default()
         .with_topic_partitions(Some(vec![topic]))
@@ -229,9 +233,9 @@ fn elect(name: &str, times: usize) -> Result<EncodedRequest> {
 }
 
 fn create_too_many_partitions(_: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let assignment = CreatePartitionsAssignment::default().with_broker_ids(ids(&[1]));
+    let assignment = CreatePartitionsAssignment::default().with_broker_ids(broker_ids(&[1]));
     let topic = CreatePartitionsTopic::default()
-        .with_name(topic_name(text("wide")))
+        .with_name(to_topic_name(str_bytes("wide")))
         .with_count(1 + TOO_MANY as i32)
         .with_assignments(Some(vec![assignment; TOO_MANY]));
     let request =
@@ -247,14 +251,14 @@ fn alter_isr(
     recovery_state: i8,
 ) -> Result<EncodedRequest> {
     let topic = generator.image.topic_by_name(name).context("no such topic")?;
-    let current = topic.partition(0).context("a topic without partition")?;
+    let current_partition = topic.partition(0).context("a topic without partition")?;
     let broker_epoch = |id| generator.image.broker(id).map_or(-1, |broker| broker.epoch);
-    let isr = ids(isr)
+    let isr = broker_ids(isr)
         .into_iter()
         .map(|id| BrokerState::default().with_broker_id(id).with_broker_epoch(broker_epoch(id)));
     let partition = PartitionData::default()
-        .with_leader_epoch(current.leader_epoch())
-        .with_partition_epoch(current.partition_epoch())
+        .with_leader_epoch(current_partition.leader_epoch())
+        .with_partition_epoch(current_partition.partition_epoch())
         .with_new_isr_with_epochs(isr.collect())
         .with_leader_recovery_state(recovery_state);
     let topic = TopicData::default().with_topic_id(topic.id()).with_partitions(vec![partition]);
@@ -269,7 +273,7 @@ fn alter_isr(
 /// As many replicas as there were brokers.
 fn add_partition_on_all_brokers(_: &mut Generator<'_>) -> Result<EncodedRequest> {
     let topic = CreatePartitionsTopic::default()
-        .with_name(topic_name(text("everywhere")))
+        .with_name(to_topic_name(str_bytes("everywhere")))
         .with_count(2)
         .with_assignments(None);
     let request =
@@ -279,35 +283,41 @@ fn add_partition_on_all_brokers(_: &mut Generator<'_>) -> Result<EncodedRequest>
 
 fn alter_topic_config(key: &str, operation: i8, value: Option<&str>) -> Result<EncodedRequest> {
     let config = incremental::AlterableConfig::default()
-        .with_name(text(key))
+        .with_name(str_bytes(key))
         .with_config_operation(operation)
-        .with_value(value.map(text));
+        .with_value(value.map(str_bytes));
     let resource = incremental::AlterConfigsResource::default()
         .with_resource_type(2)
-        .with_resource_name(text("listed"))
+        .with_resource_name(str_bytes("listed"))
         .with_configs(vec![config]);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
     EncodedRequest::new(&request, 1)
 }
 
-fn create(name: &str, replicas: &[&[i32]], configs: &[(&str, &str)]) -> Result<EncodedRequest> {
+fn create_topic(
+    name: &str,
+    replicas: &[&[i32]],
+    configs: &[(&str, &str)],
+) -> Result<EncodedRequest> {
     let configs = configs.iter().map(|(name, value)| {
-        CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
+        CreatableTopicConfig::default()
+            .with_name(str_bytes(name))
+            .with_value(Some(str_bytes(value)))
     });
-    let topic = topic(name, replicas).with_configs(configs.collect());
+    let topic = creatable_topic(name, replicas).with_configs(configs.collect());
     let request =
         CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
     EncodedRequest::new(&request, 7)
 }
 
-fn topic(name: &str, replicas: &[&[i32]]) -> CreatableTopic {
+fn creatable_topic(name: &str, replicas: &[&[i32]]) -> CreatableTopic {
     let assignments = replicas.iter().zip(0..).map(|(replicas, index)| {
         CreatableReplicaAssignment::default()
             .with_partition_index(index)
-            .with_broker_ids(ids(replicas))
+            .with_broker_ids(broker_ids(replicas))
     });
     CreatableTopic::default()
-        .with_name(topic_name(text(name)))
+        .with_name(to_topic_name(str_bytes(name)))
         .with_num_partitions(-1)
         .with_replication_factor(-1)
         .with_assignments(assignments.collect())
@@ -315,13 +325,13 @@ fn topic(name: &str, replicas: &[&[i32]]) -> CreatableTopic {
 
 /// AlterPartitionReassignments that names the only partition of a topic so many times, every other time with
 /// its replicas the other way round: YAKt judges it as the mention before left it.
-fn reassign(name: &str, replicas: &[i32], times: usize) -> Result<EncodedRequest> {
-    let forward = ids(replicas);
-    let reversed = forward.iter().rev().copied().collect();
-    let assignments = [forward, reversed]
+fn reassign_partition(name: &str, replicas: &[i32], times: usize) -> Result<EncodedRequest> {
+    let forward = broker_ids(replicas);
+    let reversed_replicas = forward.iter().rev().copied().collect();
+    let assignments = [forward, reversed_replicas]
         .map(|replicas| ReassignablePartition::default().with_replicas(Some(replicas)));
     let topic = ReassignableTopic::default()
-        .with_name(topic_name(text(name)))
+        .with_name(to_topic_name(str_bytes(name)))
         .with_partitions(assignments.into_iter().cycle().take(times).collect());
     let request = AlterPartitionReassignmentsRequest::default()
         .with_timeout_ms(TIMEOUT_MS)
@@ -329,6 +339,6 @@ fn reassign(name: &str, replicas: &[i32], times: usize) -> Result<EncodedRequest
     EncodedRequest::new(&request, 0)
 }
 
-fn ids(ids: &[i32]) -> Vec<BrokerId> {
+fn broker_ids(ids: &[i32]) -> Vec<BrokerId> {
     ids.iter().map(|id| BrokerId(*id)).collect()
 }

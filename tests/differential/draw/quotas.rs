@@ -6,7 +6,7 @@ use anyhow::Result;
 use kafka_protocol::messages::AlterClientQuotasRequest;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 
-use super::{Generator, THROTTLED, text};
+use super::{Generator, THROTTLED, str_bytes};
 use crate::encoded_request::EncodedRequest;
 
 /// Partitions a second: none.
@@ -15,16 +15,17 @@ const MINIMAL_RATE: f64 = 0.001;
 const THROTTLING_QUOTAS: [&str; 2] = ["request_percentage", "controller_mutation_rate"];
 
 /// The quota of [`THROTTLED`], as the fixed beginning of a run sets it.
-pub(crate) fn throttle(_: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn throttle_user(_: &mut Generator<'_>) -> Result<EncodedRequest> {
     set_quotas(THROTTLED, "controller_mutation_rate", &[MINIMAL_RATE])
 }
 
 /// AlterClientQuotas that gives a user these quotas, in an entry each.
 pub(crate) fn set_quotas(user: &str, key: &str, values: &[f64]) -> Result<EncodedRequest> {
-    let user =
-        EntityData::default().with_entity_type(text("user")).with_entity_name(Some(text(user)));
+    let user = EntityData::default()
+        .with_entity_type(str_bytes("user"))
+        .with_entity_name(Some(str_bytes(user)));
     let entry = |value: &f64| {
-        let op = OpData::default().with_key(text(key)).with_value(*value);
+        let op = OpData::default().with_key(str_bytes(key)).with_value(*value);
         EntryData::default().with_entity(vec![user.clone()]).with_ops(vec![op])
     };
     let request =
@@ -33,30 +34,30 @@ pub(crate) fn set_quotas(user: &str, key: &str, values: &[f64]) -> Result<Encode
 }
 
 /// AlterClientQuotas.
-pub(crate) fn alter(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let mut entries = generator.several(entry);
+pub(crate) fn alter_client_quotas(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let mut entries = generator.draw_several(quota_entry);
     // Of two for one entity Kafka writes the first and says that it did not: see the epilogue.
-    let mut seen = BTreeSet::new();
-    entries.retain(|entry| seen.insert(entity_key(entry)));
+    let mut seen_entities = BTreeSet::new();
+    entries.retain(|entry| seen_entities.insert(entity_key(entry)));
     let request = AlterClientQuotasRequest::default()
         .with_entries(entries)
-        .with_validate_only(generator.chance(15));
-    let version = generator.version::<AlterClientQuotasRequest>();
+        .with_validate_only(generator.percent_chance(15));
+    let version = generator.random_version::<AlterClientQuotasRequest>();
     EncodedRequest::new(&request, version)
 }
 
-fn entry(generator: &mut Generator<'_>) -> EntryData {
-    let entity = match generator.below(16) {
+fn quota_entry(generator: &mut Generator<'_>) -> EntryData {
+    let entity = match generator.random_below(16) {
         0 => Vec::new(),
-        1 => vec![entity(generator, "group")],
-        2 => vec![entity(generator, "ip"), entity(generator, "user")],
-        3 | 4 => vec![entity(generator, "ip")],
-        5..8 => vec![entity(generator, "user"), entity(generator, "client-id")],
-        8 => vec![entity(generator, "client-id"), entity(generator, "user")],
-        9..13 => vec![entity(generator, "user")],
-        _ => vec![entity(generator, "client-id")],
+        1 => vec![quota_entity(generator, "group")],
+        2 => vec![quota_entity(generator, "ip"), quota_entity(generator, "user")],
+        3 | 4 => vec![quota_entity(generator, "ip")],
+        5..8 => vec![quota_entity(generator, "user"), quota_entity(generator, "client-id")],
+        8 => vec![quota_entity(generator, "client-id"), quota_entity(generator, "user")],
+        9..13 => vec![quota_entity(generator, "user")],
+        _ => vec![quota_entity(generator, "client-id")],
     };
-    let mut ops = generator.several(op);
+    let mut ops = generator.draw_several(quota_operation);
     // A default quota would also throttle this run's own requests.
     if entity.iter().any(|part| part.entity_name.is_none()) {
         ops.retain(|op| !THROTTLING_QUOTAS.contains(&&*op.key));
@@ -71,22 +72,28 @@ fn entity_key(entry: &EntryData) -> BTreeSet<String> {
     parts.collect()
 }
 
-fn entity(generator: &mut Generator<'_>, kind: &str) -> EntityData {
-    let long = "x".repeat(1_000);
+fn quota_entity(generator: &mut Generator<'_>, kind: &str) -> EntityData {
+    let long_name = "x".repeat(1_000);
     let names: &[Option<&str>] = match kind {
         "ip" => {
             &[None, Some("127.0.0.1"), Some("10.0.0.1"), Some("::1"), Some("not an ip"), Some("")]
         }
-        _ => {
-            &[None, Some("alice"), Some("alice"), Some("bob"), Some(""), Some("é <>"), Some(&long)]
-        }
+        _ => &[
+            None,
+            Some("alice"),
+            Some("alice"),
+            Some("bob"),
+            Some(""),
+            Some("é <>"),
+            Some(&long_name),
+        ],
     };
-    let name = generator.one_of(names);
-    EntityData::default().with_entity_type(text(kind)).with_entity_name(name.map(text))
+    let name = generator.pick_one(names);
+    EntityData::default().with_entity_type(str_bytes(kind)).with_entity_name(name.map(str_bytes))
 }
 
-fn op(generator: &mut Generator<'_>) -> OpData {
-    let key = generator.one_of(&[
+fn quota_operation(generator: &mut Generator<'_>) -> OpData {
+    let key = generator.pick_one(&[
         "producer_byte_rate",
         "producer_byte_rate",
         "consumer_byte_rate",
@@ -98,7 +105,7 @@ fn op(generator: &mut Generator<'_>) -> OpData {
         "SCRAM-SHA-256",
         "",
     ]);
-    let value = generator.one_of(&[
+    let value = generator.pick_one(&[
         1.0,
         1000.0,
         1000.0,
@@ -112,5 +119,8 @@ fn op(generator: &mut Generator<'_>) -> OpData {
         f64::INFINITY,
         f64::NAN,
     ]);
-    OpData::default().with_key(text(key)).with_value(value).with_remove(generator.chance(30))
+    OpData::default()
+        .with_key(str_bytes(key))
+        .with_value(value)
+        .with_remove(generator.percent_chance(30))
 }

@@ -17,7 +17,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use sha2::Sha512;
 
-use super::{Generator, text};
+use super::{Generator, str_bytes};
 use crate::encoded_request::EncodedRequest;
 
 /// `delegation.token.secret.key` of both subjects.
@@ -47,22 +47,22 @@ const HOSTS: &[&str] = &[
 
 /// CreateAcls.
 pub(crate) fn create_acls(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let creations = generator.several(|generator| {
+    let creations = generator.draw_several(|generator| {
         // ANY and UNKNOWN are for filters; UNKNOWN closes the connection, so it comes seldom.
-        let is_invalid = generator.chance(8);
+        let is_invalid = generator.percent_chance(8);
         AclCreation::default()
             .with_resource_type(if is_invalid {
-                generator.one_of(&[0, 1, 9])
+                generator.pick_one(&[0, 1, 9])
             } else {
-                generator.one_of(&[2, 2, 2, 3, 4, 5, 6, 7])
+                generator.pick_one(&[2, 2, 2, 3, 4, 5, 6, 7])
             })
             .with_resource_name(acl_name(generator))
             .with_resource_pattern_type(if is_invalid {
-                generator.one_of(&[1, 2, 3])
+                generator.pick_one(&[1, 2, 3])
             } else {
-                generator.one_of(&[3, 3, 4])
+                generator.pick_one(&[3, 3, 4])
             })
-            .with_principal(text(generator.one_of(&[
+            .with_principal(str_bytes(generator.pick_one(&[
                 "User:alice",
                 "User:alice",
                 "User:bob",
@@ -71,16 +71,16 @@ pub(crate) fn create_acls(generator: &mut Generator<'_>) -> Result<EncodedReques
                 "",
                 "Group:x",
             ])))
-            .with_host(text(generator.one_of(HOSTS)))
+            .with_host(str_bytes(generator.pick_one(HOSTS)))
             .with_operation(if is_invalid {
-                generator.one_of(&[1, 2, 16])
+                generator.pick_one(&[1, 2, 16])
             } else {
-                generator.one_of(&[2, 3, 4, 5, 6, 7, 8, 9, 10, 11])
+                generator.pick_one(&[2, 3, 4, 5, 6, 7, 8, 9, 10, 11])
             })
             .with_permission_type(if is_invalid {
-                generator.one_of(&[1, 2, 3])
+                generator.pick_one(&[1, 2, 3])
             } else {
-                generator.one_of(&[2, 3, 3, 3])
+                generator.pick_one(&[2, 3, 3, 3])
             })
     });
     let mut creations: Vec<AclCreation> = creations;
@@ -89,18 +89,19 @@ pub(crate) fn create_acls(generator: &mut Generator<'_>) -> Result<EncodedReques
         matches!(creation.resource_pattern_type, 1 | 2)
             || matches!(creation.resource_type, 0 | 1 | 9)
     };
-    if let Some(invalid) = creations.iter().find(|creation| is_filter_value(creation)) {
-        creations = vec![invalid.clone()];
+    if let Some(invalid_creation) = creations.iter().find(|creation| is_filter_value(creation)) {
+        creations = vec![invalid_creation.clone()];
     }
     let request = CreateAclsRequest::default().with_creations(creations);
-    let version = generator.version::<CreateAclsRequest>();
+    let version = generator.random_version::<CreateAclsRequest>();
     EncodedRequest::new(&request, version)
 }
 
 /// CreateAcls of an ACL with nothing wrong in it, and of one whose pattern is for filters.
 pub(crate) fn create_valid_and_any_pattern() -> Result<EncodedRequest> {
-    let (valid, any) = (valid_acl("t"), valid_acl("t").with_resource_pattern_type(1));
-    let request = CreateAclsRequest::default().with_creations(vec![valid, any]);
+    let (literal_acl, any_pattern_acl) =
+        (valid_acl("t"), valid_acl("t").with_resource_pattern_type(1));
+    let request = CreateAclsRequest::default().with_creations(vec![literal_acl, any_pattern_acl]);
     EncodedRequest::new(&request, 3)
 }
 
@@ -108,17 +109,17 @@ pub(crate) fn create_valid_and_any_pattern() -> Result<EncodedRequest> {
 pub(crate) fn valid_acl(topic: &str) -> AclCreation {
     AclCreation::default()
         .with_resource_type(2)
-        .with_resource_name(text(topic))
+        .with_resource_name(str_bytes(topic))
         .with_resource_pattern_type(3)
-        .with_principal(text("User:eve"))
-        .with_host(text("*"))
+        .with_principal(str_bytes("User:eve"))
+        .with_host(str_bytes("*"))
         .with_operation(3)
         .with_permission_type(3)
 }
 
 fn acl_name(generator: &mut Generator<'_>) -> StrBytes {
-    let long = "x".repeat(1_000);
-    text(generator.one_of(&[
+    let long_name = "x".repeat(1_000);
+    str_bytes(generator.pick_one(&[
         "t1",
         "t2",
         "t",
@@ -127,19 +128,20 @@ fn acl_name(generator: &mut Generator<'_>) -> StrBytes {
         "kafka-cluster",
         "User:alice",
         "",
-        &long,
+        &long_name,
     ]))
 }
 
 /// DeleteAcls.
 pub(crate) fn delete_acls(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let mut filters = generator.several(|generator| filter(generator).into_delete_filter());
+    let mut filters =
+        generator.draw_several(|generator| acl_filter(generator).into_delete_filter());
     // Kafka cannot read a request with one of type UNKNOWN, and deletes nothing.
-    if let Some(unknown) = filters.iter().find(|filter| filter.resource_type_filter == 0) {
-        filters = vec![unknown.clone()];
+    if let Some(unknown_filter) = filters.iter().find(|filter| filter.resource_type_filter == 0) {
+        filters = vec![unknown_filter.clone()];
     }
     let request = DeleteAclsRequest::default().with_filters(filters);
-    let version = generator.version::<DeleteAclsRequest>();
+    let version = generator.random_version::<DeleteAclsRequest>();
     EncodedRequest::new(&request, version)
 }
 
@@ -151,8 +153,8 @@ pub(crate) fn delete_all_acls() -> Result<EncodedRequest> {
 
 /// DescribeAcls.
 pub(crate) fn describe_acls(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let request = filter(generator).into_describe_request();
-    let version = generator.version::<DescribeAclsRequest>();
+    let request = acl_filter(generator).into_describe_request();
+    let version = generator.random_version::<DescribeAclsRequest>();
     EncodedRequest::new(&request, version)
 }
 
@@ -206,23 +208,31 @@ impl Filter {
     }
 }
 
-fn filter(generator: &mut Generator<'_>) -> Filter {
-    let unknown = generator.chance(3);
+fn acl_filter(generator: &mut Generator<'_>) -> Filter {
+    let is_unknown_type = generator.percent_chance(3);
     Filter {
-        resource_type: if unknown { 0 } else { generator.one_of(&[1, 1, 2, 2, 3, 4, 7]) },
-        name: generator.chance(50).then(|| acl_name(generator)),
-        pattern_type: generator.one_of(&[1, 1, 2, 3, 4]),
-        principal: generator.chance(30).then(|| text(generator.one_of(PRINCIPALS))),
-        host: generator.chance(20).then(|| text("*")),
-        operation: generator.one_of(&[1, 1, 1, 2, 3, 8]),
-        permission: generator.one_of(&[1, 1, 2, 3]),
+        resource_type: if is_unknown_type { 0 } else { generator.pick_one(&[1, 1, 2, 2, 3, 4, 7]) },
+        name: generator.percent_chance(50).then(|| acl_name(generator)),
+        pattern_type: generator.pick_one(&[1, 1, 2, 3, 4]),
+        principal: generator.percent_chance(30).then(|| str_bytes(generator.pick_one(PRINCIPALS))),
+        host: generator.percent_chance(20).then(|| str_bytes("*")),
+        operation: generator.pick_one(&[1, 1, 1, 2, 3, 8]),
+        permission: generator.pick_one(&[1, 1, 2, 3]),
     }
 }
 
 /// AlterUserScramCredentials.
 pub(crate) fn alter_scram(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let deletions = if generator.chance(50) { generator.several(deletion) } else { Vec::new() };
-    let upsertions = if generator.chance(75) { generator.several(upsertion) } else { Vec::new() };
+    let deletions = if generator.percent_chance(50) {
+        generator.draw_several(scram_deletion)
+    } else {
+        Vec::new()
+    };
+    let upsertions = if generator.percent_chance(75) {
+        generator.draw_several(scram_upsertion)
+    } else {
+        Vec::new()
+    };
     let request = AlterUserScramCredentialsRequest::default()
         .with_deletions(deletions)
         .with_upsertions(upsertions);
@@ -230,37 +240,44 @@ pub(crate) fn alter_scram(generator: &mut Generator<'_>) -> Result<EncodedReques
 }
 
 fn scram_user(generator: &mut Generator<'_>) -> (StrBytes, i8) {
-    let mechanism = if generator.chance(8) {
-        generator.one_of(&[0, 3, 9, -1])
+    let mechanism = if generator.percent_chance(8) {
+        generator.pick_one(&[0, 3, 9, -1])
     } else {
-        generator.one_of(&[1, 2])
+        generator.pick_one(&[1, 2])
     };
-    let long = "x".repeat(1_000);
-    (text(generator.one_of(&["alice", "alice", "bob", "carol", "dave", "", &long])), mechanism)
+    let long_name = "x".repeat(1_000);
+    (
+        str_bytes(generator.pick_one(&["alice", "alice", "bob", "carol", "dave", "", &long_name])),
+        mechanism,
+    )
 }
 
-fn deletion(generator: &mut Generator<'_>) -> ScramCredentialDeletion {
+fn scram_deletion(generator: &mut Generator<'_>) -> ScramCredentialDeletion {
     let (name, mechanism) = scram_user(generator);
     ScramCredentialDeletion::default().with_name(name).with_mechanism(mechanism)
 }
 
-fn upsertion(generator: &mut Generator<'_>) -> ScramCredentialUpsertion {
+fn scram_upsertion(generator: &mut Generator<'_>) -> ScramCredentialUpsertion {
     let (name, mechanism) = scram_user(generator);
     let bytes = |slice: &[u8]| Bytes::copy_from_slice(slice);
     ScramCredentialUpsertion::default()
         .with_name(name)
         .with_mechanism(mechanism)
-        .with_iterations(generator.one_of(&[4096, 8192, 16_384, 4095, 16_385, 0, -1]))
-        .with_salt(bytes(generator.one_of(&[b"salt".as_slice(), b"", b"pepper"])))
-        .with_salted_password(bytes(generator.one_of(&[b"password".as_slice(), b"another", b"x"])))
+        .with_iterations(generator.pick_one(&[4096, 8192, 16_384, 4095, 16_385, 0, -1]))
+        .with_salt(bytes(generator.pick_one(&[b"salt".as_slice(), b"", b"pepper"])))
+        .with_salted_password(bytes(generator.pick_one(&[
+            b"password".as_slice(),
+            b"another",
+            b"x",
+        ])))
 }
 
 /// Sometimes forwarded for a client, as it comes from a broker; else refused for its protocol.
-fn maybe_forward(generator: &mut Generator<'_>, encoded: EncodedRequest) -> EncodedRequest {
-    if generator.chance(15) {
-        return encoded;
+fn maybe_forward(generator: &mut Generator<'_>, encoded_request: EncodedRequest) -> EncodedRequest {
+    if generator.percent_chance(15) {
+        return encoded_request;
     }
-    encoded.forwarded_for(generator.one_of(&[
+    encoded_request.with_forwarded_principal(generator.pick_one(&[
         "User:alice",
         "User:alice",
         "User:bob",
@@ -270,46 +287,53 @@ fn maybe_forward(generator: &mut Generator<'_>, encoded: EncodedRequest) -> Enco
 
 /// CreateDelegationToken.
 pub(crate) fn create_token(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let renewers = if generator.chance(50) { generator.several(renewer) } else { Vec::new() };
+    let renewers = if generator.percent_chance(50) {
+        generator.draw_several(token_renewer)
+    } else {
+        Vec::new()
+    };
     let mut request = CreateDelegationTokenRequest::default()
         .with_renewers(renewers)
-        .with_max_lifetime_ms(generator.one_of(&[-1, 0, 100_000_000, i64::MAX]));
-    let has_other_owner = generator.chance(25);
+        .with_max_lifetime_ms(generator.pick_one(&[-1, 0, 100_000_000, i64::MAX]));
+    let has_other_owner = generator.percent_chance(25);
     if has_other_owner {
-        request.owner_principal_type = Some(text(generator.one_of(&["User", "User", "Group"])));
-        request.owner_principal_name = Some(text(generator.one_of(&["alice", "bob", ""])));
+        request.owner_principal_type =
+            Some(str_bytes(generator.pick_one(&["User", "User", "Group"])));
+        request.owner_principal_name = Some(str_bytes(generator.pick_one(&["alice", "bob", ""])));
     }
-    let version = generator.version::<CreateDelegationTokenRequest>();
-    let encoded = EncodedRequest::new(&request, version)?;
+    let version = generator.random_version::<CreateDelegationTokenRequest>();
+    let encoded_request = EncodedRequest::new(&request, version)?;
     if has_other_owner {
         // Other users than super users may not: see rights.rs.
-        return Ok(encoded.forwarded_for("User:ANONYMOUS"));
+        return Ok(encoded_request.with_forwarded_principal("User:ANONYMOUS"));
     }
-    Ok(maybe_forward(generator, encoded))
+    Ok(maybe_forward(generator, encoded_request))
 }
 
 /// The first token, as the fixed beginning of a run makes it.
 pub(crate) fn create_first_token(_: &mut Generator<'_>) -> Result<EncodedRequest> {
     let request = CreateDelegationTokenRequest::default().with_max_lifetime_ms(-1);
-    Ok(EncodedRequest::new(&request, 1)?.forwarded_for(FIRST_OWNER))
+    Ok(EncodedRequest::new(&request, 1)?.with_forwarded_principal(FIRST_OWNER))
 }
 
-fn renewer(generator: &mut Generator<'_>) -> CreatableRenewers {
+fn token_renewer(generator: &mut Generator<'_>) -> CreatableRenewers {
     CreatableRenewers::default()
-        .with_principal_type(text(generator.one_of(&["User", "User", "User", "User", "Group"])))
-        .with_principal_name(text(generator.one_of(&["alice", "bob", ""])))
+        .with_principal_type(str_bytes(
+            generator.pick_one(&["User", "User", "User", "User", "Group"]),
+        ))
+        .with_principal_name(str_bytes(generator.pick_one(&["alice", "bob", ""])))
 }
 
 /// The proof of a token that exists, or of none.
 fn token_hmac(generator: &mut Generator<'_>) -> Result<Bytes> {
     let tokens = generator.image.delegation_tokens();
     let mut candidates: Vec<_> = tokens.filter(|token| token.value.owner != FIRST_OWNER).collect();
-    if candidates.is_empty() || generator.chance(10) {
+    if candidates.is_empty() || generator.percent_chance(10) {
         return Ok(Bytes::from_static(b"no such token"));
     }
     // Their ids are made by chance; the order in which they were written is not.
     candidates.sort_by_key(|token| token.stamp.offset);
-    let token = generator.one_of(&candidates);
+    let token = generator.pick_one(&candidates);
     let mut hmac = Hmac::<Sha512>::new_from_slice(TOKEN_SECRET.as_bytes())?;
     hmac.update(token.value.token_id.as_bytes());
     Ok(Bytes::copy_from_slice(&hmac.finalize().into_bytes()))
@@ -319,18 +343,18 @@ fn token_hmac(generator: &mut Generator<'_>) -> Result<Bytes> {
 pub(crate) fn renew_token(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let request = RenewDelegationTokenRequest::default()
         .with_hmac(token_hmac(generator)?)
-        .with_renew_period_ms(generator.one_of(&[-1, 0, 10_000_000, i64::MAX]));
-    let version = generator.version::<RenewDelegationTokenRequest>();
-    let encoded = EncodedRequest::new(&request, version)?;
-    Ok(maybe_forward(generator, encoded))
+        .with_renew_period_ms(generator.pick_one(&[-1, 0, 10_000_000, i64::MAX]));
+    let version = generator.random_version::<RenewDelegationTokenRequest>();
+    let encoded_request = EncodedRequest::new(&request, version)?;
+    Ok(maybe_forward(generator, encoded_request))
 }
 
 /// ExpireDelegationToken.
 pub(crate) fn expire_token(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let request = ExpireDelegationTokenRequest::default()
         .with_hmac(token_hmac(generator)?)
-        .with_expiry_time_period_ms(generator.one_of(&[-1, -1, 10_000_000, 20_000_000, 0]));
-    let version = generator.version::<ExpireDelegationTokenRequest>();
-    let encoded = EncodedRequest::new(&request, version)?;
-    Ok(maybe_forward(generator, encoded))
+        .with_expiry_time_period_ms(generator.pick_one(&[-1, -1, 10_000_000, 20_000_000, 0]));
+    let version = generator.random_version::<ExpireDelegationTokenRequest>();
+    let encoded_request = EncodedRequest::new(&request, version)?;
+    Ok(maybe_forward(generator, encoded_request))
 }

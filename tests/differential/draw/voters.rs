@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use super::{Generator, text};
+use super::{Generator, str_bytes};
 use crate::encoded_request::EncodedRequest;
 
 /// The listener that every voter must have, and one that nobody has.
@@ -21,73 +21,80 @@ const CLOSED_PORT: u16 = 1;
 /// AddRaftVoter for an unreachable node: both subjects wait for seconds.
 pub(crate) fn add_unreachable_voter(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let request = AddRaftVoterRequest::default()
-        .with_cluster_id(Some(text(generator.cluster_id)))
+        .with_cluster_id(Some(str_bytes(generator.cluster_id)))
         .with_voter_id(3001)
-        .with_voter_directory_id(generator.uuid())
-        .with_listeners(vec![listener(LISTENERS[0])]);
+        .with_voter_directory_id(generator.random_uuid())
+        .with_listeners(vec![voter_listener(LISTENERS[0])]);
     EncodedRequest::new(&request, 0)
 }
 
-fn listener(name: &str) -> added::Listener {
+fn voter_listener(name: &str) -> added::Listener {
     added::Listener::default()
-        .with_name(text(name))
-        .with_host(text("localhost"))
+        .with_name(str_bytes(name))
+        .with_host(str_bytes("localhost"))
         .with_port(CLOSED_PORT)
 }
 
 /// AddRaftVoter.
-pub(crate) fn add(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn add_voter(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let mut request = AddRaftVoterRequest::default()
         .with_cluster_id(cluster_id(generator))
         .with_timeout_ms(generator.timeout_ms())
-        .with_voter_id(generator.one_of(&[3000, 3000, 3001, -1]))
+        .with_voter_id(generator.pick_one(&[3000, 3000, 3001, -1]))
         .with_voter_directory_id(directory_id(generator))
-        .with_listeners(generator.several(|generator| listener(generator.one_of(&LISTENERS))));
+        .with_listeners(
+            generator.draw_several(|generator| voter_listener(generator.pick_one(&LISTENERS))),
+        );
     // Waiting for an unreachable node takes seconds, so this case is rare.
-    if request.voter_id == 3001 && !generator.chance(10) {
+    if request.voter_id == 3001 && !generator.percent_chance(10) {
         request.listeners.retain(|listener| listener.name == *"OTHER");
     }
     EncodedRequest::new(&request, 0)
 }
 
 /// RemoveRaftVoter.
-pub(crate) fn remove(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn remove_voter(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let request = RemoveRaftVoterRequest::default()
         .with_cluster_id(cluster_id(generator))
-        .with_voter_id(generator.one_of(&[3000, 3000, 3001, -1]))
+        .with_voter_id(generator.pick_one(&[3000, 3000, 3001, -1]))
         .with_voter_directory_id(directory_id(generator));
     EncodedRequest::new(&request, 0)
 }
 
 /// UpdateRaftVoter, never with the voter's own directory: Kafka's controller exits if the leader receives an update for
 /// itself.
-pub(crate) fn update(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn update_voter(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let voters = generator.image.features().voters();
     let endpoints = voters.iter().flat_map(|voter| &voter.endpoints);
     let endpoints = endpoints.map(|endpoint| {
         updated::Listener::default()
-            .with_name(text(&endpoint.name))
-            .with_host(text(&endpoint.host))
+            .with_name(str_bytes(&endpoint.name))
+            .with_host(str_bytes(&endpoint.host))
             .with_port(endpoint.port)
     });
     let mut listeners: Vec<updated::Listener> = endpoints.collect();
-    if generator.chance(10) {
+    if generator.percent_chance(10) {
         listeners.clear();
     }
-    let (min, max) = generator.one_of(&[(0, 1), (0, 1), (1, 1), (0, 0), (2, 3), (1, 0), (-1, 1)]);
+    let (min_version, max_version) =
+        generator.pick_one(&[(0, 1), (0, 1), (1, 1), (0, 0), (2, 3), (1, 0), (-1, 1)]);
     let range = KRaftVersionFeature::default()
-        .with_min_supported_version(min)
-        .with_max_supported_version(max);
+        .with_min_supported_version(min_version)
+        .with_max_supported_version(max_version);
     let epoch = generator.image.last_epoch();
     let request = UpdateRaftVoterRequest::default()
         .with_cluster_id(cluster_id(generator))
-        .with_current_leader_epoch(if generator.chance(15) {
-            generator.one_of(&[epoch - 1, epoch + 1_000])
+        .with_current_leader_epoch(if generator.percent_chance(15) {
+            generator.pick_one(&[epoch - 1, epoch + 1_000])
         } else {
             epoch
         })
-        .with_voter_id(generator.one_of(&[3000, 3000, 3000, 3000, 3001, -1]))
-        .with_voter_directory_id(if generator.chance(20) { Uuid::nil() } else { generator.uuid() })
+        .with_voter_id(generator.pick_one(&[3000, 3000, 3000, 3000, 3001, -1]))
+        .with_voter_directory_id(if generator.percent_chance(20) {
+            Uuid::nil()
+        } else {
+            generator.random_uuid()
+        })
         .with_listeners(listeners)
         .with_k_raft_version_feature(range);
     EncodedRequest::new(&request, 0)
@@ -95,10 +102,10 @@ pub(crate) fn update(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
 
 /// Mostly this cluster's, or none, which is any.
 fn cluster_id(generator: &mut Generator<'_>) -> Option<StrBytes> {
-    match generator.below(10) {
-        0 => Some(text("another")),
+    match generator.random_below(10) {
+        0 => Some(str_bytes("another")),
         1 | 2 => None,
-        _ => Some(text(generator.cluster_id)),
+        _ => Some(str_bytes(generator.cluster_id)),
     }
 }
 
@@ -106,6 +113,6 @@ fn cluster_id(generator: &mut Generator<'_>) -> Option<StrBytes> {
 fn directory_id(generator: &mut Generator<'_>) -> Uuid {
     let voter = generator.image.features().voters().first();
     let voter_directory = voter.map_or(Uuid::nil(), |voter| voter.directory_id);
-    let other = generator.uuid();
-    generator.one_of(&[voter_directory, voter_directory, voter_directory, other, Uuid::nil()])
+    let other_id = generator.random_uuid();
+    generator.pick_one(&[voter_directory, voter_directory, voter_directory, other_id, Uuid::nil()])
 }

@@ -34,8 +34,8 @@ const DIFFERENT_RECORDS: &[(&str, &str)] = &[
 #[test]
 fn recorded_broker_requests_match_kafka() {
     let mut history = History::new();
-    let mut compared = [0, 0];
-    for step in Step::read_all("decisions/brokers.jsonl") {
+    let mut compared_counts = [0, 0];
+    for step in Step::read_steps("decisions/brokers.jsonl") {
         history.catch_up(&step);
         let outcome = decide(&step, &history.image);
         let is_listed = |list: &[(&str, &str)]| list.iter().any(|(name, _)| *name == step.name);
@@ -48,12 +48,12 @@ fn recorded_broker_requests_match_kafka() {
             );
             continue;
         }
-        compared[0] += 1;
+        compared_counts[0] += 1;
         if !outcome.records.is_empty() && !is_listed(DIFFERENT_RECORDS) {
-            compared[1] += assert_subset(outcome.records, history.next_records(), &context);
+            compared_counts[1] += assert_subset(outcome.records, history.next_records(), &context);
         }
     }
-    assert_eq!(compared, [183, 240], "answers and records compared");
+    assert_eq!(compared_counts, [183, 240], "answers and records compared");
 }
 
 fn decide(step: &Step, image: &Image) -> Outcome {

@@ -22,7 +22,7 @@ pub(super) struct Step {
     pub(super) name: String,
     pub(super) api: i16,
     pub(super) version: i16,
-    pub(super) forwarded: bool,
+    pub(super) is_forwarded: bool,
     /// The principal and the time of the request, where they affect the result.
     principal: String,
     now: i64,
@@ -54,7 +54,7 @@ pub(super) struct History {
 impl History {
     /// The log from its beginning.
     pub(super) fn new() -> Self {
-        let log = golden("log/00000000000000000000.log");
+        let log = golden_file("log/00000000000000000000.log");
         let batches = Batch::split(log.into(), CutTail::Refuse).unwrap();
         Self { image: Image::default(), batches: batches.into_iter().peekable() }
     }
@@ -73,19 +73,19 @@ impl History {
         let is_idle = |batch: &Batch| {
             batch.is_control() || matches!(batch.decode().unwrap()[..], [Record::NoOp(_)])
         };
-        let next = self.batches.clone().find(|batch| !is_idle(batch));
-        next.unwrap().decode().unwrap()
+        let next_batch = self.batches.clone().find(|batch| !is_idle(batch));
+        next_batch.unwrap().decode().unwrap()
     }
 }
 
 impl Step {
     /// All steps of a file.
-    pub(super) fn read_all(file: &str) -> Vec<Self> {
-        let text = String::from_utf8(golden(file)).unwrap();
-        text.lines().map(Self::read).collect()
+    pub(super) fn read_steps(file: &str) -> Vec<Self> {
+        let text = String::from_utf8(golden_file(file)).unwrap();
+        text.lines().map(Self::parse_line).collect()
     }
 
-    fn read(line: &str) -> Self {
+    fn parse_line(line: &str) -> Self {
         let line: Value = serde_json::from_str(line).unwrap();
         let number = |field: &str| line[field].as_i64().unwrap();
         let text = |field: &str| line[field].as_str().unwrap();
@@ -93,20 +93,24 @@ impl Step {
             name: text("step").to_owned(),
             api: number("api") as i16,
             version: number("version") as i16,
-            forwarded: line["forwarded"].as_bool().unwrap(),
+            is_forwarded: line["forwarded"].as_bool().unwrap(),
             principal: line["principal"].as_str().unwrap_or("User:ANONYMOUS").to_owned(),
             now: line["now"].as_i64().unwrap_or_default(),
             end_offset: number("end_offset"),
-            request: unhex(text("request")),
-            response: unhex(text("response")),
+            request: decode_hex(text("request")),
+            response: decode_hex(text("response")),
         }
     }
 
     /// Calls `decide` with this step's context. The log has no heartbeat times, so every unfenced broker counts as
     /// having just sent a heartbeat.
-    fn with_ctx<T>(&self, image: &Image, decide: impl FnOnce(&DecisionContext<'_>) -> T) -> T {
+    fn with_decision_context<T>(
+        &self,
+        image: &Image,
+        decide: impl FnOnce(&DecisionContext<'_>) -> T,
+    ) -> T {
         let caller = Caller {
-            forwarded: self.forwarded,
+            forwarded: self.is_forwarded,
             principal: self.principal.as_str().into(),
             ..Caller::internal()
         };
@@ -115,7 +119,7 @@ impl Step {
                 image,
                 quorum: &QuorumView::default(),
                 caller: &caller,
-                settings: &settings(),
+                settings: &recorded_settings(),
                 version: self.version,
                 random: || RandomSource::seeded(1),
             },
@@ -138,12 +142,12 @@ impl Step {
         lines: fn(R::Response) -> Vec<String>,
     ) -> Outcome {
         let request: R = self.read_request();
-        let result = self.with_ctx(image, |ctx| request.decide(ctx));
+        let result = self.with_decision_context(image, |ctx| request.decide(ctx));
         let (records, response) = match result {
             Ok(decision) => (decision.records, decision.response),
             Err(refusal) => (Vec::new(), request.refuse(&refusal)),
         };
-        self.outcome(&request, &response, records, lines)
+        self.pair_with_recorded(&request, &response, records, lines)
     }
 
     /// Answers a read.
@@ -153,12 +157,12 @@ impl Step {
         lines: fn(R::Response) -> Vec<String>,
     ) -> Outcome {
         let request: R = self.read_request();
-        let response = self.with_ctx(image, |ctx| request.answer(&ctx.view));
-        self.outcome(&request, &response, Vec::new(), lines)
+        let response = self.with_decision_context(image, |ctx| request.answer(&ctx.view));
+        self.pair_with_recorded(&request, &response, Vec::new(), lines)
     }
 
     /// Puts an answer beside the recorded one.
-    fn outcome<R: Request + Debug>(
+    fn pair_with_recorded<R: Request + Debug>(
         &self,
         request: &R,
         response: &R::Response,
@@ -166,13 +170,14 @@ impl Step {
         lines: fn(R::Response) -> Vec<String>,
     ) -> Outcome {
         let version = supported_version::<R::Response>(self.version);
-        let read = |mut bytes: Bytes| lines(R::Response::decode(&mut bytes, version).unwrap());
-        let mut encoded = BytesMut::new();
-        response.encode(&mut encoded, version).unwrap();
+        let decode_lines =
+            |mut bytes: Bytes| lines(R::Response::decode(&mut bytes, version).unwrap());
+        let mut encoded_response = BytesMut::new();
+        response.encode(&mut encoded_response, version).unwrap();
         Outcome {
             request: format!("{request:?}"),
-            response: read(encoded.freeze()),
-            recorded_response: read(self.response.clone()),
+            response: decode_lines(encoded_response.freeze()),
+            recorded_response: decode_lines(self.response.clone()),
             records,
         }
     }
@@ -200,7 +205,7 @@ pub(super) fn single_line(response: impl Debug) -> Vec<String> {
 }
 
 /// A line for each of these; they have no order that means anything.
-pub(super) fn lines<T: Debug>(elements: impl IntoIterator<Item = T>) -> Vec<String> {
+pub(super) fn sorted_lines<T: Debug>(elements: impl IntoIterator<Item = T>) -> Vec<String> {
     let elements = elements.into_iter().map(|element| format!("{element:?}"));
     let mut lines: Vec<String> = elements.collect();
     lines.sort();
@@ -212,18 +217,18 @@ fn supported_version<M: Message>(version: i16) -> i16 {
     version.min(M::VERSIONS.max)
 }
 
-fn golden(name: &str) -> Vec<u8> {
+fn golden_file(name: &str) -> Vec<u8> {
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/data/golden").join(name);
     fs::read(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-fn unhex(text: &str) -> Bytes {
+fn decode_hex(text: &str) -> Bytes {
     let byte = |index| u8::from_str_radix(&text[index..index + 2], 16).unwrap();
     (0..text.len()).step_by(2).map(byte).collect()
 }
 
 /// The controller's file, as it was when the frames were recorded.
-fn settings() -> Settings {
+fn recorded_settings() -> Settings {
     let properties = [
         ("process.roles", "controller"),
         ("node.id", "3000"),

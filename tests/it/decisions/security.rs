@@ -12,30 +12,31 @@ use super::recorded::{History, Outcome, Step, single_line};
 #[test]
 fn recorded_security_requests_match_kafka() {
     let mut history = History::new();
-    let mut compared = [0, 0];
-    for step in Step::read_all("decisions/security.jsonl") {
+    let mut compared_counts = [0, 0];
+    for step in Step::read_steps("decisions/security.jsonl") {
         history.catch_up(&step);
         let outcome = decide(&step, &history.image);
         let context = format!("{} (API {}): {}", step.name, step.api, outcome.request);
         assert_eq!(outcome.response, outcome.recorded_response, "{context}");
-        compared[0] += 1;
+        compared_counts[0] += 1;
         if outcome.records.is_empty() {
             continue;
         }
         let expected = history.next_records().into_iter();
-        let expected: Vec<_> = expected.map(|record| without_id(record, &history.image)).collect();
+        let expected: Vec<_> =
+            expected.map(|record| strip_random_id(record, &history.image)).collect();
         for actual in outcome.records {
-            let actual = without_id(actual, &history.image);
+            let actual = strip_random_id(actual, &history.image);
             assert!(expected.contains(&actual), "{context}\n{actual:?}, not {expected:#?}");
-            compared[1] += 1;
+            compared_counts[1] += 1;
         }
     }
-    assert_eq!(compared, [58, 28], "answers and records compared");
+    assert_eq!(compared_counts, [58, 28], "answers and records compared");
 }
 
 fn decide(step: &Step, image: &Image) -> Outcome {
     match step.api {
-        DescribeAclsRequest::KEY => describe(step, image),
+        DescribeAclsRequest::KEY => describe_acls(step, image),
         CreateAclsRequest::KEY => step.handle_write::<CreateAclsRequest>(image, |response| {
             response.results.iter().map(|result| format!("{result:?}")).collect()
         }),
@@ -65,7 +66,7 @@ fn decide(step: &Step, image: &Image) -> Outcome {
 }
 
 /// Kafka lists resources in hash table order.
-fn describe(step: &Step, image: &Image) -> Outcome {
+fn describe_acls(step: &Step, image: &Image) -> Outcome {
     step.handle_read::<DescribeAclsRequest>(image, |response| {
         let mut lines = vec![format!("{} {:?}", response.error_code, response.error_message)];
         for resource in response.resources {
@@ -78,7 +79,7 @@ fn describe(step: &Step, image: &Image) -> Outcome {
 }
 
 /// A record without its random id.
-fn without_id(record: Record, image: &Image) -> Record {
+fn strip_random_id(record: Record, image: &Image) -> Record {
     match record {
         Record::AccessControlEntry(acl) => {
             AccessControlEntryRecord { id: Uuid::nil(), ..acl }.into()

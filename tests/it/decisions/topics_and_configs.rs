@@ -9,7 +9,7 @@ use yakt::ids::Uuid;
 use yakt::image::Image;
 use yakt::records::{PartitionRecord, Record, TopicRecord};
 
-use super::recorded::{History, Outcome, Step, assert_subset, lines};
+use super::recorded::{History, Outcome, Step, assert_subset, sorted_lines};
 
 /// The step that is answered differently on purpose: Kafka fails inside over an unknown operation,
 /// answers UNKNOWN_SERVER_ERROR and gives its leadership up; YAKt answers INVALID_REQUEST.
@@ -22,8 +22,8 @@ const DIFFERENT_RECORDS: &str = "pending-reassign:create-partitions-during";
 #[test]
 fn recorded_topic_and_config_requests_match_kafka() {
     let mut history = History::new();
-    let mut compared = [0, 0];
-    for step in Step::read_all("decisions/topics-and-configs.jsonl") {
+    let mut compared_counts = [0, 0];
+    for step in Step::read_steps("decisions/topics-and-configs.jsonl") {
         history.catch_up(&step);
         let (name, version) = (&step.name, step.version);
         let outcome = decide(&step, &history.image);
@@ -34,7 +34,7 @@ fn recorded_topic_and_config_requests_match_kafka() {
             continue;
         }
         assert_eq!(outcome.response, outcome.recorded_response, "{name} v{version}");
-        compared[0] += 1;
+        compared_counts[0] += 1;
         if outcome.records.is_empty() || name == DIFFERENT_RECORDS {
             continue;
         }
@@ -45,9 +45,9 @@ fn recorded_topic_and_config_requests_match_kafka() {
         };
         let expected = format_records(history.next_records());
         assert_subset(format_records(outcome.records), expected, name);
-        compared[1] += 1;
+        compared_counts[1] += 1;
     }
-    assert_eq!(compared, [152, 62], "answers and batches compared");
+    assert_eq!(compared_counts, [152, 62], "answers and batches compared");
 }
 
 fn decide(step: &Step, image: &Image) -> Outcome {
@@ -55,30 +55,31 @@ fn decide(step: &Step, image: &Image) -> Outcome {
         CreateTopicsRequest::KEY => step.handle_write::<CreateTopicsRequest>(image, |response| {
             let topics = response.topics.into_iter().map(|mut topic| {
                 if let Some(configs) = &mut topic.configs {
-                    configs.retain(|config| !is_new(&config.name));
+                    configs.retain(|config| !is_new_key(&config.name));
                 }
                 topic.with_topic_id(Uuid::nil())
             });
-            lines(topics)
+            sorted_lines(topics)
         }),
-        DeleteTopicsRequest::KEY => {
-            step.handle_write::<DeleteTopicsRequest>(image, |response| lines(response.responses))
-        }
-        CreatePartitionsRequest::KEY => {
-            step.handle_write::<CreatePartitionsRequest>(image, |response| lines(response.results))
-        }
-        AlterConfigsRequest::KEY => {
-            step.handle_write::<AlterConfigsRequest>(image, |response| lines(response.responses))
-        }
+        DeleteTopicsRequest::KEY => step.handle_write::<DeleteTopicsRequest>(image, |response| {
+            sorted_lines(response.responses)
+        }),
+        CreatePartitionsRequest::KEY => step
+            .handle_write::<CreatePartitionsRequest>(image, |response| {
+                sorted_lines(response.results)
+            }),
+        AlterConfigsRequest::KEY => step.handle_write::<AlterConfigsRequest>(image, |response| {
+            sorted_lines(response.responses)
+        }),
         IncrementalAlterConfigsRequest::KEY => step
             .handle_write::<IncrementalAlterConfigsRequest>(image, |response| {
-                lines(response.responses)
+                sorted_lines(response.responses)
             }),
         DescribeConfigsRequest::KEY => {
             step.handle_read::<DescribeConfigsRequest>(image, |response| {
                 let result_lines = response.results.into_iter().flat_map(|mut result| {
                     let configs = std::mem::take(&mut result.configs).into_iter();
-                    let entries = lines(configs.filter(|config| !is_new(&config.name)));
+                    let entries = sorted_lines(configs.filter(|config| !is_new_key(&config.name)));
                     [format!("{result:?}")].into_iter().chain(entries)
                 });
                 result_lines.collect()
@@ -89,7 +90,7 @@ fn decide(step: &Step, image: &Image) -> Outcome {
 }
 
 /// Whether a key is new in Kafka 4.4, and so is missing from the recorded responses.
-fn is_new(key: &str) -> bool {
+fn is_new_key(key: &str) -> bool {
     let fragments = [
         "deadletterqueue",
         "copy.lag",
@@ -116,8 +117,8 @@ fn format_record(image: &Image, record: &Record, is_manual: bool) -> String {
             let directories: Vec<_> =
                 partition.replicas.iter().zip(&partition.directories).collect();
             for (broker, directory) in directories {
-                let registered = &image.broker(*broker).unwrap().log_dirs;
-                assert_eq!(registered.len() == 1, registered.contains(directory));
+                let registered_dirs = &image.broker(*broker).unwrap().log_dirs;
+                assert_eq!(registered_dirs.len() == 1, registered_dirs.contains(directory));
             }
             let (replicas, in_sync) = (partition.replicas.len(), partition.isr.len());
             format!("partition {} on {replicas}, {in_sync} in sync", partition.partition_id)

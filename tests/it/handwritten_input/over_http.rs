@@ -10,15 +10,15 @@ use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use serde_json::{Value, json};
 use testkit::node::Node;
 
-use super::{STANDALONE, write};
-use crate::binary::{directory, start_node, yakt};
+use super::{STANDALONE, write_file};
+use crate::binary::{start_node, temp_directory, yakt_command};
 
 /// The version of DescribeConfigs that is spoken.
 const VERSION: i16 = 3;
 const BROKER: i8 = 4;
 
 /// Posts these bytes; the status and the answer. Over HTTP 1.0 that comes in one piece.
-fn post(node: &Node, path: &str, body: &[u8]) -> (u16, Value) {
+fn post_bytes(node: &Node, path: &str, body: &[u8]) -> (u16, Value) {
     let mut stream = TcpStream::connect(node.banner_value("HTTP")).expect("the listener is up");
     let length = body.len();
     let head =
@@ -33,8 +33,8 @@ fn post(node: &Node, path: &str, body: &[u8]) -> (u16, Value) {
 
 /// A node that takes writes, in a directory that lives as long.
 fn start_ready_node() -> (tempfile::TempDir, Node) {
-    let directory = directory();
-    write(directory.path(), "controller.properties", STANDALONE);
+    let directory = temp_directory();
+    write_file(directory.path(), "controller.properties", STANDALONE);
     let node = start_node(directory.path(), &["run", "controller.properties"]);
     node.wait_until_ready();
     (directory, node)
@@ -42,9 +42,9 @@ fn start_ready_node() -> (tempfile::TempDir, Node) {
 
 #[test]
 fn kafka_keys_from_environment_are_described() {
-    let directory = directory();
-    write(directory.path(), "controller.properties", STANDALONE);
-    let mut command = yakt(directory.path(), &["run", "controller.properties"]);
+    let directory = temp_directory();
+    write_file(directory.path(), "controller.properties", STANDALONE);
+    let mut command = yakt_command(directory.path(), &["run", "controller.properties"]);
     command.envs([
         ("KAFKA_LOG_RETENTION_HOURS", "2"),
         ("KAFKA_MESSAGE_MAX_BYTES", "5000000"),
@@ -85,7 +85,7 @@ fn broker_host_is_validated_and_trimmed() {
     let register = |host: &str| {
         let fields = json!({"brokerId": 2, "brokerHost": host, "brokerPort": 9093});
         let record = json!({"type": "metadata", "name": "RegisterBrokerRecord", "fields": fields});
-        post(&node, "/register_broker", record.to_string().as_bytes())
+        post_bytes(&node, "/register_broker", record.to_string().as_bytes())
     };
     for bad_host in ["http://h", "127.0.0.1:9092", "0.0.0.0", "Büro-PC"] {
         let (status, response) = register(bad_host);
@@ -95,10 +95,10 @@ fn broker_host_is_validated_and_trimmed() {
             "{response}"
         );
     }
-    let (status, registered) = register(" 127.0.0.1 ");
-    assert_eq!(status, 200, "{registered}");
-    let request = json!({"internalUUID": registered["internalUUID"]}).to_string();
-    let (_, broker) = post(&node, "/get_broker_by_id", request.as_bytes());
+    let (status, registration) = register(" 127.0.0.1 ");
+    assert_eq!(status, 200, "{registration}");
+    let request = json!({"internalUUID": registration["internalUUID"]}).to_string();
+    let (_, broker) = post_bytes(&node, "/get_broker_by_id", request.as_bytes());
     assert_eq!(broker["fields"]["brokerHost"], "127.0.0.1");
 }
 
@@ -112,7 +112,7 @@ fn timestamp_in_microseconds_is_rejected() {
         ("1700000000000000000", 400),
     ] {
         let body = format!("{{\"timestamp\": {time}}}");
-        let (status, response) = post(&node, "/broker_mgmt", body.as_bytes());
+        let (status, response) = post_bytes(&node, "/broker_mgmt", body.as_bytes());
         assert_eq!(status, expected, "{time}: {response}");
     }
 }
@@ -133,7 +133,7 @@ fn json_with_byte_order_mark_is_accepted() {
             b"{\"name\":\"RegisterBrokerRecord\",\"fields\":{\"brokerId\":2.0,\"brokerHost\":\"h\",\"brokerPort\":1}}",
         ),
     ] {
-        let (status, response) = post(&node, path, body);
+        let (status, response) = post_bytes(&node, path, body);
         assert_eq!(status, 200, "{path}: {response}");
     }
 }

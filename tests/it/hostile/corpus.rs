@@ -16,24 +16,24 @@ use yakt::records::batch::{Batch, CutTail};
 const BYTES_MAX: usize = 2_048;
 
 /// The seeds of a target.
-pub(crate) fn seeds(name: &str) -> Vec<Vec<u8>> {
+pub(crate) fn target_seeds(name: &str) -> Vec<Vec<u8>> {
     match name {
-        "requests" => requests(),
-        "batches" => batches().map(|batch| batch.0.to_vec()).collect(),
-        "records" => records(),
-        "snapshots" => files("golden/snapshots"),
-        "peers" => PEERS.iter().map(|text| unhex(text)).collect(),
+        "requests" => request_seeds(),
+        "batches" => recorded_batches().map(|batch| batch.0.to_vec()).collect(),
+        "records" => record_seeds(),
+        "snapshots" => read_files("golden/snapshots"),
+        "peers" => PEERS.iter().map(|text| decode_hex(text)).collect(),
         "properties" => PROPERTIES.iter().map(|text| text.as_bytes().to_vec()).collect(),
         "rules" => vec![RULES.as_bytes().to_vec()],
-        "http" => http(),
-        "certificates" => certificates(),
-        "certificate_chains" => super::targets::certificate_chains::seeds(),
+        "http" => http_seeds(),
+        "certificates" => certificate_seeds(),
+        "certificate_chains" => super::targets::certificate_chains::chain_seeds(),
         "names" => NAMES.iter().map(|text| text.as_bytes().to_vec()).collect(),
         "logins" => LOGINS.iter().map(|bytes| bytes.to_vec()).collect(),
         "peer_logins" => PEER_LOGINS.iter().map(|bytes| bytes.to_vec()).collect(),
         "apaches_directories" => {
             let states = QUORUM_STATES.iter().map(|text| text.as_bytes().to_vec());
-            states.chain(files("golden/snapshots")).collect()
+            states.chain(read_files("golden/snapshots")).collect()
         }
         "jaas" => JAAS.iter().map(|text| text.as_bytes().to_vec()).collect(),
         _ => Vec::new(),
@@ -47,7 +47,7 @@ const QUORUM_STATES: &[&str] = &[
 ];
 
 /// Recorded data, also where `fuzz/` is the package.
-fn data(name: &str) -> PathBuf {
+fn data_path(name: &str) -> PathBuf {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     let folders = package.ancestors().map(|ancestor| ancestor.join("tests/data"));
     let data_dir = folders.into_iter().find(|folder| folder.exists());
@@ -55,71 +55,71 @@ fn data(name: &str) -> PathBuf {
 }
 
 /// All files of a folder.
-fn files(folder: &str) -> Vec<Vec<u8>> {
+fn read_files(folder: &str) -> Vec<Vec<u8>> {
     let mut paths: Vec<_> =
-        fs::read_dir(data(folder)).unwrap().map(|entry| entry.unwrap().path()).collect();
+        fs::read_dir(data_path(folder)).unwrap().map(|entry| entry.unwrap().path()).collect();
     paths.sort();
     paths.iter().map(|path| fs::read(path).unwrap()).collect()
 }
 
 /// Whole frames without their length.
-fn requests() -> Vec<Vec<u8>> {
-    let text = fs::read_to_string(data("golden/requests.txt")).unwrap();
-    let recorded = text.lines().filter_map(|line| line.split(' ').next_back());
-    let mut frames: BTreeSet<Vec<u8>> = recorded.map(unhex).collect();
+fn request_seeds() -> Vec<Vec<u8>> {
+    let text = fs::read_to_string(data_path("golden/requests.txt")).unwrap();
+    let recorded_frames = text.lines().filter_map(|line| line.split(' ').next_back());
+    let mut frames: BTreeSet<Vec<u8>> = recorded_frames.map(decode_hex).collect();
     for file in ["golden/fetches.jsonl", "clients/metadata.jsonl"] {
-        let text = fs::read_to_string(data(file)).unwrap();
+        let text = fs::read_to_string(data_path(file)).unwrap();
         frames.extend(text.lines().map(|line| {
             let line: Value = serde_json::from_str(line).unwrap();
-            unhex(line["request_hex"].as_str().unwrap())
+            decode_hex(line["request_hex"].as_str().unwrap())
         }));
     }
     for file in ["decisions/brokers.jsonl", "decisions/topics-and-configs.jsonl"] {
-        let text = fs::read_to_string(data("golden").join(file)).unwrap();
-        frames.extend(text.lines().map(framed));
+        let text = fs::read_to_string(data_path("golden").join(file)).unwrap();
+        frames.extend(text.lines().map(frame_recorded_body));
     }
     frames.retain(|frame| frame.len() <= BYTES_MAX);
     frames.into_iter().collect()
 }
 
 /// A recorded body behind a header of its own.
-fn framed(line: &str) -> Vec<u8> {
+fn frame_recorded_body(line: &str) -> Vec<u8> {
     let line: Value = serde_json::from_str(line).unwrap();
     let number = |field: &str| line[field].as_i64().unwrap() as i16;
     let mut frame = Vec::new();
     frame.extend(number("api").to_be_bytes());
     frame.extend(number("version").to_be_bytes());
     frame.extend([0, 0, 0, 1, 0xff, 0xff]);
-    frame.extend(header_end(number("api"), number("version")));
-    frame.extend(unhex(line["request"].as_str().unwrap()));
+    frame.extend(header_tagged_fields(number("api"), number("version")));
+    frame.extend(decode_hex(line["request"].as_str().unwrap()));
     frame
 }
 
 /// Flexible headers end with tagged fields: none.
-fn header_end(api: i16, version: i16) -> Vec<u8> {
+fn header_tagged_fields(api: i16, version: i16) -> Vec<u8> {
     let api = yakt::ids::ApiKey::try_from(api).unwrap();
     if api.request_header_version(version) >= 2 { vec![0] } else { Vec::new() }
 }
 
-fn batches() -> impl Iterator<Item = Batch> {
-    files("golden/log").into_iter().flat_map(|bytes| {
+fn recorded_batches() -> impl Iterator<Item = Batch> {
+    read_files("golden/log").into_iter().flat_map(|bytes| {
         let batches = Batch::split(bytes.into(), CutTail::Refuse).unwrap();
         batches.into_iter().filter(|batch| batch.len() <= BYTES_MAX)
     })
 }
 
 /// Each record once.
-fn records() -> Vec<Vec<u8>> {
+fn record_seeds() -> Vec<Vec<u8>> {
     let mut records = BTreeSet::new();
-    for batch in batches().filter(|batch| !batch.is_control()) {
-        for raw in batch.raw_records() {
-            records.insert(raw.unwrap().value.to_vec());
+    for batch in recorded_batches().filter(|batch| !batch.is_control()) {
+        for raw_record in batch.raw_records() {
+            records.insert(raw_record.unwrap().value.to_vec());
         }
     }
     records.into_iter().collect()
 }
 
-fn unhex(text: &str) -> Vec<u8> {
+fn decode_hex(text: &str) -> Vec<u8> {
     let byte = |index| u8::from_str_radix(&text[index..index + 2], 16).unwrap();
     let text: Bytes = (0..text.len()).step_by(2).map(byte).collect();
     text.to_vec()
@@ -153,7 +153,7 @@ const PEERS: &[&str] = &[
 ];
 
 /// HTTP requests, once with unknown ids and once with those of the recorded cluster.
-fn http() -> Vec<Vec<u8>> {
+fn http_seeds() -> Vec<Vec<u8>> {
     let unknown_id = "L8yzvSMmSgCYTYFrEhJw8w".to_owned();
     let (mut topic, mut broker) = (unknown_id.clone(), unknown_id.clone());
     for record in recorded_snapshot() {
@@ -166,15 +166,16 @@ fn http() -> Vec<Vec<u8>> {
         }
     }
     let fill_ids = |topic: &str, broker: &str| {
-        let filled = HTTP.iter().map(|text| text.replace("TOPIC", topic).replace("BROKER", broker));
-        filled.map(String::into_bytes).collect::<Vec<_>>()
+        let filled_requests =
+            HTTP.iter().map(|text| text.replace("TOPIC", topic).replace("BROKER", broker));
+        filled_requests.map(String::into_bytes).collect::<Vec<_>>()
     };
     [fill_ids(&unknown_id, &unknown_id), fill_ids(&topic, &broker)].concat()
 }
 
 /// What the recorded cluster is made of that [`super::targets`] asks.
 fn recorded_snapshot() -> Vec<Record> {
-    let file = data("golden/snapshots/00000000000000003400-0000000005.checkpoint");
+    let file = data_path("golden/snapshots/00000000000000003400-0000000005.checkpoint");
     let batches = Batch::split(fs::read(file).unwrap().into(), CutTail::Refuse).unwrap();
     let decode = |batch: &Batch| batch.decode().unwrap();
     batches.iter().flat_map(decode).collect()
@@ -229,15 +230,16 @@ const PROPERTIES: &[&str] = &[
 ];
 
 /// A certificate as PEM and DER, and a Java keystore that has it twice: as trusted, and with a private key.
-fn certificates() -> Vec<Vec<u8>> {
+fn certificate_seeds() -> Vec<Vec<u8>> {
     let der = BASE64_STANDARD.decode(CERTIFICATE.replace(' ', "")).unwrap();
     let pem = format!("-----BEGIN CERTIFICATE-----\n{CERTIFICATE}\n-----END CERTIFICATE-----\n");
     let part = |bytes: &[u8]| [&(bytes.len() as u32).to_be_bytes(), bytes].concat();
     let entry_header = |tag: u32| [&tag.to_be_bytes()[..], b"\0\x01a", &[0; 8]].concat();
     let certificate = [&b"\0\x05X.509"[..], &part(&der)].concat();
-    let key = [&unhex("3052300e060a2b060104012a021101010500")[..], &[4, 64], &[7; 64]].concat();
+    let key =
+        [&decode_hex("3052300e060a2b060104012a021101010500")[..], &[4, 64], &[7; 64]].concat();
     let count = |count: u32| count.to_be_bytes();
-    let store = [&unhex("feedfeed")[..], &count(2), &count(2), &entry_header(2), &certificate];
+    let store = [&decode_hex("feedfeed")[..], &count(2), &count(2), &entry_header(2), &certificate];
     let store =
         [&store.concat()[..], &entry_header(1), &part(&key), &count(1), &certificate, &[0; 20]];
     vec![der, pem.into_bytes(), store.concat()]

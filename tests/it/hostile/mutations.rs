@@ -35,25 +35,25 @@ pub(super) struct Mutator {
 
 impl Mutator {
     /// Makes inputs up to this length.
-    pub(super) fn seeded(seed: u64, bytes_max: usize) -> Self {
+    pub(super) fn from_seed(seed: u64, bytes_max: usize) -> Self {
         Self { random: SmallRng::seed_from_u64(seed), bytes_max }
     }
 
     /// One of the seeds, changed in a few places.
     pub(super) fn mutate(&mut self, seeds: &[Vec<u8>]) -> Vec<u8> {
-        let mut bytes = self.pick(seeds);
+        let mut bytes = self.pick_seed(seeds);
         for _ in 0..self.random.random_range(1..=CHANGES_MAX) {
-            self.change(&mut bytes, seeds);
+            self.apply_mutation(&mut bytes, seeds);
         }
         bytes.truncate(self.bytes_max);
         bytes
     }
 
-    fn pick(&mut self, seeds: &[Vec<u8>]) -> Vec<u8> {
+    fn pick_seed(&mut self, seeds: &[Vec<u8>]) -> Vec<u8> {
         seeds.choose(&mut self.random).cloned().unwrap_or_default()
     }
 
-    fn change(&mut self, bytes: &mut Vec<u8>, seeds: &[Vec<u8>]) {
+    fn apply_mutation(&mut self, bytes: &mut Vec<u8>, seeds: &[Vec<u8>]) {
         let position = self.random.random_range(0..=bytes.len());
         match self.random.random_range(0..6) {
             0 if position < bytes.len() => bytes[position] ^= 1 << self.random.random_range(0..8),
@@ -65,14 +65,14 @@ impl Mutator {
             2 => bytes.truncate(position),
             3 => {
                 let length = self.random.random_range(0..=16.min(bytes.len() - position));
-                let run = bytes[position..position + length].to_vec();
-                bytes.splice(position..position, run);
+                let copied_bytes = bytes[position..position + length].to_vec();
+                bytes.splice(position..position, copied_bytes);
             }
             4 => {
-                let other = self.pick(seeds);
-                let from = self.random.random_range(0..=other.len());
+                let other_seed = self.pick_seed(seeds);
+                let from = self.random.random_range(0..=other_seed.len());
                 bytes.truncate(position);
-                bytes.extend(&other[from..]);
+                bytes.extend(&other_seed[from..]);
             }
             _ => {
                 let length = self.random.random_range(0..=8.min(bytes.len() - position));

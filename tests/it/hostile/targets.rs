@@ -50,37 +50,37 @@ pub(crate) struct Target {
 /// All of them.
 pub(crate) const TARGETS: &[Target] = &[
     // A few bytes may ask for a topic of 10,000 partitions, which is decided at once.
-    target("requests", requests, (32 << 20, 64)),
-    target("batches", batches, (1 << 20, 200)),
-    target("records", records, (64 << 10, 200)),
-    target("snapshots", snapshots, (1 << 20, 200)),
-    target("peers", yakt::quorum::fuzzing::read, (16 << 10, 50)),
-    target("properties", properties, (1 << 20, 200)),
-    target("http", http::request, (8 << 20, 200)),
-    target("certificates", certificates, (1 << 20, 200)),
-    target("certificate_chains", certificate_chains::validate, (1 << 20, 200)),
+    new_target("requests", fuzz_requests, (32 << 20, 64)),
+    new_target("batches", fuzz_batches, (1 << 20, 200)),
+    new_target("records", fuzz_record, (64 << 10, 200)),
+    new_target("snapshots", fuzz_snapshots, (1 << 20, 200)),
+    new_target("peers", yakt::quorum::fuzzing::read, (16 << 10, 50)),
+    new_target("properties", fuzz_properties, (1 << 20, 200)),
+    new_target("http", http::fuzz_http_request, (8 << 20, 200)),
+    new_target("certificates", fuzz_certificates, (1 << 20, 200)),
+    new_target("certificate_chains", certificate_chains::fuzz_chain_validation, (1 << 20, 200)),
     // A pattern may need that much when it is compiled.
-    target("names", names, (64 << 20, 200)),
-    target("rules", rules, (64 << 20, 200)),
-    target("logins", login::server, (1 << 20, 200)),
-    target("peer_logins", login::client, (1 << 20, 200)),
-    target("jaas", login::jaas, (64 << 10, 200)),
-    target("apaches_directories", kafka_directory, (1 << 20, 200)),
+    new_target("names", fuzz_principal_names, (64 << 20, 200)),
+    new_target("rules", fuzz_policy_rules, (64 << 20, 200)),
+    new_target("logins", login::fuzz_sasl_server, (1 << 20, 200)),
+    new_target("peer_logins", login::fuzz_sasl_client, (1 << 20, 200)),
+    new_target("jaas", login::fuzz_jaas_config, (64 << 10, 200)),
+    new_target("apaches_directories", fuzz_kafka_directory, (1 << 20, 200)),
 ];
 
-const fn target(name: &'static str, run: fn(&[u8]), memory: (u64, u64)) -> Target {
+const fn new_target(name: &'static str, run: fn(&[u8]), memory: (u64, u64)) -> Target {
     Target { name, run, memory }
 }
 
 impl Target {
     /// Goes the way and counts what it takes.
-    pub(crate) fn feed(&self, bytes: &[u8]) {
+    pub(crate) fn run_input(&self, bytes: &[u8]) {
         let peak_bytes = measure(|| (self.run)(bytes)).bytes_max;
         let (base, factor) = self.memory;
-        let allowed = base + factor * bytes.len() as u64;
+        let allowed_bytes = base + factor * bytes.len() as u64;
         assert!(
-            peak_bytes <= allowed,
-            "{} bytes were held for {}, {allowed} are allowed",
+            peak_bytes <= allowed_bytes,
+            "{} bytes were held for {}, {allowed_bytes} are allowed",
             peak_bytes,
             bytes.len()
         );
@@ -88,7 +88,7 @@ impl Target {
 }
 
 /// What `yakt take-over` reads: an Apache controller's `quorum-state`, and the segments of its log.
-fn kafka_directory(bytes: &[u8]) {
+fn fuzz_kafka_directory(bytes: &[u8]) {
     drop(KafkaQuorumState::parse(bytes));
     let mut input = bytes;
     while let Ok(Some(batch)) = next_batch(&mut input) {
@@ -98,26 +98,26 @@ fn kafka_directory(bytes: &[u8]) {
 
 /// What the Kafka listener reads: frames, headers, shapes, bodies, envelopes, what a follower passes
 /// on. What can be decoded is decided and answered, too.
-fn requests(bytes: &[u8]) {
+fn fuzz_requests(bytes: &[u8]) {
     let mut buffer = FrameBuffer::default();
     buffer.extend(bytes);
     while let Ok(Some(frame)) = buffer.next_frame(FRAME_BYTES_MAX) {
-        request(frame);
+        fuzz_request_frame(frame);
     }
     // The same bytes as one frame, so that the fuzzer does not have to find the length.
-    request(Bytes::copy_from_slice(bytes));
+    fuzz_request_frame(Bytes::copy_from_slice(bytes));
 }
 
-fn request(mut frame: Bytes) {
+fn fuzz_request_frame(mut frame: Bytes) {
     let Ok(head) = RequestFrameHeader::take(&mut frame) else {
         return;
     };
     if head.key == forwarded_request_codec::CALL_KEY {
         if let Ok(call) = forwarded_request_codec::take_call(frame, "") {
-            body(call.api, call.version, call.body);
+            fuzz_request_body(call.api, call.version, call.body);
         }
     } else if let Ok(api) = ApiKey::try_from(head.key) {
-        body(api, head.version, frame);
+        fuzz_request_body(api, head.version, frame);
     }
 }
 
@@ -125,35 +125,37 @@ fn request(mut frame: Bytes) {
 /// (with RUST_BACKTRACE, where it came from).
 const OVERHEAD_BYTES_MAX: u64 = 16 << 10;
 
-fn body(api: ApiKey, version: i16, body: Bytes) {
+fn fuzz_request_body(api: ApiKey, version: i16, body: Bytes) {
     let Some(row) = api::find(api as i16).filter(|row| row.versions.contains(&version)) else {
         return;
     };
-    let Ok(allowed) = message_schemas::check_body(api, version, &body) else {
+    let Ok(allowed_bytes) = message_schemas::check_body(api, version, &body) else {
         return;
     };
     let call =
         || KafkaRequest { api, version, body: body.clone(), caller: Arc::new(Caller::internal()) };
-    let bounded = |decode: &mut dyn FnMut()| {
+    let assert_bounded_memory = |decode: &mut dyn FnMut()| {
         let peak_bytes = measure(decode).bytes_max;
         assert!(
-            peak_bytes <= allowed as u64 + OVERHEAD_BYTES_MAX,
-            "{api:?} {version}: decoded it takes {peak_bytes} bytes, the walk allowed {allowed}"
+            peak_bytes <= allowed_bytes as u64 + OVERHEAD_BYTES_MAX,
+            "{api:?} {version}: decoded it takes {peak_bytes} bytes, the walk allowed {allowed_bytes}"
         );
     };
     match row.kind {
-        ApiHandler::Read(read) => {
+        ApiHandler::Read(decode_read) => {
             let mut request = None;
-            bounded(&mut || request = read(body.clone(), version).ok());
+            assert_bounded_memory(&mut || request = decode_read(body.clone(), version).ok());
             if let Some(request) = request {
-                with_ctx(version, |ctx| check_response(&*request.answer(&ctx.view), version));
+                with_decision_context(version, |ctx| {
+                    check_response(&*request.answer(&ctx.view), version)
+                });
             }
         }
         ApiHandler::Write(write) => {
             let mut request = None;
-            bounded(&mut || request = write(body.clone(), version).ok());
+            assert_bounded_memory(&mut || request = write(body.clone(), version).ok());
             if let Some(request) = request {
-                with_ctx(version, |ctx| match request.decide(ctx) {
+                with_decision_context(version, |ctx| match request.decide(ctx) {
                     Ok(decision) => {
                         check_records(&decision.records);
                         check_response(&*decision.response, version);
@@ -163,10 +165,12 @@ fn body(api: ApiKey, version: i16, body: Bytes) {
             }
         }
         ApiHandler::Feed if api == ApiKey::Fetch => {
-            bounded(&mut || drop(call().request::<FetchRequest>()));
+            assert_bounded_memory(&mut || drop(call().request::<FetchRequest>()));
         }
-        ApiHandler::Feed => bounded(&mut || drop(call().request::<FetchSnapshotRequest>())),
-        ApiHandler::Quorum => bounded(&mut || match api {
+        ApiHandler::Feed => {
+            assert_bounded_memory(&mut || drop(call().request::<FetchSnapshotRequest>()))
+        }
+        ApiHandler::Quorum => assert_bounded_memory(&mut || match api {
             ApiKey::DescribeQuorum => drop(call().request::<DescribeQuorumRequest>()),
             ApiKey::AddRaftVoter => drop(call().request::<AddRaftVoterRequest>()),
             ApiKey::RemoveRaftVoter => drop(call().request::<RemoveRaftVoterRequest>()),
@@ -174,8 +178,14 @@ fn body(api: ApiKey, version: i16, body: Bytes) {
             other => panic!("{other:?} is not decoded here"),
         }),
         ApiHandler::Session => {
-            if let Ok(inner) = envelope::open(&call()) {
-                nested(|| self::body(inner.api, inner.version, inner.body.clone()));
+            if let Ok(embedded_request) = envelope::open(&call()) {
+                limit_nesting(|| {
+                    fuzz_request_body(
+                        embedded_request.api,
+                        embedded_request.version,
+                        embedded_request.body.clone(),
+                    )
+                });
             }
         }
     }
@@ -186,7 +196,7 @@ thread_local! {
 }
 
 /// An envelope may hold another one's API only by mistake: it must not go deeper for ever.
-fn nested(action: impl FnOnce()) {
+fn limit_nesting(action: impl FnOnce()) {
     let depth = DEPTH.get() + 1;
     assert!(depth < 3, "envelopes are opened inside envelopes");
     DEPTH.set(depth);
@@ -196,13 +206,13 @@ fn nested(action: impl FnOnce()) {
 
 /// A recorded cluster, in which requests are decided.
 static IMAGE: LazyLock<Image> = LazyLock::new(|| {
-    let recorded =
+    let recorded_bytes =
         include_bytes!("../../data/golden/snapshots/00000000000000003400-0000000005.checkpoint");
-    let image = load_image(Bytes::from_static(recorded), 3_400, 5);
+    let image = load_image(Bytes::from_static(recorded_bytes), 3_400, 5);
     image.expect("the recorded snapshot loads")
 });
 
-fn with_ctx(version: i16, decide: impl FnOnce(&DecisionContext<'_>)) {
+fn with_decision_context(version: i16, decide: impl FnOnce(&DecisionContext<'_>)) {
     let settings = Settings { node_id: BrokerId(3_000), ..Settings::default() };
     let quorum = QuorumView {
         node_id: 3_000,
@@ -243,18 +253,18 @@ fn check_records(records: &[Record]) {
 }
 
 /// Record batches: consecutive batches, and one batch with a valid header and checksum but arbitrary records.
-fn batches(bytes: &[u8]) {
-    let run = Bytes::copy_from_slice(bytes);
+fn fuzz_batches(bytes: &[u8]) {
+    let batch_bytes = Bytes::copy_from_slice(bytes);
     for cut_tail in [CutTail::Refuse, CutTail::Ignore] {
-        let split = Batch::split(run.clone(), cut_tail);
-        split.iter().flatten().for_each(batch);
+        let split_result = Batch::split(batch_bytes.clone(), cut_tail);
+        split_result.iter().flatten().for_each(fuzz_batch);
     }
-    if let Some(repaired) = with_header(bytes) {
-        batch(&repaired);
+    if let Some(repaired_batch) = repair_header(bytes) {
+        fuzz_batch(&repaired_batch);
     }
 }
 
-fn batch(batch: &Batch) {
+fn fuzz_batch(batch: &Batch) {
     if batch.verify().is_err() {
         return;
     }
@@ -267,7 +277,7 @@ fn batch(batch: &Batch) {
 }
 
 /// Puts length, magic and checksum right.
-fn with_header(bytes: &[u8]) -> Option<Batch> {
+fn repair_header(bytes: &[u8]) -> Option<Batch> {
     let mut bytes = bytes.to_vec();
     let length = i32::try_from(bytes.len()).ok()?.checked_sub(12)?;
     bytes.get_mut(8..12)?.copy_from_slice(&length.to_be_bytes());
@@ -278,24 +288,24 @@ fn with_header(bytes: &[u8]) -> Option<Batch> {
 }
 
 /// One metadata record. What is read is written again, and that is read as the same.
-fn records(bytes: &[u8]) {
+fn fuzz_record(bytes: &[u8]) {
     let (Ok(record), Ok(version)) = (Record::decode(bytes), Record::version_of(bytes)) else {
         return;
     };
     // One of a later version is read in the newest layout known.
     let version = version.min(record.version_max());
-    let encoded = |record: &Record| {
+    let encode_record = |record: &Record| {
         let mut out = BytesMut::new();
         record.encode_version(version, &mut out).expect("what was read can be written");
         out.freeze()
     };
-    let first_bytes = encoded(&record);
-    let decoded = Record::decode(&first_bytes).expect("what was written can be read");
-    assert_eq!(encoded(&decoded), first_bytes, "{record:?}");
+    let first_bytes = encode_record(&record);
+    let decoded_record = Record::decode(&first_bytes).expect("what was written can be read");
+    assert_eq!(encode_record(&decoded_record), first_bytes, "{record:?}");
 }
 
 /// Snapshots, as Kafka writes them and as a peer sends them, and the file stored next to YAKt's snapshots.
-fn snapshots(bytes: &[u8]) {
+fn fuzz_snapshots(bytes: &[u8]) {
     let bytes = Bytes::copy_from_slice(bytes);
     drop(SnapshotLoader::new(5_000, 9, Some(bytes.clone())));
     let Some(image) = load_image(bytes, 5_000, 9) else {
@@ -313,15 +323,15 @@ fn load_image(bytes: Bytes, end_offset: i64, epoch: i32) -> Option<Image> {
     let batches = Batch::split(bytes, CutTail::Ignore).ok()?;
     let mut loader = SnapshotLoader::new(end_offset, epoch, None).ok()?;
     for batch in &batches {
-        let repaired = with_header(&batch.0)?;
-        repaired.verify().ok()?;
-        loader.batch(&repaired).ok()?;
+        let repaired_batch = repair_header(&batch.0)?;
+        repaired_batch.verify().ok()?;
+        loader.batch(&repaired_batch).ok()?;
     }
     loader.finish().ok()
 }
 
 /// A `controller.properties`.
-fn properties(bytes: &[u8]) {
+fn fuzz_properties(bytes: &[u8]) {
     if let Ok(properties) = settings::parse_properties(bytes) {
         drop(Settings::from_given(properties));
     }
@@ -331,13 +341,13 @@ fn properties(bytes: &[u8]) {
 }
 
 /// A file of rules for topics.
-fn rules(bytes: &[u8]) {
+fn fuzz_policy_rules(bytes: &[u8]) {
     use yakt::rules::policy::file;
     drop(file::decode(bytes).and_then(|text| file::parse(&text)));
 }
 
 /// The contents of stores, and what peers present: PEM, Java keystores with their keys, certificates.
-fn certificates(bytes: &[u8]) {
+fn fuzz_certificates(bytes: &[u8]) {
     let password = Secret(b"secret".to_vec());
     for block in pem::blocks(&String::from_utf8_lossy(bytes)).into_iter().flatten() {
         drop(CertificateInfo::read(&block.der));
@@ -350,7 +360,7 @@ fn certificates(bytes: &[u8]) {
 }
 
 /// Rules for the names of certificates, then in a second line such a name, which is also a value with variables.
-fn names(bytes: &[u8]) {
+fn fuzz_principal_names(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
     let (rules, name) = text.split_once('\n').unwrap_or((&text, "CN=a"));
     // Without optimization each pattern takes milliseconds to compile.

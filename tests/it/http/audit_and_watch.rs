@@ -5,15 +5,15 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::client::{Client, TIMEOUT, send_raw};
+use super::client::{Client, TIMEOUT, send_raw_request};
 use super::node::Node;
 use crate::requests;
 
-async fn create(client: &Client, name: &str) {
+async fn create_topic(client: &Client, name: &str) {
     assert_eq!(client.create_topic(name).await.status, 200);
 }
 
-fn texts(audit: &Value) -> Vec<&str> {
+fn change_texts(audit: &Value) -> Vec<&str> {
     let entries = audit["entries"].as_array().expect("entries");
     let changes = entries.iter().flat_map(|entry| entry["changes"].as_array().expect("changes"));
     changes.map(|change| change["text"].as_str().expect("text")).collect()
@@ -21,37 +21,37 @@ fn texts(audit: &Value) -> Vec<&str> {
 
 #[tokio::test]
 async fn audit_lists_changes_and_authors_newest_first() {
-    let (node, client) = Node::with_client().await;
+    let (node, client) = Node::start_with_client().await;
     for name in ["a", "b", "c"] {
-        create(&client, name).await;
+        create_topic(&client, name).await;
     }
     let get = async |query: &str| client.get(&format!("/v1/audit?{query}")).await.json();
     let topics = get("action=topic").await;
-    assert_eq!(texts(&topics), ["created c", "created b", "created a"]);
+    assert_eq!(change_texts(&topics), ["created c", "created b", "created a"]);
     let entry = &topics["entries"][0];
     let author = ["principal", "host", "api", "client_id", "because"].map(|field| &entry[field]);
     assert_eq!(
         author,
         [&json!("User:ANONYMOUS"), &json!("127.0.0.1"), &json!("HTTP"), &Value::Null, &Value::Null]
     );
-    assert_eq!(texts(&get("topic=b").await), ["created b"]);
+    assert_eq!(change_texts(&get("topic=b").await), ["created b"]);
     assert_eq!(
-        texts(&get("action=topic.create&order=asc").await),
+        change_texts(&get("action=topic.create&order=asc").await),
         ["created a", "created b", "created c"]
     );
-    assert!(texts(&get("principal=User:b*").await).is_empty());
-    assert_eq!(texts(&get("q=TED%20B&host=127.*").await), ["created b"]);
+    assert!(change_texts(&get("principal=User:b*").await).is_empty());
+    assert_eq!(change_texts(&get("q=TED%20B&host=127.*").await), ["created b"]);
     let quorum_changes = get("action=quorum").await;
     assert_eq!(quorum_changes["entries"][0]["because"], "controller failover");
 
     // In pages, both ways.
-    for (order, bound) in [("desc", "to"), ("asc", "from")] {
-        let (mut all_texts, mut next) = (Vec::new(), String::new());
+    for (order, bound_parameter) in [("desc", "to"), ("asc", "from")] {
+        let (mut all_texts, mut next_cursor) = (Vec::new(), String::new());
         loop {
-            let page = get(&format!("action=topic&order={order}&limit=1{next}")).await;
-            all_texts.extend(texts(&page).into_iter().map(str::to_owned));
+            let page = get(&format!("action=topic&order={order}&limit=1{next_cursor}")).await;
+            all_texts.extend(change_texts(&page).into_iter().map(str::to_owned));
             match page["next"].as_i64() {
-                Some(offset) => next = format!("&{bound}={offset}"),
+                Some(offset) => next_cursor = format!("&{bound_parameter}={offset}"),
                 None => break,
             }
         }
@@ -62,12 +62,15 @@ async fn audit_lists_changes_and_authors_newest_first() {
     // From when to when.
     let second_offset = topics["entries"][1]["offset"].as_i64().expect("an offset");
     assert_eq!(
-        texts(&get(&format!("action=topic&from={second_offset}")).await),
+        change_texts(&get(&format!("action=topic&from={second_offset}")).await),
         ["created c", "created b"]
     );
-    assert_eq!(texts(&get(&format!("action=topic&to={second_offset}")).await), ["created a"]);
-    assert_eq!(texts(&get("action=topic&from=-1h&to=2100-01-01T00:00:00Z").await).len(), 3);
-    assert!(texts(&get("action=topic&to=-1h").await).is_empty());
+    assert_eq!(
+        change_texts(&get(&format!("action=topic&to={second_offset}")).await),
+        ["created a"]
+    );
+    assert_eq!(change_texts(&get("action=topic&from=-1h&to=2100-01-01T00:00:00Z").await).len(), 3);
+    assert!(change_texts(&get("action=topic&to=-1h").await).is_empty());
 
     for bad_query in [
         "from=soon",
@@ -81,18 +84,21 @@ async fn audit_lists_changes_and_authors_newest_first() {
         assert_eq!(client.get(&format!("/v1/audit?{bad_query}")).await.status, 400, "{bad_query}");
     }
     let foreign_host = [("Host", "evil.example")];
-    assert_eq!(send_raw(node.address(), "GET", "/v1/audit", &foreign_host, "").await.status, 403);
+    assert_eq!(
+        send_raw_request(node.address(), "GET", "/v1/audit", &foreign_host, "").await.status,
+        403
+    );
 }
 
 #[tokio::test]
 async fn old_values_are_reported_on_request() {
-    let (node, client) = Node::with_client().await;
-    create(&client, "a").await;
+    let (node, client) = Node::start_with_client().await;
+    create_topic(&client, "a").await;
     for ms in ["5", "7"] {
-        node.write(requests::set_config(requests::TOPIC, "a", "retention.ms", ms), 1).await;
+        node.submit_write(requests::set_config(requests::TOPIC, "a", "retention.ms", ms), 1).await;
     }
     for rate in [1.0, 2.0] {
-        node.write(requests::set_quota(Some("alice"), "producer_byte_rate", rate), 1).await;
+        node.submit_write(requests::set_quota(Some("alice"), "producer_byte_rate", rate), 1).await;
     }
     let get = async |query: &str| client.get(&format!("/v1/audit?{query}")).await.json();
     let configs = get("action=config&before=true").await;
@@ -103,14 +109,14 @@ async fn old_values_are_reported_on_request() {
     assert_eq!(quota["entries"][0]["changes"][0]["before"], json!({"producer_byte_rate": "1"}));
     assert_eq!(get("action=config").await["entries"][0]["changes"][0]["before"], json!(null));
     // Names match by a part, too.
-    assert_eq!(texts(&get("principal=*anonym*&action=topic").await), ["created a"]);
-    assert!(texts(&get("principal=*chloe*").await).is_empty());
+    assert_eq!(change_texts(&get("principal=*anonym*&action=topic").await), ["created a"]);
+    assert!(change_texts(&get("principal=*chloe*").await).is_empty());
 }
 
 #[tokio::test]
 async fn unknown_parameters_produce_warnings() {
-    let (node, client) = Node::with_client().await;
-    create(&client, "a").await;
+    let (node, client) = Node::start_with_client().await;
+    create_topic(&client, "a").await;
     for (path, warning) in [
         ("/v1/audit?user=x", r#"Unknown parameter "user" is ignored. Known: from, to,"#),
         (
@@ -130,17 +136,24 @@ async fn unknown_parameters_produce_warnings() {
         assert!(response.status == 200 && header.contains(warning), "{path}: {response:?}");
         assert_eq!(response.json()["query_warnings"], json!([header]), "{path}");
     }
-    assert_eq!(texts(&client.get("/v1/audit?topic=a&since=-1m").await.json()), ["created a"]);
-    for path in client.reading_routes().filter(|path| path != "/v1/watch") {
-        let (plain, warned) =
+    assert_eq!(
+        change_texts(&client.get("/v1/audit?topic=a&since=-1m").await.json()),
+        ["created a"]
+    );
+    for path in client.read_routes().filter(|path| path != "/v1/watch") {
+        let (plain_response, warned_response) =
             (client.get(&path).await, client.get(&format!("{path}?%C3%BC%0A=1")).await);
-        assert_eq!((plain.status, plain.header("YAKt-Warning")), (warned.status, None), "{path}");
+        assert_eq!(
+            (plain_response.status, plain_response.header("YAKt-Warning")),
+            (warned_response.status, None),
+            "{path}"
+        );
         // A refused request has ignored nothing.
         let has_warning =
-            warned.header("YAKt-Warning").is_some_and(|value| value.contains(r"\u{fc}\n"));
-        assert_eq!(has_warning, warned.status != 400, "{warned:?}");
+            warned_response.header("YAKt-Warning").is_some_and(|value| value.contains(r"\u{fc}\n"));
+        assert_eq!(has_warning, warned_response.status != 400, "{warned_response:?}");
         assert!(
-            path.starts_with("/v1/") || !warned.body.contains("Unknown parameter \\\""),
+            path.starts_with("/v1/") || !warned_response.body.contains("Unknown parameter \\\""),
             "{path}"
         );
     }
@@ -153,18 +166,18 @@ async fn unknown_parameters_produce_warnings() {
         (&json!("Further warnings are left out."), &Value::Null)
     );
     let mut events = Events::connect(&node, "?user=x", "").await;
-    assert_eq!(events.next().await.expect("an event").0, "hello");
+    assert_eq!(events.next_event().await.expect("an event").0, "hello");
 }
 
 #[tokio::test]
 async fn routes_accept_human_time_formats() {
-    let (_node, client) = Node::with_client().await;
-    create(&client, "a").await;
+    let (_node, client) = Node::start_with_client().await;
+    create_topic(&client, "a").await;
     for time in
         ["10m", "10+min+ago", "yesterday", "2020-01-01+06:14", "20200101T061400Z", "1577859240000"]
     {
         assert_eq!(
-            texts(&client.get(&format!("/v1/audit?topic=a&from={time}")).await.json()),
+            change_texts(&client.get(&format!("/v1/audit?topic=a&from={time}")).await.json()),
             ["created a"]
         );
         for query in ["deltas?since", "timeline?from", "diff?from", "topics?at"] {
@@ -175,18 +188,21 @@ async fn routes_accept_human_time_formats() {
             );
         }
     }
-    let local = client.get("/v1/time?text=2020-01-01+07:14&zone=UTC%2B1").await.json();
-    assert_eq!(local, json!({"time": 1_577_859_240_000_i64, "is_relative": false}));
-    let ambiguous = client.get("/v1/time?text=06.15").await;
-    assert!(ambiguous.status == 400 && ambiguous.body.contains("is ambiguous"), "{ambiguous:?}");
+    let local_time = client.get("/v1/time?text=2020-01-01+07:14&zone=UTC%2B1").await.json();
+    assert_eq!(local_time, json!({"time": 1_577_859_240_000_i64, "is_relative": false}));
+    let ambiguous_response = client.get("/v1/time?text=06.15").await;
+    assert!(
+        ambiguous_response.status == 400 && ambiguous_response.body.contains("is ambiguous"),
+        "{ambiguous_response:?}"
+    );
 }
 
 #[tokio::test]
 async fn all_changes_are_reported_unless_folded() {
-    let (node, client) = Node::with_client().await;
+    let (node, client) = Node::start_with_client().await;
     let mut deletion = requests::delete_topic("t0");
     for index in 0..25 {
-        create(&client, &format!("t{index}")).await;
+        create_topic(&client, &format!("t{index}")).await;
         deletion.topics.extend(
             requests::delete_topic(&format!("t{index}")).topics.into_iter().filter(|_| index > 0),
         );
@@ -194,15 +210,18 @@ async fn all_changes_are_reported_unless_folded() {
     let mut streams = Vec::new();
     for (query, count) in [("", 25), ("?before=true", 25), ("?fold=true", 20)] {
         let mut events = Events::connect(&node, query, "").await;
-        events.next().await;
+        events.next_event().await;
         streams.push((events, count));
     }
-    node.write(deletion, 6).await;
+    node.submit_write(deletion, 6).await;
     let counts = |entry: &Value| {
         (entry["changes"].as_array().expect("changes").len(), entry["more"].clone())
     };
     for (mut events, count) in streams {
-        assert_eq!(counts(&events.next().await.expect("an event").2), (count, json!(25 - count)));
+        assert_eq!(
+            counts(&events.next_event().await.expect("an event").2),
+            (count, json!(25 - count))
+        );
     }
     for (query, count) in [("", 25), ("before=true", 25), ("fold=true", 20)] {
         let audit = client.get(&format!("/v1/audit?action=topic.delete&{query}")).await.json();
@@ -211,7 +230,7 @@ async fn all_changes_are_reported_unless_folded() {
     for query in ["", "limit=1", "fold=true"] {
         let path = format!("/v1/audit?action=topic.delete&format=csv&{query}");
         assert_eq!(
-            send_raw(node.address(), "GET", &path, &[], "").await.body.lines().count(),
+            send_raw_request(node.address(), "GET", &path, &[], "").await.body.lines().count(),
             1 + 25,
             "{query}"
         );
@@ -220,18 +239,21 @@ async fn all_changes_are_reported_unless_folded() {
 
 #[tokio::test]
 async fn unlimited_csv_includes_all_pages() {
-    let (node, client) = Node::with_client().await;
-    create(&client, "a").await;
+    let (node, client) = Node::start_with_client().await;
+    create_topic(&client, "a").await;
     for ms in 1..=1_100 {
-        node.write(requests::set_config(requests::TOPIC, "a", "retention.ms", &ms.to_string()), 1)
-            .await;
+        node.submit_write(
+            requests::set_config(requests::TOPIC, "a", "retention.ms", &ms.to_string()),
+            1,
+        )
+        .await;
     }
     let old_value = |ms: i32| if ms == 1 { "not set".to_owned() } else { (ms - 1).to_string() };
     let mut expected: Vec<_> =
         (1..=1_100).map(|ms| format!("a: retention.ms = {ms} (was {})", old_value(ms))).collect();
     for order in ["asc", "desc"] {
         let path = format!("/v1/audit?action=config&topic=a&format=csv&order={order}");
-        let file = send_raw(node.address(), "GET", &path, &[], "").await;
+        let file = send_raw_request(node.address(), "GET", &path, &[], "").await;
         let texts: Vec<_> =
             file.body.lines().skip(1).filter_map(|line| line.rsplit(',').next()).collect();
         assert!(
@@ -246,7 +268,7 @@ async fn unlimited_csv_includes_all_pages() {
 /// The end of a broker is the first thing to know, however many partitions it led.
 #[tokio::test]
 async fn broker_fencing_is_one_event() {
-    let (node, client) = Node::with_client().await;
+    let (node, client) = Node::start_with_client().await;
     let mut broker = json!(null);
     for id in [1, 2] {
         let fields = json!({"brokerId": id, "brokerHost": "h", "brokerPort": 9092});
@@ -264,21 +286,21 @@ async fn broker_fencing_is_one_event() {
     let fields = json!({"brokerId": broker, "brokerStatus": "FENCED"});
     let body = json!({"name": "RegistrationChangeBrokerRecord", "fields": fields}).to_string();
     assert_eq!(client.post("/register_broker_change", &body).await.status, 200);
-    let newest = client.get("/v1/audit?limit=1").await.json();
-    let event = &newest["entries"][0];
+    let newest_page = client.get("/v1/audit?limit=1").await.json();
+    let event = &newest_page["entries"][0];
     let expected = "broker 2 is down (fenced): 28 topics changed leader, 2 partitions offline";
     assert_eq!(event["summary"], expected, "{event}");
     assert_eq!(event["changes"][0]["key"], "2", "it is not cut off: {event}");
     let topic_audit = client.get("/v1/audit?topic=t0&limit=1").await.json();
     assert_eq!(topic_audit["entries"][0]["summary"], json!(null));
-    assert_eq!(texts(&topic_audit), ["t0-0 offline: no leader"]);
+    assert_eq!(change_texts(&topic_audit), ["t0-0 offline: no leader"]);
     drop(node);
 }
 
 /// The controller fences a broker with many partitions in several batches.
 #[tokio::test]
 async fn multi_batch_event_is_folded() {
-    let (node, client) = Node::with_client().await;
+    let (node, client) = Node::start_with_client().await;
     let mut broker = json!(null);
     for id in [1, 2] {
         let fields = json!({"brokerId": id, "brokerHost": "h", "brokerPort": 9092});
@@ -286,7 +308,7 @@ async fn multi_batch_event_is_folded() {
         broker = client.post("/register_broker", &body).await.json()["internalUUID"].clone();
     }
     for name in ["a", "b", "c"] {
-        node.write(requests::create_topic(name, 2_000, 1), 7).await;
+        node.submit_write(requests::create_topic(name, 2_000, 1), 7).await;
     }
     let fields = json!({"brokerId": broker, "brokerStatus": "FENCED"});
     let body = json!({"name": "RegistrationChangeBrokerRecord", "fields": fields}).to_string();
@@ -295,15 +317,17 @@ async fn multi_batch_event_is_folded() {
 
     let slices = get("action=partition").await["entries"].as_array().expect("entries").clone();
     assert!(slices.len() >= 3, "{slices:?}");
-    let folded = get("fold=true&limit=1").await;
-    let [event] = &**folded["entries"].as_array().expect("entries") else { panic!("{folded}") };
+    let folded_page = get("fold=true&limit=1").await;
+    let [event] = &**folded_page["entries"].as_array().expect("entries") else {
+        panic!("{folded_page}")
+    };
     assert_eq!(event["summary"], "broker 2 is down (fenced): 3000 partitions offline");
     assert_eq!(event["began"]["offset"], slices[slices.len() - 1]["offset"]);
     // The next page begins before the whole event.
-    let older = get(&format!("fold=true&limit=1&to={}", folded["next"])).await;
-    assert_eq!(texts(&older), ["created c: 2000 partitions, 1 replica each"]);
+    let older_page = get(&format!("fold=true&limit=1&to={}", folded_page["next"])).await;
+    assert_eq!(change_texts(&older_page), ["created c: 2000 partitions, 1 replica each"]);
     assert_eq!(
-        texts(&get("topic=a&action=topic").await),
+        change_texts(&get("topic=a&action=topic").await),
         ["created a: 2000 partitions, 1 replica each"]
     );
     let diff = format!("/v1/diff?from={}&action=partition.leader", event["began"]["offset"]);
@@ -326,7 +350,7 @@ impl Events {
     }
 
     /// The next event: name, id and data.
-    async fn next(&mut self) -> Option<(String, i64, Value)> {
+    async fn next_event(&mut self) -> Option<(String, i64, Value)> {
         let (mut name, mut id) = (String::new(), 0);
         loop {
             let line =
@@ -342,8 +366,8 @@ impl Events {
         }
     }
 
-    async fn text(&mut self) -> (i64, String) {
-        let (name, id, data) = self.next().await.expect("an event");
+    async fn next_change_text(&mut self) -> (i64, String) {
+        let (name, id, data) = self.next_event().await.expect("an event");
         assert_eq!(name, "change");
         (id, data["changes"][0]["text"].as_str().expect("text").to_owned())
     }
@@ -351,74 +375,74 @@ impl Events {
 
 #[tokio::test]
 async fn watch_streams_changes_without_duplicates() {
-    let (mut node, client) = Node::with_client().await;
-    create(&client, "before").await;
+    let (mut node, client) = Node::start_with_client().await;
+    create_topic(&client, "before").await;
     let mut events = Events::connect(&node, "?action=topic", "").await;
-    let (name, start_offset, hello) = events.next().await.expect("an event");
+    let (name, start_offset, hello) = events.next_event().await.expect("an event");
     assert_eq!((&*name, &hello["role"], &hello["epoch"]), ("hello", &json!("leader"), &json!(1)));
-    create(&client, "a").await;
-    let (first, text) = events.text().await;
+    create_topic(&client, "a").await;
+    let (first_id, text) = events.next_change_text().await;
     assert_eq!(text, "created a");
-    create(&client, "b").await;
-    assert_eq!(events.text().await.1, "created b");
+    create_topic(&client, "b").await;
+    assert_eq!(events.next_change_text().await.1, "created b");
     drop(events);
 
     // A client that reconnects with its last id gets the later changes, whatever its query contains.
-    let header = format!("Last-Event-ID: {first}\r\n");
+    let header = format!("Last-Event-ID: {first_id}\r\n");
     let mut events = Events::connect(&node, "?action=topic&after=0", &header).await;
-    events.next().await;
-    assert_eq!(events.text().await.1, "created b");
+    events.next_event().await;
+    assert_eq!(events.next_change_text().await.1, "created b");
     let mut events =
         Events::connect(&node, &format!("?action=topic&after={start_offset}"), "").await;
-    events.next().await;
-    assert_eq!(events.text().await, (first, "created a".to_owned()));
+    events.next_event().await;
+    assert_eq!(events.next_change_text().await, (first_id, "created a".to_owned()));
 
     // An id of another cluster.
     let mut stale_events = Events::connect(&node, "?after=1000000", "").await;
-    stale_events.next().await;
-    let (name, id, _) = stale_events.next().await.expect("an event");
-    assert_eq!((&*name, id), ("reset", node.published.borrow().log.end()));
+    stale_events.next_event().await;
+    let (name, id, _) = stale_events.next_event().await.expect("an event");
+    assert_eq!((&*name, id), ("reset", node.state_sender.borrow().log.end()));
 
     // An answer without an end does not hold the node up.
     node.http.stop().await;
-    while events.next().await.is_some() {}
+    while events.next_event().await.is_some() {}
 }
 
 #[tokio::test]
 async fn concurrent_watchers_get_only_matching_changes() {
-    let (node, client) = Node::with_client().await;
+    let (node, client) = Node::start_with_client().await;
     let mut streams = Vec::new();
     for query in ["?action=topic", "?topic=b", "?action=topic", "?topic=a", "?topic=b"] {
         let mut events = Events::connect(&node, query, "").await;
-        events.next().await;
+        events.next_event().await;
         streams.push((query, events));
     }
-    create(&client, "a").await;
-    create(&client, "b").await;
+    create_topic(&client, "a").await;
+    create_topic(&client, "b").await;
     for (query, events) in &mut streams {
         if *query != "?topic=b" {
-            assert_eq!(events.text().await.1, "created a", "{query}");
+            assert_eq!(events.next_change_text().await.1, "created a", "{query}");
         }
         if *query != "?topic=a" {
-            assert_eq!(events.text().await.1, "created b", "{query}");
+            assert_eq!(events.next_change_text().await.1, "created b", "{query}");
         }
     }
 }
 
 #[tokio::test]
 async fn past_states_and_diffs_are_served() {
-    let (node, client) = Node::with_client().await;
-    create(&client, "a").await;
-    let old_offset = client.get("/v1/topics").await.offset();
-    create(&client, "b").await;
+    let (node, client) = Node::start_with_client().await;
+    create_topic(&client, "a").await;
+    let old_offset = client.get("/v1/topics").await.metadata_offset();
+    create_topic(&client, "b").await;
 
     let names = async |query: &str| {
         let response = client.get(&format!("/v1/topics{query}")).await;
         let topics = response.json()["topics"].as_array().expect("topics").clone();
         let names: Vec<_> = topics.iter().map(|topic| topic["name"].clone()).collect();
-        (names, response.offset())
+        (names, response.metadata_offset())
     };
-    let end_offset = node.published.borrow().image.end_offset();
+    let end_offset = node.state_sender.borrow().image.end_offset();
     // Back, on, and back again: whatever is at hand, the answer is the same.
     for _ in 0..2 {
         assert_eq!(names(&format!("?at={old_offset}")).await, (vec![json!("a")], old_offset));
@@ -430,8 +454,8 @@ async fn past_states_and_diffs_are_served() {
     }
     assert_eq!(names("?at=-1h").await.0, Vec::<Value>::new());
     assert_eq!(names("?at=-0s").await.0.len(), 2);
-    let old = client.get(&format!("/v1/topics/b?at={old_offset}")).await;
-    assert_eq!((old.status, client.get("/v1/topics/b").await.status), (404, 200));
+    let old_response = client.get(&format!("/v1/topics/b?at={old_offset}")).await;
+    assert_eq!((old_response.status, client.get("/v1/topics/b").await.status), (404, 200));
     let deltas = client.get(&format!("/v1/deltas?kinds=topic&at={old_offset}")).await.json();
     assert_eq!(
         (deltas["changes"].as_array().map(Vec::len), &deltas["full"]),
@@ -439,12 +463,13 @@ async fn past_states_and_diffs_are_served() {
     );
     for (route, leader) in [("cluster", "controller"), ("quorum", "leader")] {
         let past = client.get(&format!("/v1/{route}?at={old_offset}")).await.json();
-        let current = client.get(&format!("/v1/{route}")).await.json();
-        assert_eq!(past[leader], current[leader], "{past}");
+        let current_state = client.get(&format!("/v1/{route}")).await.json();
+        assert_eq!(past[leader], current_state[leader], "{past}");
     }
-    let (beyond, future) =
+    let (beyond_end_query, future) =
         (format!("at={}", end_offset + 1_000), "at=2100-01-01T00:00:00Z".to_owned());
-    for bad_query in [beyond, future, "at=soon".to_owned(), "at=9797751800000".to_owned()] {
+    for bad_query in [beyond_end_query, future, "at=soon".to_owned(), "at=9797751800000".to_owned()]
+    {
         assert_eq!(
             client.get(&format!("/v1/brokers?{bad_query}")).await.status,
             400,
@@ -453,7 +478,7 @@ async fn past_states_and_diffs_are_served() {
     }
     let foreign_host = [("Host", "evil.example")];
     assert_eq!(
-        send_raw(node.address(), "GET", "/v1/brokers?at=0", &foreign_host, "").await.status,
+        send_raw_request(node.address(), "GET", "/v1/brokers?at=0", &foreign_host, "").await.status,
         403
     );
 

@@ -17,12 +17,14 @@ use yakt::rules::authorize::AclOperation;
 use yakt::security::ConnectionSecurity;
 use yakt::time_and_random::{Clock, SystemClock};
 
-use super::client::{self, Client, HttpResponse, send_raw};
-use super::metrics::use_a_quota;
-use super::node::{Node, follower_context_with, leader_context, start_server};
-use super::users_fixture::{AUTHORIZED, allow, basic_auth, set_password, settings};
+use super::client::{self, Client, HttpResponse, send_raw_request};
+use super::metrics::consume_quota;
+use super::node::{Node, follower_context_with_settings, leader_context, start_server};
+use super::users_fixture::{
+    AUTHORIZED, allow_operation, basic_auth, set_password, settings_from_lines,
+};
 
-async fn send_as(
+async fn send_as_user(
     node: &Node,
     credentials: (&str, &str),
     method: &str,
@@ -31,18 +33,18 @@ async fn send_as(
 ) -> HttpResponse {
     let (user, password) = credentials;
     let header = basic_auth(user, password);
-    send_raw(node.address(), method, path, &[("Authorization", &header)], body).await
+    send_raw_request(node.address(), method, path, &[("Authorization", &header)], body).await
 }
 
 async fn node_with_authorizer() -> Node {
-    Node::with_settings(|config| *config = settings(AUTHORIZED)).await
+    Node::with_settings(|config| *config = settings_from_lines(AUTHORIZED)).await
 }
 
 /// All routes of the OpenAPI document: a user without permissions gets nothing, an anonymous client on loopback everything.
 #[tokio::test]
 async fn every_route_requires_its_acl() {
     let node = node_with_authorizer().await;
-    let document = send_raw(node.address(), "GET", "/openapi.json", &[], "").await.json();
+    let document = send_raw_request(node.address(), "GET", "/openapi.json", &[], "").await.json();
     let mut public_paths = Vec::new();
     for (path, operations) in document["paths"].as_object().expect("paths") {
         for (method, operation) in operations.as_object().expect("methods") {
@@ -52,7 +54,7 @@ async fn every_route_requires_its_acl() {
             let query = if path == "/v1/watch" { "?after=x" } else { "" };
             let url = path.replace("{name}", "Likes").replace("{id}", "0-0") + query;
             let method = method.to_uppercase();
-            let response = send_as(&node, ("nobody", "n"), &method, &url, &body).await;
+            let response = send_as_user(&node, ("nobody", "n"), &method, &url, &body).await;
             let required_acl = operation["description"].as_str();
             match (path.as_str(), required_acl) {
                 (_, None) => public_paths.push(path.as_str()),
@@ -70,8 +72,12 @@ async fn every_route_requires_its_acl() {
                     assert!(fragments.iter().all(|fragment| text.contains(fragment)), "{text}");
                 }
             }
-            let trusted = send_raw(node.address(), &method, &url, &[], &body).await;
-            assert!(![401, 403].contains(&trusted.status), "{method} {path}: {trusted:?}");
+            let trusted_response =
+                send_raw_request(node.address(), &method, &url, &[], &body).await;
+            assert!(
+                ![401, 403].contains(&trusted_response.status),
+                "{method} {path}: {trusted_response:?}"
+            );
         }
     }
     assert_eq!(public_paths, ["/healthz", "/readyz", "/metrics", "/openapi.json"]);
@@ -86,9 +92,9 @@ async fn moves_need_the_permissions_for_reassignments_and_for_throttles() {
         let node = node_with_authorizer().await;
         set_password(&node, "alice", "a").await;
         for (operation, status) in operations.into_iter().zip([403, 200]) {
-            allow(&node, "alice", operation, None).await;
+            allow_operation(&node, "alice", operation, None).await;
             assert_eq!(
-                send_as(&node, ("alice", "a"), "POST", "/v1/rebalance", "").await.status,
+                send_as_user(&node, ("alice", "a"), "POST", "/v1/rebalance", "").await.status,
                 status
             );
         }
@@ -100,13 +106,16 @@ async fn acls_control_reads_and_writes() {
     let node = node_with_authorizer().await;
     set_password(&node, "alice", "a").await;
     for topic in ["Comments", "Likes"] {
-        let body = client::topic(topic);
-        assert_eq!(send_as(&node, ("root", "r"), "POST", "/create_topic", &body).await.status, 200);
+        let body = client::create_topic_body(topic);
+        assert_eq!(
+            send_as_user(&node, ("root", "r"), "POST", "/create_topic", &body).await.status,
+            200
+        );
     }
     let alice = async |method, path, body: Value| {
-        send_as(&node, ("alice", "a"), method, path, &body.to_string()).await
+        send_as_user(&node, ("alice", "a"), method, path, &body.to_string()).await
     };
-    allow(&node, "alice", AclOperation::Describe, Some("Likes")).await;
+    allow_operation(&node, "alice", AclOperation::Describe, Some("Likes")).await;
     let topics = alice("GET", "/v1/topics", json!({})).await.json();
     assert_eq!(
         (&topics["topics"][0]["name"], &topics["topics"][1]),
@@ -120,19 +129,19 @@ async fn acls_control_reads_and_writes() {
     let lookup = alice("POST", "/get_topic_by_name", json!({"topic_name": "Likes"})).await;
     let partition = json!({"name": "PartitionRecord", "fields":
         {"partitionId": 0, "topicUUID": lookup.json()["fields"]["topicUUID"], "replicas": [1]}});
-    let refused = alice("POST", "/create_partition", partition.clone()).await;
-    assert_eq!(refused.status, 403, "{refused:?}");
-    assert!(refused.body.contains("Alter on topic Likes"), "{refused:?}");
-    allow(&node, "alice", AclOperation::Alter, Some("Likes")).await;
+    let refused_response = alice("POST", "/create_partition", partition.clone()).await;
+    assert_eq!(refused_response.status, 403, "{refused_response:?}");
+    assert!(refused_response.body.contains("Alter on topic Likes"), "{refused_response:?}");
+    allow_operation(&node, "alice", AclOperation::Alter, Some("Likes")).await;
     let authorized_response = alice("POST", "/create_partition", partition).await;
     assert_eq!(authorized_response.status, 400, "there is no broker 1: {authorized_response:?}");
 
     let topic = json!({"name": "TopicRecord", "fields": {"name": "Shares"}});
     assert_eq!(alice("POST", "/create_topic", topic.clone()).await.status, 403);
-    allow(&node, "alice", AclOperation::Create, Some("Shares")).await;
+    allow_operation(&node, "alice", AclOperation::Create, Some("Shares")).await;
     assert_eq!(alice("POST", "/create_topic", topic).await.status, 200);
     assert_eq!(alice("GET", "/v1/quorum", json!({})).await.status, 403);
-    allow(&node, "alice", AclOperation::Describe, None).await;
+    allow_operation(&node, "alice", AclOperation::Describe, None).await;
     assert_eq!(alice("GET", "/v1/quorum", json!({})).await.status, 200);
     assert_eq!(alice("GET", "/v1/deltas", json!({})).await.status, 403);
 }
@@ -143,16 +152,19 @@ async fn quota_metrics_require_describe_configs() {
     // `127.1` is not taken for loopback.
     let listeners =
         "yakt.http.listeners=http://127.0.0.1:0,http://127.1:0\nyakt.http.writes=true\n";
-    let node =
-        Node::with_settings(|config| *config = settings(&format!("{AUTHORIZED}{listeners}"))).await;
+    let node = Node::with_settings(|config| {
+        *config = settings_from_lines(&format!("{AUTHORIZED}{listeners}"))
+    })
+    .await;
     let broker = json!({"name": "RegisterBrokerRecord", "fields": {"brokerId": 1}}).to_string();
-    let registered = send_raw(node.address(), "POST", "/register_broker", &[], &broker).await;
-    assert_eq!(registered.status, 200, "{registered:?}");
-    use_a_quota(&node).await;
+    let register_response =
+        send_raw_request(node.address(), "POST", "/register_broker", &[], &broker).await;
+    assert_eq!(register_response.status, 200, "{register_response:?}");
+    consume_quota(&node).await;
     let sees_quotas = async |credentials: Option<(&str, &str)>| {
         let page = match credentials {
-            Some(credentials) => send_as(&node, credentials, "GET", "/metrics", "").await,
-            None => send_raw(node.address(), "GET", "/metrics", &[], "").await,
+            Some(credentials) => send_as_user(&node, credentials, "GET", "/metrics", "").await,
+            None => send_raw_request(node.address(), "GET", "/metrics", &[], "").await,
         };
         assert!(page.status == 200 && page.body.contains("yakt_authorizations_total"), "{page:?}");
         page.body.contains("kafka_server_controllermutation_tokens")
@@ -160,9 +172,9 @@ async fn quota_metrics_require_describe_configs() {
     assert!(sees_quotas(None).await && sees_quotas(Some(("root", "r"))).await);
     assert!(sees_quotas(Some(("nobody", "wrong"))).await, "as without a name");
     assert!(!sees_quotas(Some(("nobody", "n"))).await);
-    allow(&node, "nobody", AclOperation::DescribeConfigs, None).await;
+    allow_operation(&node, "nobody", AclOperation::DescribeConfigs, None).await;
     assert!(sees_quotas(Some(("nobody", "n"))).await);
-    let page = send_raw(node.http.addresses()[1], "GET", "/metrics", &[], "").await.body;
+    let page = send_raw_request(node.http.addresses()[1], "GET", "/metrics", &[], "").await.body;
     assert!(page.contains("yakt_logins_total") && !page.contains("controllermutation"), "{page}");
 }
 
@@ -170,9 +182,9 @@ async fn quota_metrics_require_describe_configs() {
 async fn wrong_password_gets_delayed_uniform_error() {
     let node = node_with_authorizer().await;
     set_password(&node, "alice", "old").await;
-    allow(&node, "alice", AclOperation::Describe, None).await;
+    allow_operation(&node, "alice", AclOperation::Describe, None).await;
     let quorum =
-        async |user, password| send_as(&node, (user, password), "GET", "/v1/quorum", "").await;
+        async |user, password| send_as_user(&node, (user, password), "GET", "/v1/quorum", "").await;
     let mut responses = Vec::new();
     for (user, password) in [("alice", "x"), ("nobody", "x"), ("stranger", "x")] {
         let start = Instant::now();
@@ -196,7 +208,10 @@ async fn wrong_password_gets_delayed_uniform_error() {
     assert_eq!(quorum("alice", "old").await.status, 401);
     assert_eq!(quorum("alice", "new").await.status, 200);
     let bearer = [("Authorization", "Bearer x")];
-    assert_eq!(send_raw(node.address(), "GET", "/v1/quorum", &bearer, "").await.status, 401);
+    assert_eq!(
+        send_raw_request(node.address(), "GET", "/v1/quorum", &bearer, "").await.status,
+        401
+    );
 }
 
 /// A token issuer and its signing key.
@@ -212,16 +227,16 @@ impl Issuer {
     }
 
     /// What it publishes.
-    fn document(&self) -> Vec<u8> {
+    fn jwks_document(&self) -> Vec<u8> {
         let mut key = Jwk::from_encoding_key(&self.key, Algorithm::ES256).expect("a public key");
         key.common.key_id = Some(self.id.to_owned());
         json!({ "keys": [key] }).to_string().into_bytes()
     }
 
     /// A header with a token that lasts from a minute ago for so many seconds.
-    fn bearer(&self, user: &str, seconds: i64) -> String {
-        let issued = SystemClock::new().now() / 1_000 - 60;
-        let claims = json!({ "sub": user, "iat": issued, "exp": issued + seconds });
+    fn bearer_header(&self, user: &str, seconds: i64) -> String {
+        let issued_at = SystemClock::new().now() / 1_000 - 60;
+        let claims = json!({ "sub": user, "iat": issued_at, "exp": issued_at + seconds });
         let mut header = jsonwebtoken::Header::new(Algorithm::ES256);
         header.kid = Some(self.id.to_owned());
         format!("Bearer {}", jsonwebtoken::encode(&header, &claims, &self.key).expect("signed"))
@@ -237,37 +252,44 @@ async fn signed_bearer_token_authenticates() {
          listener.name.controller.oauthbearer.sasl.server.callback.handler.class=\
          org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler\n"
     );
-    let (context, published) = leader_context(|config| *config = settings(&lines)).await;
+    let (context, state_sender) =
+        leader_context(|config| *config = settings_from_lines(&lines)).await;
     let security = ConnectionSecurity::load(&context.settings).expect("valid");
     let keys = security.issuers().next().expect("one").keys;
-    let (old, new, forger) = (Issuer::new("old"), Issuer::new("new"), Issuer::new("old"));
-    keys.replace(&old.document()).expect("valid");
+    let (old_issuer, new_issuer, forger) =
+        (Issuer::new("old"), Issuer::new("new"), Issuer::new("old"));
+    keys.replace(&old_issuer.jwks_document()).expect("valid");
     let ports = http::bind(&context.settings).await.expect("free ports");
     let http = http::start(ports, context.clone(), security.web()).await.expect("it listens");
-    let node = Node { http, context, published };
-    allow(&node, "alice", AclOperation::Describe, None).await;
+    let node = Node { http, context, state_sender };
+    allow_operation(&node, "alice", AclOperation::Describe, None).await;
     let quorum = async |header: &str| {
-        send_raw(node.address(), "GET", "/v1/quorum", &[("Authorization", header)], "").await
+        send_raw_request(node.address(), "GET", "/v1/quorum", &[("Authorization", header)], "")
+            .await
     };
-    assert_eq!(quorum(&old.bearer("alice", 600)).await.status, 200);
-    assert_eq!(quorum(&old.bearer("bob", 600)).await.status, 403);
+    assert_eq!(quorum(&old_issuer.bearer_header("alice", 600)).await.status, 200);
+    assert_eq!(quorum(&old_issuer.bearer_header("bob", 600)).await.status, 403);
     assert_eq!(quorum(&basic_auth("root", "r")).await.status, 200);
     let metrics = &node.context.metrics;
-    let bad_tokens = [forger.bearer("alice", 600), old.bearer("alice", 10), "Bearer x".to_owned()];
-    for (failed, header) in (1..).zip(&bad_tokens) {
+    let bad_tokens = [
+        forger.bearer_header("alice", 600),
+        old_issuer.bearer_header("alice", 10),
+        "Bearer x".to_owned(),
+    ];
+    for (failure_count, header) in (1..).zip(&bad_tokens) {
         let start = Instant::now();
         let response = quorum(header).await;
         assert!(response.status == 401 && start.elapsed().as_millis() >= 100, "{response:?}");
         assert!(response.header("WWW-Authenticate").is_some(), "{response:?}");
-        assert_eq!(metrics.logins_failed(LoginFailure::Credentials), failed);
+        assert_eq!(metrics.logins_failed(LoginFailure::Credentials), failure_count);
     }
     // The first request after the issuer took another key waits until it was asked for that.
     let provider = async {
         keys.refresh_requested().await;
-        keys.replace(&new.document()).expect("valid");
+        keys.replace(&new_issuer.jwks_document()).expect("valid");
         keys.refresh_done();
     };
-    let header = new.bearer("alice", 600);
+    let header = new_issuer.bearer_header("alice", 600);
     let (response, ()) = tokio::join!(quorum(&header), provider);
     assert_eq!(response.status, 200, "{response:?}");
 }
@@ -276,13 +298,23 @@ async fn signed_bearer_token_authenticates() {
 #[tokio::test]
 async fn plain_http_rejects_passwords_outside_loopback() {
     let lines = format!("{AUTHORIZED}yakt.http.listeners=http://127.1:0\n");
-    let node = Node::with_settings(|config| *config = settings(&lines)).await;
-    let refused = send_as(&node, ("root", "r"), "GET", "/v1/quorum", "").await;
-    assert!(refused.status == 403 && refused.body.contains("use https"), "{refused:?}");
-    let anonymous = send_raw(node.address(), "GET", "/v1/quorum", &[], "").await;
-    assert!(anonymous.status == 403 && anonymous.body.contains("User:ANONYMOUS"), "{anonymous:?}");
-    assert_eq!(anonymous.header("WWW-Authenticate"), None, "a browser would send a password");
-    assert_eq!(send_raw(node.address(), "GET", "/metrics", &[], "").await.status, 200);
+    let node = Node::with_settings(|config| *config = settings_from_lines(&lines)).await;
+    let refused_response = send_as_user(&node, ("root", "r"), "GET", "/v1/quorum", "").await;
+    assert!(
+        refused_response.status == 403 && refused_response.body.contains("use https"),
+        "{refused_response:?}"
+    );
+    let anonymous_response = send_raw_request(node.address(), "GET", "/v1/quorum", &[], "").await;
+    assert!(
+        anonymous_response.status == 403 && anonymous_response.body.contains("User:ANONYMOUS"),
+        "{anonymous_response:?}"
+    );
+    assert_eq!(
+        anonymous_response.header("WWW-Authenticate"),
+        None,
+        "a browser would send a password"
+    );
+    assert_eq!(send_raw_request(node.address(), "GET", "/metrics", &[], "").await.status, 200);
 }
 
 /// A proxy in front may pass on what was meant for itself.
@@ -290,8 +322,11 @@ async fn plain_http_rejects_passwords_outside_loopback() {
 async fn plain_http_ignores_passwords_without_authorizer() {
     for listener in ["http://127.0.0.1:0", "http://127.1:0"] {
         let lines = format!("yakt.http.listeners={listener}");
-        let node = Node::with_settings(|config| *config = settings(&lines)).await;
-        assert_eq!(send_as(&node, ("whoever", "x"), "GET", "/v1/quorum", "").await.status, 200);
+        let node = Node::with_settings(|config| *config = settings_from_lines(&lines)).await;
+        assert_eq!(
+            send_as_user(&node, ("whoever", "x"), "GET", "/v1/quorum", "").await.status,
+            200
+        );
     }
 }
 
@@ -311,35 +346,36 @@ async fn forwarded_request_carries_the_caller() {
     let recorder = Arc::new(RecordingLeader::default());
     let leader = Arc::clone(&recorder) as Arc<dyn RemoteLeader>;
     let (context, _published) =
-        follower_context_with(leader, |config| *config = settings(AUTHORIZED));
+        follower_context_with_settings(leader, |config| *config = settings_from_lines(AUTHORIZED));
     let follower = start_server(context).await;
     let address = follower.addresses()[0];
-    let body = client::topic("Likes");
+    let body = client::create_topic_body("Likes");
     for (user, password, status) in [("root", "r", 503), ("nobody", "n", 403)] {
         let header = basic_auth(user, password);
         let headers = [("Authorization", header.as_str())];
-        let response = send_raw(address, "POST", "/create_topic", &headers, &body).await;
+        let response = send_raw_request(address, "POST", "/create_topic", &headers, &body).await;
         assert_eq!(response.status, status, "an older leader would not ask: {response:?}");
     }
-    send_raw(address, "POST", "/create_topic", &[], &body).await;
-    let forwarded = |principal: &str| {
+    send_raw_request(address, "POST", "/create_topic", &[], &body).await;
+    let forwarded_request = |principal: &str| {
         json!({"cluster_id": "a cluster", "principal": principal, "host": "127.0.0.1",
             "change": {"CreateTopic": {"name": "Likes"}}})
     };
-    let mut root_request = forwarded("User:root");
+    let mut root_request = forwarded_request("User:root");
     root_request["is_judged"] = json!(true);
-    assert_eq!(*recorder.0.lock().unwrap(), [root_request, forwarded("User:ANONYMOUS")]);
+    assert_eq!(*recorder.0.lock().unwrap(), [root_request, forwarded_request("User:ANONYMOUS")]);
 
-    let (leader, _published) = leader_context(|config| *config = settings(AUTHORIZED)).await;
+    let (leader, _published) =
+        leader_context(|config| *config = settings_from_lines(AUTHORIZED)).await;
     let decide = async |body: &Value| {
         let response =
             leader.leader.answer_follower(body.to_string().as_bytes()).await.expect("an answer");
         serde_json::from_slice::<Value>(&response).expect("JSON")["done"].clone()
     };
-    let mut unprivileged_request = forwarded("User:nobody");
+    let mut unprivileged_request = forwarded_request("User:nobody");
     unprivileged_request["is_judged"] = json!(true);
     assert_eq!(decide(&unprivileged_request).await["Refused"]["code"], 29);
-    let legacy_result = decide(&forwarded("User:ANONYMOUS")).await;
+    let legacy_result = decide(&forwarded_request("User:ANONYMOUS")).await;
     assert!(legacy_result["Topic"]["topic_id"].is_string(), "{legacy_result}");
 }
 
@@ -349,5 +385,5 @@ async fn loopback_allows_anonymous_and_super_users() {
     let client = Client::connect(node.address()).await;
     assert_eq!(client.get("/v1/deltas").await.status, 200);
     assert_eq!(client.get("/v1/quorum").await.status, 200);
-    assert_eq!(send_as(&node, ("root", "r"), "GET", "/v1/deltas", "").await.status, 200);
+    assert_eq!(send_as_user(&node, ("root", "r"), "GET", "/v1/deltas", "").await.status, 200);
 }

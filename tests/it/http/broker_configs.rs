@@ -18,9 +18,9 @@ use tokio::net::TcpListener;
 use yakt::ids::{BrokerId, Uuid};
 use yakt::settings::Settings;
 
-use super::client::{Client, send_raw};
+use super::client::{Client, send_raw_request};
 use super::node::Node;
-use crate::requests::{self, BROKER, TOPIC, text};
+use crate::requests::{self, BROKER, TOPIC, str_bytes};
 
 /// The sources of values.
 const FILE: i8 = 4;
@@ -28,22 +28,23 @@ const DEFAULT: i8 = 5;
 const THREE_DAYS_MS: i64 = 259_200_000;
 
 /// The body of a DescribeConfigs response of a broker with these values.
-fn response(values: &[(&str, &str, i8)]) -> Vec<u8> {
+fn describe_configs_body(values: &[(&str, &str, i8)]) -> Vec<u8> {
     let config = |(name, value, source): &(&str, &str, i8)| {
-        let synonym = DescribeConfigsSynonym::default().with_name(text(name)).with_source(*source);
+        let synonym =
+            DescribeConfigsSynonym::default().with_name(str_bytes(name)).with_source(*source);
         DescribeConfigsResourceResult::default()
-            .with_name(text(name))
-            .with_synonyms(vec![synonym.with_value(Some(text(value)))])
+            .with_name(str_bytes(name))
+            .with_synonyms(vec![synonym.with_value(Some(str_bytes(value)))])
     };
     let configs = values.iter().chain(&[("process.roles", "broker", FILE)]).map(config);
-    encoded(DescribeConfigsResult::default().with_configs(configs.collect()))
+    encode_result(DescribeConfigsResult::default().with_configs(configs.collect()))
 }
 
-fn three_days() -> Vec<u8> {
-    response(&[("log.retention.hours", "72", FILE)])
+fn three_day_retention_body() -> Vec<u8> {
+    describe_configs_body(&[("log.retention.hours", "72", FILE)])
 }
 
-fn encoded(result: DescribeConfigsResult) -> Vec<u8> {
+fn encode_result(result: DescribeConfigsResult) -> Vec<u8> {
     let mut body = BytesMut::new();
     let response = DescribeConfigsResponse::default().with_results(vec![result]);
     response.encode(&mut body, 4).expect("it is valid");
@@ -72,15 +73,17 @@ async fn start_broker(node: &Node, id: i32, bodies: Vec<Vec<u8>>) -> Arc<AtomicU
             streams.push(stream);
         }
     });
-    let mut registration = requests::registration(id, "a cluster", Uuid::from_u128(port.into()));
-    (registration.listeners[0].host, registration.listeners[0].port) = (text("127.0.0.1"), port);
-    node.write(registration, 4).await;
-    node.write(heartbeat(node, id), 1).await;
+    let mut registration =
+        requests::broker_registration(id, "a cluster", Uuid::from_u128(port.into()));
+    (registration.listeners[0].host, registration.listeners[0].port) =
+        (str_bytes("127.0.0.1"), port);
+    node.submit_write(registration, 4).await;
+    node.submit_write(heartbeat_request(node, id), 1).await;
     count
 }
 
-fn heartbeat(node: &Node, id: i32) -> BrokerHeartbeatRequest {
-    let image = &node.published.borrow().image;
+fn heartbeat_request(node: &Node, id: i32) -> BrokerHeartbeatRequest {
+    let image = &node.state_sender.borrow().image;
     BrokerHeartbeatRequest::default()
         .with_broker_id(id.into())
         .with_broker_epoch(image.broker(BrokerId(id)).expect("it is registered").epoch)
@@ -88,7 +91,7 @@ fn heartbeat(node: &Node, id: i32) -> BrokerHeartbeatRequest {
 }
 
 /// A controller whose own file has a retention of one day, and the topics `a` and `own`, which has one of an hour.
-async fn cluster(edit: impl FnOnce(&mut Settings)) -> (Node, Client) {
+async fn start_cluster(edit: impl FnOnce(&mut Settings)) -> (Node, Client) {
     let node = Node::with_settings(|settings| {
         settings.broker_session_timeout_ms = 3_600_000;
         settings.given.insert("log.retention.hours".to_owned(), "24".to_owned());
@@ -99,17 +102,17 @@ async fn cluster(edit: impl FnOnce(&mut Settings)) -> (Node, Client) {
     for name in ["a", "own"] {
         assert_eq!(client.create_topic(name).await.status, 200);
     }
-    node.write(requests::set_config(TOPIC, "own", "retention.ms", "3600000"), 1).await;
+    node.submit_write(requests::set_config(TOPIC, "own", "retention.ms", "3600000"), 1).await;
     (node, client)
 }
 
 /// The retention of `a` in the list, or the reason why it is not known.
-async fn retention(client: &Client, query: &str) -> Value {
+async fn listed_retention(client: &Client, query: &str) -> Value {
     let topic = &client.get(&format!("/v1/topics?{query}")).await.json()["topics"][0];
     topic["assumed"].get("retention_ms").unwrap_or_else(|| &topic["retention_ms"]).clone()
 }
 
-async fn config(client: &Client, resource: &str, name: &str) -> Value {
+async fn get_config(client: &Client, resource: &str, name: &str) -> Value {
     let response = client.get(&format!("/v1/{resource}/configs")).await.json();
     let mut configs = response["configs"].as_array().expect("a list").iter();
     configs.find(|config| config["name"] == name).cloned().unwrap_or_default()
@@ -117,16 +120,16 @@ async fn config(client: &Client, resource: &str, name: &str) -> Value {
 
 #[tokio::test]
 async fn static_broker_config_is_fetched_once() {
-    let (node, client) = cluster(|_| {}).await;
-    let file = response(&[
+    let (node, client) = start_cluster(|_| {}).await;
+    let file = describe_configs_body(&[
         ("log.retention.hours", "72", FILE),
         ("log.cleanup.policy", "compact", FILE),
         ("ssl.key.password", "hunter2", FILE),
         ("log.segment.bytes", "1000000000", DEFAULT),
     ]);
     let count = start_broker(&node, 1, vec![file]).await;
-    assert_eq!(retention(&client, "").await, THREE_DAYS_MS);
-    let csv = send_raw(node.address(), "GET", "/v1/topics?format=csv", &[], "").await.body;
+    assert_eq!(listed_retention(&client, "").await, THREE_DAYS_MS);
+    let csv = send_raw_request(node.address(), "GET", "/v1/topics?format=csv", &[], "").await.body;
     assert!(csv.contains(",compact,259200000,") && csv.contains(",compact,3600000,"), "{csv}");
     for (resource, name, value, source) in [
         ("topics/a", "retention.ms", json!("259200000"), "STATIC_BROKER_CONFIG"),
@@ -137,7 +140,7 @@ async fn static_broker_config_is_fetched_once() {
         ("brokers/1", "log.segment.bytes", json!("1000000000"), "DEFAULT_CONFIG"),
         ("brokers/1", "ssl.key.password", json!(null), "STATIC_BROKER_CONFIG"),
     ] {
-        let entry = config(&client, resource, name).await;
+        let entry = get_config(&client, resource, name).await;
         let expected = (&value, &json!(source), None);
         assert_eq!(
             (&entry["value"], &entry["source"], entry.get("assumed")),
@@ -145,23 +148,27 @@ async fn static_broker_config_is_fetched_once() {
             "{resource} {name}"
         );
     }
-    assert_eq!(config(&client, "brokers/1", "num.io.threads").await, json!(null), "not reported");
-    node.write(requests::set_config(BROKER, "", "log.retention.ms", "5000"), 1).await;
-    assert_eq!(retention(&client, "").await, 5000);
+    assert_eq!(
+        get_config(&client, "brokers/1", "num.io.threads").await,
+        json!(null),
+        "not reported"
+    );
+    node.submit_write(requests::set_config(BROKER, "", "log.retention.ms", "5000"), 1).await;
+    assert_eq!(listed_retention(&client, "").await, 5000);
     assert_eq!(count.load(Ordering::SeqCst), 1);
 }
 
 #[tokio::test]
 async fn without_a_response_values_are_the_broker_default() {
-    let denied = ResponseError::ClusterAuthorizationFailed.code();
-    let denied = encoded(DescribeConfigsResult::default().with_error_code(denied));
-    let (node, client) = cluster(|_| {}).await;
-    assert_eq!(retention(&client, "").await, "broker default", "no broker");
+    let denied_code = ResponseError::ClusterAuthorizationFailed.code();
+    let denied_body = encode_result(DescribeConfigsResult::default().with_error_code(denied_code));
+    let (node, client) = start_cluster(|_| {}).await;
+    assert_eq!(listed_retention(&client, "").await, "broker default", "no broker");
     let cases = [
-        (vec![denied], "needs DescribeConfigs on the cluster"),
+        (vec![denied_body], "needs DescribeConfigs on the cluster"),
         // An array that claims four billion elements.
         (vec![vec![0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0x0f]], "its response is invalid"),
-        (vec![encoded(DescribeConfigsResult::default())], "not that of a broker"),
+        (vec![encode_result(DescribeConfigsResult::default())], "not that of a broker"),
         (vec![], "respond"),
     ];
     for (id, (bodies, _)) in (1..).zip(cases.clone()) {
@@ -172,15 +179,15 @@ async fn without_a_response_values_are_the_broker_default() {
         assert!(list["unknown_files"][index]["reason"].to_string().contains(reason), "{list}");
     }
     assert_eq!(list["topics"][0]["assumed"]["retention_ms"], "broker default");
-    let csv = send_raw(node.address(), "GET", "/v1/topics?format=csv", &[], "").await.body;
+    let csv = send_raw_request(node.address(), "GET", "/v1/topics?format=csv", &[], "").await.body;
     for row in [",broker default,broker default,", ",broker default,3600000,"] {
         assert!(csv.contains(row), "{csv}");
     }
     for order in ["asc", "desc"] {
         let query = format!("sort=retention&order={order}");
-        assert_eq!(retention(&client, &query).await, 3_600_000, "known values come first");
+        assert_eq!(listed_retention(&client, &query).await, 3_600_000, "known values come first");
     }
-    for (resource, name, assumed) in [
+    for (resource, name, assumed_source) in [
         ("topics/a", "retention.ms", json!("broker default")),
         ("topics/a", "segment.bytes", json!("broker default")),
         ("topics/a", "remote.storage.enable", json!(null)),
@@ -188,21 +195,25 @@ async fn without_a_response_values_are_the_broker_default() {
         ("brokers/1", "log.retention.hours", json!("broker default")),
         ("brokers/1", "node.id", json!(null)),
     ] {
-        assert_eq!(config(&client, resource, name).await["assumed"], assumed, "{resource} {name}");
+        assert_eq!(
+            get_config(&client, resource, name).await["assumed"],
+            assumed_source,
+            "{resource} {name}"
+        );
     }
-    node.write(requests::set_config(BROKER, "1", "log.retention.ms", "4000"), 1).await;
-    assert_eq!(retention(&client, "").await, "broker default", "three brokers are unknown");
-    node.write(requests::set_config(BROKER, "", "log.retention.ms", "4000"), 1).await;
-    assert_eq!(retention(&client, "").await, 4000);
+    node.submit_write(requests::set_config(BROKER, "1", "log.retention.ms", "4000"), 1).await;
+    assert_eq!(listed_retention(&client, "").await, "broker default", "three brokers are unknown");
+    node.submit_write(requests::set_config(BROKER, "", "log.retention.ms", "4000"), 1).await;
+    assert_eq!(listed_retention(&client, "").await, 4000);
 }
 
 #[tokio::test]
 async fn failed_config_request_is_retried() {
-    let (node, client) = cluster(|_| {}).await;
-    start_broker(&node, 1, vec![Vec::new(), three_days()]).await;
-    assert_eq!(retention(&client, "").await, "broker default");
+    let (node, client) = start_cluster(|_| {}).await;
+    start_broker(&node, 1, vec![Vec::new(), three_day_retention_body()]).await;
+    assert_eq!(listed_retention(&client, "").await, "broker default");
     let wait_for_retention = async {
-        while retention(&client, "").await != THREE_DAYS_MS {
+        while listed_retention(&client, "").await != THREE_DAYS_MS {
             tokio::time::sleep(std::time::Duration::from_millis(100)).await;
         }
     };
@@ -213,25 +224,30 @@ async fn failed_config_request_is_retried() {
 
 #[tokio::test]
 async fn static_config_is_cached_per_registration() {
-    let (node, client) = cluster(|_| {}).await;
-    start_broker(&node, 1, vec![three_days()]).await;
-    start_broker(&node, 2, vec![response(&[("log.retention.minutes", "1", FILE)])]).await;
-    assert_eq!(retention(&client, "").await, "differs by broker");
-    let differing = config(&client, "topics/a", "retention.ms").await;
-    assert_eq!(differing["by_broker"], json!({"1": "259200000", "2": "60000"}));
+    let (node, client) = start_cluster(|_| {}).await;
+    start_broker(&node, 1, vec![three_day_retention_body()]).await;
+    start_broker(&node, 2, vec![describe_configs_body(&[("log.retention.minutes", "1", FILE)])])
+        .await;
+    assert_eq!(listed_retention(&client, "").await, "differs by broker");
+    let differing_config = get_config(&client, "topics/a", "retention.ms").await;
+    assert_eq!(differing_config["by_broker"], json!({"1": "259200000", "2": "60000"}));
 
-    node.write(heartbeat(&node, 2).with_want_shut_down(true), 1).await;
-    assert_eq!(retention(&client, "").await, THREE_DAYS_MS, "a fenced broker does not count");
-    assert_eq!(config(&client, "brokers/2", "log.retention.minutes").await["value"], "1");
-    node.write(UnregisterBrokerRequest::default().with_broker_id(2.into()), 0).await;
-    start_broker(&node, 2, vec![three_days()]).await;
-    assert_eq!(retention(&client, "").await, THREE_DAYS_MS);
+    node.submit_write(heartbeat_request(&node, 2).with_want_shut_down(true), 1).await;
+    assert_eq!(
+        listed_retention(&client, "").await,
+        THREE_DAYS_MS,
+        "a fenced broker does not count"
+    );
+    assert_eq!(get_config(&client, "brokers/2", "log.retention.minutes").await["value"], "1");
+    node.submit_write(UnregisterBrokerRequest::default().with_broker_id(2.into()), 0).await;
+    start_broker(&node, 2, vec![three_day_retention_body()]).await;
+    assert_eq!(listed_retention(&client, "").await, THREE_DAYS_MS);
 }
 
 #[tokio::test]
 async fn config_requests_can_be_disabled() {
-    let (node, client) = cluster(|settings| settings.yakt_moves_sizes = false).await;
-    let count = start_broker(&node, 1, vec![three_days()]).await;
-    assert_eq!(retention(&client, "").await, "broker default");
+    let (node, client) = start_cluster(|settings| settings.yakt_moves_sizes = false).await;
+    let count = start_broker(&node, 1, vec![three_day_retention_body()]).await;
+    assert_eq!(listed_retention(&client, "").await, "broker default");
     assert_eq!(count.load(Ordering::SeqCst), 0);
 }

@@ -16,29 +16,29 @@ pub(super) struct Client {
 
 impl Client {
     pub(super) async fn connect(address: SocketAddr) -> Self {
-        let document = send_raw(address, "GET", "/openapi.json", &[], "").await.json();
+        let document = send_raw_request(address, "GET", "/openapi.json", &[], "").await.json();
         Self { address, document }
     }
 
     pub(super) async fn get(&self, path: &str) -> HttpResponse {
-        self.call("GET", path, "").await
+        self.send_and_validate("GET", path, "").await
     }
     pub(super) async fn post(&self, path: &str, body: &str) -> HttpResponse {
-        self.call("POST", path, body).await
+        self.send_and_validate("POST", path, body).await
     }
     pub(super) async fn delete(&self, path: &str, body: &str) -> HttpResponse {
-        self.call("DELETE", path, body).await
+        self.send_and_validate("DELETE", path, body).await
     }
 
     /// The paths of the document that are asked by GET.
-    pub(super) fn reading_routes(&self) -> impl Iterator<Item = String> {
+    pub(super) fn read_routes(&self) -> impl Iterator<Item = String> {
         let paths = self.document["paths"].as_object().expect("paths").iter();
-        let read = paths.filter(|(_, operations)| operations["get"].is_object());
-        read.map(|(path, _)| path.replace("{name}", "Likes").replace("{id}", "0-0"))
+        let get_paths = paths.filter(|(_, operations)| operations["get"].is_object());
+        get_paths.map(|(path, _)| path.replace("{name}", "Likes").replace("{id}", "0-0"))
     }
 
     /// All others: method, path and the example of a body.
-    pub(super) fn writing_routes(&self) -> Vec<(String, String, String)> {
+    pub(super) fn write_routes(&self) -> Vec<(String, String, String)> {
         let mut routes = Vec::new();
         for (path, operations) in self.document["paths"].as_object().expect("paths") {
             for (method, operation) in operations.as_object().expect("methods") {
@@ -53,12 +53,17 @@ impl Client {
 
     /// Creates a topic by the original endpoint.
     pub(super) async fn create_topic(&self, name: &str) -> HttpResponse {
-        self.post("/create_topic", &topic(name)).await
+        self.post("/create_topic", &create_topic_body(name)).await
     }
 
     /// Asks, and checks the answer against the document.
-    pub(super) async fn call(&self, method: &str, path: &str, body: &str) -> HttpResponse {
-        let response = send_raw(self.address, method, path, &[], body).await;
+    pub(super) async fn send_and_validate(
+        &self,
+        method: &str,
+        path: &str,
+        body: &str,
+    ) -> HttpResponse {
+        let response = send_raw_request(self.address, method, path, &[], body).await;
         schema::check_response(&self.document, method, path, response.status, &response.body);
         assert!(response.header("YAKt-Offset").is_some() && response.header("YAKt-Time").is_some());
         response
@@ -66,17 +71,17 @@ impl Client {
 }
 
 /// What the original endpoint wants to know of a new topic.
-pub(super) fn topic(name: &str) -> String {
+pub(super) fn create_topic_body(name: &str) -> String {
     json!({"name": "TopicRecord", "fields": {"name": name}}).to_string()
 }
 
 /// One request on a connection of its own.
-pub(super) async fn send_raw(
+pub(super) async fn send_raw_request(
     address: SocketAddr,
     method: &str,
     path: &str,
     headers: &[(&str, &str)],
     body: &str,
 ) -> HttpResponse {
-    http::send(&address.to_string(), method, path, headers, body).await.expect("a response")
+    http::send_request(&address.to_string(), method, path, headers, body).await.expect("a response")
 }

@@ -8,19 +8,19 @@ use super::client::Client;
 use super::node::Node;
 use crate::requests;
 
-async fn create(client: &Client, name: &str) -> super::client::HttpResponse {
+async fn create_topic(client: &Client, name: &str) -> super::client::HttpResponse {
     let response = client.create_topic(name).await;
     assert_eq!(response.status, 200, "{response:?}");
     response
 }
 
-async fn register(client: &Client, id: i32) -> String {
+async fn register_broker(client: &Client, id: i32) -> String {
     let body = json!({"name": "RegisterBrokerRecord", "fields": {"brokerId": id}}).to_string();
     let response = client.post("/register_broker", &body).await.json();
     response["internalUUID"].as_str().expect("an id").to_owned()
 }
 
-fn keys(map: &Value) -> Vec<&str> {
+fn object_keys(map: &Value) -> Vec<&str> {
     map.as_object().expect("a map").keys().map(String::as_str).collect()
 }
 
@@ -34,44 +34,51 @@ fn change_summaries(deltas: &Value) -> Vec<String> {
 
 #[tokio::test]
 async fn deltas_are_polled_by_time_and_offset() {
-    let (_node, client) = Node::with_client().await;
-    let id = register(&client, 1).await;
-    create(&client, "Likes").await;
+    let (_node, client) = Node::start_with_client().await;
+    let id = register_broker(&client, 1).await;
+    create_topic(&client, "Likes").await;
     let body = json!({"name": "ProducerIdsRecord", "fields": {"brokerId": id}}).to_string();
     client.post("/record_producer", &body).await;
     let body = json!({"name": "RegistrationChangeBrokerRecord", "fields":
         {"brokerId": id, "brokerStatus": "FENCED"}});
     client.post("/register_broker_change", &body.to_string()).await;
 
-    let all = client.post("/broker_mgmt", r#"{"timestamp": 0}"#).await;
-    assert_eq!(all.header("YAKt-Full"), Some("true"));
+    let all_deltas = client.post("/broker_mgmt", r#"{"timestamp": 0}"#).await;
+    assert_eq!(all_deltas.header("YAKt-Full"), Some("true"));
     let expected = [
         "ProducerIdsRecord:0".to_owned(),
         format!("RegisterBrokerRecord:{id}"),
         format!("RegistrationChangeBrokerRecord:{id}"),
         "TopicRecord:Likes".to_owned(),
     ];
-    assert_eq!(keys(&all.json()), expected);
+    assert_eq!(object_keys(&all_deltas.json()), expected);
     let clients = client.post("/client_mgmt", r#"{"timestamp": 0}"#).await;
-    assert_eq!(keys(&clients.json()), [&*expected[1], &expected[3]]);
+    assert_eq!(object_keys(&clients.json()), [&*expected[1], &expected[3]]);
 
     // The offset is exact: no change is reported twice.
-    let offset = all.offset();
+    let offset = all_deltas.metadata_offset();
     let request = json!({"offset": offset}).to_string();
-    let empty = client.post("/broker_mgmt", &request).await;
-    assert_eq!((empty.json(), empty.header("YAKt-Full")), (json!({}), Some("false")));
-    create(&client, "Comments").await;
+    let empty_response = client.post("/broker_mgmt", &request).await;
+    assert_eq!(
+        (empty_response.json(), empty_response.header("YAKt-Full")),
+        (json!({}), Some("false"))
+    );
+    create_topic(&client, "Comments").await;
     let delta = client.post("/broker_mgmt", &request).await;
-    assert_eq!(keys(&delta.json()), ["TopicRecord:Comments"]);
-    assert!(delta.offset() > offset);
+    assert_eq!(object_keys(&delta.json()), ["TopicRecord:Comments"]);
+    assert!(delta.metadata_offset() > offset);
 
     // A time repeats up to a second, and loses nothing.
     let time: f64 = delta.header("YAKt-Time").expect("a time").parse().expect("milliseconds");
-    create(&client, "Shares").await;
-    let later = client.post("/client_mgmt", &json!({"timestamp": time / 1000.0}).to_string()).await;
-    assert!(keys(&later.json()).contains(&"TopicRecord:Shares"), "{later:?}");
+    create_topic(&client, "Shares").await;
+    let later_response =
+        client.post("/client_mgmt", &json!({"timestamp": time / 1000.0}).to_string()).await;
+    assert!(
+        object_keys(&later_response.json()).contains(&"TopicRecord:Shares"),
+        "{later_response:?}"
+    );
     let in_millis = client.post("/client_mgmt", &json!({"timestamp": time}).to_string()).await;
-    assert_eq!(in_millis.json(), later.json(), "milliseconds are known by their size");
+    assert_eq!(in_millis.json(), later_response.json(), "milliseconds are known by their size");
     let old_time = json!({"timestamp": time / 1000.0 - 660.0}).to_string();
     let old_time = client.post("/client_mgmt", &old_time).await;
     assert_eq!(old_time.header("YAKt-Full"), Some("true"));
@@ -81,41 +88,44 @@ async fn deltas_are_polled_by_time_and_offset() {
 
 #[tokio::test]
 async fn changes_are_ordered_by_offset() {
-    let (_node, client) = Node::with_client().await;
+    let (_node, client) = Node::start_with_client().await;
     let start = client.get("/v1/deltas").await;
     assert_eq!((start.status, &start.json()["full"]), (200, &json!(true)));
-    let next = start.json()["next"].as_i64().expect("an offset");
-    assert_eq!((next, start.offset()), (next, next));
+    let next_offset = start.json()["next"].as_i64().expect("an offset");
+    assert_eq!((next_offset, start.metadata_offset()), (next_offset, next_offset));
 
-    create(&client, "a").await;
-    let created = create(&client, "b").await;
-    register(&client, 1).await;
-    let delta = client.get(&format!("/v1/deltas?after={next}")).await.json();
+    create_topic(&client, "a").await;
+    let create_response = create_topic(&client, "b").await;
+    register_broker(&client, 1).await;
+    let delta = client.get(&format!("/v1/deltas?after={next_offset}")).await.json();
     assert_eq!(change_summaries(&delta), ["set topic a", "set topic b", "set broker 1"]);
     assert_eq!(delta["full"], false);
     // Every offset that an answer holds is a cursor.
-    let after_b = created.offset();
-    assert_eq!(delta["changes"][1]["offset"].as_i64(), Some(after_b));
-    let rest = client.get(&format!("/v1/deltas?after={after_b}")).await.json();
-    assert_eq!(change_summaries(&rest), ["set broker 1"]);
+    let offset_after_b = create_response.metadata_offset();
+    assert_eq!(delta["changes"][1]["offset"].as_i64(), Some(offset_after_b));
+    let remaining_deltas = client.get(&format!("/v1/deltas?after={offset_after_b}")).await.json();
+    assert_eq!(change_summaries(&remaining_deltas), ["set broker 1"]);
     let path = format!("/v1/deltas?after={}", delta["next"]);
     assert!(change_summaries(&client.get(&path).await.json()).is_empty());
 
     // In pages, and of one kind.
-    let first = client.get(&format!("/v1/deltas?after={next}&limit=1")).await.json();
-    assert_eq!(change_summaries(&first), ["set topic a"]);
-    let second = client.get(&format!("/v1/deltas?after={}&limit=1", first["next"])).await.json();
-    assert_eq!(change_summaries(&second), ["set topic b"]);
-    let brokers = client.get(&format!("/v1/deltas?after={next}&kinds=broker,config")).await.json();
+    let first_page = client.get(&format!("/v1/deltas?after={next_offset}&limit=1")).await.json();
+    assert_eq!(change_summaries(&first_page), ["set topic a"]);
+    let second_page =
+        client.get(&format!("/v1/deltas?after={}&limit=1", first_page["next"])).await.json();
+    assert_eq!(change_summaries(&second_page), ["set topic b"]);
+    let brokers =
+        client.get(&format!("/v1/deltas?after={next_offset}&kinds=broker,config")).await.json();
     assert_eq!(change_summaries(&brokers), ["set broker 1"]);
 
     // By time.
-    let since = client.get("/v1/deltas?since=2000-01-01T00:00:00Z&kinds=topic").await.json();
+    let deltas_since_time =
+        client.get("/v1/deltas?since=2000-01-01T00:00:00Z&kinds=topic").await.json();
     assert_eq!(
-        (change_summaries(&since), &since["full"]),
+        (change_summaries(&deltas_since_time), &deltas_since_time["full"]),
         (vec!["set topic a".into(), "set topic b".into()], &json!(true))
     );
-    let time = since["time"].as_i64().expect("a time");
+    let time = deltas_since_time["time"].as_i64().expect("a time");
     let future = client.get(&format!("/v1/deltas?since={}", time + 3_600_000)).await.json();
     assert!(change_summaries(&future).is_empty());
 
@@ -141,26 +151,26 @@ async fn changes_are_ordered_by_offset() {
 #[tokio::test]
 async fn large_response_is_complete() {
     const PARTITIONS: usize = 2_000;
-    let (node, client) = Node::with_client().await;
-    register(&client, 1).await;
-    node.write(requests::create_topic("many", PARTITIONS as i32, 1), 7).await;
-    let all = client.get("/v1/deltas?kinds=partition").await.json();
-    assert_eq!(change_summaries(&all).len(), PARTITIONS);
-    assert_eq!(all["changes"][7]["value"]["topic"], "many");
+    let (node, client) = Node::start_with_client().await;
+    register_broker(&client, 1).await;
+    node.submit_write(requests::create_topic("many", PARTITIONS as i32, 1), 7).await;
+    let all_deltas = client.get("/v1/deltas?kinds=partition").await.json();
+    assert_eq!(change_summaries(&all_deltas).len(), PARTITIONS);
+    assert_eq!(all_deltas["changes"][7]["value"]["topic"], "many");
 }
 
 #[tokio::test]
 async fn long_poll_waits_for_matching_change() {
-    let (node, client) = Node::with_client().await;
-    let next = client.get("/v1/deltas").await.json()["next"].clone();
-    let path = format!("/v1/deltas?after={next}&kinds=topic&wait=20");
+    let (node, client) = Node::start_with_client().await;
+    let next_offset = client.get("/v1/deltas").await.json()["next"].clone();
+    let path = format!("/v1/deltas?after={next_offset}&kinds=topic&wait=20");
     let poll = client.get(&path);
     let write = async {
         tokio::time::sleep(Duration::from_millis(100)).await;
         // Another kind does not wake it.
-        register(&client, 1).await;
+        register_broker(&client, 1).await;
         tokio::time::sleep(Duration::from_millis(100)).await;
-        create(&client, "late").await
+        create_topic(&client, "late").await
     };
     let (response, _) = tokio::join!(poll, write);
     assert_eq!(change_summaries(&response.json()), ["set topic late"]);
@@ -176,33 +186,34 @@ async fn long_poll_waits_for_matching_change() {
 
 #[tokio::test]
 async fn deletions_are_reported() {
-    let (node, client) = Node::with_client().await;
-    let id = register(&client, 1).await;
-    let topic = create(&client, "Likes").await.json()["topicUUID"].clone();
+    let (node, client) = Node::start_with_client().await;
+    let id = register_broker(&client, 1).await;
+    let topic = create_topic(&client, "Likes").await.json()["topicUUID"].clone();
     let body = json!({"name": "PartitionRecord", "fields":
         {"partitionId": 0, "topicUUID": topic, "replicas": [1]}});
     assert_eq!(client.post("/create_partition", &body.to_string()).await.status, 200);
-    let before = client.get("/v1/deltas").await.json()["next"].clone();
+    let offset_before = client.get("/v1/deltas").await.json()["next"].clone();
 
-    node.write(requests::delete_topic("Likes"), 6).await;
+    node.submit_write(requests::delete_topic("Likes"), 6).await;
     client.delete("/unregister_broker", &json!({"brokerId": id}).to_string()).await;
 
     let delta =
-        client.get(&format!("/v1/deltas?after={before}&kinds=topic,partition,broker")).await;
+        client.get(&format!("/v1/deltas?after={offset_before}&kinds=topic,partition,broker")).await;
     assert_eq!(
         change_summaries(&delta.json()),
         ["delete partition Likes-0", "delete topic Likes", "delete broker 1"]
     );
-    let map = client.post("/client_mgmt", &json!({"offset": before}).to_string()).await.json();
+    let map =
+        client.post("/client_mgmt", &json!({"offset": offset_before}).to_string()).await.json();
     assert_eq!(map["TopicRecord:Likes"]["deleted"], true);
     assert_eq!(map["PartitionRecord:Likes-0"]["deleted"], true);
     assert_eq!(map["PartitionRecord:Likes-0"]["fields"]["replicas"], json!([1]));
-    let closed = &map[format!("RegisterBrokerRecord:{id}")];
+    let closed_broker = &map[format!("RegisterBrokerRecord:{id}")];
     assert_eq!(
-        (&closed["fields"]["brokerStatus"], &closed["deleted"]),
+        (&closed_broker["fields"]["brokerStatus"], &closed_broker["deleted"]),
         (&json!("CLOSED"), &Value::Null)
     );
     // A client that starts from the beginning gets only the closed broker.
-    let all = client.post("/client_mgmt", r#"{"timestamp": 0}"#).await.json();
-    assert_eq!(keys(&all), [format!("RegisterBrokerRecord:{id}")]);
+    let all_deltas = client.post("/client_mgmt", r#"{"timestamp": 0}"#).await.json();
+    assert_eq!(object_keys(&all_deltas), [format!("RegisterBrokerRecord:{id}")]);
 }

@@ -21,18 +21,18 @@ async fn register_brokers(client: &Client) {
 
 const NO_TOKENS: &str = "DELEGATION_TOKEN_REQUEST_NOT_ALLOWED";
 
-fn body(api: &str, request: Value) -> String {
+fn plan_body(api: &str, request: Value) -> String {
     json!({"api": api, "request": request}).to_string()
 }
 
 #[tokio::test]
 async fn plan_reports_changes_without_applying_them() {
-    let (_node, client) = Node::with_client().await;
+    let (_node, client) = Node::start_with_client().await;
     register_brokers(&client).await;
     let topic = json!({"name": "a", "numPartitions": 2, "replication_factor": 2,
         "configs": [{"name": "retention.ms", "value": "5"}]});
-    let create = body("CreateTopics", json!({"topics": [topic], "validateOnly": true}));
-    let before = client.get("/v1/topics").await;
+    let create = plan_body("CreateTopics", json!({"topics": [topic], "validateOnly": true}));
+    let topics_before = client.get("/v1/topics").await;
     let plan = client.post("/v1/plan", &create).await;
     assert_eq!(plan.status, 200, "{plan:?}");
     let plan = plan.json();
@@ -44,21 +44,24 @@ async fn plan_reports_changes_without_applying_them() {
         (&topic_result["errorCode"], &topic_result["numPartitions"]),
         (&json!(0), &json!(2))
     );
-    let after = client.get("/v1/topics").await;
-    assert_eq!((after.json(), after.offset()), (before.json(), before.offset()));
+    let topics_after = client.get("/v1/topics").await;
+    assert_eq!(
+        (topics_after.json(), topics_after.metadata_offset()),
+        (topics_before.json(), topics_before.metadata_offset())
+    );
 
     let snapshot = client.post("/v1/snapshots?dry_run=true", "").await.json();
-    assert_eq!(snapshot["end_offset"], after.offset());
+    assert_eq!(snapshot["end_offset"], topics_after.metadata_offset());
     assert_eq!(client.post("/v1/snapshots?dry_run=yes", "").await.status, 400);
 }
 
 #[tokio::test]
 async fn all_admin_requests_can_be_planned() {
-    let (_node, client) = Node::with_client().await;
+    let (_node, client) = Node::start_with_client().await;
     register_brokers(&client).await;
     assert_eq!(client.create_topic("a").await.status, 200);
     let config = json!({"name": "retention.ms", "configOperation": 0, "value": "5"});
-    let plain = json!({"name": "retention.ms", "value": "5"});
+    let plain_config = json!({"name": "retention.ms", "value": "5"});
     let resources =
         |config: &Value| json!([{"resourceType": 2, "resourceName": "a", "configs": [config]}]);
     let acl = json!({"resourceType": 2, "resourceName": "a", "principal": "User:b", "host": "*",
@@ -77,7 +80,7 @@ async fn all_admin_requests_can_be_planned() {
         ("DeleteTopics", json!({"topics": [{"name": "a"}]}), "", "topic.delete"),
         ("deletetopics", json!({"topics": [{"name": "b"}]}), "UNKNOWN_TOPIC_OR_PARTITION", ""),
         ("IncrementalAlterConfigs", json!({"resources": resources(&config)}), "", "config.set"),
-        ("AlterConfigsRequest", json!({"resources": resources(&plain)}), "", "config.set"),
+        ("AlterConfigsRequest", json!({"resources": resources(&plain_config)}), "", "config.set"),
         ("CreateAcls", json!({"creations": [acl]}), "SECURITY_DISABLED", ""),
         ("DeleteAcls", json!({"filters": [filter]}), "SECURITY_DISABLED", ""),
         ("AlterClientQuotas", json!({"entries": [quota]}), "", "quota.set"),
@@ -107,7 +110,7 @@ async fn all_admin_requests_can_be_planned() {
         ("UnregisterBroker", json!({"brokerId": 1}), "", "broker.remove"),
         ("UnregisterController", json!({"controllerId": 7}), "UNSUPPORTED_VERSION", ""),
     ] {
-        let plan = client.post("/v1/plan", &body(api, request)).await;
+        let plan = client.post("/v1/plan", &plan_body(api, request)).await;
         assert_eq!(plan.status, 200, "{api}: {plan:?}");
         assert!(!plan.body.contains("aHVudGVyMg"), "{plan:?}");
         let changes = plan.json()["changes"].clone();
@@ -119,7 +122,7 @@ async fn all_admin_requests_can_be_planned() {
 
 #[tokio::test]
 async fn invalid_plan_request_is_rejected_with_reason() {
-    let (_node, client) = Node::with_client().await;
+    let (_node, client) = Node::start_with_client().await;
     for (api, request, expected) in [
         ("Fetch", json!({}), "api must be one of AlterClientQuotas, "),
         ("DeleteTopics", json!([]), "request must be a JSON object."),
@@ -141,9 +144,12 @@ async fn invalid_plan_request_is_rejected_with_reason() {
             "from -2147483648 to 2147483647.",
         ),
     ] {
-        let refused = client.post("/v1/plan", &body(api, request)).await;
-        let error = refused.json()["error"].to_string();
-        assert!(refused.status == 400 && error.contains(expected), "{api}: {refused:?}");
+        let refused_response = client.post("/v1/plan", &plan_body(api, request)).await;
+        let error = refused_response.json()["error"].to_string();
+        assert!(
+            refused_response.status == 400 && error.contains(expected),
+            "{api}: {refused_response:?}"
+        );
     }
 }
 
@@ -170,14 +176,14 @@ async fn forwarded_plan_writes_nothing_on_any_version() {
     let request = json!({"upsertions": [{"name": "b", "mechanism": 1, "iterations": 4096, "salt": "c2FsdA==",
         "saltedPassword": "aHVudGVyMg=="}]});
     for (is_old, status) in [(false, 200), (true, 400)] {
-        let (follower, published) =
+        let (follower, state_sender) =
             follower_context(Arc::new(VersionedLeader { leader: leader.clone(), is_old }));
         let image = leader.published.borrow().image.clone();
-        published.send_modify(|state| Arc::make_mut(state).image = image.clone());
+        state_sender.send_modify(|state| Arc::make_mut(state).image = image.clone());
         let node = start_server(follower).await;
         let client = Client::connect(node.addresses()[0]).await;
         let plan =
-            client.post("/v1/plan", &body("AlterUserScramCredentials", request.clone())).await;
+            client.post("/v1/plan", &plan_body("AlterUserScramCredentials", request.clone())).await;
         assert_eq!(plan.status, status, "{plan:?}");
         let expected =
             if is_old { "it runs an older version" } else { "b has a new SCRAM-SHA-256 password" };

@@ -68,7 +68,7 @@ async fn leader_evaluates_cluster_health() {
         "hint": "h", "object_type": "broker", "objects": ["1", "2"]});
     let health_json = json!({"node_id": 3001, "is_complete": true, "problems": [problem]});
     let health: ClusterHealth = serde_json::from_value(health_json).expect("health");
-    let unreachable = "unreachable_leader";
+    let unreachable_problem = "unreachable_leader";
     for (leader, node, names) in [
         (
             Arc::new(HealthReportingLeader(Some(health))) as Arc<dyn RemoteLeader>,
@@ -83,7 +83,7 @@ async fn leader_evaluates_cluster_health() {
         (
             Arc::new(DisconnectedLeader) as Arc<dyn RemoteLeader>,
             3000,
-            vec![unreachable, "low_disk_space"],
+            vec![unreachable_problem, "low_disk_space"],
         ),
     ] {
         let (follower, _published) = follower_context(leader);
@@ -101,7 +101,7 @@ async fn leader_evaluates_cluster_health() {
 #[tokio::test]
 async fn forwarded_write_waits_for_local_apply() {
     let (leader, _leader_state) = leader_context(|_| {}).await;
-    let (follower, published) = follower_context(Arc::new(InProcessLeader(leader.clone())));
+    let (follower, state_sender) = follower_context(Arc::new(InProcessLeader(leader.clone())));
     let node = start_server(follower).await;
     let client = Client::connect(node.addresses()[0]).await;
 
@@ -112,12 +112,12 @@ async fn forwarded_write_waits_for_local_apply() {
             state.wait_for(|state| state.image.topic_by_name("Likes").is_some()).await;
         let image = leader_state.expect("it is written").image.clone();
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-        published.send_modify(|state| Arc::make_mut(state).image = image);
+        state_sender.send_modify(|state| Arc::make_mut(state).image = image);
     };
-    let (created, ()) = tokio::join!(client.create_topic("Likes"), catch_up);
-    assert_eq!(created.status, 200, "{created:?}");
-    let read = client.post("/get_topic_by_name", r#"{"topic_name": "Likes"}"#).await;
-    assert_eq!(read.status, 200, "a POST that said yes is not followed by a 404");
+    let (create_response, ()) = tokio::join!(client.create_topic("Likes"), catch_up);
+    assert_eq!(create_response.status, 200, "{create_response:?}");
+    let read_response = client.post("/get_topic_by_name", r#"{"topic_name": "Likes"}"#).await;
+    assert_eq!(read_response.status, 200, "a POST that said yes is not followed by a 404");
     let duplicate = client.create_topic("Likes").await;
     assert_eq!(duplicate.status, 400, "the leader's refusal comes through: {duplicate:?}");
     assert_eq!(client.get("/v1/topics/Likes?consistent=true").await.status, 200);
@@ -132,8 +132,9 @@ async fn unapplied_write_times_out_as_written() {
     let client = Client::connect(node.addresses()[0]).await;
     let mut state = leader.published.clone();
     let end = async {
-        let written = state.wait_for(|state| state.image.topic_by_name("Likes").is_some()).await;
-        written.expect("it is written").image.end_offset()
+        let write_result =
+            state.wait_for(|state| state.image.topic_by_name("Likes").is_some()).await;
+        write_result.expect("it is written").image.end_offset()
     };
     let (response, end) = tokio::join!(client.create_topic("Likes"), end);
     assert_eq!(
@@ -141,9 +142,9 @@ async fn unapplied_write_times_out_as_written() {
         (504, &json!("written")),
         "{response:?}"
     );
-    assert_eq!(response.offset(), end);
-    let read = client.get("/v1/cluster?consistent=true").await;
-    assert_eq!(read.status, 503, "nothing was to be written: {read:?}");
+    assert_eq!(response.metadata_offset(), end);
+    let read_response = client.get("/v1/cluster?consistent=true").await;
+    assert_eq!(read_response.status, 503, "nothing was to be written: {read_response:?}");
 }
 
 /// Another node may have given it, from which this one is cut off.
@@ -171,8 +172,8 @@ async fn unreachable_and_unknown_leader_differ_in_status() {
             (status, &outcome),
             "{response:?}"
         );
-        for read in ["/readyz", "/v1/cluster?consistent=true"] {
-            let response = client.get(read).await;
+        for read_path in ["/readyz", "/v1/cluster?consistent=true"] {
+            let response = client.get(read_path).await;
             let actual = (response.status, response.header("Retry-After"));
             assert_eq!(actual, (503, Some("1")), "nothing was to be written: {response:?}");
         }
@@ -181,7 +182,7 @@ async fn unreachable_and_unknown_leader_differ_in_status() {
 
 #[tokio::test]
 async fn follower_waits_for_requested_offset() {
-    let (follower, published) = follower_context(Arc::new(NoLeader));
+    let (follower, state_sender) = follower_context(Arc::new(NoLeader));
     let node = start_server(follower).await;
     let client = Client::connect(node.addresses()[0]).await;
     let (leader, _leader_state) = leader_context(|_| {}).await;
@@ -190,7 +191,7 @@ async fn follower_waits_for_requested_offset() {
     let catch_up = async {
         // This node receives the write a little later.
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-        published.send_modify(|state| Arc::make_mut(state).image = leader_image);
+        state_sender.send_modify(|state| Arc::make_mut(state).image = leader_image);
     };
     let (response, ()) = tokio::join!(client.get(&path), catch_up);
     assert_eq!((response.status, &response.json()["changes"]), (200, &json!([])), "{response:?}");

@@ -15,10 +15,10 @@ use yakt::settings::Settings;
 
 use super::client::{Client, TIMEOUT};
 use super::node::{Node, leader_context};
-use super::users_fixture::{AUTHORIZED, allow, set_password, settings};
+use super::users_fixture::{AUTHORIZED, allow_operation, set_password, settings_from_lines};
 
 /// A folder with an authority (`ca.pem`), this node (`node.pem`, and `next.pem` until 2041) and a client called `carol`.
-fn certificates() -> TempDir {
+fn create_certificates() -> TempDir {
     let folder = tempfile::tempdir().expect("a folder");
     let params = |name: &str, addresses: &[&str]| {
         let addresses: Vec<String> =
@@ -44,28 +44,28 @@ fn certificates() -> TempDir {
         if file == "next" {
             params.not_after = rcgen::date_time_ymd(2041, 1, 1);
         }
-        let signed = params.signed_by(&key, &issuer).expect("a certificate");
-        let bundle = format!("{}{}", key.serialize_pem(), signed.pem());
+        let signed_certificate = params.signed_by(&key, &issuer).expect("a certificate");
+        let bundle = format!("{}{}", key.serialize_pem(), signed_certificate.pem());
         fs::write(folder.path().join(format!("{file}.pem")), bundle).expect("it is written");
     }
     folder
 }
 
 /// A node that also listens by https, not on what counts as loopback.
-async fn node(folder: &TempDir, lines: &str) -> Node {
-    Node::with_settings(|config| *config = with_https(folder, lines)).await
+async fn start_https_node(folder: &TempDir, lines: &str) -> Node {
+    Node::with_settings(|config| *config = https_settings(folder, lines)).await
 }
 
-fn with_https(folder: &TempDir, lines: &str) -> Settings {
+fn https_settings(folder: &TempDir, lines: &str) -> Settings {
     let path = folder.path().display();
-    settings(&format!(
+    settings_from_lines(&format!(
         "yakt.http.listeners=http://127.0.0.1:0,https://127.1:0\nssl.keystore.location={path}/node.pem\n\
          ssl.truststore.location={path}/ca.pem\n{lines}"
     ))
 }
 
 /// The status and all that curl shows.
-async fn curl(node: &Node, folder: &TempDir, path: &str, extra_args: &[&str]) -> (u16, String) {
+async fn run_curl(node: &Node, folder: &TempDir, path: &str, extra_args: &[&str]) -> (u16, String) {
     let url = format!("https://127.0.0.1:{}{path}", node.http.addresses()[1].port());
     let mut curl = Command::new("curl");
     curl.args(["-q", "-s", "-S", "-i", "--noproxy", "*", "--cacert", "ca.pem"]);
@@ -81,43 +81,43 @@ const TOPIC: &str = r#"{"name": "TopicRecord", "fields": {"name": "Likes"}}"#;
 
 #[tokio::test]
 async fn acls_authorize_https_requests() {
-    let folder = certificates();
-    let node = node(&folder, AUTHORIZED).await;
+    let folder = create_certificates();
+    let node = start_https_node(&folder, AUTHORIZED).await;
     let carol = ["-E", "carol.pem"];
-    let (status, output) = curl(&node, &folder, "/v1/quorum", &carol).await;
+    let (status, output) = run_curl(&node, &folder, "/v1/quorum", &carol).await;
     assert!(status == 403 && output.contains("User:CN=carol may not"), "{output}");
-    allow(&node, "CN=carol", AclOperation::Describe, None).await;
-    assert_eq!(curl(&node, &folder, "/v1/quorum", &carol).await.0, 200);
+    allow_operation(&node, "CN=carol", AclOperation::Describe, None).await;
+    assert_eq!(run_curl(&node, &folder, "/v1/quorum", &carol).await.0, 200);
 
     // A browser asks for a password at this answer.
-    let (status, output) = curl(&node, &folder, "/v1/quorum", &[]).await;
+    let (status, output) = run_curl(&node, &folder, "/v1/quorum", &[]).await;
     assert!(status == 401 && output.to_lowercase().contains("www-authenticate: basic"), "{output}");
     assert!(output.contains("Log in with a client certificate"), "{output}");
     // Curl sends the password only when it is asked for.
     let root = ["--anyauth", "-u", "root:r"];
-    let (first, output) = curl(&node, &folder, "/v1/quorum", &root).await;
-    assert!(first == 401 && output.contains("HTTP/1.1 200"), "{output}");
-    assert_eq!(curl(&node, &folder, "/healthz", &[]).await.0, 200);
+    let (first_status, output) = run_curl(&node, &folder, "/v1/quorum", &root).await;
+    assert!(first_status == 401 && output.contains("HTTP/1.1 200"), "{output}");
+    assert_eq!(run_curl(&node, &folder, "/healthz", &[]).await.0, 200);
 
     set_password(&node, "alice", "a").await;
     let write = ["-u", "alice:a", "-d", TOPIC];
-    assert_eq!(curl(&node, &folder, "/create_topic", &write).await.0, 403);
-    allow(&node, "alice", AclOperation::Create, None).await;
-    let (status, output) = curl(&node, &folder, "/create_topic", &write).await;
+    assert_eq!(run_curl(&node, &folder, "/create_topic", &write).await.0, 403);
+    allow_operation(&node, "alice", AclOperation::Create, None).await;
+    let (status, output) = run_curl(&node, &folder, "/create_topic", &write).await;
     assert_eq!(status, 200, "without yakt.http.writes: {output}");
     // A name that is given counts before the certificate.
     let cert_and_password = ["-E", "carol.pem", "-u", "alice:a"];
-    let (status, output) = curl(&node, &folder, "/v1/deltas", &cert_and_password).await;
+    let (status, output) = run_curl(&node, &folder, "/v1/deltas", &cert_and_password).await;
     assert!(status == 403 && output.contains("User:alice"), "{output}");
 }
 
 /// The command line has the file that Kafka's tools take, and shows by HTTP what it shows to them.
 #[tokio::test]
 async fn commands_log_in_as_kafkas_tools_do() {
-    let folder = certificates();
-    let node = node(&folder, AUTHORIZED).await;
+    let folder = create_certificates();
+    let node = start_https_node(&folder, AUTHORIZED).await;
     let url = format!("https://127.0.0.1:{}", node.http.addresses()[1].port());
-    let run = async |login: &str| {
+    let run_with_login = async |login: &str| {
         let file = format!(
             "security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\nssl.truststore.type=PEM\n\
              ssl.truststore.location={}/ca.pem\nsasl.jaas.config=\
@@ -132,12 +132,12 @@ async fn commands_log_in_as_kafkas_tools_do() {
         let output = task.await.expect("no panic").expect("it runs");
         String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
     };
-    let output = run("username=root password=r").await;
+    let output = run_with_login("username=root password=r").await;
     assert!(
         output.contains("node 3000 leads in epoch 1; 1 of 1 voters are up to date"),
         "{output}"
     );
-    let output = run("username=root password=x").await;
+    let output = run_with_login("username=root password=x").await;
     assert!(
         output.contains("answers 401 Unauthorized: The user or the password is wrong."),
         "{output}"
@@ -147,82 +147,85 @@ async fn commands_log_in_as_kafkas_tools_do() {
 /// Resources that are open to all still require an authenticated principal.
 #[tokio::test]
 async fn anonymous_clients_are_rejected_without_acls() {
-    let folder = certificates();
+    let folder = create_certificates();
     let lines = format!("{AUTHORIZED}allow.everyone.if.no.acl.found=true\n");
-    let node = node(&folder, &lines).await;
+    let node = start_https_node(&folder, &lines).await;
     for path in ["/v1/quorum", "/v1/topics", "/v1/deltas", "/v1/snapshots/0-0"] {
-        assert_eq!(curl(&node, &folder, path, &[]).await.0, 401, "{path}");
+        assert_eq!(run_curl(&node, &folder, path, &[]).await.0, 401, "{path}");
     }
-    assert_eq!(curl(&node, &folder, "/create_topic", &["-d", TOPIC]).await.0, 401);
-    assert_eq!(curl(&node, &folder, "/v1/quorum", &["-E", "carol.pem"]).await.0, 200);
+    assert_eq!(run_curl(&node, &folder, "/create_topic", &["-d", TOPIC]).await.0, 401);
+    assert_eq!(run_curl(&node, &folder, "/v1/quorum", &["-E", "carol.pem"]).await.0, 200);
 }
 
 #[tokio::test]
 async fn without_an_authorizer_every_authenticated_user_may_write() {
-    let folder = certificates();
-    let node = node(&folder, "").await;
-    assert_eq!(curl(&node, &folder, "/v1/quorum", &[]).await.0, 200);
-    let (status, output) = curl(&node, &folder, "/create_topic", &["-d", TOPIC]).await;
+    let folder = create_certificates();
+    let node = start_https_node(&folder, "").await;
+    assert_eq!(run_curl(&node, &folder, "/v1/quorum", &[]).await.0, 200);
+    let (status, output) = run_curl(&node, &folder, "/create_topic", &["-d", TOPIC]).await;
     assert!(status == 401 && output.contains("unless you log in"), "{output}");
-    assert_eq!(curl(&node, &folder, "/v1/quorum", &["-u", "a:b"]).await.0, 401);
+    assert_eq!(run_curl(&node, &folder, "/v1/quorum", &["-u", "a:b"]).await.0, 401);
     let carol = ["-E", "carol.pem", "-d", TOPIC];
-    assert_eq!(curl(&node, &folder, "/create_topic", &carol).await.0, 200);
+    assert_eq!(run_curl(&node, &folder, "/create_topic", &carol).await.0, 200);
     // Kafka's requests would not give her the credentials of others either.
-    let (status, output) = curl(&node, &folder, "/v1/snapshots/0-0", &carol[..2]).await;
+    let (status, output) = run_curl(&node, &folder, "/v1/snapshots/0-0", &carol[..2]).await;
     assert!(status == 403 && output.contains("User:CN=carol is not in super.users"), "{output}");
-    let plain = Client::connect(node.address()).await;
-    assert_eq!(plain.create_topic("Shares").await.status, 200, "loopback is as ever");
+    let plain_client = Client::connect(node.address()).await;
+    assert_eq!(plain_client.create_topic("Shares").await.status, 200, "loopback is as ever");
 }
 
 #[tokio::test]
 async fn snapshots_require_super_user_without_authorizer() {
-    let folder = certificates();
-    let node = node(&folder, "super.users=User:CN=carol\n").await;
-    let (status, output) = curl(&node, &folder, "/v1/snapshots/0-0", &["-E", "carol.pem"]).await;
+    let folder = create_certificates();
+    let node = start_https_node(&folder, "super.users=User:CN=carol\n").await;
+    let (status, output) =
+        run_curl(&node, &folder, "/v1/snapshots/0-0", &["-E", "carol.pem"]).await;
     assert_eq!(status, 404, "there is none of this name: {output}");
-    assert_eq!(curl(&node, &folder, "/v1/snapshots/0-0", &[]).await.0, 401);
+    assert_eq!(run_curl(&node, &folder, "/v1/snapshots/0-0", &[]).await.0, 401);
 }
 
 /// Authenticated users, with or without an authorizer.
 #[tokio::test]
 async fn disabled_writes_apply_to_all_listeners() {
-    let folder = certificates();
+    let folder = create_certificates();
     for authorizer in ["", AUTHORIZED] {
         let lines = format!("{authorizer}yakt.http.writes=false\nsuper.users=User:CN=carol\n");
-        let node = node(&folder, &lines).await;
+        let node = start_https_node(&folder, &lines).await;
         let carol = ["-E", "carol.pem", "-d", TOPIC];
-        let (status, output) = curl(&node, &folder, "/create_topic", &carol).await;
+        let (status, output) = run_curl(&node, &folder, "/create_topic", &carol).await;
         assert!(status == 403 && output.contains("yakt.http.writes is false"), "{output}");
-        let snapshot = curl(&node, &folder, "/v1/snapshots", &["-E", "carol.pem", "-X", "POST"]);
+        let snapshot =
+            run_curl(&node, &folder, "/v1/snapshots", &["-E", "carol.pem", "-X", "POST"]);
         assert_eq!(snapshot.await.0, 403);
-        assert_eq!(curl(&node, &folder, "/v1/snapshots/0-0", &carol[..2]).await.0, 403);
-        assert_eq!(curl(&node, &folder, "/v1/quorum", &carol[..2]).await.0, 200);
-        let plain = Client::connect(node.address()).await;
-        assert_eq!(plain.create_topic("Shares").await.status, 403, "nor does loopback");
+        assert_eq!(run_curl(&node, &folder, "/v1/snapshots/0-0", &carol[..2]).await.0, 403);
+        assert_eq!(run_curl(&node, &folder, "/v1/quorum", &carol[..2]).await.0, 200);
+        let plain_client = Client::connect(node.address()).await;
+        assert_eq!(plain_client.create_topic("Shares").await.status, 403, "nor does loopback");
     }
 }
 
 /// Where no Kafka listener authenticates its clients, Kafka wants them in super.users: that is meant for brokers.
 #[tokio::test]
 async fn anonymous_super_user_has_no_https_access() {
-    let folder = certificates();
+    let folder = create_certificates();
     let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
          super.users=User:ANONYMOUS\n";
-    let node = node(&folder, authorizer).await;
-    assert_eq!(curl(&node, &folder, "/create_topic", &["-d", TOPIC]).await.0, 401);
-    assert_eq!(curl(&node, &folder, "/v1/snapshots/0-0", &[]).await.0, 401);
+    let node = start_https_node(&folder, authorizer).await;
+    assert_eq!(run_curl(&node, &folder, "/create_topic", &["-d", TOPIC]).await.0, 401);
+    assert_eq!(run_curl(&node, &folder, "/v1/snapshots/0-0", &[]).await.0, 401);
 }
 
 #[tokio::test]
 async fn certificate_is_reloaded_without_restart() {
-    let folder = certificates();
-    let (context, published) = leader_context(|config| *config = with_https(&folder, "")).await;
+    let folder = create_certificates();
+    let (context, state_sender) =
+        leader_context(|config| *config = https_settings(&folder, "")).await;
     let security = ConnectionSecurity::load(&context.settings).expect("its certificates are good");
     let ports = http::bind(&context.settings).await.expect("free ports");
     let http = http::start(ports, context.clone(), security.web()).await.expect("it listens");
-    let node = Node { http, context, published };
+    let node = Node { http, context, state_sender };
     let ends_2041 = async || {
-        let (status, output) = curl(&node, &folder, "/healthz", &["-v"]).await;
+        let (status, output) = run_curl(&node, &folder, "/healthz", &["-v"]).await;
         assert_eq!(status, 200, "{output}");
         output.contains("2041")
     };
@@ -235,18 +238,19 @@ async fn certificate_is_reloaded_without_restart() {
 
 #[tokio::test]
 async fn unfinished_tls_handshake_times_out() {
-    let folder = certificates();
-    let node = node(&folder, "").await;
+    let folder = create_certificates();
+    let node = start_https_node(&folder, "").await;
     let address = node.http.addresses()[1];
     let start = Instant::now();
     let mut connections = Vec::new();
     for _ in 0..200 {
         connections.push(TcpStream::connect(address).await.expect("it listens"));
     }
-    assert_eq!(curl(&node, &folder, "/healthz", &[]).await.0, 200, "they are in nobody's way");
-    let mut last = connections.pop().expect("one of them");
-    let closed = tokio::time::timeout(TIMEOUT, last.read_to_end(&mut Vec::new())).await;
+    assert_eq!(run_curl(&node, &folder, "/healthz", &[]).await.0, 200, "they are in nobody's way");
+    let mut last_connection = connections.pop().expect("one of them");
+    let close_result =
+        tokio::time::timeout(TIMEOUT, last_connection.read_to_end(&mut Vec::new())).await;
     // It may be closed with bytes unread.
-    let _ = closed.expect("a handshake has its time, as the head of a request has");
+    let _ = close_result.expect("a handshake has its time, as the head of a request has");
     assert!(start.elapsed().as_secs() >= 20, "others are slow, and may be");
 }

@@ -6,7 +6,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use yakt::http::{BODY_BYTES_MAX, CONNECTIONS_MAX, HEADERS_MAX};
 
-use super::client::{Client, TIMEOUT, send_raw};
+use super::client::{Client, TIMEOUT, send_raw_request};
 use super::node::Node;
 
 #[tokio::test]
@@ -14,23 +14,23 @@ async fn bodies_and_heads_are_bounded() {
     let node = Node::start().await;
     let address = node.address();
     let long_body = format!("{{\"name\": \"{}\"}}", "x".repeat(BODY_BYTES_MAX));
-    let response = send_raw(address, "POST", "/create_topic", &[], &long_body).await;
+    let response = send_raw_request(address, "POST", "/create_topic", &[], &long_body).await;
     assert_eq!(response.status, 413, "{}", response.body);
 
-    let headers: Vec<_> = (0..HEADERS_MAX + 1).map(|n| (format!("X-{n}"), "y")).collect();
+    let headers: Vec<_> = (0..HEADERS_MAX + 1).map(|index| (format!("X-{index}"), "y")).collect();
     let headers: Vec<_> = headers.iter().map(|(name, value)| (name.as_str(), *value)).collect();
-    assert_eq!(send_raw(address, "GET", "/healthz", &headers, "").await.status, 431);
+    assert_eq!(send_raw_request(address, "GET", "/healthz", &headers, "").await.status, 431);
     let big_value = "y".repeat(64 * 1024);
     assert_eq!(
-        send_raw(address, "GET", "/healthz", &[("X-Big", &big_value)], "").await.status,
+        send_raw_request(address, "GET", "/healthz", &[("X-Big", &big_value)], "").await.status,
         431
     );
-    assert_eq!(send_raw(address, "GET", "/healthz", &[], "").await.status, 200);
+    assert_eq!(send_raw_request(address, "GET", "/healthz", &[], "").await.status, 200);
 }
 
 #[tokio::test]
 async fn truncated_or_binary_body_is_rejected() {
-    let (node, client) = Node::with_client().await;
+    let (node, client) = Node::start_with_client().await;
     for body in ["", "null", "{\"a\":", "\u{0}", "[1]", "\"text\""] {
         assert_eq!(client.post("/create_topic", body).await.status, 400, "{body:?}");
     }
@@ -49,26 +49,27 @@ async fn connection_over_limit_waits_in_backlog() {
         connections.push(TcpStream::connect(node.address()).await.expect("it listens"));
     }
     // The next connection stays in the backlog until another one closes.
-    let queued = send_raw(node.address(), "GET", "/healthz", &[], "");
-    let mut queued = std::pin::pin!(queued);
-    let early_result = tokio::time::timeout(Duration::from_millis(300), &mut queued).await;
+    let queued_request = send_raw_request(node.address(), "GET", "/healthz", &[], "");
+    let mut queued_request = std::pin::pin!(queued_request);
+    let early_result = tokio::time::timeout(Duration::from_millis(300), &mut queued_request).await;
     assert!(early_result.is_err(), "the bound holds");
     connections.truncate(CONNECTIONS_MAX / 2);
-    assert_eq!(queued.await.status, 200);
+    assert_eq!(queued_request.await.status, 200);
 }
 
 #[tokio::test]
 async fn long_polls_do_not_block_new_connections() {
     let node = Node::start().await;
-    let next = Client::connect(node.address()).await.get("/v1/deltas").await.json()["next"].clone();
-    let head = format!("GET /v1/deltas?after={next}&wait=60 HTTP/1.1\r\nHost: y\r\n\r\n");
+    let next_offset =
+        Client::connect(node.address()).await.get("/v1/deltas").await.json()["next"].clone();
+    let head = format!("GET /v1/deltas?after={next_offset}&wait=60 HTTP/1.1\r\nHost: y\r\n\r\n");
     let mut connections = Vec::new();
     for _ in 0..CONNECTIONS_MAX + 10 {
         let mut stream = TcpStream::connect(node.address()).await.expect("it listens");
         stream.write_all(head.as_bytes()).await.expect("it is written");
         connections.push(stream);
     }
-    let health_check = send_raw(node.address(), "GET", "/healthz", &[], "");
+    let health_check = send_raw_request(node.address(), "GET", "/healthz", &[], "");
     let health_check = tokio::time::timeout(Duration::from_secs(30), health_check).await;
     assert_eq!(health_check.expect("they keep it out").status, 200);
 }
@@ -77,15 +78,15 @@ async fn long_polls_do_not_block_new_connections() {
 async fn shutdown_completes_pending_responses() {
     let mut node = Node::start().await;
     // Each request under way watches what is published.
-    let watcher_count = || node.published.receiver_count();
-    let idle = watcher_count();
+    let watcher_count = || node.state_sender.receiver_count();
+    let idle_watcher_count = watcher_count();
     let client = Client::connect(node.address()).await;
-    let next = client.get("/v1/deltas").await.json()["next"].clone();
-    let path = format!("/v1/deltas?after={next}&wait=1");
-    wait_until(|| watcher_count() == idle).await;
+    let next_offset = client.get("/v1/deltas").await.json()["next"].clone();
+    let path = format!("/v1/deltas?after={next_offset}&wait=1");
+    wait_until(|| watcher_count() == idle_watcher_count).await;
     let poll = client.get(&path);
     let stop = async {
-        wait_until(|| watcher_count() > idle).await;
+        wait_until(|| watcher_count() > idle_watcher_count).await;
         node.http.stop().await;
     };
     let (response, ()) = tokio::join!(poll, stop);

@@ -3,14 +3,14 @@
 
 use serde_json::{Value, json};
 
-use super::client::{Client, send_raw};
+use super::client::{Client, send_raw_request};
 use super::node::Node;
-use super::users_fixture::{AUTHORIZED, settings};
+use super::users_fixture::{AUTHORIZED, settings_from_lines};
 use crate::requests::{self, ALLOW, BROKER, DENY, READ, TOPIC};
 
 /// Three brokers in two racks; `orders` is out of sync on broker 3, `events` is in one rack, `single` has one replica.
-async fn cluster() -> (Node, Client) {
-    let (node, client) = Node::with_client().await;
+async fn start_cluster() -> (Node, Client) {
+    let (node, client) = Node::start_with_client().await;
     let post = async |path: &str, name: &str, fields: Value| {
         let response =
             client.post(path, &json!({"name": name, "fields": fields}).to_string()).await;
@@ -33,12 +33,12 @@ async fn cluster() -> (Node, Client) {
             post("/create_partition", "PartitionRecord", partition).await;
         }
     }
-    node.write(requests::set_config(TOPIC, "orders", "retention.ms", "3600000"), 1).await;
-    node.write(requests::set_config(BROKER, "", "log.retention.ms", "86400000"), 1).await;
+    node.submit_write(requests::set_config(TOPIC, "orders", "retention.ms", "3600000"), 1).await;
+    node.submit_write(requests::set_config(BROKER, "", "log.retention.ms", "86400000"), 1).await;
     (node, client)
 }
 
-fn names(list: &Value, field: &str) -> Vec<String> {
+fn listed_names(list: &Value, field: &str) -> Vec<String> {
     let text = |item: &Value| match (&item["topic"], &item["partition"]) {
         (Value::String(topic), index) => format!("{topic}-{index}"),
         _ => item["name"].as_str().expect("a name").to_owned(),
@@ -48,7 +48,7 @@ fn names(list: &Value, field: &str) -> Vec<String> {
 
 #[tokio::test]
 async fn partitions_are_found_by_condition_and_broker() {
-    let (_node, client) = cluster().await;
+    let (_node, client) = start_cluster().await;
     for (query, expected) in [
         ("", "events-0 orders-0 orders-1 single-0"),
         ("state=under_replicated", "orders-1"),
@@ -66,29 +66,30 @@ async fn partitions_are_found_by_condition_and_broker() {
         ("topic=none", ""),
     ] {
         let response = client.get(&format!("/v1/partitions?{query}")).await.json();
-        assert_eq!(names(&response, "partitions").join(" "), expected, "{query}");
+        assert_eq!(listed_names(&response, "partitions").join(" "), expected, "{query}");
         assert_eq!(response["total"], json!(expected.split_whitespace().count()), "{query}");
     }
-    let under_replicated =
+    let under_replicated_page =
         client.get("/v1/partitions?topic=orders&state=under_replicated").await.json();
-    let under_replicated = &under_replicated["partitions"][0];
+    let under_replicated_partition = &under_replicated_page["partitions"][0];
     assert_eq!(
-        under_replicated["states"],
+        under_replicated_partition["states"],
         json!(["under_replicated", "at_min_isr", "not_preferred"])
     );
 
-    let counted = client.get("/v1/partitions?counts=true&state=offline&topic=orders").await.json();
+    let page_with_counts =
+        client.get("/v1/partitions?counts=true&state=offline&topic=orders").await.json();
     let counts = json!({"under_replicated": 1, "at_min_isr": 1, "not_preferred": 1});
-    assert_eq!((&counted["total"], &counted["counts"]), (&json!(0), &counts));
+    assert_eq!((&page_with_counts["total"], &page_with_counts["counts"]), (&json!(0), &counts));
 
     let (mut partitions, mut from) = (Vec::new(), 0);
-    while let Some(next) = {
+    while let Some(next_cursor) = {
         let page = client.get(&format!("/v1/partitions?limit=1&from={from}")).await.json();
-        partitions.extend(names(&page, "partitions"));
+        partitions.extend(listed_names(&page, "partitions"));
         assert_eq!(page["total"], 4);
         page["next"].as_u64()
     } {
-        from = next;
+        from = next_cursor;
     }
     assert_eq!(partitions.join(" "), "events-0 orders-0 orders-1 single-0");
     for bad_query in
@@ -104,34 +105,37 @@ async fn partitions_are_found_by_condition_and_broker() {
 
 #[tokio::test]
 async fn fenced_broker_takes_partitions_offline() {
-    let (_node, client) = cluster().await;
+    let (_node, client) = start_cluster().await;
     let brokers = client.get("/v1/brokers").await.json();
-    let third = &brokers["brokers"][2];
-    assert_eq!((&third["replica_count"], &third["leader_count"]), (&json!(3), &json!(1)));
+    let third_broker = &brokers["brokers"][2];
+    assert_eq!(
+        (&third_broker["replica_count"], &third_broker["leader_count"]),
+        (&json!(3), &json!(1))
+    );
     let out_of_sync = [0, 1, 2].map(|index| &brokers["brokers"][index]["out_of_sync_count"]);
     assert_eq!(out_of_sync, [0, 0, 1]);
     let cluster = client.get("/v1/cluster").await.json();
     assert_eq!([&cluster["not_preferred_partitions"], &cluster["reassigning_partitions"]], [1, 0]);
-    let before = third["changed_at"].as_i64().expect("a time");
+    let changed_at_before = third_broker["changed_at"].as_i64().expect("a time");
     let fence_request = json!({"name": "RegistrationChangeBrokerRecord", "fields":
-        {"brokerId": third["incarnation_id"], "brokerStatus": "FENCED"}});
-    let fenced = client.post("/register_broker_change", &fence_request.to_string()).await;
-    assert_eq!(fenced.status, 200, "{fenced:?}");
-    let offline = client.get("/v1/partitions?state=offline").await.json();
-    assert_eq!(names(&offline, "partitions"), ["single-0"]);
+        {"brokerId": third_broker["incarnation_id"], "brokerStatus": "FENCED"}});
+    let fence_response = client.post("/register_broker_change", &fence_request.to_string()).await;
+    assert_eq!(fence_response.status, 200, "{fence_response:?}");
+    let offline_partitions = client.get("/v1/partitions?state=offline").await.json();
+    assert_eq!(listed_names(&offline_partitions, "partitions"), ["single-0"]);
     let topics = client.get("/v1/topics?state=offline").await.json();
-    assert_eq!(names(&topics, "topics"), ["single"]);
+    assert_eq!(listed_names(&topics, "topics"), ["single"]);
     assert_eq!(topics["topics"][0]["states"]["offline"], 1);
     let brokers = client.get("/v1/brokers?q=fenced").await.json();
-    assert!(brokers["brokers"][0]["changed_at"].as_i64() >= Some(before), "{brokers}");
+    assert!(brokers["brokers"][0]["changed_at"].as_i64() >= Some(changed_at_before), "{brokers}");
 }
 
 #[tokio::test]
 async fn topics_are_sorted_and_found_by_their_settings() {
-    let (_node, client) = cluster().await;
+    let (_node, client) = start_cluster().await;
     let list = async |query: &str| {
         let response = client.get(&format!("/v1/topics?{query}")).await.json();
-        (names(&response, "topics").join(" "), response)
+        (listed_names(&response, "topics").join(" "), response)
     };
     for (query, expected) in [
         ("sort=partitions&order=desc", "orders events single"),
@@ -164,7 +168,7 @@ async fn topics_are_sorted_and_found_by_their_settings() {
 
 #[tokio::test]
 async fn configs_show_value_default_and_source() {
-    let (_node, client) = cluster().await;
+    let (_node, client) = start_cluster().await;
     let config_values = async |path: &str, key: &str| {
         let response = client.get(path).await.json();
         let entry = response["configs"]
@@ -201,18 +205,18 @@ async fn configs_show_value_default_and_source() {
 
 #[tokio::test]
 async fn acls_that_apply_are_found_by_topic_and_principal() {
-    let node = Node::with_settings(|config| *config = settings(AUTHORIZED)).await;
+    let node = Node::with_settings(|config| *config = settings_from_lines(AUTHORIZED)).await;
     let client = Client::connect(node.address()).await;
-    let prefixed = 4;
+    let prefixed_pattern_type = 4;
     for (name, principal, permission, pattern) in [
-        ("payments.", "User:media", ALLOW, prefixed),
+        ("payments.", "User:media", ALLOW, prefixed_pattern_type),
         ("payments.events", "User:media", DENY, 3),
         ("*", "User:*", ALLOW, 3),
         ("orders", "User:media", ALLOW, 3),
     ] {
         let mut request = requests::create_acl((TOPIC, name), principal, READ, permission);
         request.creations[0].resource_pattern_type = pattern;
-        node.write(request, 3).await;
+        node.submit_write(request, 3).await;
     }
     let list_acls = async |query: &str| {
         let response = client.get(&format!("/v1/acls?{query}")).await.json();
@@ -238,9 +242,9 @@ async fn acls_that_apply_are_found_by_topic_and_principal() {
 
 #[tokio::test]
 async fn quotas_are_listed_and_lists_support_csv() {
-    let (node, client) = cluster().await;
-    node.write(requests::set_quota(Some("alice"), "producer_byte_rate", 1024.0), 1).await;
-    node.write(requests::set_quota(None, "consumer_byte_rate", 2048.0), 1).await;
+    let (node, client) = start_cluster().await;
+    node.submit_write(requests::set_quota(Some("alice"), "producer_byte_rate", 1024.0), 1).await;
+    node.submit_write(requests::set_quota(None, "consumer_byte_rate", 2048.0), 1).await;
     let quotas = client.get("/v1/quotas?q=alice").await.json();
     let alice = json!({"entity": {"user": "alice"}, "quotas": {"producer_byte_rate": 1024.0}});
     assert_eq!(quotas, json!({"quotas": [alice], "next": null}));
@@ -251,7 +255,8 @@ async fn quotas_are_listed_and_lists_support_csv() {
         ("/v1/topics", 4, ",retention.ms=3600000"),
         ("/v1/users", 1, "user,mechanism,iterations"),
     ] {
-        let csv = send_raw(node.address(), "GET", &format!("{path}?format=csv"), &[], "").await;
+        let csv =
+            send_raw_request(node.address(), "GET", &format!("{path}?format=csv"), &[], "").await;
         assert_eq!(csv.body.lines().count(), rows, "{csv:?}");
         assert!(csv.body.contains(line), "{csv:?}");
     }

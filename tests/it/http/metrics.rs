@@ -108,15 +108,15 @@ const MUTATIONS: &[&str] = &[
 ];
 
 /// Gives every user a quota, and has one take a partition.
-pub(super) async fn use_a_quota(node: &Node) {
-    node.write(requests::set_quota(None, "controller_mutation_rate", 1.0), 1).await;
-    node.write(requests::create_topic("t", 1, 1), 7).await;
+pub(super) async fn consume_quota(node: &Node) {
+    node.submit_write(requests::set_quota(None, "controller_mutation_rate", 1.0), 1).await;
+    node.submit_write(requests::create_topic("t", 1, 1), 7).await;
 }
 
 #[tokio::test]
 async fn non_voter_reports_observer_state() {
     let node = Node::start().await;
-    node.published.send_modify(|state| {
+    node.state_sender.send_modify(|state| {
         let quorum = &mut std::sync::Arc::make_mut(state).quorum;
         quorum.voters = Default::default();
         (quorum.leader, quorum.active) = (Some(BrokerId(3001)), false);
@@ -129,10 +129,10 @@ async fn non_voter_reports_observer_state() {
 
 #[tokio::test]
 async fn kafka_metrics_are_exposed_in_both_spellings() {
-    let (node, client) = Node::with_client().await;
+    let (node, client) = Node::start_with_client().await;
     let broker = json!({"name": "RegisterBrokerRecord", "fields": {"brokerId": 1}}).to_string();
     client.post("/register_broker", &broker).await;
-    use_a_quota(&node).await;
+    consume_quota(&node).await;
     let metrics = &node.context.metrics;
     metrics.note_heartbeat(BrokerId(1), node.context.clock.ticks());
     metrics.api(3).requests.inc();
@@ -164,16 +164,18 @@ async fn kafka_metrics_are_exposed_in_both_spellings() {
         expected.push(format!("kafka_server_{kind}_{name}"));
         expected.push(format!("kafka_server_{}_{name}", kind.replace('_', "")));
     }
-    let missing: Vec<_> = expected.iter().filter(|name| !names.contains(&name.as_str())).collect();
-    assert!(missing.is_empty(), "{missing:?} in\n{}", page.body);
+    let missing_metrics: Vec<_> =
+        expected.iter().filter(|name| !names.contains(&name.as_str())).collect();
+    assert!(missing_metrics.is_empty(), "{missing_metrics:?} in\n{}", page.body);
     let dashboard = include_str!("../../../packaging/grafana.json");
     let name = regex::Regex::new("(?:kafka|yakt|process)_[a-z_]+").expect("a pattern");
-    let mut queried = name.find_iter(dashboard).map(|matched| matched.as_str()).peekable();
-    assert!(queried.peek().is_some());
+    let mut queried_metrics =
+        name.find_iter(dashboard).map(|name_match| name_match.as_str()).peekable();
+    assert!(queried_metrics.peek().is_some());
     // This node has no disk.
     let is_exposed = |name: &&str| names.contains(name) || name.starts_with("yakt_disk_");
-    let missing: Vec<_> = queried.filter(|name| !is_exposed(name)).collect();
-    assert!(missing.is_empty(), "the dashboard asks for {missing:?}");
+    let missing_metrics: Vec<_> = queried_metrics.filter(|name| !is_exposed(name)).collect();
+    assert!(missing_metrics.is_empty(), "the dashboard asks for {missing_metrics:?}");
 
     for line in [
         "kafka_controller_kafkacontroller_activecontrollercount 1",
@@ -197,11 +199,11 @@ async fn kafka_metrics_are_exposed_in_both_spellings() {
     let help_texts = page.body.lines().filter_map(|line| line.strip_prefix("# HELP "));
     let help_texts: std::collections::BTreeMap<_, _> =
         help_texts.filter_map(|line| line.split_once(' ')).collect();
-    let undocumented: Vec<_> = names
+    let undocumented_metrics: Vec<_> = names
         .iter()
         .filter(|name| help_texts.get(*name).is_none_or(|help| help.len() < 5))
         .collect();
-    assert!(undocumented.is_empty(), "{undocumented:?} have no HELP");
+    assert!(undocumented_metrics.is_empty(), "{undocumented_metrics:?} have no HELP");
     // The format wants all series of a name together, behind one TYPE line.
     let types: Vec<_> = page.body.lines().filter(|line| line.starts_with("# TYPE")).collect();
     let distinct: std::collections::BTreeSet<_> = types.iter().collect();

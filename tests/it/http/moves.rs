@@ -6,13 +6,13 @@ use super::node::Node;
 
 #[tokio::test]
 async fn decommission_is_planned_started_paused_and_cancelled() {
-    let (node, client) = Node::with_client().await;
+    let (node, client) = Node::start_with_client().await;
     tokio::spawn(node.context.leader.moves.clone().run(node.context.leader.local_controller()));
     let broker = json!({"name": "RegisterBrokerRecord", "fields": {"brokerId": 1}});
     assert_eq!(client.post("/register_broker", &broker.to_string()).await.status, 200);
-    node.write(crate::requests::create_topic("a", 2, 1), 7).await;
-    let idle = client.get("/v1/moves").await;
-    assert_eq!((idle.status, &idle.json()["state"]), (200, &json!("idle")));
+    node.submit_write(crate::requests::create_topic("a", 2, 1), 7).await;
+    let idle_response = client.get("/v1/moves").await;
+    assert_eq!((idle_response.status, &idle_response.json()["state"]), (200, &json!("idle")));
 
     let plan = client.post("/v1/brokers/1/decommission?dry_run=true&throttle=2MB", "").await.json();
     assert_eq!(
@@ -60,7 +60,7 @@ async fn decommission_is_planned_started_paused_and_cancelled() {
         ("POST", "/v1/moves?paused=true", 400, "No decommission or rebalance"),
         ("POST", "/v1/moves", 400, "paused or throttle"),
     ] {
-        let response = client.call(method, path, "").await;
+        let response = client.send_and_validate(method, path, "").await;
         assert!(
             response.status == status && response.json()["error"].to_string().contains(expected),
             "{path}: {response:?}"
@@ -71,7 +71,11 @@ async fn decommission_is_planned_started_paused_and_cancelled() {
         400,
         "a body is not ignored"
     );
-    assert_eq!(client.get("/v1/moves").await.offset(), idle.offset(), "nothing was written");
+    assert_eq!(
+        client.get("/v1/moves").await.metadata_offset(),
+        idle_response.metadata_offset(),
+        "nothing was written"
+    );
 
     assert_eq!(client.post("/v1/brokers/1/decommission?force=true", "").await.status, 200);
     let state = client.get("/v1/moves").await.json();
@@ -94,23 +98,23 @@ async fn decommission_is_planned_started_paused_and_cancelled() {
     assert_eq!(client.get("/v1/moves").await.json()["state"], "paused");
     assert_eq!(client.delete("/v1/brokers/1/decommission", "").await.status, 200);
     let mut state = client.get("/v1/moves").await.json();
-    let last = state["last"].take();
+    let last_operation = state["last"].take();
     assert_eq!(
-        (&last["operation"], &last["is_cancelled"]),
+        (&last_operation["operation"], &last_operation["is_cancelled"]),
         (&json!("decommission of broker 1"), &json!(true))
     );
-    assert_eq!(state, idle.json());
+    assert_eq!(state, idle_response.json());
 }
 
 #[tokio::test]
 async fn replication_factor_change_is_planned_and_cancelled() {
-    let (node, client) = Node::with_client().await;
+    let (node, client) = Node::start_with_client().await;
     tokio::spawn(node.context.leader.moves.clone().run(node.context.leader.local_controller()));
     for id in 1..=3 {
         let broker = json!({"name": "RegisterBrokerRecord", "fields": {"brokerId": id}});
         assert_eq!(client.post("/register_broker", &broker.to_string()).await.status, 200);
     }
-    node.write(crate::requests::create_topic("a", 2, 2), 7).await;
+    node.submit_write(crate::requests::create_topic("a", 2, 2), 7).await;
     let path = |query: &str| format!("/v1/replication-factor?topics=a&{query}");
     let plan = client.post(&path("factor=1&dry_run=true"), "").await.json();
     assert_eq!(
@@ -118,24 +122,32 @@ async fn replication_factor_change_is_planned_and_cancelled() {
         (&json!(2), &json!(2)),
         "{plan}"
     );
-    let refused = client.post(&path("factor=3"), "").await;
+    let refused_response = client.post(&path("factor=3"), "").await;
     assert!(
-        refused.status == 409
-            && refused.json()["error"].to_string().contains("cannot get replication factor 3"),
-        "{refused:?}"
+        refused_response.status == 409
+            && refused_response.json()["error"]
+                .to_string()
+                .contains("cannot get replication factor 3"),
+        "{refused_response:?}"
     );
     assert_eq!(client.get("/v1/moves").await.json()["state"], "idle");
 
-    let started = client.post(&path("factor=3&force=true"), "").await.json();
+    let start_response = client.post(&path("factor=3&force=true"), "").await.json();
     assert_eq!(
-        (&started["state"], &started["operations"][0]),
+        (&start_response["state"], &start_response["operations"][0]),
         (&json!("blocked"), &json!("change of the replication factor of a to 3"))
     );
     assert_eq!(client.delete("/v1/replication-factor?topics=a", "").await.json()["state"], "idle");
 
-    assert_eq!(client.call("PUT", "/v1/policy", "all.replication.factor=2").await.status, 200);
+    assert_eq!(
+        client.send_and_validate("PUT", "/v1/policy", "all.replication.factor=2").await.status,
+        200
+    );
     for query in ["factor=1", "factor=1&dry_run=true", "factor=3"] {
-        let refused = client.post(&path(query), "").await;
-        assert!(refused.json()["error"].to_string().contains("Rule all"), "{query}: {refused:?}");
+        let refused_response = client.post(&path(query), "").await;
+        assert!(
+            refused_response.json()["error"].to_string().contains("Rule all"),
+            "{query}: {refused_response:?}"
+        );
     }
 }

@@ -38,7 +38,7 @@ use super::client::Client;
 pub(super) struct Node {
     pub(super) http: HttpServer,
     pub(super) context: HttpContext,
-    pub(super) published: watch::Sender<Arc<PublishedState>>,
+    pub(super) state_sender: watch::Sender<Arc<PublishedState>>,
 }
 
 impl Node {
@@ -48,7 +48,7 @@ impl Node {
     }
 
     /// The same, and a client of it.
-    pub(super) async fn with_client() -> (Self, Client) {
+    pub(super) async fn start_with_client() -> (Self, Client) {
         let node = Self::start().await;
         let client = Client::connect(node.address()).await;
         (node, client)
@@ -56,9 +56,9 @@ impl Node {
 
     /// The same with other settings.
     pub(super) async fn with_settings(edit: impl FnOnce(&mut Settings)) -> Self {
-        let (context, published) = leader_context(edit).await;
+        let (context, state_sender) = leader_context(edit).await;
         let http = start_server(context.clone()).await;
-        Self { http, context, published }
+        Self { http, context, state_sender }
     }
 
     pub(super) fn address(&self) -> SocketAddr {
@@ -66,12 +66,12 @@ impl Node {
     }
 
     /// Has a request decided as if it had come by frame, and waits until it is committed.
-    pub(super) async fn write<R: WriteRequest>(&self, request: R, version: i16) {
+    pub(super) async fn submit_write<R: WriteRequest>(&self, request: R, version: i16) {
         let api = ApiKey::try_from(R::KEY).expect("a request has an API");
         let (caller, source) = (Arc::new(Caller::internal()), ChangeSource::Kafka(api));
         let reply = self.context.mailbox.submit(erase(request), caller, source, version);
-        let completed = reply.await.expect("the controller runs");
-        let refusal = completed.result.err().map(|(refusal, _)| refusal);
+        let request_result = reply.await.expect("the controller runs");
+        let refusal = request_result.result.err().map(|(refusal, _)| refusal);
         assert_eq!(refusal, None);
     }
 }
@@ -88,52 +88,53 @@ pub(super) async fn start_server(context: HttpContext) -> HttpServer {
 pub(super) async fn leader_context(
     edit: impl FnOnce(&mut Settings),
 ) -> (HttpContext, watch::Sender<Arc<PublishedState>>) {
-    let settings = settings(edit);
+    let settings = test_settings(edit);
     let (events, receiver) = mpsc::unbounded_channel();
-    let quorum = view(&settings, true);
+    let quorum = quorum_view(&settings, true);
     let log = Arc::new(MemoryLog::default());
     let tail = MetadataLog::new(0, [], Arc::clone(&log) as Arc<dyn LogHistory>);
-    let initial = PublishedState { quorum, log: tail, ..PublishedState::default() };
-    let (published, state_receiver) = watch::channel(Arc::new(initial));
-    let raft = MemoryQuorum { published: published.clone(), events: Mutex::new(events), log };
+    let initial_state = PublishedState { quorum, log: tail, ..PublishedState::default() };
+    let (state_sender, state_receiver) = watch::channel(Arc::new(initial_state));
+    let raft = MemoryQuorum { state_sender: state_sender.clone(), events: Mutex::new(events), log };
     let raft = Arc::new(raft);
     let (controller, handle) =
         start_controller(&settings, Arc::clone(&raft) as Arc<dyn RaftClient>, receiver);
-    raft.send_event(QuorumEvent::Voters(vec![voter()]));
+    raft.send_event(QuorumEvent::Voters(vec![test_voter()]));
     raft.send_event(QuorumEvent::Leading { epoch: 1, image: Default::default() });
-    let context = context(settings, handle, state_receiver, Arc::new(NoLeader));
+    let context = http_context(settings, handle, state_receiver, Arc::new(NoLeader));
     tokio::spawn(controller.with_observers(Arc::clone(context.feed.observers())).run());
-    let mut activated = context.published.clone();
+    let mut activation_receiver = context.published.clone();
     let is_activated =
         |state: &Arc<PublishedState>| state.image.features().metadata_version().is_some();
-    activated.wait_for(is_activated).await.expect("the controller activates");
-    (context, published)
+    activation_receiver.wait_for(is_activated).await.expect("the controller activates");
+    (context, state_sender)
 }
 
 /// The context of a node that follows, with this way to its leader. Nothing moves its state by itself.
 pub(super) fn follower_context(
     remote_leader: Arc<dyn RemoteLeader>,
 ) -> (HttpContext, watch::Sender<Arc<PublishedState>>) {
-    follower_context_with(remote_leader, |_| {})
+    follower_context_with_settings(remote_leader, |_| {})
 }
 
 /// The same with other settings.
-pub(super) fn follower_context_with(
+pub(super) fn follower_context_with_settings(
     remote_leader: Arc<dyn RemoteLeader>,
     edit: impl FnOnce(&mut Settings),
 ) -> (HttpContext, watch::Sender<Arc<PublishedState>>) {
-    let settings = settings(edit);
+    let settings = test_settings(edit);
     let (events, receiver) = mpsc::unbounded_channel();
-    let initial = PublishedState { quorum: view(&settings, false), ..PublishedState::default() };
-    let (published, state_receiver) = watch::channel(Arc::new(initial));
+    let initial_state =
+        PublishedState { quorum: quorum_view(&settings, false), ..PublishedState::default() };
+    let (state_sender, state_receiver) = watch::channel(Arc::new(initial_state));
     let (log, events) = (Arc::default(), Mutex::new(events));
-    let raft = MemoryQuorum { published: published.clone(), events, log };
+    let raft = MemoryQuorum { state_sender: state_sender.clone(), events, log };
     let (controller, handle) = start_controller(&settings, Arc::new(raft), receiver);
     tokio::spawn(controller.run());
-    (context(settings, handle, state_receiver, remote_leader), published)
+    (http_context(settings, handle, state_receiver, remote_leader), state_sender)
 }
 
-fn settings(edit: impl FnOnce(&mut Settings)) -> Settings {
+fn test_settings(edit: impl FnOnce(&mut Settings)) -> Settings {
     let mut settings = Settings {
         cluster_id: "a cluster".to_owned(),
         yakt_http_listeners: vec![HttpListener::plain("127.0.0.1", 0)],
@@ -158,19 +159,19 @@ fn start_controller(
     ControllerLoop::new(controller, Arc::new(SystemClock::new()), raft_client, events)
 }
 
-fn context(
+fn http_context(
     settings: Settings,
     mailbox: ControllerHandle,
-    published: watch::Receiver<Arc<PublishedState>>,
+    state_receiver: watch::Receiver<Arc<PublishedState>>,
     remote_leader: Arc<dyn RemoteLeader>,
 ) -> HttpContext {
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
     let fetch_server =
-        FetchServer::new(published.clone(), Arc::clone(&clock), &settings.cluster_id, 2_000);
+        FetchServer::new(state_receiver.clone(), Arc::clone(&clock), &settings.cluster_id, 2_000);
     let settings = Arc::new(settings);
     let leader = LeaderRouter {
         moves: MoveService::new(Arc::clone(&clock), None),
-        published: published.clone(),
+        published: state_receiver.clone(),
         mailbox: Arc::new(mailbox.clone()),
         quorum: Arc::new(NoLeader),
         remote_leader,
@@ -179,13 +180,13 @@ fn context(
     let metrics = Arc::new(Metrics::default());
     let health = Arc::new(HealthMonitor::new(
         fetch_server.clone(),
-        published.clone(),
+        state_receiver.clone(),
         Arc::clone(&settings),
         Arc::clone(&clock),
         Arc::clone(&metrics),
     ));
     HttpContext {
-        published,
+        published: state_receiver,
         feed: fetch_server,
         leader,
         mailbox,
@@ -197,26 +198,26 @@ fn context(
     }
 }
 
-fn voter() -> Voter {
+fn test_voter() -> Voter {
     let endpoint =
         Endpoint { name: "CONTROLLER".to_owned(), host: "127.0.0.1".to_owned(), port: 9093 };
     Voter { id: BrokerId(3000), directory_id: Uuid::from_u128(3000), endpoints: vec![endpoint] }
 }
 
-fn view(settings: &Settings, is_leader: bool) -> QuorumView {
+fn quorum_view(settings: &Settings, is_leader: bool) -> QuorumView {
     QuorumView {
         node_id: settings.node_id.0,
         epoch: 1,
         leader: Some(BrokerId(if is_leader { settings.node_id.0 } else { 3001 })),
         active: is_leader,
-        voters: Arc::new(vec![voter()]),
+        voters: Arc::new(vec![test_voter()]),
         ..QuorumView::default()
     }
 }
 
 /// The quorum.
 struct MemoryQuorum {
-    published: watch::Sender<Arc<PublishedState>>,
+    state_sender: watch::Sender<Arc<PublishedState>>,
     events: Mutex<mpsc::UnboundedSender<QuorumEvent>>,
     log: Arc<MemoryLog>,
 }
@@ -228,13 +229,20 @@ struct MemoryLog(Mutex<Vec<LoggedBatch>>);
 impl MemoryLog {
     fn batches_after(&self, offset: i64) -> Vec<LoggedBatch> {
         let log = self.0.lock().expect("no test panics with it");
-        log.iter().filter(|logged| logged.batch.next_offset() > offset).cloned().collect()
+        log.iter()
+            .filter(|logged_batch| logged_batch.batch.next_offset() > offset)
+            .cloned()
+            .collect()
     }
 }
 
 impl LogHistory for MemoryLog {
     fn read(&self, offset: i64, bytes_max: usize) -> anyhow::Result<Vec<Batch>> {
-        Ok(self.logged(offset, bytes_max)?.into_iter().map(|logged| logged.batch).collect())
+        Ok(self
+            .logged(offset, bytes_max)?
+            .into_iter()
+            .map(|logged_batch| logged_batch.batch)
+            .collect())
     }
     /// One after another, so that a reader needs several requests.
     fn logged(&self, offset: i64, _bytes_max: usize) -> anyhow::Result<Vec<LoggedBatch>> {
@@ -245,21 +253,22 @@ impl LogHistory for MemoryLog {
     }
     fn back(&self, offset: i64, _bytes: u64) -> i64 {
         let log = self.batches_after(-1);
-        let before = log.iter().rev().find(|logged| logged.batch.base_offset() < offset);
-        before.map_or(0, |logged| logged.batch.base_offset())
+        let previous_batch =
+            log.iter().rev().find(|logged_batch| logged_batch.batch.base_offset() < offset);
+        previous_batch.map_or(0, |logged_batch| logged_batch.batch.base_offset())
     }
     fn offset_for_time(&self, time: i64) -> anyhow::Result<Option<i64>> {
         let log = self.batches_after(-1);
         Ok(log
             .iter()
-            .find(|logged| logged.batch.time() >= time)
-            .map(|logged| logged.batch.base_offset()))
+            .find(|logged_batch| logged_batch.batch.time() >= time)
+            .map(|logged_batch| logged_batch.batch.base_offset()))
     }
     fn first_offset(&self) -> i64 {
         0
     }
-    fn state(&self, after: i64, _last: i64) -> anyhow::Result<Option<Image>> {
-        Ok((after < 0).then(Image::default))
+    fn state(&self, after_offset: i64, _last: i64) -> anyhow::Result<Option<Image>> {
+        Ok((after_offset < 0).then(Image::default))
     }
     fn oldest_state(&self) -> i64 {
         0
@@ -274,10 +283,11 @@ impl MemoryQuorum {
 
 impl RaftClient for MemoryQuorum {
     fn propose(&self, proposal: Proposal) {
-        let Proposal { batch, sessionless, origins, .. } = proposal.clone();
-        let logged = LoggedBatch { batch: batch.clone(), sessionless, origins };
-        self.log.0.lock().expect("no test panics with it").push(logged);
-        self.published.send_modify(|state| {
+        let Proposal { batch, sessionless: sessionless_brokers, origins, .. } = proposal.clone();
+        let logged_batch =
+            LoggedBatch { batch: batch.clone(), sessionless: sessionless_brokers, origins };
+        self.log.0.lock().expect("no test panics with it").push(logged_batch);
+        self.state_sender.send_modify(|state| {
             let (image, mut tail) = (proposal.after.clone(), state.log.clone());
             tail.push(batch);
             *state = Arc::new(PublishedState { image, log: tail, ..PublishedState::clone(state) });
@@ -286,7 +296,7 @@ impl RaftClient for MemoryQuorum {
         self.send_event(QuorumEvent::Outcome { ticket, outcome });
     }
     fn barrier(&self, epoch: i32) {
-        let image = Some(self.published.borrow().image.clone());
+        let image = Some(self.state_sender.borrow().image.clone());
         self.send_event(QuorumEvent::Barrier { epoch, image });
     }
     fn resign(&self, _epoch: i32) {}

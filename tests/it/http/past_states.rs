@@ -33,11 +33,11 @@ impl History {
         let client = Client::connect(node.address()).await;
         let mut offsets = Vec::new();
         for name in (0..10).map(|number| format!("t{number}")) {
-            offsets.push(client.create_topic(&name).await.offset());
-            node.write(requests::set_config(TOPIC, &name, "retention.ms", "1000"), 1).await;
+            offsets.push(client.create_topic(&name).await.metadata_offset());
+            node.submit_write(requests::set_config(TOPIC, &name, "retention.ms", "1000"), 1).await;
         }
         let mut context = node.context.clone();
-        let bytes_max = bytes_max(node.published.borrow().image.estimated_bytes());
+        let bytes_max = bytes_max(node.state_sender.borrow().image.estimated_bytes());
         let settings = Settings::clone(&context.settings);
         context.settings =
             Arc::new(Settings { yakt_history_memory_bytes: bytes_max as i64, ..settings });

@@ -6,7 +6,7 @@ use serde_json::Value;
 #[track_caller]
 pub(super) fn check_response(document: &Value, method: &str, path: &str, status: u16, body: &str) {
     let path = path.split('?').next().unwrap_or_default();
-    let operation = &operation(document, path)[method.to_ascii_lowercase()];
+    let operation = &find_path_entry(document, path)[method.to_ascii_lowercase()];
     let content = if status == 200 {
         &operation["responses"]["200"]["content"]
     } else {
@@ -20,13 +20,13 @@ pub(super) fn check_response(document: &Value, method: &str, path: &str, status:
         return;
     };
     let value = serde_json::from_str(body).unwrap_or_else(|error| panic!("{error}: {body}"));
-    if let Err(reason) = check(document, schema, &value) {
+    if let Err(reason) = check_against_schema(document, schema, &value) {
         panic!("{method} {path} {status}: {reason} in {body}");
     }
 }
 
 /// The document's entry for a path, whose parameters are in braces.
-fn operation<'a>(document: &'a Value, path: &str) -> &'a Value {
+fn find_path_entry<'a>(document: &'a Value, path: &str) -> &'a Value {
     let is_match = |pattern: &str| {
         let (parts, segments) = (pattern.split('/'), path.split('/'));
         parts.clone().count() == segments.clone().count()
@@ -36,29 +36,31 @@ fn operation<'a>(document: &'a Value, path: &str) -> &'a Value {
     paths.iter().find(|(pattern, _)| is_match(pattern)).map_or(&Value::Null, |(_, entry)| entry)
 }
 
-fn check(document: &Value, schema: &Value, value: &Value) -> Result<(), String> {
+fn check_against_schema(document: &Value, schema: &Value, value: &Value) -> Result<(), String> {
     if let Some(target) = schema["$ref"].as_str() {
         let target = document.pointer(&target[1..]).expect("references lead somewhere");
-        return check(document, target, value);
+        return check_against_schema(document, target, value);
     }
     for (keyword, needs_all) in [("oneOf", false), ("anyOf", false), ("allOf", true)] {
         let Some(choices) = schema[keyword].as_array() else {
             continue;
         };
-        let match_count =
-            choices.iter().filter(|choice| check(document, choice, value).is_ok()).count();
+        let match_count = choices
+            .iter()
+            .filter(|choice| check_against_schema(document, choice, value).is_ok())
+            .count();
         if (needs_all && match_count < choices.len()) || match_count == 0 {
             return Err(format!("{value} fits {match_count} of {keyword} {schema}"));
         }
     }
     check_type(&schema["type"], value)?;
-    if let Some(allowed) = schema["enum"].as_array()
-        && !allowed.contains(value)
+    if let Some(allowed_values) = schema["enum"].as_array()
+        && !allowed_values.contains(value)
     {
-        return Err(format!("{value} is none of {allowed:?}"));
+        return Err(format!("{value} is none of {allowed_values:?}"));
     }
     if let Some(items) = value.as_array() {
-        items.iter().try_for_each(|item| check(document, &schema["items"], item))?;
+        items.iter().try_for_each(|item| check_against_schema(document, &schema["items"], item))?;
     }
     if let Some(fields) = value.as_object() {
         for name in schema["required"].as_array().into_iter().flatten() {
@@ -70,7 +72,7 @@ fn check(document: &Value, schema: &Value, value: &Value) -> Result<(), String> 
             let field_schema =
                 schema["properties"].get(name).or_else(|| schema.get("additionalProperties"));
             match field_schema {
-                Some(field_schema) => check(document, field_schema, field)
+                Some(field_schema) => check_against_schema(document, field_schema, field)
                     .map_err(|reason| format!("{name}: {reason}"))?,
                 None if schema["properties"].is_object() => {
                     return Err(format!("{name} is not in the document"));
@@ -109,13 +111,15 @@ fn schema_check_rejects_invalid_values() {
         "properties": {"n": {"type": "integer"}, "s": {"type": ["string", "null"], "enum": ["x", null]}},
     }}}});
     let schema = serde_json::json!({"type": "array", "items": {"$ref": "#/components/schemas/A"}});
-    let valid = [r#"[]"#, r#"[{"n": 1}]"#, r#"[{"n": 1, "s": "x"}, {"n": 2, "s": null}]"#];
-    let invalid =
+    let valid_values = [r#"[]"#, r#"[{"n": 1}]"#, r#"[{"n": 1, "s": "x"}, {"n": 2, "s": null}]"#];
+    let invalid_values =
         [r#"{}"#, r#"[{}]"#, r#"[{"n": 1.5}]"#, r#"[{"n": 1, "s": "y"}]"#, r#"[{"n": 1, "t": 1}]"#];
-    for (text, is_valid) in
-        valid.map(|text| (text, true)).into_iter().chain(invalid.map(|text| (text, false)))
+    for (text, is_valid) in valid_values
+        .map(|text| (text, true))
+        .into_iter()
+        .chain(invalid_values.map(|text| (text, false)))
     {
         let value = serde_json::from_str(text).expect("JSON");
-        assert_eq!(check(&document, &schema, &value).is_ok(), is_valid, "{text}");
+        assert_eq!(check_against_schema(&document, &schema, &value).is_ok(), is_valid, "{text}");
     }
 }

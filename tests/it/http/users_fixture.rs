@@ -20,7 +20,7 @@ pub(super) const AUTHORIZED: &str = "\
     org.apache.kafka.common.security.plain.PlainLoginModule required username=root password=r user_root=r user_nobody=n;\n";
 
 /// Settings of these lines. HTTP listens on a port of loopback, if they say nothing else.
-pub(super) fn settings(lines: &str) -> Settings {
+pub(super) fn settings_from_lines(lines: &str) -> Settings {
     let text = format!(
         "listeners=CONTROLLER://127.0.0.1:9093\ncontroller.listener.names=CONTROLLER\n\
          yakt.http.listeners=http://127.0.0.1:0\n{lines}"
@@ -39,14 +39,19 @@ pub(super) fn basic_auth(user: &str, password: &str) -> String {
 /// Gives a user a password, or another one.
 pub(super) async fn set_password(node: &Node, user: &str, password: &str) {
     let salt = b"a salt";
-    let salted = ScramHash::Sha256.salted_password(password.as_bytes(), salt, 4_096);
-    node.write(requests::set_password(user, salt, &salted), 0).await;
+    let salted_password = ScramHash::Sha256.salted_password(password.as_bytes(), salt, 4_096);
+    node.submit_write(requests::set_password(user, salt, &salted_password), 0).await;
 }
 
 /// Allows a user something with a topic, or with the cluster.
-pub(super) async fn allow(node: &Node, user: &str, operation: AclOperation, topic: Option<&str>) {
+pub(super) async fn allow_operation(
+    node: &Node,
+    user: &str,
+    operation: AclOperation,
+    topic: Option<&str>,
+) {
     let resource = topic.map_or((CLUSTER, "kafka-cluster"), |topic| (TOPIC, topic));
     let principal = format!("User:{user}");
     let entry = requests::create_acl(resource, &principal, operation as i8, ALLOW);
-    node.write(entry, 3).await;
+    node.submit_write(entry, 3).await;
 }

@@ -8,13 +8,13 @@ use yakt::ids::{BrokerId, DivergedBroker, Endpoint, Uuid};
 use yakt::rules::authorize::AclOperation;
 use yakt::sockets::host_name;
 
-use super::client::{Client, send_raw, topic};
+use super::client::{Client, create_topic_body, send_raw_request};
 use super::node::Node;
-use super::users_fixture::{AUTHORIZED, allow, set_password, settings};
+use super::users_fixture::{AUTHORIZED, allow_operation, set_password, settings_from_lines};
 
 #[tokio::test]
-async fn resources_are_read() {
-    let (_node, client) = Node::with_client().await;
+async fn v1_routes_return_cluster_resources() {
+    let (_node, client) = Node::start_with_client().await;
     let broker = json!({"name": "RegisterBrokerRecord", "fields":
         {"brokerId": 1, "brokerHost": "h", "brokerPort": 9092, "rackId": "r"}});
     assert_eq!(client.post("/register_broker", &broker.to_string()).await.status, 200);
@@ -24,7 +24,7 @@ async fn resources_are_read() {
 
     let quorum = client.get("/v1/quorum").await;
     assert_eq!(quorum.json()["leader"], 3000);
-    assert_eq!(quorum.json()["high_watermark"], quorum.offset());
+    assert_eq!(quorum.json()["high_watermark"], quorum.metadata_offset());
     let voter = quorum.json()["voters"][0].clone();
     assert_eq!(
         (&voter["id"], &voter["lag"], &voter["endpoint"]["port"]),
@@ -80,7 +80,7 @@ async fn resources_are_read() {
 
 #[tokio::test]
 async fn long_lists_are_paginated() {
-    let (_node, client) = Node::with_client().await;
+    let (_node, client) = Node::start_with_client().await;
     let post = async |path: &str, name: &str, fields: Value| {
         let response =
             client.post(path, &json!({"name": name, "fields": fields}).to_string()).await;
@@ -114,9 +114,12 @@ async fn long_lists_are_paginated() {
     let page = client.get("/v1/topics/a?from=1&limit=1").await.json();
     assert_eq!((&page["partitions"][0]["partition"], &page["next"]), (&json!(1), &json!(2)));
     assert_eq!((&page["partition_count"], &page["unwell_count"]), (&json!(3), &json!(0)));
-    let unhealthy = client.get("/v1/topics/a?unwell=true").await.json();
-    assert_eq!((&unhealthy["partitions"], &unhealthy["next"]), (&json!([]), &json!(null)));
-    assert_eq!(client.get("/v1/topics/a?unhealthy=true").await.json(), unhealthy);
+    let unhealthy_page = client.get("/v1/topics/a?unwell=true").await.json();
+    assert_eq!(
+        (&unhealthy_page["partitions"], &unhealthy_page["next"]),
+        (&json!([]), &json!(null))
+    );
+    assert_eq!(client.get("/v1/topics/a?unhealthy=true").await.json(), unhealthy_page);
     assert_eq!(client.get("/v1/topics/a?unwell=yes").await.status, 400);
     let full_topic = client.get("/v1/topics/a").await.json();
     assert_eq!(full_topic["partitions"].as_array().map(Vec::len), Some(3));
@@ -125,11 +128,11 @@ async fn long_lists_are_paginated() {
 
 #[tokio::test]
 async fn health_follows_the_quorum() {
-    let (node, client) = Node::with_client().await;
+    let (node, client) = Node::start_with_client().await;
     for path in ["/healthz", "/readyz"] {
         assert_eq!(client.get(path).await.status, 200, "{path}");
     }
-    node.published.send_modify(|state| {
+    node.state_sender.send_modify(|state| {
         let quorum = &mut Arc::make_mut(state).quorum;
         (quorum.leader, quorum.active) = (None, false);
     });
@@ -137,29 +140,33 @@ async fn health_follows_the_quorum() {
     assert_eq!((unready.status, unready.header("Retry-After")), (503, Some("1")));
     assert_eq!(client.get("/healthz").await.status, 200);
     assert_eq!(client.get("/get_node_info").await.json()["leader"], json!(null));
-    let refused = client.create_topic("x").await;
-    assert_eq!((refused.status, refused.header("Retry-After")), (503, Some("1")), "{refused:?}");
+    let refused_response = client.create_topic("x").await;
+    assert_eq!(
+        (refused_response.status, refused_response.header("Retry-After")),
+        (503, Some("1")),
+        "{refused_response:?}"
+    );
 }
 
 #[tokio::test]
 async fn health_problems_have_stable_names() {
-    let (node, client) = Node::with_client().await;
-    let healthy = client.get("/v1/health").await.json();
+    let (node, client) = Node::start_with_client().await;
+    let healthy_report = client.get("/v1/health").await.json();
     let expected =
         json!({"status": "healthy", "node_id": 3000, "is_complete": true, "problems": []});
-    assert_eq!(healthy, expected);
+    assert_eq!(healthy_report, expected);
 
     let broker = json!({"name": "RegisterBrokerRecord", "fields": {"brokerId": 1}}).to_string();
-    let registered = client.post("/register_broker", &broker).await.json();
+    let registration = client.post("/register_broker", &broker).await.json();
     assert_eq!(client.create_topic("a").await.status, 200);
     let topic = client.post("/get_topic_by_name", r#"{"topic_name": "a"}"#).await.json();
     let partition = json!({"name": "PartitionRecord", "fields":
         {"partitionId": 0, "topicUUID": topic["fields"]["topicUUID"], "replicas": [1]}});
     assert_eq!(client.post("/create_partition", &partition.to_string()).await.status, 200);
     let fence = json!({"name": "RegistrationChangeBrokerRecord", "fields":
-        {"brokerId": registered["internalUUID"], "brokerStatus": "FENCED"}});
-    let fenced = client.post("/register_broker_change", &fence.to_string()).await;
-    assert_eq!(fenced.status, 200, "{fenced:?}");
+        {"brokerId": registration["internalUUID"], "brokerStatus": "FENCED"}});
+    let fence_response = client.post("/register_broker_change", &fence.to_string()).await;
+    assert_eq!(fence_response.status, 200, "{fence_response:?}");
     node.context.metrics.disk_free_bytes.set(1 << 20);
     let health = client.get("/v1/health").await.json();
     let problems = health["problems"].as_array().expect("problems");
@@ -181,7 +188,7 @@ async fn health_problems_have_stable_names() {
 
 #[tokio::test]
 async fn unknown_routes_and_wrong_methods_are_reported_in_json() {
-    let (_node, client) = Node::with_client().await;
+    let (_node, client) = Node::start_with_client().await;
     for (method, path, status) in [
         ("GET", "/nope", 404),
         ("POST", "/v1", 404),
@@ -191,7 +198,7 @@ async fn unknown_routes_and_wrong_methods_are_reported_in_json() {
         ("GET", "/v1/topics?limit=1&limit=2", 400),
         ("GET", "/v1/topics/%FF", 400),
     ] {
-        let response = client.call(method, path, "").await;
+        let response = client.send_and_validate(method, path, "").await;
         assert_eq!(response.status, status, "{method} {path}");
         assert!(response.json()["error"].is_string());
     }
@@ -199,18 +206,19 @@ async fn unknown_routes_and_wrong_methods_are_reported_in_json() {
 
 #[tokio::test]
 async fn cross_origin_requests_are_rejected() {
-    let advertised =
+    let advertised_endpoint =
         Endpoint { name: "CONTROLLER".to_owned(), host: "node1.example".to_owned(), port: 9093 };
     let node =
-        Node::with_settings(|settings| settings.advertised_listeners = vec![advertised]).await;
+        Node::with_settings(|settings| settings.advertised_listeners = vec![advertised_endpoint])
+            .await;
     let address = node.address();
-    let body = topic("x");
+    let body = create_topic_body("x");
     let foreign_origin = [("Origin", "http://evil.example")];
-    let response = send_raw(address, "POST", "/create_topic", &foreign_origin, &body).await;
+    let response = send_raw_request(address, "POST", "/create_topic", &foreign_origin, &body).await;
     assert_eq!(response.status, 403, "{response:?}");
     let own_origin = format!("http://{address}");
     let response =
-        send_raw(address, "POST", "/create_topic", &[("Origin", &own_origin)], &body).await;
+        send_raw_request(address, "POST", "/create_topic", &[("Origin", &own_origin)], &body).await;
     assert_eq!(response.status, 200, "{response:?}");
 
     // A site's own name may lead here: its pages are at home then. Programs are no pages.
@@ -225,20 +233,23 @@ async fn cross_origin_requests_are_rejected() {
     ] {
         let origin = format!("http://{host}");
         let page = [("Host", host.as_str()), ("Origin", &origin)];
-        let response = send_raw(address, "POST", "/create_topic", &page, &body).await;
+        let response = send_raw_request(address, "POST", "/create_topic", &page, &body).await;
         assert_eq!(response.status, status, "{host}: {response:?}");
-        assert_eq!(send_raw(address, "POST", "/create_topic", &page[..1], &body).await.status, 400);
+        assert_eq!(
+            send_raw_request(address, "POST", "/create_topic", &page[..1], &body).await.status,
+            400
+        );
     }
     let page = [("Host", "evil.example")];
-    assert_eq!(send_raw(address, "GET", "/v1/snapshots/x", &page, "").await.status, 403);
-    assert_eq!(send_raw(address, "GET", "/v1/snapshots/x", &[], "").await.status, 404);
+    assert_eq!(send_raw_request(address, "GET", "/v1/snapshots/x", &page, "").await.status, 403);
+    assert_eq!(send_raw_request(address, "GET", "/v1/snapshots/x", &[], "").await.status, 404);
 }
 
 #[tokio::test]
 async fn console_assets_are_cacheable() {
     let node = Node::start().await;
     let get = async |path: &str, headers: &[(&str, &str)]| {
-        send_raw(node.address(), "GET", path, headers, "").await
+        send_raw_request(node.address(), "GET", path, headers, "").await
     };
     let page = get("/", &[]).await;
     assert_eq!(page.header("cache-control"), Some("no-cache"));
@@ -246,11 +257,11 @@ async fn console_assets_are_cacheable() {
     assert_eq!(get("/", &if_none_match).await.status, 304);
     let script =
         page.body.split('"').find(|part| part.starts_with("/console/main.js")).expect("a link");
-    let plain = get(script, &[("Accept-Encoding", "gzip, deflate;q=0")]).await;
-    assert_eq!(plain.header("cache-control"), Some("max-age=31536000, immutable"));
-    assert_eq!(plain.header("content-encoding"), None);
-    let compressed = get(script, &[("Accept-Encoding", "gzip, deflate, br")]).await;
-    assert_eq!(compressed.header("content-encoding"), Some("deflate"));
+    let plain_response = get(script, &[("Accept-Encoding", "gzip, deflate;q=0")]).await;
+    assert_eq!(plain_response.header("cache-control"), Some("max-age=31536000, immutable"));
+    assert_eq!(plain_response.header("content-encoding"), None);
+    let compressed_response = get(script, &[("Accept-Encoding", "gzip, deflate, br")]).await;
+    assert_eq!(compressed_response.header("content-encoding"), Some("deflate"));
     let other_release_script = get("/console/main.js?0123", &[]).await;
     assert_eq!(other_release_script.header("cache-control"), Some("no-cache"));
 }
@@ -258,36 +269,39 @@ async fn console_assets_are_cacheable() {
 /// A page whose site's name was made to lead here asks without an `Origin`: its browser takes it for this node's.
 #[tokio::test]
 async fn browser_request_with_unknown_host_is_rejected() {
-    let (node, client) = Node::with_client().await;
+    let (node, client) = Node::start_with_client().await;
     let mut paths = vec!["/".to_owned(), "/console/main.js".to_owned()];
-    paths.extend(client.reading_routes());
+    paths.extend(client.read_routes());
     assert!(paths.len() > 20, "{paths:?}");
     for path in paths {
         let page = [("Host", "a-page.example:5012"), ("Accept-Language", "de")];
-        let refused = send_raw(node.address(), "GET", &path, &page, "").await;
-        assert_eq!(refused.status, 403, "{path}: {refused:?}");
-        assert!(refused.body.contains("is not a known name of this node"), "{refused:?}");
+        let refused_response = send_raw_request(node.address(), "GET", &path, &page, "").await;
+        assert_eq!(refused_response.status, 403, "{path}: {refused_response:?}");
+        assert!(
+            refused_response.body.contains("is not a known name of this node"),
+            "{refused_response:?}"
+        );
     }
     // Prometheus calls it by the name of a service, and people in a browser by localhost.
     let scrape = [("Host", "kafka-yakt.data.svc:5012"), ("User-Agent", "Prometheus/3.5.0")];
-    assert_eq!(send_raw(node.address(), "GET", "/metrics", &scrape, "").await.status, 200);
+    assert_eq!(send_raw_request(node.address(), "GET", "/metrics", &scrape, "").await.status, 200);
     let browser = [("Host", "localhost:5012"), ("Accept-Language", "de")];
-    assert_eq!(send_raw(node.address(), "GET", "/v1/acls", &browser, "").await.status, 200);
+    assert_eq!(send_raw_request(node.address(), "GET", "/v1/acls", &browser, "").await.status, 200);
 }
 
 /// The document has all routes: one that may write either knows the parameter or refuses it.
 #[tokio::test]
 async fn dry_run_changes_nothing_on_any_route() {
-    let (node, client) = Node::with_client().await;
-    let end = || node.published.borrow().image.end_offset();
-    let mut refused = 0;
-    for (method, path, body) in client.writing_routes() {
-        let before = end();
+    let (node, client) = Node::start_with_client().await;
+    let end = || node.state_sender.borrow().image.end_offset();
+    let mut refused_count = 0;
+    for (method, path, body) in client.write_routes() {
+        let end_before = end();
         let path = path + "?dry_run=true";
-        let response = send_raw(node.address(), &method, &path, &[], &body).await;
-        assert_eq!(end(), before, "{method} {path}: {response:?}");
+        let response = send_raw_request(node.address(), &method, &path, &[], &body).await;
+        assert_eq!(end(), end_before, "{method} {path}: {response:?}");
         match response.status {
-            400 if response.body.contains("has no dry run") => refused += 1,
+            400 if response.body.contains("has no dry run") => refused_count += 1,
             _ => assert!(
                 [
                     "/v1/snapshots",
@@ -308,9 +322,12 @@ async fn dry_run_changes_nothing_on_any_route() {
             ),
         }
     }
-    assert_eq!(refused, 10, "all of the original endpoints that write, in each spelling");
-    assert_eq!(client.post("/create_topic?dryRun=true", &topic("x")).await.status, 400);
-    assert_eq!(client.post("/create_topic?dry_run=false&_=1", &topic("x")).await.status, 200);
+    assert_eq!(refused_count, 10, "all of the original endpoints that write, in each spelling");
+    assert_eq!(client.post("/create_topic?dryRun=true", &create_topic_body("x")).await.status, 400);
+    assert_eq!(
+        client.post("/create_topic?dry_run=false&_=1", &create_topic_body("x")).await.status,
+        200
+    );
     assert_eq!(client.get("/v1/snapshots?at=-2h").await.status, 400, "it has no past");
 }
 
@@ -323,14 +340,17 @@ async fn snapshot_download_reports_its_end_offset() {
     let result = snapshot_file::write(&folder.path().join(id.file_name()), id, &head, 30, []);
     result.expect("it is written");
     let snapshot = Arc::new(Snapshot::open(folder.path(), id).expect("it is there"));
-    node.published.send_modify(|state| Arc::make_mut(state).snapshots = Arc::new(vec![snapshot]));
+    node.state_sender
+        .send_modify(|state| Arc::make_mut(state).snapshots = Arc::new(vec![snapshot]));
     // It may have been replaced since the client read the list.
     drop(folder);
     let path = format!("/v1/snapshots/{id}");
-    let response = send_raw(node.address(), "GET", &path, &[], "").await;
-    assert_eq!((response.status, response.offset()), (200, 5));
+    let response = send_raw_request(node.address(), "GET", &path, &[], "").await;
+    assert_eq!((response.status, response.metadata_offset()), (200, 5));
     assert_eq!(response.header("YAKt-Time"), Some("1234"));
-    assert!(send_raw(node.address(), "GET", "/healthz", &[], "").await.offset() > 5);
+    assert!(
+        send_raw_request(node.address(), "GET", "/healthz", &[], "").await.metadata_offset() > 5
+    );
 }
 
 #[tokio::test]
@@ -343,7 +363,7 @@ async fn voter_with_new_directory_id_is_unready() {
     for (directory_id, status) in
         [(Uuid::from_u128(99), 503), (node.context.settings.directory_id, 200)]
     {
-        node.published.send_modify(|state| {
+        node.state_sender.send_modify(|state| {
             Arc::make_mut(&mut Arc::make_mut(state).quorum.voters)[0].directory_id = directory_id;
         });
         let response = client.get("/readyz").await;
@@ -354,7 +374,7 @@ async fn voter_with_new_directory_id_is_unready() {
 
 #[tokio::test]
 async fn diverged_broker_makes_quorum_unready() {
-    let (node, client) = Node::with_client().await;
+    let (node, client) = Node::start_with_client().await;
     assert_eq!(client.get("/readyz").await.status, 200);
     let (broker, directory_id) = (BrokerId(1), Uuid::from_u128(1));
     let diverged_broker = DivergedBroker {
@@ -377,14 +397,17 @@ async fn diverged_broker_makes_quorum_unready() {
 
 #[tokio::test]
 async fn lists_support_search_paging_and_csv() {
-    let node = Node::with_settings(|config| *config = settings(AUTHORIZED)).await;
+    let node = Node::with_settings(|config| *config = settings_from_lines(AUTHORIZED)).await;
     let client = Client::connect(node.address()).await;
     for name in ["b", "=a"] {
         set_password(&node, name, "p").await;
-        allow(&node, name, AclOperation::Describe, None).await;
+        allow_operation(&node, name, AclOperation::Describe, None).await;
     }
-    let first = client.get("/v1/users?limit=1").await.json();
-    assert_eq!((first["users"].as_array().map(Vec::len), &first["next"]), (Some(1), &json!(1)));
+    let first_page = client.get("/v1/users?limit=1").await.json();
+    assert_eq!(
+        (first_page["users"].as_array().map(Vec::len), &first_page["next"]),
+        (Some(1), &json!(1))
+    );
     let users = client.get("/v1/users?q=%3DA").await.json();
     assert_eq!((&users["users"][0]["user"], &users["next"]), (&json!("=a"), &json!(null)));
     let acls = client.get("/v1/acls?q=user:b").await.json();
@@ -395,7 +418,7 @@ async fn lists_support_search_paging_and_csv() {
     }
 
     let get = async |path: &str, headers: &[(&str, &str)]| {
-        send_raw(node.address(), "GET", path, headers, "").await
+        send_raw_request(node.address(), "GET", path, headers, "").await
     };
     let csv = get("/v1/acls?format=csv&limit=1", &[]).await;
     assert!(csv.header("content-type").is_some_and(|value| value.starts_with("text/csv")));
@@ -412,11 +435,15 @@ async fn lists_support_search_paging_and_csv() {
 /// Generated clients send none, and servers between may drop it.
 #[tokio::test]
 async fn delete_needs_no_body() {
-    let (_node, client) = Node::with_client().await;
+    let (_node, client) = Node::start_with_client().await;
     let broker = json!({"name": "RegisterBrokerRecord", "fields": {"brokerId": 1}}).to_string();
     let id = client.post("/register_broker", &broker).await.json()["internalUUID"].clone();
     let path = format!("/unregister_broker?brokerId={}", id.as_str().expect("an id"));
     assert_eq!(client.delete(&path, "").await.status, 200);
-    let missing = client.delete("/unregister_broker?x=1", "").await;
-    assert!(missing.status == 400 && missing.body.contains("brokerId is missing"), "{missing:?}");
+    let missing_body_response = client.delete("/unregister_broker?x=1", "").await;
+    assert!(
+        missing_body_response.status == 400
+            && missing_body_response.body.contains("brokerId is missing"),
+        "{missing_body_response:?}"
+    );
 }

@@ -30,12 +30,12 @@ struct OneLog {
     losses: u8,
     /// Directories that an administrator formats.
     formats: u8,
-    disabled: Option<Rule>,
+    disabled_rule: Option<Rule>,
 }
 
 impl OneLog {
     fn is_enabled(&self, rule: Rule) -> bool {
-        self.disabled != Some(rule)
+        self.disabled_rule != Some(rule)
     }
 }
 
@@ -102,50 +102,56 @@ impl Model for OneLog {
                 Action::Format(node),
                 Action::Begin(node),
             ]);
-            let others = (0..NODES).filter(|other| *other != node);
-            actions.extend(others.map(|to| Action::Replicate { leader: node, to }));
+            let other_nodes = (0..NODES).filter(|other_node| *other_node != node);
+            actions.extend(other_nodes.map(|to| Action::Replicate { leader: node, to }));
         }
     }
 
-    fn next_state(&self, before: &World, action: Action) -> Option<World> {
-        let mut world = before.clone();
+    fn next_state(&self, state_before: &World, action: Action) -> Option<World> {
+        let mut model_state = state_before.clone();
         match action {
-            Action::Start(node) => world.nodes[node].is_running = true,
-            Action::Stop(node) => world.nodes[node].is_running = false,
+            Action::Start(node) => model_state.nodes[node].is_running = true,
+            Action::Stop(node) => model_state.nodes[node].is_running = false,
             Action::Lose(node) => {
-                let is_possible = !world.nodes[node].is_running && world.nodes[node].log > 0;
-                if !is_possible || world.losses == self.losses {
+                let is_possible =
+                    !model_state.nodes[node].is_running && model_state.nodes[node].log > 0;
+                if !is_possible || model_state.losses == self.losses {
                     return None;
                 }
-                world.losses += 1;
-                world.nodes[node] = Node::default();
+                model_state.losses += 1;
+                model_state.nodes[node] = Node::default();
             }
             Action::Format(node) => {
-                let is_possible = !world.nodes[node].is_running && world.nodes[node].log == 0;
-                if !is_possible || world.formats == self.formats {
+                let is_possible =
+                    !model_state.nodes[node].is_running && model_state.nodes[node].log == 0;
+                if !is_possible || model_state.formats == self.formats {
                     return None;
                 }
-                world.formats += 1;
-                world.nodes[node].is_formatted = true;
+                model_state.formats += 1;
+                model_state.nodes[node].is_formatted = true;
             }
-            Action::Begin(node) => world.bootstrap(self, node)?,
-            Action::Replicate { leader, to } => world.replicate(self, leader, to)?,
+            Action::Begin(node) => model_state.bootstrap(self, node)?,
+            Action::Replicate { leader, to } => model_state.replicate(self, leader, to)?,
         }
-        (world != *before).then_some(world)
+        (model_state != *state_before).then_some(model_state)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always(ONE_LOG, |_, world: &World| !world.has_unintended_log),
-            Property::always(NOT_MIXED, |_, world: &World| {
-                world.nodes.iter().all(|node| !node.is_mixed)
+            Property::always(ONE_LOG, |_, model_state: &World| !model_state.has_unintended_log),
+            Property::always(NOT_MIXED, |_, model_state: &World| {
+                model_state.nodes.iter().all(|node| !node.is_mixed)
             }),
-            Property::sometimes("an administrator begins a second log", |model, world: &World| {
-                model.formats < 2 || world.newest_log == 2
-            }),
-            Property::sometimes("who lost its directory has the log again", |_, world: &World| {
-                world.losses > 0 && world.nodes.iter().all(|node| node.log == 1)
-            }),
+            Property::sometimes(
+                "an administrator begins a second log",
+                |model, model_state: &World| model.formats < 2 || model_state.newest_log == 2,
+            ),
+            Property::sometimes(
+                "who lost its directory has the log again",
+                |_, model_state: &World| {
+                    model_state.losses > 0 && model_state.nodes.iter().all(|node| node.log == 1)
+                },
+            ),
         ]
     }
 }
@@ -155,7 +161,7 @@ const NOT_MIXED: &str = "no node has entries of two logs";
 
 impl World {
     fn bootstrap(&mut self, model: &OneLog, node: usize) -> Option<()> {
-        let states = self.nodes.map(|other| match other {
+        let states = self.nodes.map(|other_node| match other_node {
             Node { is_running: false, .. } => VoterState::Missing,
             Node { log: 0, is_formatted, .. } => VoterState::Empty { is_formatted },
             _ => VoterState::HasLog,
@@ -163,21 +169,21 @@ impl World {
         let is_allowed = match may_begin(&states) {
             Err(BootstrapObstacle::Missing) => !model.is_enabled(Rule::AllVotersRespond),
             Err(BootstrapObstacle::HasLog) => {
-                let empty = |node: &&Node| node.is_running && node.log == 0;
+                let is_empty_node = |node: &&Node| node.is_running && node.log == 0;
                 !model.is_enabled(Rule::NoSecondLog)
-                    && self.nodes.iter().filter(empty).count() > NODES / 2
+                    && self.nodes.iter().filter(is_empty_node).count() > NODES / 2
             }
             other => other.is_ok(),
         };
         if !is_allowed || !self.nodes[node].is_running || self.nodes[node].log > 0 {
             return None;
         }
-        let formatted = self.nodes.iter().filter(|voter| voter.is_formatted).count();
+        let formatted_count = self.nodes.iter().filter(|voter| voter.is_formatted).count();
         let has_log = self.nodes.iter().any(|voter| voter.log > 0);
-        self.has_unintended_log = has_log && formatted <= NODES / 2;
+        self.has_unintended_log = has_log && formatted_count <= NODES / 2;
         self.newest_log += 1;
-        for other in self.nodes.iter_mut().filter(|voter| voter.is_running && voter.log == 0) {
-            other.log = self.newest_log;
+        for other_node in self.nodes.iter_mut().filter(|voter| voter.is_running && voter.log == 0) {
+            other_node.log = self.newest_log;
         }
         Some(())
     }
@@ -186,17 +192,21 @@ impl World {
         let from = self.nodes[leader];
         let same_log_count =
             self.nodes.iter().filter(|voter| voter.is_running && voter.log == from.log).count();
-        let other = &mut self.nodes[to];
-        if !from.is_running || from.log == 0 || same_log_count <= NODES / 2 || !other.is_running {
+        let other_node = &mut self.nodes[to];
+        if !from.is_running
+            || from.log == 0
+            || same_log_count <= NODES / 2
+            || !other_node.is_running
+        {
             return None;
         }
-        if other.log != 0 && other.log != from.log {
+        if other_node.log != 0 && other_node.log != from.log {
             if model.is_enabled(Rule::CompareLogs) {
                 return None;
             }
-            other.is_mixed = true;
+            other_node.is_mixed = true;
         }
-        other.log = from.log;
+        other_node.log = from.log;
         Some(())
     }
 }
@@ -205,8 +215,8 @@ impl fmt::Display for World {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (index, node) in self.nodes.iter().enumerate() {
             let status = if node.is_running { "" } else { " off" };
-            let formatted = if node.is_formatted { " formatted" } else { "" };
-            write!(f, "{index}:[log {}{status}{formatted}] ", node.log)?;
+            let formatted_label = if node.is_formatted { " formatted" } else { "" };
+            write!(f, "{index}:[log {}{status}{formatted_label}] ", node.log)?;
         }
         Ok(())
     }
@@ -227,7 +237,7 @@ impl fmt::Display for Action {
 
 impl TitledModel for OneLog {
     fn title(&self) -> String {
-        let suffix = self.disabled.map(|rule| format!(" without {rule:?}"));
+        let suffix = self.disabled_rule.map(|rule| format!(" without {rule:?}"));
         format!(
             "one log{} ({NODES} nodes, {} directories lost, {} formatted)",
             suffix.unwrap_or_default(),
@@ -239,8 +249,8 @@ impl TitledModel for OneLog {
 
 #[test]
 fn cluster_has_one_unmixed_log() {
-    assert_holds(OneLog { losses: 2, formats: 0, disabled: None });
-    assert_holds(OneLog { losses: 2, formats: 2, disabled: None });
+    assert_holds(OneLog { losses: 2, formats: 0, disabled_rule: None });
+    assert_holds(OneLog { losses: 2, formats: 2, disabled_rule: None });
 }
 
 #[test]
@@ -250,6 +260,6 @@ fn each_rule_is_needed_for_one_log() {
         (Rule::NoSecondLog, 0, ONE_LOG),
         (Rule::CompareLogs, 2, NOT_MIXED),
     ] {
-        assert_violates(OneLog { losses: 2, formats, disabled: Some(rule) }, invariant);
+        assert_violates(OneLog { losses: 2, formats, disabled_rule: Some(rule) }, invariant);
     }
 }

@@ -14,7 +14,7 @@ use std::fmt;
 use stateright::{Model, Property};
 use yakt::quorum::skip_stale_batches::{BatchBase, StaleBatchFence};
 
-use super::{TitledModel, assert_holds, assert_violates, is_wide};
+use super::{TitledModel, assert_holds, assert_violates, has_wide_bounds};
 
 const NODES: usize = 2;
 /// Proposals under way of one leader (`controller/quorum_controller.rs`, `PROPOSALS_IN_FLIGHT_MAX`).
@@ -52,16 +52,16 @@ struct StaleBatchModel {
     batches: u8,
     /// Refused proposals and restarts.
     faults: u8,
-    disabled: &'static [Rule],
+    disabled_rules: &'static [Rule],
 }
 
 impl StaleBatchModel {
     fn is_enabled(&self, rule: Rule) -> bool {
-        !self.disabled.contains(&rule)
+        !self.disabled_rules.contains(&rule)
     }
 
     /// The guard, or what is left of it.
-    fn pass(
+    fn passes_fence(
         &self,
         fence: &mut StaleBatchFence,
         batch: &Batch,
@@ -90,7 +90,7 @@ impl StaleBatchModel {
 /// A state: the batches that led to it, by number.
 type Image = Vec<u8>;
 
-fn bits(batches: &[u8]) -> u32 {
+fn batches_to_bits(batches: &[u8]) -> u32 {
     batches.iter().fold(0, |bits, batch| bits | 1 << batch)
 }
 
@@ -136,22 +136,29 @@ struct LeaderState {
     run: u32,
     ahead: Image,
     /// Proposals whose answers wait, and whether each has ended.
-    deferred: VecDeque<(u8, bool)>,
+    deferred_responses: VecDeque<(u8, bool)>,
     is_resyncing: bool,
     barrier_requested: bool,
 }
 
 impl LeaderState {
     fn new(term: u8, ahead: Image) -> Self {
-        let deferred = VecDeque::new();
-        Self { term, run: 1, ahead, deferred, is_resyncing: false, barrier_requested: false }
+        let deferred_responses = VecDeque::new();
+        Self {
+            term,
+            run: 1,
+            ahead,
+            deferred_responses,
+            is_resyncing: false,
+            barrier_requested: false,
+        }
     }
 }
 
 /// What is the same on every node at one entry (`quorum/apply/state_machine.rs`, `State`).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct State {
-    applied: usize,
+    applied_count: usize,
     image: Image,
     fence: StaleBatchFence,
 }
@@ -167,7 +174,7 @@ struct Node {
     /// Handed over, not appended yet.
     proposals: VecDeque<Batch>,
     /// Images of what it proposed (`quorum/apply/images_awaiting_commit.rs`): batch, term, run, and the image after it.
-    pending: Vec<(u8, u8, u32, Image)>,
+    pending_images: Vec<(u8, u8, u32, Image)>,
     events: VecDeque<Event>,
     state: State,
 }
@@ -176,14 +183,14 @@ struct Node {
 struct World {
     nodes: [Node; NODES],
     log: Vec<Entry>,
-    committed: usize,
+    committed_count: usize,
     term: u8,
     leader: Option<usize>,
     batches: u8,
     faults: u8,
     /// The responses to clients, one bit per batch.
-    acknowledged: u32,
-    refused: u32,
+    acknowledged_batches: u32,
+    refused_batches: u32,
     /// A batch has met another state than the one it was decided on.
     stale_batch: Option<u8>,
 }
@@ -225,29 +232,32 @@ impl Model for StaleBatchModel {
     type Action = Action;
 
     fn init_states(&self) -> Vec<World> {
-        let state = State { applied: 1, ..State::default() };
+        let state = State { applied_count: 1, ..State::default() };
         let node = Node { term: 1, state, ..Node::default() };
         let mut nodes = [node.clone(), node];
         nodes[0].leader_state = Some(LeaderState::new(1, Image::new()));
         vec![World {
             nodes,
             log: vec![Entry { term: 1, batch: None }],
-            committed: 1,
+            committed_count: 1,
             term: 1,
             leader: Some(0),
             batches: 0,
             faults: 0,
-            acknowledged: 0,
-            refused: 0,
+            acknowledged_batches: 0,
+            refused_batches: 0,
             stale_batch: None,
         }]
     }
 
-    fn actions(&self, world: &World, actions: &mut Vec<Action>) {
+    fn actions(&self, model_state: &World, actions: &mut Vec<Action>) {
         actions.push(Action::Commit);
         for node in 0..NODES {
-            let uncommitted = world.log.len() - world.committed;
-            actions.extend((0..=uncommitted).map(|retained| Action::Elect { node, retained }));
+            let uncommitted_count = model_state.log.len() - model_state.committed_count;
+            actions.extend(
+                (0..=uncommitted_count)
+                    .map(|retained_count| Action::Elect { node, retained: retained_count }),
+            );
             actions.extend([
                 Action::Learn { node },
                 Action::Decide { node },
@@ -258,69 +268,84 @@ impl Model for StaleBatchModel {
                 Action::Barrier { node },
                 Action::Forget { node },
             ]);
-            let snapshots = 1..=world.nodes[node].state.applied;
+            let snapshots = 1..=model_state.nodes[node].state.applied_count;
             actions.extend(snapshots.map(|snapshot| Action::Restart { node, snapshot }));
         }
     }
 
-    fn next_state(&self, before: &World, action: Action) -> Option<World> {
-        if before.stale_batch.is_some() {
+    fn next_state(&self, state_before: &World, action: Action) -> Option<World> {
+        if state_before.stale_batch.is_some() {
             return None;
         }
-        let mut world = before.clone();
+        let mut model_state = state_before.clone();
         let is_enabled = match action {
-            Action::Elect { node, retained } => world.elect(self, node, retained),
-            Action::Learn { node } => world.learn(node),
-            Action::Decide { node } => world.decide(self, node),
-            Action::Append { node } => world.append(self, node),
-            Action::Refuse { node } => world.refuse(self, node),
-            Action::Commit => world.commit(),
-            Action::Apply { node } => world.apply(self, node),
-            Action::HandleEvent { node } => world.handle_event(self, node),
-            Action::Barrier { node } => world.barrier(self, node),
-            Action::Restart { node, snapshot } => world.restart(self, node, snapshot),
-            Action::Forget { node } => world.forget(self, node),
+            Action::Elect { node, retained } => model_state.elect_leader(self, node, retained),
+            Action::Learn { node } => model_state.learn_term(node),
+            Action::Decide { node } => model_state.decide(self, node),
+            Action::Append { node } => model_state.append_proposal(self, node),
+            Action::Refuse { node } => model_state.refuse_proposal(self, node),
+            Action::Commit => model_state.commit_entry(),
+            Action::Apply { node } => model_state.apply_entry(self, node),
+            Action::HandleEvent { node } => model_state.handle_event(self, node),
+            Action::Barrier { node } => model_state.complete_barrier(self, node),
+            Action::Restart { node, snapshot } => model_state.restart_node(self, node, snapshot),
+            Action::Forget { node } => model_state.report_unknown_outcome(self, node),
         };
-        is_enabled.then_some(world)
+        is_enabled.then_some(model_state)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always(APPLIED_TO_BASE, |_, world: &World| world.stale_batch.is_none()),
-            Property::always(STATE_MATCHES_LOG, |model, world: &World| {
-                let agrees = |node: &Node| node.state == world.replayed(model, node.state.applied);
-                world.nodes.iter().all(agrees)
+            Property::always(APPLIED_TO_BASE, |_, model_state: &World| {
+                model_state.stale_batch.is_none()
             }),
-            Property::always(ACKNOWLEDGED_IN_LOG, |model, world: &World| {
-                let State { image, .. } = world.replayed(model, world.committed);
-                world.acknowledged & !bits(&image) == 0
-            }),
-            Property::always(REFUSED_NOT_APPLIED, |model, world: &World| {
-                let State { image, .. } = world.replayed(model, world.committed);
-                world.refused & bits(&image) == 0
-            }),
-            Property::always(IDLE_LEADER_IN_SYNC, |_, world: &World| {
-                world.diverged_idle_leader().is_none()
-            }),
-            Property::sometimes("a batch is void", |model, world: &World| {
-                let batches = world.log[..world.committed].iter();
-                let batches = batches.filter(|entry| entry.batch.is_some());
-                batches.count() > world.replayed(model, world.committed).image.len()
-            }),
-            Property::sometimes("a leader decides again in a second run", |_, world: &World| {
-                let is_second_run = |node: &Node| {
-                    node.leader_state.as_ref().is_some_and(|is_second_run| is_second_run.run > 1)
+            Property::always(STATE_MATCHES_LOG, |model, model_state: &World| {
+                let agrees = |node: &Node| {
+                    node.state == model_state.replay_log(model, node.state.applied_count)
                 };
-                world.nodes.iter().any(|node| is_second_run(node) && node.state.image.len() > 1)
+                model_state.nodes.iter().all(agrees)
             }),
-            Property::sometimes("a node leads once more", |_, world: &World| {
-                let leader_state = world.nodes[0].leader_state.as_ref();
+            Property::always(ACKNOWLEDGED_IN_LOG, |model, model_state: &World| {
+                let State { image, .. } =
+                    model_state.replay_log(model, model_state.committed_count);
+                model_state.acknowledged_batches & !batches_to_bits(&image) == 0
+            }),
+            Property::always(REFUSED_NOT_APPLIED, |model, model_state: &World| {
+                let State { image, .. } =
+                    model_state.replay_log(model, model_state.committed_count);
+                model_state.refused_batches & batches_to_bits(&image) == 0
+            }),
+            Property::always(IDLE_LEADER_IN_SYNC, |_, model_state: &World| {
+                model_state.diverged_idle_leader().is_none()
+            }),
+            Property::sometimes("a batch is void", |model, model_state: &World| {
+                let batches = model_state.log[..model_state.committed_count].iter();
+                let batches = batches.filter(|entry| entry.batch.is_some());
+                batches.count()
+                    > model_state.replay_log(model, model_state.committed_count).image.len()
+            }),
+            Property::sometimes(
+                "a leader decides again in a second run",
+                |_, model_state: &World| {
+                    let is_second_run = |node: &Node| {
+                        node.leader_state
+                            .as_ref()
+                            .is_some_and(|is_second_run| is_second_run.run > 1)
+                    };
+                    model_state
+                        .nodes
+                        .iter()
+                        .any(|node| is_second_run(node) && node.state.image.len() > 1)
+                },
+            ),
+            Property::sometimes("a node leads once more", |_, model_state: &World| {
+                let leader_state = model_state.nodes[0].leader_state.as_ref();
                 leader_state.is_some_and(|leader_state| {
-                    leader_state.term > 1 && leader_state.term == world.term
+                    leader_state.term > 1 && leader_state.term == model_state.term
                 })
             }),
-            Property::sometimes("two nodes decide at once", |_, world: &World| {
-                world.nodes.iter().all(|node| node.leader_state.is_some())
+            Property::sometimes("two nodes decide at once", |_, model_state: &World| {
+                model_state.nodes.iter().all(|node| node.leader_state.is_some())
             }),
         ]
     }
@@ -328,11 +353,12 @@ impl Model for StaleBatchModel {
 
 impl World {
     /// What the first so many entries of the log lead to.
-    fn replayed(&self, model: &StaleBatchModel, entries: usize) -> State {
-        let mut state = State { applied: entries, ..State::default() };
+    fn replay_log(&self, model: &StaleBatchModel, entries: usize) -> State {
+        let mut state = State { applied_count: entries, ..State::default() };
         for entry in &self.log[..entries] {
             let end = state.image.len();
-            let passes = |batch: &&Batch| model.pass(&mut state.fence, batch, entry.term, end);
+            let passes =
+                |batch: &&Batch| model.passes_fence(&mut state.fence, batch, entry.term, end);
             if let Some(batch) = entry.batch.as_ref().filter(passes) {
                 state.image.push(batch.number);
             }
@@ -348,10 +374,11 @@ impl World {
             .leader_state
             .as_ref()
             .filter(|leader_state| leader_state.term == self.term && !leader_state.is_resyncing)?;
-        let all_applied = node.state.applied == self.log.len();
-        let idle =
-            leader_state.deferred.is_empty() && node.proposals.is_empty() && node.events.is_empty();
-        (all_applied && idle && leader_state.ahead != node.state.image).then_some(leader)
+        let has_applied_all = node.state.applied_count == self.log.len();
+        let is_idle = leader_state.deferred_responses.is_empty()
+            && node.proposals.is_empty()
+            && node.events.is_empty();
+        (has_applied_all && is_idle && leader_state.ahead != node.state.image).then_some(leader)
     }
 
     /// Reports a proposal's outcome to the process that proposed it, if it still runs.
@@ -367,20 +394,25 @@ impl World {
             return;
         }
         if outcome != Outcome::Applied && model.is_enabled(Rule::ImagePosition) {
-            node.pending.retain(|(number, ..)| *number != batch);
+            node.pending_images.retain(|(number, ..)| *number != batch);
         }
-        if node.is_listening() {
+        if node.accepts_events() {
             node.events.push_back(Event::Outcome(batch, outcome));
         }
     }
 
-    fn elect(&mut self, model: &StaleBatchModel, node: usize, retained: usize) -> bool {
+    fn elect_leader(
+        &mut self,
+        model: &StaleBatchModel,
+        node: usize,
+        retained_count: usize,
+    ) -> bool {
         if self.term == model.terms {
             return false;
         }
         self.term += 1;
         self.leader = Some(node);
-        for entry in self.log.split_off(self.committed + retained) {
+        for entry in self.log.split_off(self.committed_count + retained_count) {
             if let Some(batch) = entry.batch {
                 self.report_outcome(batch.proposer, batch.number, Outcome::Unknown, model);
             }
@@ -388,20 +420,20 @@ impl World {
         self.log.push(Entry { term: self.term, batch: None });
         for index in 0..NODES {
             // Delaying an event makes no difference to a controller that does not lead.
-            if index == node || !self.nodes[index].is_listening() {
-                self.learn(index);
+            if index == node || !self.nodes[index].accepts_events() {
+                self.learn_term(index);
             }
         }
         true
     }
 
-    fn learn(&mut self, node: usize) -> bool {
+    fn learn_term(&mut self, node: usize) -> bool {
         let node = &mut self.nodes[node];
         if node.term == self.term {
             return false;
         }
         node.term = self.term;
-        if node.is_listening() {
+        if node.accepts_events() {
             node.events.push_back(Event::Following);
         }
         true
@@ -414,7 +446,7 @@ impl World {
         else {
             return false;
         };
-        if leader_state.deferred.len() == IN_FLIGHT_MAX || self.batches == model.batches {
+        if leader_state.deferred_responses.len() == IN_FLIGHT_MAX || self.batches == model.batches {
             return false;
         }
         self.batches += 1;
@@ -427,8 +459,8 @@ impl World {
             proposer: (index, node.restarts),
         };
         leader_state.ahead.push(number);
-        leader_state.deferred.push_back((number, false));
-        node.pending.push((
+        leader_state.deferred_responses.push_back((number, false));
+        node.pending_images.push((
             number,
             leader_state.term,
             leader_state.run,
@@ -438,7 +470,7 @@ impl World {
         true
     }
 
-    fn append(&mut self, model: &StaleBatchModel, node: usize) -> bool {
+    fn append_proposal(&mut self, model: &StaleBatchModel, node: usize) -> bool {
         let Some(batch) = self.nodes[node].proposals.pop_front() else {
             return false;
         };
@@ -451,7 +483,7 @@ impl World {
         true
     }
 
-    fn refuse(&mut self, model: &StaleBatchModel, node: usize) -> bool {
+    fn refuse_proposal(&mut self, model: &StaleBatchModel, node: usize) -> bool {
         let front = self.nodes[node].proposals.pop_front();
         let Some(batch) = front.filter(|_| self.leader == Some(node)) else {
             return false;
@@ -461,19 +493,19 @@ impl World {
         self.faults <= model.faults
     }
 
-    fn commit(&mut self) -> bool {
-        self.committed += 1;
-        self.committed <= self.log.len()
+    fn commit_entry(&mut self) -> bool {
+        self.committed_count += 1;
+        self.committed_count <= self.log.len()
     }
 
-    fn apply(&mut self, model: &StaleBatchModel, index: usize) -> bool {
+    fn apply_entry(&mut self, model: &StaleBatchModel, index: usize) -> bool {
         let node = &mut self.nodes[index];
-        let next_index = node.state.applied;
-        let entry = self.log[..self.committed].get(next_index);
+        let next_index = node.state.applied_count;
+        let entry = self.log[..self.committed_count].get(next_index);
         let Some(entry) = entry.filter(|entry| entry.term <= node.term).cloned() else {
             return false;
         };
-        node.state.applied += 1;
+        node.state.applied_count += 1;
         let Some(batch) = entry.batch else {
             if self.leader == Some(index) && entry.term == node.term && node.term == self.term {
                 let image = node.state.image.clone();
@@ -482,8 +514,8 @@ impl World {
             return true;
         };
         let end = node.state.image.len();
-        let pending_image = node.take_pending(model, &batch);
-        if !model.pass(&mut node.state.fence, &batch, entry.term, end) {
+        let pending_image = node.take_pending_image(model, &batch);
+        if !model.passes_fence(&mut node.state.fence, &batch, entry.term, end) {
             if batch.proposer.0 == index {
                 self.report_outcome(batch.proposer, batch.number, Outcome::Refused, model);
             }
@@ -493,8 +525,8 @@ impl World {
             self.stale_batch = Some(batch.number);
         }
         node.state.image.push(batch.number);
-        if let Some(after) = pending_image {
-            node.state.image = after;
+        if let Some(image_after) = pending_image {
+            node.state.image = image_after;
         }
         if batch.proposer.0 == index {
             self.report_outcome(batch.proposer, batch.number, Outcome::Applied, model);
@@ -502,16 +534,16 @@ impl World {
         if !model.is_enabled(Rule::OwnOutcome) {
             let end = self.nodes[index].state.image.len();
             let leader_state = self.nodes[index].leader_state.as_ref();
-            let released = leader_state.into_iter().flat_map(|leader_state| {
-                let from = leader_state.ahead.len() - leader_state.deferred.len();
+            let released_batches = leader_state.into_iter().flat_map(|leader_state| {
+                let from = leader_state.ahead.len() - leader_state.deferred_responses.len();
                 leader_state
-                    .deferred
+                    .deferred_responses
                     .iter()
                     .take(end.saturating_sub(from))
                     .map(|(number, _)| *number)
             });
-            let released: Image = released.collect();
-            self.acknowledged |= bits(&released);
+            let released_batches: Image = released_batches.collect();
+            self.acknowledged_batches |= batches_to_bits(&released_batches);
         }
         true
     }
@@ -537,10 +569,14 @@ impl World {
                 let is_awaited = node
                     .leader_state
                     .as_mut()
-                    .is_some_and(|leader_state| leader_state.complete(batch, outcome));
+                    .is_some_and(|leader_state| leader_state.complete_proposal(batch, outcome));
                 match outcome {
-                    Outcome::Applied if is_awaited => self.acknowledged |= bits(&[batch]),
-                    Outcome::Refused if is_awaited => self.refused |= bits(&[batch]),
+                    Outcome::Applied if is_awaited => {
+                        self.acknowledged_batches |= batches_to_bits(&[batch])
+                    }
+                    Outcome::Refused if is_awaited => {
+                        self.refused_batches |= batches_to_bits(&[batch])
+                    }
                     _ => {}
                 }
             }
@@ -561,7 +597,7 @@ impl World {
         true
     }
 
-    fn barrier(&mut self, model: &StaleBatchModel, index: usize) -> bool {
+    fn complete_barrier(&mut self, model: &StaleBatchModel, index: usize) -> bool {
         let node = &mut self.nodes[index];
         let Some(leader_state) = node
             .leader_state
@@ -570,9 +606,10 @@ impl World {
         else {
             return false;
         };
-        let in_flight = !leader_state.deferred.is_empty() && model.is_enabled(Rule::ResyncWaits);
+        let in_flight =
+            !leader_state.deferred_responses.is_empty() && model.is_enabled(Rule::ResyncWaits);
         let is_leader = self.leader == Some(index) && self.term == leader_state.term;
-        if in_flight || !is_leader || node.state.applied < self.committed {
+        if in_flight || !is_leader || node.state.applied_count < self.committed_count {
             return false;
         }
         leader_state.barrier_requested = true;
@@ -581,8 +618,8 @@ impl World {
         true
     }
 
-    fn restart(&mut self, model: &StaleBatchModel, index: usize, snapshot: usize) -> bool {
-        let mut state = self.replayed(model, snapshot);
+    fn restart_node(&mut self, model: &StaleBatchModel, index: usize, snapshot: usize) -> bool {
+        let mut state = self.replay_log(model, snapshot);
         if !model.is_enabled(Rule::GuardInSnapshot) {
             state.fence = StaleBatchFence::default();
         }
@@ -599,10 +636,11 @@ impl World {
         self.faults <= model.faults
     }
 
-    fn forget(&mut self, model: &StaleBatchModel, index: usize) -> bool {
-        let uncommitted = self.log[self.committed..].iter();
-        let mut uncommitted = uncommitted.filter_map(|entry| entry.batch.as_ref());
-        let Some(batch) = uncommitted.find(|batch| batch.proposer.0 == index).cloned() else {
+    fn report_unknown_outcome(&mut self, model: &StaleBatchModel, index: usize) -> bool {
+        let uncommitted_entries = self.log[self.committed_count..].iter();
+        let mut uncommitted_batches = uncommitted_entries.filter_map(|entry| entry.batch.as_ref());
+        let Some(batch) = uncommitted_batches.find(|batch| batch.proposer.0 == index).cloned()
+        else {
             return false;
         };
         self.faults += 1;
@@ -613,35 +651,41 @@ impl World {
 
 impl Node {
     /// Whether events affect its controller: it leads, or has queued events that may make it lead.
-    fn is_listening(&self) -> bool {
+    fn accepts_events(&self) -> bool {
         self.leader_state.is_some() || !self.events.is_empty()
     }
 
     /// The image that came with a batch, if it was proposed here (`Pending::take`).
-    fn take_pending(&mut self, model: &StaleBatchModel, batch: &Batch) -> Option<Image> {
+    fn take_pending_image(&mut self, model: &StaleBatchModel, batch: &Batch) -> Option<Image> {
         let position = (batch.term, batch.run, batch.base_image.len());
-        let position_of =
-            |(_, term, run, after): &(u8, u8, u32, Image)| (*term, *run, after.len() - 1);
-        let matching = if model.is_enabled(Rule::ImagePosition) {
-            self.pending.retain(|pending| position_of(pending) >= position);
-            self.pending.iter().position(|pending| position_of(pending) == position)
-        } else {
-            self.pending.iter().position(|pending| position_of(pending).2 == position.2)
+        let entry_position = |(_, term, run, image_after): &(u8, u8, u32, Image)| {
+            (*term, *run, image_after.len() - 1)
         };
-        matching.map(|index| self.pending.remove(index).3)
+        let matching_index = if model.is_enabled(Rule::ImagePosition) {
+            self.pending_images.retain(|pending_entry| entry_position(pending_entry) >= position);
+            self.pending_images
+                .iter()
+                .position(|pending_entry| entry_position(pending_entry) == position)
+        } else {
+            self.pending_images
+                .iter()
+                .position(|pending_entry| entry_position(pending_entry).2 == position.2)
+        };
+        matching_index.map(|index| self.pending_images.remove(index).3)
     }
 }
 
 impl LeaderState {
     /// A proposal has ended. Returns `false` if no request waits for it (`Core::on_outcome`).
-    fn complete(&mut self, batch: u8, outcome: Outcome) -> bool {
-        let deferred = self.deferred.iter_mut().find(|(number, _)| *number == batch);
-        let Some((_, is_complete)) = deferred else {
+    fn complete_proposal(&mut self, batch: u8, outcome: Outcome) -> bool {
+        let deferred_response =
+            self.deferred_responses.iter_mut().find(|(number, _)| *number == batch);
+        let Some((_, is_complete)) = deferred_response else {
             return false;
         };
         *is_complete = true;
-        while self.deferred.front().is_some_and(|(_, is_complete)| *is_complete) {
-            self.deferred.pop_front();
+        while self.deferred_responses.front().is_some_and(|(_, is_complete)| *is_complete) {
+            self.deferred_responses.pop_front();
         }
         self.is_resyncing |= outcome != Outcome::Applied;
         true
@@ -652,7 +696,7 @@ impl fmt::Display for World {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "log[")?;
         for (index, entry) in self.log.iter().enumerate() {
-            let end = if index + 1 == self.committed { "|" } else { " " };
+            let end = if index + 1 == self.committed_count { "|" } else { " " };
             match &entry.batch {
                 Some(batch) => {
                     write!(f, "{}.{}on{:?}{end}", entry.term, batch.number, batch.base_image)?
@@ -700,7 +744,7 @@ impl fmt::Display for Action {
 
 impl TitledModel for StaleBatchModel {
     fn title(&self) -> String {
-        let suffix = match self.disabled {
+        let suffix = match self.disabled_rules {
             [] => String::new(),
             rules => format!(" without {rules:?}"),
         };
@@ -711,23 +755,32 @@ impl TitledModel for StaleBatchModel {
     }
 }
 
-fn model(disabled: &'static [Rule], [terms, batches, faults]: [u8; 3]) -> StaleBatchModel {
-    StaleBatchModel { terms, batches, faults, disabled }
+fn stale_batch_model(
+    disabled_rules: &'static [Rule],
+    [terms, batches, faults]: [u8; 3],
+) -> StaleBatchModel {
+    StaleBatchModel { terms, batches, faults, disabled_rules }
 }
 
 #[test]
 fn batch_applies_only_to_its_base_state() {
-    assert_holds(model(&[], if is_wide() { [3, 3, 1] } else { [2, 3, 1] }));
+    assert_holds(stale_batch_model(&[], if has_wide_bounds() { [3, 3, 1] } else { [2, 3, 1] }));
 }
 
 /// Rules that guard the same thing twice: each may go, but not both.
 #[test]
 fn redundant_rules_cover_each_other() {
-    assert_holds(model(&[Rule::GuardsTerm], [2, 3, 1]));
-    assert_holds(model(&[Rule::AppendsTerm], [2, 3, 1]));
-    assert_violates(model(&[Rule::GuardsTerm, Rule::AppendsTerm], [2, 3, 1]), IDLE_LEADER_IN_SYNC);
-    assert_holds(model(&[Rule::Runs], [2, 3, 1]));
-    assert_violates(model(&[Rule::Runs, Rule::ResyncWaits], [2, 4, 1]), APPLIED_TO_BASE);
+    assert_holds(stale_batch_model(&[Rule::GuardsTerm], [2, 3, 1]));
+    assert_holds(stale_batch_model(&[Rule::AppendsTerm], [2, 3, 1]));
+    assert_violates(
+        stale_batch_model(&[Rule::GuardsTerm, Rule::AppendsTerm], [2, 3, 1]),
+        IDLE_LEADER_IN_SYNC,
+    );
+    assert_holds(stale_batch_model(&[Rule::Runs], [2, 3, 1]));
+    assert_violates(
+        stale_batch_model(&[Rule::Runs, Rule::ResyncWaits], [2, 4, 1]),
+        APPLIED_TO_BASE,
+    );
 }
 
 #[test]
@@ -742,6 +795,6 @@ fn each_other_rule_is_needed_against_stale_batches() {
         (&[Rule::OwnOutcome], ACKNOWLEDGED_IN_LOG),
         (&[Rule::UnknownIsTruncated], IDLE_LEADER_IN_SYNC),
     ] {
-        assert_violates(model(rule, [2, 3, 1]), invariant);
+        assert_violates(stale_batch_model(rule, [2, 3, 1]), invariant);
     }
 }

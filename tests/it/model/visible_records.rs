@@ -12,7 +12,7 @@ use std::fmt;
 use arrayvec::ArrayVec;
 use stateright::{Model, Property};
 
-use super::{TitledModel, assert_holds, assert_violates, is_wide};
+use super::{TitledModel, assert_holds, assert_violates, has_wide_bounds};
 
 const NODES: usize = 3;
 const LOG_MAX: usize = 8;
@@ -45,12 +45,12 @@ struct VisibleRecordsModel {
     writes: u8,
     /// Restarts, and snapshots that are sent.
     faults: u8,
-    disabled: Option<Rule>,
+    disabled_rule: Option<Rule>,
 }
 
 impl VisibleRecordsModel {
     fn is_enabled(&self, rule: Rule) -> bool {
-        self.disabled != Some(rule)
+        self.disabled_rule != Some(rule)
     }
 }
 
@@ -66,50 +66,54 @@ type Records = ArrayVec<u8, LOG_MAX>;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Node {
     term: u8,
-    elected: bool,
+    is_elected: bool,
     log: ArrayVec<Entry, LOG_MAX>,
     /// As a leader: how far each log is known to be like its own.
-    matched: [usize; NODES],
+    match_indexes: [usize; NODES],
     /// A node applies entries as soon as it knows they are committed; learning that late models a late apply.
-    applied: usize,
+    applied_count: usize,
 }
 
 impl Node {
-    fn last(&self) -> (u8, usize) {
+    fn last_term_and_index(&self) -> (u8, usize) {
         (self.log.last().map_or(0, |entry| entry.term), self.log.len())
     }
 
     fn visible_records(&self, model: &VisibleRecordsModel) -> Records {
-        let visible =
-            if model.is_enabled(Rule::PublishApplied) { self.applied } else { self.log.len() };
-        let visible = self.log.iter().take(visible);
-        visible.map(|entry| entry.record).filter(|record| *record > 0).collect()
+        let visible_count = if model.is_enabled(Rule::PublishApplied) {
+            self.applied_count
+        } else {
+            self.log.len()
+        };
+        let visible_entries = self.log.iter().take(visible_count);
+        visible_entries.map(|entry| entry.record).filter(|record| *record > 0).collect()
     }
 
     /// Whether it answers and decides as the leader.
     fn is_active_leader(&self, model: &VisibleRecordsModel) -> bool {
-        let last_applied = self.applied.checked_sub(1).and_then(|index| self.log.get(index));
-        let passed_barrier = last_applied.is_some_and(|entry| entry.term == self.term);
-        self.elected && (passed_barrier || !model.is_enabled(Rule::Barrier))
+        let last_applied_entry =
+            self.applied_count.checked_sub(1).and_then(|index| self.log.get(index));
+        let passed_barrier = last_applied_entry.is_some_and(|entry| entry.term == self.term);
+        self.is_elected && (passed_barrier || !model.is_enabled(Rule::Barrier))
     }
 
     /// It votes in this term, or follows its leader.
-    fn learn(&mut self, term: u8) {
-        self.elected &= self.term == term;
+    fn learn_term(&mut self, term: u8) {
+        self.is_elected &= self.term == term;
         self.term = term;
     }
 
     /// It is killed and begins again with the snapshot of so many entries.
     fn restart(&mut self, model: &VisibleRecordsModel, snapshot: usize) {
-        let elected = self.elected && !model.is_enabled(Rule::NoLeaderRestore);
+        let is_elected = self.is_elected && !model.is_enabled(Rule::NoLeaderRestore);
         if !model.is_enabled(Rule::DurableVote) {
-            self.term = self.last().0;
+            self.term = self.last_term_and_index().0;
         }
         if !model.is_enabled(Rule::DurableLog) {
             self.log.pop();
         }
-        self.applied = snapshot;
-        (self.elected, self.matched) = (elected, [0; NODES]);
+        self.applied_count = snapshot;
+        (self.is_elected, self.match_indexes) = (is_elected, [0; NODES]);
         if !model.is_enabled(Rule::LostLogBecomesObserver) {
             *self = Self::default();
         }
@@ -123,7 +127,7 @@ struct World {
     faults: u8,
     /// The observer: the newest epoch it knows, and the records it has received as committed.
     epoch: u8,
-    fetched: Records,
+    fetched_records: Records,
     violation: Option<Violation>,
 }
 
@@ -158,28 +162,32 @@ impl Model for VisibleRecordsModel {
     type Action = Action;
 
     fn init_states(&self) -> Vec<World> {
-        let first = Entry { term: 1, record: 0 };
-        let node =
-            Node { term: 1, log: [first].into_iter().collect(), applied: 1, ..Node::default() };
+        let first_entry = Entry { term: 1, record: 0 };
+        let node = Node {
+            term: 1,
+            log: [first_entry].into_iter().collect(),
+            applied_count: 1,
+            ..Node::default()
+        };
         let mut nodes = [node.clone(), node.clone(), node];
-        (nodes[0].elected, nodes[0].matched) = (true, [1; NODES]);
+        (nodes[0].is_elected, nodes[0].match_indexes) = (true, [1; NODES]);
         vec![World {
             nodes,
             writes: 0,
             faults: 0,
             epoch: 1,
-            fetched: Records::new(),
+            fetched_records: Records::new(),
             violation: None,
         }]
     }
 
-    fn actions(&self, world: &World, actions: &mut Vec<Action>) {
+    fn actions(&self, model_state: &World, actions: &mut Vec<Action>) {
         for node in 0..NODES {
-            for other in (0..NODES).filter(|other| *other != node) {
+            for other_node in (0..NODES).filter(|other_node| *other_node != node) {
                 actions.extend([
-                    Action::Elect { node, voter: other },
-                    Action::Append { leader: node, to: other },
-                    Action::Install { leader: node, follower: other },
+                    Action::Elect { node, voter: other_node },
+                    Action::Append { leader: node, to: other_node },
+                    Action::Install { leader: node, follower: other_node },
                 ]);
             }
             actions.extend([
@@ -187,53 +195,62 @@ impl Model for VisibleRecordsModel {
                 Action::Write { leader: node },
                 Action::Fetch { target: node },
             ]);
-            let snapshots = 0..=world.nodes[node].applied;
+            let snapshots = 0..=model_state.nodes[node].applied_count;
             actions.extend(snapshots.map(|snapshot| Action::Restart { node, snapshot }));
         }
     }
 
-    fn next_state(&self, before: &World, action: Action) -> Option<World> {
-        if before.violation.is_some() {
+    fn next_state(&self, state_before: &World, action: Action) -> Option<World> {
+        if state_before.violation.is_some() {
             return None;
         }
-        let mut world = before.clone();
+        let mut model_state = state_before.clone();
         let is_enabled = match action {
-            Action::Elect { node, voter } => world.elect(self, node, voter),
-            Action::Append { leader, to } => world.append(leader, to),
-            Action::Apply { leader } => world.apply(self, leader),
-            Action::Write { leader } => world.write(self, leader),
-            Action::Install { leader, follower } => world.install(self, leader, follower),
-            Action::Restart { node, snapshot } => world.restart(self, node, snapshot),
-            Action::Fetch { target } => world.fetch(self, target),
+            Action::Elect { node, voter } => model_state.elect_leader(self, node, voter),
+            Action::Append { leader, to } => model_state.append_entries(leader, to),
+            Action::Apply { leader } => model_state.apply_entry(self, leader),
+            Action::Write { leader } => model_state.write_record(self, leader),
+            Action::Install { leader, follower } => {
+                model_state.install_snapshot(self, leader, follower)
+            }
+            Action::Restart { node, snapshot } => model_state.restart_node(self, node, snapshot),
+            Action::Fetch { target } => model_state.fetch_records(self, target),
         };
-        (is_enabled && world != *before).then_some(world)
+        (is_enabled && model_state != *state_before).then_some(model_state)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always(HIGH_WATERMARK, |_, world: &World| {
-                world.violation != Some(Violation::HighWatermark)
+            Property::always(HIGH_WATERMARK, |_, model_state: &World| {
+                model_state.violation != Some(Violation::HighWatermark)
             }),
-            Property::always(RECORD, |_, world: &World| world.violation != Some(Violation::Record)),
-            Property::always(COMMITTED, |_, world: &World| {
-                world.violation != Some(Violation::Committed)
+            Property::always(RECORD, |_, model_state: &World| {
+                model_state.violation != Some(Violation::Record)
+            }),
+            Property::always(COMMITTED, |_, model_state: &World| {
+                model_state.violation != Some(Violation::Committed)
             }),
             Property::sometimes(
                 "a new leader knows less than the observer has seen",
-                |model, world: &World| {
+                |model, model_state: &World| {
                     let is_behind = |node: &Node| {
-                        node.elected && node.visible_records(model).len() < world.fetched.len()
+                        node.is_elected
+                            && node.visible_records(model).len() < model_state.fetched_records.len()
                     };
-                    world.nodes.iter().any(|node| is_behind(node) && node.term > world.epoch)
+                    model_state
+                        .nodes
+                        .iter()
+                        .any(|node| is_behind(node) && node.term > model_state.epoch)
                 },
             ),
-            Property::sometimes("two nodes lead at once", |model, world: &World| {
-                world.nodes.iter().filter(|node| node.is_active_leader(model)).count() > 1
+            Property::sometimes("two nodes lead at once", |model, model_state: &World| {
+                model_state.nodes.iter().filter(|node| node.is_active_leader(model)).count() > 1
             }),
             Property::sometimes(
                 "the observer reads on in the last term",
-                |model, world: &World| {
-                    world.epoch == model.terms && world.fetched.len() == usize::from(model.writes)
+                |model, model_state: &World| {
+                    model_state.epoch == model.terms
+                        && model_state.fetched_records.len() == usize::from(model.writes)
                 },
             ),
         ]
@@ -245,66 +262,67 @@ const RECORD: &str = "a record that an observer has seen stays what it is";
 const COMMITTED: &str = "nothing that is committed is cut off";
 
 impl World {
-    fn elect(&mut self, model: &VisibleRecordsModel, node: usize, voter: usize) -> bool {
+    fn elect_leader(&mut self, model: &VisibleRecordsModel, node: usize, voter: usize) -> bool {
         let term = self.nodes[node].term.max(self.nodes[voter].term) + 1;
-        let is_up_to_date = self.nodes[node].last() >= self.nodes[voter].last();
+        let is_up_to_date =
+            self.nodes[node].last_term_and_index() >= self.nodes[voter].last_term_and_index();
         if term > model.terms || (!is_up_to_date && model.is_enabled(Rule::LongerLog)) {
             return false;
         }
-        self.nodes[voter].learn(term);
+        self.nodes[voter].learn_term(term);
         let winner = &mut self.nodes[node];
-        winner.learn(term);
-        winner.elected = true;
+        winner.learn_term(term);
+        winner.is_elected = true;
         winner.log.push(Entry { term, record: 0 });
-        winner.matched = [0; NODES];
+        winner.match_indexes = [0; NODES];
         true
     }
 
     /// Whether that node accepts this leader's messages: it knows of no newer term.
-    fn is_accepted_by(&self, leader: usize, follower: usize) -> bool {
+    fn follower_accepts_leader(&self, leader: usize, follower: usize) -> bool {
         let (from, to) = (&self.nodes[leader], &self.nodes[follower]);
-        let is_rival = to.elected && to.term == from.term;
-        from.elected && to.term <= from.term && !is_rival
+        let is_rival = to.is_elected && to.term == from.term;
+        from.is_elected && to.term <= from.term && !is_rival
     }
 
-    fn append(&mut self, leader: usize, to: usize) -> bool {
-        if !self.is_accepted_by(leader, to) {
+    fn append_entries(&mut self, leader: usize, to: usize) -> bool {
+        if !self.follower_accepts_leader(leader, to) {
             return false;
         }
-        let (term, applied) = (self.nodes[leader].term, self.nodes[leader].applied);
+        let (term, applied_count) = (self.nodes[leader].term, self.nodes[leader].applied_count);
         let log = self.nodes[leader].log.clone();
         let node = &mut self.nodes[to];
-        node.learn(term);
-        let mut common = log.iter().zip(&node.log).take_while(|(a, b)| a == b).count();
-        if let Some(next) = log.get(common) {
-            if node.applied > common {
+        node.learn_term(term);
+        let mut common_length = log.iter().zip(&node.log).take_while(|(a, b)| a == b).count();
+        if let Some(next_entry) = log.get(common_length) {
+            if node.applied_count > common_length {
                 self.violation = Some(Violation::Committed);
             }
-            node.log.truncate(common);
-            node.log.push(*next);
-            common += 1;
+            node.log.truncate(common_length);
+            node.log.push(*next_entry);
+            common_length += 1;
         }
-        node.applied = node.applied.max(applied.min(common));
-        self.nodes[leader].matched[to] = common;
+        node.applied_count = node.applied_count.max(applied_count.min(common_length));
+        self.nodes[leader].match_indexes[to] = common_length;
         true
     }
 
-    fn apply(&mut self, model: &VisibleRecordsModel, leader: usize) -> bool {
+    fn apply_entry(&mut self, model: &VisibleRecordsModel, leader: usize) -> bool {
         let node = &mut self.nodes[leader];
-        let mut matched = node.matched;
-        matched[leader] = node.log.len();
-        matched.sort_unstable();
-        let majority = matched[NODES / 2];
+        let mut match_indexes = node.match_indexes;
+        match_indexes[leader] = node.log.len();
+        match_indexes.sort_unstable();
+        let majority = match_indexes[NODES / 2];
         let is_own_term = majority > 0 && node.log[majority - 1].term == node.term;
-        let is_behind = majority <= node.applied;
-        if !node.elected || is_behind || (!is_own_term && model.is_enabled(Rule::OwnTerm)) {
+        let is_behind = majority <= node.applied_count;
+        if !node.is_elected || is_behind || (!is_own_term && model.is_enabled(Rule::OwnTerm)) {
             return false;
         }
-        node.applied += 1;
+        node.applied_count += 1;
         true
     }
 
-    fn write(&mut self, model: &VisibleRecordsModel, leader: usize) -> bool {
+    fn write_record(&mut self, model: &VisibleRecordsModel, leader: usize) -> bool {
         let node = &mut self.nodes[leader];
         if !node.is_active_leader(model) || self.writes == model.writes {
             return false;
@@ -314,30 +332,37 @@ impl World {
         true
     }
 
-    fn install(&mut self, model: &VisibleRecordsModel, leader: usize, follower: usize) -> bool {
-        let Node { term, applied, log, .. } = self.nodes[leader].clone();
-        if !self.is_accepted_by(leader, follower) || self.nodes[follower].applied >= applied {
+    fn install_snapshot(
+        &mut self,
+        model: &VisibleRecordsModel,
+        leader: usize,
+        follower: usize,
+    ) -> bool {
+        let Node { term, applied_count, log, .. } = self.nodes[leader].clone();
+        if !self.follower_accepts_leader(leader, follower)
+            || self.nodes[follower].applied_count >= applied_count
+        {
             return false;
         }
         self.faults += 1;
         let node = &mut self.nodes[follower];
-        node.learn(term);
-        if node.log.get(applied - 1) != log.get(applied - 1) {
-            node.log = log.into_iter().take(applied).collect();
+        node.learn_term(term);
+        if node.log.get(applied_count - 1) != log.get(applied_count - 1) {
+            node.log = log.into_iter().take(applied_count).collect();
         }
-        node.applied = applied;
+        node.applied_count = applied_count;
         self.faults <= model.faults
     }
 
-    fn restart(&mut self, model: &VisibleRecordsModel, node: usize, snapshot: usize) -> bool {
+    fn restart_node(&mut self, model: &VisibleRecordsModel, node: usize, snapshot: usize) -> bool {
         self.faults += 1;
         self.nodes[node].restart(model, snapshot);
         self.faults <= model.faults
     }
 
-    fn fetch(&mut self, model: &VisibleRecordsModel, target: usize) -> bool {
+    fn fetch_records(&mut self, model: &VisibleRecordsModel, target: usize) -> bool {
         let node = &self.nodes[target];
-        let is_before_barrier = node.elected && !node.is_active_leader(model);
+        let is_before_barrier = node.is_elected && !node.is_active_leader(model);
         let has_newer_epoch = self.epoch > node.term && model.is_enabled(Rule::Epoch);
         if is_before_barrier || has_newer_epoch {
             return false;
@@ -349,13 +374,13 @@ impl World {
         if !node.is_active_leader(model) {
             return false;
         }
-        let visible = node.visible_records(model);
-        if visible.len() < self.fetched.len() {
+        let visible_records = node.visible_records(model);
+        if visible_records.len() < self.fetched_records.len() {
             self.violation = Some(Violation::HighWatermark);
-        } else if !visible.starts_with(&self.fetched) {
+        } else if !visible_records.starts_with(&self.fetched_records) {
             self.violation = Some(Violation::Record);
         }
-        self.fetched = visible;
+        self.fetched_records = visible_records;
         true
     }
 }
@@ -363,18 +388,18 @@ impl World {
 impl fmt::Display for World {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (id, node) in self.nodes.iter().enumerate() {
-            let role = if node.elected { "L" } else { "" };
+            let role = if node.is_elected { "L" } else { "" };
             write!(f, "{id}:t{}{role}[", node.term)?;
             for (index, entry) in node.log.iter().enumerate() {
                 let end = match index + 1 {
-                    end if end == node.applied => "|",
+                    end if end == node.applied_count => "|",
                     _ => " ",
                 };
                 write!(f, "{}.{}{end}", entry.term, entry.record)?;
             }
             write!(f, "] ")?;
         }
-        write!(f, "observer:t{}{:?}", self.epoch, self.fetched.as_slice())
+        write!(f, "observer:t{}{:?}", self.epoch, self.fetched_records.as_slice())
     }
 }
 
@@ -398,7 +423,7 @@ impl fmt::Display for Action {
 
 impl TitledModel for VisibleRecordsModel {
     fn title(&self) -> String {
-        let suffix = self.disabled.map(|rule| format!(" without {rule:?}"));
+        let suffix = self.disabled_rule.map(|rule| format!(" without {rule:?}"));
         format!(
             "seen stays{} ({NODES} nodes, {} terms, {} records, {} accidents)",
             suffix.unwrap_or_default(),
@@ -409,17 +434,20 @@ impl TitledModel for VisibleRecordsModel {
     }
 }
 
-fn model(disabled: Option<Rule>, [terms, writes, faults]: [u8; 3]) -> VisibleRecordsModel {
-    VisibleRecordsModel { terms, writes, faults, disabled }
+fn visible_records_model(
+    disabled_rule: Option<Rule>,
+    [terms, writes, faults]: [u8; 3],
+) -> VisibleRecordsModel {
+    VisibleRecordsModel { terms, writes, faults, disabled_rule }
 }
 
 #[test]
 fn fetched_records_are_never_lost() {
-    if is_wide() {
-        return assert_holds(model(None, [3, 2, 1]));
+    if has_wide_bounds() {
+        return assert_holds(visible_records_model(None, [3, 2, 1]));
     }
-    assert_holds(model(None, [2, 2, 1]));
-    assert_holds(model(None, [3, 1, 0]));
+    assert_holds(visible_records_model(None, [2, 2, 1]));
+    assert_holds(visible_records_model(None, [3, 1, 0]));
 }
 
 #[test]
@@ -435,6 +463,6 @@ fn each_rule_is_needed_for_visible_records() {
         (Rule::NoLeaderRestore, HIGH_WATERMARK, [1, 1, 1]),
         (Rule::LostLogBecomesObserver, COMMITTED, [2, 1, 1]),
     ] {
-        assert_violates(model(Some(rule), bounds), invariant);
+        assert_violates(visible_records_model(Some(rule), bounds), invariant);
     }
 }

@@ -10,7 +10,7 @@ use yakt::security::ConnectionSecurity;
 use yakt::settings::Settings;
 use yakt::time_and_random::SystemClock;
 
-use super::cluster::{Change, Cluster, names, with_long_election_timeout};
+use super::cluster::{Change, Cluster, topic_names, with_long_election_timeout};
 use super::node::{Decider, TIMEOUT};
 
 /// Waits until a node knows a voter with this directory at this port.
@@ -25,22 +25,22 @@ fn wait_for_voter(cluster: &mut Cluster, index: usize, directory_id: Uuid, port:
 #[test]
 fn wiped_voter_rejoins_with_new_directory_id() {
     let mut cluster = Cluster::with_settings(3, with_long_election_timeout).start_nodes();
-    let (leader, epoch, image) = cluster.leader_after(0);
+    let (leader, epoch, image) = cluster.wait_for_newer_leader(0);
     let mut decider = Decider::new(epoch, image);
-    cluster.commit(leader, &mut decider, &names("a", 50));
-    let wiped = (leader + 1) % 3;
-    cluster.kill(wiped);
-    let new_id = cluster.wipe(wiped);
-    cluster.start(wiped);
-    let voter = BrokerId(wiped as i32 + 1);
+    cluster.commit_topics(leader, &mut decider, &topic_names("a", 50));
+    let wiped_node = (leader + 1) % 3;
+    cluster.kill_node(wiped_node);
+    let new_id = cluster.wipe_directory(wiped_node);
+    cluster.start_node(wiped_node);
+    let voter = BrokerId(wiped_node as i32 + 1);
     let (runtime, node) = cluster.node(leader);
-    let published = runtime.block_on(node.wait_until(|state| {
+    let published_state = runtime.block_on(node.wait_until(|state| {
         let voters = state.quorum.voters.iter();
         voters.len() == 3
             && voters.clone().any(|member| member.id == voter && member.directory_id == new_id)
     }));
-    assert!(published.quorum.active, "the leader stays the leader");
-    cluster.commit(leader, &mut decider, &names("b", 10));
+    assert!(published_state.quorum.active, "the leader stays the leader");
+    cluster.commit_topics(leader, &mut decider, &topic_names("b", 10));
     cluster.assert_converged(60);
 }
 
@@ -49,28 +49,28 @@ fn wiped_voter_rejoins_with_new_directory_id() {
 #[test]
 fn stale_voter_copy_is_rejected() {
     let mut cluster = Cluster::with_settings(3, with_long_election_timeout).start_nodes();
-    let (leader, epoch, image) = cluster.leader_after(0);
+    let (leader, epoch, image) = cluster.wait_for_newer_leader(0);
     let mut decider = Decider::new(epoch, image);
-    cluster.commit(leader, &mut decider, &names("a", 10));
+    cluster.commit_topics(leader, &mut decider, &topic_names("a", 10));
     cluster.assert_converged(10);
-    let cloned = (leader + 1) % 3;
-    cluster.kill(cloned);
-    let [copy, foreign_copy] = [(); 2].map(|()| cluster.copy(cloned));
-    cluster.start(cloned);
-    cluster.commit(leader, &mut decider, &names("b", 10));
+    let cloned_node = (leader + 1) % 3;
+    cluster.kill_node(cloned_node);
+    let [copy, foreign_copy] = [(); 2].map(|()| cluster.copy_node(cloned_node));
+    cluster.start_node(cloned_node);
+    cluster.commit_topics(leader, &mut decider, &topic_names("b", 10));
     cluster.assert_converged(20);
 
     // The original lives on, at its address.
-    let original = std::mem::replace(&mut cluster.nodes[cloned], copy);
-    cluster.change_port(cloned);
-    cluster.start(cloned);
-    let (runtime, node) = cluster.node(cloned);
+    let original = std::mem::replace(&mut cluster.nodes[cloned_node], copy);
+    cluster.change_port(cloned_node);
+    cluster.start_node(cloned_node);
+    let (runtime, node) = cluster.node(cloned_node);
     let message = runtime.block_on(async { timeout(TIMEOUT, node.quorum.fault().raised()).await });
     let message = message.expect("it takes part");
     assert!(message.starts_with("this directory is an older copy: node"), "{message}");
-    cluster.kill(cloned);
-    cluster.nodes[cloned] = original;
-    cluster.commit(leader, &mut decider, &names("c", 10));
+    cluster.kill_node(cloned_node);
+    cluster.nodes[cloned_node] = original;
+    cluster.commit_topics(leader, &mut decider, &topic_names("c", 10));
     cluster.assert_converged(30);
 
     let settings = Arc::new(Settings { node_id: BrokerId(4), ..foreign_copy.settings.clone() });
@@ -85,26 +85,26 @@ fn stale_voter_copy_is_rejected() {
 #[test]
 fn stale_voter_copy_is_rejected_after_full_restart() {
     let mut cluster = Cluster::start_all(3);
-    let (leader, epoch, image) = cluster.leader_after(0);
+    let (leader, epoch, image) = cluster.wait_for_newer_leader(0);
     let mut decider = Decider::new(epoch, image);
-    cluster.commit(leader, &mut decider, &names("a", 10));
+    cluster.commit_topics(leader, &mut decider, &topic_names("a", 10));
     cluster.assert_converged(10);
-    let restored = (leader + 1) % 3;
-    cluster.kill(restored);
-    let copy = cluster.copy(restored);
-    cluster.start(restored);
-    cluster.commit(leader, &mut decider, &names("b", 10));
+    let restored_node = (leader + 1) % 3;
+    cluster.kill_node(restored_node);
+    let copy = cluster.copy_node(restored_node);
+    cluster.start_node(restored_node);
+    cluster.commit_topics(leader, &mut decider, &topic_names("b", 10));
     cluster.assert_converged(20);
     for index in 0..3 {
         let (runtime, node) = cluster.node(index);
         runtime.block_on(node.quorum.stop()).unwrap();
-        cluster.kill(index);
+        cluster.kill_node(index);
     }
-    cluster.nodes[restored] = copy;
+    cluster.nodes[restored_node] = copy;
     // It knows best what the other two had promised, and these must not decide without it.
-    cluster.start(leader);
-    (1..3).for_each(|next| cluster.start((leader + next) % 3));
-    let (runtime, node) = cluster.node(restored);
+    cluster.start_node(leader);
+    (1..3).for_each(|distance| cluster.start_node((leader + distance) % 3));
+    let (runtime, node) = cluster.node(restored_node);
     let message = runtime.block_on(async { timeout(TIMEOUT, node.quorum.fault().raised()).await });
     let message = message.expect("it takes part");
     assert!(message.starts_with("this directory is an older copy: node"), "{message}");
@@ -114,14 +114,14 @@ fn stale_voter_copy_is_rejected_after_full_restart() {
 #[test]
 fn wiped_and_removed_voter_rejoins() {
     let mut cluster = Cluster::with_settings(3, with_long_election_timeout).start_nodes();
-    let (leader, epoch, image) = cluster.leader_after(0);
-    cluster.commit(leader, &mut Decider::new(epoch, image), &names("a", 50));
-    let wiped = (leader + 1) % 3;
-    cluster.kill(wiped);
-    let old_id = cluster.nodes[wiped].settings.directory_id;
-    cluster.change_voters(leader, 2, &Change::Remove(BrokerId(wiped as i32 + 1), old_id));
-    cluster.wipe(wiped);
-    cluster.start(wiped);
+    let (leader, epoch, image) = cluster.wait_for_newer_leader(0);
+    cluster.commit_topics(leader, &mut Decider::new(epoch, image), &topic_names("a", 50));
+    let wiped_node = (leader + 1) % 3;
+    cluster.kill_node(wiped_node);
+    let old_id = cluster.nodes[wiped_node].settings.directory_id;
+    cluster.change_voters(leader, 2, &Change::Remove(BrokerId(wiped_node as i32 + 1), old_id));
+    cluster.wipe_directory(wiped_node);
+    cluster.start_node(wiped_node);
     let (runtime, node) = cluster.node(leader);
     runtime.block_on(node.wait_until(|state| state.quorum.voters.len() == 3));
     cluster.assert_converged(50);
@@ -131,15 +131,15 @@ fn wiped_and_removed_voter_rejoins() {
 #[test]
 fn former_leader_rejoins_at_new_address() {
     let mut cluster = Cluster::start_all(3);
-    let (first, epoch, image) = cluster.leader_after(0);
-    cluster.commit(first, &mut Decider::new(epoch, image), &names("a", 10));
-    cluster.kill(first);
-    let (second, epoch, image) = cluster.leader_after(epoch);
-    let port = cluster.change_port(first);
-    cluster.start(first);
-    cluster.commit(second, &mut Decider::new(epoch, image), &names("b", 10));
+    let (first_leader, epoch, image) = cluster.wait_for_newer_leader(0);
+    cluster.commit_topics(first_leader, &mut Decider::new(epoch, image), &topic_names("a", 10));
+    cluster.kill_node(first_leader);
+    let (second_leader, epoch, image) = cluster.wait_for_newer_leader(epoch);
+    let port = cluster.change_port(first_leader);
+    cluster.start_node(first_leader);
+    cluster.commit_topics(second_leader, &mut Decider::new(epoch, image), &topic_names("b", 10));
     cluster.assert_converged(20);
-    let (runtime, node) = cluster.node(second);
+    let (runtime, node) = cluster.node(second_leader);
     runtime.block_on(node.wait_until(|state| {
         let mut endpoints = state.quorum.voters.iter().flat_map(|voter| &voter.endpoints);
         endpoints.any(|endpoint| endpoint.port == port)
@@ -164,19 +164,19 @@ fn moved_quorum_reconnects_by_bootstrap_servers() {
 
 fn move_all_voters(configure: fn(&mut Settings)) {
     let mut cluster = Cluster::start_all(3);
-    let (leader, epoch, image) = cluster.leader_after(0);
-    cluster.commit(leader, &mut Decider::new(epoch, image), &names("a", 10));
-    (0..3).for_each(|index| cluster.kill(index));
-    for moved in 0..3 {
-        let port = cluster.change_port(moved);
+    let (leader, epoch, image) = cluster.wait_for_newer_leader(0);
+    cluster.commit_topics(leader, &mut Decider::new(epoch, image), &topic_names("a", 10));
+    (0..3).for_each(|index| cluster.kill_node(index));
+    for moved_node in 0..3 {
+        let port = cluster.change_port(moved_node);
         cluster.nodes.iter_mut().for_each(|slot| {
-            slot.settings.controller_quorum_voters[moved].2 = port;
+            slot.settings.controller_quorum_voters[moved_node].2 = port;
         });
     }
     cluster.nodes.iter_mut().for_each(|slot| configure(&mut slot.settings));
     let mut cluster = cluster.start_nodes();
-    let (leader, epoch, image) = cluster.leader_after(epoch);
-    cluster.commit(leader, &mut Decider::new(epoch, image), &names("b", 10));
+    let (leader, epoch, image) = cluster.wait_for_newer_leader(epoch);
+    cluster.commit_topics(leader, &mut Decider::new(epoch, image), &topic_names("b", 10));
     cluster.assert_converged(20);
 }
 
@@ -193,11 +193,11 @@ fn replaced_voter_rejoins_when_old_address_is_taken() {
 /// The log knows its old directory and its old address; another controller may be there by now.
 fn replace_by_another_machine(address_is_taken: bool) {
     let mut cluster = Cluster::start_all(3);
-    let (leader, epoch, image) = cluster.leader_after(0);
-    cluster.commit(leader, &mut Decider::new(epoch, image), &names("a", 10));
+    let (leader, epoch, image) = cluster.wait_for_newer_leader(0);
+    cluster.commit_topics(leader, &mut Decider::new(epoch, image), &topic_names("a", 10));
     cluster.assert_converged(10);
-    (0..3).for_each(|index| cluster.kill(index));
-    let new_id = cluster.wipe(0);
+    (0..3).for_each(|index| cluster.kill_node(index));
+    let new_id = cluster.wipe_directory(0);
     let old_port = cluster.nodes[0].settings.listeners[0].port;
     let port = cluster.change_port(0);
     if address_is_taken {
@@ -210,7 +210,7 @@ fn replace_by_another_machine(address_is_taken: bool) {
         }
     }
     let mut cluster = cluster.start_nodes();
-    cluster.leader_after(epoch);
+    cluster.wait_for_newer_leader(epoch);
     wait_for_voter(&mut cluster, 0, new_id, port);
     cluster.assert_converged(10);
 }
@@ -219,19 +219,19 @@ fn replace_by_another_machine(address_is_taken: bool) {
 #[test]
 fn wiped_and_moved_voter_rejoins_with_auto_join() {
     let mut cluster = Cluster::with_settings(3, with_long_election_timeout).start_nodes();
-    let (leader, epoch, image) = cluster.leader_after(0);
-    cluster.commit(leader, &mut Decider::new(epoch, image), &names("a", 10));
-    let lost = (leader + 1) % 3;
-    cluster.kill(lost);
-    let new_id = cluster.wipe(lost);
-    let port = cluster.change_port(lost);
-    let settings = &mut cluster.nodes[lost].settings;
+    let (leader, epoch, image) = cluster.wait_for_newer_leader(0);
+    cluster.commit_topics(leader, &mut Decider::new(epoch, image), &topic_names("a", 10));
+    let lost_node = (leader + 1) % 3;
+    cluster.kill_node(lost_node);
+    let new_id = cluster.wipe_directory(lost_node);
+    let port = cluster.change_port(lost_node);
+    let settings = &mut cluster.nodes[lost_node].settings;
     let voters = std::mem::take(&mut settings.controller_quorum_voters);
-    let others = voters.into_iter().filter(|(id, ..)| *id != settings.node_id);
+    let other_voters = voters.into_iter().filter(|(id, ..)| *id != settings.node_id);
     settings.controller_quorum_bootstrap_servers =
-        others.map(|(_, host, port)| (host, port)).collect();
+        other_voters.map(|(_, host, port)| (host, port)).collect();
     settings.controller_quorum_auto_join_enable = true;
-    cluster.start(lost);
+    cluster.start_node(lost_node);
     wait_for_voter(&mut cluster, leader, new_id, port);
     cluster.assert_converged(10);
 }
@@ -251,32 +251,32 @@ fn wiped_initial_voter_forms_no_second_quorum() {
         let endpoints = vec![Endpoint { name: "CONTROLLER".to_owned(), host, port }];
         Voter { id, directory_id, endpoints }
     };
-    cluster.start(0);
-    let (_, epoch, image) = cluster.leader_after(0);
-    cluster.commit(0, &mut Decider::new(epoch, image), &names("a", 10));
+    cluster.start_node(0);
+    let (_, epoch, image) = cluster.wait_for_newer_leader(0);
+    cluster.commit_topics(0, &mut Decider::new(epoch, image), &topic_names("a", 10));
 
     // Its log has the same entry ids, and other entries.
-    cluster.start(1);
-    cluster.leader_after(0);
-    let other = voter(&cluster, 1);
+    cluster.start_node(1);
+    cluster.wait_for_newer_leader(0);
+    let other_voter = voter(&cluster, 1);
     let (runtime, node) = cluster.node(0);
-    let error = runtime.block_on(node.quorum.add_voter(other)).unwrap_err();
+    let error = runtime.block_on(node.quorum.add_voter(other_voter)).unwrap_err();
     assert!(error.to_string().contains("a quorum of its own"), "{error}");
 
-    cluster.kill(1);
-    cluster.wipe(1);
+    cluster.kill_node(1);
+    cluster.wipe_directory(1);
     for index in 1..3 {
         cluster.nodes[index].settings.controller_quorum_voters.clear();
-        cluster.start(index);
-        let added = Change::Add(voter(&cluster, index));
-        cluster.change_voters(0, index + 1, &added);
+        cluster.start_node(index);
+        let add_change = Change::Add(voter(&cluster, index));
+        cluster.change_voters(0, index + 1, &add_change);
     }
     cluster.assert_converged(10);
-    cluster.stop(0);
-    let (leader, epoch, image) = cluster.leader_after(epoch);
-    cluster.wipe(0);
-    cluster.start(0);
-    cluster.commit(leader, &mut Decider::new(epoch, image), &names("b", 10));
+    cluster.stop_node(0);
+    let (leader, epoch, image) = cluster.wait_for_newer_leader(epoch);
+    cluster.wipe_directory(0);
+    cluster.start_node(0);
+    cluster.commit_topics(leader, &mut Decider::new(epoch, image), &topic_names("b", 10));
     cluster.assert_converged(20);
 }
 
@@ -288,15 +288,15 @@ fn initial_voter_joins_quorum_of_bootstrap_server() {
     for (index, slot) in cluster.nodes.iter_mut().enumerate() {
         slot.settings.controller_quorum_voters = voters[index..=index].to_vec();
     }
-    cluster.start(0);
-    let (_, epoch, image) = cluster.leader_after(0);
-    cluster.commit(0, &mut Decider::new(epoch, image), &names("a", 10));
+    cluster.start_node(0);
+    let (_, epoch, image) = cluster.wait_for_newer_leader(0);
+    cluster.commit_topics(0, &mut Decider::new(epoch, image), &topic_names("a", 10));
 
     let (_, host, port) = voters[0].clone();
     let initial_voter = &mut cluster.nodes[1].settings;
     initial_voter.controller_quorum_bootstrap_servers = vec![(host, port)];
     initial_voter.listeners[0].host = String::new();
-    cluster.start(1);
+    cluster.start_node(1);
     let (runtime, node) = cluster.node(0);
     runtime.block_on(node.wait_until(|state| state.quorum.voters.len() == 2));
     cluster.assert_converged(10);

@@ -39,7 +39,7 @@ pub(super) struct NodeSlot {
     pub(super) settings: Settings,
     pub(super) directory: TempDir,
     pub(super) link: Link,
-    running: Option<(Runtime, Node)>,
+    running_node: Option<(Runtime, Node)>,
 }
 
 /// A change of the voters.
@@ -71,7 +71,7 @@ impl Cluster {
     }
 
     pub(super) fn with_settings(size: usize, adjust: impl Fn(&mut Settings)) -> Self {
-        let ports: Vec<u16> = (0..size).map(|_| ports::allocate()).collect();
+        let ports: Vec<u16> = (0..size).map(|_| ports::allocate_port()).collect();
         let voters = ports.iter().zip(1..);
         let voters: Vec<_> =
             voters.map(|(port, id)| (BrokerId(id), "127.0.0.1".to_owned(), *port)).collect();
@@ -89,25 +89,25 @@ impl Cluster {
             // Many nodes share few processors, so a slow node must not be considered dead too soon.
             (settings.raft_election_min_ms, settings.raft_election_max_ms) = (500, 1_000);
             adjust(&mut settings);
-            NodeSlot { settings, directory, link: Link::default(), running: None }
+            NodeSlot { settings, directory, link: Link::default(), running_node: None }
         });
         Self { nodes: nodes.collect() }
     }
 
     /// Starts a node that is not running.
-    pub(super) fn start(&mut self, index: usize) {
+    pub(super) fn start_node(&mut self, index: usize) {
         let slot = &mut self.nodes[index];
-        assert!(slot.running.is_none());
+        assert!(slot.running_node.is_none());
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let (settings, port) = (slot.settings.clone(), slot.settings.listeners[0].port);
         let link = slot.link.clone();
         let node = runtime.block_on(async move {
             let node = Node::start(settings).await;
             let listener = TcpListener::bind(("127.0.0.1", port)).await.unwrap();
-            tokio::spawn(listen(listener, node.quorum.clone(), link));
+            tokio::spawn(accept_connections(listener, node.quorum.clone(), link));
             node
         });
-        slot.running = Some((runtime, node));
+        slot.running_node = Some((runtime, node));
     }
 
     pub(super) fn start_all(size: usize) -> Self {
@@ -115,13 +115,13 @@ impl Cluster {
     }
 
     pub(super) fn start_nodes(mut self) -> Self {
-        (0..self.nodes.len()).for_each(|index| self.start(index));
+        (0..self.nodes.len()).for_each(|index| self.start_node(index));
         self
     }
 
     /// Ends a node as `kill -9` does: without notifying peers or handing over leadership.
-    pub(super) fn kill(&mut self, index: usize) {
-        let (runtime, node) = self.nodes[index].running.take().unwrap();
+    pub(super) fn kill_node(&mut self, index: usize) {
+        let (runtime, node) = self.nodes[index].running_node.take().unwrap();
         runtime.shutdown_timeout(Duration::from_secs(5));
         drop(node);
         // A process that dies gives the store free at once. Threads that end with the last of their handles do
@@ -129,13 +129,13 @@ impl Cluster {
         let store = self.nodes[index].directory.path().join("raft/lock");
         let lock = || File::open(&store).unwrap().try_lock().is_ok();
         assert!((0..POLLS_MAX).any(|_| lock() || {
-            pause();
+            sleep_briefly();
             false
         }));
     }
 
     /// Gives a node that does not run another directory; its id is the answer.
-    pub(super) fn wipe(&mut self, index: usize) -> Uuid {
+    pub(super) fn wipe_directory(&mut self, index: usize) -> Uuid {
         let slot = &mut self.nodes[index];
         slot.directory = tempfile::tempdir().unwrap();
         slot.settings.metadata_log_dir = slot.directory.path().to_owned();
@@ -144,47 +144,47 @@ impl Cluster {
     }
 
     /// The same node with a copy of its directory, as it is now.
-    pub(super) fn copy(&self, index: usize) -> NodeSlot {
+    pub(super) fn copy_node(&self, index: usize) -> NodeSlot {
         let directory = tempfile::tempdir().unwrap();
         copy_dir(self.nodes[index].directory.path(), directory.path());
         let metadata_log_dir = directory.path().to_owned();
         let settings = Settings { metadata_log_dir, ..self.nodes[index].settings.clone() };
-        NodeSlot { settings, directory, link: Link::default(), running: None }
+        NodeSlot { settings, directory, link: Link::default(), running_node: None }
     }
 
     /// Gives a stopped node another address, without informing the other nodes.
     pub(super) fn change_port(&mut self, index: usize) -> u16 {
         let settings = &mut self.nodes[index].settings;
-        let port = ports::allocate();
+        let port = ports::allocate_port();
         settings.listeners[0].port = port;
         let is_this_node = |(id, ..): &&mut (BrokerId, String, u16)| *id == settings.node_id;
-        if let Some((.., configured)) =
+        if let Some((.., configured_port)) =
             settings.controller_quorum_voters.iter_mut().find(is_this_node)
         {
-            *configured = port;
+            *configured_port = port;
         }
         port
     }
 
     /// Ends a node in good order.
-    pub(super) fn stop(&mut self, index: usize) {
-        let (runtime, node) = self.nodes[index].running.take().unwrap();
-        let stopped = runtime.block_on(async { timeout(TIMEOUT, node.quorum.stop()).await });
-        stopped.expect("it does not stop").unwrap();
+    pub(super) fn stop_node(&mut self, index: usize) {
+        let (runtime, node) = self.nodes[index].running_node.take().unwrap();
+        let stop_result = runtime.block_on(async { timeout(TIMEOUT, node.quorum.stop()).await });
+        stop_result.expect("it does not stop").unwrap();
         drop(node);
         runtime.shutdown_timeout(Duration::from_secs(5));
     }
 
     pub(super) fn node(&mut self, index: usize) -> (&Runtime, &mut Node) {
-        let (runtime, node) = self.nodes[index].running.as_mut().unwrap();
+        let (runtime, node) = self.nodes[index].running_node.as_mut().unwrap();
         (runtime, node)
     }
 
     /// Waits for a leader whose term is above `epoch`.
-    pub(super) fn leader_after(&mut self, epoch: Epoch) -> (usize, Epoch, Image) {
+    pub(super) fn wait_for_newer_leader(&mut self, epoch: Epoch) -> (usize, Epoch, Image) {
         for _ in 0..POLLS_MAX {
             for (index, slot) in self.nodes.iter_mut().enumerate() {
-                let Some((_, node)) = &mut slot.running else {
+                let Some((_, node)) = &mut slot.running_node else {
                     continue;
                 };
                 while let Ok(event) = node.events.try_recv() {
@@ -195,7 +195,7 @@ impl Cluster {
                     }
                 }
             }
-            pause();
+            sleep_briefly();
         }
         panic!("no leader after epoch {epoch}");
     }
@@ -205,7 +205,7 @@ impl Cluster {
     pub(super) fn change_voters(&mut self, leader: usize, count: usize, change: &Change) {
         let (runtime, node) = self.node(leader);
         let retry_change = async {
-            while node.published.borrow().quorum.voters.len() != count {
+            while node.state_receiver.borrow().quorum.voters.len() != count {
                 match change {
                     Change::Add(voter) => node.quorum.add_voter(voter.clone()).await.ok(),
                     Change::Remove(id, directory_id) => {
@@ -214,23 +214,23 @@ impl Cluster {
                 };
             }
         };
-        let changed = runtime.block_on(async { timeout(TIMEOUT, retry_change).await });
-        changed.expect("the voters do not change");
+        let change_result = runtime.block_on(async { timeout(TIMEOUT, retry_change).await });
+        change_result.expect("the voters do not change");
     }
 
     /// Waits until a node says that it leads.
     pub(super) fn wait_for_leader(&self) -> (usize, Epoch) {
         for _ in 0..POLLS_MAX {
             for (index, slot) in self.nodes.iter().enumerate() {
-                let Some((_, node)) = &slot.running else {
+                let Some((_, node)) = &slot.running_node else {
                     continue;
                 };
-                let published = node.published.borrow();
-                if published.quorum.active {
-                    return (index, published.quorum.epoch);
+                let published_state = node.state_receiver.borrow();
+                if published_state.quorum.active {
+                    return (index, published_state.quorum.epoch);
                 }
             }
-            pause();
+            sleep_briefly();
         }
         panic!("nobody leads");
     }
@@ -238,27 +238,28 @@ impl Cluster {
     /// Waits until a leader has its quorum.
     pub(super) fn wait_for_majority_contact(&mut self, leader: usize) {
         let start = Instant::now();
-        while !self.node(leader).1.leads_with_quorum() {
+        while !self.node(leader).1.is_leader_with_quorum() {
             assert!(start.elapsed() < TIMEOUT, "it is not in charge any more");
-            pause();
+            sleep_briefly();
         }
     }
 
     /// Proposes topics on the leader, all at once, and ensures that each is applied there. Like the controller, it
     /// resynchronizes after any other outcome, and decides the missing topics again.
-    pub(super) fn commit(&mut self, leader: usize, decider: &mut Decider, names: &[String]) {
+    pub(super) fn commit_topics(&mut self, leader: usize, decider: &mut Decider, names: &[String]) {
         let (runtime, node) = self.node(leader);
         loop {
-            let missing = names.iter().filter(|name| decider.ahead.topic_by_name(name).is_none());
-            let proposals: Vec<_> = missing.collect();
+            let missing_topics =
+                names.iter().filter(|name| decider.ahead.topic_by_name(name).is_none());
+            let proposals: Vec<_> = missing_topics.collect();
             for name in &proposals {
-                node.quorum.propose(decider.topic(name));
+                node.quorum.propose(decider.topic_proposal(name));
             }
-            let outcomes = runtime.block_on(node.outcomes(proposals.len()));
+            let outcomes = runtime.block_on(node.wait_for_outcomes(proposals.len()));
             if outcomes.iter().all(|(_, outcome)| *outcome == ProposalOutcome::Applied) {
                 return;
             }
-            decider.ahead = runtime.block_on(node.barrier(decider.epoch));
+            decider.ahead = runtime.block_on(node.wait_for_barrier(decider.epoch));
             decider.run += 1;
         }
     }
@@ -267,7 +268,7 @@ impl Cluster {
     /// compares their images.
     pub(super) fn assert_converged(&mut self, mut end: i64) {
         loop {
-            let images = self.images_at(end);
+            let images = self.images_at_offset(end);
             let max_offset = images.iter().map(Image::end_offset).max().unwrap();
             if images.iter().all(|image| image.end_offset() == max_offset) {
                 assert!(
@@ -280,21 +281,22 @@ impl Cluster {
         }
     }
 
-    fn images_at(&mut self, end: i64) -> Vec<Image> {
-        let running = self.nodes.iter_mut().filter_map(|slot| slot.running.as_mut());
-        let images = running.map(|(runtime, node)| {
-            let published = runtime.block_on(node.wait_until(|now| now.image.end_offset() >= end));
-            assert_eq!(published.log.end(), published.image.end_offset());
-            published.image.clone()
+    fn images_at_offset(&mut self, end: i64) -> Vec<Image> {
+        let running_nodes = self.nodes.iter_mut().filter_map(|slot| slot.running_node.as_mut());
+        let images = running_nodes.map(|(runtime, node)| {
+            let published_state =
+                runtime.block_on(node.wait_until(|now| now.image.end_offset() >= end));
+            assert_eq!(published_state.log.end(), published_state.image.end_offset());
+            published_state.image.clone()
         });
         images.collect()
     }
 }
 
-async fn listen(listener: TcpListener, quorum: Quorum, link: Link) {
+async fn accept_connections(listener: TcpListener, quorum: Quorum, link: Link) {
     while let Ok((stream, _)) = listener.accept().await {
         stream.set_nodelay(true).unwrap();
-        tokio::spawn(serve(stream, quorum.clone(), link.clone()));
+        tokio::spawn(serve_peer_connection(stream, quorum.clone(), link.clone()));
     }
 }
 
@@ -345,16 +347,16 @@ async fn add_voter(quorum: &Quorum, mut body: Bytes) -> Bytes {
 }
 
 /// Serves a peer connection as the `wire` module does.
-pub(super) async fn serve(stream: TcpStream, quorum: Quorum, link: Link) {
+pub(super) async fn serve_peer_connection(stream: TcpStream, quorum: Quorum, link: Link) {
     if let Some(round_trip) = link.round_trip {
         sleep(round_trip).await;
     }
-    let (mut read, mut write) = stream.into_split();
-    let (frames, mut incoming) = tokio::sync::mpsc::channel::<Bytes>(64);
+    let (mut read_half, mut write) = stream.into_split();
+    let (frames, mut incoming_frames) = tokio::sync::mpsc::channel::<Bytes>(64);
     tokio::spawn(async move {
-        while let Ok(length) = read.read_i32().await {
+        while let Ok(length) = read_half.read_i32().await {
             let mut frame = vec![0; length as usize];
-            if read.read_exact(&mut frame).await.is_err()
+            if read_half.read_exact(&mut frame).await.is_err()
                 || frames.send(frame.into()).await.is_err()
             {
                 return;
@@ -362,31 +364,31 @@ pub(super) async fn serve(stream: TcpStream, quorum: Quorum, link: Link) {
         }
     });
     let mut responses = FuturesOrdered::new();
-    let mut counted = None;
+    let mut connection_guard = None;
     loop {
         tokio::select! {
             () = link.close_connections.notified() => return,
-            frame = incoming.recv() => {
+            frame = incoming_frames.recv() => {
                 let Some(frame) = frame else { return };
                 let key = i16::from_be_bytes(frame[..2].try_into().unwrap());
                 let version = i16::from_be_bytes(frame[2..4].try_into().unwrap());
                 let correlation = frame.slice(4..8);
                 let body = frame.slice(10..);
                 let is_cut_off = key == APPEND && link.no_appends.load(Ordering::Relaxed);
-                let follows_hello = key == FORMATS && counted.is_some();
+                let follows_hello = key == FORMATS && connection_guard.is_some();
                 let stops = follows_hello && link.closes_on_formats.swap(false, Ordering::Relaxed);
                 if is_cut_off || stops || link.is_closed.load(Ordering::Relaxed) {
                     return;
                 }
                 let quorum = quorum.clone();
-                let due = link.round_trip.map(|round_trip| Instant::now() + round_trip);
+                let due_at = link.round_trip.map(|round_trip| Instant::now() + round_trip);
                 responses.push_back(async move {
                     let response = match key {
                         ADD_RAFT_VOTER => Some(add_voter(&quorum, body).await),
                         _ => quorum.answer_peer(key, version, body).await,
                     };
-                    if let Some(due) = due {
-                        sleep_until(due).await;
+                    if let Some(due_at) = due_at {
+                        sleep_until(due_at).await;
                     }
                     (key, correlation, response)
                 });
@@ -399,7 +401,7 @@ pub(super) async fn serve(stream: TcpStream, quorum: Quorum, link: Link) {
                 if write.write_all(&out).await.is_err() {
                     return;
                 }
-                counted = (key == HELLO).then(|| Counted::new(&link.idle_after_hello));
+                connection_guard = (key == HELLO).then(|| Counted::new(&link.idle_after_hello));
             }
         }
     }
@@ -409,11 +411,11 @@ pub(super) async fn serve(stream: TcpStream, quorum: Quorum, link: Link) {
     clippy::disallowed_methods,
     reason = "events of several runtimes cannot be awaited at once"
 )]
-pub(super) fn pause() {
+pub(super) fn sleep_briefly() {
     std::thread::sleep(Duration::from_millis(10));
 }
 
-pub(super) fn names(prefix: &str, count: usize) -> Vec<String> {
+pub(super) fn topic_names(prefix: &str, count: usize) -> Vec<String> {
     (0..count).map(|number| format!("{prefix}{number}")).collect()
 }
 

@@ -10,7 +10,7 @@ use yakt::security::ConnectionSecurity;
 use yakt::settings::Settings;
 use yakt::time_and_random::SystemClock;
 
-use super::cluster::{Cluster, pause, with_long_election_timeout};
+use super::cluster::{Cluster, sleep_briefly, with_long_election_timeout};
 use super::node::Decider;
 
 const OLD: u8 = 2;
@@ -53,40 +53,40 @@ fn is_logged(fragments: &[&str]) -> bool {
 
 struct Upgrade {
     cluster: Cluster,
-    written: usize,
+    written_count: usize,
 }
 
 impl Upgrade {
     /// Writes topics, one after another, through any leader.
-    fn write(&mut self, count: usize) {
+    fn write_topics(&mut self, count: usize) {
         let (leader, epoch) = self.cluster.wait_for_leader();
         let (runtime, node) = self.cluster.node(leader);
-        let image = runtime.block_on(node.barrier(epoch));
+        let image = runtime.block_on(node.wait_for_barrier(epoch));
         let mut decider = Decider::new(epoch, image);
-        decider.run = self.written as u32 + 1;
+        decider.run = self.written_count as u32 + 1;
         for _ in 0..count {
-            self.written += 1;
-            let name = format!("topic-{}", self.written);
-            self.cluster.commit(leader, &mut decider, &[name]);
-            pause();
+            self.written_count += 1;
+            let name = format!("topic-{}", self.written_count);
+            self.cluster.commit_topics(leader, &mut decider, &[name]);
+            sleep_briefly();
         }
         self.cluster.assert_converged(decider.ahead.end_offset());
     }
 
     /// Stops a node in good order and starts it as this release.
-    fn replace(&mut self, index: usize, format: u8) {
-        self.cluster.stop(index);
+    fn restart_with_format(&mut self, index: usize, format: u8) {
+        self.cluster.stop_node(index);
         self.cluster.nodes[index].settings.log_format = format;
-        self.cluster.start(index);
-        self.write(5);
+        self.cluster.start_node(index);
+        self.write_topics(5);
     }
 
     /// Whether a node could go back to the old release; else why not.
     fn try_downgrade(&mut self, index: usize) -> Result<(), String> {
-        self.cluster.stop(index);
+        self.cluster.stop_node(index);
         let settings = Settings { log_format: OLD, ..self.cluster.nodes[index].settings.clone() };
         let runtime = Runtime::new().unwrap();
-        let opened = runtime.block_on(async {
+        let open_result = runtime.block_on(async {
             let clock = Arc::new(SystemClock::new());
             let start =
                 Quorum::start(Arc::new(settings), ConnectionSecurity::none(), clock, Vec::new());
@@ -95,9 +95,9 @@ impl Upgrade {
             Ok::<(), String>(())
         });
         drop(runtime);
-        self.cluster.start(index);
-        self.write(5);
-        opened
+        self.cluster.start_node(index);
+        self.write_topics(5);
+        open_result
     }
 }
 
@@ -105,17 +105,17 @@ impl Upgrade {
 fn log_format_upgrades_once_all_nodes_support_it() {
     capture_logs();
     let cluster = Cluster::with_settings(3, with_long_election_timeout).start_nodes();
-    let mut upgrade = Upgrade { cluster, written: 0 };
-    upgrade.write(5);
+    let mut upgrade = Upgrade { cluster, written_count: 0 };
+    upgrade.write_topics(5);
     for (index, format) in [(0, NEW), (1, NEW), (0, OLD), (0, NEW)] {
-        upgrade.replace(index, format);
+        upgrade.restart_with_format(index, format);
     }
-    upgrade.write(TOPIC_COUNT);
+    upgrade.write_topics(TOPIC_COUNT);
     upgrade.try_downgrade(0).unwrap();
 
-    upgrade.replace(2, NEW);
+    upgrade.restart_with_format(2, NEW);
     let mut downgrade_error = || {
-        upgrade.write(TOPIC_COUNT);
+        upgrade.write_topics(TOPIC_COUNT);
         upgrade.try_downgrade(0).err()
     };
     let refusal = (0..ROUNDS_MAX).find_map(|_| downgrade_error()).expect("it is never taken up");
@@ -128,32 +128,32 @@ fn log_format_upgrades_once_all_nodes_support_it() {
     link.closes_on_formats.store(true, Ordering::Relaxed);
     link.close_connections.notify_waiters();
     let is_closed = || {
-        pause();
+        sleep_briefly();
         !link.closes_on_formats.load(Ordering::Relaxed)
     };
     assert!((0..POLLS_MAX).any(|_| is_closed()));
-    upgrade.write(5);
+    upgrade.write_topics(5);
     assert!(!is_logged(&["cannot read the log"]));
 
     // If a node returns with an empty directory and the old release, both sides report it.
-    upgrade.cluster.stop(2);
-    let directory_id = upgrade.cluster.wipe(2);
+    upgrade.cluster.stop_node(2);
+    let directory_id = upgrade.cluster.wipe_directory(2);
     upgrade.cluster.nodes[2].settings.log_format = OLD;
-    upgrade.cluster.start(2);
+    upgrade.cluster.start_node(2);
     let reason = "node 3 cannot read the log: it supports log formats 1 to 2";
     let is_logged_by_both = || {
-        pause();
+        sleep_briefly();
         is_logged(&["ERROR", reason])
             && is_logged(&["node 3 has a new directory and cannot rejoin", reason])
     };
     assert!((0..POLLS_MAX).any(|_| is_logged_by_both()), "nobody says why");
-    upgrade.cluster.stop(2);
+    upgrade.cluster.stop_node(2);
     upgrade.cluster.nodes[2].settings.log_format = NEW;
-    upgrade.cluster.start(2);
+    upgrade.cluster.start_node(2);
     let (leader, _) = upgrade.cluster.wait_for_leader();
     let (runtime, node) = upgrade.cluster.node(leader);
     runtime.block_on(node.wait_until(|state| {
         state.quorum.voters.iter().any(|voter| voter.directory_id == directory_id)
     }));
-    upgrade.write(5);
+    upgrade.write_topics(5);
 }

@@ -11,7 +11,7 @@ use yakt::ids::BrokerId;
 use yakt::settings::Settings;
 
 use super::acknowledged::WriteClient;
-use super::cluster::{Cluster, NodeSlot, names, pause, with_long_election_timeout};
+use super::cluster::{Cluster, NodeSlot, sleep_briefly, topic_names, with_long_election_timeout};
 use super::node::Decider;
 
 #[test]
@@ -21,34 +21,34 @@ fn leader_without_majority_rejects_writes() {
         settings.controller_quorum_fetch_timeout_ms = 400;
     };
     let mut cluster = Cluster::with_settings(3, short_fetch_timeout).start_nodes();
-    let (leader, epoch, image) = cluster.leader_after(0);
+    let (leader, epoch, image) = cluster.wait_for_newer_leader(0);
     let mut decider = Decider::new(epoch, image);
-    cluster.commit(leader, &mut decider, &names("a", 5));
+    cluster.commit_topics(leader, &mut decider, &topic_names("a", 5));
     // The leader stays active as long as a majority acknowledges it, not only because of the barrier. On a slow machine
     // the acknowledgements may be late.
     for _ in 0..100 {
-        pause();
+        sleep_briefly();
     }
     cluster.wait_for_majority_contact(leader);
 
     // The leader must get an event about the lost contact without writing anything.
-    (0..3).filter(|index| *index != leader).for_each(|index| cluster.kill(index));
+    (0..3).filter(|index| *index != leader).for_each(|index| cluster.kill_node(index));
     let start = Instant::now();
     let (runtime, node) = cluster.node(leader);
-    while !matches!(runtime.block_on(node.event()), QuorumEvent::OutOfContact { epoch: lost_epoch } if lost_epoch == epoch)
+    while !matches!(runtime.block_on(node.next_event()), QuorumEvent::OutOfContact { epoch: lost_epoch } if lost_epoch == epoch)
     {
     }
-    while cluster.node(leader).1.leads_with_quorum() {
+    while cluster.node(leader).1.is_leader_with_quorum() {
         assert!(start.elapsed() < Duration::from_secs(60), "it believes to be in charge for ever");
-        pause();
+        sleep_briefly();
     }
     let (runtime, node) = cluster.node(leader);
     assert!(runtime.block_on(node.try_barrier(epoch)).is_none(), "a barrier without a quorum");
-    node.quorum.propose(decider.topic("never"));
-    let outcomes = runtime.block_on(node.outcomes(1));
+    node.quorum.propose(decider.topic_proposal("never"));
+    let outcomes = runtime.block_on(node.wait_for_outcomes(1));
     assert!(matches!(outcomes[..], [(_, ProposalOutcome::NotAppended)]), "{outcomes:?}");
 
-    (0..3).filter(|index| *index != leader).for_each(|index| cluster.start(index));
+    (0..3).filter(|index| *index != leader).for_each(|index| cluster.start_node(index));
     let (leader, ..) = cluster.wait_for_leader();
     cluster.wait_for_majority_contact(leader);
 }
@@ -57,11 +57,11 @@ fn leader_without_majority_rejects_writes() {
 #[test]
 fn lone_survivor_reports_no_leader() {
     let mut cluster = Cluster::with_settings(3, with_long_election_timeout).start_nodes();
-    let (leader, ..) = cluster.leader_after(0);
+    let (leader, ..) = cluster.wait_for_newer_leader(0);
     let survivor = (leader + 1) % 3;
     let (runtime, node) = cluster.node(survivor);
     runtime.block_on(node.wait_until(|state| state.quorum.leader.is_some()));
-    (0..3).filter(|index| *index != survivor).for_each(|index| cluster.kill(index));
+    (0..3).filter(|index| *index != survivor).for_each(|index| cluster.kill_node(index));
     let (runtime, node) = cluster.node(survivor);
     runtime.block_on(node.wait_until(|state| state.quorum.leader.is_none()));
 }
@@ -78,10 +78,10 @@ fn idle_leader_keeps_contact_with_distant_voters() {
     let round_trip = Some(Duration::from_millis(200));
     cluster.nodes.iter_mut().for_each(|slot| slot.link.round_trip = round_trip);
     let mut cluster = cluster.start_nodes();
-    let (leader, ..) = cluster.leader_after(0);
+    let (leader, ..) = cluster.wait_for_newer_leader(0);
     let (runtime, node) = cluster.node(leader);
     let contact_lost =
-        async { while !matches!(node.event().await, QuorumEvent::OutOfContact { .. }) {} };
+        async { while !matches!(node.next_event().await, QuorumEvent::OutOfContact { .. }) {} };
     let contact_lost =
         runtime.block_on(async { timeout(Duration::from_secs(6), contact_lost).await });
     assert!(contact_lost.is_err(), "no heartbeat is acknowledged");
@@ -94,17 +94,17 @@ fn leader_that_cannot_commit_is_replaced() {
     let short_fetch_timeout =
         |settings: &mut Settings| settings.controller_quorum_fetch_timeout_ms = 1_000;
     let mut cluster = Cluster::with_settings(5, short_fetch_timeout).start_nodes();
-    let (dead, epoch, image) = cluster.leader_after(0);
-    cluster.commit(dead, &mut Decider::new(epoch, image), &names("a", 5));
+    let (old_leader, epoch, image) = cluster.wait_for_newer_leader(0);
+    cluster.commit_topics(old_leader, &mut Decider::new(epoch, image), &topic_names("a", 5));
     cluster.assert_converged(5);
-    let reachable = (dead + 1) % 5;
+    let reachable_node = (old_leader + 1) % 5;
     for (index, slot) in cluster.nodes.iter().enumerate() {
-        slot.link.no_appends.store(index != reachable, Ordering::Relaxed);
+        slot.link.no_appends.store(index != reachable_node, Ordering::Relaxed);
     }
-    cluster.kill(dead);
+    cluster.kill_node(old_leader);
 
-    let (runtime, node) = cluster.node(reachable);
-    let reachable_id = BrokerId(reachable as i32 + 1);
+    let (runtime, node) = cluster.node(reachable_node);
+    let reachable_id = BrokerId(reachable_node as i32 + 1);
     let follows = |state: &Arc<PublishedState>| {
         state.quorum.leader.is_some_and(|leader| leader != reachable_id)
     };
@@ -114,9 +114,9 @@ fn leader_that_cannot_commit_is_replaced() {
 
     let allow_appends = |slot: &NodeSlot| slot.link.no_appends.store(false, Ordering::Relaxed);
     cluster.nodes.iter().for_each(allow_appends);
-    let (names, mut client) = (names("b", 5), WriteClient::default());
-    while client.applied.len() < names.len() {
-        client.attempt(&mut cluster, &names, None);
+    let (names, mut client) = (topic_names("b", 5), WriteClient::default());
+    while client.applied_topics.len() < names.len() {
+        client.propose_pending_topics(&mut cluster, &names, None);
     }
     cluster.assert_converged(10);
 }
@@ -125,25 +125,25 @@ fn leader_that_cannot_commit_is_replaced() {
 #[test]
 fn unreachable_leader_resigns() {
     let mut cluster = Cluster::start_all(3);
-    let (leader, epoch, image) = cluster.leader_after(0);
-    cluster.commit(leader, &mut Decider::new(epoch, image), &names("a", 5));
+    let (leader, epoch, image) = cluster.wait_for_newer_leader(0);
+    cluster.commit_topics(leader, &mut Decider::new(epoch, image), &topic_names("a", 5));
     cluster.nodes[leader].link.is_closed.store(true, Ordering::Relaxed);
-    let (next, epoch, image) = cluster.leader_after(epoch);
-    assert_ne!(next, leader);
-    cluster.commit(next, &mut Decider::new(epoch, image), &names("b", 5));
+    let (next_leader, epoch, image) = cluster.wait_for_newer_leader(epoch);
+    assert_ne!(next_leader, leader);
+    cluster.commit_topics(next_leader, &mut Decider::new(epoch, image), &topic_names("b", 5));
 }
 
 #[test]
 fn leader_stays_if_the_voters_that_cannot_connect_are_no_majority() {
     let mut cluster = Cluster::start_all(3);
-    let (leader, epoch, image) = cluster.leader_after(0);
+    let (leader, epoch, image) = cluster.wait_for_newer_leader(0);
     let mut decider = Decider::new(epoch, image);
-    cluster.commit(leader, &mut decider, &names("a", 5));
-    cluster.kill((leader + 1) % 3);
+    cluster.commit_topics(leader, &mut decider, &topic_names("a", 5));
+    cluster.kill_node((leader + 1) % 3);
     cluster.nodes[leader].link.is_closed.store(true, Ordering::Relaxed);
     // The follower reports the third failure, after six seconds, and the leader hears of it within two more.
     for round in 0..24 {
-        cluster.commit(leader, &mut decider, &names(&format!("b{round}-"), 1));
-        (0..50).for_each(|_| pause());
+        cluster.commit_topics(leader, &mut decider, &topic_names(&format!("b{round}-"), 1));
+        (0..50).for_each(|_| sleep_briefly());
     }
 }

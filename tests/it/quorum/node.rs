@@ -22,7 +22,7 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 pub(crate) struct Node {
     pub(crate) quorum: Quorum,
     pub(crate) events: QuorumEvents,
-    pub(crate) published: watch::Receiver<Arc<PublishedState>>,
+    pub(crate) state_receiver: watch::Receiver<Arc<PublishedState>>,
     clock: Arc<SystemClock>,
     fetch_timeout_ms: i64,
 }
@@ -31,40 +31,40 @@ impl Node {
     pub(crate) async fn start(settings: Settings) -> Self {
         let clock = Arc::new(SystemClock::new());
         let fetch_timeout_ms = settings.controller_quorum_fetch_timeout_ms;
-        let started = Quorum::start(
+        let start_result = Quorum::start(
             Arc::new(settings),
             ConnectionSecurity::none(),
             clock.clone(),
             Vec::new(),
         )
         .await;
-        let (quorum, events, published) = started.unwrap();
-        Self { quorum, events, published, clock, fetch_timeout_ms }
+        let (quorum, events, state_receiver) = start_result.unwrap();
+        Self { quorum, events, state_receiver, clock, fetch_timeout_ms }
     }
 
     /// Whether it leads and may answer brokers.
-    pub(crate) fn leads_with_quorum(&self) -> bool {
-        self.published.borrow().leads_with_quorum(self.clock.ticks(), self.fetch_timeout_ms)
+    pub(crate) fn is_leader_with_quorum(&self) -> bool {
+        self.state_receiver.borrow().leads_with_quorum(self.clock.ticks(), self.fetch_timeout_ms)
     }
 
-    pub(crate) async fn event(&mut self) -> QuorumEvent {
+    pub(crate) async fn next_event(&mut self) -> QuorumEvent {
         timeout(TIMEOUT, self.events.recv()).await.expect("no event").expect("no more events")
     }
 
     /// Waits until it leads.
     pub(crate) async fn wait_for_leadership(&mut self) -> (Epoch, Image) {
         loop {
-            if let QuorumEvent::Leading { epoch, image } = self.event().await {
+            if let QuorumEvent::Leading { epoch, image } = self.next_event().await {
                 return (epoch, image);
             }
         }
     }
 
     /// Waits for the next outcomes, in the order they come.
-    pub(crate) async fn outcomes(&mut self, count: usize) -> Vec<(u64, ProposalOutcome)> {
+    pub(crate) async fn wait_for_outcomes(&mut self, count: usize) -> Vec<(u64, ProposalOutcome)> {
         let mut outcomes = Vec::new();
         while outcomes.len() < count {
-            if let QuorumEvent::Outcome { ticket, outcome } = self.event().await {
+            if let QuorumEvent::Outcome { ticket, outcome } = self.next_event().await {
                 outcomes.push((ticket, outcome));
             }
         }
@@ -72,7 +72,7 @@ impl Node {
     }
 
     /// Waits for a barrier to be passed.
-    pub(crate) async fn barrier(&mut self, epoch: Epoch) -> Image {
+    pub(crate) async fn wait_for_barrier(&mut self, epoch: Epoch) -> Image {
         let retry_barrier = async {
             loop {
                 if let Some(image) = self.try_barrier(epoch).await {
@@ -87,14 +87,14 @@ impl Node {
     pub(crate) async fn try_barrier(&mut self, epoch: Epoch) -> Option<Image> {
         self.quorum.barrier(epoch);
         loop {
-            if let QuorumEvent::Barrier { image, .. } = self.event().await {
+            if let QuorumEvent::Barrier { image, .. } = self.next_event().await {
                 return image;
             }
         }
     }
 
     pub(crate) fn end_offset(&self) -> i64 {
-        self.published.borrow().image.end_offset()
+        self.state_receiver.borrow().image.end_offset()
     }
 
     /// Waits until something published is so.
@@ -102,7 +102,7 @@ impl Node {
         &mut self,
         condition: impl FnMut(&Arc<PublishedState>) -> bool,
     ) -> Arc<PublishedState> {
-        let result = timeout(TIMEOUT, self.published.wait_for(condition)).await;
+        let result = timeout(TIMEOUT, self.state_receiver.wait_for(condition)).await;
         Arc::clone(&result.expect("it never came").expect("it stopped"))
     }
 }
@@ -135,7 +135,7 @@ impl Decider {
         }
     }
 
-    pub(crate) fn topic(&mut self, name: &str) -> Proposal {
+    pub(crate) fn topic_proposal(&mut self, name: &str) -> Proposal {
         let topic_id = Uuid::from_u128(0x7000 + self.ahead.end_offset() as u128);
         self.decide(&[TopicRecord { name: name.to_owned(), topic_id }.into()])
     }

@@ -9,11 +9,11 @@ use yakt::format::meta_properties::MetaProperties;
 use yakt::records::FeatureLevelRecord;
 use yakt::settings::Settings;
 
-use super::cluster::{Cluster, names};
+use super::cluster::{Cluster, topic_names};
 use super::node::Decider;
 
 /// What a start reads of it.
-fn read_meta(settings: &mut Settings) {
+fn read_meta_properties(settings: &mut Settings) {
     let meta = MetaProperties::read(&settings.metadata_log_dir).unwrap().unwrap();
     settings.directory_id = meta.directory_id;
     settings.left_behind = meta.left_behind;
@@ -22,18 +22,18 @@ fn read_meta(settings: &mut Settings) {
 #[test]
 fn recovery_uses_newest_copy_and_ignores_old_voters() {
     let mut cluster = Cluster::start_all(3);
-    let (lost, epoch, image) = cluster.leader_after(0);
+    let (lost_node, epoch, image) = cluster.wait_for_newer_leader(0);
     let mut decider = Decider::new(epoch, image);
     let level = FeatureLevelRecord { name: "metadata.version".to_owned(), feature_level: 30 };
-    let (runtime, node) = cluster.node(lost);
+    let (runtime, node) = cluster.node(lost_node);
     node.quorum.propose(decider.decide(&[level.into()]));
-    runtime.block_on(node.outcomes(1));
-    cluster.commit(lost, &mut decider, &names("a", 10));
+    runtime.block_on(node.wait_for_outcomes(1));
+    cluster.commit_topics(lost_node, &mut decider, &topic_names("a", 10));
     cluster.assert_converged(11);
-    let (survivor, other) = ((lost + 1) % 3, (lost + 2) % 3);
-    cluster.kill(survivor);
-    cluster.commit(lost, &mut decider, &names("b", 10));
-    [lost, other].into_iter().for_each(|index| cluster.kill(index));
+    let (survivor, other_node) = ((lost_node + 1) % 3, (lost_node + 2) % 3);
+    cluster.kill_node(survivor);
+    cluster.commit_topics(lost_node, &mut decider, &topic_names("b", 10));
+    [lost_node, other_node].into_iter().for_each(|index| cluster.kill_node(index));
     for slot in &cluster.nodes {
         let settings = &slot.settings;
         let id = (settings.node_id, settings.directory_id);
@@ -43,7 +43,7 @@ fn recovery_uses_newest_copy_and_ignores_old_voters() {
 
     let runtime = Runtime::new().unwrap();
     let settings = cluster.nodes[survivor].settings.clone();
-    let from = [cluster.nodes[lost].settings.metadata_log_dir.clone()];
+    let from = [cluster.nodes[lost_node].settings.metadata_log_dir.clone()];
     let plan = |from: &[PathBuf]| {
         runtime.block_on(RecoveryPlan::plan(settings.clone(), from, None)).unwrap()
     };
@@ -63,27 +63,27 @@ fn recovery_uses_newest_copy_and_ignores_old_voters() {
     assert!(merged_plan.lacks.is_empty());
     let old_data = runtime.block_on(merged_plan.execute()).unwrap().expect("it had a log");
     assert!(old_data.join("raft").exists());
-    read_meta(&mut cluster.nodes[survivor].settings);
+    read_meta_properties(&mut cluster.nodes[survivor].settings);
 
     // The old ones are a majority of their own.
-    [lost, other].into_iter().for_each(|index| cluster.start(index));
-    let (old_leader, old_epoch, image) = cluster.leader_after(epoch);
-    cluster.start(survivor);
-    let (new_leader, new_epoch, ahead) = cluster.leader_after(old_epoch + 900);
+    [lost_node, other_node].into_iter().for_each(|index| cluster.start_node(index));
+    let (old_leader, old_epoch, image) = cluster.wait_for_newer_leader(epoch);
+    cluster.start_node(survivor);
+    let (new_leader, new_epoch, ahead) = cluster.wait_for_newer_leader(old_epoch + 900);
     assert_eq!(new_leader, survivor);
-    cluster.commit(old_leader, &mut Decider::new(old_epoch, image), &names("old", 10));
+    cluster.commit_topics(old_leader, &mut Decider::new(old_epoch, image), &topic_names("old", 10));
     let mut decider = Decider::new(new_epoch, ahead);
-    cluster.commit(survivor, &mut decider, &names("c", 10));
-    assert_eq!(cluster.node(survivor).1.published.borrow().quorum.voters.len(), 1);
+    cluster.commit_topics(survivor, &mut decider, &topic_names("c", 10));
+    assert_eq!(cluster.node(survivor).1.state_receiver.borrow().quorum.voters.len(), 1);
 
     // On empty directories they join.
-    for index in [lost, other] {
-        cluster.kill(index);
-        cluster.wipe(index);
-        cluster.start(index);
+    for index in [lost_node, other_node] {
+        cluster.kill_node(index);
+        cluster.wipe_directory(index);
+        cluster.start_node(index);
     }
     let (runtime, node) = cluster.node(survivor);
-    let published = runtime.block_on(node.wait_until(|state| state.quorum.voters.len() == 3));
-    assert_eq!(published.image.counts().topics, 30);
+    let published_state = runtime.block_on(node.wait_until(|state| state.quorum.voters.len() == 3));
+    assert_eq!(published_state.image.counts().topics, 30);
     cluster.assert_converged(31);
 }

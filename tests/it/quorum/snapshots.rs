@@ -2,41 +2,41 @@
 
 use yakt::settings::Settings;
 
-use super::cluster::{Cluster, names, with_long_election_timeout, with_many_snapshots};
+use super::cluster::{Cluster, topic_names, with_long_election_timeout, with_many_snapshots};
 use super::node::Decider;
 
 #[test]
 fn node_restarts_from_snapshot_and_log() {
     let mut cluster = Cluster::with_settings(1, with_many_snapshots).start_nodes();
-    let (_, epoch, image) = cluster.leader_after(0);
+    let (_, epoch, image) = cluster.wait_for_newer_leader(0);
     let mut decider = Decider::new(epoch, image);
     for round in 0..4 {
-        cluster.commit(0, &mut decider, &names(&format!("r{round}-"), 100));
+        cluster.commit_topics(0, &mut decider, &topic_names(&format!("r{round}-"), 100));
         let (runtime, node) = cluster.node(0);
         let snapshot_id = runtime.block_on(node.quorum.take_snapshot()).unwrap();
         assert_eq!((snapshot_id.end_offset, snapshot_id.epoch), (100 * (round + 1), epoch));
     }
-    cluster.commit(0, &mut decider, &names("above", 10));
-    let before = {
+    cluster.commit_topics(0, &mut decider, &topic_names("above", 10));
+    let state_before = {
         let (_, node) = cluster.node(0);
-        let published = node.published.borrow();
-        assert_eq!(published.snapshots.len(), 2, "two are kept");
-        assert_eq!(published.log_start(), 300);
-        published.image.clone()
+        let published_state = node.state_receiver.borrow();
+        assert_eq!(published_state.snapshots.len(), 2, "two are kept");
+        assert_eq!(published_state.log_start(), 300);
+        published_state.image.clone()
     };
-    cluster.kill(0);
+    cluster.kill_node(0);
 
-    cluster.start(0);
-    let (_, _, image) = cluster.leader_after(epoch);
-    assert!(image == before, "the image changed over a restart");
+    cluster.start_node(0);
+    let (_, _, image) = cluster.wait_for_newer_leader(epoch);
+    assert!(image == state_before, "the image changed over a restart");
     let (_, node) = cluster.node(0);
-    let published = node.published.borrow().clone();
-    assert_eq!(published.log_start(), 300);
-    assert_eq!(published.log.epochs().len(), 1, "a term without records has no start");
+    let published_state = node.state_receiver.borrow().clone();
+    assert_eq!(published_state.log_start(), 300);
+    assert_eq!(published_state.log.epochs().len(), 1, "a term without records has no start");
     // What lies before the snapshot comes from disk: raft has given it up, history has not.
-    let old = published.log.slice(5, 1).unwrap();
-    assert_eq!((old[0].base_offset(), old[0].epoch()), (5, epoch));
-    let record_count: i64 = published
+    let old_batches = published_state.log.slice(5, 1).unwrap();
+    assert_eq!((old_batches[0].base_offset(), old_batches[0].epoch()), (5, epoch));
+    let record_count: i64 = published_state
         .log
         .slice(0, usize::MAX)
         .unwrap()
@@ -45,9 +45,10 @@ fn node_restarts_from_snapshot_and_log() {
         .sum();
     assert_eq!(record_count, 410);
     // What was kept of the past, and what it was in the beginning.
-    let history = published.log.history().unwrap();
-    let ends = [(-1, 399), (-1, 299), (300, 399), (-1, 400)]
-        .map(|(after, last)| history.state(after, last).unwrap().map(|image| image.end_offset()));
+    let history = published_state.log.history().unwrap();
+    let ends = [(-1, 399), (-1, 299), (300, 399), (-1, 400)].map(|(after_offset, last_offset)| {
+        history.state(after_offset, last_offset).unwrap().map(|image| image.end_offset())
+    });
     assert_eq!((ends, history.oldest_state()), ([Some(300), Some(0), None, Some(400)], 0));
 }
 
@@ -59,52 +60,55 @@ fn cluster_with_lagging_node() -> (Cluster, usize) {
         with_long_election_timeout(settings);
     };
     let mut cluster = Cluster::with_settings(3, adjust).start_nodes();
-    let (leader, epoch, image) = cluster.leader_after(0);
+    let (leader, epoch, image) = cluster.wait_for_newer_leader(0);
     let mut decider = Decider::new(epoch, image);
-    cluster.commit(leader, &mut decider, &names("a", 10));
-    let lagging = (leader + 1) % 3;
-    cluster.kill(lagging);
+    cluster.commit_topics(leader, &mut decider, &topic_names("a", 10));
+    let lagging_node = (leader + 1) % 3;
+    cluster.kill_node(lagging_node);
     for round in 0..3 {
-        cluster.commit(leader, &mut decider, &names(&format!("r{round}-"), 200));
+        cluster.commit_topics(leader, &mut decider, &topic_names(&format!("r{round}-"), 200));
         let (runtime, node) = cluster.node(leader);
         runtime.block_on(node.quorum.take_snapshot()).unwrap();
     }
-    cluster.commit(leader, &mut decider, &names("z", 5));
-    (cluster, lagging)
+    cluster.commit_topics(leader, &mut decider, &topic_names("z", 5));
+    (cluster, lagging_node)
 }
 
 #[test]
 fn lagging_node_catches_up_by_snapshot() {
-    let (mut cluster, lagging) = cluster_with_lagging_node();
-    cluster.start(lagging);
+    let (mut cluster, lagging_node) = cluster_with_lagging_node();
+    cluster.start_node(lagging_node);
     cluster.assert_converged(615);
-    let (runtime, node) = cluster.node(lagging);
-    let published = node.published.borrow().clone();
-    assert_eq!(published.snapshots_loaded, 1);
-    assert_eq!(published.log_start(), 610, "it began at the snapshot that it was sent");
-    assert!(published.log.slice(600, 1).is_err(), "it never had what lies before");
-    let history = published.log.history().unwrap();
+    let (runtime, node) = cluster.node(lagging_node);
+    let published_state = node.state_receiver.borrow().clone();
+    assert_eq!(published_state.snapshots_loaded, 1);
+    assert_eq!(published_state.log_start(), 610, "it began at the snapshot that it was sent");
+    assert!(published_state.log.slice(600, 1).is_err(), "it never had what lies before");
+    let history = published_state.log.history().unwrap();
     assert_eq!((history.state(-1, 609).unwrap().is_some(), history.oldest_state()), (false, 610));
-    assert_eq!(published.log.slice(610, 1).unwrap()[0].base_offset(), 610);
+    assert_eq!(published_state.log.slice(610, 1).unwrap()[0].base_offset(), 610);
     runtime.block_on(node.quorum.take_snapshot()).unwrap();
 
     // What it was sent is its own now. (The log it shows keeps its store open.)
-    drop(published);
-    cluster.kill(lagging);
-    cluster.start(lagging);
+    drop(published_state);
+    cluster.kill_node(lagging_node);
+    cluster.start_node(lagging_node);
     cluster.assert_converged(615);
-    let published = cluster.node(lagging).1.published.borrow().clone();
-    assert_eq!(published.log_start(), 610);
-    assert!(published.log.slice(600, 1).is_err(), "what it had never had is still no history");
+    let published_state = cluster.node(lagging_node).1.state_receiver.borrow().clone();
+    assert_eq!(published_state.log_start(), 610);
+    assert!(
+        published_state.log.slice(600, 1).is_err(),
+        "what it had never had is still no history"
+    );
 }
 
 #[test]
 fn node_fails_if_snapshot_cannot_be_written() {
-    let (mut cluster, lagging) = cluster_with_lagging_node();
-    let blocked_path = cluster.nodes[lagging].directory.path().join("received-0.yakt.tmp");
+    let (mut cluster, lagging_node) = cluster_with_lagging_node();
+    let blocked_path = cluster.nodes[lagging_node].directory.path().join("received-0.yakt.tmp");
     std::fs::create_dir(&blocked_path).unwrap();
-    cluster.start(lagging);
-    let (runtime, node) = cluster.node(lagging);
+    cluster.start_node(lagging_node);
+    let (runtime, node) = cluster.node(lagging_node);
     let message = runtime.block_on(node.quorum.fault().raised());
     assert!(message.contains(blocked_path.to_str().unwrap()), "{message}");
 }

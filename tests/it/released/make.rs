@@ -13,8 +13,11 @@ use kafka_protocol::messages::{
     UnregisterBrokerRequest,
 };
 
-use super::{LONG_SESSION_TIMEOUT, Node, STATE_REQUESTS, export_files, folder, json, ports, tar};
-use crate::bad_brokers::registration;
+use super::{
+    LONG_SESSION_TIMEOUT, Node, STATE_REQUESTS, archives_dir, export_files, parse_json_body, ports,
+    run_tar,
+};
+use crate::bad_brokers::registration_request;
 use crate::requests::{self, ALLOW, READ, TOPIC};
 
 /// Names the released program; without it nothing is made.
@@ -49,13 +52,14 @@ fn make_single_node_archive(program: &Path) {
     create_topics(&node, "later", 20);
     take_snapshot(&node);
     create_topics(&node, "last", 20);
-    pack(program, directory.path(), "one.tar.gz", vec![(node_dir, node)]);
+    pack_archive(program, directory.path(), "one.tar.gz", vec![(node_dir, node)]);
 }
 
 /// The third node dies first, so that it is behind when all are killed.
 fn make_quorum_archive(program: &Path) {
     let directory = tempfile::tempdir().unwrap();
-    let voters = voters(&[ports::allocate(), ports::allocate(), ports::allocate()]);
+    let voters =
+        voter_configs(&[ports::allocate_port(), ports::allocate_port(), ports::allocate_port()]);
     let mut nodes = BTreeMap::new();
     for (id, lines) in &voters {
         let node_dir = directory.path().join(id.to_string());
@@ -63,10 +67,10 @@ fn make_quorum_archive(program: &Path) {
         nodes.insert(*id, (node_dir.clone(), Node::spawn(program, &node_dir, "info", lines)));
     }
     nodes.values().for_each(|(_, node)| node.wait_until_ready());
-    let leader = leader(&nodes[&1].1);
+    let leader = reported_leader(&nodes[&1].1);
     write_all_record_types(&nodes[&leader].1);
-    let lagging = if leader == 3 { 2 } else { 3 };
-    let (node_dir, node) = nodes.remove(&lagging).unwrap();
+    let lagging_node = if leader == 3 { 2 } else { 3 };
+    let (node_dir, node) = nodes.remove(&lagging_node).unwrap();
     node.kill();
     create_topics(&nodes[&leader].1, "later", 20);
     take_snapshot(&nodes[&leader].1);
@@ -74,11 +78,11 @@ fn make_quorum_archive(program: &Path) {
     export_expected_files(program, &node_dir);
     let leader_entry = nodes.remove(&leader).unwrap();
     let nodes = std::iter::once(leader_entry).chain(nodes.into_values()).collect();
-    pack(program, directory.path(), "three.tar.gz", nodes);
+    pack_archive(program, directory.path(), "three.tar.gz", nodes);
 }
 
 /// The files of three nodes, by their ids.
-pub(super) fn voters(ports: &[u16; 3]) -> [(i32, String); 3] {
+pub(super) fn voter_configs(ports: &[u16; 3]) -> [(i32, String); 3] {
     let [port_1, port_2, port_3] = ports;
     let host = "127.0.0.1";
     let voters = format!("1@{host}:{port_1},2@{host}:{port_2},3@{host}:{port_3}");
@@ -95,28 +99,28 @@ pub(super) fn voters(ports: &[u16; 3]) -> [(i32, String); 3] {
 }
 
 /// The leader according to this node.
-fn leader(node: &Node) -> i32 {
+fn reported_leader(node: &Node) -> i32 {
     // An election may have begun since it was ready.
     let leader_id = (0..100).find_map(|_| {
         node.wait_until_ready();
-        json(&node.get("/v1/quorum"))["leader"].as_i64()
+        parse_json_body(&node.http_get("/v1/quorum"))["leader"].as_i64()
     });
     leader_id.expect("somebody leads") as i32
 }
 
 fn take_snapshot(node: &Node) {
-    json(&node.http("POST", "/v1/snapshots", ""));
+    parse_json_body(&node.http_request("POST", "/v1/snapshots", ""));
 }
 
 /// Creates topics through any leader.
 pub(super) fn create_topics(node: &Node, name: &str, count: usize) {
     for number in 0..count {
-        create(node, &format!("{name}-{number}"), &[&[BROKER]]);
+        create_assigned_topic(node, &format!("{name}-{number}"), &[&[BROKER]]);
     }
 }
 
 /// Creates a topic with these replicas for each partition.
-fn create(node: &Node, name: &str, partitions: &[&[i32]]) {
+fn create_assigned_topic(node: &Node, name: &str, partitions: &[&[i32]]) {
     let retention = CreatableTopicConfig::default()
         .with_name("retention.ms".into())
         .with_value(Some("60000".into()));
@@ -130,19 +134,19 @@ fn create(node: &Node, name: &str, partitions: &[&[i32]]) {
     request.topics[0].configs = vec![retention];
     // Retry while there is no leader, as clients do; the topic may exist by then.
     let mut is_retry = false;
-    let created = (0..100).any(|_| {
+    let is_created = (0..100).any(|_| {
         node.wait_until_ready();
-        match ResponseError::try_from_code(node.request(&request, 7).topics[0].error_code) {
+        match ResponseError::try_from_code(node.send_request(&request, 7).topics[0].error_code) {
             None => true,
             Some(ResponseError::TopicAlreadyExists) if is_retry => true,
             Some(ResponseError::NotController) => {
                 is_retry = true;
                 false
             }
-            Some(other) => panic!("{name}: {other:?}"),
+            Some(other_error) => panic!("{name}: {other_error:?}"),
         }
     });
-    assert!(created, "{name}: nobody leads");
+    assert!(is_created, "{name}: nobody leads");
 }
 
 /// Gives the leader something of every kind to remember.
@@ -152,67 +156,67 @@ fn write_all_record_types(node: &Node) {
         let body = format!(
             r#"{{"type": "metadata", "name": "RegisterBrokerRecord", "fields": {fields}}}"#
         );
-        assert!(node.http("POST", "/register_broker", &body).contains("internalUUID"));
+        assert!(node.http_request("POST", "/register_broker", &body).contains("internalUUID"));
     }
     let unregister = UnregisterBrokerRequest::default().with_broker_id(BrokerId(8));
-    assert_eq!(node.request(&unregister, 0).error_code, 0);
+    assert_eq!(node.send_request(&unregister, 0).error_code, 0);
 
-    let registered = node.request(&registration(BROKER), 4);
-    assert_eq!(registered.error_code, 0);
-    let epoch = registered.broker_epoch;
+    let registration_response = node.send_request(&registration_request(BROKER), 4);
+    assert_eq!(registration_response.error_code, 0);
+    let epoch = registration_response.broker_epoch;
     let heartbeat = BrokerHeartbeatRequest::default()
         .with_broker_id(BrokerId(BROKER))
         .with_broker_epoch(epoch)
         .with_current_metadata_offset(i64::MAX / 2);
-    assert!(!node.request(&heartbeat, 1).is_fenced);
+    assert!(!node.send_request(&heartbeat, 1).is_fenced);
     let ids = AllocateProducerIdsRequest::default()
         .with_broker_id(BrokerId(BROKER))
         .with_broker_epoch(epoch);
-    assert_eq!(node.request(&ids, 0).error_code, 0);
+    assert_eq!(node.send_request(&ids, 0).error_code, 0);
 
-    create(node, "orders", &[&[BROKER, 7], &[7, BROKER]]);
-    create(node, "deleted", &[&[BROKER]]);
-    assert_eq!(node.request(&requests::delete_topic("deleted"), 6).responses[0].error_code, 0);
+    create_assigned_topic(node, "orders", &[&[BROKER, 7], &[7, BROKER]]);
+    create_assigned_topic(node, "deleted", &[&[BROKER]]);
+    assert_eq!(node.send_request(&requests::delete_topic("deleted"), 6).responses[0].error_code, 0);
     write_security_records(node);
 }
 
 /// Writes permissions and quotas.
 fn write_security_records(node: &Node) {
     let request = requests::set_config(requests::BROKER, "9", "ssl.keystore.password", "changeit");
-    assert_eq!(node.request(&request, 1).responses[0].error_code, 0);
+    assert_eq!(node.send_request(&request, 1).responses[0].error_code, 0);
     let request = requests::create_acl((TOPIC, "orders"), "User:alice", READ, ALLOW);
-    assert_eq!(node.request(&request, 3).results[0].error_code, 0);
+    assert_eq!(node.send_request(&request, 3).results[0].error_code, 0);
     let request = requests::set_quota(Some("alice"), "producer_byte_rate", 1024.0);
-    assert_eq!(node.request(&request, 1).entries[0].error_code, 0);
+    assert_eq!(node.send_request(&request, 1).entries[0].error_code, 0);
     let request =
         requests::set_password("alice", b"the-salt-of-alice", b"the-salted-password-of-alice");
-    assert_eq!(node.request(&request, 0).results[0].error_code, 0);
-    let token = node.forward(&CreateDelegationTokenRequest::default(), 3, "carol");
+    assert_eq!(node.send_request(&request, 0).results[0].error_code, 0);
+    let token = node.forward_request(&CreateDelegationTokenRequest::default(), 3, "carol");
     assert_eq!(token.error_code, 0);
 }
 
 /// Asks the first node, which leads, what it knows, kills all, and packs what they leave.
-fn pack(program: &Path, directory: &Path, archive: &str, nodes: Vec<(PathBuf, Node)>) {
+fn pack_archive(program: &Path, directory: &Path, archive: &str, nodes: Vec<(PathBuf, Node)>) {
     let (node_dir, leader) = &nodes[0];
     fs::create_dir(node_dir.join("told")).unwrap();
     for (method, path, body, file) in STATE_REQUESTS {
-        let response = json(&leader.http(method, path, body));
+        let response = parse_json_body(&leader.http_request(method, path, body));
         fs::write(node_dir.join("told").join(file), response.to_string()).unwrap();
     }
     let (node_dirs, nodes): (Vec<_>, Vec<_>) = nodes.into_iter().unzip();
     nodes.into_iter().for_each(Node::kill);
     node_dirs.iter().for_each(|node_dir| export_expected_files(program, node_dir));
-    let archive = folder().join(archive);
+    let archive = archives_dir().join(archive);
     let owner = ["--owner=0", "--group=0", "--numeric-owner"];
-    tar(&[&["-czf", archive.to_str().unwrap()], &owner[..], &["."]].concat(), directory);
+    run_tar(&[&["-czf", archive.to_str().unwrap()], &owner[..], &["."]].concat(), directory);
 }
 
 /// Writes Kafka's own files of a killed node, from a copy of what it left, and leaves nothing else beside them.
 fn export_expected_files(program: &Path, node: &Path) {
     let copy = tempfile::tempdir().unwrap();
     let archive = copy.path().join("all.tar");
-    tar(&["-cf", archive.to_str().unwrap(), "data", "node.properties"], node);
-    tar(&["-xf", "all.tar"], copy.path());
+    run_tar(&["-cf", archive.to_str().unwrap(), "data", "node.properties"], node);
+    run_tar(&["-xf", "all.tar"], copy.path());
     export_files(program, copy.path(), node.join("told/kafka").to_str().unwrap());
     fs::remove_file(node.join("log")).unwrap();
 }

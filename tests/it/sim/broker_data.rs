@@ -39,7 +39,7 @@ const SEEDED_SCHEDULES: u64 = 250;
 #[derive(Debug, Default)]
 struct Comparison {
     schedules: usize,
-    acknowledged: usize,
+    acknowledged_records: usize,
     early_fences: u64,
     /// Schedules that lose more records of a partition with crash detection, by cause.
     more_with_detection: BTreeMap<LossCause, usize>,
@@ -49,45 +49,45 @@ struct Comparison {
 
 /// Runs each schedule with and without crash detection, and panics if an invariant is violated.
 #[expect(clippy::print_stdout, reason = "scripts/suites/sim shows the comparison")]
-fn compare(schedules: impl Iterator<Item = Schedule>) -> Comparison {
+fn compare_crash_detection(schedules: impl Iterator<Item = Schedule>) -> Comparison {
     let mut comparison = Comparison::default();
     for schedule in schedules {
-        let [enabled, disabled] = [Variant::Product, Variant::NoCrashDetection].map(|variant| {
+        let [with_detection, without_detection] = [Variant::Product, Variant::NoCrashDetection].map(|variant| {
             let cluster = Cluster::run(&schedule, variant);
             let violation = cluster.checks.violations.first();
             assert!(
                 violation.is_none(),
                 "{violation:?}\n{variant:?}, {schedule:?}\n{}\nreplay: scripts/suites/sim --broker-data --seed {}",
-                cluster.history(),
+                cluster.history_text(),
                 schedule.round,
             );
             cluster.checks
         });
         comparison.schedules += 1;
-        comparison.acknowledged += enabled.acknowledged();
-        comparison.early_fences += enabled.early_fences;
-        for cause in enabled.losses_beyond(&disabled) {
+        comparison.acknowledged_records += with_detection.acknowledged_count();
+        comparison.early_fences += with_detection.early_fences;
+        for cause in with_detection.additional_loss_causes(&without_detection) {
             *comparison.more_with_detection.entry(cause).or_default() += 1;
         }
-        for cause in disabled.losses_beyond(&enabled) {
+        for cause in without_detection.additional_loss_causes(&with_detection) {
             *comparison.more_without_detection.entry(cause).or_default() += 1;
         }
     }
     println!("{comparison:#?}");
-    assert!(comparison.acknowledged > 0 && comparison.early_fences > 0, "{comparison:?}");
+    assert!(comparison.acknowledged_records > 0 && comparison.early_fences > 0, "{comparison:?}");
     comparison
 }
 
 /// Each round has other durations of faults and other phases of heartbeats. `scripts/suites/sim` names its own.
-fn rounds() -> std::ops::Range<u64> {
+fn round_range() -> std::ops::Range<u64> {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
-    let first = number("YAKT_SIM_SEED").unwrap_or(0);
-    first..first + number("YAKT_SIM_SEEDS").unwrap_or(1)
+    let first_round = number("YAKT_SIM_SEED").unwrap_or(0);
+    first_round..first_round + number("YAKT_SIM_SEEDS").unwrap_or(1)
 }
 
 #[test]
 fn two_faults_violate_no_invariant() {
-    let comparison = compare(rounds().flat_map(Schedule::pairs));
+    let comparison = compare_crash_detection(round_range().flat_map(Schedule::all_fault_pairs));
     // Writes resume earlier with crash detection, so a second fault can destroy records that Kafka has not accepted yet.
     // No loss may come from the order of fences.
     let mut causes = comparison.more_with_detection.keys();
@@ -96,14 +96,15 @@ fn two_faults_violate_no_invariant() {
 
 #[test]
 fn up_to_five_faults_violate_no_invariant() {
-    let seeded = |round| (0..SEEDED_SCHEDULES).map(move |index| Schedule::seeded(round, index));
-    compare(rounds().flat_map(seeded));
+    let seeded_schedules =
+        |round| (0..SEEDED_SCHEDULES).map(move |index| Schedule::from_seed(round, index));
+    compare_crash_detection(round_range().flat_map(seeded_schedules));
 }
 
 #[test]
 fn single_crash_is_fenced_within_half_a_second() {
     for round in 0..8 {
-        let schedule = Schedule::single(round, Fault::Crash);
+        let schedule = Schedule::single_fault(round, Fault::Crash);
         let checks = Cluster::run(&schedule, Variant::Product).checks;
         assert_eq!(checks.early_fences, 1, "{schedule:?}");
         assert!(checks.slowest_fence_ms <= 500, "{} ms, {schedule:?}", checks.slowest_fence_ms);
@@ -120,12 +121,15 @@ fn invariants_detect_each_defect() {
         (Defect::ForgetsDecommission, Fault::Decommission, Invariant::EmptyBrokerHoldsNothing),
         (Defect::SkipsStopCheck, Fault::Demotion, Invariant::StopKeepsMinimum),
     ];
-    for (defect, first, invariant) in expected {
-        let schedules = (0..4).flat_map(Schedule::pairs);
+    for (defect, first_fault, invariant) in expected {
+        let schedules = (0..4).flat_map(Schedule::all_fault_pairs);
         let is_found =
-            schedules.filter(|schedule| schedule.events[0].fault == first).any(|schedule| {
+            schedules.filter(|schedule| schedule.events[0].fault == first_fault).any(|schedule| {
                 let checks = Cluster::run(&schedule, Variant::Defective(defect)).checks;
-                checks.violations.iter().any(|(violated, _)| *violated == invariant)
+                checks
+                    .violations
+                    .iter()
+                    .any(|(violated_invariant, _)| *violated_invariant == invariant)
             });
         assert!(is_found, "{defect:?} does not violate {invariant:?}");
     }

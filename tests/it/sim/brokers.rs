@@ -46,14 +46,14 @@ impl SimRequest {
         }
     }
 
-    pub(super) fn request(&self) -> (Box<dyn AnyWriteRequest>, i16) {
+    pub(super) fn to_write_request(&self) -> (Box<dyn AnyWriteRequest>, i16) {
         match self {
             Self::Register { broker, incarnation } => {
-                (erase(registration(*broker, *incarnation)), 4)
+                (erase(registration_request(*broker, *incarnation)), 4)
             }
             Self::Heartbeat { broker, epoch, offset, want_fence, want_shut_down } => {
                 let request = BrokerHeartbeatRequest::default()
-                    .with_broker_id(id(*broker))
+                    .with_broker_id(broker_id(*broker))
                     .with_broker_epoch(*epoch)
                     .with_current_metadata_offset(*offset)
                     .with_want_fence(*want_fence)
@@ -66,7 +66,7 @@ impl SimRequest {
             Self::DeleteTopic { name } => (erase(requests::delete_topic(name)), 6),
             Self::ProducerIds { broker, epoch } => {
                 let request = AllocateProducerIdsRequest::default()
-                    .with_broker_id(id(*broker))
+                    .with_broker_id(broker_id(*broker))
                     .with_broker_epoch(*epoch);
                 (erase(request), 0)
             }
@@ -80,10 +80,10 @@ impl SimRequest {
 /// One broker process.
 #[derive(Clone, Debug, Default)]
 struct Broker {
-    alive: bool,
+    is_alive: bool,
     incarnation: Option<Uuid>,
     epoch: Option<i64>,
-    stopping: bool,
+    is_stopping: bool,
 }
 
 /// What was asked, what was answered, and what follows from it.
@@ -94,18 +94,18 @@ pub(super) struct ClientHistory {
     /// The leader that was asked, and when.
     pub(super) pending_at_node: BTreeMap<u64, (usize, Ticks)>,
     /// Those of them that name a topic which another one names, too.
-    conflicting: BTreeSet<u64>,
+    conflicting_requests: BTreeSet<u64>,
     brokers: [Broker; BROKERS],
     /// Topics whose creation was acknowledged, with no deletion requested since.
-    pub(super) created: BTreeSet<String>,
+    pub(super) created_topics: BTreeSet<String>,
     /// Topics whose deletion was acknowledged, with no creation requested since.
-    pub(super) deleted: BTreeSet<String>,
+    pub(super) deleted_topics: BTreeSet<String>,
     /// Blocks of producer ids that were given out, and one that was given out twice.
     producer_ids: BTreeSet<i64>,
     pub(super) duplicate_producer_id: Option<i64>,
     /// Epochs that were given to brokers, newest last.
     pub(super) broker_epochs: BTreeMap<usize, Vec<i64>>,
-    pub(super) acknowledged: u64,
+    pub(super) acknowledged_writes: u64,
 }
 
 impl ClientHistory {
@@ -114,20 +114,28 @@ impl ClientHistory {
         self.last_id
     }
 
-    pub(super) fn on_sent(&mut self, id: u64, request: SimRequest, node: usize, sent_at: Ticks) {
+    pub(super) fn on_request_sent(
+        &mut self,
+        id: u64,
+        request: SimRequest,
+        node: usize,
+        sent_at: Ticks,
+    ) {
         self.pending_at_node.insert(id, (node, sent_at));
         match &request {
             // The topic's state is unknown from now until a response arrives.
             SimRequest::CreateTopic { name, .. } | SimRequest::DeleteTopic { name } => {
-                self.created.remove(name);
-                self.deleted.remove(name);
-                let others =
-                    self.in_flight.iter().filter(|(_, other)| other.topic() == Some(name.as_str()));
-                let others: Vec<u64> = others.map(|(id, _)| *id).collect();
-                if !others.is_empty() {
+                self.created_topics.remove(name);
+                self.deleted_topics.remove(name);
+                let conflicting_entries = self
+                    .in_flight
+                    .iter()
+                    .filter(|(_, other_request)| other_request.topic() == Some(name.as_str()));
+                let conflicting_ids: Vec<u64> = conflicting_entries.map(|(id, _)| *id).collect();
+                if !conflicting_ids.is_empty() {
                     // Two concurrent requests may be decided in either order.
-                    self.conflicting.extend(others);
-                    self.conflicting.insert(id);
+                    self.conflicting_requests.extend(conflicting_ids);
+                    self.conflicting_requests.insert(id);
                 }
             }
             _ => {}
@@ -136,26 +144,27 @@ impl ClientHistory {
     }
 
     /// The response will never arrive.
-    pub(super) fn abandon(&mut self, id: u64) {
+    pub(super) fn abandon_request(&mut self, id: u64) {
         self.pending_at_node.remove(&id);
         self.in_flight.remove(&id);
-        self.conflicting.remove(&id);
+        self.conflicting_requests.remove(&id);
     }
 
     /// A node crashed: its clients get no response.
     pub(super) fn on_node_crash(&mut self, node: usize) {
-        let pending = self.pending_at_node.iter().filter(|(_, (target, _))| *target == node);
-        let pending: Vec<u64> = pending.map(|(id, _)| *id).collect();
-        pending.into_iter().for_each(|id| self.abandon(id));
+        let pending_requests =
+            self.pending_at_node.iter().filter(|(_, (target, _))| *target == node);
+        let pending_ids: Vec<u64> = pending_requests.map(|(id, _)| *id).collect();
+        pending_ids.into_iter().for_each(|id| self.abandon_request(id));
     }
 
-    pub(super) fn on_response(&mut self, id: u64, completed: RequestResult) {
+    pub(super) fn on_response(&mut self, id: u64, request_result: RequestResult) {
         self.pending_at_node.remove(&id);
         let Some(request) = self.in_flight.remove(&id) else {
             return;
         };
-        let conflicting = self.conflicting.remove(&id);
-        let Ok(body) = completed.result else { return };
+        let is_conflicting = self.conflicting_requests.remove(&id);
+        let Ok(body) = request_result.result else { return };
         let body = body.into_any();
         match request {
             SimRequest::Register { broker, incarnation } => {
@@ -164,7 +173,7 @@ impl ClientHistory {
                 if response.error_code == 0 && process.incarnation == Some(incarnation) {
                     process.epoch = Some(response.broker_epoch);
                     self.broker_epochs.entry(broker).or_default().push(response.broker_epoch);
-                    self.acknowledged += 1;
+                    self.acknowledged_writes += 1;
                 }
             }
             SimRequest::Heartbeat { broker, epoch, .. } => {
@@ -177,28 +186,28 @@ impl ClientHistory {
             SimRequest::CreateTopic { name, .. } => {
                 let response = body.downcast::<CreateTopicsResponse>().expect("its own");
                 if response.topics[0].error_code == 0 {
-                    self.acknowledged += 1;
-                    if !conflicting {
-                        self.created.insert(name);
+                    self.acknowledged_writes += 1;
+                    if !is_conflicting {
+                        self.created_topics.insert(name);
                     }
                 }
             }
             SimRequest::DeleteTopic { name } => {
                 let response = body.downcast::<DeleteTopicsResponse>().expect("its own");
                 if response.responses[0].error_code == 0 {
-                    self.acknowledged += 1;
-                    if !conflicting {
-                        self.deleted.insert(name);
+                    self.acknowledged_writes += 1;
+                    if !is_conflicting {
+                        self.deleted_topics.insert(name);
                     }
                 }
             }
             SimRequest::ProducerIds { .. } => {
                 let response = body.downcast::<AllocateProducerIdsResponse>().expect("its own");
                 if response.error_code == 0 {
-                    self.acknowledged += 1;
-                    let first = response.producer_id_start.0;
-                    if !self.producer_ids.insert(first) {
-                        self.duplicate_producer_id = Some(first);
+                    self.acknowledged_writes += 1;
+                    let first_producer_id = response.producer_id_start.0;
+                    if !self.producer_ids.insert(first_producer_id) {
+                        self.duplicate_producer_id = Some(first_producer_id);
                     }
                 }
             }
@@ -222,7 +231,7 @@ impl World {
             },
             n => SimRequest::CreateTopic { name, partitions, replication: 1 + (n % 3) as i16 },
         };
-        let node = self.believed_leader();
+        let node = self.presumed_leader();
         self.send_request(node, request);
     }
 
@@ -233,23 +242,23 @@ impl World {
 
     pub(super) fn step_broker(&mut self, broker: usize) {
         let process = self.history.brokers[broker].clone();
-        if !process.alive {
+        if !process.is_alive {
             return;
         }
-        let node = self.believed_leader();
+        let node = self.presumed_leader();
         let Some(epoch) = process.epoch else {
             let incarnation = process.incarnation.expect("a living broker has one");
             return self.send_request(node, SimRequest::Register { broker, incarnation });
         };
         if self.random.below(6) == 0
-            && let Some(request) = self.isr_change(broker, epoch)
+            && let Some(request) = self.random_isr_change(broker, epoch)
         {
             return self.send_request(node, SimRequest::ShrinkIsr { request });
         }
         // It has read what some node has committed.
         let source_node = self.random.below(self.nodes.len());
-        let offset = self.nodes[source_node].applied.image.end_offset() - 1;
-        let want_shut_down = process.stopping;
+        let offset = self.nodes[source_node].applied_state.image.end_offset() - 1;
+        let want_shut_down = process.is_stopping;
         let heartbeat =
             SimRequest::Heartbeat { broker, epoch, offset, want_fence: false, want_shut_down };
         self.send_request(node, heartbeat);
@@ -260,38 +269,42 @@ impl World {
         let incarnation = self.random.uuid();
         let dies = self.random.below(3) == 0;
         let process = &mut self.history.brokers[broker];
-        if !process.alive {
-            *process = Broker { alive: true, incarnation: Some(incarnation), ..Broker::default() };
+        if !process.is_alive {
+            *process =
+                Broker { is_alive: true, incarnation: Some(incarnation), ..Broker::default() };
         } else if dies {
             *process = Broker::default();
         } else {
-            process.stopping = true;
+            process.is_stopping = true;
         }
     }
 
     /// Kills a broker, or starts it unless it runs and is registered.
     pub(super) fn set_running(&mut self, broker: usize, is_running: bool) {
         let incarnation = Some(self.random.uuid());
-        let registered =
-            self.nodes[0].applied.image.broker(id(broker)).map(|registration| registration.epoch);
+        let registered_epoch = self.nodes[0]
+            .applied_state
+            .image
+            .broker(broker_id(broker))
+            .map(|registration| registration.epoch);
         let process = &mut self.history.brokers[broker];
-        let is_stale = process.epoch.is_some() && process.epoch != registered;
+        let is_stale = process.epoch.is_some() && process.epoch != registered_epoch;
         if !is_running {
             *process = Broker::default();
-        } else if !process.alive || is_stale {
-            *process = Broker { alive: true, incarnation, ..Broker::default() };
+        } else if !process.is_alive || is_stale {
+            *process = Broker { is_alive: true, incarnation, ..Broker::default() };
         }
     }
 
     /// The leaders of all partitions take the replicas of running, active brokers into the ISR.
     pub(super) fn catch_up_followers(&mut self) {
-        let node = self.believed_leader();
-        let image = self.nodes[node].applied.image.clone();
+        let node = self.presumed_leader();
+        let image = self.nodes[node].applied_state.image.clone();
         for partition in image.partitions().map(|view| view.to_owned()) {
             let Some(leader) = partition.leader.and_then(|id| image.broker(id)) else { continue };
             let mut isr = partition.replicas.clone();
             isr.retain(|id| image.broker(*id).is_some_and(|broker| broker.is_active()));
-            isr.retain(|id| self.history.brokers[id.0 as usize - 1].alive);
+            isr.retain(|id| self.history.brokers[id.0 as usize - 1].is_alive);
             if isr.len() > partition.isr.len() {
                 let request = alter_isr(&image, &partition, isr, leader.id, leader.epoch);
                 self.send_request(node, SimRequest::ShrinkIsr { request });
@@ -305,17 +318,18 @@ impl World {
     }
 
     /// The leader of a partition drops a follower from the ISR, or takes one in.
-    fn isr_change(&self, broker: usize, epoch: i64) -> Option<AlterPartitionRequest> {
-        let image = &self.nodes[self.random.below(self.nodes.len())].applied.image;
+    fn random_isr_change(&self, broker: usize, epoch: i64) -> Option<AlterPartitionRequest> {
+        let image = &self.nodes[self.random.below(self.nodes.len())].applied_state.image;
         let led_partitions: Vec<_> = image
             .partitions()
-            .filter(|partition| partition.leader() == Some(id(broker)))
+            .filter(|partition| partition.leader() == Some(broker_id(broker)))
             .map(|partition| partition.to_owned())
             .collect();
         let led_partition = led_partitions.get(self.random.below(led_partitions.len()))?;
-        let full = self.random.below(2) == 0;
-        let isr = if full { led_partition.replicas.clone() } else { vec![id(broker)] };
-        Some(alter_isr(image, led_partition, isr, id(broker), epoch))
+        let is_full_isr = self.random.below(2) == 0;
+        let isr =
+            if is_full_isr { led_partition.replicas.clone() } else { vec![broker_id(broker)] };
+        Some(alter_isr(image, led_partition, isr, broker_id(broker), epoch))
     }
 }
 
@@ -343,12 +357,12 @@ pub(super) fn alter_isr(
         .with_topics(vec![topic])
 }
 
-pub(super) fn id(broker: usize) -> BrokerId {
+pub(super) fn broker_id(broker: usize) -> BrokerId {
     BrokerId(broker as i32 + 1)
 }
 
-fn registration(broker: usize, incarnation: Uuid) -> BrokerRegistrationRequest {
-    requests::registration(id(broker).0, "sim", incarnation)
+fn registration_request(broker: usize, incarnation: Uuid) -> BrokerRegistrationRequest {
+    requests::broker_registration(broker_id(broker).0, "sim", incarnation)
         .with_log_dirs(vec![Uuid::from_u128(5000 + broker as u128)])
         .with_rack(Some(format!("rack-{}", broker % 3).into()))
 }

@@ -8,21 +8,21 @@ use std::fmt;
 pub(super) struct EventCounts(BTreeMap<&'static str, u64>);
 
 impl EventCounts {
-    pub(super) fn count(&mut self, event: &'static str) {
-        self.add(event, 1);
+    pub(super) fn count_event(&mut self, event: &'static str) {
+        self.add_events(event, 1);
     }
 
-    pub(super) fn add(&mut self, event: &'static str, times: u64) {
+    pub(super) fn add_events(&mut self, event: &'static str, times: u64) {
         *self.0.entry(event).or_default() += times;
     }
 
-    pub(super) fn count_of(&self, event: &'static str) -> u64 {
+    pub(super) fn event_count(&self, event: &'static str) -> u64 {
         self.0.get(event).copied().unwrap_or(0)
     }
 
-    pub(super) fn merge(&mut self, other: &Self) {
-        for (event, times) in &other.0 {
-            self.add(event, *times);
+    pub(super) fn merge(&mut self, other_counts: &Self) {
+        for (event, times) in &other_counts.0 {
+            self.add_events(event, *times);
         }
     }
 }

@@ -24,8 +24,8 @@ pub(super) enum Content {
         ticket: u64,
         run: u32,
         batch: Batch,
-        sessionless: Vec<BrokerId>,
-        after: Image,
+        sessionless_brokers: Vec<BrokerId>,
+        image_after: Image,
     },
 }
 
@@ -40,7 +40,7 @@ pub(super) struct Process {
 #[derive(Default)]
 pub(super) struct Log {
     pub(super) entries: Vec<Entry>,
-    pub(super) committed: usize,
+    pub(super) committed_count: usize,
     pub(super) term: u64,
     /// The leader of the term.
     pub(super) leader: Option<usize>,
@@ -52,25 +52,38 @@ impl Log {
         if self.leader != Some(proposer.node) || proposal.epoch as u64 != self.term {
             return false;
         }
-        let Proposal { ticket, epoch, run, batch, sessionless, after, .. } = proposal;
-        let content = Content::Batch { proposer, ticket, run, batch, sessionless, after };
+        let Proposal {
+            ticket,
+            epoch,
+            run,
+            batch,
+            sessionless: sessionless_brokers,
+            after: image_after,
+            ..
+        } = proposal;
+        let content =
+            Content::Batch { proposer, ticket, run, batch, sessionless_brokers, image_after };
         self.entries.push(Entry { term: epoch as u64, content });
         true
     }
 
-    /// A new leader in a new term: of the entries that were not committed, it has the first `retained`;
+    /// A new leader in a new term: of the entries that were not committed, it has the first `retained_count`;
     /// the rest is lost. Gives back whose proposals those were.
-    pub(super) fn elect(&mut self, node: usize, retained: usize) -> Vec<(Process, u64)> {
-        let end = (self.committed + retained).min(self.entries.len());
-        let lost = self.entries.drain(end..).filter_map(|entry| match entry.content {
+    pub(super) fn elect_leader(
+        &mut self,
+        node: usize,
+        retained_count: usize,
+    ) -> Vec<(Process, u64)> {
+        let end = (self.committed_count + retained_count).min(self.entries.len());
+        let lost_proposals = self.entries.drain(end..).filter_map(|entry| match entry.content {
             Content::Batch { proposer, ticket, .. } => Some((proposer, ticket)),
             Content::Blank => None,
         });
-        let lost = lost.collect();
+        let lost_proposals = lost_proposals.collect();
         self.term += 1;
         self.leader = Some(node);
         self.entries.push(Entry { term: self.term, content: Content::Blank });
-        lost
+        lost_proposals
     }
 
     /// What two runs of one seed must have in common.
@@ -105,9 +118,10 @@ pub(super) enum Effect {
 impl Applied {
     /// Applies the next committed entry. `own`: this node proposed it and may take the image that
     /// came with it; it is compared with an independent apply all the same.
-    pub(super) fn apply(&mut self, entry: &Entry) -> Result<Effect, String> {
+    pub(super) fn apply_entry(&mut self, entry: &Entry) -> Result<Effect, String> {
         self.index += 1;
-        let Content::Batch { proposer, ticket, run, batch, sessionless, after } = &entry.content
+        let Content::Batch { proposer, ticket, run, batch, sessionless_brokers, image_after } =
+            &entry.content
         else {
             return Ok(Effect::Term);
         };
@@ -117,11 +131,11 @@ impl Applied {
         if !self.fence.pass(base, entry.term, self.image.end_offset()) {
             return Ok(Effect::Void { proposer, ticket });
         }
-        self.image.apply_batch(batch, sessionless).map_err(|error| {
+        self.image.apply_batch(batch, sessionless_brokers).map_err(|error| {
             format!("a committed batch does not apply at {}: {error}", batch.base_offset())
         })?;
-        if after.end_offset() != self.image.end_offset()
-            || !after.records().eq(self.image.records())
+        if image_after.end_offset() != self.image.end_offset()
+            || !image_after.records().eq(self.image.records())
         {
             return Err(format!(
                 "the image that the leader decided on differs from the one that its batch at {} makes",

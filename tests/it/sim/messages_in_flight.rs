@@ -23,27 +23,27 @@ const REFUSED_ONE_IN: usize = 30;
 impl World {
     /// Sends a request to a node, as a client or broker that considers it the leader.
     pub(super) fn send_request(&mut self, index: usize, sim_request: SimRequest) {
-        if self.is_lost("requests lost on their way") {
+        if self.should_lose("requests lost on their way") {
             return;
         }
         let id = self.history.next_id();
-        let (request, version) = sim_request.request();
-        let arrived = self.now.ticks;
+        let (request, version) = sim_request.to_write_request();
+        let arrived_at = self.now.ticks;
         if let Some((broker, epoch)) = request.heartbeat() {
-            self.nodes[index].heartbeats.push(SeenHeartbeat { broker, epoch, at: arrived });
+            self.nodes[index].heartbeats.push(SeenHeartbeat { broker, epoch, at: arrived_at });
         }
-        self.history.on_sent(id, sim_request, index, arrived);
+        self.history.on_request_sent(id, sim_request, index, arrived_at);
         let responses = Arc::clone(&self.responses);
-        let reply = Box::new(move |completed| {
+        let reply = Box::new(move |request_result| {
             let mut responses = responses.lock().expect("no answer panics");
-            responses.push((id, completed));
+            responses.push((id, request_result));
         });
         self.nodes[index].mailbox.push(QueuedRequest {
             request,
             caller: Caller::internal().into(),
             source: ChangeSource::Http,
             version,
-            arrived,
+            arrived: arrived_at,
             reply,
         });
     }
@@ -53,13 +53,14 @@ impl World {
     pub(super) fn process_mailboxes(&mut self, force: bool) {
         for index in 0..NODES {
             let node = &mut self.nodes[index];
-            let is_ready = node.stopped_until.is_none() && node.controller.takes_requests();
+            let is_ready = node.resumes_at.is_none() && node.controller.takes_requests();
             if !is_ready || node.mailbox.is_empty() || !(force || self.random.below(2) == 0) {
                 continue;
             }
             let requests = std::mem::take(&mut node.mailbox);
             if requests.len() > 1 {
-                self.counts.add("requests taken together with others", requests.len() as u64);
+                self.counts
+                    .add_events("requests taken together with others", requests.len() as u64);
             }
             self.deliver_heartbeats(index);
             self.step_node(index, ControllerEvent::Requests(requests));
@@ -76,24 +77,24 @@ impl World {
     /// Delivers the responses.
     pub(super) fn deliver_responses(&mut self) {
         let responses = std::mem::take(&mut *self.responses.lock().expect("no answer panics"));
-        for (id, completed) in responses {
-            let unknown = match &completed.result {
+        for (id, request_result) in responses {
+            let is_outcome_unknown = match &request_result.result {
                 Ok(_) => false,
                 Err((refusal, _)) => refusal.text == refusal::outcome_unknown().text,
             };
             let index = self.history.pending_at_node.get(&id).map(|(index, _)| *index);
-            if unknown && index.is_some_and(|index| self.is_isolated(index)) {
-                self.counts.count("answers: outcome unknown, of a leader that was cut off");
+            if is_outcome_unknown && index.is_some_and(|index| self.is_isolated(index)) {
+                self.counts.count_event("answers: outcome unknown, of a leader that was cut off");
             }
-            self.counts.count(match (&completed.result, unknown) {
+            self.counts.count_event(match (&request_result.result, is_outcome_unknown) {
                 (Ok(_), _) => "answers: done",
                 (Err(_), true) => "answers: outcome unknown",
                 (Err(_), false) => "answers: refused",
             });
-            if self.is_lost("answers that were lost on their way") {
-                self.history.abandon(id);
+            if self.should_lose("answers that were lost on their way") {
+                self.history.abandon_request(id);
             } else {
-                self.history.on_response(id, completed);
+                self.history.on_response(id, request_result);
             }
         }
     }
@@ -111,13 +112,13 @@ impl World {
     pub(super) fn deliver_events(&mut self, force: bool) {
         for index in 0..NODES {
             let node = &self.nodes[index];
-            if node.stopped_until.is_some() || node.events.is_empty() {
+            if node.resumes_at.is_some() || node.events.is_empty() {
                 continue;
             }
-            let until = self.nodes[index].events_wait_until;
-            if !force && self.is_delayed(until, "news that came late") {
-                let until = until.unwrap_or_else(|| self.delay_deadline());
-                self.nodes[index].events_wait_until = Some(until);
+            let deadline = self.nodes[index].events_wait_until;
+            if !force && self.is_delayed(deadline, "news that came late") {
+                let deadline = deadline.unwrap_or_else(|| self.delay_deadline());
+                self.nodes[index].events_wait_until = Some(deadline);
                 continue;
             }
             self.nodes[index].events_wait_until = None;
@@ -131,24 +132,24 @@ impl World {
     pub(super) fn deliver_proposals(&mut self, force: bool) {
         for index in 0..NODES {
             let node = &self.nodes[index];
-            if node.stopped_until.is_some() || node.proposals.is_empty() {
+            if node.resumes_at.is_some() || node.proposals.is_empty() {
                 continue;
             }
-            let until = self.nodes[index].proposals_wait_until;
-            if !force && self.is_delayed(until, "proposals that came late") {
-                let until = until.unwrap_or_else(|| self.delay_deadline());
-                self.nodes[index].proposals_wait_until = Some(until);
+            let deadline = self.nodes[index].proposals_wait_until;
+            if !force && self.is_delayed(deadline, "proposals that came late") {
+                let deadline = deadline.unwrap_or_else(|| self.delay_deadline());
+                self.nodes[index].proposals_wait_until = Some(deadline);
                 continue;
             }
             self.nodes[index].proposals_wait_until = None;
             while let Some(proposal) = self.nodes[index].proposals.pop_front() {
                 let (ticket, proposer) = (proposal.ticket, self.nodes[index].process);
                 if self.is_isolated(index) {
-                    self.counts.count("leaders cut off that went on deciding");
+                    self.counts.count_event("leaders cut off that went on deciding");
                     self.propose_while_isolated(ticket);
-                } else if self.is_lost("proposals lost") {
+                } else if self.should_lose("proposals lost") {
                     self.queue_outcome(index, ticket, ProposalOutcome::Unknown);
-                } else if self.is_refused() || !self.log.append(proposer, proposal) {
+                } else if self.should_refuse() || !self.log.append(proposer, proposal) {
                     self.queue_outcome(index, ticket, ProposalOutcome::NotAppended);
                 }
             }
@@ -157,31 +158,31 @@ impl World {
 
     /// A leader whose lease ran out refuses a single proposal now and then and takes the next: that is what
     /// the guard is for.
-    fn is_refused(&mut self) -> bool {
-        let refused = self.faults_enabled && self.random.below(REFUSED_ONE_IN) == 0;
-        if refused {
-            self.counts.count("proposals refused");
+    fn should_refuse(&mut self) -> bool {
+        let is_refusal_drawn = self.faults_enabled && self.random.below(REFUSED_ONE_IN) == 0;
+        if is_refusal_drawn {
+            self.counts.count_event("proposals refused");
         }
-        refused
+        is_refusal_drawn
     }
 
-    fn is_lost(&mut self, event: &'static str) -> bool {
-        let lost = self.faults_enabled && self.random.below(LOST_ONE_IN) == 0;
-        if lost {
-            self.counts.count(event);
+    fn should_lose(&mut self, event: &'static str) -> bool {
+        let is_loss_drawn = self.faults_enabled && self.random.below(LOST_ONE_IN) == 0;
+        if is_loss_drawn {
+            self.counts.count_event(event);
         }
-        lost
+        is_loss_drawn
     }
 
-    fn is_delayed(&mut self, until: Option<Ticks>, event: &'static str) -> bool {
-        match until {
-            Some(until) => until > self.now.ticks,
+    fn is_delayed(&mut self, deadline: Option<Ticks>, event: &'static str) -> bool {
+        match deadline {
+            Some(deadline) => deadline > self.now.ticks,
             None => {
-                let delayed = self.faults_enabled && self.random.below(4) == 0;
-                if delayed {
-                    self.counts.count(event);
+                let should_delay = self.faults_enabled && self.random.below(4) == 0;
+                if should_delay {
+                    self.counts.count_event(event);
                 }
-                delayed
+                should_delay
             }
         }
     }

@@ -12,7 +12,7 @@ use yakt::rules::moves::scheduler::MoveScheduler;
 use yakt::rules::moves::{MoveContext, throttles};
 use yakt::settings::Settings;
 
-use super::brokers::{BROKERS, SimRequest, id};
+use super::brokers::{BROKERS, SimRequest, broker_id};
 use super::invariants;
 use super::world::World;
 
@@ -40,41 +40,50 @@ struct MoveTasks {
 
 impl MoveTasks {
     /// Every node that considers itself the leader submits a round.
-    fn run(&mut self, world: &mut World) {
-        for index in 0..world.nodes.len() {
-            let node = &world.nodes[index];
-            let Some(term) = node.leader_term.filter(|_| node.stopped_until.is_none()) else {
+    fn run_round(&mut self, simulation: &mut World) {
+        for index in 0..simulation.nodes.len() {
+            let node = &simulation.nodes[index];
+            let Some(term) = node.leader_term.filter(|_| node.resumes_at.is_none()) else {
                 continue;
             };
-            let (published, caller, now) =
-                (node.published(), Caller::internal(), node.now(world.now).millis);
-            let (view, intent) =
-                (view(&published, &self.settings, &caller, 0), MoveIntent::of(&published.image));
+            let (published_state, caller, now) = (
+                node.published_state(),
+                Caller::internal(),
+                node.local_time(simulation.now).millis,
+            );
+            let (view, intent) = (
+                view(&published_state, &self.settings, &caller, 0),
+                MoveIntent::of(&published_state.image),
+            );
             let ctx = MoveContext { view, intent: &intent, sizes: &Default::default(), now };
             let (round, _) = self.schedulers.entry((index, term)).or_default().next_round(&ctx);
-            world.counts.add("moves that were submitted", round.start.len() as u64);
-            world.counts.add(
+            simulation.counts.add_events("moves that were submitted", round.start.len() as u64);
+            simulation.counts.add_events(
                 "moves that were abandoned",
-                round.running.iter().map(|running| running.abandoned.len() as u64).sum(),
+                round
+                    .running
+                    .iter()
+                    .map(|running_operation| running_operation.abandoned.len() as u64)
+                    .sum(),
             );
-            world.send_request(index, SimRequest::MoveRound(Box::new(round)));
+            simulation.send_request(index, SimRequest::MoveRound(Box::new(round)));
         }
     }
 }
 
 /// The operator repeats the command until it is stored, also if the broker has come back after its removal.
-fn decommission(world: &mut World) {
-    let index = world.believed_leader();
-    let image = &world.nodes[index].applied.image;
-    if image.broker(id(DECOMMISSIONED)).is_some() && MoveIntent::of(image).is_idle() {
-        let brokers = vec![id(DECOMMISSIONED).0];
+fn request_decommission(simulation: &mut World) {
+    let index = simulation.presumed_leader();
+    let image = &simulation.nodes[index].applied_state.image;
+    if image.broker(broker_id(DECOMMISSIONED)).is_some() && MoveIntent::of(image).is_idle() {
+        let brokers = vec![broker_id(DECOMMISSIONED).0];
         let action = MovesAction::Decommission {
             brokers,
             to: None,
             allows_fewer_racks: false,
             is_forced: true,
         };
-        world.send_request(
+        simulation.send_request(
             index,
             SimRequest::Moves(MovesRequest {
                 action,
@@ -88,49 +97,55 @@ fn decommission(world: &mut World) {
 
 /// All reassignments are the controller's here. Each is throttled, and within the limit of its destination.
 fn check_moves(image: &Image, settings: &Settings) {
-    let mut incoming = BTreeMap::<_, usize>::new();
+    let mut incoming_counts = BTreeMap::<_, usize>::new();
     for partition in image.reassigning() {
         assert!(
             throttles::has_rates(image)
                 && throttles::ThrottleLists::new(image).has_mark(partition) == Some(true),
             "{partition:?}"
         );
-        partition.adding().iter().for_each(|broker| *incoming.entry(*broker).or_default() += 1);
+        partition
+            .adding()
+            .iter()
+            .for_each(|broker| *incoming_counts.entry(*broker).or_default() += 1);
     }
     assert!(
-        incoming.values().all(|count| *count <= settings.yakt_moves_max_per_broker),
-        "{incoming:?}"
+        incoming_counts.values().all(|count| *count <= settings.yakt_moves_max_per_broker),
+        "{incoming_counts:?}"
     );
 }
 
 /// Lets all brokers run, except the empty one if `stop_empty_broker`, until the leader's image satisfies `is_done`.
 fn run_without_faults(
-    world: &mut World,
+    simulation: &mut World,
     tasks: &mut MoveTasks,
     stop_empty_broker: bool,
     is_done: fn(&Image) -> bool,
 ) -> Result<(), String> {
     for _ in 0..FAULT_FREE_ROUNDS_MAX {
         for broker in 0..BROKERS {
-            world.set_running(broker, !stop_empty_broker || broker != DECOMMISSIONED);
-            world.step_broker(broker);
+            simulation.set_running(broker, !stop_empty_broker || broker != DECOMMISSIONED);
+            simulation.step_broker(broker);
         }
-        world.catch_up_followers();
-        decommission(world);
-        tasks.run(world);
+        simulation.catch_up_followers();
+        request_decommission(simulation);
+        tasks.run_round(simulation);
         for _ in 0..4 {
-            world.deliver_everything();
-            world.advance_time(100);
+            simulation.deliver_everything();
+            simulation.advance_time(100);
         }
-        let image = &world.nodes[world.log.leader.expect("a node leads")].applied.image;
+        let image =
+            &simulation.nodes[simulation.log.leader.expect("a node leads")].applied_state.image;
         check_moves(image, &tasks.settings);
         if is_done(image) {
             return Ok(());
         }
     }
-    let remaining =
-        world.nodes[0].applied.image.partitions_on_broker(id(DECOMMISSIONED), Default::default());
-    Err(format!("it does not end; the broker has {:?}", remaining.collect::<Vec<_>>()))
+    let remaining_partitions = simulation.nodes[0]
+        .applied_state
+        .image
+        .partitions_on_broker(broker_id(DECOMMISSIONED), Default::default());
+    Err(format!("it does not end; the broker has {:?}", remaining_partitions.collect::<Vec<_>>()))
 }
 
 #[test]
@@ -139,64 +154,68 @@ fn decommission_ends_with_empty_broker_and_no_throttle() {
     let seeds = number("YAKT_SIM_SEED")
         .map_or(0..SEEDS_MAX, |seed| seed..seed + number("YAKT_SIM_SEEDS").unwrap_or(1));
     let mut counts = super::EventCounts::default();
-    let missing =
-        |counts: &super::EventCounts| EVENTS.into_iter().find(|event| counts.count_of(event) == 0);
+    let missing_event = |counts: &super::EventCounts| {
+        EVENTS.into_iter().find(|event| counts.event_count(event) == 0)
+    };
     let is_default_run = number("YAKT_SIM_SEED").is_none();
     for seed in seeds {
-        if is_default_run && seed >= SEEDS_MIN && missing(&counts).is_none() {
+        if is_default_run && seed >= SEEDS_MIN && missing_event(&counts).is_none() {
             break;
         }
         let settings = Settings { yakt_moves_broker_timeout_ms: 1_000, ..Settings::default() };
-        let (mut world, mut tasks) =
+        let (mut simulation, mut tasks) =
             (World::new(seed), MoveTasks { settings, schedulers: BTreeMap::new() });
-        world.is_big = false;
+        simulation.is_big = false;
         let mut victim = None;
         for step in 0..STEPS {
-            world.step();
+            simulation.step();
             // The first destination of a move crashes, and stays down until the faults end.
             let destination = || {
-                world.nodes[0]
-                    .applied
+                simulation.nodes[0]
+                    .applied_state
                     .image
                     .reassigning()
                     .find_map(|partition| partition.adding().first().copied())
             };
             victim = victim.or_else(|| destination().map(|broker| broker.0 as usize - 1));
             if let Some(broker) = victim {
-                world.set_running(broker, false);
+                simulation.set_running(broker, false);
             }
             if step > STEPS / 3 && step % 5 == 0 {
-                decommission(&mut world);
-                tasks.run(&mut world);
+                request_decommission(&mut simulation);
+                tasks.run_round(&mut simulation);
             }
             if step % 60 == 0 {
-                world.catch_up_followers();
+                simulation.catch_up_followers();
             }
-            invariants::check(&mut world)
+            invariants::check_step_invariants(&mut simulation)
                 .unwrap_or_else(|violation| panic!("seed {seed}, step {step}: {violation}"));
-            world.nodes.iter().for_each(|node| check_moves(&node.applied.image, &tasks.settings));
+            simulation
+                .nodes
+                .iter()
+                .for_each(|node| check_moves(&node.applied_state.image, &tasks.settings));
         }
-        world.quiesce();
+        simulation.quiesce();
         let is_empty = |image: &Image| {
-            !MoveIntent::of(image).is_idle() && image.replica_count(id(DECOMMISSIONED)) == 0
+            !MoveIntent::of(image).is_idle() && image.replica_count(broker_id(DECOMMISSIONED)) == 0
         };
         let is_unregistered = |image: &Image| {
-            image.broker(id(DECOMMISSIONED)).is_none()
+            image.broker(broker_id(DECOMMISSIONED)).is_none()
                 && MoveIntent::of(image) == MoveIntent::default()
                 && !throttles::has_rates(image)
         };
-        run_without_faults(&mut world, &mut tasks, false, is_empty)
-            .and_then(|()| run_without_faults(&mut world, &mut tasks, true, is_unregistered))
+        run_without_faults(&mut simulation, &mut tasks, false, is_empty)
+            .and_then(|()| run_without_faults(&mut simulation, &mut tasks, true, is_unregistered))
             .unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
-        world.quiesce();
-        let image = &world.nodes[0].applied.image;
+        simulation.quiesce();
+        let image = &simulation.nodes[0].applied_state.image;
         let keys = image.configs().flat_map(|(_, config)| config.iter()).map(|(key, _)| key);
-        let remaining: Vec<_> =
+        let remaining_keys: Vec<_> =
             keys.filter(|key| !["min.insync.replicas", "yakt.moves.last"].contains(key)).collect();
-        assert!(remaining.is_empty(), "seed {seed}: {remaining:?}");
-        assert_eq!(image.replica_count(id(DECOMMISSIONED)), 0, "seed {seed}");
-        counts.merge(&world.counts);
+        assert!(remaining_keys.is_empty(), "seed {seed}: {remaining_keys:?}");
+        assert_eq!(image.replica_count(broker_id(DECOMMISSIONED)), 0, "seed {seed}");
+        counts.merge(&simulation.counts);
     }
     println!("{counts}");
-    assert_eq!(missing(&counts).filter(|_| is_default_run), None, "this never happened");
+    assert_eq!(missing_event(&counts).filter(|_| is_default_run), None, "this never happened");
 }

@@ -28,7 +28,7 @@ pub(super) struct Node {
     pub(super) process: Process,
     settings: Arc<Settings>,
     pub(super) controller: QuorumController,
-    pub(super) applied: Applied,
+    pub(super) applied_state: Applied,
     /// What it begins with when it crashes.
     pub(super) snapshot: Applied,
     pub(super) view: View,
@@ -50,7 +50,7 @@ pub(super) struct Node {
     pub(super) events: VecDeque<QuorumEvent>,
     pub(super) events_wait_until: Option<Ticks>,
     /// Until when its process is stopped.
-    pub(super) stopped_until: Option<Ticks>,
+    pub(super) resumes_at: Option<Ticks>,
     /// Since when it runs without a stop.
     pub(super) runs_since: Ticks,
     /// How far its wall clock is off.
@@ -59,13 +59,13 @@ pub(super) struct Node {
 
 impl Node {
     pub(super) fn new(index: usize, settings: &Settings, seed: u64) -> Self {
-        let settings = Arc::new(Settings { node_id: voter(index).id, ..settings.clone() });
+        let settings = Arc::new(Settings { node_id: voter_at_index(index).id, ..settings.clone() });
         let random = RandomSource::seeded(seed.wrapping_mul(31).wrapping_add(index as u64));
         Self {
             process: Process { node: index, restarts: 0 },
             controller: new_controller(&settings, random),
             settings,
-            applied: Applied::default(),
+            applied_state: Applied::default(),
             snapshot: Applied::default(),
             view: View::default(),
             has_stale_term: false,
@@ -78,20 +78,20 @@ impl Node {
             proposals_wait_until: None,
             events: VecDeque::new(),
             events_wait_until: None,
-            stopped_until: None,
+            resumes_at: None,
             runs_since: Ticks(0),
             clock_skew_ms: 0,
         }
     }
 
     /// The process as it is after kill -9 and a restart: only its log, its vote and its snapshot are left.
-    pub(super) fn restarted(&self, random: RandomSource) -> Self {
+    pub(super) fn after_restart(&self, random: RandomSource) -> Self {
         let Process { node: index, restarts } = self.process;
         Self {
             process: Process { node: index, restarts: restarts + 1 },
             settings: Arc::clone(&self.settings),
             controller: new_controller(&self.settings, random),
-            applied: self.snapshot.clone(),
+            applied_state: self.snapshot.clone(),
             snapshot: self.snapshot.clone(),
             view: View { leader: None, ..self.view },
             clock_skew_ms: self.clock_skew_ms,
@@ -100,26 +100,26 @@ impl Node {
     }
 
     /// What it shows to observers (`quorum/publisher.rs`).
-    pub(super) fn published(&self) -> PublishedState {
+    pub(super) fn published_state(&self) -> PublishedState {
         let quorum = QuorumView {
             node_id: self.settings.node_id.0,
             epoch: self.view.term as Epoch,
-            leader: self.view.leader.map(|leader| voter(leader).id),
+            leader: self.view.leader.map(|leader| voter_at_index(leader).id),
             active: self.leader_term == Some(self.view.term),
-            voters: Arc::new(voters()),
+            voters: Arc::new(all_voters()),
             ..QuorumView::default()
         };
         PublishedState {
-            image: self.applied.image.clone(),
+            image: self.applied_state.image.clone(),
             quorum,
-            log: self.applied.tail.clone(),
+            log: self.applied_state.tail.clone(),
             contact: self.contact.clone(),
             ..PublishedState::default()
         }
     }
 
     /// What its process reads on its clocks.
-    pub(super) fn now(&self, now: StepTime) -> StepTime {
+    pub(super) fn local_time(&self, now: StepTime) -> StepTime {
         StepTime { millis: now.millis + self.clock_skew_ms, ..now }
     }
 }
@@ -128,16 +128,16 @@ fn new_controller(settings: &Arc<Settings>, random: RandomSource) -> QuorumContr
     let mut controller =
         QuorumController::new(Arc::clone(settings), crate::bootstrap_records(), random);
     let now = StepTime { millis: 0, ticks: Ticks(0) };
-    controller.step(ControllerEvent::Quorum(QuorumEvent::Voters(voters())), now);
+    controller.step(ControllerEvent::Quorum(QuorumEvent::Voters(all_voters())), now);
     controller
 }
 
-fn voters() -> Vec<Voter> {
-    (0..NODES).map(voter).collect()
+fn all_voters() -> Vec<Voter> {
+    (0..NODES).map(voter_at_index).collect()
 }
 
 /// A controller's identity.
-pub(super) fn voter(index: usize) -> Voter {
+pub(super) fn voter_at_index(index: usize) -> Voter {
     let id = BrokerId(FIRST_ID + index as i32);
     let endpoint =
         Endpoint { name: "CONTROLLER".to_owned(), host: "localhost".to_owned(), port: 9093 };
@@ -145,7 +145,7 @@ pub(super) fn voter(index: usize) -> Voter {
 }
 
 /// Whose identity this is.
-pub(super) fn index_of(id: BrokerId) -> Option<usize> {
+pub(super) fn node_index(id: BrokerId) -> Option<usize> {
     usize::try_from(id.0 - FIRST_ID).ok().filter(|index| *index < NODES)
 }
 

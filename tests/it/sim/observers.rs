@@ -8,7 +8,7 @@ use yakt::feed::fetch::{self, DivergenceStatus, FetchContext, FetchDecision};
 use yakt::ids::{BrokerId, Epoch, METADATA_TOPIC_ID, Offset};
 use yakt::records::batch::Batch;
 
-use super::node::{NODES, index_of};
+use super::node::{NODES, node_index};
 use super::world::World;
 
 const OBSERVERS: usize = 3;
@@ -26,34 +26,34 @@ pub(super) struct Observer {
     pub(super) log: Vec<Batch>,
     pub(super) high_watermark: Offset,
     /// Where it last fetched with success, and in which epoch.
-    fetched: Option<(usize, Epoch)>,
+    last_fetch: Option<(usize, Epoch)>,
     /// What would have ended a broker's process.
     pub(super) fatal_error: Option<String>,
 }
 
 impl Observer {
-    pub(super) fn all() -> Vec<Self> {
+    pub(super) fn all_observers() -> Vec<Self> {
         let observer = |id| Self { id, ..Self::default() };
         (0..OBSERVERS).map(observer).collect()
     }
 
-    fn end(&self) -> Offset {
+    fn end_offset(&self) -> Offset {
         self.log.last().map_or(0, Batch::next_offset)
     }
 
     /// Half of them speak the version that names the high watermark.
-    fn version(&self) -> i16 {
+    fn fetch_version(&self) -> i16 {
         if self.id.is_multiple_of(2) { 18 } else { 17 }
     }
 
-    fn request(&self) -> FetchRequest {
+    fn fetch_request(&self) -> FetchRequest {
         let mut partition = FetchPartition::default()
             .with_partition(0)
             .with_current_leader_epoch(self.epoch)
-            .with_fetch_offset(self.end())
+            .with_fetch_offset(self.end_offset())
             .with_last_fetched_epoch(self.log.last().map_or(0, Batch::epoch))
             .with_partition_max_bytes(FETCH_BYTES);
-        if self.version() >= 18 {
+        if self.fetch_version() >= 18 {
             partition.high_watermark = self.high_watermark;
         }
         let topic =
@@ -78,28 +78,32 @@ impl Observer {
             return;
         }
         self.epoch = leader.leader_epoch;
-        self.target = index_of(leader.leader_id).unwrap_or(self.target);
+        self.target = node_index(leader.leader_id).unwrap_or(self.target);
         if partition.error_code == 0
-            && let Err(error) = self.append(partition, batches)
+            && let Err(error) = self.append_batches(partition, batches)
         {
             self.fatal_error = Some(format!("observer {} of node {node}: {error}", self.id));
         }
     }
 
-    fn append(&mut self, partition: &PartitionData, batches: Vec<Batch>) -> Result<(), String> {
-        let diverging = partition.diverging_epoch.end_offset;
-        if partition.diverging_epoch.epoch >= 0 && diverging < self.high_watermark {
+    fn append_batches(
+        &mut self,
+        partition: &PartitionData,
+        batches: Vec<Batch>,
+    ) -> Result<(), String> {
+        let diverging_offset = partition.diverging_epoch.end_offset;
+        if partition.diverging_epoch.epoch >= 0 && diverging_offset < self.high_watermark {
             return Err(format!(
-                "told to truncate to {diverging}, and {} was committed",
+                "told to truncate to {diverging_offset}, and {} was committed",
                 self.high_watermark
             ));
         }
         for batch in batches {
-            if batch.base_offset() != self.end() {
+            if batch.base_offset() != self.end_offset() {
                 return Err(format!(
                     "a batch at {} for a log that ends at {}",
                     batch.base_offset(),
-                    self.end()
+                    self.end_offset()
                 ));
             }
             self.log.push(batch);
@@ -108,7 +112,7 @@ impl Observer {
             // The node knows none yet.
             return Ok(());
         }
-        let high_watermark = partition.high_watermark.min(self.end());
+        let high_watermark = partition.high_watermark.min(self.end_offset());
         if high_watermark < self.high_watermark {
             return Err(format!(
                 "the high watermark fell from {} to {high_watermark}",
@@ -122,33 +126,33 @@ impl Observer {
 
 impl World {
     /// An observer fetches: mostly from the leader it knows, sometimes from any node.
-    pub(super) fn observe(&mut self) {
+    pub(super) fn step_observer(&mut self) {
         let index = self.random.below(OBSERVERS);
         if self.random.below(4) == 0 {
             self.observers[index].target = self.random.below(NODES);
         }
         let observer = &self.observers[index];
         let node = observer.target;
-        if self.nodes[node].stopped_until.is_some() {
+        if self.nodes[node].resumes_at.is_some() {
             return;
         }
-        let published = self.nodes[node].published();
+        let published_state = self.nodes[node].published_state();
         let context = FetchContext {
-            version: observer.version(),
+            version: observer.fetch_version(),
             listener: "CONTROLLER",
             cluster_id: "sim",
             now: self.now.ticks,
             fetch_timeout_ms: FETCH_TIMEOUT_MS,
-            fetched_before: observer.fetched == Some((node, published.quorum.epoch)),
+            fetched_before: observer.last_fetch == Some((node, published_state.quorum.epoch)),
             trust: DivergenceStatus::NotDiverged,
             awaited_snapshot_end: None,
         };
-        let decision = fetch::decide(&observer.request(), &published, &context);
-        let barrier = published.quorum.leads() && !published.quorum.active;
+        let decision = fetch::decide(&observer.fetch_request(), &published_state, &context);
+        let barrier = published_state.quorum.leads() && !published_state.quorum.active;
         let observer = &mut self.observers[index];
         match decision {
             FetchDecision::Close | FetchDecision::AwaitNewLeader(_) => {
-                self.counts.count("fetches: closed by a leader out of contact");
+                self.counts.count_event("fetches: closed by a leader out of contact");
                 observer.target = self.random.below(NODES);
             }
             FetchDecision::Ahead(_, _, end) => {
@@ -157,20 +161,20 @@ impl World {
                 observer.fatal_error = Some(error);
             }
             FetchDecision::Records { response, offset, bytes_max, .. } => {
-                self.counts.count("fetches: records");
-                let batches = published.log.slice(offset, bytes_max);
+                self.counts.count_event("fetches: records");
+                let batches = published_state.log.slice(offset, bytes_max);
                 observer.handle_response(node, &response, batches.expect("all of it is in memory"));
-                observer.fetched = Some((node, published.quorum.epoch));
+                observer.last_fetch = Some((node, published_state.quorum.epoch));
             }
             FetchDecision::Answer(response)
             | FetchDecision::Park(response, _)
             | FetchDecision::AwaitSnapshot(response, ..)
             | FetchDecision::Hold(response, _) => {
-                let fenced = published.quorum.epoch > observer.epoch;
+                let is_fenced = published_state.quorum.epoch > observer.epoch;
                 if barrier {
-                    self.counts.count("fetches: held back at the barrier");
-                } else if fenced {
-                    self.counts.count("fetches: fenced");
+                    self.counts.count_event("fetches: held back at the barrier");
+                } else if is_fenced {
+                    self.counts.count_event("fetches: fenced");
                 }
                 observer.handle_response(node, &response, Vec::new());
             }

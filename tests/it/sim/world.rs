@@ -15,7 +15,7 @@ use super::faults::Isolated;
 use super::log::{Effect, Log};
 use super::node::{NODES, Node};
 use super::observers::Observer;
-use super::unmounted::{BootstrapRule, Unmounted, may_bootstrap};
+use super::unmounted::{BootstrapRule, Unmounted, can_bootstrap};
 
 /// Proposals that a step may commit.
 const COMMITS_MAX: usize = 6;
@@ -34,12 +34,12 @@ pub(super) struct World {
     pub(super) now: StepTime,
     pub(super) counts: EventCounts,
     /// A leader that is isolated from all other voters.
-    pub(super) isolated: Option<Isolated>,
+    pub(super) isolation: Option<Isolated>,
     /// A majority waits for its disks.
-    pub(super) unmounted: Option<Unmounted>,
+    pub(super) unmounted_disks: Option<Unmounted>,
     pub(super) bootstrap_rule: BootstrapRule,
     /// How many entries the node that is furthest has ever applied.
-    pub(super) max_applied: usize,
+    pub(super) max_applied_index: usize,
     /// Whether some topics have so many partitions that brokers are fenced and unfenced in slices. That takes
     /// its time, so that few seeds are like this.
     pub(super) is_big: bool,
@@ -63,13 +63,13 @@ impl World {
             nodes: (0..NODES).map(|index| Node::new(index, &settings, seed)).collect(),
             log: Log::default(),
             history: ClientHistory::default(),
-            observers: Observer::all(),
+            observers: Observer::all_observers(),
             now: StepTime { millis: 1_700_000_000_000, ticks: Ticks(1) },
             counts: EventCounts::default(),
-            isolated: None,
-            unmounted: None,
-            bootstrap_rule: may_bootstrap,
-            max_applied: 0,
+            isolation: None,
+            unmounted_disks: None,
+            bootstrap_rule: can_bootstrap,
+            max_applied_index: 0,
             is_big: seed % 16 == 15,
             faults_enabled: true,
             responses: Arc::default(),
@@ -80,26 +80,26 @@ impl World {
     /// One thing happens, then time passes a little.
     pub(super) fn step(&mut self) {
         match self.random.below(100) {
-            0 => self.elect(),
+            0 => self.elect_leader(),
             1 => self.jump_clock(),
             2 => match self.random.below(7) {
-                0 | 1 => self.isolate(),
+                0 | 1 => self.isolate_leader(),
                 2 | 3 => self.pause_random_node(),
-                4 | 5 => self.crash(),
+                4 | 5 => self.crash_random_node(),
                 _ => self.lose_disks(),
             },
-            3..=33 => self.commit(),
+            3..=33 => self.commit_entries(),
             34..=56 => self.apply_on_random_node(),
             57..=69 => self.send_client_requests(),
             70..=84 => self.step_random_broker(),
-            85..=95 => self.observe(),
-            96 => self.broker_disconnects(),
+            85..=95 => self.step_observer(),
+            96 => self.disconnect_broker(),
             97 => self.take_snapshot(),
             _ => self.stop_or_start_broker(),
         }
         self.try_bootstrap();
         if self.log.leader.is_none() {
-            self.elect();
+            self.elect_leader();
         }
         self.advance_time(self.random.below(60) as i64);
         self.expire_faults();
@@ -113,11 +113,11 @@ impl World {
     /// Ends all faults: there is one leader, and everything commits and is applied everywhere.
     pub(super) fn quiesce(&mut self) {
         self.faults_enabled = false;
-        self.mount();
-        (0..NODES).for_each(|index| self.resume(index));
-        self.heal();
+        self.remount_disks();
+        (0..NODES).for_each(|index| self.resume_node(index));
+        self.end_isolation();
         while self.log.leader.is_none() {
-            self.elect();
+            self.elect_leader();
         }
         for round in 0..220 {
             self.deliver_everything();
@@ -127,17 +127,17 @@ impl World {
             }
         }
         for _ in 0..200 {
-            self.observe();
+            self.step_observer();
         }
     }
 
     /// Commits and applies all proposals, and delivers all requests and responses.
     pub(super) fn deliver_everything(&mut self) {
         self.deliver_proposals(true);
-        self.log.committed = self.log.entries.len();
+        self.log.committed_count = self.log.entries.len();
         for index in 0..NODES {
             self.learn_term(index);
-            while self.apply_one(index) {}
+            while self.apply_next_entry(index) {}
         }
         self.deliver_events(true);
         self.process_mailboxes(true);
@@ -146,7 +146,7 @@ impl World {
     }
 
     /// The last events, oldest first.
-    pub(super) fn trace(&self) -> String {
+    pub(super) fn recent_events(&self) -> String {
         let lines = self.trace.iter();
         lines.map(|line| format!("    {line}\n")).collect()
     }
@@ -158,46 +158,48 @@ impl World {
         self.trace.push_back(line);
     }
 
-    fn commit(&mut self) {
-        if self.isolated.as_ref().is_some_and(Isolated::is_sole_leader) || self.unmounted.is_some()
+    fn commit_entries(&mut self) {
+        if self.isolation.as_ref().is_some_and(Isolated::is_sole_leader)
+            || self.unmounted_disks.is_some()
         {
             return;
         }
-        let limit = self.log.entries.len() - self.log.committed;
-        self.log.committed += limit.min(1 + self.random.below(COMMITS_MAX));
+        let limit = self.log.entries.len() - self.log.committed_count;
+        self.log.committed_count += limit.min(1 + self.random.below(COMMITS_MAX));
     }
 
     fn apply_on_random_node(&mut self) {
         let index = self.random.below(NODES);
         for _ in 0..=self.random.below(COMMITS_MAX) {
-            if self.is_isolated(index) || self.nodes[index].stopped_until.is_some() {
+            if self.is_isolated(index) || self.nodes[index].resumes_at.is_some() {
                 return;
             }
-            self.apply_one(index);
+            self.apply_next_entry(index);
         }
     }
 
     /// Applies one committed entry on a node. `false`: there is none.
-    pub(super) fn apply_one(&mut self, index: usize) -> bool {
+    pub(super) fn apply_next_entry(&mut self, index: usize) -> bool {
         let node = &mut self.nodes[index];
-        if node.applied.index >= self.log.committed {
+        if node.applied_state.index >= self.log.committed_count {
             return false;
         }
-        let entry = &self.log.entries[node.applied.index];
+        let entry = &self.log.entries[node.applied_state.index];
         let (term, process) = (entry.term, node.process);
-        let applied = node.applied.apply(entry);
-        self.max_applied = self.max_applied.max(node.applied.index);
+        let apply_result = node.applied_state.apply_entry(entry);
+        self.max_applied_index = self.max_applied_index.max(node.applied_state.index);
         // A node learns of a term before it receives entries of that term.
         if term > node.view.term {
             self.learn_term(index);
         }
-        let effect = applied
-            .unwrap_or_else(|violation| panic!("node {index}: {violation}\n{}", self.trace()));
+        let effect = apply_result.unwrap_or_else(|violation| {
+            panic!("node {index}: {violation}\n{}", self.recent_events())
+        });
         match effect {
             Effect::Term => {
                 let node = &mut self.nodes[index];
                 if node.view.leader == Some(index) && node.view.term == term {
-                    let (epoch, image) = (term as Epoch, node.applied.image.clone());
+                    let (epoch, image) = (term as Epoch, node.applied_state.image.clone());
                     node.leader_term = Some(term);
                     node.contact.note_acknowledgement(self.now.ticks);
                     let offset = image.end_offset();
@@ -209,7 +211,7 @@ impl World {
                 self.queue_outcome(index, ticket, ProposalOutcome::Applied);
             }
             Effect::Void { proposer, ticket } if proposer == process => {
-                self.counts.count("batches that were void");
+                self.counts.count_event("batches that were void");
                 self.log_event(format!("a batch of node {index} is void"));
                 self.queue_outcome(index, ticket, ProposalOutcome::Void);
             }
@@ -224,26 +226,27 @@ impl World {
         let is_resync =
             matches!(&event, ControllerEvent::Quorum(QuorumEvent::Barrier { image: Some(_), .. }));
         if is_resync {
-            self.counts.count("leaders that began again after settling");
+            self.counts.count_event("leaders that began again after settling");
         }
-        let now = node.now(self.now);
+        let now = node.local_time(self.now);
         let effects = node.controller.step(event, now);
-        self.execute(index, effects);
+        self.execute_effects(index, effects);
     }
 
-    fn execute(&mut self, index: usize, effects: StepEffects) {
+    fn execute_effects(&mut self, index: usize, effects: StepEffects) {
         let StepEffects { proposals, replies, barrier, resign, fences, .. } = effects;
-        self.counts.add("brokers fenced because their process had ended", fences.process_ended);
+        self.counts
+            .add_events("brokers fenced because their process had ended", fences.process_ended);
         self.nodes[index].proposals.extend(proposals);
-        for (reply, completed) in replies {
-            reply(completed);
+        for (reply, request_result) in replies {
+            reply(request_result);
         }
         if barrier.is_some() {
             self.nodes[index].barrier = barrier;
         }
         if resign.is_some() && self.log.leader == Some(index) && !self.is_isolated(index) {
             self.log_event(format!("node {index} resigns"));
-            self.elect();
+            self.elect_leader();
         }
     }
 
@@ -257,15 +260,14 @@ impl World {
             }
             self.nodes[index].barrier = None;
             let is_leader = self.log.leader == Some(index) && self.log.term == epoch as u64;
-            let is_reachable =
-                !self.is_isolated(index) && self.nodes[index].stopped_until.is_none();
+            let is_reachable = !self.is_isolated(index) && self.nodes[index].resumes_at.is_none();
             if !is_leader || !is_reachable {
                 self.queue_event(index, QuorumEvent::Barrier { epoch, image: None });
                 continue;
             }
             // Linearizable: everything that was committed by now is applied first.
-            while self.apply_one(index) {}
-            let image = Some(self.nodes[index].applied.image.clone());
+            while self.apply_next_entry(index) {}
+            let image = Some(self.nodes[index].applied_state.image.clone());
             self.queue_event(index, QuorumEvent::Barrier { epoch, image });
         }
     }
@@ -277,7 +279,7 @@ impl World {
         for index in 0..NODES {
             let is_isolated = self.is_isolated(index);
             let node = &self.nodes[index];
-            if node.stopped_until.is_some() {
+            if node.resumes_at.is_some() {
                 continue;
             }
             if node.leader_term == Some(self.log.term) && !is_isolated {
@@ -286,8 +288,9 @@ impl World {
             // A bounded number of turns: a plan continues as soon as its slices are committed.
             for _ in 0..4 {
                 let controller = &self.nodes[index].controller;
-                let due = controller.wake_at().is_some_and(|deadline| deadline <= self.now.ticks);
-                if !due && !controller.busy() {
+                let is_due =
+                    controller.wake_at().is_some_and(|deadline| deadline <= self.now.ticks);
+                if !is_due && !controller.busy() {
                     break;
                 }
                 self.deliver_heartbeats(index);
@@ -305,14 +308,14 @@ impl World {
 
     fn take_snapshot(&mut self) {
         let node = &mut self.nodes[self.random.below(NODES)];
-        node.snapshot = node.applied.clone();
+        node.snapshot = node.applied_state.clone();
     }
 
     /// The node that clients take for the leader; sometimes they are wrong, and some still take the one
     /// that is cut off for it.
-    pub(super) fn believed_leader(&self) -> usize {
-        match (&self.isolated, self.log.leader) {
-            (Some(isolated), _) if self.random.below(2) == 0 => isolated.index,
+    pub(super) fn presumed_leader(&self) -> usize {
+        match (&self.isolation, self.log.leader) {
+            (Some(isolation), _) if self.random.below(2) == 0 => isolation.index,
             (_, Some(leader)) if self.random.below(20) != 0 => leader,
             _ => self.random.below(NODES),
         }

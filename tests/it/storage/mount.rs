@@ -19,17 +19,17 @@ impl Mount {
     /// returns `None` if mounting is not possible.
     pub(super) fn new(line: &str) -> Option<Self> {
         // A user other than root can be root in its own user namespace.
-        let mounted = ["-m", "-Urm"].iter().find_map(|namespaces| {
-            let mut mount = Self::shell(namespaces)?;
-            mount.run(line).then_some(mount)
+        let mounted_disk = ["-m", "-Urm"].iter().find_map(|namespaces| {
+            let mut mount = Self::spawn_shell(namespaces)?;
+            mount.run_command(line).then_some(mount)
         });
-        if mounted.is_none() {
+        if mounted_disk.is_none() {
             report_skipped(&format!("a disk of its own, for this cannot be done here: {line}"));
         }
-        mounted
+        mounted_disk
     }
 
-    fn shell(namespaces: &str) -> Option<Self> {
+    fn spawn_shell(namespaces: &str) -> Option<Self> {
         let directory = tempfile::tempdir().unwrap();
         let mount_point = directory.path().join("at");
         std::fs::create_dir(&mount_point).unwrap();
@@ -47,7 +47,7 @@ impl Mount {
     }
 
     /// Runs a line of shell where the file system is mounted; whether it went well.
-    pub(super) fn run(&mut self, line: &str) -> bool {
+    pub(super) fn run_command(&mut self, line: &str) -> bool {
         let stdin = self.shell.stdin.as_mut().unwrap();
         // A shell that failed to start reads no input and prints no answer.
         writeln!(stdin, "{{ {line}; }} >/dev/null && echo yes || echo no").ok();

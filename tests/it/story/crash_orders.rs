@@ -17,12 +17,13 @@ fn permutations(events: &[&'static str]) -> Vec<Vec<&'static str>> {
     if events.is_empty() {
         return vec![Vec::new()];
     }
-    let starting_with = |first: &&'static str| {
-        let (first, rest) = (*first, events.iter().copied().filter(|event| event != first));
-        let tails = permutations(&rest.collect::<Vec<_>>());
-        tails.into_iter().map(move |tail| [vec![first], tail].concat())
+    let orders_with_prefix = |first_event: &&'static str| {
+        let (first_event, remaining_events) =
+            (*first_event, events.iter().copied().filter(|event| event != first_event));
+        let tails = permutations(&remaining_events.collect::<Vec<_>>());
+        tails.into_iter().map(move |tail| [vec![first_event], tail].concat())
     };
-    events.iter().flat_map(starting_with).collect()
+    events.iter().flat_map(orders_with_prefix).collect()
 }
 
 #[test]
@@ -37,16 +38,19 @@ fn crash_fences_only_its_broker_in_every_order() {
             fixture.run_command(command);
         }
         for (step, event) in order.iter().enumerate() {
-            let (prefix, before) = (&order[..=step], fixture.committed.clone());
+            let (prefix, image_before) = (&order[..=step], fixture.committed_image.clone());
             fixture.run_command(event);
             fixture.advance_time(1);
-            let image = &fixture.committed;
-            let [old, new] = [&before, image].map(|image| image.broker(BrokerId(1)).unwrap());
+            let image = &fixture.committed_image;
+            let [old_broker, new_broker] =
+                [&image_before, image].map(|image| image.broker(BrokerId(1)).unwrap());
             match prefix {
-                [.., "crash 1"] => assert!(new.fenced, "{prefix:?}"),
-                [.., "disconnect 1"] => assert_eq!(old.fenced, new.fenced, "{prefix:?}"),
+                [.., "crash 1"] => assert!(new_broker.fenced, "{prefix:?}"),
+                [.., "disconnect 1"] => {
+                    assert_eq!(old_broker.fenced, new_broker.fenced, "{prefix:?}")
+                }
                 [.., "crash 1", "register-broker 1"] => {
-                    assert!(new.epoch > old.epoch, "{prefix:?}")
+                    assert!(new_broker.epoch > old_broker.epoch, "{prefix:?}")
                 }
                 _ => {}
             }

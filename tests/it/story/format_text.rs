@@ -16,24 +16,25 @@ use yakt::image::Image;
 use yakt::records::batch::Batch;
 use yakt::records::{EntityData, Record};
 
-/// The records of a batch, a line each. `before` is the image that it meets: it knows the names.
-pub(super) fn batch(before: &Image, batch: &Batch) -> Vec<String> {
+/// The records of a batch, a line each. `image_before` is the image that it meets: it knows the names.
+pub(super) fn format_batch(image_before: &Image, batch: &Batch) -> Vec<String> {
     if batch.is_control() {
         return Vec::new();
     }
     let records = batch.decode().expect("a proposed batch is readable");
     let name = |id: TopicId| {
-        let new = records.iter().find_map(|record| match record {
+        let new_topic_name = records.iter().find_map(|record| match record {
             Record::Topic(topic) if topic.topic_id == id => Some(topic.name.clone()),
             _ => None,
         });
-        new.or_else(|| before.topic(id).map(|topic| topic.name().to_owned()))
+        new_topic_name
+            .or_else(|| image_before.topic(id).map(|topic| topic.name().to_owned()))
             .unwrap_or_else(|| "?".to_owned())
     };
-    records.iter().map(|record| line(record, &name)).collect()
+    records.iter().map(|record| format_record(record, &name)).collect()
 }
 
-fn line(record: &Record, name: &dyn Fn(TopicId) -> String) -> String {
+fn format_record(record: &Record, name: &dyn Fn(TopicId) -> String) -> String {
     let mut out = record.name().to_owned();
     match record {
         Record::RegisterBroker(broker) => {
@@ -42,14 +43,14 @@ fn line(record: &Record, name: &dyn Fn(TopicId) -> String) -> String {
         }
         Record::UnregisterBroker(broker) => write!(out, " {}", broker.broker_id.0),
         Record::BrokerRegistrationChange(change) => {
-            let fenced = match change.fenced {
+            let fenced_label = match change.fenced {
                 -1 => " unfenced",
                 1 => " fenced",
                 _ => "",
             };
-            let stopping =
+            let shutdown_label =
                 if change.in_controlled_shutdown == 1 { " in-controlled-shutdown" } else { "" };
-            write!(out, " {}{fenced}{stopping}", change.broker_id.0)
+            write!(out, " {}{fenced_label}{shutdown_label}", change.broker_id.0)
         }
         Record::NoOp(_) => Ok(()),
         Record::Topic(topic) => write!(out, " {}", topic.name),
@@ -59,8 +60,8 @@ fn line(record: &Record, name: &dyn Fn(TopicId) -> String) -> String {
             " {}-{} replicas={} isr={} leader={} epoch={}/{}",
             name(partition.topic_id),
             partition.partition_id,
-            ids(&partition.replicas),
-            ids(&partition.isr),
+            format_ids(&partition.replicas),
+            format_ids(&partition.isr),
             partition.leader.0,
             partition.leader_epoch,
             partition.partition_epoch
@@ -77,7 +78,7 @@ fn line(record: &Record, name: &dyn Fn(TopicId) -> String) -> String {
             ];
             for (label, list) in lists {
                 if let Some(list) = list {
-                    write!(out, " {label}={}", ids(list)).expect("memory");
+                    write!(out, " {label}={}", format_ids(list)).expect("memory");
                 }
             }
             match change.leader {
@@ -128,9 +129,10 @@ fn line(record: &Record, name: &dyn Fn(TopicId) -> String) -> String {
             write!(out, " {}/{}", credential.name, credential.mechanism)
         }
         Record::DelegationToken(token) => {
-            let hours = |until: i64| (until - token.issue_timestamp) as f64 / 3_600_000.0;
-            let (until, at_most) = (hours(token.expiration_timestamp), hours(token.max_timestamp));
-            write!(out, " {} until {until:.1} h, at most {at_most:.1} h", token.owner)
+            let hours = |timestamp: i64| (timestamp - token.issue_timestamp) as f64 / 3_600_000.0;
+            let (expiry_hours, max_hours) =
+                (hours(token.expiration_timestamp), hours(token.max_timestamp));
+            write!(out, " {} until {expiry_hours:.1} h, at most {max_hours:.1} h", token.owner)
         }
         Record::RemoveDelegationToken(_) => Ok(()),
         other => write!(out, " {other:?}"),
@@ -140,8 +142,8 @@ fn line(record: &Record, name: &dyn Fn(TopicId) -> String) -> String {
 }
 
 /// What an answer says beyond "done": errors, and what a broker must know.
-pub(super) fn response_lines(completed: RequestResult) -> Vec<String> {
-    let body = match completed.result {
+pub(super) fn response_lines(request_result: RequestResult) -> Vec<String> {
+    let body = match request_result.result {
         Ok(body) => body.into_any(),
         Err((refusal, _)) => return vec![format!("! {:?}: {refusal}", refusal.code)],
     };
@@ -215,21 +217,21 @@ pub(super) fn response_lines(completed: RequestResult) -> Vec<String> {
 }
 
 /// A partition as it is now.
-pub(super) fn partition(image: &Image, partition: &str) -> String {
+pub(super) fn format_partition(image: &Image, partition: &str) -> String {
     let (name, index) = partition.rsplit_once('-').expect("topic-index");
     let index = index.parse().expect("an index");
     let view = image.topic_by_name(name).and_then(|topic| topic.partition(index));
-    let Some(current) = view else {
+    let Some(current_partition) = view else {
         return format!("{partition} does not exist");
     };
     format!(
         "{partition} replicas={} isr={} leader={} elr={} epoch={}/{}",
-        ids(&current.replicas()),
-        ids(&current.isr()),
-        current.leader().map_or(-1, |leader| leader.0),
-        ids(&current.elr()),
-        current.leader_epoch(),
-        current.partition_epoch()
+        format_ids(&current_partition.replicas()),
+        format_ids(&current_partition.isr()),
+        current_partition.leader().map_or(-1, |leader| leader.0),
+        format_ids(&current_partition.elr()),
+        current_partition.leader_epoch(),
+        current_partition.partition_epoch()
     )
 }
 
@@ -240,7 +242,7 @@ fn error_line(label: &str, error: ResponseError, text: Option<&str>) -> String {
     }
 }
 
-fn ids(list: &[BrokerId]) -> String {
+fn format_ids(list: &[BrokerId]) -> String {
     let list: Vec<String> = list.iter().map(|id| id.0.to_string()).collect();
     format!("[{}]", list.join(","))
 }

@@ -11,13 +11,13 @@ use yakt::rules::{Caller, delegation_tokens};
 use yakt::settings::Settings;
 
 use super::single_leader::LeaderFixture;
-use crate::requests::{self, ALLOW, DENY, READ, TOPIC, text};
+use crate::requests::{self, ALLOW, DENY, READ, TOPIC, str_bytes};
 
 const SECRET_KEY: &[u8] = b"story";
 const ANY: i8 = 1;
 
 /// What makes ACLs and tokens possible.
-pub(super) fn settings() -> Settings {
+pub(super) fn security_settings() -> Settings {
     Settings {
         authorizer_is_set: true,
         delegation_token_secret_key: Some(secret_key()),
@@ -48,37 +48,37 @@ impl LeaderFixture {
                 if let Some(iterations) = option("iterations") {
                     request.upsertions[0].iterations = iterations.parse().expect("a number");
                 }
-                self.send(erase(request), 0)
+                self.send_request(erase(request), 0)
             }
             ["forget-password", user] => {
                 let deletion =
-                    ScramCredentialDeletion::default().with_name(text(user)).with_mechanism(1);
+                    ScramCredentialDeletion::default().with_name(str_bytes(user)).with_mechanism(1);
                 let request =
                     AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion]);
-                self.send(erase(request), 0)
+                self.send_request(erase(request), 0)
             }
             ["create-token", user, ..] => {
                 let renewer = |name| {
                     CreatableRenewers::default()
                         .with_principal_type("User".into())
-                        .with_principal_name(text(name))
+                        .with_principal_name(str_bytes(name))
                 };
                 let request = CreateDelegationTokenRequest::default()
                     .with_renewers(option("renewer").map(renewer).into_iter().collect())
                     .with_max_lifetime_ms(ms("hours"));
-                self.send_as(forwarded_caller(user), erase(request), 3)
+                self.send_as_caller(forwarded_caller(user), erase(request), 3)
             }
             ["renew-token", user, ..] => {
                 let request = RenewDelegationTokenRequest::default()
-                    .with_hmac(self.hmac())
+                    .with_hmac(self.newest_token_hmac())
                     .with_renew_period_ms(ms("hours"));
-                self.send_as(forwarded_caller(user), erase(request), 2)
+                self.send_as_caller(forwarded_caller(user), erase(request), 2)
             }
             ["expire-token", user, ..] => {
                 let request = ExpireDelegationTokenRequest::default()
-                    .with_hmac(self.hmac())
+                    .with_hmac(self.newest_token_hmac())
                     .with_expiry_time_period_ms(ms("hours"));
-                self.send_as(forwarded_caller(user), erase(request), 2)
+                self.send_as_caller(forwarded_caller(user), erase(request), 2)
             }
             _ => return None,
         })
@@ -86,26 +86,27 @@ impl LeaderFixture {
 
     fn create_acl(&mut self, principal: &str, topic: &str, permission_type: i8) -> Vec<String> {
         let request = requests::create_acl((TOPIC, topic), principal, READ, permission_type);
-        self.send(erase(request), 3)
+        self.send_request(erase(request), 3)
     }
 
     fn remove_acls(&mut self, topic: &str) -> Vec<String> {
         let filter = DeleteAclsFilter::default()
             .with_resource_type_filter(2)
-            .with_resource_name_filter(Some(text(topic)))
+            .with_resource_name_filter(Some(str_bytes(topic)))
             .with_pattern_type_filter(ANY)
             .with_principal_filter(None)
             .with_host_filter(None)
             .with_operation(ANY)
             .with_permission_type(ANY);
         let request = DeleteAclsRequest::default().with_filters(vec![filter]);
-        self.send(erase(request), 3)
+        self.send_request(erase(request), 3)
     }
 
     /// What proves the newest token; of none what proves nothing.
-    fn hmac(&self) -> Bytes {
-        let newest = self.committed.delegation_tokens().max_by_key(|token| token.stamp.offset);
-        let id = newest.map_or("", |token| token.token_id.as_str());
+    fn newest_token_hmac(&self) -> Bytes {
+        let newest_token =
+            self.committed_image.delegation_tokens().max_by_key(|token| token.stamp.offset);
+        let id = newest_token.map_or("", |token| token.token_id.as_str());
         delegation_tokens::hmac(&secret_key(), id).into()
     }
 }

@@ -16,26 +16,28 @@ pub(super) struct Api {
     pub(super) read_response: fn(Bytes, i16) -> anyhow::Result<String>,
 }
 
-fn encode<M: Message + Encodable>(message: &M, version: i16) -> anyhow::Result<Bytes> {
+fn encode_message<M: Message + Encodable>(message: &M, version: i16) -> anyhow::Result<Bytes> {
     let mut out = BytesMut::new();
     message.encode(&mut out, version.min(M::VERSIONS.max))?;
     Ok(out.freeze())
 }
 
-fn decode<M: Message + Decodable>(mut body: Bytes, version: i16) -> anyhow::Result<M> {
+fn decode_message<M: Message + Decodable>(mut body: Bytes, version: i16) -> anyhow::Result<M> {
     let message = M::decode(&mut body, version.min(M::VERSIONS.max))?;
     anyhow::ensure!(body.is_empty(), "{} bytes are left over", body.len());
     Ok(message)
 }
 
-fn api_for<R: Request + Default>() -> Api
+fn api_for_request<R: Request + Default>() -> Api
 where
     R::Response: std::fmt::Debug,
 {
     Api {
-        sample: |version| encode(&R::default(), version),
-        recode: |body, version| encode(&decode::<R>(body, version)?, version),
-        read_response: |body, version| Ok(format!("{:?}", decode::<R::Response>(body, version)?)),
+        sample: |version| encode_message(&R::default(), version),
+        recode: |body, version| encode_message(&decode_message::<R>(body, version)?, version),
+        read_response: |body, version| {
+            Ok(format!("{:?}", decode_message::<R::Response>(body, version)?))
+        },
     }
 }
 
@@ -44,28 +46,28 @@ macro_rules! requests {
         /// What the crate knows of this API.
         pub(super) fn api(key: ApiKey) -> Api {
             let api = match key {
-                $(ApiKey::$key => api_for::<$request>(),)*
+                $(ApiKey::$key => api_for_request::<$request>(),)*
                 other => panic!("{other:?} is new: add it to this list"),
             };
             match key {
-                ApiKey::ApiVersions => Api { sample: api_versions, ..api },
-                ApiKey::Produce => Api { sample: produce, ..api },
-                ApiKey::AddRaftVoter => Api { sample: add_raft_voter, ..api },
+                ApiKey::ApiVersions => Api { sample: api_versions_body, ..api },
+                ApiKey::Produce => Api { sample: produce_body, ..api },
+                ApiKey::AddRaftVoter => Api { sample: add_raft_voter_body, ..api },
                 _ => api,
             }
         }
     };
 }
 
-fn api_versions(version: i16) -> anyhow::Result<Bytes> {
+fn api_versions_body(version: i16) -> anyhow::Result<Bytes> {
     let request = ApiVersionsRequest::default();
     if version < 3 {
-        return encode(&request, version);
+        return encode_message(&request, version);
     }
     let name = StrBytes::from_static_str("test");
     let request =
         request.with_client_software_name(name.clone()).with_client_software_version(name);
-    let mut body = encode(&request, version)?.to_vec();
+    let mut body = encode_message(&request, version)?.to_vec();
     if version == 5 {
         // Before the tags: no cluster id, and node -1.
         body.splice(body.len() - 1..body.len() - 1, [0, 0xff, 0xff, 0xff, 0xff]);
@@ -74,8 +76,8 @@ fn api_versions(version: i16) -> anyhow::Result<Bytes> {
 }
 
 /// The crate knows version 0 only; version 1 says before the tags whether to wait for the commit.
-fn add_raft_voter(version: i16) -> anyhow::Result<Bytes> {
-    let mut body = encode(&AddRaftVoterRequest::default(), 0)?.to_vec();
+fn add_raft_voter_body(version: i16) -> anyhow::Result<Bytes> {
+    let mut body = encode_message(&AddRaftVoterRequest::default(), 0)?.to_vec();
     if version == 1 {
         body.insert(body.len() - 1, 1);
     }
@@ -83,8 +85,8 @@ fn add_raft_voter(version: i16) -> anyhow::Result<Bytes> {
 }
 
 /// With the default acks of 0 no answer is expected.
-fn produce(version: i16) -> anyhow::Result<Bytes> {
-    encode(&ProduceRequest::default().with_acks(1), version)
+fn produce_body(version: i16) -> anyhow::Result<Bytes> {
+    encode_message(&ProduceRequest::default().with_acks(1), version)
 }
 
 include!("requests.in");

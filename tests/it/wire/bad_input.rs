@@ -6,14 +6,14 @@ use yakt::ids::ApiKey;
 use yakt::metrics::CloseReason;
 use yakt::settings::Settings;
 
-use super::server::{Server, frame, leader};
+use super::server::{Server, request_frame, state_with_leader};
 
 const METADATA: i16 = ApiKey::Metadata as i16;
 
 /// Each of these, on a connection of its own, ends that connection for this reason.
 fn bad_frames() -> Vec<(&'static str, Vec<u8>, CloseReason)> {
-    let with_length = |length: i32, rest: &[u8]| [&length.to_be_bytes(), rest].concat();
-    let array_of = |count: [u8; 4]| frame(METADATA, 1, 1, &count);
+    let with_length = |length: i32, payload: &[u8]| [&length.to_be_bytes(), payload].concat();
+    let array_frame = |count: [u8; 4]| request_frame(METADATA, 1, 1, &count);
     let create = ApiKey::CreateTopics as i16;
     vec![
         ("negative length", with_length(-1, &[0; 20]), CloseReason::FrameLength),
@@ -33,34 +33,57 @@ fn bad_frames() -> Vec<(&'static str, Vec<u8>, CloseReason)> {
             with_length(10, &[0, 3, 0, 1, 0, 0, 0, 1, 0x7f, 0xff]),
             CloseReason::Header,
         ),
-        ("unknown key", frame(999, 0, 1, &[]), CloseReason::UnknownApi),
-        ("negative key", frame(-1, 0, 1, &[]), CloseReason::UnknownApi),
-        ("a key that brokers dropped", frame(7, 1, 1, &[0; 8]), CloseReason::UnknownApi),
-        ("unknown version", frame(METADATA, 14, 1, &[0; 9]), CloseReason::UnsupportedVersion),
-        ("negative version", frame(METADATA, -1, 1, &[0; 9]), CloseReason::UnsupportedVersion),
-        ("no body", frame(METADATA, 1, 1, &[]), CloseReason::Malformed),
-        ("half a body", frame(METADATA, 4, 1, &[0, 0, 0, 1, 0, 4, b'n']), CloseReason::Malformed),
-        ("2^31 - 1 topics", array_of([0x7f, 0xff, 0xff, 0xff]), CloseReason::Malformed),
-        ("-2 topics", array_of([0xff, 0xff, 0xff, 0xfe]), CloseReason::Malformed),
+        ("unknown key", request_frame(999, 0, 1, &[]), CloseReason::UnknownApi),
+        ("negative key", request_frame(-1, 0, 1, &[]), CloseReason::UnknownApi),
+        ("a key that brokers dropped", request_frame(7, 1, 1, &[0; 8]), CloseReason::UnknownApi),
+        (
+            "unknown version",
+            request_frame(METADATA, 14, 1, &[0; 9]),
+            CloseReason::UnsupportedVersion,
+        ),
+        (
+            "negative version",
+            request_frame(METADATA, -1, 1, &[0; 9]),
+            CloseReason::UnsupportedVersion,
+        ),
+        ("no body", request_frame(METADATA, 1, 1, &[]), CloseReason::Malformed),
+        (
+            "half a body",
+            request_frame(METADATA, 4, 1, &[0, 0, 0, 1, 0, 4, b'n']),
+            CloseReason::Malformed,
+        ),
+        ("2^31 - 1 topics", array_frame([0x7f, 0xff, 0xff, 0xff]), CloseReason::Malformed),
+        ("-2 topics", array_frame([0xff, 0xff, 0xff, 0xfe]), CloseReason::Malformed),
         (
             "2^31 - 1 tags",
-            { frame(METADATA, 12, 1, &[1, 0, 0, 0xff, 0xff, 0xff, 0xff, 0x07]) },
+            { request_frame(METADATA, 12, 1, &[1, 0, 0, 0xff, 0xff, 0xff, 0xff, 0x07]) },
             CloseReason::Malformed,
         ),
         (
             "4 billion topics, compact",
-            { frame(METADATA, 12, 1, &[0xff, 0xff, 0xff, 0xff, 0x0f, 0, 0, 0]) },
+            { request_frame(METADATA, 12, 1, &[0xff, 0xff, 0xff, 0xff, 0x0f, 0, 0, 0]) },
             CloseReason::Malformed,
         ),
-        ("no UTF-8", frame(METADATA, 1, 1, &[0, 0, 0, 1, 0, 1, 0xff]), CloseReason::Malformed),
+        (
+            "no UTF-8",
+            request_frame(METADATA, 1, 1, &[0, 0, 0, 1, 0, 1, 0xff]),
+            CloseReason::Malformed,
+        ),
         (
             "null where a name must be",
-            { frame(create, 4, 1, &[0, 0, 0, 1, 0xff, 0xff, 0, 0, 0, 1, 0, 1]) },
+            { request_frame(create, 4, 1, &[0, 0, 0, 1, 0xff, 0xff, 0, 0, 0, 1, 0, 1]) },
             CloseReason::Malformed,
         ),
         (
             "acks 0 and data",
-            { frame(ApiKey::Produce as i16, 3, 1, &[0xff, 0xff, 0, 0, 0, 0, 0, 9, 0, 0, 0, 0]) },
+            {
+                request_frame(
+                    ApiKey::Produce as i16,
+                    3,
+                    1,
+                    &[0xff, 0xff, 0, 0, 0, 0, 0, 9, 0, 0, 0, 0],
+                )
+            },
             CloseReason::NoAnswerWanted,
         ),
     ]
@@ -71,11 +94,11 @@ async fn bad_frames_close_connection_and_are_counted() {
     let server = Server::start_leader().await;
     let mut other_client = server.connect().await;
     for (name, bytes, reason) in bad_frames() {
-        let before = server.metrics.connections_closed(reason);
+        let closed_before = server.metrics.connections_closed(reason);
         let mut client = server.connect().await;
-        client.send_raw(&bytes).await;
-        assert_eq!(client.receive().await, None, "{name} was answered");
-        server.wait_for_closed(reason, before + 1).await;
+        client.send_bytes(&bytes).await;
+        assert_eq!(client.receive_frame().await, None, "{name} was answered");
+        server.wait_for_closed_connections(reason, closed_before + 1).await;
         assert!(other_client.is_served().await, "after {name}");
     }
     assert_eq!(server.metrics.connections.get(), 1);
@@ -85,15 +108,15 @@ async fn bad_frames_close_connection_and_are_counted() {
 async fn max_frame_size_is_configurable() {
     const LONGEST: usize = 17 * 1024 * 1024;
     let settings = Settings { socket_request_max_bytes: LONGEST as i32, ..Settings::default() };
-    let server = Server::with_state(settings, leader(3000)).await;
+    let server = Server::with_state(settings, state_with_leader(3000)).await;
     // Bytes behind the last field are ignored, so a request may have any length.
-    let head = frame(ApiKey::ApiVersions as i16, 0, 1, &[]).len() - 4;
-    let longest = vec![0; LONGEST - head];
+    let head = request_frame(ApiKey::ApiVersions as i16, 0, 1, &[]).len() - 4;
+    let longest_body = vec![0; LONGEST - head];
     let mut client = server.connect().await;
-    assert!(client.request(ApiKey::ApiVersions, 0, &longest).await.is_some());
-    client.send_raw(&(LONGEST as i32 + 1).to_be_bytes()).await;
-    assert_eq!(client.receive().await, None);
-    server.wait_for_closed(CloseReason::FrameLength, 1).await;
+    assert!(client.send_and_receive(ApiKey::ApiVersions, 0, &longest_body).await.is_some());
+    client.send_bytes(&(LONGEST as i32 + 1).to_be_bytes()).await;
+    assert_eq!(client.receive_frame().await, None);
+    server.wait_for_closed_connections(CloseReason::FrameLength, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -101,10 +124,10 @@ async fn requests_before_bad_frame_get_responses() {
     let server = Server::start_leader().await;
     for (name, bytes, _) in bad_frames() {
         let mut client = server.connect().await;
-        let valid = frame(ApiKey::ApiVersions as i16, 0, 5, &[]);
-        client.send_raw(&[valid, bytes].concat()).await;
-        assert_eq!(client.correlation().await, Some(5), "before {name}");
-        assert_eq!(client.receive().await, None, "{name} was answered");
+        let valid_frame = request_frame(ApiKey::ApiVersions as i16, 0, 5, &[]);
+        client.send_bytes(&[valid_frame, bytes].concat()).await;
+        assert_eq!(client.receive_correlation_id().await, Some(5), "before {name}");
+        assert_eq!(client.receive_frame().await, None, "{name} was answered");
     }
 }
 
@@ -114,21 +137,21 @@ async fn bytes_after_the_last_field_are_ignored() {
     let server = Server::start_leader().await;
     let mut client = server.connect().await;
     let all_topics = [0xff, 0xff, 0xff, 0xff];
-    let plain = client.request(ApiKey::Metadata, 1, &all_topics).await.unwrap();
-    let longer = [&all_topics[..], &[7; 100]].concat();
-    let response = client.request(ApiKey::Metadata, 1, &longer).await;
-    assert_eq!(response, Some(plain));
+    let plain_response = client.send_and_receive(ApiKey::Metadata, 1, &all_topics).await.unwrap();
+    let padded_body = [&all_topics[..], &[7; 100]].concat();
+    let response = client.send_and_receive(ApiKey::Metadata, 1, &padded_body).await;
+    assert_eq!(response, Some(plain_response));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_senders_are_waited_for() {
     let server = Server::start_leader().await;
-    let mut slow = server.connect().await;
-    for byte in frame(ApiKey::ApiVersions as i16, 0, 9, &[]) {
-        slow.send_raw(&[byte]).await;
+    let mut slow_client = server.connect().await;
+    for byte in request_frame(ApiKey::ApiVersions as i16, 0, 9, &[]) {
+        slow_client.send_bytes(&[byte]).await;
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
-    assert_eq!(slow.correlation().await, Some(9));
+    assert_eq!(slow_client.receive_correlation_id().await, Some(9));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -145,8 +168,8 @@ async fn random_bytes_never_crash_the_server() {
         let garbage: Vec<u8> = (0..random()).map(|_| random() & random()).collect();
         let row = &yakt::api::TABLE[usize::from(round) % yakt::api::TABLE.len()];
         match round % 4 {
-            0 => client.send_raw(&garbage).await,
-            _ => client.send(row.key as i16, *row.versions.end(), 1, &garbage).await,
+            0 => client.send_bytes(&garbage).await,
+            _ => client.send_request(row.key as i16, *row.versions.end(), 1, &garbage).await,
         }
     }
     assert!(server.connect().await.is_served().await);

@@ -14,7 +14,7 @@ use yakt::records::{BrokerEndpoint, RegisterBrokerRecord};
 use yakt::rules::BrokerFetch;
 use yakt::settings::Settings;
 
-use super::server::{Client, Server, TIMEOUT, leader};
+use super::server::{Client, Server, TIMEOUT, state_with_leader};
 
 const EPOCH: i64 = 7;
 /// After this time nothing more is reported, and what the controller has seen is noted.
@@ -26,7 +26,7 @@ struct Broker {
     host: &'static str,
     listener: TcpListener,
     /// The idle connection of the controller.
-    idle: Option<TcpStream>,
+    idle_connection: Option<TcpStream>,
 }
 
 impl Broker {
@@ -35,33 +35,34 @@ impl Broker {
             id,
             host: "127.0.0.1",
             listener: TcpListener::bind("127.0.0.1:0").await.unwrap(),
-            idle: None,
+            idle_connection: None,
         }
     }
 
     /// Sends a heartbeat, and returns when the controller has connected to the listener.
     async fn connect(&mut self, server: &Server) -> Client {
-        let client = heartbeat(server, self.id, EPOCH).await;
-        let probed = tokio::time::timeout(TIMEOUT, self.listener.accept()).await;
-        self.idle = Some(probed.expect("the controller connects in time").unwrap().0);
+        let client = send_heartbeat(server, self.id, EPOCH).await;
+        let accept_result = tokio::time::timeout(TIMEOUT, self.listener.accept()).await;
+        self.idle_connection =
+            Some(accept_result.expect("the controller connects in time").unwrap().0);
         tokio::time::sleep(SETTLE_DELAY).await;
         client
     }
 }
 
-async fn heartbeat(server: &Server, id: i32, epoch: i64) -> Client {
+async fn send_heartbeat(server: &Server, id: i32, epoch: i64) -> Client {
     let mut client = server.connect().await;
     let request =
         BrokerHeartbeatRequest::default().with_broker_id(BrokerId(id)).with_broker_epoch(epoch);
     let mut body = BytesMut::new();
     request.encode(&mut body, 1).unwrap();
-    assert!(client.request(ApiKey::BrokerHeartbeat, 1, &body).await.is_some());
+    assert!(client.send_and_receive(ApiKey::BrokerHeartbeat, 1, &body).await.is_some());
     client
 }
 
 /// A controller that leads, and knows these brokers as unfenced.
-async fn controller(settings: Settings, brokers: &[&Broker]) -> Server {
-    let mut published: PublishedState = leader(3000);
+async fn start_controller(settings: Settings, brokers: &[&Broker]) -> Server {
+    let mut published_state: PublishedState = state_with_leader(3000);
     for broker in brokers {
         let port = broker.listener.local_addr().unwrap().port();
         let end_point = BrokerEndpoint {
@@ -77,14 +78,14 @@ async fn controller(settings: Settings, brokers: &[&Broker]) -> Server {
             fenced: false,
             ..RegisterBrokerRecord::default()
         };
-        published.image.apply(&record.into(), Stamp { offset: 1, time: 0 }).unwrap();
+        published_state.image.apply(&record.into(), Stamp { offset: 1, time: 0 }).unwrap();
     }
-    Server::with_state(settings, published).await
+    Server::with_state(settings, published_state).await
 }
 
 async fn await_reports(server: &Server, count: usize) {
     let enough_reports = async {
-        while server.fakes.disconnected.lock().unwrap().len() < count {
+        while server.fakes.disconnected_brokers.lock().unwrap().len() < count {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
@@ -92,35 +93,35 @@ async fn await_reports(server: &Server, count: usize) {
 }
 
 /// Waits for at least `count` reports to the controller: the broker, and whether its listener refused connections.
-async fn reports(server: &Server, count: usize) -> Vec<(i32, bool)> {
+async fn collect_reports(server: &Server, count: usize) -> Vec<(i32, bool)> {
     await_reports(server, count).await;
     tokio::time::sleep(SETTLE_DELAY).await;
-    let disconnected = server.fakes.disconnected.lock().unwrap();
-    disconnected.iter().map(|report| (report.broker.0, report.refuses)).collect()
+    let disconnected_brokers = server.fakes.disconnected_brokers.lock().unwrap();
+    disconnected_brokers.iter().map(|report| (report.broker.0, report.refuses)).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn process_exit_is_reported() {
     let mut broker = Broker::bind(1).await;
-    let server = controller(Settings::default(), &[&broker]).await;
+    let server = start_controller(Settings::default(), &[&broker]).await;
     let client = broker.connect(&server).await;
     drop((client, broker));
-    assert_eq!(reports(&server, 2).await, [(1, false), (1, true)]);
+    assert_eq!(collect_reports(&server, 2).await, [(1, false), (1, true)]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn running_broker_is_not_reported_as_exited() {
-    let (mut reset, mut moved) = (Broker::bind(1).await, Broker::bind(2).await);
-    let server = controller(Settings::default(), &[&reset, &moved]).await;
+    let (mut reset, mut moved_broker) = (Broker::bind(1).await, Broker::bind(2).await);
+    let server = start_controller(Settings::default(), &[&reset, &moved_broker]).await;
     let client = reset.connect(&server).await;
     drop(client);
-    assert_eq!(reports(&server, 1).await, [(1, false)], "its listener accepts connections");
-    let first = moved.connect(&server).await;
-    let second = heartbeat(&server, 2, EPOCH).await;
-    drop(first);
-    assert_eq!(reports(&server, 1).await.len(), 1, "it has another connection");
-    drop((second, moved));
-    assert_eq!(reports(&server, 3).await[1..], [(2, false), (2, true)]);
+    assert_eq!(collect_reports(&server, 1).await, [(1, false)], "its listener accepts connections");
+    let first_connection = moved_broker.connect(&server).await;
+    let second_connection = send_heartbeat(&server, 2, EPOCH).await;
+    drop(first_connection);
+    assert_eq!(collect_reports(&server, 1).await.len(), 1, "it has another connection");
+    drop((second_connection, moved_broker));
+    assert_eq!(collect_reports(&server, 3).await[1..], [(2, false), (2, true)]);
 }
 
 /// A firewall that rejects resets established connections and refuses new ones. A process that ends with an unread
@@ -129,15 +130,15 @@ async fn running_broker_is_not_reported_as_exited() {
 async fn only_fin_on_idle_connection_proves_exit() {
     for is_firewall in [true, false] {
         let mut broker = Broker::bind(1).await;
-        let server = controller(Settings::default(), &[&broker]).await;
+        let server = start_controller(Settings::default(), &[&broker]).await;
         let client = broker.connect(&server).await;
         client.stream.set_zero_linger().unwrap();
         if is_firewall {
-            broker.idle.as_ref().unwrap().set_zero_linger().unwrap();
+            broker.idle_connection.as_ref().unwrap().set_zero_linger().unwrap();
         }
         drop((client, broker));
         let expected: &[_] = if is_firewall { &[(1, false)] } else { &[(1, false), (1, true)] };
-        assert_eq!(reports(&server, expected.len()).await, expected);
+        assert_eq!(collect_reports(&server, expected.len()).await, expected);
     }
 }
 
@@ -145,87 +146,87 @@ async fn only_fin_on_idle_connection_proves_exit() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn refusal_is_ignored_while_idle_connection_is_open() {
     let mut broker = Broker::bind(1).await;
-    let server = controller(Settings::default(), &[&broker]).await;
+    let server = start_controller(Settings::default(), &[&broker]).await;
     let client = broker.connect(&server).await;
     drop((client, broker.listener));
-    assert_eq!(reports(&server, 1).await, [(1, false)]);
+    assert_eq!(collect_reports(&server, 1).await, [(1, false)]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fetches_of_registered_processes_are_reported_after_a_crash() {
-    let mut crashing = Broker::bind(1).await;
+    let mut crashing_broker = Broker::bind(1).await;
     let mut survivor = Broker::bind(2).await;
-    let server = controller(Settings::default(), &[&crashing, &survivor]).await;
+    let server = start_controller(Settings::default(), &[&crashing_broker, &survivor]).await;
     server.fakes.fetch_ready.send_replace(true);
     let mut fetcher = server.connect().await;
-    fetch(&mut fetcher, 2, 10).await;
+    send_fetch(&mut fetcher, 2, 10).await;
     let _heartbeats = survivor.connect(&server).await;
-    let client = crashing.connect(&server).await;
-    fetch(&mut fetcher, 2, 11).await;
+    let client = crashing_broker.connect(&server).await;
+    send_fetch(&mut fetcher, 2, 11).await;
     let mut new_process = server.connect().await;
-    drop((client, crashing));
+    drop((client, crashing_broker));
     await_reports(&server, 2).await;
-    fetch(&mut fetcher, 2, 12).await;
-    fetch(&mut new_process, 2, 13).await;
+    send_fetch(&mut fetcher, 2, 12).await;
+    send_fetch(&mut new_process, 2, 13).await;
     let expected = BrokerFetch { broker: BrokerId(2), epoch: EPOCH, offset: 12 };
     assert_eq!(*server.fakes.fetches.lock().unwrap(), [expected]);
 }
 
-async fn fetch(client: &mut Client, id: i32, offset: i64) {
+async fn send_fetch(client: &mut Client, id: i32, offset: i64) {
     let topic = FetchTopic::default()
         .with_partitions(vec![FetchPartition::default().with_fetch_offset(offset)]);
     let request = FetchRequest::default().with_replica_id(BrokerId(id)).with_topics(vec![topic]);
     let mut body = BytesMut::new();
     request.encode(&mut body, 13).unwrap();
-    assert!(client.request(ApiKey::Fetch, 13, &body).await.is_some());
+    assert!(client.send_and_receive(ApiKey::Fetch, 13, &body).await.is_some());
 }
 
 /// A proxy between broker and controller may end, too, and refuse connections to a port that it passes on.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn proxy_exit_is_not_a_broker_crash() {
     let broker = Broker { host: "127.0.0.2", ..Broker::bind(1).await };
-    let server = controller(Settings::default(), &[&broker]).await;
-    let client = heartbeat(&server, 1, EPOCH).await;
+    let server = start_controller(Settings::default(), &[&broker]).await;
+    let client = send_heartbeat(&server, 1, EPOCH).await;
     tokio::time::sleep(SETTLE_DELAY).await;
     drop((client, broker));
-    assert_eq!(reports(&server, 1).await, [(1, false)]);
+    assert_eq!(collect_reports(&server, 1).await, [(1, false)]);
 }
 
 /// The connection of an unregistered process says nothing about the registered one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_the_registered_process_counts() {
     let broker = Broker::bind(1).await;
-    let server = controller(Settings::default(), &[&broker]).await;
-    drop((heartbeat(&server, 1, EPOCH - 1).await, heartbeat(&server, 9, EPOCH).await));
+    let server = start_controller(Settings::default(), &[&broker]).await;
+    drop((send_heartbeat(&server, 1, EPOCH - 1).await, send_heartbeat(&server, 9, EPOCH).await));
     drop(broker);
-    assert_eq!(reports(&server, 0).await, []);
+    assert_eq!(collect_reports(&server, 0).await, []);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn idle_timeout_and_disabled_detection_report_nothing() {
     let mut broker = Broker::bind(1).await;
     let settings = Settings { connections_max_idle_ms: 10, ..Settings::default() };
-    let server = controller(settings, &[&broker]).await;
+    let server = start_controller(settings, &[&broker]).await;
     let mut client = broker.connect(&server).await;
-    assert_eq!(client.receive().await, None, "it was idle");
+    assert_eq!(client.receive_frame().await, None, "it was idle");
     drop(broker);
-    assert_eq!(reports(&server, 0).await, []);
+    assert_eq!(collect_reports(&server, 0).await, []);
 
     let broker = Broker::bind(1).await;
     let settings = Settings { yakt_crash_detection_enable: false, ..Settings::default() };
-    let server = controller(settings, &[&broker]).await;
-    drop((heartbeat(&server, 1, EPOCH).await, broker));
-    assert_eq!(reports(&server, 0).await, []);
+    let server = start_controller(settings, &[&broker]).await;
+    drop((send_heartbeat(&server, 1, EPOCH).await, broker));
+    assert_eq!(collect_reports(&server, 0).await, []);
 }
 
 /// A new leader knows nothing of the connections that a broker had to the earlier one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn inactive_controller_watches_no_broker() {
     let broker = Broker::bind(1).await;
-    let server = controller(Settings::default(), &[&broker]).await;
-    let mut published = server.published.borrow().as_ref().clone();
-    published.quorum.active = false;
-    server.published.send_replace(Arc::new(published));
-    drop((heartbeat(&server, 1, EPOCH).await, broker));
-    assert_eq!(reports(&server, 0).await, []);
+    let server = start_controller(Settings::default(), &[&broker]).await;
+    let mut published_state = server.state_sender.borrow().as_ref().clone();
+    published_state.quorum.active = false;
+    server.state_sender.send_replace(Arc::new(published_state));
+    drop((send_heartbeat(&server, 1, EPOCH).await, broker));
+    assert_eq!(collect_reports(&server, 0).await, []);
 }

@@ -20,13 +20,13 @@ struct RecordedRequest {
     frame: Bytes,
 }
 
-fn recorded() -> Vec<RecordedRequest> {
+fn recorded_requests() -> Vec<RecordedRequest> {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/golden/requests.txt");
     let text = std::fs::read_to_string(path).unwrap();
-    text.lines().map(parse).collect()
+    text.lines().map(parse_recorded_request).collect()
 }
 
-fn parse(line: &str) -> RecordedRequest {
+fn parse_recorded_request(line: &str) -> RecordedRequest {
     let [listener, outcome, key, version, hex] = line.split(' ').collect::<Vec<_>>()[..] else {
         panic!("five words a line: {line}");
     };
@@ -51,7 +51,7 @@ const UNSUPPORTED_BY_CRATE: [(ApiKey, i16); 1] = [(ApiKey::AddRaftVoter, 1)];
 #[test]
 fn recorded_requests_decode_and_round_trip() {
     let mut count = 0;
-    for RecordedRequest { key, version, mut frame, has_response, .. } in recorded() {
+    for RecordedRequest { key, version, mut frame, has_response, .. } in recorded_requests() {
         let head = RequestFrameHeader::take(&mut frame).unwrap();
         assert_eq!((head.key, head.version), (key, version));
         if !has_response || is_probe(key, version) {
@@ -63,9 +63,13 @@ fn recorded_requests_decode_and_round_trip() {
         if UNSUPPORTED_BY_CRATE.contains(&(key, version)) {
             continue;
         }
-        let encoded = (api(key).recode)(frame.clone(), version);
-        let encoded = encoded.unwrap_or_else(|error| panic!("{key:?} {version}: {error}"));
-        assert_eq!(encoded, frame, "{key:?} {version} is not written as Kafka's client wrote it");
+        let encoded_body = (api(key).recode)(frame.clone(), version);
+        let encoded_body =
+            encoded_body.unwrap_or_else(|error| panic!("{key:?} {version}: {error}"));
+        assert_eq!(
+            encoded_body, frame,
+            "{key:?} {version} is not written as Kafka's client wrote it"
+        );
         count += 1;
     }
     assert!(count > 350, "{count}");
@@ -76,7 +80,8 @@ fn recorded_requests_decode_and_round_trip() {
 async fn recorded_requests_get_valid_responses() {
     let server = Server::start_with_fetch_server().await;
     let mut client = server.connect().await;
-    for RecordedRequest { key, version, frame, has_response, sent_to_broker } in recorded() {
+    for RecordedRequest { key, version, frame, has_response, sent_to_broker } in recorded_requests()
+    {
         let row = TABLE.iter().find(|row| row.key as i16 == key);
         let Some(row) = row.filter(|row| row.versions.contains(&version)) else {
             continue;
@@ -85,9 +90,9 @@ async fn recorded_requests_get_valid_responses() {
             continue; // beyond Apache's controller, or one that Kafka has a bug in
         }
         // In one piece: the kernel holds a second one back until the first is acknowledged.
-        client.send_raw(&[&(frame.len() as i32).to_be_bytes(), &frame[..]].concat()).await;
+        client.send_bytes(&[&(frame.len() as i32).to_be_bytes(), &frame[..]].concat()).await;
         let mut response = client
-            .receive()
+            .receive_frame()
             .await
             .unwrap_or_else(|| panic!("{:?} {version} closed the connection", row.key));
         assert_eq!(response.split_to(4), frame.slice(4..8), "the correlation id comes back");

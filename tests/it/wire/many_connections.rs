@@ -10,7 +10,9 @@ use yakt::metrics::CloseReason;
 use yakt::settings::Settings;
 use yakt::wire::connection::IN_FLIGHT_MAX;
 
-use super::server::{Client, PEER_KEY, Server, TIMEOUT, frame, leader, with_large_topic};
+use super::server::{
+    Client, PEER_KEY, Server, TIMEOUT, request_frame, state_with_large_topic, state_with_leader,
+};
 
 /// What Metadata of version 1 asks for all topics with.
 const ALL_TOPICS: [u8; 4] = (-1_i32).to_be_bytes();
@@ -44,23 +46,23 @@ fn announced_frame_size_allocates_no_memory() {
     if !run_in_own_process("wire::many_connections::announced_frame_size_allocates_no_memory") {
         return;
     }
-    runtime().block_on(async {
+    new_runtime().block_on(async {
         let server = Server::start_leader().await;
         let mut other_client = server.connect().await;
         assert!(other_client.is_served().await);
-        let before = resident_kb();
+        let resident_kb_before = resident_kb();
         let mut announcers = Vec::new();
         for _ in 0..64 {
             let mut client = server.connect().await;
-            client.send_raw(&99_000_000_i32.to_be_bytes()).await;
+            client.send_bytes(&99_000_000_i32.to_be_bytes()).await;
             announcers.push(client);
         }
         // Some begin to send, and stop.
         for client in announcers.iter_mut().take(32) {
-            client.send_raw(&[0; 10_000]).await;
+            client.send_bytes(&[0; 10_000]).await;
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
-        let cost = resident_kb().saturating_sub(before);
+        let cost = resident_kb().saturating_sub(resident_kb_before);
         assert!(cost <= 5 * 1024, "64 announcements cost {cost} kB");
         assert!(other_client.is_served().await);
         let mut new_client = server.connect().await;
@@ -76,39 +78,43 @@ fn idle_connections_use_little_memory_and_block_no_client() {
     ) {
         return;
     }
-    runtime().block_on(async {
+    new_runtime().block_on(async {
         let server = Server::start_leader().await;
         // Both ends are in this process; where it may not hold so many, fewer must do.
-        let count = 5_000.min((descriptors() - 600) / 2);
-        let mut busy = server.connect().await;
-        assert!(busy.is_served().await);
-        let before = resident_kb();
-        let mut idle: Vec<Client> = Vec::new();
+        let count = 5_000.min((descriptor_limit() - 600) / 2);
+        let mut busy_client = server.connect().await;
+        assert!(busy_client.is_served().await);
+        let resident_kb_before = resident_kb();
+        let mut idle_clients: Vec<Client> = Vec::new();
         for index in 0..count {
             let mut client = server.connect().await;
             // A third of them has asked something before, a third is in the midst of a frame.
             match index % 3 {
                 0 => assert!(client.is_served().await),
-                1 => client.send_raw(&frame(ApiKey::ApiVersions as i16, 0, 1, &[])[..9]).await,
+                1 => {
+                    client
+                        .send_bytes(&request_frame(ApiKey::ApiVersions as i16, 0, 1, &[])[..9])
+                        .await
+                }
                 _ => {}
             }
-            idle.push(client);
+            idle_clients.push(client);
         }
-        let cost = resident_kb().saturating_sub(before);
+        let cost = resident_kb().saturating_sub(resident_kb_before);
         assert!(cost <= count * 4, "{count} idle connections cost {cost} kB");
-        assert!(busy.is_served().await);
+        assert!(busy_client.is_served().await);
         assert!(server.connect().await.is_served().await);
         assert!(server.wire.connections() > count);
     });
 }
 
-fn descriptors() -> usize {
+fn descriptor_limit() -> usize {
     let limits = std::fs::read_to_string("/proc/self/limits").unwrap();
     let line = limits.lines().find(|line| line.starts_with("Max open files")).unwrap();
     line.split_whitespace().nth(3).unwrap().parse().unwrap_or(usize::MAX)
 }
 
-fn runtime() -> tokio::runtime::Runtime {
+fn new_runtime() -> tokio::runtime::Runtime {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     builder.worker_threads(2).enable_all().build().unwrap()
 }
@@ -116,10 +122,10 @@ fn runtime() -> tokio::runtime::Runtime {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn idle_clients_are_evicted_before_brokers() {
     let settings = Settings { max_connections: 64, ..Settings::default() };
-    let server = Server::with_state(settings, leader(3000)).await;
+    let server = Server::with_state(settings, state_with_leader(3000)).await;
     let mut broker = server.connect().await;
     let body = (super::apis::api(ApiKey::BrokerHeartbeat).sample)(1).unwrap();
-    assert!(broker.request(ApiKey::BrokerHeartbeat, 1, &body).await.is_some());
+    assert!(broker.send_and_receive(ApiKey::BrokerHeartbeat, 1, &body).await.is_some());
     let mut idle_clients = Vec::new();
     for _ in 0..200 {
         idle_clients.push(server.connect().await);
@@ -127,14 +133,14 @@ async fn idle_clients_are_evicted_before_brokers() {
     let mut new_client = server.connect().await;
     assert!(new_client.is_served().await);
     assert!(broker.is_served().await, "the broker was there first and was silent longest");
-    let newest = idle_clients.iter_mut().next_back().unwrap();
-    assert!(newest.is_served().await);
-    assert_eq!(idle_clients[0].receive().await, None, "the first stranger had to go");
+    let newest_client = idle_clients.iter_mut().next_back().unwrap();
+    assert!(newest_client.is_served().await);
+    assert_eq!(idle_clients[0].receive_frame().await, None, "the first stranger had to go");
     assert!(server.metrics.connections_closed(CloseReason::Evicted) >= 150);
 }
 
 /// Whether the kernel has a keep-alive timer for this idle connection (`/proc/net/tcp`).
-fn is_probed(server: SocketAddr, client: SocketAddr) -> bool {
+fn has_keepalive_timer(server: SocketAddr, client: SocketAddr) -> bool {
     const KEEPALIVE: &str = "02:";
     let ends = [server, client].map(|end| format!(":{:04X}", end.port()));
     let table = std::fs::read_to_string("/proc/self/net/tcp").unwrap();
@@ -149,129 +155,140 @@ async fn idle_connection_has_tcp_keepalive() {
     let mut client = server.connect().await;
     assert!(client.is_served().await);
     // Until the last answer is acknowledged, the timer is another one.
-    let probed = async {
-        while !is_probed(server.address, client.stream.local_addr().unwrap()) {
+    let wait_for_keepalive = async {
+        while !has_keepalive_timer(server.address, client.stream.local_addr().unwrap()) {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(60), probed).await.expect("keepalive is on");
+    tokio::time::timeout(Duration::from_secs(60), wait_for_keepalive)
+        .await
+        .expect("keepalive is on");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn client_without_complete_request_times_out() {
     let settings = Settings { connections_max_idle_ms: 1_500, ..Settings::default() };
-    let server = Server::with_state(settings, leader(3000)).await;
+    let server = Server::with_state(settings, state_with_leader(3000)).await;
     *server.fakes.hold.lock().unwrap() = true;
-    let mut silent = server.connect().await;
+    let mut silent_client = server.connect().await;
     let mut slow_sender = server.connect().await;
-    let mut waiting = server.connect().await;
+    let mut waiting_client = server.connect().await;
     let body = (super::apis::api(ApiKey::AllocateProducerIds).sample)(0).unwrap();
-    waiting.send(ApiKey::AllocateProducerIds as i16, 0, 3, &body).await;
-    let held = server.fakes.wait_for_held(1).await;
-    let request = frame(ApiKey::ApiVersions as i16, 0, 1, &[0; 4000]);
+    waiting_client.send_request(ApiKey::AllocateProducerIds as i16, 0, 3, &body).await;
+    let held_writes = server.fakes.wait_for_held_writes(1).await;
+    let request = request_frame(ApiKey::ApiVersions as i16, 0, 1, &[0; 4000]);
     for byte in request.chunks(1).take(35) {
-        slow_sender.send_raw(byte).await;
+        slow_sender.send_bytes(byte).await;
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    server.wait_for_closed(CloseReason::Idle, 2).await;
-    assert_eq!(silent.receive().await, None);
-    assert_eq!(slow_sender.receive().await, None);
-    held.into_iter().for_each(|held| held.decide(&server.fakes));
-    assert_eq!(waiting.correlation().await, Some(3), "who waits for us is not silent");
+    server.wait_for_closed_connections(CloseReason::Idle, 2).await;
+    assert_eq!(silent_client.receive_frame().await, None);
+    assert_eq!(slow_sender.receive_frame().await, None);
+    held_writes.into_iter().for_each(|held_write| held_write.decide(&server.fakes));
+    assert_eq!(
+        waiting_client.receive_correlation_id().await,
+        Some(3),
+        "who waits for us is not silent"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn client_that_never_reads_is_closed() {
     let settings = Settings { connections_max_idle_ms: 1_500, ..Settings::default() };
-    let server = Server::with_state(settings, leader(3000)).await;
+    let server = Server::with_state(settings, state_with_leader(3000)).await;
     let mut non_reading = server.connect().await;
-    let requests = frame(ApiKey::ApiVersions as i16, 0, 1, &[]).repeat(1000);
+    let requests = request_frame(ApiKey::ApiVersions as i16, 0, 1, &[]).repeat(1000);
     // Until nothing goes any more: the answers fill all buffers on the way.
     let write_timeout = Duration::from_millis(300);
     while tokio::time::timeout(write_timeout, non_reading.stream.write_all(&requests)).await.is_ok()
     {
     }
-    server.wait_for_closed(CloseReason::Idle, 1).await;
+    server.wait_for_closed_connections(CloseReason::Idle, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pipelined_requests_count_against_memory_budget() {
-    let server = Server::with_budget(1_000_000).await;
+    let server = Server::with_memory_budget(1_000_000).await;
     *server.fakes.hold.lock().unwrap() = true;
     // What follows the last field is passed over, but it is there.
     let body = (super::apis::api(ApiKey::AllocateProducerIds).sample)(0).unwrap();
-    let request =
-        frame(ApiKey::AllocateProducerIds as i16, 0, 1, &[&body[..], &[0; 50_000]].concat());
+    let request = request_frame(
+        ApiKey::AllocateProducerIds as i16,
+        0,
+        1,
+        &[&body[..], &[0; 50_000]].concat(),
+    );
     let mut small_client = server.connect().await;
-    small_client.send_raw(&request.repeat(10)).await;
-    let held = server.fakes.wait_for_held(10).await;
+    small_client.send_bytes(&request.repeat(10)).await;
+    let held_writes = server.fakes.wait_for_held_writes(10).await;
     let mut large_client = server.connect().await;
-    large_client.send_raw(&request.repeat(15)).await;
-    server.wait_for_closed(CloseReason::Memory, 1).await;
-    held.into_iter().for_each(|held| held.decide(&server.fakes));
+    large_client.send_bytes(&request.repeat(15)).await;
+    server.wait_for_closed_connections(CloseReason::Memory, 1).await;
+    held_writes.into_iter().for_each(|held_write| held_write.decide(&server.fakes));
     for _ in 0..10 {
-        assert_eq!(small_client.correlation().await, Some(1));
+        assert_eq!(small_client.receive_correlation_id().await, Some(1));
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn memory_budget_limits_only_large_requests() {
-    let server = Server::with_budget(1_000_000).await;
+    let server = Server::with_memory_budget(1_000_000).await;
     let topics = |count: usize| {
         let names = [0, 1, b't'].repeat(count);
         let body = [&(count as i32).to_be_bytes(), &names[..]].concat();
-        frame(ApiKey::Metadata as i16, 1, 1, &body)
+        request_frame(ApiKey::Metadata as i16, 1, 1, &body)
     };
     let mut other_client = server.connect().await;
     // 100,000 names are 300 kB of frame and far more decoded.
     let mut large_client = server.connect().await;
-    large_client.send_raw(&topics(100_000)).await;
-    assert_eq!(large_client.receive().await, None);
+    large_client.send_bytes(&topics(100_000)).await;
+    assert_eq!(large_client.receive_frame().await, None);
     // Frames under way count as they grow, whatever they announce.
     let mut partial_senders = Vec::new();
     for _ in 0..3 {
         let mut client = server.connect().await;
-        client.send_raw(&topics(150_000)[..350_000]).await;
+        client.send_bytes(&topics(150_000)[..350_000]).await;
         partial_senders.push(client);
     }
-    server.wait_for_closed(CloseReason::Memory, 2).await;
+    server.wait_for_closed_connections(CloseReason::Memory, 2).await;
     assert!(other_client.is_served().await);
     drop(partial_senders);
     // More than one may have been refused, where they arrived at the same moment.
-    let all_closed = async {
+    let wait_for_close = async {
         while server.wire.connections() > 1 {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(TIMEOUT, all_closed).await.expect("only the bystander stays");
+    tokio::time::timeout(TIMEOUT, wait_for_close).await.expect("only the bystander stays");
     let mut small_client = server.connect().await;
-    small_client.send_raw(&topics(1_000)).await;
-    assert_eq!(small_client.correlation().await, Some(1));
+    small_client.send_bytes(&topics(1_000)).await;
+    assert_eq!(small_client.receive_correlation_id().await, Some(1));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn incomplete_requests_leave_memory_for_peers() {
-    let server = Server::with_budget(1_000_000).await;
-    let request = frame(ApiKey::Metadata as i16, 0, 1, &vec![0; 1_000_000]);
-    let mut slow = [server.connect().await, server.connect().await];
+    let server = Server::with_memory_budget(1_000_000).await;
+    let request = request_frame(ApiKey::Metadata as i16, 0, 1, &vec![0; 1_000_000]);
+    let mut slow_clients = [server.connect().await, server.connect().await];
     // Together they would leave next to nothing.
-    slow[0].send_raw(&request[..700_000]).await;
-    slow[1].send_raw(&request[..280_000]).await;
-    server.wait_for_closed(CloseReason::Memory, 1).await;
+    slow_clients[0].send_bytes(&request[..700_000]).await;
+    slow_clients[1].send_bytes(&request[..280_000]).await;
+    server.wait_for_closed_connections(CloseReason::Memory, 1).await;
     let mut peer = server.connect().await;
-    peer.send_raw(&frame(PEER_KEY, 0, 1, &vec![0; 200_000])).await;
-    assert_eq!(peer.correlation().await, Some(1));
+    peer.send_bytes(&request_frame(PEER_KEY, 0, 1, &vec![0; 200_000])).await;
+    assert_eq!(peer.receive_correlation_id().await, Some(1));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unread_response_counts_against_memory_budget() {
-    let server = Server::with_budget(1_000_000).await;
-    server.published.send_replace(Arc::new(with_large_topic()));
-    let all_topics = |correlation| frame(ApiKey::Metadata as i16, 1, correlation, &ALL_TOPICS);
+    let server = Server::with_memory_budget(1_000_000).await;
+    server.state_sender.send_replace(Arc::new(state_with_large_topic()));
+    let all_topics =
+        |correlation| request_frame(ApiKey::Metadata as i16, 1, correlation, &ALL_TOPICS);
     let gets_response = async || {
         let mut client = server.connect().await;
-        client.send_raw(&all_topics(1)).await;
-        client.correlation().await.is_some()
+        client.send_bytes(&all_topics(1)).await;
+        client.receive_correlation_id().await.is_some()
     };
     assert!(gets_response().await);
     // More answers than the sockets on the way hold, and more connections than there is memory for.
@@ -281,14 +298,14 @@ async fn unread_response_counts_against_memory_budget() {
     }
     let count = IN_FLIGHT_MAX as i32;
     for client in &mut non_reading {
-        client.send_raw(&(0..count).flat_map(all_topics).collect::<Vec<_>>()).await;
+        client.send_bytes(&(0..count).flat_map(all_topics).collect::<Vec<_>>()).await;
     }
-    let refused = async { while gets_response().await {} };
-    tokio::time::timeout(TIMEOUT, refused).await.expect("there is memory for all of them");
+    let wait_for_refusal = async { while gets_response().await {} };
+    tokio::time::timeout(TIMEOUT, wait_for_refusal).await.expect("there is memory for all of them");
     for client in &mut non_reading {
         for correlation in 0..count {
             // A connection for which there was no memory ends early.
-            let Some(actual) = client.correlation().await else { break };
+            let Some(actual) = client.receive_correlation_id().await else { break };
             assert_eq!(actual, correlation);
         }
     }
@@ -297,11 +314,11 @@ async fn unread_response_counts_against_memory_budget() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn response_over_memory_budget_closes_connection() {
-    let server = Server::with_budget(100_000).await;
-    server.published.send_replace(Arc::new(with_large_topic()));
+    let server = Server::with_memory_budget(100_000).await;
+    server.state_sender.send_replace(Arc::new(state_with_large_topic()));
     let mut client = server.connect().await;
 
-    client.send(ApiKey::Metadata as i16, 1, 1, &ALL_TOPICS).await;
-    assert_eq!(client.receive().await, None);
-    server.wait_for_closed(CloseReason::Memory, 1).await;
+    client.send_request(ApiKey::Metadata as i16, 1, 1, &ALL_TOPICS).await;
+    assert_eq!(client.receive_frame().await, None);
+    server.wait_for_closed_connections(CloseReason::Memory, 1).await;
 }

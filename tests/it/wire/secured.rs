@@ -17,7 +17,7 @@ use yakt::settings::{Settings, listener_security, parse_properties};
 use yakt::sockets::ConnectionStream;
 
 use super::apis::api;
-use super::server::{PEER_KEY, Server, TIMEOUT, leader, with_large_topic};
+use super::server::{PEER_KEY, Server, TIMEOUT, state_with_large_topic, state_with_leader};
 
 const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 /// Their responses have only one error per requested item, so an unauthenticated client gets no error.
@@ -77,17 +77,21 @@ impl SecuredServer {
         let properties = format!(
             "{}{extra_config}ssl.keystore.type=PEM\nssl.keystore.location={}\n\
              authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n",
-            login(directory.path(), "node", "secret"),
+            login_properties(directory.path(), "node", "secret"),
             directory.path().join("own.pem").display()
         );
         let config = parse_properties(properties.as_bytes()).unwrap();
         let settings = Settings::from_given(config).unwrap();
-        Self { server: Server::with_state(settings, with_large_topic()).await, directory }
+        Self { server: Server::with_state(settings, state_with_large_topic()).await, directory }
     }
 
     /// Connects as this user.
-    async fn connect_as(&self, user: &str, password: &str) -> anyhow::Result<ConnectionStream> {
-        let properties = login(self.directory.path(), user, password);
+    async fn connect_as_user(
+        &self,
+        user: &str,
+        password: &str,
+    ) -> anyhow::Result<ConnectionStream> {
+        let properties = login_properties(self.directory.path(), user, password);
         let config = parse_properties(properties.as_bytes()).unwrap();
         let (listener, keys) = listener_security::of_broker(&config).unwrap();
         let port = self.server.address.port();
@@ -97,7 +101,7 @@ impl SecuredServer {
 }
 
 /// What both sides have in their files.
-fn login(directory: &Path, user: &str, password: &str) -> String {
+fn login_properties(directory: &Path, user: &str, password: &str) -> String {
     format!(
         "listener.security.protocol.map=CONTROLLER:SASL_SSL\n\
          sasl.enabled.mechanisms=PLAIN\n\
@@ -111,7 +115,12 @@ fn login(directory: &Path, user: &str, password: &str) -> String {
 }
 
 /// Sends a request without client id and gives back the answer's frame; empty if the connection ends instead.
-async fn exchange(stream: &mut ConnectionStream, key: i16, version: i16, body: &[u8]) -> Vec<u8> {
+async fn exchange_request(
+    stream: &mut ConnectionStream,
+    key: i16,
+    version: i16,
+    body: &[u8],
+) -> Vec<u8> {
     let header =
         [&key.to_be_bytes()[..], &version.to_be_bytes(), &[0, 0, 0, 7], &[255; 2]].concat();
     let length = (header.len() + body.len()) as i32;
@@ -125,26 +134,32 @@ async fn exchange(stream: &mut ConnectionStream, key: i16, version: i16, body: &
 
 #[tokio::test]
 async fn only_controllers_may_send_peer_requests() {
-    let secured = SecuredServer::start().await;
-    let metrics = &secured.server.metrics;
-    let error = secured.connect_as("alice", "guessed").await.err().unwrap();
+    let secured_server = SecuredServer::start().await;
+    let metrics = &secured_server.server.metrics;
+    let error = secured_server.connect_as_user("alice", "guessed").await.err().unwrap();
     assert!(format!("{error:#}").contains("refuses this node"), "{error:#}");
     assert_eq!(metrics.logins_failed(LoginFailure::Credentials), 1);
 
-    let mut alice = secured.connect_as("alice", "hush").await.unwrap();
-    assert!(!exchange(&mut alice, 18, 0, &[]).await.is_empty(), "ApiVersions is for everybody");
-    assert!(exchange(&mut alice, PEER_KEY, 0, b"x").await.is_empty(), "she is no controller");
-    secured.server.wait_for_closed(CloseReason::Peer, 1).await;
-
-    let mut node = secured.connect_as("node", "secret").await.unwrap();
+    let mut alice = secured_server.connect_as_user("alice", "hush").await.unwrap();
     assert!(
-        !exchange(&mut node, PEER_KEY, 0, b"x").await.is_empty(),
+        !exchange_request(&mut alice, 18, 0, &[]).await.is_empty(),
+        "ApiVersions is for everybody"
+    );
+    assert!(
+        exchange_request(&mut alice, PEER_KEY, 0, b"x").await.is_empty(),
+        "she is no controller"
+    );
+    secured_server.server.wait_for_closed_connections(CloseReason::Peer, 1).await;
+
+    let mut node = secured_server.connect_as_user("node", "secret").await.unwrap();
+    assert!(
+        !exchange_request(&mut node, PEER_KEY, 0, b"x").await.is_empty(),
         "super.users need not name it"
     );
     // What Kafka's requests may do they may by its name alone.
     let body = (api(ApiKey::DescribeAcls).sample)(1).unwrap();
-    for client in [&mut node, &mut secured.connect_as("alice", "hush").await.unwrap()] {
-        let response = exchange(client, ApiKey::DescribeAcls as i16, 1, &body).await;
+    for client in [&mut node, &mut secured_server.connect_as_user("alice", "hush").await.unwrap()] {
+        let response = exchange_request(client, ApiKey::DescribeAcls as i16, 1, &body).await;
         assert_eq!(
             response.get(8..10),
             Some(&[0, 31][..]),
@@ -159,23 +174,28 @@ async fn secondary_password_allows_only_peer_requests_from_voters() {
     for (voter, expected) in [("127.0.0.1", true), ("192.0.2.1", false)] {
         let voters = format!("3000@127.0.0.1:9093,3001@{voter}:9093");
         let lines = format!("node.id=3000\ncontroller.quorum.voters={voters}\n");
-        let secured = SecuredServer::with_config(&lines).await;
-        secured.connect_as("node", "older").await.err().expect("it is no client's password");
-        let store = secured.directory.path().join("own.pem").display().to_string();
-        let properties = login(secured.directory.path(), "node", "older")
+        let secured_server = SecuredServer::with_config(&lines).await;
+        secured_server
+            .connect_as_user("node", "older")
+            .await
+            .err()
+            .expect("it is no client's password");
+        let store = secured_server.directory.path().join("own.pem").display().to_string();
+        let properties = login_properties(secured_server.directory.path(), "node", "older")
             + &format!("ssl.keystore.type=PEM\nssl.keystore.location={store}\n");
         let controller =
             Settings::from_given(parse_properties(properties.as_bytes()).unwrap()).unwrap();
         let security = ConnectionSecurity::load(&controller).unwrap();
-        let port = secured.server.address.port();
+        let port = secured_server.server.address.port();
         let name = "CONTROLLER".to_owned();
         let endpoint = [Endpoint { name, host: "127.0.0.1".to_owned(), port }];
         // The first attempt has the hosts resolved.
         let mut is_served = false;
         for _ in 0..100 {
             let mut peer = security.connect(&endpoint, TIMEOUT).await.unwrap();
-            is_served = !exchange(&mut peer, PEER_KEY, 0, b"x").await.is_empty();
-            if is_served || secured.server.metrics.connections_closed(CloseReason::Peer) > 0 {
+            is_served = !exchange_request(&mut peer, PEER_KEY, 0, b"x").await.is_empty();
+            if is_served || secured_server.server.metrics.connections_closed(CloseReason::Peer) > 0
+            {
                 break;
             }
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;
@@ -183,27 +203,27 @@ async fn secondary_password_allows_only_peer_requests_from_voters() {
         assert_eq!(is_served, expected, "{voter}");
         let mut peer = security.connect(&endpoint, TIMEOUT).await.unwrap();
         let body = (api(ApiKey::DescribeAcls).sample)(1).unwrap();
-        let response = exchange(&mut peer, ApiKey::DescribeAcls as i16, 1, &body).await;
+        let response = exchange_request(&mut peer, ApiKey::DescribeAcls as i16, 1, &body).await;
         assert!(response.is_empty(), "no request of Kafka's is answered");
     }
 }
 
 #[tokio::test]
 async fn half_open_handshakes_do_not_block_other_clients() {
-    let secured = SecuredServer::start().await;
-    let mut plain = TcpStream::connect(secured.server.address).await.unwrap();
-    plain.write_all(&[0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 255, 255]).await.unwrap();
-    secured.server.wait_for_closed(CloseReason::Tls, 1).await;
+    let secured_server = SecuredServer::start().await;
+    let mut plain_stream = TcpStream::connect(secured_server.server.address).await.unwrap();
+    plain_stream.write_all(&[0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 255, 255]).await.unwrap();
+    secured_server.server.wait_for_closed_connections(CloseReason::Tls, 1).await;
 
     let mut half_open = Vec::new();
     for _ in 0..HALF_OPEN {
-        let mut stream = TcpStream::connect(secured.server.address).await.unwrap();
+        let mut stream = TcpStream::connect(secured_server.server.address).await.unwrap();
         // The beginning of a record that never ends.
         stream.write_all(&[22, 3, 1, 2, 0, 1]).await.unwrap();
         half_open.push(stream);
     }
-    let mut alice = secured.connect_as("alice", "hush").await.unwrap();
-    assert!(!exchange(&mut alice, 18, 0, &[]).await.is_empty());
+    let mut alice = secured_server.connect_as_user("alice", "hush").await.unwrap();
+    assert!(!exchange_request(&mut alice, 18, 0, &[]).await.is_empty());
 }
 
 /// A client that begins authentication and then sends another request does not expect an authentication response.
@@ -215,15 +235,16 @@ async fn request_during_login_gets_illegal_sasl_state() {
          listener.name.controller.plain.sasl.jaas.config={MODULE} username=n password=p user_n=p;\n"
     );
     let settings = Settings::from_given(parse_properties(lines.as_bytes()).unwrap()).unwrap();
-    let server = Server::with_state(settings, leader(3000)).await;
+    let server = Server::with_state(settings, state_with_leader(3000)).await;
     let mut failures = Vec::new();
     for row in TABLE.iter().filter(|row| row.key != ApiKey::SaslAuthenticate) {
         for version in row.versions.clone() {
             let mut client = server.connect().await;
-            let handshake = client.request(ApiKey::SaslHandshake, 1, b"\0\x05PLAIN").await.unwrap();
+            let handshake =
+                client.send_and_receive(ApiKey::SaslHandshake, 1, b"\0\x05PLAIN").await.unwrap();
             assert_eq!(handshake[..2], [0, 0]);
             let (api, body) = (api(row.key), (api(row.key).sample)(version).unwrap());
-            let response = client.request(row.key, version, &body).await;
+            let response = client.send_and_receive(row.key, version, &body).await;
             // Clients read what they do not understand in the oldest version of this one.
             let response_version =
                 if row.key == ApiKey::ApiVersions && version > 4 { 0 } else { version };
@@ -233,7 +254,7 @@ async fn request_during_login_gets_illegal_sasl_state() {
                 Some(Ok(_))
                     if TOP_LEVEL_ERROR_SINCE
                         .iter()
-                        .any(|since| since.0 == row.key && version < since.1) =>
+                        .any(|since_entry| since_entry.0 == row.key && version < since_entry.1) =>
                 {
                     true
                 }
@@ -241,7 +262,7 @@ async fn request_during_login_gets_illegal_sasl_state() {
                 Some(Ok(text)) => !text.contains("error_code: ") || text.contains("error_code: 34"),
                 Some(Err(_)) => false,
             };
-            if !is_expected || client.receive().await.is_some() {
+            if !is_expected || client.receive_frame().await.is_some() {
                 failures.push(format!("{:?} {version}: {text:?}", row.key));
             }
         }

@@ -51,7 +51,7 @@ pub(super) struct Server {
     pub(super) address: SocketAddr,
     /// Permits for responses that are built in a separate task.
     pub(super) large_read_permits: Arc<Semaphore>,
-    pub(super) published: watch::Sender<Arc<PublishedState>>,
+    pub(super) state_sender: watch::Sender<Arc<PublishedState>>,
     pub(super) fakes: Arc<Fakes>,
     pub(super) metrics: Arc<Metrics>,
 }
@@ -59,65 +59,65 @@ pub(super) struct Server {
 impl Server {
     /// A node that leads a quorum of one, with an empty image.
     pub(super) async fn start_leader() -> Self {
-        Self::with_state(Settings::default(), leader(3000)).await
+        Self::with_state(Settings::default(), state_with_leader(3000)).await
     }
 
     /// The same, and its Fetch is the real one.
     pub(super) async fn start_with_fetch_server() -> Self {
-        let mut published = leader(3000);
+        let mut published_state = state_with_leader(3000);
         let endpoint = Endpoint { name: "CONTROLLER".to_owned(), host: "a".to_owned(), port: 9093 };
         let (id, directory_id) = (BrokerId(3000), Uuid::from_u128(3000));
-        published.quorum.voters =
+        published_state.quorum.voters =
             vec![Voter { id, directory_id, endpoints: vec![endpoint] }].into();
-        Self::start(Settings::default(), published, true, BIG_BYTES_MAX).await
+        Self::start(Settings::default(), published_state, true, BIG_BYTES_MAX).await
     }
 
     /// The same, and big requests together may take so many bytes.
-    pub(super) async fn with_budget(bytes: usize) -> Self {
-        Self::start(Settings::default(), leader(3000), false, bytes).await
+    pub(super) async fn with_memory_budget(bytes: usize) -> Self {
+        Self::start(Settings::default(), state_with_leader(3000), false, bytes).await
     }
 
-    pub(super) async fn with_state(settings: Settings, published: PublishedState) -> Self {
-        Self::start(settings, published, false, BIG_BYTES_MAX).await
+    pub(super) async fn with_state(settings: Settings, published_state: PublishedState) -> Self {
+        Self::start(settings, published_state, false, BIG_BYTES_MAX).await
     }
 
     async fn start(
         settings: Settings,
-        published: PublishedState,
+        published_state: PublishedState,
         real_fetch_server: bool,
         budget: usize,
     ) -> Self {
         let max_connections = settings.max_connections as usize;
         let security = ConnectionSecurity::load(&settings).unwrap();
         let settings = Arc::new(settings);
-        let (sender, published) = watch::channel(Arc::new(published));
+        let (sender, state_receiver) = watch::channel(Arc::new(published_state));
         let metrics = Arc::new(Metrics::default());
         let fakes = Arc::new(Fakes {
-            published: published.clone(),
+            state_receiver: state_receiver.clone(),
             settings: Arc::clone(&settings),
             hold: Mutex::default(),
-            held: Mutex::default(),
+            held_writes: Mutex::default(),
             fetch_ready: watch::Sender::default(),
-            forwarded: Mutex::default(),
-            forwarded_unordered: Mutex::default(),
+            forwarded_requests: Mutex::default(),
+            unordered_forward_count: Mutex::default(),
             forward_response: Mutex::default(),
             forward_refusal: Mutex::default(),
             peer_calls: Mutex::default(),
-            disconnected: Mutex::default(),
+            disconnected_brokers: Mutex::default(),
             fetches: Mutex::default(),
         });
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
-        let fetch_server = FetchServer::new(published.clone(), Arc::clone(&clock), "", 2_000);
+        let fetch_server = FetchServer::new(state_receiver.clone(), Arc::clone(&clock), "", 2_000);
         let leader = LeaderRouter {
             moves: MoveService::new(Arc::clone(&clock), None),
-            published: published.clone(),
+            published: state_receiver.clone(),
             mailbox: fakes.clone(),
             quorum: fakes.clone(),
             remote_leader: fakes.clone(),
             settings: Arc::clone(&settings),
         };
         let context = WireContext {
-            published,
+            published: state_receiver,
             leader,
             feed: if real_fetch_server { Arc::new(fetch_server) } else { fakes.clone() },
             peers: fakes.clone(),
@@ -131,10 +131,10 @@ impl Server {
             Dispatcher { budget: MemoryBudget::of(budget), ..Dispatcher::new(context, security) };
         let large_read_permits = Arc::clone(&dispatcher.reads.aside);
         let limits = ConnectionLimits::allowed(max_connections);
-        let bound = wire::bind(&[endpoint]).await.unwrap();
-        let wire = KafkaListeners::start(bound, limits, dispatcher).unwrap();
+        let bound_listeners = wire::bind(&[endpoint]).await.unwrap();
+        let wire = KafkaListeners::start(bound_listeners, limits, dispatcher).unwrap();
         let address = wire.addresses()[0];
-        Self { wire, address, large_read_permits, published: sender, fakes, metrics }
+        Self { wire, address, large_read_permits, state_sender: sender, fakes, metrics }
     }
 
     pub(super) async fn connect(&self) -> Client {
@@ -142,37 +142,37 @@ impl Server {
     }
 
     /// Waits until so many connections were closed for this reason.
-    pub(super) async fn wait_for_closed(&self, reason: CloseReason, count: u64) {
-        let counted = async {
+    pub(super) async fn wait_for_closed_connections(&self, reason: CloseReason, count: u64) {
+        let wait_for_count = async {
             while self.metrics.connections_closed(reason) < count {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
         };
-        let waited = tokio::time::timeout(TIMEOUT, counted).await;
+        let wait_result = tokio::time::timeout(TIMEOUT, wait_for_count).await;
         let counts =
             CloseReason::ALL.map(|reason| (reason, self.metrics.connections_closed(reason)));
-        waited.unwrap_or_else(|_| panic!("waited for {count} × {reason:?}, have {counts:?}"));
+        wait_result.unwrap_or_else(|_| panic!("waited for {count} × {reason:?}, have {counts:?}"));
     }
 }
 
 /// What this node publishes when `leader` leads; this node is always 3000.
-pub(super) fn leader(leader: i32) -> PublishedState {
-    let mut published = PublishedState::default();
-    published.quorum.node_id = 3000;
-    published.quorum.epoch = 1;
-    published.quorum.leader = Some(BrokerId(leader));
-    published.quorum.active = leader == 3000;
+pub(super) fn state_with_leader(leader: i32) -> PublishedState {
+    let mut published_state = PublishedState::default();
+    published_state.quorum.node_id = 3000;
+    published_state.quorum.epoch = 1;
+    published_state.quorum.leader = Some(BrokerId(leader));
+    published_state.quorum.active = leader == 3000;
     // Clients that look around would wait for it.
     let feature_level = FeatureLevelRecord { name: METADATA_VERSION.to_owned(), feature_level: 30 };
-    published.image.apply(&feature_level.into(), Stamp { offset: 0, time: 0 }).unwrap();
+    published_state.image.apply(&feature_level.into(), Stamp { offset: 0, time: 0 }).unwrap();
     // Its quorum will not be missed for as long as a test runs.
-    published.contact.note_acknowledgement(Ticks(i64::MAX / 2));
-    published
+    published_state.contact.note_acknowledgement(Ticks(i64::MAX / 2));
+    published_state
 }
 
 /// The same for a leader, with a topic "large" whose partitions are too many to be named at once.
-pub(super) fn with_large_topic() -> PublishedState {
-    let mut published = leader(3000);
+pub(super) fn state_with_large_topic() -> PublishedState {
+    let mut published_state = state_with_leader(3000);
     let topic_id = Uuid::from_u128(7);
     let name = "large".to_owned();
     let partitions = (0..=READ_AT_ONCE_PARTITIONS_MAX as i32).map(|partition_id| PartitionRecord {
@@ -187,9 +187,9 @@ pub(super) fn with_large_topic() -> PublishedState {
     let topic = Record::from(TopicRecord { name, topic_id });
     for record in std::iter::once(topic).chain(partitions.map(Record::from)) {
         let stamp = Stamp { offset: 0, time: 0 };
-        published.image.apply(&record, stamp).unwrap();
+        published_state.image.apply(&record, stamp).unwrap();
     }
-    published
+    published_state
 }
 
 /// A write that waits for the test.
@@ -211,17 +211,17 @@ impl HeldWrite {
 
 /// Everything behind the listener.
 pub(super) struct Fakes {
-    published: watch::Receiver<Arc<PublishedState>>,
+    state_receiver: watch::Receiver<Arc<PublishedState>>,
     settings: Arc<Settings>,
     /// Writes wait here while `hold` says so.
     pub(super) hold: Mutex<bool>,
-    pub(super) held: Mutex<VecDeque<HeldWrite>>,
+    pub(super) held_writes: Mutex<VecDeque<HeldWrite>>,
     /// Fetches wait until this is true.
     pub(super) fetch_ready: watch::Sender<bool>,
     /// What was forwarded, in order.
-    pub(super) forwarded: Mutex<Vec<Bytes>>,
+    pub(super) forwarded_requests: Mutex<Vec<Bytes>>,
     /// How much of it went on a connection of its own.
-    pub(super) forwarded_unordered: Mutex<usize>,
+    pub(super) unordered_forward_count: Mutex<usize>,
     /// How forwarding ends: the answer's bytes, or an error.
     pub(super) forward_response: Mutex<Option<Bytes>>,
     /// That error, where nothing was sent.
@@ -229,7 +229,7 @@ pub(super) struct Fakes {
     /// Peers' frames, in the order they came.
     pub(super) peer_calls: Mutex<Vec<Bytes>>,
     /// Brokers that have closed their connections.
-    pub(super) disconnected: Mutex<Vec<DisconnectedBroker>>,
+    pub(super) disconnected_brokers: Mutex<Vec<DisconnectedBroker>>,
     /// Fetches that were reported after a crash.
     pub(super) fetches: Mutex<Vec<BrokerFetch>>,
 }
@@ -241,11 +241,11 @@ impl Fakes {
         caller: &Caller,
         version: i16,
     ) -> RequestResult {
-        let published = Arc::clone(&self.published.borrow());
+        let published_state = Arc::clone(&self.state_receiver.borrow());
         let clock = SystemClock::new();
         let view = ReadContext {
-            image: &published.image,
-            quorum: &published.quorum,
+            image: &published_state.image,
+            quorum: &published_state.quorum,
             caller,
             settings: &self.settings,
             version,
@@ -270,14 +270,14 @@ impl Fakes {
     }
 
     /// Waits until so many writes are held.
-    pub(super) async fn wait_for_held(&self, count: usize) -> Vec<HeldWrite> {
-        let arrived = async {
-            while self.held.lock().unwrap().len() < count {
+    pub(super) async fn wait_for_held_writes(&self, count: usize) -> Vec<HeldWrite> {
+        let wait_for_arrival = async {
+            while self.held_writes.lock().unwrap().len() < count {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
         };
-        tokio::time::timeout(TIMEOUT, arrived).await.expect("the writes arrive");
-        self.held.lock().unwrap().drain(..).collect()
+        tokio::time::timeout(TIMEOUT, wait_for_arrival).await.expect("the writes arrive");
+        self.held_writes.lock().unwrap().drain(..).collect()
     }
 }
 
@@ -291,17 +291,17 @@ impl Mailbox for Fakes {
     ) -> oneshot::Receiver<RequestResult> {
         let ChangeSource::Kafka(api) = source else { panic!("it came as a frame") };
         let (reply, receiver) = oneshot::channel();
-        let held = HeldWrite { request, caller, api, version, reply };
+        let held_write = HeldWrite { request, caller, api, version, reply };
         if *self.hold.lock().unwrap() {
-            self.held.lock().unwrap().push_back(held);
+            self.held_writes.lock().unwrap().push_back(held_write);
         } else {
-            held.decide(self);
+            held_write.decide(self);
         }
         receiver
     }
 
     fn disconnect(&self, broker: DisconnectedBroker) {
-        self.disconnected.lock().unwrap().push(broker);
+        self.disconnected_brokers.lock().unwrap().push(broker);
     }
 
     fn report_fetch(&self, fetch: BrokerFetch) {
@@ -312,7 +312,7 @@ impl Mailbox for Fakes {
 impl AsyncApiHandler for Fakes {
     fn serve(&self, call: KafkaRequest) -> BoxedFuture<Option<ApiResult>> {
         let mut fetch_ready = self.fetch_ready.subscribe();
-        let is_leader = self.published.borrow().quorum.active;
+        let is_leader = self.state_receiver.borrow().quorum.active;
         Box::pin(async move {
             let response: Box<dyn AnyResponse> = match call.api {
                 ApiKey::Fetch => {
@@ -339,7 +339,7 @@ impl AsyncApiHandler for Fakes {
 impl RemoteLeader for Fakes {
     fn send(&self, key: i16, body: Bytes) -> BoxedFuture<anyhow::Result<Bytes>> {
         assert_eq!(key, CALL_KEY);
-        self.forwarded.lock().unwrap().push(body);
+        self.forwarded_requests.lock().unwrap().push(body);
         let response = self.forward_response.lock().unwrap().clone();
         let refusal = self.forward_refusal.lock().unwrap().clone();
         let error = refusal.map_or_else(|| anyhow::anyhow!("the leader is gone"), Into::into);
@@ -347,7 +347,7 @@ impl RemoteLeader for Fakes {
     }
 
     fn send_unordered(&self, key: i16, body: Bytes) -> BoxedFuture<anyhow::Result<Bytes>> {
-        *self.forwarded_unordered.lock().unwrap() += 1;
+        *self.unordered_forward_count.lock().unwrap() += 1;
         self.send(key, body)
     }
 }
@@ -374,17 +374,23 @@ pub(super) struct Client {
 
 impl Client {
     /// Sends bytes as they are.
-    pub(super) async fn send_raw(&mut self, bytes: &[u8]) {
+    pub(super) async fn send_bytes(&mut self, bytes: &[u8]) {
         // The server may have closed already; what it says to that is what the test looks at.
         let _ = self.stream.write_all(bytes).await;
     }
 
-    pub(super) async fn send(&mut self, key: i16, version: i16, correlation: i32, body: &[u8]) {
-        self.send_raw(&frame(key, version, correlation, body)).await;
+    pub(super) async fn send_request(
+        &mut self,
+        key: i16,
+        version: i16,
+        correlation: i32,
+        body: &[u8],
+    ) {
+        self.send_bytes(&request_frame(key, version, correlation, body)).await;
     }
 
     /// The next frame without its length; `None` if the server closes instead.
-    pub(super) async fn receive(&mut self) -> Option<Bytes> {
+    pub(super) async fn receive_frame(&mut self) -> Option<Bytes> {
         let read_frame = async {
             let length = self.stream.read_i32().await.ok()?;
             let mut frame = vec![0; length as usize];
@@ -395,20 +401,20 @@ impl Client {
     }
 
     /// The correlation id of the next answer.
-    pub(super) async fn correlation(&mut self) -> Option<i32> {
-        let frame = self.receive().await?;
+    pub(super) async fn receive_correlation_id(&mut self) -> Option<i32> {
+        let frame = self.receive_frame().await?;
         Some(i32::from_be_bytes(frame[..4].try_into().unwrap()))
     }
 
     /// Sends a request and waits for its answer's body.
-    pub(super) async fn request(
+    pub(super) async fn send_and_receive(
         &mut self,
         key: ApiKey,
         version: i16,
         body: &[u8],
     ) -> Option<Bytes> {
-        self.send(key as i16, version, 77, body).await;
-        let mut frame = self.receive().await?;
+        self.send_request(key as i16, version, 77, body).await;
+        let mut frame = self.receive_frame().await?;
         assert_eq!(frame.split_to(4), 77_i32.to_be_bytes().as_slice());
         if key.response_header_version(version) == 1 {
             assert_eq!(frame.split_to(1), [0].as_slice());
@@ -418,12 +424,12 @@ impl Client {
 
     /// Whether the connection still answers: ApiVersions 0 is always answered.
     pub(super) async fn is_served(&mut self) -> bool {
-        self.request(ApiKey::ApiVersions, 0, &[]).await.is_some()
+        self.send_and_receive(ApiKey::ApiVersions, 0, &[]).await.is_some()
     }
 }
 
 /// A request frame with its length and the header that its key and version demand.
-pub(super) fn frame(key: i16, version: i16, correlation: i32, body: &[u8]) -> Vec<u8> {
+pub(super) fn request_frame(key: i16, version: i16, correlation: i32, body: &[u8]) -> Vec<u8> {
     let api = ApiKey::try_from(key);
     let flexible = api.is_ok_and(|api| api.request_header_version(version) == 2);
     let mut content = BytesMut::new();

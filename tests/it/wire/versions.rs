@@ -10,8 +10,8 @@ use yakt::records::{BrokerFeature, FeatureLevelRecord, Record, RegisterBrokerRec
 use yakt::settings::Settings;
 
 use super::apis::api;
-use super::envelopes::{ALICE, V4, envelope};
-use super::server::{Server, frame, leader};
+use super::envelopes::{ALICE, V4, send_envelope};
+use super::server::{Server, request_frame, state_with_leader};
 
 /// Grows with every row of the table.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -22,7 +22,7 @@ async fn every_advertised_version_gets_a_response() {
         let api = api(row.key);
         for version in row.versions.clone() {
             let sample = (api.sample)(version).unwrap();
-            let response = client.request(row.key, version, &sample).await;
+            let response = client.send_and_receive(row.key, version, &sample).await;
             let response = response.unwrap_or_else(|| panic!("{:?} {version}: closed", row.key));
             (api.read_response)(response, version)
                 .unwrap_or_else(|error| panic!("{:?} {version}: {error}", row.key));
@@ -35,15 +35,16 @@ async fn unadvertised_version_closes_connection() {
     let server = Server::start_leader().await;
     let mut count = 0;
     for row in TABLE.iter().filter(|row| row.key != ApiKey::ApiVersions) {
-        let below = row.versions.start().checked_sub(1);
-        for version in below.into_iter().chain([row.versions.end() + 1, i16::MAX, i16::MIN]) {
+        let lower_version = row.versions.start().checked_sub(1);
+        for version in lower_version.into_iter().chain([row.versions.end() + 1, i16::MAX, i16::MIN])
+        {
             let mut client = server.connect().await;
-            client.send(row.key as i16, version, 1, &[0; 64]).await;
-            assert_eq!(client.receive().await, None, "{:?} {version}", row.key);
+            client.send_request(row.key as i16, version, 1, &[0; 64]).await;
+            assert_eq!(client.receive_frame().await, None, "{:?} {version}", row.key);
             count += 1;
         }
     }
-    server.wait_for_closed(CloseReason::UnsupportedVersion, count).await;
+    server.wait_for_closed_connections(CloseReason::UnsupportedVersion, count).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -53,7 +54,7 @@ async fn api_versions_responds_in_every_version() {
     let sample = |version| (api(ApiKey::ApiVersions).sample)(version).unwrap();
     for version in 0..=5 {
         let mut body =
-            client.request(ApiKey::ApiVersions, version, &sample(version)).await.unwrap();
+            client.send_and_receive(ApiKey::ApiVersions, version, &sample(version)).await.unwrap();
         let response = ApiVersionsResponse::decode(&mut body, version.min(4)).unwrap();
         assert_eq!(response.error_code, 0);
         assert_eq!(response.api_keys.len(), TABLE.len());
@@ -62,7 +63,7 @@ async fn api_versions_responds_in_every_version() {
     }
     // Unknown versions are answered in version 0, whatever their body is; then the client tries again.
     for (version, body) in [(6, &[][..]), (99, &[1, 2, 3]), (i16::MAX, &[0xff; 40]), (-1, &[])] {
-        let mut body = client.request(ApiKey::ApiVersions, version, body).await.unwrap();
+        let mut body = client.send_and_receive(ApiKey::ApiVersions, version, body).await.unwrap();
         let response = ApiVersionsResponse::decode(&mut body, 0).unwrap();
         assert!(body.is_empty());
         let range = &response.api_keys[0];
@@ -79,11 +80,11 @@ async fn old_versions_are_served_for_3_9_brokers() {
     let features =
         vec![BrokerFeature { name, min_supported_version: 1, max_supported_version: 21 }];
     let broker = RegisterBrokerRecord { broker_id: BrokerId(1), features, ..Default::default() };
-    let mut published = leader(3000);
+    let mut published_state = state_with_leader(3000);
     for (offset, record) in (1..).zip([Record::from(level), Record::from(broker)]) {
-        published.image.apply(&record, Stamp { offset, time: 0 }).unwrap();
+        published_state.image.apply(&record, Stamp { offset, time: 0 }).unwrap();
     }
-    let server = Server::with_state(Settings::default(), published).await;
+    let server = Server::with_state(Settings::default(), published_state).await;
     let mut client = server.connect().await;
     // Requests of zeros have empty lists, so the length of the response identifies its version.
     for (key, version, response_bytes) in [
@@ -95,18 +96,19 @@ async fn old_versions_are_served_for_3_9_brokers() {
         (ApiKey::RenewDelegationToken, 0, 14),
         (ApiKey::ExpireDelegationToken, 0, 14),
     ] {
-        let direct = client.request(key, version, &[0; 12]).await;
+        let direct = client.send_and_receive(key, version, &[0; 12]).await;
         assert_eq!(direct.map(|body| body.len()), Some(response_bytes), "{key:?} {version}");
-        let request = frame(key as i16, version, 7, &[0; 12]).split_off(4);
-        let forwarded =
-            envelope(&mut client, request, Some(ALICE), V4).await.response_data.unwrap();
-        assert_eq!(forwarded[..4], [0, 0, 0, 7], "{key:?} {version}");
-        assert_eq!(forwarded.len(), 4 + response_bytes, "{key:?} {version}");
+        let request = request_frame(key as i16, version, 7, &[0; 12]).split_off(4);
+        let forwarded_response =
+            send_envelope(&mut client, request, Some(ALICE), V4).await.response_data.unwrap();
+        assert_eq!(forwarded_response[..4], [0, 0, 0, 7], "{key:?} {version}");
+        assert_eq!(forwarded_response.len(), 4 + response_bytes, "{key:?} {version}");
     }
-    let token = client.request(ApiKey::CreateDelegationToken, 0, &[0; 12]).await.unwrap();
+    let token = client.send_and_receive(ApiKey::CreateDelegationToken, 0, &[0; 12]).await.unwrap();
     (api(ApiKey::CreateDelegationToken).read_response)(token, 1).unwrap();
-    let truncated = frame(ApiKey::CreateAcls as i16, 0, 7, &[0, 0, 0, 1]).split_off(4);
-    assert_eq!(envelope(&mut client, truncated, Some(ALICE), V4).await.error_code, 35);
-    assert_eq!(client.request(ApiKey::CreateAcls, 0, &[0, 0, 0, 1]).await, None);
-    server.wait_for_closed(CloseReason::Malformed, 1).await;
+    let truncated_request =
+        request_frame(ApiKey::CreateAcls as i16, 0, 7, &[0, 0, 0, 1]).split_off(4);
+    assert_eq!(send_envelope(&mut client, truncated_request, Some(ALICE), V4).await.error_code, 35);
+    assert_eq!(client.send_and_receive(ApiKey::CreateAcls, 0, &[0, 0, 0, 1]).await, None);
+    server.wait_for_closed_connections(CloseReason::Malformed, 1).await;
 }

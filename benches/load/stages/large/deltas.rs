@@ -15,7 +15,7 @@ const PAGE_CHANGES: usize = 5_000;
 /// No further run begins after this time.
 const RUNS_TIMEOUT: Duration = Duration::from_secs(15);
 
-pub(super) async fn measure(
+pub(super) async fn measure_deltas(
     node: &LargeCluster<'_>,
     workload: &Workload,
     results: &mut Results,

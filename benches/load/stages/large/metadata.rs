@@ -20,7 +20,7 @@ const CLIENTS: [usize; 3] = [0, 1, 8];
 /// A partition takes more than this in a response. A shorter response is an error, and was not served.
 const PARTITION_BYTES_MIN: usize = 24;
 
-pub(super) async fn measure(
+pub(super) async fn measure_metadata_requests(
     node: &mut LargeCluster<'_>,
     workload: &Workload,
     results: &mut Results,
@@ -31,7 +31,7 @@ pub(super) async fn measure(
     for clients in (0..workload.runs).flat_map(|_| CLIENTS) {
         let heartbeat = Heartbeat(node.fake_brokers.broker(0));
         let heartbeats = Canary::start(&node.address, heartbeat, CHANGE_INTERVAL, 0).await;
-        let changes = node.start_changes().await;
+        let changes = node.start_creating_topics().await;
         let start = Instant::now();
         let readers = (0..clients).map(|_| request_repeatedly(node, &frame, duration));
         let (responses, ()) = tokio::join!(try_join_all(readers), tokio::time::sleep(duration));

@@ -24,7 +24,10 @@ struct Cost {
     refused_count: usize,
 }
 
-pub(super) async fn measure(node: &LargeCluster<'_>, results: &mut Results) -> Result<()> {
+pub(super) async fn measure_past_states(
+    node: &LargeCluster<'_>,
+    results: &mut Results,
+) -> Result<()> {
     let end_offset = node.end_offset().await?;
     let baseline_mb = process::resident_mb(node.pid());
     let cost = request_states(node, &[end_offset / 2]).await?;

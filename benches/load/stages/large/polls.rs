@@ -39,12 +39,12 @@ struct Delivery {
     received_at: Instant,
 }
 
-pub(super) async fn measure(
+pub(super) async fn measure_polls(
     node: &mut LargeCluster<'_>,
     workload: &Workload,
     results: &mut Results,
 ) -> Result<()> {
-    let changes = node.start_changes().await;
+    let changes = node.start_creating_topics().await;
     tokio::time::sleep(workload.duration).await;
     record_writes("none", &changes.stop().await?, results);
     for _ in 0..workload.runs {
@@ -86,14 +86,14 @@ async fn run_clients(
     let deadline = start + START_DELAY + duration;
     let mut clients = JoinSet::new();
     for (index, reader) in (0..).zip(readers) {
-        let first_due = match route {
+        let first_due_at = match route {
             Route::Deltas => start,
             Route::BrokerMgmt => start + BROKER_MGMT_INTERVAL * index / CLIENTS,
         };
-        clients.spawn(poll_until(deadline, first_due, reader, route, offset));
+        clients.spawn(poll_until_deadline(deadline, first_due_at, reader, route, offset));
     }
     tokio::time::sleep(START_DELAY).await;
-    let changes = node.start_changes().await;
+    let changes = node.start_creating_topics().await;
     tokio::time::sleep_until(deadline.into()).await;
     let changes = changes.stop().await?;
     let mut deliveries = Vec::new();
@@ -110,17 +110,17 @@ async fn run_clients(
     Ok((changes, latencies))
 }
 
-async fn poll_until(
+async fn poll_until_deadline(
     deadline: Instant,
-    mut due: Instant,
+    mut due_at: Instant,
     mut reader: HttpReader,
     route: Route,
     mut offset: i64,
 ) -> Result<Vec<Delivery>> {
     let mut deliveries = Vec::new();
-    while due < deadline {
-        if due > Instant::now() {
-            tokio::time::sleep_until(due.into()).await;
+    while due_at < deadline {
+        if due_at > Instant::now() {
+            tokio::time::sleep_until(due_at.into()).await;
         }
         let response = match route {
             Route::Deltas => {
@@ -135,10 +135,10 @@ async fn poll_until(
         offset = response.offset.context("a response has no offset")?;
         let topic_number = response.number_after(NAME_PREFIX);
         deliveries.extend(topic_number.map(|topic_number| Delivery { topic_number, received_at }));
-        due = match route {
+        due_at = match route {
             Route::Deltas if topic_number.is_none() => received_at + EMPTY_RESPONSE_DELAY,
             Route::Deltas => received_at,
-            Route::BrokerMgmt => received_at.max(due + BROKER_MGMT_INTERVAL),
+            Route::BrokerMgmt => received_at.max(due_at + BROKER_MGMT_INTERVAL),
         };
     }
     Ok(deliveries)

@@ -56,15 +56,15 @@ enum Read {
     Command(Vec<String>),
 }
 
-pub(super) async fn measure(
+pub(super) async fn measure_reads(
     node: &LargeCluster<'_>,
     env: &Environment,
     results: &mut Results,
 ) -> Result<()> {
     let work_dir = tempfile::tempdir_in(env.work_dir())?;
-    let mut reads = routes::list(node, results).await?;
-    reads.extend(apis::list(node, results).await?);
-    reads.extend(commands::list(node, work_dir.path()).await?);
+    let mut reads = routes::route_reads(node, results).await?;
+    reads.extend(apis::api_reads(node, results).await?);
+    reads.extend(commands::command_reads(node, work_dir.path()).await?);
     let baseline = measure_read("no read", &Read::Nothing, node, env, work_dir.path()).await?;
     results.record_read(baseline);
     let mut slow_count = 0;
@@ -116,8 +116,8 @@ async fn measure_read(
     let writes = Canary::start(&node.address, allocate, WRITE_INTERVAL, 0).await;
     let start = Instant::now();
     let response_bytes = read_once().await?;
-    let first = start.elapsed();
-    let mut times = Samples::from_iter([first]);
+    let first_latency = start.elapsed();
+    let mut times = Samples::from_iter([first_latency]);
     while start.elapsed() < if times.len() < REPEATS_MIN { REPEAT_TIMEOUT } else { REPEAT_DURATION }
     {
         let sent_at = Instant::now();
@@ -127,7 +127,7 @@ async fn measure_read(
     Ok(ReadResult {
         name: name.to_owned(),
         partitions: node.partitions,
-        first_ms: first.as_secs_f64() * 1e3,
+        first_ms: first_latency.as_secs_f64() * 1e3,
         median_ms: times.quantile_ms(0.5),
         longest_write_ms: canary::latencies(&writes.stop().await?).quantile_ms(1.0),
         response_bytes,
@@ -137,7 +137,7 @@ async fn measure_read(
 /// Runs a command, and discards its output.
 async fn run_command(env: &Environment, arguments: &[String], work_dir: &Path) -> Result<()> {
     let log = work_dir.join("stderr");
-    let mut command = env.yakt();
+    let mut command = env.yakt_command();
     command.args(arguments).stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(&log)?);
     let status = Process::spawn(&mut command)?.wait_for_exit(COMMAND_TIMEOUT).await?;
     // `yakt status` exits with 2 if it reports a problem of the cluster.

@@ -42,7 +42,7 @@ pub(super) struct MigrationDirectory {
 }
 
 /// The name of the target on the command line.
-fn option(target: MigrationTarget) -> &'static str {
+fn target_option_name(target: MigrationTarget) -> &'static str {
     match target {
         MigrationTarget::Yakt => "yakt",
         MigrationTarget::Kafka => "kafka",
@@ -50,20 +50,20 @@ fn option(target: MigrationTarget) -> &'static str {
 }
 
 fn seal_file(directory: &Path, target: MigrationTarget) -> PathBuf {
-    directory.join(MIGRATION).join(format!("to-{}", option(target)))
+    directory.join(MIGRATION).join(format!("to-{}", target_option_name(target)))
 }
 
-/// Refuses a directory that is sealed, unless for the migration to `allowed`.
+/// Refuses a directory that is sealed, unless for the migration to `allowed_target`.
 pub(crate) fn check_is_not_sealed(
     directory: &Path,
-    allowed: Option<MigrationTarget>,
+    allowed_target: Option<MigrationTarget>,
 ) -> Result<()> {
     for target in [MigrationTarget::Yakt, MigrationTarget::Kafka] {
-        if Some(target) != allowed && seal_file(directory, target).exists() {
+        if Some(target) != allowed_target && seal_file(directory, target).exists() {
             bail!(
                 "{} is in a migration to {target} that cannot be undone: finish it with yakt migrate-in-place --to {}",
                 directory.display(),
-                option(target)
+                target_option_name(target)
             );
         }
     }
@@ -99,11 +99,11 @@ impl MigrationDirectory {
     }
 
     /// An empty folder for the next contents of the directory.
-    pub(super) fn begin_new(&self) -> Result<PathBuf> {
-        let new = self.folder(NEW);
-        remove_folder(&new)?;
-        create_directory(&new)?;
-        Ok(new)
+    pub(super) fn create_new_folder(&self) -> Result<PathBuf> {
+        let new_folder = self.folder(NEW);
+        remove_folder(&new_folder)?;
+        create_directory(&new_folder)?;
+        Ok(new_folder)
     }
 
     /// The folder of the exported log.
@@ -127,7 +127,7 @@ impl MigrationDirectory {
     fn sync_and_rename(&self, from: &str, to: &str) -> Result<()> {
         let from = self.folder(from);
         sync_tree(&from)?;
-        rename(&from, &self.folder(to))
+        rename_durably(&from, &self.folder(to))
     }
 
     /// Replaces the files, if that was decided. Returns the folder with the old ones.
@@ -139,15 +139,15 @@ impl MigrationDirectory {
         if self.target == MigrationTarget::Kafka {
             kafka_start_guard::remove(&self.path)?;
         }
-        let replaced = self.path.join(REPLACED);
-        create_directory(&replaced)?;
+        let replaced_folder = self.path.join(REPLACED);
+        create_directory(&replaced_folder)?;
         let time = meta_properties::compact(now);
-        let names =
-            std::iter::once(time.clone()).chain((2..=u16::MAX).map(|n| format!("{time}-{n}")));
-        let archive = names.map(|name| replaced.join(name)).find(|path| !path.exists());
-        let archive =
-            archive.with_context(|| format!("{} has too many folders", replaced.display()))?;
-        rename(&self.path.join(MIGRATION), &archive)?;
+        let names = std::iter::once(time.clone())
+            .chain((2..=u16::MAX).map(|suffix_number| format!("{time}-{suffix_number}")));
+        let archive = names.map(|name| replaced_folder.join(name)).find(|path| !path.exists());
+        let archive = archive
+            .with_context(|| format!("{} has too many folders", replaced_folder.display()))?;
+        rename_durably(&self.path.join(MIGRATION), &archive)?;
         Ok(Some(archive.join(OLD)))
     }
 
@@ -160,8 +160,8 @@ impl MigrationDirectory {
             (self.folder(INCOMING), self.path.clone())
         };
         match log_files(&from)?.first() {
-            Some(name) => rename(&from.join(name), &to.join(name))?,
-            None if is_clearing => rename(&self.folder(READY), &self.folder(INCOMING))?,
+            Some(name) => rename_durably(&from.join(name), &to.join(name))?,
+            None if is_clearing => rename_durably(&self.folder(READY), &self.folder(INCOMING))?,
             None => return Ok(false),
         }
         Ok(true)
@@ -191,13 +191,13 @@ fn log_files(directory: &Path) -> Result<Vec<PathBuf>> {
 }
 
 /// Renames durably, and creates the parent of the new name.
-fn rename(from: &Path, to: &Path) -> Result<()> {
+fn rename_durably(from: &Path, to: &Path) -> Result<()> {
     to.parent().map(create_directory).transpose()?;
-    let renamed = fs::rename(from, to).and_then(|()| {
+    let rename_result = fs::rename(from, to).and_then(|()| {
         let mut parents = [to, from].into_iter().filter_map(Path::parent);
         parents.try_for_each(|parent| File::open(parent)?.sync_all())
     });
-    renamed.with_context(|| format!("cannot rename {} to {}", from.display(), to.display()))
+    rename_result.with_context(|| format!("cannot rename {} to {}", from.display(), to.display()))
 }
 
 fn remove_folder(folder: &Path) -> Result<()> {
@@ -215,13 +215,13 @@ mod tests {
         ["__cluster_metadata-0/0.log", "__cluster_metadata-0/quorum-state", "meta.properties"];
     const YAKT_FILES: [&str; 3] = ["meta.properties", "quorum-state", "raft"];
 
-    fn write(directory: &Path, names: [&str; 3], text: &str) {
+    fn write_files(directory: &Path, names: [&str; 3], text: &str) {
         fs::create_dir_all(directory.join(LOG_DIRECTORY)).unwrap();
         names.iter().for_each(|name| fs::write(directory.join(name), text).unwrap());
     }
 
     #[track_caller]
-    fn check(directory: &Path, names: [&str; 3], text: &str) {
+    fn assert_file_contents(directory: &Path, names: [&str; 3], text: &str) {
         let mut actual = log_files(directory).unwrap();
         actual.sort();
         assert_eq!(actual, names.map(PathBuf::from));
@@ -236,15 +236,15 @@ mod tests {
             (MigrationTarget::Yakt, KAFKA_FILES, YAKT_FILES),
             (MigrationTarget::Kafka, YAKT_FILES, KAFKA_FILES),
         ];
-        for (target, old, new) in cases {
+        for (target, old_files, new_files) in cases {
             for renames in 0..=7 {
                 let root = tempfile::tempdir().unwrap();
                 let path = root.path();
                 let guard = path.join(LOG_DIRECTORY).join(kafka_start_guard::FILE);
-                write(path, old, "old");
+                write_files(path, old_files, "old");
                 fs::write(path.join("notes"), "").unwrap();
                 let directory = MigrationDirectory { path: path.to_owned(), target };
-                write(&directory.begin_new().unwrap(), new, "new");
+                write_files(&directory.create_new_folder().unwrap(), new_files, "new");
                 directory.seal().unwrap();
                 assert_eq!(directory.finish(0).unwrap(), None);
                 directory.commit().unwrap();
@@ -253,8 +253,8 @@ mod tests {
                 check_is_not_sealed(path, None).expect_err("YAKt must not start");
 
                 let archive = directory.finish(0).unwrap().unwrap();
-                check(path, new, "new");
-                check(&archive, old, "old");
+                assert_file_contents(path, new_files, "new");
+                assert_file_contents(&archive, old_files, "old");
                 assert!(path.join("notes").exists());
                 assert_eq!(guard.exists(), target == MigrationTarget::Yakt);
                 check_is_not_sealed(path, None).unwrap();

@@ -21,26 +21,26 @@ pub enum MigrationStep {
     StartEmpty,
 }
 
-/// Decides for the voter `local`. `peers` has all other voters, by id.
-pub fn next_step(local: &VoterReport, peers: &[(i32, PeerState)]) -> MigrationStep {
-    if local.stage == MigrationStage::Exported {
-        return after_export(peers);
+/// Decides for the voter `local_report`. `peers` has all other voters, by id.
+pub fn next_step(local_report: &VoterReport, peers: &[(i32, PeerState)]) -> MigrationStep {
+    if local_report.stage == MigrationStage::Exported {
+        return step_after_export(peers);
     }
     // A log that is not sealed was never compared with the selected one.
-    let may_drop_log = local.stage == MigrationStage::Sealed || local.log.is_none();
-    if let Some(step) = follow_selected_voter(local, peers).filter(|_| may_drop_log) {
+    let may_drop_log = local_report.stage == MigrationStage::Sealed || local_report.log.is_none();
+    if let Some(step) = follow_selected_voter(local_report, peers).filter(|_| may_drop_log) {
         return step;
     }
-    let mut reports = vec![local];
-    let mut missing = Vec::new();
+    let mut reports = vec![local_report];
+    let mut wait_reasons = Vec::new();
     for (id, peer) in peers {
-        match report_of(local, *id, peer) {
+        match peer_report(local_report, *id, peer) {
             Ok(report) => reports.push(report),
-            Err(reason) => missing.push(format!("controller {id} {reason}")),
+            Err(reason) => wait_reasons.push(format!("controller {id} {reason}")),
         }
     }
-    if !missing.is_empty() {
-        return MigrationStep::Wait(missing.join("; "));
+    if !wait_reasons.is_empty() {
+        return MigrationStep::Wait(wait_reasons.join("; "));
     }
     // Every committed record is in one of the logs of any majority.
     let with_log = reports.iter().filter(|report| report.log.is_some()).count();
@@ -51,17 +51,22 @@ pub fn next_step(local: &VoterReport, peers: &[(i32, PeerState)]) -> MigrationSt
             reports.len()
         ));
     }
-    if local.stage == MigrationStage::Stopped {
+    if local_report.stage == MigrationStage::Stopped {
         return MigrationStep::Seal;
     }
-    if let Some(unsealed) = reports.iter().find(|report| report.stage == MigrationStage::Stopped) {
+    if let Some(unsealed_report) =
+        reports.iter().find(|report| report.stage == MigrationStage::Stopped)
+    {
         return MigrationStep::Wait(format!(
             "controller {} has not reached all other controllers yet",
-            unsealed.node_id
+            unsealed_report.node_id
         ));
     }
-    let newest = reports.iter().max_by_key(|report| (report.log, Reverse(report.node_id)));
-    match (newest.map(|report| report.node_id).filter(|id| *id != local.node_id), local.target) {
+    let newest_report = reports.iter().max_by_key(|report| (report.log, Reverse(report.node_id)));
+    match (
+        newest_report.map(|report| report.node_id).filter(|id| *id != local_report.node_id),
+        local_report.target,
+    ) {
         (Some(id), _) => {
             MigrationStep::Wait(format!("controller {id} has the newest log, and converts it"))
         }
@@ -71,7 +76,7 @@ pub fn next_step(local: &VoterReport, peers: &[(i32, PeerState)]) -> MigrationSt
 }
 
 /// The export is needed until all other voters run with it.
-fn after_export(peers: &[(i32, PeerState)]) -> MigrationStep {
+fn step_after_export(peers: &[(i32, PeerState)]) -> MigrationStep {
     match peers.iter().find(|(_, peer)| *peer != PeerState::Kafka) {
         Some((id, _)) => MigrationStep::Wait(format!("controller {id} has not started Kafka yet")),
         None => MigrationStep::InstallOwnLog,
@@ -79,23 +84,27 @@ fn after_export(peers: &[(i32, PeerState)]) -> MigrationStep {
 }
 
 /// The step of a voter whose log is not needed, if the selected one is converted already.
-fn follow_selected_voter(local: &VoterReport, peers: &[(i32, PeerState)]) -> Option<MigrationStep> {
+fn follow_selected_voter(
+    local_report: &VoterReport,
+    peers: &[(i32, PeerState)],
+) -> Option<MigrationStep> {
     let count = |state: PeerState| peers.iter().filter(|(_, peer)| *peer == state).count();
-    if local.target == MigrationTarget::Yakt {
+    if local_report.target == MigrationTarget::Yakt {
         return (count(PeerState::Yakt { has_log: true }) > 0).then_some(MigrationStep::StartEmpty);
     }
     let has_exported = |(id, peer): &&(i32, PeerState)| {
-        report_of(local, *id, peer).is_ok_and(|report| report.stage == MigrationStage::Exported)
+        peer_report(local_report, *id, peer)
+            .is_ok_and(|report| report.stage == MigrationStage::Exported)
     };
     if let Some((id, _)) = peers.iter().find(has_exported) {
         return Some(MigrationStep::Download(*id));
     }
-    (count(PeerState::Kafka) > local.voters.len() / 2).then_some(MigrationStep::StartEmpty)
+    (count(PeerState::Kafka) > local_report.voters.len() / 2).then_some(MigrationStep::StartEmpty)
 }
 
 /// The report of a voter that takes part in the same migration; else the rest of a sentence that begins with its name.
-fn report_of<'a>(
-    local: &VoterReport,
+fn peer_report<'a>(
+    local_report: &VoterReport,
     id: i32,
     peer: &'a PeerState,
 ) -> Result<&'a VoterReport, String> {
@@ -107,11 +116,11 @@ fn report_of<'a>(
     };
     if report.node_id != id {
         Err(format!("has the same address as node {}", report.node_id))
-    } else if report.cluster_id != local.cluster_id {
+    } else if report.cluster_id != local_report.cluster_id {
         Err(format!("belongs to cluster {}", report.cluster_id))
-    } else if report.voters != local.voters {
+    } else if report.voters != local_report.voters {
         Err("has other controller.quorum.voters".to_owned())
-    } else if report.target != local.target {
+    } else if report.target != local_report.target {
         Err(format!("migrates to {}", report.target))
     } else {
         Ok(report)

@@ -86,7 +86,7 @@ impl ReportServer {
                 let mut stream = server.security.accept(socket);
                 connections.spawn(async move {
                     while let Ok(Ok(())) =
-                        timeout(REQUEST_TIMEOUT, server.exchange(&mut stream)).await
+                        timeout(REQUEST_TIMEOUT, server.serve_request(&mut stream)).await
                     {
                     }
                 });
@@ -94,13 +94,13 @@ impl ReportServer {
         }
     }
 
-    async fn exchange(&self, stream: &mut ConnectionStream) -> Result<()> {
+    async fn serve_request(&self, stream: &mut ConnectionStream) -> Result<()> {
         let length = stream.read_u32().await? as usize;
         ensure!(length <= REQUEST_BYTES_MAX, "a request of {length} bytes");
         let mut frame = vec![0; length];
         stream.read_exact(&mut frame).await?;
         let (correlation_id, request) = parse_request(frame.into())?;
-        let field = match self.authorize(stream).and_then(|()| self.handle_request(&request)) {
+        let field = match self.authorize_peer(stream).and_then(|()| self.handle_request(&request)) {
             Ok(result) => (TAG, result.into()),
             Err(error) => (ERROR_TAG, format!("{error:#}").into()),
         };
@@ -113,7 +113,7 @@ impl ReportServer {
     }
 
     /// The log has credentials, and no ACL can be read while the controllers are stopped.
-    fn authorize(&self, stream: &ConnectionStream) -> Result<()> {
+    fn authorize_peer(&self, stream: &ConnectionStream) -> Result<()> {
         let principal = match &self.security.tls {
             Some(tls) => tls.principal(stream.certificates()).map_err(anyhow::Error::msg)?,
             None => "User:ANONYMOUS".to_owned(),
@@ -138,7 +138,7 @@ impl ReportServer {
                 Ok(serde_json::to_vec(&files)?)
             }
             MigrationRequest::ReadFile { name, position } => {
-                let mut file = File::open(file_in(&self.exported, name)?)?;
+                let mut file = File::open(checked_file_path(&self.exported, name)?)?;
                 file.seek(SeekFrom::Start(*position))?;
                 let mut chunk = Vec::new();
                 file.take(CHUNK_BYTES_MAX).read_to_end(&mut chunk)?;
@@ -158,7 +158,7 @@ fn parse_request(mut frame: Bytes) -> Result<(i32, MigrationRequest)> {
 }
 
 /// The path of a file directly in this folder.
-fn file_in(folder: &Path, name: &str) -> Result<PathBuf> {
+fn checked_file_path(folder: &Path, name: &str) -> Result<PathBuf> {
     ensure!(
         Path::new(name).file_name().is_some_and(|file_name| file_name == name),
         "{name} is no file name"
@@ -166,7 +166,7 @@ fn file_in(folder: &Path, name: &str) -> Result<PathBuf> {
     Ok(folder.join(name))
 }
 
-async fn send(
+async fn send_migration_request(
     peer: &mut ControllerConnection,
     migration_request: &MigrationRequest,
 ) -> Result<ApiVersionsResponse> {
@@ -186,7 +186,7 @@ async fn send(
 pub async fn ask_peer(security: &ConnectionSecurity, address: &HostAndPort) -> PeerState {
     let probe = async {
         let mut peer = ControllerConnection::open(security, address).await?;
-        let response = send(&mut peer, &MigrationRequest::Report).await?;
+        let response = send_migration_request(&mut peer, &MigrationRequest::Report).await?;
         // YAKt's elections do not use Kafka's requests.
         let has_vote = response.api_keys.iter().any(|api| api.api_key == ApiKey::Vote as i16);
         anyhow::Ok(match response.unknown_tagged_fields.get(&TAG) {
@@ -206,13 +206,13 @@ pub async fn download(
 ) -> Result<()> {
     let mut peer = ControllerConnection::open(security, address).await?;
     let mut fetch = async |request: MigrationRequest| {
-        let mut response = send(&mut peer, &request).await?;
+        let mut response = send_migration_request(&mut peer, &request).await?;
         response.unknown_tagged_fields.remove(&TAG).context("it does not migrate any more")
     };
     let files: Vec<(String, u64)> =
         serde_json::from_slice(&fetch(MigrationRequest::ListFiles).await?)?;
     for (name, size) in files {
-        let path = file_in(folder, &name)?;
+        let path = checked_file_path(folder, &name)?;
         let context = || format!("cannot write {}", path.display());
         let mut file = File::create(&path).with_context(context)?;
         let mut position = 0;
@@ -232,7 +232,7 @@ mod tests {
     use super::*;
 
     /// A server on a free port, with the folder `exported` in this directory.
-    async fn server(settings: Settings, directory: &Path) -> HostAndPort {
+    async fn start_server(settings: Settings, directory: &Path) -> HostAndPort {
         let report = VoterReport {
             cluster_id: "c".to_owned(),
             node_id: 1,
@@ -261,14 +261,15 @@ mod tests {
         fs::write(from.path().join("exported/0.log"), &content).unwrap();
         fs::write(from.path().join("other"), "x").unwrap();
         let security = ConnectionSecurity::none();
-        let address = server(Settings::default(), from.path()).await;
+        let address = start_server(Settings::default(), from.path()).await;
         assert!(matches!(ask_peer(&security, &address).await, PeerState::Migrating(_)));
         download(&security, &address, to.path()).await.unwrap();
         assert!(fs::read(to.path().join("0.log")).unwrap() == content);
 
         let mut peer = ControllerConnection::open(&security, &address).await.unwrap();
-        let outside = MigrationRequest::ReadFile { name: "../other".to_owned(), position: 0 };
-        let error = send(&mut peer, &outside).await.unwrap_err();
+        let escaping_request =
+            MigrationRequest::ReadFile { name: "../other".to_owned(), position: 0 };
+        let error = send_migration_request(&mut peer, &escaping_request).await.unwrap_err();
         assert_eq!(error.to_string(), "../other is no file name");
         peer.send(&ApiVersionsRequest::default(), VERSION).await.expect_err("a broker's request");
     }
@@ -277,7 +278,7 @@ mod tests {
     async fn authorizer_restricts_access_to_super_users() {
         let root = tempfile::tempdir().unwrap();
         let settings = Settings { authorizer_is_set: true, ..Settings::default() };
-        let address = server(settings, root.path()).await;
+        let address = start_server(settings, root.path()).await;
         let expected = PeerState::Unknown("User:ANONYMOUS is not in its super.users".to_owned());
         assert_eq!(ask_peer(&ConnectionSecurity::none(), &address).await, expected);
     }

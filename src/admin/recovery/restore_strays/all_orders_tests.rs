@@ -50,14 +50,19 @@ enum Step {
 struct ModelBroker {
     is_running: bool,
     is_clean: bool,
-    served: Option<usize>,
-    deleted: Option<usize>,
+    served_records: Option<usize>,
+    deleted_records: Option<usize>,
     strays: Vec<usize>,
 }
 
 impl ModelBroker {
-    fn records(&self) -> usize {
-        self.served.into_iter().chain(self.deleted).chain(self.strays.clone()).max().unwrap_or(0)
+    fn record_count(&self) -> usize {
+        self.served_records
+            .into_iter()
+            .chain(self.deleted_records)
+            .chain(self.strays.clone())
+            .max()
+            .unwrap_or(0)
     }
 }
 
@@ -89,9 +94,12 @@ impl ModelCluster {
     /// A topic with a replica on each broker, with half of its records.
     fn new(controller: TestCluster, replicas: i32) -> Self {
         let ids: Vec<_> = (1..=replicas).collect();
-        let controller = controller.brokers(replicas).topic("t", &[&ids]);
-        let broker =
-            ModelBroker { is_running: true, served: Some(RECORDS / 2), ..ModelBroker::default() };
+        let controller = controller.with_brokers(replicas).with_topic("t", &[&ids]);
+        let broker = ModelBroker {
+            is_running: true,
+            served_records: Some(RECORDS / 2),
+            ..ModelBroker::default()
+        };
         let brokers = ids.iter().map(|id| (*id, broker.clone())).collect();
         Self {
             controller,
@@ -103,11 +111,13 @@ impl ModelCluster {
     }
 
     /// Running brokers get the other records, and the topic is deleted.
-    fn delete(mut self) -> Self {
+    fn delete_topic(mut self) -> Self {
         for broker in self.brokers.values_mut().filter(|broker| broker.is_running) {
-            (broker.served, broker.deleted) = (None, Some(RECORDS));
+            (broker.served_records, broker.deleted_records) = (None, Some(RECORDS));
         }
-        self.change(|cluster| cluster.write([RemoveTopicRecord { topic_id: topic_id("t") }]));
+        self.change_metadata(|cluster| {
+            cluster.write_records([RemoveTopicRecord { topic_id: topic_id("t") }])
+        });
         self
     }
 
@@ -119,14 +129,14 @@ impl ModelCluster {
         self.controller.image.partition(topic_id("t"), 0).map(|partition| partition.to_owned())
     }
 
-    fn most_records(&self) -> usize {
-        self.brokers.values().map(ModelBroker::records).max().unwrap()
+    fn max_record_count(&self) -> usize {
+        self.brokers.values().map(ModelBroker::record_count).max().unwrap()
     }
 
-    fn change(&mut self, write: impl FnOnce(&mut TestCluster)) {
-        let before = self.controller.image.clone();
+    fn change_metadata(&mut self, write: impl FnOnce(&mut TestCluster)) {
+        let image_before = self.controller.image.clone();
         write(&mut self.controller);
-        self.history.observe(&before, &self.controller.image);
+        self.history.observe(&image_before, &self.controller.image);
     }
 
     fn change_broker(
@@ -134,19 +144,21 @@ impl ModelCluster {
         id: i32,
         plan: impl FnOnce(&TestCluster, &BrokerRegistration) -> BrokerChangePlan,
     ) {
-        self.change(|cluster| {
+        self.change_metadata(|cluster| {
             let plan = plan(cluster, cluster.image.broker(BrokerId(id)).unwrap());
-            let decision = broker_changes::add_plan(Decision::answer(()), &cluster.ctx(0), plan);
-            cluster.apply(decision);
+            let decision =
+                broker_changes::add_plan(Decision::answer(()), &cluster.decision_context(0), plan);
+            cluster.apply_decision(decision);
         });
     }
 
-    fn send(&mut self, request: RestoreTopic) -> Result<Vec<PartitionIndex>> {
-        let decision = YaktRequest::RestoreTopic(request).decide(&self.controller.ctx(0))?;
+    fn send_restore_request(&mut self, request: RestoreTopic) -> Result<Vec<PartitionIndex>> {
+        let decision =
+            YaktRequest::RestoreTopic(request).decide(&self.controller.decision_context(0))?;
         let YaktResponse::RestoredTopic { partitions } = decision.response.clone() else {
             panic!()
         };
-        self.change(|cluster| drop(cluster.apply(decision)));
+        self.change_metadata(|cluster| drop(cluster.apply_decision(decision)));
         Ok(partitions)
     }
 
@@ -162,11 +174,11 @@ impl ModelCluster {
         }
     }
 
-    fn run(&mut self, step: Step) {
+    fn run_step(&mut self, step: Step) {
         self.steps.push(step);
         match step {
-            Step::Restore => drop(self.restore()),
-            Step::Strays(id) => drop(self.strays(id, false)),
+            Step::Restore => drop(self.run_restore_command()),
+            Step::Strays(id) => drop(self.run_strays_command(id, false)),
             Step::Stop(id) => {
                 self.change_broker(id, |_, broker| BrokerChangePlan::shut_down(broker));
                 self.stop_broker(id, true);
@@ -175,16 +187,16 @@ impl ModelCluster {
             Step::PowerLoss(id) => {
                 self.has_lost_power = true;
                 let broker = self.broker(id);
-                broker.deleted = broker.deleted.map(|count| count - 2);
+                broker.deleted_records = broker.deleted_records.map(|count| count - 2);
                 self.stop_broker(id, false);
             }
-            Step::Start(id) => self.start(id),
+            Step::Start(id) => self.start_broker(id),
             Step::Wait => {
                 self.controller.advance_ms(LONG_MS);
                 self.brokers
                     .values_mut()
                     .filter(|broker| broker.is_running)
-                    .for_each(|broker| broker.deleted = None);
+                    .for_each(|broker| broker.deleted_records = None);
             }
         }
         self.replicate();
@@ -196,7 +208,7 @@ impl ModelCluster {
         (broker.is_running, broker.is_clean) = (false, is_clean);
     }
 
-    fn start(&mut self, id: i32) {
+    fn start_broker(&mut self, id: i32) {
         let is_clean = self.broker(id).is_clean;
         self.change_broker(id, |cluster, broker| {
             let broker_epoch = cluster.image.end_offset();
@@ -207,7 +219,7 @@ impl ModelCluster {
                 in_controlled_shutdown: false,
                 ..broker.to_record()
             };
-            BrokerChangePlan::restart(&cluster.ctx(0), record, is_clean)
+            BrokerChangePlan::restart(&cluster.decision_context(0), record, is_clean)
         });
         self.change_broker(id, |_, broker| BrokerChangePlan::unfence(broker));
         let is_assigned =
@@ -215,37 +227,47 @@ impl ModelCluster {
         let broker = self.broker(id);
         (broker.is_running, broker.is_clean) = (true, false);
         if !is_assigned {
-            broker.strays.extend(broker.served.take());
+            broker.strays.extend(broker.served_records.take());
         }
     }
 
     /// Elections, and replication from the leader.
     fn replicate(&mut self) {
-        self.change(|cluster| {
-            let decision =
-                periodic_tasks::elect_unclean(&cluster.ctx(0), PartitionCursor::default());
-            cluster.apply(decision);
+        self.change_metadata(|cluster| {
+            let decision = periodic_tasks::elect_unclean(
+                &cluster.decision_context(0),
+                PartitionCursor::default(),
+            );
+            cluster.apply_decision(decision);
         });
         let Some(partition) = self.partition() else { return };
-        let running =
+        let running_replicas =
             partition.replicas.iter().copied().filter(|id| self.brokers[&id.0].is_running);
-        let running: Vec<_> = running.collect();
-        for id in &running {
-            self.broker(id.0).served.get_or_insert(0);
+        let running_replicas: Vec<_> = running_replicas.collect();
+        for id in &running_replicas {
+            self.broker(id.0).served_records.get_or_insert(0);
         }
         let Some(leader) = partition.leader else { return };
-        let records = self.broker(leader.0).served.unwrap();
-        assert_eq!(records, self.most_records(), "the leader lacks records after {:?}", self.steps);
-        for id in &running {
-            self.broker(id.0).served = Some(records);
+        let records = self.broker(leader.0).served_records.unwrap();
+        assert_eq!(
+            records,
+            self.max_record_count(),
+            "the leader lacks records after {:?}",
+            self.steps
+        );
+        for id in &running_replicas {
+            self.broker(id.0).served_records = Some(records);
         }
-        self.change(|cluster| {
+        self.change_metadata(|cluster| {
             let topic = cluster.image.topic(topic_id("t")).unwrap();
-            let record =
-                LeaderEligibility::of(&cluster.ctx(0)).change(topic, &partition, |change| {
-                    (change.isr, change.recovering) = (running.into(), false);
-                });
-            cluster.write(record);
+            let record = LeaderEligibility::of(&cluster.decision_context(0)).change(
+                topic,
+                &partition,
+                |change| {
+                    (change.isr, change.recovering) = (running_replicas.into(), false);
+                },
+            );
+            cluster.write_records(record);
         });
     }
 
@@ -264,10 +286,10 @@ impl ModelCluster {
     }
 
     /// `yakt restore --topic t --yes`.
-    fn restore(&mut self) -> RestorePlan {
+    fn run_restore_command(&mut self) -> RestorePlan {
         let plan = self.restore_plan();
         for request in plan.topics.clone() {
-            self.send(request).unwrap();
+            self.send_restore_request(request).unwrap();
         }
         let has_next_step = !plan.to_save.is_empty() || !plan.obstacles.is_empty();
         assert!(self.partition().is_some() || has_next_step, "no next step after {:?}", self.steps);
@@ -275,7 +297,7 @@ impl ModelCluster {
     }
 
     /// `yakt strays --topic t`, and its confirmation.
-    fn strays(&mut self, id: i32, is_unclean_accepted: bool) -> Vec<FoundStray> {
+    fn run_strays_command(&mut self, id: i32, is_unclean_accepted: bool) -> Vec<FoundStray> {
         // Renames are synced, which takes long on a disk.
         let root = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
         write_directories(root.path(), id, self.broker(id));
@@ -298,47 +320,56 @@ impl ModelCluster {
             now,
             delay_in_file: None,
         };
-        let strays = planner.find().unwrap();
-        let problems =
-            execute(&strays, &disks, &history, async |request| self.send(request)).now_or_never();
+        let strays = planner.find_strays().unwrap();
+        let problems = execute_plan(&strays, &disks, &history, async |request| {
+            self.send_restore_request(request)
+        })
+        .now_or_never();
         assert_eq!(problems, Some(Vec::new()), "{:?}", self.steps);
         read_directories(root.path(), self.broker(id));
         strays
     }
 
     /// Does what the commands say, starts all brokers, and checks the records.
-    fn follow_messages(mut self) {
-        let expected = self.most_records();
+    fn follow_command_instructions(mut self) {
+        let expected = self.max_record_count();
         let mut to_visit: BTreeSet<_> = self
-            .restore()
+            .run_restore_command()
             .to_save
             .iter()
-            .flat_map(|records| &records.running | &records.stopped)
+            .flat_map(|records| &records.running_brokers | &records.stopped_brokers)
             .collect();
-        let mut compared = BTreeSet::new();
+        let mut compared_brokers = BTreeSet::new();
         while let Some(BrokerId(id)) = to_visit.pop_first().filter(|_| self.partition().is_none()) {
-            compared.insert(BrokerId(id));
+            compared_brokers.insert(BrokerId(id));
             if self.broker(id).is_running {
-                self.run(Step::Stop(id));
+                self.run_step(Step::Stop(id));
             }
             self.steps.push(Step::Strays(id));
-            let strays = self.strays(id, false);
+            let strays = self.run_strays_command(id, false);
             for stray in &strays {
-                if let StrayState::Incomplete { others, .. } = &stray.state {
-                    to_visit.extend(others.iter().filter(|id| !compared.contains(*id)));
+                if let StrayState::Incomplete { others: other_brokers, .. } = &stray.state {
+                    to_visit
+                        .extend(other_brokers.iter().filter(|id| !compared_brokers.contains(*id)));
                 }
             }
             // The manual says to try the other replicas if this one has nothing.
             if strays.is_empty() {
                 to_visit.extend(
-                    self.brokers.keys().map(|id| BrokerId(*id)).filter(|id| !compared.contains(id)),
+                    self.brokers
+                        .keys()
+                        .map(|id| BrokerId(*id))
+                        .filter(|id| !compared_brokers.contains(id)),
                 );
             }
         }
         if self.partition().is_none() && expected > 0 {
-            let longest = compared.iter().max_by_key(|id| self.brokers[&id.0].records());
-            self.strays(
-                longest.unwrap_or_else(|| panic!("no broker is named after {:?}", self.steps)).0,
+            let longest_replica =
+                compared_brokers.iter().max_by_key(|id| self.brokers[&id.0].record_count());
+            self.run_strays_command(
+                longest_replica
+                    .unwrap_or_else(|| panic!("no broker is named after {:?}", self.steps))
+                    .0,
                 true,
             );
         }
@@ -349,18 +380,18 @@ impl ModelCluster {
             .filter(|(_, broker)| !broker.is_running)
             .map(|(id, _)| id)
         {
-            self.run(Step::Start(id));
+            self.run_step(Step::Start(id));
         }
-        self.run(Step::Wait);
+        self.run_step(Step::Wait);
         if expected > 0 {
             let leader = self.partition().and_then(|partition| partition.leader);
-            let records = leader.and_then(|id| self.brokers[&id.0].served);
+            let records = leader.and_then(|id| self.brokers[&id.0].served_records);
             assert_eq!(records, Some(expected), "{:?}", self.steps);
         }
     }
 
     /// All that later steps depend on.
-    fn key(&self) -> String {
+    fn state_key(&self) -> String {
         let image = &self.controller.image;
         if let Some(Partition { replicas, isr, elr, last_known_elr, leader, .. }) = self.partition()
         {
@@ -370,12 +401,20 @@ impl ModelCluster {
             );
         }
         let topic = self.history.get(topic_id("t")).unwrap();
-        let remaining =
+        let remaining_replicas =
             RemainingReplicas::new(topic, &self.history, image, self.controller.now, None);
-        let known = image.brokers().map(|broker| {
-            (discriminant(&remaining.files(broker.id)), remaining.has_restarted(broker.id))
+        let broker_states = image.brokers().map(|broker| {
+            (
+                discriminant(&remaining_replicas.replica_files(broker.id)),
+                remaining_replicas.has_restarted(broker.id),
+            )
         });
-        format!("{:?} {:?} {}", self.brokers, known.collect::<Vec<_>>(), self.has_lost_power)
+        format!(
+            "{:?} {:?} {}",
+            self.brokers,
+            broker_states.collect::<Vec<_>>(),
+            self.has_lost_power
+        )
     }
 }
 
@@ -387,11 +426,14 @@ fn write_directories(root: &Path, id: i32, broker: &ModelBroker) {
     if broker.is_clean {
         fs::write(root.join(".kafka_cleanshutdown"), "").unwrap();
     }
-    let strays =
-        broker.strays.iter().enumerate().map(|(n, count)| (format!("t-0.{n:032}-stray"), *count));
-    let served = broker.served.map(|count| ("t-0".to_owned(), count));
-    let deleted = broker.deleted.map(|count| (format!("t-0.{DIGITS}-delete"), count));
-    for (name, records) in strays.chain(served).chain(deleted) {
+    let strays = broker
+        .strays
+        .iter()
+        .enumerate()
+        .map(|(stray_index, count)| (format!("t-0.{stray_index:032}-stray"), *count));
+    let served_dir = broker.served_records.map(|count| ("t-0".to_owned(), count));
+    let deleted_dir = broker.deleted_records.map(|count| (format!("t-0.{DIGITS}-delete"), count));
+    for (name, records) in strays.chain(served_dir).chain(deleted_dir) {
         let directory = root.join(name);
         fs::create_dir(&directory).unwrap();
         let metadata = format!("version: 0\ntopic_id: {}", base64(topic_id("t")));
@@ -401,7 +443,7 @@ fn write_directories(root: &Path, id: i32, broker: &ModelBroker) {
 }
 
 fn read_directories(root: &Path, broker: &mut ModelBroker) {
-    (broker.served, broker.deleted, broker.strays) = (None, None, Vec::new());
+    (broker.served_records, broker.deleted_records, broker.strays) = (None, None, Vec::new());
     for path in fs::read_dir(root)
         .unwrap()
         .map(|entry| entry.unwrap().path())
@@ -409,37 +451,37 @@ fn read_directories(root: &Path, broker: &mut ModelBroker) {
     {
         let records = fs::read(path.join("00000000000000000000.log")).unwrap().len();
         match path.to_str().unwrap().rsplit('-').next().unwrap() {
-            "delete" => broker.deleted = Some(records),
+            "delete" => broker.deleted_records = Some(records),
             "stray" => broker.strays.push(records),
-            _ => broker.served = Some(records),
+            _ => broker.served_records = Some(records),
         }
     }
     broker.strays.sort_unstable();
 }
 
 /// Visits all states that up to `steps_max` steps lead to, and returns whether there are no others.
-fn explore(cluster: ModelCluster, steps_max: usize) -> bool {
+fn explore_states(cluster: ModelCluster, steps_max: usize) -> bool {
     let broker_steps = |id| {
         [Step::Strays(id), Step::Stop(id), Step::Kill(id), Step::PowerLoss(id), Step::Start(id)]
     };
     let steps =
         cluster.brokers.keys().copied().flat_map(broker_steps).chain([Step::Restore, Step::Wait]);
     let steps: Vec<_> = steps.collect();
-    let mut seen = BTreeSet::from([cluster.key()]);
+    let mut seen_states = BTreeSet::from([cluster.state_key()]);
     let mut is_exhausted = true;
     let mut queue = VecDeque::from([(cluster, 0)]);
     while let Some((cluster, depth)) = queue.pop_front() {
         is_exhausted &= depth < steps_max;
         for step in steps.iter().filter(|step| depth < steps_max && cluster.is_possible(**step)) {
-            let mut next = cluster.clone();
-            next.run(*step);
-            if seen.insert(next.key()) {
-                queue.push_back((next, depth + 1));
+            let mut next_cluster = cluster.clone();
+            next_cluster.run_step(*step);
+            if seen_states.insert(next_cluster.state_key()) {
+                queue.push_back((next_cluster, depth + 1));
             }
         }
-        cluster.follow_messages();
+        cluster.follow_command_instructions();
     }
-    println!("{} states; no others: {is_exhausted}", seen.len());
+    println!("{} states; no others: {is_exhausted}", seen_states.len());
     is_exhausted
 }
 
@@ -448,49 +490,55 @@ fn steps_max() -> usize {
     std::env::var("YAKT_RESTORE_STEPS").ok().and_then(|value| value.parse().ok()).unwrap_or(4)
 }
 
-fn with_elr() -> TestCluster {
-    TestCluster::new().config(ConfigResource::cluster(), MIN_INSYNC_REPLICAS, "2")
+fn cluster_with_elr() -> TestCluster {
+    TestCluster::new().with_config(ConfigResource::cluster(), MIN_INSYNC_REPLICAS, "2")
 }
 
-fn without_elr() -> TestCluster {
+fn cluster_without_elr() -> TestCluster {
     TestCluster::at_version(features::METADATA_VERSION_MIN)
 }
 
 /// The cluster after a deletion that follows these steps.
-fn deleted_after(controller: TestCluster, replicas: i32, steps: &[Step]) -> ModelCluster {
+fn cluster_after_deletion(controller: TestCluster, replicas: i32, steps: &[Step]) -> ModelCluster {
     let mut cluster = ModelCluster::new(controller, replicas);
-    steps.iter().for_each(|step| cluster.run(*step));
-    cluster.delete()
+    steps.iter().for_each(|step| cluster.run_step(*step));
+    cluster.delete_topic()
 }
 
 #[test]
 fn one_replica_keeps_its_records_in_every_order() {
-    for controller in [with_elr, without_elr] {
-        for before in [&[][..], &[Step::Stop(1)], &[Step::Kill(1)]] {
-            assert!(explore(deleted_after(controller(), 1, before), usize::MAX));
+    for controller in [cluster_with_elr, cluster_without_elr] {
+        for steps_before in [&[][..], &[Step::Stop(1)], &[Step::Kill(1)]] {
+            assert!(explore_states(
+                cluster_after_deletion(controller(), 1, steps_before),
+                usize::MAX
+            ));
         }
     }
 }
 
 #[test]
 fn three_replicas_keep_their_records_in_every_order() {
-    explore(deleted_after(with_elr(), 3, &[]), steps_max());
+    explore_states(cluster_after_deletion(cluster_with_elr(), 3, &[]), steps_max());
 }
 
 #[test]
 fn offline_replica_does_not_replace_longer_ones() {
-    explore(deleted_after(without_elr(), 3, &[Step::Stop(1)]), steps_max());
+    explore_states(cluster_after_deletion(cluster_without_elr(), 3, &[Step::Stop(1)]), steps_max());
 }
 
 #[test]
 fn offline_replicas_keep_records_in_every_order() {
-    let before = [Step::Stop(1), Step::Kill(2), Step::Stop(3)];
-    explore(deleted_after(with_elr(), 3, &before), steps_max());
+    let steps_before = [Step::Stop(1), Step::Kill(2), Step::Stop(3)];
+    explore_states(cluster_after_deletion(cluster_with_elr(), 3, &steps_before), steps_max());
 }
 
 #[test]
 fn two_replicas_keep_records_with_unclean_elections() {
-    let controller =
-        with_elr().config(ConfigResource::cluster(), UNCLEAN_LEADER_ELECTION_ENABLE, "true");
-    assert!(explore(deleted_after(controller, 2, &[]), usize::MAX));
+    let controller = cluster_with_elr().with_config(
+        ConfigResource::cluster(),
+        UNCLEAN_LEADER_ELECTION_ENABLE,
+        "true",
+    );
+    assert!(explore_states(cluster_after_deletion(controller, 2, &[]), usize::MAX));
 }

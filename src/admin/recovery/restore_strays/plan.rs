@@ -38,7 +38,7 @@ pub struct StrayOptions {
 }
 
 impl StrayOptions {
-    pub(super) fn covers(&self, name: &str, id: TopicId) -> bool {
+    pub(super) fn includes_topic(&self, name: &str, id: TopicId) -> bool {
         self.topics.is_empty() || is_selected(&self.topics, name, id)
     }
 }
@@ -115,18 +115,18 @@ pub(super) struct StrayPlanner<'a> {
 
 impl<'a> StrayPlanner<'a> {
     /// The stray replicas, by topic and partition.
-    pub(super) fn find(&self) -> Result<Vec<FoundStray>> {
-        let strays = self.strays()?;
+    pub(super) fn find_strays(&self) -> Result<Vec<FoundStray>> {
+        let strays = self.selected_strays()?;
         // The deleted topics that have records here, by name.
         let mut with_records = BTreeMap::<&str, BTreeSet<TopicId>>::new();
-        for stray in strays.iter().filter(|stray| self.state(stray) == StrayState::Gone) {
+        for stray in strays.iter().filter(|stray| self.stray_state(stray) == StrayState::Gone) {
             let ids = with_records.entry(&stray.name).or_default();
             ids.extend((stray.bytes > 0).then_some(stray.topic_id));
         }
-        let mut planned = Vec::new();
+        let mut planned_strays = Vec::new();
         for topic_strays in strays.chunk_by(|a, b| (&a.name, a.topic_id) == (&b.name, b.topic_id)) {
             let StrayReplica { name, topic_id, .. } = &topic_strays[0];
-            let remaining = self.remaining(*topic_id);
+            let remaining_replicas = self.remaining_replicas(*topic_id);
             let name_conflict = with_records.get(&**name).and_then(|ids| match ids.len() {
                 0 => None,
                 _ if !ids.contains(topic_id) => Some(StrayState::Superseded),
@@ -135,7 +135,7 @@ impl<'a> StrayPlanner<'a> {
             });
             for partition_strays in topic_strays.chunk_by(|a, b| a.index == b.index) {
                 for (rank, replica) in partition_strays.iter().enumerate() {
-                    let state = match (self.state(replica), &name_conflict) {
+                    let state = match (self.stray_state(replica), &name_conflict) {
                         (StrayState::Gone, Some(conflict)) => conflict.clone(),
                         (StrayState::Known | StrayState::Gone, _) if rank > 0 => {
                             StrayState::Superseded
@@ -152,29 +152,29 @@ impl<'a> StrayPlanner<'a> {
                         is_in_history: false,
                         partition,
                     };
-                    if let Some(remaining) =
-                        remaining.as_ref().filter(|_| stray.state == StrayState::Gone)
+                    if let Some(remaining_replicas) =
+                        remaining_replicas.as_ref().filter(|_| stray.state == StrayState::Gone)
                     {
-                        self.add_history(&mut stray, remaining, partition_strays.len())?;
+                        self.add_history(&mut stray, remaining_replicas, partition_strays.len())?;
                     }
-                    planned.push(stray);
+                    planned_strays.push(stray);
                 }
             }
         }
-        planned.retain(|stray| self.is_listed(stray));
+        planned_strays.retain(|stray| self.is_listed(stray));
         if self.options.is_separate {
-            name_new_topics(&mut planned, self.broker(), self.image)?;
-            for stray in planned.iter_mut().filter(|stray| stray.new_topic.is_some()) {
+            name_new_topics(&mut planned_strays, self.broker(), self.image)?;
+            for stray in planned_strays.iter_mut().filter(|stray| stray.new_topic.is_some()) {
                 stray.partition = Some(self.single_replica_partition(&stray.replica));
             }
         }
-        Ok(planned)
+        Ok(planned_strays)
     }
 
     /// What the restored topics lack afterwards, one sentence each.
-    pub(super) fn next_steps(&self, planned: &[FoundStray]) -> Vec<String> {
+    pub(super) fn next_steps(&self, planned_strays: &[FoundStray]) -> Vec<String> {
         let mut topics = BTreeMap::<_, BTreeMap<_, _>>::new();
-        for stray in planned.iter().filter(|stray| stray.state == StrayState::Gone) {
+        for stray in planned_strays.iter().filter(|stray| stray.state == StrayState::Gone) {
             let partitions =
                 topics.entry((&stray.replica.name, stray.replica.topic_id)).or_default();
             partitions.extend(
@@ -182,14 +182,14 @@ impl<'a> StrayPlanner<'a> {
             );
         }
         let mut steps = Vec::new();
-        for ((name, id), restored) in topics {
-            let Some(remaining) = self.remaining(id) else {
+        for ((name, id), restored_strays) in topics {
+            let Some(remaining_replicas) = self.remaining_replicas(id) else {
                 steps.push(format!("{name} has replicas on this broker only: add others with kafka-reassign-partitions."));
                 continue;
             };
-            let partitions = || remaining.topic.partitions.values();
+            let partitions = || remaining_replicas.topic.partitions.values();
             let has_fewer = |partition: &Partition| {
-                restored.get(&partition.index).is_some_and(|count| {
+                restored_strays.get(&partition.index).is_some_and(|count| {
                     count + partition.removing.len() < partition.replicas.len()
                 })
             };
@@ -200,22 +200,25 @@ impl<'a> StrayPlanner<'a> {
                 ));
             }
             let is_missing = |partition: &&Partition| {
-                !restored.contains_key(&partition.index)
+                !restored_strays.contains_key(&partition.index)
                     && self.image.partition(id, partition.index).is_none()
             };
-            let missing: Vec<_> = partitions().filter(is_missing).collect();
-            if !missing.is_empty() {
-                let others = missing.iter().flat_map(|partition| remaining.holders(partition));
-                let others: BTreeSet<_> = others.filter(|id| *id != self.broker()).collect();
-                let count = many(missing.len(), "partition");
-                let empty = format!("`yakt restore --topic {name} --empty`");
-                steps.push(if others.is_empty() {
-format!("{name} still lacks {count}, whose records no broker has. Add them with {empty}.")
+            let missing_partitions: Vec<_> = partitions().filter(is_missing).collect();
+            if !missing_partitions.is_empty() {
+                let other_brokers = missing_partitions
+                    .iter()
+                    .flat_map(|partition| remaining_replicas.brokers_with_records(partition));
+                let other_brokers: BTreeSet<_> =
+                    other_brokers.filter(|id| *id != self.broker()).collect();
+                let count = many(missing_partitions.len(), "partition");
+                let empty_restore_command = format!("`yakt restore --topic {name} --empty`");
+                steps.push(if other_brokers.is_empty() {
+format!("{name} still lacks {count}, whose records no broker has. Add them with {empty_restore_command}.")
 } else {
 format!(
                         "{name} still lacks {count}. Broker {} may have the records: stop it, and run this command there. \
-                         To go without the records, use {empty}.",
-                        listed(others)
+                         To go without the records, use {empty_restore_command}.",
+                        listed(other_brokers)
                     )
 });
             }
@@ -227,18 +230,19 @@ format!(
         self.disks.owner.node_id
     }
 
-    fn remaining(&self, id: TopicId) -> Option<RemainingReplicas<'a>> {
+    fn remaining_replicas(&self, id: TopicId) -> Option<RemainingReplicas<'a>> {
         let topic = self.history.get(id)?;
         Some(RemainingReplicas::new(topic, self.history, self.image, self.now, self.delay_in_file))
     }
 
     /// The selected replicas that the broker does not serve after its start. Of several for one partition, the one with
     /// the latest records comes first.
-    fn strays(&self) -> Result<Vec<StrayReplica>> {
-        let is_selected = |stray: &&StrayReplica| self.options.covers(&stray.name, stray.topic_id);
+    fn selected_strays(&self) -> Result<Vec<StrayReplica>> {
+        let is_selected =
+            |stray: &&StrayReplica| self.options.includes_topic(&stray.name, stray.topic_id);
         let mut strays: Vec<_> = self.disks.strays.iter().filter(is_selected).cloned().collect();
         for ((name, id), partitions) in &self.disks.topics {
-            for index in partitions.keys().filter(|_| self.options.covers(name, *id)) {
+            for index in partitions.keys().filter(|_| self.options.includes_topic(name, *id)) {
                 let partition = self
                     .image
                     .partition(*id, *index)
@@ -251,14 +255,15 @@ format!(
             }
         }
         strays.sort_by_key(|stray| {
-            let latest = Reverse((stray.bytes > 0, stray.leader_epoch, stray.written, stray.bytes));
-            (stray.name.clone(), stray.topic_id, stray.index, latest)
+            let recency_key =
+                Reverse((stray.bytes > 0, stray.leader_epoch, stray.written, stray.bytes));
+            (stray.name.clone(), stray.topic_id, stray.index, recency_key)
         });
         Ok(strays)
     }
 
     /// The state of a replica by the current metadata.
-    fn state(&self, stray: &StrayReplica) -> StrayState {
+    fn stray_state(&self, stray: &StrayReplica) -> StrayState {
         if stray.topic_id.is_nil() || stray.is_cut {
             return StrayState::Nameless;
         }
@@ -273,11 +278,11 @@ format!(
         if !partition.replicas.contains(&self.broker()) {
             return StrayState::Elsewhere(partition.replicas);
         }
-        let mut others = self.possible_leaders(&stray.name, &partition);
-        others.retain(|id| *id != self.broker());
-        let served = self.disks.topics.get(&(stray.name.clone(), stray.topic_id));
-        match served.and_then(|sizes| sizes.get(&stray.index)) {
-            _ if !others.is_empty() => StrayState::Elsewhere(others),
+        let mut other_brokers = self.possible_leaders(&stray.name, &partition);
+        other_brokers.retain(|id| *id != self.broker());
+        let served_sizes = self.disks.topics.get(&(stray.name.clone(), stray.topic_id));
+        match served_sizes.and_then(|sizes| sizes.get(&stray.index)) {
+            _ if !other_brokers.is_empty() => StrayState::Elsewhere(other_brokers),
             Some(bytes) if *bytes > 0 => StrayState::Superseded,
             _ => StrayState::Known,
         }
@@ -286,14 +291,15 @@ format!(
     /// The replicas that lead the partition, or can be elected without an operator.
     fn possible_leaders(&self, topic: &str, partition: &Partition) -> Vec<BrokerId> {
         let value = |resource| self.image.config_value(&resource, UNCLEAN_LEADER_ELECTION_ENABLE);
-        let unclean =
+        let unclean_config =
             value(ConfigResource::topic(topic)).or_else(|| value(ConfigResource::cluster()));
-        let is_unclean = unclean.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
-        let eligible = [&partition.isr[..], &partition.elr].concat();
-        match (is_unclean, &eligible[..], &partition.last_known_elr[..]) {
+        let is_unclean =
+            unclean_config.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
+        let eligible_replicas = [&partition.isr[..], &partition.elr].concat();
+        match (is_unclean, &eligible_replicas[..], &partition.last_known_elr[..]) {
             (true, _, _) | (_, [], []) => partition.replicas.clone(),
             (_, [], last_leader) => last_leader.to_vec(),
-            _ => eligible,
+            _ => eligible_replicas,
         }
     }
 
@@ -314,35 +320,44 @@ format!(
     fn add_history(
         &self,
         stray: &mut FoundStray,
-        remaining: &RemainingReplicas<'_>,
+        remaining_replicas: &RemainingReplicas<'_>,
         directories: usize,
     ) -> Result<()> {
-        let Some(last) = remaining.topic.partitions.get(&stray.replica.index) else {
+        let Some(last_partition) = remaining_replicas.topic.partitions.get(&stray.replica.index)
+        else {
             return Ok(());
         };
         let broker = self.broker();
         let reasons = [
-            (!was_in_sync(last, broker), "it was not in sync at the deletion"),
+            (!was_in_sync(last_partition, broker), "it was not in sync at the deletion"),
             (stray.replica.is_partly_deleted()?, "the broker has deleted some of its segments"),
             (!self.disks.is_clean_shutdown, "the broker was not shut down cleanly"),
             // It may have lost records in an earlier stop.
-            (remaining.has_restarted(broker), "the broker was restarted after the deletion"),
             (
-                directories > 1 || remaining.files(broker) == ReplicaFiles::Removed,
+                remaining_replicas.has_restarted(broker),
+                "the broker was restarted after the deletion",
+            ),
+            (
+                directories > 1
+                    || remaining_replicas.replica_files(broker) == ReplicaFiles::Removed,
                 "it may be older than the deletion",
             ),
         ];
         let reason = reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason));
-        let mut others = remaining.holders(last);
-        others.retain(|id| *id != broker);
+        let mut other_brokers = remaining_replicas.brokers_with_records(last_partition);
+        other_brokers.retain(|id| *id != broker);
         stray.is_in_history = true;
         stray.partition = match reason {
-            Some(reason) if !others.is_empty() && !self.options.is_unclean_accepted => {
-                stray.state = StrayState::Incomplete { reason, others };
+            Some(reason) if !other_brokers.is_empty() && !self.options.is_unclean_accepted => {
+                stray.state = StrayState::Incomplete { reason, others: other_brokers };
                 None
             }
             _ => {
-                let mut partition = remaining.restored(last, Some(broker), reason.is_none());
+                let mut partition = remaining_replicas.restored_partition(
+                    last_partition,
+                    Some(broker),
+                    reason.is_none(),
+                );
                 partition.leader_epoch = partition.leader_epoch.max(stray.replica.leader_epoch);
                 Some(partition)
             }
@@ -362,7 +377,11 @@ format!(
 }
 
 /// Chooses unused names for the topics of replicas that have no place.
-fn name_new_topics(planned: &mut [FoundStray], broker: BrokerId, image: &Image) -> Result<()> {
+fn name_new_topics(
+    planned_strays: &mut [FoundStray],
+    broker: BrokerId,
+    image: &Image,
+) -> Result<()> {
     let name = |topic: &str, attempt: usize| {
         let suffix = match attempt {
             0 => format!("-stray-{}", broker.0),
@@ -372,12 +391,12 @@ fn name_new_topics(planned: &mut [FoundStray], broker: BrokerId, image: &Image) 
     };
     // The topic and the partition of each replica so far.
     let mut used_names = BTreeMap::new();
-    for stray in planned.iter_mut().filter(|stray| !stray.has_place()) {
+    for stray in planned_strays.iter_mut().filter(|stray| !stray.has_place()) {
         let StrayReplica { name: topic, topic_id, index, .. } = &stray.replica;
         let is_free = |name: &String| {
-            let other = used_names.iter().find(|((taken_name, _), _)| taken_name == name);
+            let name_conflict = used_names.iter().find(|((taken_name, _), _)| taken_name == name);
             image.topic_by_name(name).is_none()
-                && other.is_none_or(|(_, id)| id == topic_id)
+                && name_conflict.is_none_or(|(_, id)| id == topic_id)
                 && !used_names.contains_key(&(name.clone(), *index))
         };
         let free_name = (0..NAMES_MAX).map(|attempt| name(topic, attempt)).find(is_free);

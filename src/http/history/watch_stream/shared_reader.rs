@@ -10,7 +10,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use tokio::sync::{Mutex, watch as watch_channel};
 
-use super::event;
+use super::encode_event;
 use crate::feed::PublishedState;
 use crate::feed::record_origin::LoggedBatch;
 use crate::http::HttpContext;
@@ -18,7 +18,7 @@ use crate::http::history::audit_entry::EntryJson;
 use crate::http::history::change_filter::ChangeFilter;
 use crate::http::history::committed_log::CommittedLog;
 use crate::http::history::previous_values::PreviousValues;
-use crate::http::legacy::endpoints::role;
+use crate::http::legacy::endpoints::quorum_role;
 use crate::ids::Offset;
 use crate::image::Image;
 
@@ -46,7 +46,7 @@ impl From<&PublishedState> for QuorumUpdate {
     fn from(state: &PublishedState) -> Self {
         let quorum = &state.quorum;
         let leader = state.quorum.leader.map(|leader| leader.0);
-        Self { node: quorum.node_id, role: role(state), leader, epoch: quorum.epoch }
+        Self { node: quorum.node_id, role: quorum_role(state), leader, epoch: quorum.epoch }
     }
 }
 
@@ -106,27 +106,27 @@ impl SharedLogReader {
         context: HttpContext,
         update_sender: watch_channel::Sender<Arc<WatchUpdate>>,
     ) {
-        let mut published = context.published.clone();
+        let mut published_state = context.published.clone();
         // Includes commits from before this task began.
-        published.mark_changed();
-        while published.changed().await.is_ok() {
+        published_state.mark_changed();
+        while published_state.changed().await.is_ok() {
             let subscribers = update_sender.receiver_count() - 1;
             let update = WatchUpdate::from(&*context.published_for_users());
-            let before = update_sender.borrow().end;
+            let previous_end = update_sender.borrow().end;
             if let Some(log) =
-                update.log.as_ref().filter(|_| subscribers > 0 && before < update.end)
+                update.log.as_ref().filter(|_| subscribers > 0 && previous_end < update.end)
             {
                 // The log is read before the streams wake up, so that none of them has to wait.
-                let _ = self.latest_part.lock().await.read(before, log).await;
+                let _ = self.latest_part.lock().await.read_part(previous_end, log).await;
             }
             update_sender.send_replace(Arc::new(update));
-            tokio::time::sleep(pause(subscribers)).await;
+            tokio::time::sleep(read_interval(subscribers)).await;
         }
     }
 
     /// The text for the next part of the log from this offset on, and where that part ends. `None`: it cannot
     /// be read.
-    pub(super) async fn render_next(
+    pub(super) async fn render_next_part(
         &self,
         from: Offset,
         log: &Arc<CommittedLog>,
@@ -134,8 +134,8 @@ impl SharedLogReader {
         folds: bool,
     ) -> Option<(Bytes, Offset)> {
         let mut latest_part = self.latest_part.lock().await;
-        latest_part.read(from, log).await.ok()?;
-        latest_part.text(log, filter, folds).ok()
+        latest_part.read_part(from, log).await.ok()?;
+        latest_part.text_for_filter(log, filter, folds).ok()
     }
 
     /// The same with old values. The text is not shared, so that other streams do not wait for a past state.
@@ -144,61 +144,61 @@ impl SharedLogReader {
         from: Offset,
         log: &Arc<CommittedLog>,
         filter: &ChangeFilter,
-        previous: &mut PreviousValues,
+        previous_values: &mut PreviousValues,
     ) -> Option<(Bytes, Offset)> {
         let mut latest_part = self.latest_part.lock().await;
-        latest_part.read(from, log).await.ok()?;
+        latest_part.read_part(from, log).await.ok()?;
         let part =
             RenderedLogPart { from, batches: latest_part.batches.clone(), texts: Vec::new() };
         drop(latest_part);
-        let entries = part.entries(log, filter, previous.folds).ok()?;
-        let (entries, _) = previous.add_to(entries, log, filter).await.ok()?;
-        Some((part.render(&entries), part.end()))
+        let entries = part.entries(log, filter, previous_values.folds).ok()?;
+        let (entries, _) = previous_values.add_to_entries(entries, log, filter).await.ok()?;
+        Some((part.render_entries(&entries), part.end_offset()))
     }
 }
 
 /// The pause between two reads of the log for this many streams.
-fn pause(subscribers: usize) -> Duration {
+fn read_interval(subscribers: usize) -> Duration {
     let total = PAUSE_PER_STREAM.saturating_mul(u32::try_from(subscribers).unwrap_or(u32::MAX));
     total.clamp(PAUSE_MIN, PAUSE_MAX)
 }
 
 impl RenderedLogPart {
     /// Reads the part that begins here, unless another stream at the same position has read it already.
-    async fn read(&mut self, from: Offset, log: &Arc<CommittedLog>) -> Result<()> {
+    async fn read_part(&mut self, from: Offset, log: &Arc<CommittedLog>) -> Result<()> {
         if self.from == from && !self.batches.is_empty() {
             return Ok(());
         }
         log.wait_until_written().await;
         let log = Arc::clone(log);
-        let read = move || log.read_bytes(from, log.end(), UPDATE_BYTES);
-        let batches = tokio::task::spawn_blocking(read).await??;
+        let read_batches = move || log.read_bytes(from, log.end_offset(), UPDATE_BYTES);
+        let batches = tokio::task::spawn_blocking(read_batches).await??;
         ensure!(!batches.is_empty(), "the log from offset {from} on is not available");
         *self = Self { from, batches, texts: Vec::new() };
         Ok(())
     }
 
     /// The text of this part for a filter, and where the part ends.
-    fn text(
+    fn text_for_filter(
         &mut self,
         log: &CommittedLog,
         filter: &ChangeFilter,
         folds: bool,
     ) -> Result<(Bytes, Offset)> {
         if let Some((.., text)) =
-            self.texts.iter().find(|cached| (&cached.0, cached.1) == (filter, folds))
+            self.texts.iter().find(|cached_text| (&cached_text.0, cached_text.1) == (filter, folds))
         {
-            return Ok((text.clone(), self.end()));
+            return Ok((text.clone(), self.end_offset()));
         }
-        let text = self.render(&self.entries(log, filter, folds)?);
+        let text = self.render_entries(&self.entries(log, filter, folds)?);
         if self.texts.len() < TEXTS_MAX {
             self.texts.push((filter.clone(), folds, text.clone()));
         }
-        Ok((text, self.end()))
+        Ok((text, self.end_offset()))
     }
 
-    fn end(&self) -> Offset {
-        self.batches.last().map_or(self.from, |last| last.batch.next_offset())
+    fn end_offset(&self) -> Offset {
+        self.batches.last().map_or(self.from, |last_batch| last_batch.batch.next_offset())
     }
 
     fn entries(
@@ -208,8 +208,8 @@ impl RenderedLogPart {
         folds: bool,
     ) -> Result<Vec<EntryJson>> {
         let mut entries = Vec::new();
-        for logged in &self.batches {
-            entries.extend(log.entries(logged, filter)?);
+        for logged_batch in &self.batches {
+            entries.extend(log.matching_entries(logged_batch, filter)?);
         }
         if folds {
             entries.iter_mut().for_each(EntryJson::truncate_changes);
@@ -217,22 +217,22 @@ impl RenderedLogPart {
         Ok(entries)
     }
 
-    fn render(&self, entries: &[EntryJson]) -> Bytes {
+    fn render_entries(&self, entries: &[EntryJson]) -> Bytes {
         let mut text = Vec::new();
         let mut batch_start = self.from;
         let mut entries = entries.iter().peekable();
-        for logged in &self.batches {
-            let next = logged.batch.next_offset();
-            while let Some(entry) = entries.next_if(|entry| entry.offset < next) {
+        for logged_batch in &self.batches {
+            let next_offset = logged_batch.batch.next_offset();
+            while let Some(entry) = entries.next_if(|entry| entry.offset < next_offset) {
                 // A client that disconnects within a batch gets the whole batch again.
-                let is_last = entries.peek().is_none_or(|entry| entry.offset >= next);
-                text.extend_from_slice(&event(
+                let is_last = entries.peek().is_none_or(|entry| entry.offset >= next_offset);
+                text.extend_from_slice(&encode_event(
                     "change",
-                    if is_last { next } else { batch_start },
+                    if is_last { next_offset } else { batch_start },
                     entry,
                 ));
             }
-            batch_start = next;
+            batch_start = next_offset;
         }
         text.into()
     }

@@ -62,9 +62,11 @@ enum ValueJson {
 }
 
 /// Converts a change to JSON.
-pub(super) fn delta(image: &Image, change: &ObjectChange<'_>) -> DeltaJson {
+pub(super) fn change_to_json(image: &Image, change: &ObjectChange<'_>) -> DeltaJson {
     let (kind, key, value) = match &change.what {
-        ChangedObject::Deleted(deleted) => return deletion_delta(change.stamp, deleted),
+        ChangedObject::Deleted(deleted_object) => {
+            return deletion_delta(change.stamp, deleted_object);
+        }
         ChangedObject::Feature(name, level) => (
             "feature",
             (*name).to_owned(),
@@ -124,8 +126,8 @@ pub(super) fn delta(image: &Image, change: &ObjectChange<'_>) -> DeltaJson {
     }
 }
 
-fn deletion_delta(stamp: Stamp, deleted: &DeletedObject) -> DeltaJson {
-    let (kind, key, value) = match deleted {
+fn deletion_delta(stamp: Stamp, deleted_object: &DeletedObject) -> DeltaJson {
+    let (kind, key, value) = match deleted_object {
         DeletedObject::Feature(name) => ("feature", name.clone(), None),
         DeletedObject::Broker { id, .. } => ("broker", id.0.to_string(), None),
         DeletedObject::Controller(id) => ("controller", id.0.to_string(), None),

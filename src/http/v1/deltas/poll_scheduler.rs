@@ -56,10 +56,10 @@ impl PollScheduler {
             tokio::spawn(grant_turns(receiver));
             sender
         });
-        let (grant, granted) = oneshot::channel();
+        let (grant, grant_receiver) = oneshot::channel();
         // Both fail only if the runtime stops.
         let _ = turn_requests.send(grant).await;
-        let _ = granted.await;
+        let _ = grant_receiver.await;
     }
 
     /// Runs a search: at once if it is short, otherwise in the queue of long searches.
@@ -97,42 +97,45 @@ impl PollScheduler {
     /// closes when the node stops.
     pub(super) fn subscribe(
         &self,
-        published: &watch::Receiver<Arc<PublishedState>>,
+        state_receiver: &watch::Receiver<Arc<PublishedState>>,
         kinds: ObjectKinds,
     ) -> watch::Receiver<()> {
         let mut notifiers = lock(&self.0.notifiers);
-        if let Some((_, notifier)) = notifiers.iter().find(|(other, _)| *other == kinds) {
+        if let Some((_, notifier)) =
+            notifiers.iter().find(|(notifier_kinds, _)| *notifier_kinds == kinds)
+        {
             return notifier.subscribe();
         }
         let (notifier, subscription) = watch::channel(());
         notifiers.push((kinds, notifier.clone()));
-        let mut published = published.clone();
-        let position = ImagePosition::of(&published.borrow_and_update().image);
-        tokio::spawn(self.clone().notify_subscribers(published, position, kinds, notifier));
+        let mut state_receiver = state_receiver.clone();
+        let position = ImagePosition::from_image(&state_receiver.borrow_and_update().image);
+        tokio::spawn(self.clone().notify_subscribers(state_receiver, position, kinds, notifier));
         subscription
     }
 
     /// Runs until the first commit that finds no subscriber.
     async fn notify_subscribers(
         self,
-        mut published: watch::Receiver<Arc<PublishedState>>,
+        mut state_receiver: watch::Receiver<Arc<PublishedState>>,
         mut position: ImagePosition,
         kinds: ObjectKinds,
         notifier: watch::Sender<()>,
     ) {
         loop {
-            let has_stopped = published.changed().await.is_err();
+            let has_stopped = state_receiver.changed().await.is_err();
             {
                 let mut notifiers = lock(&self.0.notifiers);
                 if has_stopped || notifier.is_closed() {
-                    return notifiers.retain(|(other, _)| *other != kinds);
+                    return notifiers.retain(|(notifier_kinds, _)| *notifier_kinds != kinds);
                 }
             }
-            let state = Arc::clone(&published.borrow_and_update());
-            let previous = std::mem::replace(&mut position, ImagePosition::of(&state.image));
+            let state = Arc::clone(&state_receiver.borrow_and_update());
+            let previous_position =
+                std::mem::replace(&mut position, ImagePosition::from_image(&state.image));
             // If tombstones were removed, a poll may need the full state.
-            if position.complete_since != previous.complete_since
-                || state.image.may_have_changed_since(previous.end_offset - 1, kinds)
+            if position.complete_since != previous_position.complete_since
+                || state.image.may_have_changed_since(previous_position.end_offset - 1, kinds)
             {
                 notifier.send_replace(());
             }
@@ -147,7 +150,7 @@ struct ImagePosition {
 }
 
 impl ImagePosition {
-    fn of(image: &Image) -> Self {
+    fn from_image(image: &Image) -> Self {
         Self { end_offset: image.end_offset(), complete_since: image.complete_since() }
     }
 }
@@ -171,21 +174,21 @@ mod tests {
 
     #[tokio::test]
     async fn other_task_runs_between_the_turns_of_many_polls() {
-        let (scheduler, turns) = (PollScheduler::default(), Arc::new(AtomicUsize::new(0)));
+        let (scheduler, turn_count) = (PollScheduler::default(), Arc::new(AtomicUsize::new(0)));
         for _ in 0..1_000 {
-            let (scheduler, turns) = (scheduler.clone(), Arc::clone(&turns));
+            let (scheduler, turn_count) = (scheduler.clone(), Arc::clone(&turn_count));
             tokio::spawn(async move {
                 scheduler.wait_for_turn().await;
-                turns.fetch_add(1, Relaxed);
+                turn_count.fetch_add(1, Relaxed);
             });
         }
         let other_task = tokio::spawn(async move {
-            let (mut previous, mut longest_wait) = (turns.load(Relaxed), 0);
-            while previous < 1_000 {
+            let (mut previous_count, mut longest_wait) = (turn_count.load(Relaxed), 0);
+            while previous_count < 1_000 {
                 tokio::task::yield_now().await;
-                let current = turns.load(Relaxed);
-                longest_wait = longest_wait.max(current - previous);
-                previous = current;
+                let current_count = turn_count.load(Relaxed);
+                longest_wait = longest_wait.max(current_count - previous_count);
+                previous_count = current_count;
             }
             longest_wait
         });
@@ -204,21 +207,21 @@ mod tests {
 
     #[tokio::test]
     async fn commit_wakes_one_task_for_each_kind_and_only_polls_of_its_kind() {
-        let state_of = |fixture: &TestCluster| {
+        let published_state = |fixture: &TestCluster| {
             Arc::new(PublishedState { image: fixture.image.clone(), ..PublishedState::default() })
         };
-        let fixture = TestCluster::new().brokers(1);
-        let (publisher, published) = watch::channel(state_of(&fixture));
+        let fixture = TestCluster::new().with_brokers(1);
+        let (publisher, state_receiver) = watch::channel(published_state(&fixture));
         let scheduler = PollScheduler::default();
         let subscribe = |kinds| -> Vec<_> {
-            (0..100).map(|_| scheduler.subscribe(&published, kinds)).collect()
+            (0..100).map(|_| scheduler.subscribe(&state_receiver, kinds)).collect()
         };
         let mut of_brokers = subscribe(ObjectKinds::BROKER);
         let mut of_topics = subscribe(ObjectKinds::TOPIC);
         assert_eq!(publisher.receiver_count(), 1 + 2);
 
-        let fixture = fixture.topic("a", &[&[1]]);
-        publisher.send_replace(state_of(&fixture));
+        let fixture = fixture.with_topic("a", &[&[1]]);
+        publisher.send_replace(published_state(&fixture));
         for subscription in &mut of_topics {
             subscription.changed().await.expect("the node runs");
         }
@@ -228,7 +231,7 @@ mod tests {
         );
 
         drop(of_topics);
-        publisher.send_replace(state_of(&fixture.fenced(&[1])));
+        publisher.send_replace(published_state(&fixture.with_fenced_brokers(&[1])));
         of_brokers[0].changed().await.expect("the node runs");
         tokio::task::yield_now().await;
         assert_eq!(publisher.receiver_count(), 1 + 1, "a task without subscribers ends");

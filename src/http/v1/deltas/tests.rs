@@ -8,7 +8,7 @@ use futures::StreamExt;
 use super::*;
 use crate::http::legacy::changed_records::changed_records_by_key;
 use crate::ids::ConfigResource;
-use crate::image::visit_counter::visits_of;
+use crate::image::visit_counter::measure_visits;
 use crate::records::{PartitionRecord, RemoveTopicRecord};
 use crate::rules::test_cluster::{TestCluster, topic_id};
 
@@ -16,14 +16,17 @@ use crate::rules::test_cluster::{TestCluster, topic_id};
 #[test]
 fn full_page_is_followed_by_incremental_pages() {
     let assignments: Vec<&[i32]> = vec![&[1]; 20_001];
-    let mut fixture = TestCluster::new().brokers(1).topic("a", &[&[1]]).topic("gone", &assignments);
-    fixture.write([RemoveTopicRecord { topic_id: topic_id("gone") }]);
-    let image = fixture.topic("b", &[&[1]]).image;
+    let mut fixture = TestCluster::new()
+        .with_brokers(1)
+        .with_topic("a", &[&[1]])
+        .with_topic("gone", &assignments);
+    fixture.write_records([RemoveTopicRecord { topic_id: topic_id("gone") }]);
+    let image = fixture.with_topic("b", &[&[1]]).image;
     let mut cursor = DeltaCursor::Offset(0);
     let mut pages = Vec::new();
     while pages.len() < 5 {
         let page = DeltaPage::new(&image, cursor, ObjectKinds::TOPIC, 1).expect("a span");
-        pages.push((page.since.full, page.count));
+        pages.push((page.start.full, page.count));
         if page.end.offset == image.end_offset() {
             break;
         }
@@ -35,26 +38,28 @@ fn full_page_is_followed_by_incremental_pages() {
 #[test]
 fn deletion_between_pages_keeps_paging_incremental() {
     let assignments: Vec<&[i32]> = vec![&[1]; 1_999];
-    let mut fixture = TestCluster::new().brokers(1).topic("a", &[&[1]]).topic("late", &[&[1]]);
-    for n in 0..12 {
-        let name = format!("gone-{n}");
-        fixture = fixture.topic(&name, &assignments);
-        fixture.write([RemoveTopicRecord { topic_id: topic_id(&name) }]);
+    let mut fixture =
+        TestCluster::new().with_brokers(1).with_topic("a", &[&[1]]).with_topic("late", &[&[1]]);
+    for index in 0..12 {
+        let name = format!("gone-{index}");
+        fixture = fixture.with_topic(&name, &assignments);
+        fixture.write_records([RemoveTopicRecord { topic_id: topic_id(&name) }]);
     }
-    let mut fixture = fixture.topic("b", &[&[1]]).topic("c", &[&[1]]);
-    let page = |image: &Image, after| {
-        DeltaPage::new(image, DeltaCursor::Offset(after), ObjectKinds::TOPIC, 1).expect("a span")
+    let mut fixture = fixture.with_topic("b", &[&[1]]).with_topic("c", &[&[1]]);
+    let page = |image: &Image, after_offset| {
+        DeltaPage::new(image, DeltaCursor::Offset(after_offset), ObjectKinds::TOPIC, 1)
+            .expect("a span")
     };
-    let first = page(&fixture.image, 0);
-    fixture.write([RemoveTopicRecord { topic_id: topic_id("late") }]);
-    assert!(first.since.full && first.end.offset < fixture.image.end_offset());
-    assert!(!page(&fixture.image, first.end.offset).since.full);
+    let first_page = page(&fixture.image, 0);
+    fixture.write_records([RemoveTopicRecord { topic_id: topic_id("late") }]);
+    assert!(first_page.start.full && first_page.end.offset < fixture.image.end_offset());
+    assert!(!page(&fixture.image, first_page.end.offset).start.full);
 }
 
 /// The newest change seems to be an hour ahead of the caller's clock.
 #[tokio::test]
 async fn future_log_time_does_not_force_full_state() {
-    let mut fixture = TestCluster::new().brokers(1).topic("a", &[&[1]]);
+    let mut fixture = TestCluster::new().with_brokers(1).with_topic("a", &[&[1]]);
     let time = fixture.image.last_time();
     fixture
         .image
@@ -64,7 +69,7 @@ async fn future_log_time_does_not_force_full_state() {
         )
         .expect("it is there");
     let scheduler = PollScheduler::default();
-    let full = async |now| {
+    let is_full_response = async |now| {
         let response = changed_records_by_key(
             &scheduler,
             fixture.image.clone(),
@@ -75,29 +80,33 @@ async fn future_log_time_does_not_force_full_state() {
         );
         response.await.expect("an answer").headers()["YAKt-Full"] == "true"
     };
-    assert_eq!([full(time + 60_000).await, full(time + 3_600_000).await], [false, true]);
+    assert_eq!(
+        [is_full_response(time + 60_000).await, is_full_response(time + 3_600_000).await],
+        [false, true]
+    );
 }
 
 #[test]
 fn topic_delta_is_unchanged_by_new_partitions() {
-    let mut fixture = TestCluster::new().brokers(1).topic("a", &[&[1]]);
+    let mut fixture = TestCluster::new().with_brokers(1).with_topic("a", &[&[1]]);
     let deltas = |image: &Image| {
         let page =
             DeltaPage::new(image, DeltaCursor::Offset(0), ObjectKinds::TOPIC, 1).expect("a span");
         let changes = page.into_changes(image);
-        changes.map(|change| json(&delta(image, &change))).collect::<Vec<_>>()
+        changes.map(|change| to_json_bytes(&change_to_json(image, &change))).collect::<Vec<_>>()
     };
-    let before = deltas(&fixture.image);
-    let first = fixture.image.partition(topic_id("a"), 0).expect("it is there").to_owned();
-    fixture.write([PartitionRecord { partition_id: 1, ..first.to_record() }]);
-    assert_eq!(deltas(&fixture.image), before);
+    let deltas_before = deltas(&fixture.image);
+    let first_partition =
+        fixture.image.partition(topic_id("a"), 0).expect("it is there").to_owned();
+    fixture.write_records([PartitionRecord { partition_id: 1, ..first_partition.to_record() }]);
+    assert_eq!(deltas(&fixture.image), deltas_before);
 }
 
 /// A slow reader holds no list of its changes.
 #[test]
 fn page_changes_are_found_while_they_are_read() {
     let assignments: Vec<&[i32]> = vec![&[1]; 2_000];
-    let image = TestCluster::new().brokers(1).topic("a", &assignments).image;
+    let image = TestCluster::new().with_brokers(1).with_topic("a", &assignments).image;
     let page = |limit| {
         DeltaPage::new(&image, DeltaCursor::Offset(0), ObjectKinds::PARTITION, limit)
             .expect("a span")
@@ -105,12 +114,12 @@ fn page_changes_are_found_while_they_are_read() {
     assert_eq!(page(1).into_changes(&image).count(), 1);
     let whole_page = page(CHANGES_MAX);
     assert_eq!(whole_page.count, 2_000);
-    assert!(visits_of(|| whole_page.into_changes(&image).take(10).for_each(drop)) < 50);
+    assert!(measure_visits(|| whole_page.into_changes(&image).take(10).for_each(drop)) < 50);
 }
 
 #[tokio::test]
 async fn keyed_records_are_full_only_after_a_change_beyond_the_lag() {
-    let mut fixture = TestCluster::new().brokers(1);
+    let mut fixture = TestCluster::new().with_brokers(1);
     fixture.advance_ms(60_000);
     let time = fixture.now;
     let scheduler = PollScheduler::default();
@@ -127,38 +136,39 @@ async fn keyed_records_are_full_only_after_a_change_beyond_the_lag() {
         response.await.expect("a response").headers()["YAKt-Full"] == "true"
     };
     fixture.advance_ms(600_000);
-    let mut fixture = fixture.topic("a", &[&[1]]);
+    let mut fixture = fixture.with_topic("a", &[&[1]]);
     fixture.advance_ms(1);
-    let fixture = fixture.config(ConfigResource::topic("a"), "retention.ms", "1");
+    let fixture = fixture.with_config(ConfigResource::topic("a"), "retention.ms", "1");
     assert!(!is_full(&fixture).await, "the response has no configurations");
-    assert!(is_full(&fixture.partition("a", 0, &[1], -1, &[])).await);
+    assert!(is_full(&fixture.with_partition_state("a", 0, &[1], -1, &[])).await);
 }
 
 #[tokio::test]
 async fn counting_changes_does_not_block_commits() {
-    let (publisher, published) = watch::channel(Arc::default());
+    let (publisher, state_receiver) = watch::channel(Arc::default());
     let compute_page = |image: Image| {
-        let (publisher, (done, is_done)) = (publisher.clone(), mpsc::channel());
+        let (publisher, (done_sender, is_done)) = (publisher.clone(), mpsc::channel());
         thread::spawn(move || {
             publisher.send_replace(Arc::default());
-            done.send(())
+            done_sender.send(())
         });
         is_done.recv_timeout(Duration::from_secs(10)).expect("the next state is published");
         let page = DeltaPage::new(&image, DeltaCursor::Offset(0), ObjectKinds::ALL, 1);
         std::future::ready(page.map(|page| (image, page)))
     };
     let (scheduler, wait) = (PollScheduler::default(), Duration::from_secs(WAIT_SECONDS_MAX));
-    let result = wait_for_changes(&scheduler, &published, ObjectKinds::ALL, wait, compute_page);
+    let result =
+        wait_for_changes(&scheduler, &state_receiver, ObjectKinds::ALL, wait, compute_page);
     assert!(result.await.is_ok());
 }
 
 #[tokio::test]
 async fn keyed_records_stream_in_chunks_without_duplicates() {
     let assignments: Vec<&[i32]> = vec![&[1]; 1_000];
-    let mut fixture = TestCluster::new().brokers(1).topic("a", &assignments);
+    let mut fixture = TestCluster::new().with_brokers(1).with_topic("a", &assignments);
     let cursor = DeltaCursor::Offset(fixture.image.end_offset());
-    fixture.write([RemoveTopicRecord { topic_id: topic_id("a") }]);
-    let image = fixture.topic("a", &[&[1]]).image;
+    fixture.write_records([RemoveTopicRecord { topic_id: topic_id("a") }]);
+    let image = fixture.with_topic("a", &[&[1]]).image;
     let scheduler = PollScheduler::default();
     let response =
         changed_records_by_key(&scheduler, image, 0, cursor, ObjectKinds::BROKER, |_| true);

@@ -4,28 +4,28 @@ use super::*;
 use crate::quorum::encoding::log_format_version;
 use crate::quorum::openraft_types::{EntryPayload, StoredMembership, log_id};
 
-fn hex(bytes: &[u8]) -> String {
+fn to_hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// The bytes never change, they are read back as what they were, and no shorter run of
 /// them is.
 #[track_caller]
-fn check<T: std::fmt::Debug>(
+fn assert_stable_encoding<T: std::fmt::Debug>(
     value: T,
-    put: impl Fn(&mut Vec<u8>, &T),
+    encode: impl Fn(&mut Vec<u8>, &T),
     take: impl Fn(&mut ByteReader) -> Result<T>,
     golden: &str,
 ) {
     let mut bytes = Vec::new();
-    put(&mut bytes, &value);
-    assert_eq!(hex(&bytes), golden);
-    let decoded = take(&mut ByteReader(bytes.clone().into())).unwrap();
-    assert_eq!(format!("{decoded:?}"), format!("{value:?}"));
+    encode(&mut bytes, &value);
+    assert_eq!(to_hex(&bytes), golden);
+    let decoded_value = take(&mut ByteReader(bytes.clone().into())).unwrap();
+    assert_eq!(format!("{decoded_value:?}"), format!("{value:?}"));
     for length in 0..bytes.len() {
-        let truncated = Bytes::from(bytes[..length].to_vec());
+        let truncated_bytes = Bytes::from(bytes[..length].to_vec());
         assert!(
-            take(&mut ByteReader(truncated)).is_err(),
+            take(&mut ByteReader(truncated_bytes)).is_err(),
             "{length} bytes are taken for the whole"
         );
     }
@@ -49,15 +49,25 @@ fn request_encoding_is_stable() {
         + "0000000000000009"
         + "0000000e"
         + "010000000000000005006414dd27";
-    let take = |input: &mut ByteReader| take_append(input, log_format_version::OLDEST);
-    check(append, put_append, take, &format!("{VOTE_HEX}{ID_HEX}00{entries}"));
+    let take = |input: &mut ByteReader| read_append_request(input, log_format_version::OLDEST);
+    assert_stable_encoding(
+        append,
+        write_append_request,
+        take,
+        &format!("{VOTE_HEX}{ID_HEX}00{entries}"),
+    );
     let mut request = VoteRequest::new(vote, Some(log_id(6, 8)));
     request.leadership_transfer = true;
-    check(request, put_vote_request, take_vote_request, &format!("{VOTE_HEX}{ID_HEX}01"));
-    check(
+    assert_stable_encoding(
+        request,
+        write_vote_request,
+        read_vote_request,
+        &format!("{VOTE_HEX}{ID_HEX}01"),
+    );
+    assert_stable_encoding(
         TransferLeaderRequest::new(vote, 2, Some(log_id(6, 8))),
-        put_transfer_request,
-        take_transfer_request,
+        write_transfer_request,
+        read_transfer_request,
         &format!("{VOTE_HEX}0000000000000002{ID_HEX}"),
     );
     let header = PeerRequestHeader {
@@ -65,10 +75,10 @@ fn request_encoding_is_stable() {
         from: ReplicaKey { node: 1, directory: Uuid::from_u128(0xa) },
         to: ReplicaKey { node: 2, directory: Uuid::nil() },
     };
-    check(
+    assert_stable_encoding(
         header,
-        put_header,
-        take_header,
+        write_request_header,
+        read_request_header,
         "01000163\
          00000000000000010000000000000000000000000000000a\
          000000000000000200000000000000000000000000000000",
@@ -82,54 +92,79 @@ fn snapshot_step_encoding_is_stable() {
         last_log_id: Some(log_id(6, 8)),
         last_membership: StoredMembership::default(),
     };
-    check(
+    assert_stable_encoding(
         SnapshotStep::Begin { vote, meta, lengths: [1, 2] },
-        put_snapshot_step,
-        take_snapshot_step,
+        write_snapshot_request,
+        read_snapshot_request,
         &format!("00{VOTE_HEX}{ID_HEX}00000000{:016x}{:016x}", 1, 2),
     );
-    check(
+    assert_stable_encoding(
         SnapshotStep::End { vote },
-        put_snapshot_step,
-        take_snapshot_step,
+        write_snapshot_request,
+        read_snapshot_request,
         &format!("02{VOTE_HEX}"),
     );
     let chunk = SnapshotStep::Chunk { file: 1, position: 3, bytes: Bytes::from_static(b"xy") };
     let mut bytes = Vec::new();
-    put_snapshot_step(&mut bytes, &chunk);
-    assert_eq!(hex(&bytes), "010100000000000000037879");
-    assert_eq!(take_snapshot_step(&mut ByteReader(bytes.into())).unwrap(), chunk);
+    write_snapshot_request(&mut bytes, &chunk);
+    assert_eq!(to_hex(&bytes), "010100000000000000037879");
+    assert_eq!(read_snapshot_request(&mut ByteReader(bytes.into())).unwrap(), chunk);
 }
 
 #[test]
 fn response_encoding_is_stable() {
     let vote = Vote::new_committed(7, 3);
     let higher_vote = AppendEntriesResponse::HigherVote(vote);
-    check(AppendEntriesResponse::Success, put_append_response, take_append_response, "00");
-    check(AppendEntriesResponse::Conflict, put_append_response, take_append_response, "01");
-    check(higher_vote, put_append_response, take_append_response, &format!("02{VOTE_HEX}"));
-    check(
+    assert_stable_encoding(
+        AppendEntriesResponse::Success,
+        write_append_response,
+        read_append_response,
+        "00",
+    );
+    assert_stable_encoding(
+        AppendEntriesResponse::Conflict,
+        write_append_response,
+        read_append_response,
+        "01",
+    );
+    assert_stable_encoding(
+        higher_vote,
+        write_append_response,
+        read_append_response,
+        &format!("02{VOTE_HEX}"),
+    );
+    assert_stable_encoding(
         VoteResponse::new(vote, Some(log_id(6, 8)), true),
-        put_vote_response,
-        take_vote_response,
+        write_vote_response,
+        read_vote_response,
         &format!("{VOTE_HEX}01{ID_HEX}"),
     );
-    check(Ok(()), put_transfer_response, take_transfer_response, "00");
-    let hello = HelloResponse { empty: true, same_voters: false, is_only_voter: true };
-    check(hello, |out, hello| put_hello(out, *hello), take_hello, "010001");
-    let formats = SupportedFormats { oldest: 1, newest: 3, written: 2 };
-    check(formats, |out, formats| put_formats(out, *formats), take_formats, "010302");
+    assert_stable_encoding(Ok(()), write_transfer_response, read_transfer_response, "00");
+    let hello = HelloResponse { is_empty: true, same_voters: false, is_only_voter: true };
+    assert_stable_encoding(
+        hello,
+        |out, hello| write_hello_response(out, *hello),
+        read_hello_response,
+        "010001",
+    );
+    let formats = SupportedFormats { oldest_format: 1, newest_format: 3, written_format: 2 };
+    assert_stable_encoding(
+        formats,
+        |out, formats| write_formats(out, *formats),
+        read_formats,
+        "010302",
+    );
     let identity = ReplicaKey { node: 1, directory: Uuid::from_u128(0xa) };
     let bytes = encode_response(PeerStatus::UnknownSender, identity, |_| {});
-    assert_eq!(hex(&bytes), "0300000000000000010000000000000000000000000000000a");
+    assert_eq!(to_hex(&bytes), "0300000000000000010000000000000000000000000000000a");
     let mut input = ByteReader(bytes);
-    assert_eq!(take_response_header(&mut input).unwrap(), (PeerStatus::UnknownSender, identity));
+    assert_eq!(read_response_header(&mut input).unwrap(), (PeerStatus::UnknownSender, identity));
 }
 
 #[test]
 fn requests_use_kafka_framing() {
-    let frame = encode_request(HELLO, version_of(HELLO), 5, |out| out.put_u8(9));
-    assert_eq!(hex(&frame), "0000000b4e2500000000".to_owned() + "0005ffff09");
-    let frame = encode_request(FORMATS, version_of(FORMATS), 5, |_| {});
-    assert_eq!(hex(&frame), "0000000a4e2700010000".to_owned() + "0005ffff");
+    let frame = encode_request(HELLO, request_version(HELLO), 5, |out| out.put_u8(9));
+    assert_eq!(to_hex(&frame), "0000000b4e2500000000".to_owned() + "0005ffff09");
+    let frame = encode_request(FORMATS, request_version(FORMATS), 5, |_| {});
+    assert_eq!(to_hex(&frame), "0000000a4e2700010000".to_owned() + "0005ffff");
 }

@@ -9,14 +9,17 @@ use crate::rules::config_keys::CLIENT_METRICS;
 use crate::rules::configs::Overrides;
 
 /// Checks the name and the values.
-pub(super) fn check(name: &str, resulting: &Overrides<'_>) -> Result<(), Refusal> {
+pub(super) fn validate_client_metrics(
+    name: &str,
+    new_config: &Overrides<'_>,
+) -> Result<(), Refusal> {
     if name.is_empty() {
         return Err(invalid_request("Subscription name can't be empty"));
     }
-    check_values(CLIENT_METRICS, resulting, |name| {
+    check_values(CLIENT_METRICS, new_config, |name| {
         invalid_request(format!("Unknown client metrics configuration: {name}"))
     })?;
-    if let Some(Ok(interval)) = resulting.get("interval.ms").map(|text| text.trim().parse::<i32>())
+    if let Some(Ok(interval)) = new_config.get("interval.ms").map(|text| text.trim().parse::<i32>())
         && !(100..=3_600_000).contains(&interval)
     {
         return Err(invalid_request(format!(
@@ -24,7 +27,7 @@ pub(super) fn check(name: &str, resulting: &Overrides<'_>) -> Result<(), Refusal
              (1 hour)"
         )));
     }
-    let patterns = resulting.get("match").copied().unwrap_or_default();
+    let patterns = new_config.get("match").copied().unwrap_or_default();
     for pattern in patterns.split(',').map(str::trim).filter(|_| !patterns.trim().is_empty()) {
         if !is_client_pattern(pattern) {
             return Err(invalid_config(format!("Illegal client matching pattern: {pattern}")));
@@ -59,15 +62,15 @@ fn is_client_pattern(pattern: &str) -> bool {
 fn is_valid_regex(expression: &str) -> bool {
     let mut depth = 0_u32;
     let mut repeatable = false;
-    let mut rest = expression.chars().peekable();
-    while let Some(character) = rest.next() {
+    let mut remaining_chars = expression.chars().peekable();
+    while let Some(character) = remaining_chars.next() {
         let is_valid = match character {
-            '\\' => skip_escape(&mut rest),
-            '[' => skip_class(&mut rest),
+            '\\' => skip_escape(&mut remaining_chars),
+            '[' => skip_class(&mut remaining_chars),
             '(' => {
                 depth += 1;
                 // The following characters are the type of the group.
-                rest.next_if_eq(&'?');
+                remaining_chars.next_if_eq(&'?');
                 true
             }
             ')' if depth == 0 => false,
@@ -75,7 +78,7 @@ fn is_valid_regex(expression: &str) -> bool {
                 depth -= 1;
                 true
             }
-            '{' => skip_count(&mut rest),
+            '{' => skip_count(&mut remaining_chars),
             '*' | '+' | '?' => repeatable,
             _ => true,
         };
@@ -85,7 +88,7 @@ fn is_valid_regex(expression: &str) -> bool {
         let repeats = matches!(character, '{' | '*' | '+' | '?');
         if repeats {
             // Makes the quantifier reluctant or possessive.
-            rest.next_if(|c| matches!(c, '?' | '+'));
+            remaining_chars.next_if(|c| matches!(c, '?' | '+'));
         }
         repeatable = !repeats && !matches!(character, '(' | '|');
     }
@@ -93,12 +96,12 @@ fn is_valid_regex(expression: &str) -> bool {
 }
 
 /// Skips an escape sequence after the backslash: `\p{Alpha}`, `\x2D`, `\Qa text\E`.
-fn skip_escape(rest: &mut Peekable<Chars<'_>>) -> bool {
-    let Some(kind) = rest.next() else {
+fn skip_escape(remaining_chars: &mut Peekable<Chars<'_>>) -> bool {
+    let Some(kind) = remaining_chars.next() else {
         return false;
     };
-    if matches!(kind, 'p' | 'P' | 'x' | 'N' | 'b') && rest.next_if_eq(&'{').is_some() {
-        return rest.any(|c| c == '}');
+    if matches!(kind, 'p' | 'P' | 'x' | 'N' | 'b') && remaining_chars.next_if_eq(&'{').is_some() {
+        return remaining_chars.any(|c| c == '}');
     }
     let digits = match kind {
         'x' => 2,
@@ -106,35 +109,35 @@ fn skip_escape(rest: &mut Peekable<Chars<'_>>) -> bool {
         _ => 0,
     };
     for _ in 0..digits {
-        rest.next_if(char::is_ascii_hexdigit);
+        remaining_chars.next_if(char::is_ascii_hexdigit);
     }
     if kind == 'Q' {
         // The quotation may also extend to the end of the expression.
-        let mut before = kind;
-        rest.any(|c| std::mem::replace(&mut before, c) == '\\' && c == 'E');
+        let mut previous_char = kind;
+        remaining_chars.any(|c| std::mem::replace(&mut previous_char, c) == '\\' && c == 'E');
     }
     true
 }
 
 /// Skips a count after `{`: a number and the closing brace.
-fn skip_count(rest: &mut Peekable<Chars<'_>>) -> bool {
-    let digits = std::iter::from_fn(|| rest.next_if(char::is_ascii_digit)).count();
-    digits > 0 && rest.next() == Some('}')
+fn skip_count(remaining_chars: &mut Peekable<Chars<'_>>) -> bool {
+    let digits = std::iter::from_fn(|| remaining_chars.next_if(char::is_ascii_digit)).count();
+    digits > 0 && remaining_chars.next() == Some('}')
 }
 
 /// Skips a character class after `[`. A closing bracket at the first position is a member.
-fn skip_class(rest: &mut Peekable<Chars<'_>>) -> bool {
+fn skip_class(remaining_chars: &mut Peekable<Chars<'_>>) -> bool {
     /// Below every possible end of a range, for members that cannot begin one.
     const NO_START: char = '\0';
-    rest.next_if_eq(&'^');
-    let mut previous = None;
-    while let Some(character) = rest.next() {
-        previous = Some(match character {
-            ']' if previous.is_some() => return true,
-            '\\' if !skip_escape(rest) => return false,
+    remaining_chars.next_if_eq(&'^');
+    let mut previous_char = None;
+    while let Some(character) = remaining_chars.next() {
+        previous_char = Some(match character {
+            ']' if previous_char.is_some() => return true,
+            '\\' if !skip_escape(remaining_chars) => return false,
             '\\' => NO_START,
-            '-' => match rest.next_if(|c| !matches!(c, '[' | ']' | '\\')) {
-                Some(end) if previous > Some(end) => return false,
+            '-' => match remaining_chars.next_if(|c| !matches!(c, '[' | ']' | '\\')) {
+                Some(end) if previous_char > Some(end) => return false,
                 _ => NO_START,
             },
             other => other,

@@ -7,37 +7,37 @@ use crate::rules::config_keys::GROUP;
 use crate::rules::configs::{ConfigLayers, Overrides};
 
 /// Checks the name, each value, and the values against the brokers' limits and each other.
-pub(super) fn check(
+pub(super) fn validate_group_config(
     name: &str,
-    resulting: &Overrides<'_>,
+    new_config: &Overrides<'_>,
     layers: &ConfigLayers<'_>,
 ) -> Result<(), Refusal> {
     if name.is_empty() {
         return Err(invalid_request("Default group resources are not allowed."));
     }
-    check_values(GROUP, resulting, |name| {
+    check_values(GROUP, new_config, |name| {
         invalid_config(format!("Unknown group config name: {name}"))
     })?;
-    for key in RANGE_KEYS.iter().filter(|key| resulting.contains_key(**key)) {
-        check_range(key, resulting, layers)?;
+    for key in RANGE_KEYS.iter().filter(|key| new_config.contains_key(**key)) {
+        check_range(key, new_config, layers)?;
     }
-    for (key, bound) in UPPER_BOUNDS.iter().filter(|(key, _)| resulting.contains_key(key)) {
+    for (key, bound) in UPPER_BOUNDS.iter().filter(|(key, _)| new_config.contains_key(key)) {
         let bound = broker_number(bound, layers);
-        if resolve_number(GROUP, key, resulting, layers) > bound {
+        if resolve_number(GROUP, key, new_config, layers) > bound {
             return Err(invalid_config(format!("{key} must be less than or equal to {bound}")));
         }
     }
-    for (key, bound) in LOWER_BOUNDS.iter().filter(|(key, _)| resulting.contains_key(key)) {
+    for (key, bound) in LOWER_BOUNDS.iter().filter(|(key, _)| new_config.contains_key(key)) {
         let bound = broker_number(bound, layers);
-        if resolve_number(GROUP, key, resulting, layers) < bound {
+        if resolve_number(GROUP, key, new_config, layers) < bound {
             return Err(invalid_config(format!("{key} must be greater than or equal to {bound}")));
         }
     }
-    check_assignor(resulting, layers)?;
+    check_assignor(new_config, layers)?;
     for protocol in ["consumer", "share", "streams"] {
-        check_session_timeout(protocol, resulting, layers)?;
+        check_session_timeout(protocol, new_config, layers)?;
     }
-    match resulting.get("errors.deadletterqueue.topic.name") {
+    match new_config.get("errors.deadletterqueue.topic.name") {
         Some(topic) if topic.trim().starts_with("__") => Err(invalid_config(
             "errors.deadletterqueue.topic.name: DLQ topic name must not start with '__'",
         )),
@@ -45,7 +45,7 @@ pub(super) fn check(
     }
 }
 
-/// Keys with a minimum and a maximum in the broker configuration, see [`bounds_of`].
+/// Keys with a minimum and a maximum in the broker configuration, see [`bound_keys`].
 const RANGE_KEYS: &[&str] = &[
     "consumer.heartbeat.interval.ms",
     "consumer.session.timeout.ms",
@@ -73,52 +73,52 @@ const LOWER_BOUNDS: &[(&str, &str)] =
 
 /// The broker keys with the minimum and the maximum. For `share.session.timeout.ms` they are
 /// `group.share.min.session.timeout.ms` and `group.share.max.session.timeout.ms`.
-fn bounds_of(key: &str) -> (String, String) {
-    let (protocol, rest) = key.split_once('.').unwrap_or((key, ""));
-    let bound = |bound_kind| format!("group.{protocol}.{bound_kind}.{rest}");
-    (bound("min"), bound("max"))
+fn bound_keys(key: &str) -> (String, String) {
+    let (protocol, key_suffix) = key.split_once('.').unwrap_or((key, ""));
+    let bound_key = |bound_kind| format!("group.{protocol}.{bound_kind}.{key_suffix}");
+    (bound_key("min"), bound_key("max"))
 }
 
 fn check_range(
     key: &str,
-    resulting: &Overrides<'_>,
+    new_config: &Overrides<'_>,
     layers: &ConfigLayers<'_>,
 ) -> Result<(), Refusal> {
-    let (min, max) = bounds_of(key);
+    let (min, max) = bound_keys(key);
     let (min, max) = (broker_number(&min, layers), broker_number(&max, layers));
-    if (min..=max).contains(&resolve_number(GROUP, key, resulting, layers)) {
+    if (min..=max).contains(&resolve_number(GROUP, key, new_config, layers)) {
         return Ok(());
     }
     Err(invalid_config(format!("{key} must be in the range {min} to {max} inclusive.")))
 }
 
-fn check_assignor(resulting: &Overrides<'_>, layers: &ConfigLayers<'_>) -> Result<(), Refusal> {
-    let Some(name) = resulting.get("streams.assignor.name").map(|name| name.trim()) else {
+fn check_assignor(new_config: &Overrides<'_>, layers: &ConfigLayers<'_>) -> Result<(), Refusal> {
+    let Some(name) = new_config.get("streams.assignor.name").map(|name| name.trim()) else {
         return Ok(());
     };
-    let registered = layers.broker("group.streams.assignors").unwrap_or_default();
-    let (classes, built_in): (Vec<_>, Vec<_>) =
-        registered.split(',').map(str::trim).partition(|assignor| assignor.contains('.'));
+    let registered_assignors = layers.broker("group.streams.assignors").unwrap_or_default();
+    let (classes, built_in_assignors): (Vec<_>, Vec<_>) =
+        registered_assignors.split(',').map(str::trim).partition(|assignor| assignor.contains('.'));
     // A group names an assignor by its short name, which only the Java code of a class knows.
-    if built_in.contains(&name) || (!classes.is_empty() && !classes.contains(&name)) {
+    if built_in_assignors.contains(&name) || (!classes.is_empty() && !classes.contains(&name)) {
         return Ok(());
     }
     Err(invalid_config(format!(
         "streams.assignor.name '{name}' is not a registered task assignor. Registered assignors are: \
-         [{registered}]."
+         [{registered_assignors}]."
     )))
 }
 
 /// Checked only if the group sets one of the two. The other value then comes from the brokers' configuration.
 fn check_session_timeout(
     protocol: &str,
-    resulting: &Overrides<'_>,
+    new_config: &Overrides<'_>,
     layers: &ConfigLayers<'_>,
 ) -> Result<(), Refusal> {
     let session = format!("{protocol}.session.timeout.ms");
     let heartbeat = format!("{protocol}.heartbeat.interval.ms");
-    let is_set = [&session, &heartbeat].iter().any(|key| resulting.contains_key(key.as_str()));
-    let number = |key: &str| resolve_number(GROUP, key, resulting, layers);
+    let is_set = [&session, &heartbeat].iter().any(|key| new_config.contains_key(key.as_str()));
+    let number = |key: &str| resolve_number(GROUP, key, new_config, layers);
     if is_set && number(&session) <= number(&heartbeat) {
         return Err(invalid_config(format!("{session} must be greater than {heartbeat}")));
     }
@@ -133,14 +133,16 @@ mod tests {
     #[test]
     fn every_bound_is_a_key_of_the_broker() {
         let ranges = RANGE_KEYS.iter().flat_map(|key| {
-            let (min, max) = bounds_of(key);
-            [(*key, min), (*key, max)]
+            let (min_key, max_key) = bound_keys(key);
+            [(*key, min_key), (*key, max_key)]
         });
-        let single =
-            UPPER_BOUNDS.iter().chain(LOWER_BOUNDS).map(|(key, bound)| (*key, (*bound).to_owned()));
-        for (key, bound) in ranges.chain(single) {
+        let single = UPPER_BOUNDS
+            .iter()
+            .chain(LOWER_BOUNDS)
+            .map(|(key, bound_key)| (*key, (*bound_key).to_owned()));
+        for (key, bound_key) in ranges.chain(single) {
             assert!(find(GROUP, key).is_some(), "{key}");
-            assert!(find(BROKER, &bound).is_some(), "{bound}");
+            assert!(find(BROKER, &bound_key).is_some(), "{bound_key}");
         }
     }
 }

@@ -7,20 +7,20 @@ type Expected<'a> = Option<(ResponseError, &'a str)>;
 /// Takes settings as `key=value`, separated by blanks. The prefix `was:` marks the existing configuration,
 /// and `node:`, `all:` and `file:` the lower layers.
 #[track_caller]
-fn check(kind: ConfigKind, name: &str, settings: &str, expected: Expected<'_>) {
-    let (mut existing, mut resulting) = (Overrides::new(), Overrides::new());
+fn assert_validation(kind: ConfigKind, name: &str, settings: &str, expected: Expected<'_>) {
+    let (mut old_config, mut new_config) = (Overrides::new(), Overrides::new());
     let mut layers = ConfigLayers::default();
     for setting in settings.split_whitespace() {
         let (key, value) = setting.split_once('=').unwrap();
         match key.split_once(':') {
-            Some(("was", key)) => existing.insert(key, value),
+            Some(("was", key)) => old_config.insert(key, value),
             Some(("node", key)) => layers.node.insert(key, value),
             Some(("all", key)) => layers.cluster.insert(key, value),
             Some(("file", key)) => layers.given.insert(key, value),
-            _ => resulting.insert(key, value),
+            _ => new_config.insert(key, value),
         };
     }
-    let outcome = resource(kind, name, &existing, &resulting, &layers);
+    let outcome = resource(kind, name, &old_config, &new_config, &layers);
     match (outcome, expected) {
         (Ok(()), None) => {}
         (Err(refusal), Some((code, text))) => {
@@ -33,20 +33,21 @@ fn check(kind: ConfigKind, name: &str, settings: &str, expected: Expected<'_>) {
 
 #[test]
 fn topic_configs_are_validated() {
-    let check =
-        |settings: &str, expected: Expected<'_>| check(ConfigKind::Topic, "t", settings, expected);
-    let tiered = "file:remote.log.storage.system.enable=true remote.storage.enable=true";
-    let tiered_with = |extra: &str| format!("{tiered} {extra}");
+    let check = |settings: &str, expected: Expected<'_>| {
+        assert_validation(ConfigKind::Topic, "t", settings, expected)
+    };
+    let tiered_settings = "file:remote.log.storage.system.enable=true remote.storage.enable=true";
+    let with_tiered_storage = |extra_settings: &str| format!("{tiered_settings} {extra_settings}");
     for settings in [
         "",
         "retention.ms=1 cleanup.policy=compact,delete min.insync.replicas=2",
         "min.compaction.lag.ms=5 max.compaction.lag.ms=5",
         "internal.segment.bytes=100",
-        tiered,
-        &tiered_with("local.retention.ms=1 retention.ms=1 remote.log.copy.disable=true"),
-        &tiered_with("cleanup.policy="),
-        &tiered_with("remote.copy.lag.ms=1 retention.ms=1"),
-        &tiered_with("remote.copy.lag.bytes=1"),
+        tiered_settings,
+        &with_tiered_storage("local.retention.ms=1 retention.ms=1 remote.log.copy.disable=true"),
+        &with_tiered_storage("cleanup.policy="),
+        &with_tiered_storage("remote.copy.lag.ms=1 retention.ms=1"),
+        &with_tiered_storage("remote.copy.lag.bytes=1"),
         "remote.copy.lag.ms=700000000 errors.deadletterqueue.group.enable=true",
         "max.decompressed.message.bytes=2147483639",
         "was:remote.storage.enable=true remote.log.delete.on.disable=true",
@@ -62,28 +63,34 @@ fn topic_configs_are_validated() {
         ("max.compaction.lag.ms=5 all:log.cleaner.min.compaction.lag.ms=6", "(6) >"),
         ("remote.storage.enable=true", "Tiered Storage functionality is disabled"),
         ("was:remote.storage.enable=true", "without deleting remote data"),
-        (&tiered_with("cleanup.policy=compact"), "only supports topics with cleanup.policy=delete"),
-        ("max.decompressed.message.bytes=2147483640", "Value must be no more than 2147483639"),
-        (&tiered_with("remote.copy.lag.ms=-2"), "Value must be at least -1"),
         (
-            &tiered_with("remote.copy.lag.ms=604800001"),
+            &with_tiered_storage("cleanup.policy=compact"),
+            "only supports topics with cleanup.policy=delete",
+        ),
+        ("max.decompressed.message.bytes=2147483640", "Value must be no more than 2147483639"),
+        (&with_tiered_storage("remote.copy.lag.ms=-2"), "Value must be at least -1"),
+        (
+            &with_tiered_storage("remote.copy.lag.ms=604800001"),
             "remote.copy.lag.ms: Value must not exceed local.retention.ms (effective value: 604800000)",
         ),
         (
-            &tiered_with(
+            &with_tiered_storage(
                 "remote.copy.lag.bytes=6 remote.copy.lag.ms=604800001 local.retention.bytes=5",
             ),
             "remote.copy.lag.bytes: Value must not exceed local.retention.bytes (effective value: 5)",
         ),
         (
-            &tiered_with("local.retention.ms=-1"),
+            &with_tiered_storage("local.retention.ms=-1"),
             "must not be -1 as retention.ms value is set as 604800000",
         ),
         (
-            &tiered_with("local.retention.bytes=9 retention.bytes=8"),
+            &with_tiered_storage("local.retention.bytes=9 retention.bytes=8"),
             "not be more than retention.bytes",
         ),
-        (&tiered_with("local.retention.ms=7 remote.log.copy.disable=true"), "the identical value"),
+        (
+            &with_tiered_storage("local.retention.ms=7 remote.log.copy.disable=true"),
+            "the identical value",
+        ),
     ] {
         check(settings, Some((InvalidConfig, text)));
     }
@@ -91,23 +98,33 @@ fn topic_configs_are_validated() {
 
 #[test]
 fn resource_names_are_validated() {
-    check(ConfigKind::Topic, "", "", Some((InvalidRequest, "Default topic resources")));
-    check(ConfigKind::Topic, "a b", "", Some((InvalidTopicException, "Topic name is invalid")));
-    check(ConfigKind::Broker, "", "what.ever=x", None);
-    check(ConfigKind::Broker, "7", "what.ever=x", None);
-    check(ConfigKind::Broker, "007", "what.ever=x", None);
+    assert_validation(ConfigKind::Topic, "", "", Some((InvalidRequest, "Default topic resources")));
+    assert_validation(
+        ConfigKind::Topic,
+        "a b",
+        "",
+        Some((InvalidTopicException, "Topic name is invalid")),
+    );
+    assert_validation(ConfigKind::Broker, "", "what.ever=x", None);
+    assert_validation(ConfigKind::Broker, "7", "what.ever=x", None);
+    assert_validation(ConfigKind::Broker, "007", "what.ever=x", None);
     let zeros = "0".repeat(32);
-    check(ConfigKind::Broker, &format!("{zeros}7"), "", Some((InvalidRequest, "base 10")));
-    check(ConfigKind::Broker, "seven", "", Some((InvalidRequest, "base 10")));
-    check(ConfigKind::Broker, "-7", "", Some((InvalidRequest, "negative")));
-    check(ConfigKind::Group, "", "", Some((InvalidRequest, "Default group")));
-    check(ConfigKind::ClientMetrics, "", "", Some((InvalidRequest, "can't be empty")));
+    assert_validation(
+        ConfigKind::Broker,
+        &format!("{zeros}7"),
+        "",
+        Some((InvalidRequest, "base 10")),
+    );
+    assert_validation(ConfigKind::Broker, "seven", "", Some((InvalidRequest, "base 10")));
+    assert_validation(ConfigKind::Broker, "-7", "", Some((InvalidRequest, "negative")));
+    assert_validation(ConfigKind::Group, "", "", Some((InvalidRequest, "Default group")));
+    assert_validation(ConfigKind::ClientMetrics, "", "", Some((InvalidRequest, "can't be empty")));
 }
 
 #[test]
 fn client_metrics_subscriptions_are_validated() {
     let check = |settings: &str, expected: Expected<'_>| {
-        check(ConfigKind::ClientMetrics, "s", settings, expected)
+        assert_validation(ConfigKind::ClientMetrics, "s", settings, expected)
     };
     check("metrics=org.apache.kafka. interval.ms=100 match=client_id=app.*", None);
     check("metrics= match=client_software_name=(Java|librdkafka),client_id=[a-z]+", None);
@@ -120,7 +137,7 @@ fn client_metrics_subscriptions_are_validated() {
         check(&settings, Some((InvalidConfig, "Illegal client matching pattern")));
     }
     // Valid and invalid according to java.util.regex.Pattern.
-    for valid in [
+    for valid_value in [
         r"(?:app|web)-\d{4}.*?",
         r"a*+b?+c{2}?",
         r"(a+)+|^*",
@@ -139,21 +156,22 @@ fn client_metrics_subscriptions_are_validated() {
         r"[\p{L}-.\x2D-9]",
         r"\Qa**b\E+",
     ] {
-        check(&format!("match=client_id={valid}"), None);
+        check(&format!("match=client_id={valid_value}"), None);
     }
-    for invalid in [
+    for invalid_value in [
         "*", "a**", "a*?*", "a+?+", "(*a)", "a|*", "a{2}*", "(x", "x)", "a{", "a{x}", "a{2",
         "a{2,3}", "[a", "[]", "[^]", "[z-a]", "[a-z9-0]", r"a\", r"\p{L",
     ] {
-        let settings = format!("match=client_id={invalid}");
+        let settings = format!("match=client_id={invalid_value}");
         check(&settings, Some((InvalidConfig, "Illegal client matching pattern")));
     }
 }
 
 #[test]
 fn group_configs_are_validated() {
-    let check =
-        |settings: &str, expected: Expected<'_>| check(ConfigKind::Group, "g", settings, expected);
+    let check = |settings: &str, expected: Expected<'_>| {
+        assert_validation(ConfigKind::Group, "g", settings, expected)
+    };
     check("", None);
     check("consumer.session.timeout.ms=50000 share.isolation.level=read_committed", None);
     check(

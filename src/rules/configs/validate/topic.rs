@@ -10,52 +10,52 @@ use crate::rules::configs::{ConfigLayers, Overrides};
 use crate::rules::topic_names::check_topic_name;
 
 /// Checks the name, and the values alone and against each other.
-pub(super) fn check(
+pub(super) fn validate_topic_config(
     name: &str,
-    existing: &Overrides<'_>,
-    resulting: &Overrides<'_>,
+    old_config: &Overrides<'_>,
+    new_config: &Overrides<'_>,
     layers: &ConfigLayers<'_>,
 ) -> Result<(), Refusal> {
     if name.is_empty() {
         return Err(invalid_request("Default topic resources are not allowed."));
     }
     check_topic_name(name)?;
-    let mut changed = resulting.clone();
-    changed.retain(|key, value| existing.get(key).copied() != Some(*value));
-    check_values(layers.topic_keys(), &changed, |name| {
+    let mut changed_config = new_config.clone();
+    changed_config.retain(|key, value| old_config.get(key).copied() != Some(*value));
+    check_values(layers.topic_keys(), &changed_config, |name| {
         invalid_config(format!("Unknown topic config name: {name}"))
     })?;
-    let number = |name: &str| resolve_number(TOPIC, name, resulting, layers);
+    let number = |name: &str| resolve_number(TOPIC, name, new_config, layers);
     let min_lag = number("min.compaction.lag.ms");
     let max_lag = number("max.compaction.lag.ms");
     let lags = ["min.compaction.lag.ms", "max.compaction.lag.ms"];
-    if min_lag > max_lag && is_affected(&lags, existing, resulting) {
+    if min_lag > max_lag && is_affected(&lags, old_config, new_config) {
         return Err(invalid_config(format!(
             "conflict topic config setting min.compaction.lag.ms ({min_lag}) > \
              max.compaction.lag.ms ({max_lag})"
         )));
     }
-    if is_set("remote.storage.enable", resulting) {
-        check_tiered_storage(existing, resulting, layers)
+    if is_set("remote.storage.enable", new_config) {
+        check_tiered_storage(old_config, new_config, layers)
     } else {
-        check_tiered_storage_disabled(existing, resulting)
+        check_tiered_storage_disabled(old_config, new_config)
     }
 }
 
 /// Whether a check of these keys applies: to a topic without configurations, and if one of the keys changes.
-fn is_affected(keys: &[&str], existing: &Overrides<'_>, resulting: &Overrides<'_>) -> bool {
-    existing.is_empty() || keys.iter().any(|key| existing.get(key) != resulting.get(key))
+fn is_affected(keys: &[&str], old_config: &Overrides<'_>, new_config: &Overrides<'_>) -> bool {
+    old_config.is_empty() || keys.iter().any(|key| old_config.get(key) != new_config.get(key))
 }
 
 /// Checks a topic with tiered storage: the brokers must support it, and the local retention must not exceed
 /// the total retention.
 fn check_tiered_storage(
-    existing: &Overrides<'_>,
-    resulting: &Overrides<'_>,
+    old_config: &Overrides<'_>,
+    new_config: &Overrides<'_>,
     layers: &ConfigLayers<'_>,
 ) -> Result<(), Refusal> {
-    let is_enabled_now = !is_set("remote.storage.enable", existing);
-    let applies = |keys: &[&str]| is_enabled_now || is_affected(keys, existing, resulting);
+    let is_enabled_now = !is_set("remote.storage.enable", old_config);
+    let applies = |keys: &[&str]| is_enabled_now || is_affected(keys, old_config, new_config);
     let system = layers.broker("remote.log.storage.system.enable");
     if is_enabled_now && !system.is_some_and(|text| is_true(&text)) {
         return Err(invalid_config(
@@ -63,30 +63,30 @@ fn check_tiered_storage(
              with remote log storage.",
         ));
     }
-    let policy = resolve_text("cleanup.policy", resulting, layers);
+    let policy = resolve_text("cleanup.policy", new_config, layers);
     if applies(&["cleanup.policy"]) && !matches!(policy.trim(), "" | "delete") {
         return Err(invalid_config(
             "Remote log storage only supports topics with cleanup.policy=delete or cleanup.policy \
              being an empty list.",
         ));
     }
-    let number = |name: &str| resolve_number(TOPIC, name, resulting, layers);
+    let number = |name: &str| resolve_number(TOPIC, name, new_config, layers);
     for (local_name, total_name) in RETENTIONS {
-        let local = number(local_name);
+        let local_retention = number(local_name);
         let total = number(total_name);
         // -2: the same as the total retention; -1: unlimited.
-        if local == -2 || !applies(&[local_name, total_name]) {
+        if local_retention == -2 || !applies(&[local_name, total_name]) {
             continue;
         }
-        if total > -1 && local == -1 {
+        if total > -1 && local_retention == -1 {
             return Err(invalid_config(format!(
                 "Invalid value -1 for configuration {local_name}: Value must not be -1 as \
                  {total_name} value is set as {total}."
             )));
         }
-        if total > -1 && local > total {
+        if total > -1 && local_retention > total {
             return Err(invalid_config(format!(
-                "Invalid value {local} for configuration {local_name}: Value must not be more than \
+                "Invalid value {local_retention} for configuration {local_name}: Value must not be more than \
                  {total_name} property value: {total}"
             )));
         }
@@ -95,8 +95,8 @@ fn check_tiered_storage(
         ["remote.copy.lag.bytes", "remote.copy.lag.ms"].into_iter().zip(RETENTIONS)
     {
         let lag = number(lag_name);
-        let local = number(local_name);
-        let effective = if local == -2 { number(total_name) } else { local };
+        let local_retention = number(local_name);
+        let effective = if local_retention == -2 { number(total_name) } else { local_retention };
         if lag > 0
             && effective >= 0
             && lag > effective
@@ -108,14 +108,14 @@ fn check_tiered_storage(
             )));
         }
     }
-    if !is_set("remote.log.copy.disable", resulting) {
+    if !is_set("remote.log.copy.disable", new_config) {
         return Ok(());
     }
     for (local_name, total_name) in RETENTIONS {
-        let local = number(local_name);
+        let local_retention = number(local_name);
         let total = number(total_name);
         let keys = ["remote.log.copy.disable", local_name, total_name];
-        if local != -2 && local != total && applies(&keys) {
+        if local_retention != -2 && local_retention != total && applies(&keys) {
             return Err(invalid_config(format!(
                 "When `remote.log.copy.disable` is set to true, the `{local_name}` and \
                  `{total_name}` must be set to the identical value because there will be no more \
@@ -131,11 +131,11 @@ const RETENTIONS: [(&str, &str); 2] =
     [("local.retention.bytes", "retention.bytes"), ("local.retention.ms", "retention.ms")];
 
 fn check_tiered_storage_disabled(
-    existing: &Overrides<'_>,
-    resulting: &Overrides<'_>,
+    old_config: &Overrides<'_>,
+    new_config: &Overrides<'_>,
 ) -> Result<(), Refusal> {
-    let was_tiered = is_set("remote.storage.enable", existing);
-    if was_tiered && !is_set("remote.log.delete.on.disable", resulting) {
+    let was_tiered = is_set("remote.storage.enable", old_config);
+    if was_tiered && !is_set("remote.log.delete.on.disable", new_config) {
         return Err(invalid_config(
             "It is invalid to disable remote storage without deleting remote data. If you want \
              to keep the remote data and turn to read only, please set \
@@ -151,7 +151,7 @@ fn is_set(name: &str, settings: &Overrides<'_>) -> bool {
     settings.get(name).is_some_and(|text| is_true(text))
 }
 
-fn resolve_text(name: &str, resulting: &Overrides<'_>, layers: &ConfigLayers<'_>) -> String {
-    let value = find(TOPIC, name).and_then(|key| layers.topic(key, resulting).value);
+fn resolve_text(name: &str, new_config: &Overrides<'_>, layers: &ConfigLayers<'_>) -> String {
+    let value = find(TOPIC, name).and_then(|key| layers.topic(key, new_config).value);
     value.map(|text| text.into_owned()).unwrap_or_default()
 }

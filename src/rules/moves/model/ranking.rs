@@ -17,11 +17,11 @@ pub(super) struct Ranking {
 }
 
 impl ClusterModel<'_> {
-    /// Orders the destinations with at least this space by a measure, for [`Self::least_loaded`].
-    pub(in super::super) fn rank_by(&mut self, measure: Measure, space_min: u64) {
+    /// Orders the destinations with at least this space by a measure, for [`Self::least_loaded_broker`].
+    pub(in super::super) fn rank_destinations(&mut self, measure: Measure, space_min: u64) {
         let racks = vec![BTreeSet::new(); self.brokers.len()];
         self.ranking = Ranking { measure, space_min, racks, heads: BTreeSet::new() };
-        (0..self.brokers.len() as u32).for_each(|broker| self.rank(broker, true));
+        (0..self.brokers.len() as u32).for_each(|broker| self.update_ranking(broker, true));
     }
 
     /// The racks with a ranked destination, each with its destinations and their loads. Both are in ascending order.
@@ -56,7 +56,7 @@ impl ClusterModel<'_> {
 
     /// The destination with the lowest load below `limit` that lacks the partition, has the space, and passes both
     /// checks. At most `tries_max` brokers of each rack are tried.
-    pub(in super::super) fn least_loaded(
+    pub(in super::super) fn least_loaded_broker(
         &self,
         partition: u32,
         mut limit: u64,
@@ -64,10 +64,10 @@ impl ClusterModel<'_> {
         is_rack_allowed: impl Fn(usize) -> bool,
         is_broker_allowed: impl Fn(u32) -> bool,
     ) -> Option<u32> {
-        let mut best = None;
-        for (lowest, head) in &self.ranking.heads {
+        let mut best_candidate = None;
+        for (lowest_load, head) in &self.ranking.heads {
             let rack = self.broker(*head).rack;
-            if *lowest >= limit {
+            if *lowest_load >= limit {
                 break;
             }
             if !is_rack_allowed(rack) {
@@ -79,18 +79,18 @@ impl ClusterModel<'_> {
                 .take_while(|(load, _)| *load < limit);
             let candidate = members.find(|(_, broker)| {
                 !self.replicas(partition).contains(broker)
-                    && self.fits(partition, *broker)
+                    && self.has_space(partition, *broker)
                     && is_broker_allowed(*broker)
             });
             if let Some((load, broker)) = candidate {
-                (limit, best) = (*load, Some(*broker));
+                (limit, best_candidate) = (*load, Some(*broker));
             }
         }
-        best
+        best_candidate
     }
 
     /// Adds a broker to the ranking if it belongs there, or removes it.
-    pub(super) fn rank(&mut self, broker: u32, is_added: bool) {
+    pub(super) fn update_ranking(&mut self, broker: u32, is_added: bool) {
         let state = &self.brokers[broker as usize];
         let ranking = &mut self.ranking;
         let Some(members) = ranking.racks.get_mut(state.rack) else { return };

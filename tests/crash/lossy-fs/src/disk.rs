@@ -33,9 +33,10 @@ impl Content {
     fn resize(&mut self, length: u64) {
         if length < self.length {
             self.sectors.split_off(&length.div_ceil(SECTOR as u64));
-            let (last, kept) = (length / SECTOR as u64, (length % SECTOR as u64) as usize);
-            if let Some(sector) = self.sectors.get_mut(&last) {
-                Arc::make_mut(sector)[kept..].fill(0);
+            let (last_sector, kept_bytes) =
+                (length / SECTOR as u64, (length % SECTOR as u64) as usize);
+            if let Some(sector) = self.sectors.get_mut(&last_sector) {
+                Arc::make_mut(sector)[kept_bytes..].fill(0);
             }
         }
         self.length = length;
@@ -45,7 +46,7 @@ impl Content {
 #[derive(Clone, Debug, Default)]
 struct File {
     now: Content,
-    safe: Content,
+    synced_content: Content,
     /// Sectors written since the last sync.
     dirty: BTreeSet<u64>,
 }
@@ -56,19 +57,19 @@ type Step = Vec<(String, Option<Ino>)>;
 #[derive(Clone, Debug, Default)]
 struct Directory {
     now: BTreeMap<String, Ino>,
-    safe: BTreeMap<String, Ino>,
+    synced_names: BTreeMap<String, Ino>,
     /// What leads from `safe` to `now`.
     steps: Vec<Step>,
 }
 
 impl Directory {
-    fn take(&mut self, step: Step) {
-        apply(&mut self.now, &step);
+    fn record_step(&mut self, step: Step) {
+        apply_step(&mut self.now, &step);
         self.steps.push(step);
     }
 }
 
-fn apply(names: &mut BTreeMap<String, Ino>, step: &Step) {
+fn apply_step(names: &mut BTreeMap<String, Ino>, step: &Step) {
     for (name, ino) in step {
         match ino {
             Some(ino) => names.insert(name.clone(), *ino),
@@ -101,14 +102,14 @@ type Result<T> = std::result::Result<T, Trouble>;
 #[derive(Debug)]
 pub(crate) struct Disk {
     inodes: BTreeMap<Ino, Inode>,
-    next: Ino,
-    powered: bool,
+    next_inode: Ino,
+    has_power: bool,
 }
 
 impl Default for Disk {
     fn default() -> Self {
         let root = Inode::Directory(Directory::default());
-        Self { inodes: BTreeMap::from([(ROOT, root)]), next: ROOT + 1, powered: true }
+        Self { inodes: BTreeMap::from([(ROOT, root)]), next_inode: ROOT + 1, has_power: true }
     }
 }
 
@@ -116,70 +117,72 @@ impl Default for Disk {
 impl Disk {
     /// The power goes: only what is safe stays, and by chance some of the rest. Until
     /// [`Self::power_on`] everything fails.
-    pub(crate) fn cut(&mut self, random: &mut SmallRng) {
+    pub(crate) fn cut_power(&mut self, random: &mut SmallRng) {
         // Everything, nothing, or something of what is not synced: each is a power loss of its own.
         let chance = [0.0, 0.5, 0.9, 1.0][random.random_range(0..4)];
         for inode in self.inodes.values_mut() {
             match inode {
                 Inode::File(file) => lose_data(file, chance, random),
-                Inode::Directory(directory) => lose_names(directory, chance, random),
+                Inode::Directory(directory) => lose_directory_entries(directory, chance, random),
             }
         }
-        self.forget_unnamed();
-        self.powered = false;
+        self.drop_unlinked_inodes();
+        self.has_power = false;
     }
 
     /// The power is back.
     pub(crate) fn power_on(&mut self) {
-        self.powered = true;
+        self.has_power = true;
     }
 
-    fn forget_unnamed(&mut self) {
-        let mut named = BTreeSet::new();
-        let mut open = vec![ROOT];
-        while let Some(ino) = open.pop() {
-            named.insert(ino);
+    fn drop_unlinked_inodes(&mut self) {
+        let mut linked_inodes = BTreeSet::new();
+        let mut pending_inodes = vec![ROOT];
+        while let Some(ino) = pending_inodes.pop() {
+            linked_inodes.insert(ino);
             if let Some(Inode::Directory(directory)) = self.inodes.get(&ino) {
-                open.extend(directory.now.values());
+                pending_inodes.extend(directory.now.values());
             }
         }
-        self.inodes.retain(|ino, _| named.contains(ino));
+        self.inodes.retain(|ino, _| linked_inodes.contains(ino));
     }
 }
 
 fn lose_data(file: &mut File, chance: f64, random: &mut SmallRng) {
-    let length = if random.random_bool(chance) { file.now.length } else { file.safe.length };
-    for at in std::mem::take(&mut file.dirty) {
+    let length =
+        if random.random_bool(chance) { file.now.length } else { file.synced_content.length };
+    for sector_number in std::mem::take(&mut file.dirty) {
         if !random.random_bool(chance) {
             continue;
         }
-        match file.now.sectors.get(&at) {
-            Some(sector) => file.safe.sectors.insert(at, Arc::clone(sector)),
-            None => file.safe.sectors.remove(&at),
+        match file.now.sectors.get(&sector_number) {
+            Some(sector) => file.synced_content.sectors.insert(sector_number, Arc::clone(sector)),
+            None => file.synced_content.sectors.remove(&sector_number),
         };
     }
     // What lies behind the end is not there, whatever was written.
-    let written = file.safe.sectors.keys().next_back();
-    let behind = written.map_or(0, |last| (last + 1) * SECTOR as u64);
-    file.safe.length = file.safe.length.max(behind);
-    file.safe.resize(length);
-    file.now = file.safe.clone();
+    let last_written_sector = file.synced_content.sectors.keys().next_back();
+    let written_end =
+        last_written_sector.map_or(0, |last_sector| (last_sector + 1) * SECTOR as u64);
+    file.synced_content.length = file.synced_content.length.max(written_end);
+    file.synced_content.resize(length);
+    file.now = file.synced_content.clone();
 }
 
-fn lose_names(directory: &mut Directory, chance: f64, random: &mut SmallRng) {
+fn lose_directory_entries(directory: &mut Directory, chance: f64, random: &mut SmallRng) {
     for step in std::mem::take(&mut directory.steps) {
         if !random.random_bool(chance) {
             break;
         }
-        apply(&mut directory.safe, &step);
+        apply_step(&mut directory.synced_names, &step);
     }
-    directory.now = directory.safe.clone();
+    directory.now = directory.synced_names.clone();
 }
 
 /// Files.
 impl Disk {
     /// The length of a file; `None` for a directory.
-    pub(crate) fn length(&self, ino: Ino) -> Result<Option<u64>> {
+    pub(crate) fn file_length(&self, ino: Ino) -> Result<Option<u64>> {
         match self.inode(ino)? {
             Inode::File(file) => Ok(Some(file.now.length)),
             Inode::Directory(_) => Ok(None),
@@ -192,42 +195,47 @@ impl Disk {
         };
         let end = file.now.length.min(from + size as u64);
         let mut bytes = Vec::new();
-        let mut at = from;
-        while at < end {
-            let (number, within) = (at / SECTOR as u64, (at % SECTOR as u64) as usize);
-            let count = (SECTOR - within).min((end - at) as usize);
+        let mut position = from;
+        while position < end {
+            let (number, sector_offset) =
+                (position / SECTOR as u64, (position % SECTOR as u64) as usize);
+            let count = (SECTOR - sector_offset).min((end - position) as usize);
             match file.now.sectors.get(&number) {
-                Some(sector) => bytes.extend_from_slice(&sector[within..within + count]),
+                Some(sector) => {
+                    bytes.extend_from_slice(&sector[sector_offset..sector_offset + count])
+                }
                 None => bytes.resize(bytes.len() + count, 0),
             }
-            at += count as u64;
+            position += count as u64;
         }
         Ok(bytes)
     }
 
     pub(crate) fn write(&mut self, ino: Ino, from: u64, bytes: &[u8]) -> Result<()> {
-        let file = self.file(ino)?;
+        let file = self.file_mut(ino)?;
         let end = from + bytes.len() as u64;
-        let mut left = bytes;
-        let mut at = from;
-        while !left.is_empty() {
-            let (number, within) = (at / SECTOR as u64, (at % SECTOR as u64) as usize);
-            let (now, later) = left.split_at((SECTOR - within).min(left.len()));
+        let mut remaining_bytes = bytes;
+        let mut position = from;
+        while !remaining_bytes.is_empty() {
+            let (number, sector_offset) =
+                (position / SECTOR as u64, (position % SECTOR as u64) as usize);
+            let (now, later_bytes) =
+                remaining_bytes.split_at((SECTOR - sector_offset).min(remaining_bytes.len()));
             let sector = file.now.sectors.entry(number);
             let sector = sector.or_insert_with(|| Arc::new([0; SECTOR]));
-            Arc::make_mut(sector)[within..within + now.len()].copy_from_slice(now);
+            Arc::make_mut(sector)[sector_offset..sector_offset + now.len()].copy_from_slice(now);
             file.dirty.insert(number);
-            at += now.len() as u64;
-            left = later;
+            position += now.len() as u64;
+            remaining_bytes = later_bytes;
         }
         file.now.length = file.now.length.max(end);
         Ok(())
     }
 
     pub(crate) fn resize(&mut self, ino: Ino, length: u64) -> Result<()> {
-        let file = self.file(ino)?;
-        let gone = file.now.sectors.range(length / SECTOR as u64..);
-        file.dirty.extend(gone.map(|(at, _)| *at));
+        let file = self.file_mut(ino)?;
+        let removed_sectors = file.now.sectors.range(length / SECTOR as u64..);
+        file.dirty.extend(removed_sectors.map(|(sector_number, _)| *sector_number));
         file.now.resize(length);
         Ok(())
     }
@@ -236,17 +244,19 @@ impl Disk {
     pub(crate) fn sync(&mut self, ino: Ino) -> Result<()> {
         match self.inode_mut(ino)? {
             Inode::File(file) => {
-                for at in std::mem::take(&mut file.dirty) {
-                    match file.now.sectors.get(&at) {
-                        Some(sector) => file.safe.sectors.insert(at, Arc::clone(sector)),
-                        None => file.safe.sectors.remove(&at),
+                for sector_number in std::mem::take(&mut file.dirty) {
+                    match file.now.sectors.get(&sector_number) {
+                        Some(sector) => {
+                            file.synced_content.sectors.insert(sector_number, Arc::clone(sector))
+                        }
+                        None => file.synced_content.sectors.remove(&sector_number),
                     };
                 }
-                file.safe.length = file.now.length;
+                file.synced_content.length = file.now.length;
             }
             Inode::Directory(directory) => {
                 directory.steps.clear();
-                directory.safe = directory.now.clone();
+                directory.synced_names = directory.now.clone();
             }
         }
         Ok(())
@@ -255,12 +265,12 @@ impl Disk {
 
 /// Names.
 impl Disk {
-    pub(crate) fn look_up(&self, parent: Ino, name: &str) -> Result<Ino> {
-        let names = self.names(parent)?;
+    pub(crate) fn lookup_name(&self, parent: Ino, name: &str) -> Result<Ino> {
+        let names = self.directory_entries(parent)?;
         names.get(name).copied().ok_or(Trouble::Missing)
     }
 
-    pub(crate) fn names(&self, ino: Ino) -> Result<&BTreeMap<String, Ino>> {
+    pub(crate) fn directory_entries(&self, ino: Ino) -> Result<&BTreeMap<String, Ino>> {
         match self.inode(ino)? {
             Inode::Directory(directory) => Ok(&directory.now),
             Inode::File(_) => Err(Trouble::NotADirectory),
@@ -268,34 +278,34 @@ impl Disk {
     }
 
     pub(crate) fn make_file(&mut self, parent: Ino, name: &str) -> Result<Ino> {
-        self.make(parent, name, Inode::File(File::default()))
+        self.make_inode(parent, name, Inode::File(File::default()))
     }
 
     pub(crate) fn make_directory(&mut self, parent: Ino, name: &str) -> Result<Ino> {
-        self.make(parent, name, Inode::Directory(Directory::default()))
+        self.make_inode(parent, name, Inode::Directory(Directory::default()))
     }
 
-    fn make(&mut self, parent: Ino, name: &str, inode: Inode) -> Result<Ino> {
-        let ino = self.next;
-        let directory = self.directory(parent)?;
+    fn make_inode(&mut self, parent: Ino, name: &str, inode: Inode) -> Result<Ino> {
+        let ino = self.next_inode;
+        let directory = self.directory_mut(parent)?;
         if directory.now.contains_key(name) {
             return Err(Trouble::Exists);
         }
-        directory.take(vec![(name.to_owned(), Some(ino))]);
+        directory.record_step(vec![(name.to_owned(), Some(ino))]);
         self.inodes.insert(ino, inode);
-        self.next += 1;
+        self.next_inode += 1;
         Ok(ino)
     }
 
     /// Removes a name. Processes that have the file open can still use it.
     pub(crate) fn remove(&mut self, parent: Ino, name: &str) -> Result<()> {
-        let ino = self.look_up(parent, name)?;
+        let ino = self.lookup_name(parent, name)?;
         if let Inode::Directory(directory) = self.inode(ino)?
             && !directory.now.is_empty()
         {
             return Err(Trouble::NotEmpty);
         }
-        self.directory(parent)?.take(vec![(name.to_owned(), None)]);
+        self.directory_mut(parent)?.record_step(vec![(name.to_owned(), None)]);
         Ok(())
     }
 
@@ -306,42 +316,43 @@ impl Disk {
         (new_parent, new_name): (Ino, &str),
         replace: bool,
     ) -> Result<()> {
-        let ino = self.look_up(parent, name)?;
-        if !replace && self.look_up(new_parent, new_name).is_ok() {
+        let ino = self.lookup_name(parent, name)?;
+        if !replace && self.lookup_name(new_parent, new_name).is_ok() {
             return Err(Trouble::Exists);
         }
-        let (gone, come) = ((name.to_owned(), None), (new_name.to_owned(), Some(ino)));
+        let (removed_entry, added_entry) =
+            ((name.to_owned(), None), (new_name.to_owned(), Some(ino)));
         if parent == new_parent {
-            self.directory(parent)?.take(vec![gone, come]);
+            self.directory_mut(parent)?.record_step(vec![removed_entry, added_entry]);
         } else {
-            self.directory(new_parent)?.take(vec![come]);
-            self.directory(parent)?.take(vec![gone]);
+            self.directory_mut(new_parent)?.record_step(vec![added_entry]);
+            self.directory_mut(parent)?.record_step(vec![removed_entry]);
         }
         Ok(())
     }
 
     fn inode(&self, ino: Ino) -> Result<&Inode> {
-        if !self.powered {
+        if !self.has_power {
             return Err(Trouble::Dead);
         }
         self.inodes.get(&ino).ok_or(Trouble::Missing)
     }
 
     fn inode_mut(&mut self, ino: Ino) -> Result<&mut Inode> {
-        if !self.powered {
+        if !self.has_power {
             return Err(Trouble::Dead);
         }
         self.inodes.get_mut(&ino).ok_or(Trouble::Missing)
     }
 
-    fn file(&mut self, ino: Ino) -> Result<&mut File> {
+    fn file_mut(&mut self, ino: Ino) -> Result<&mut File> {
         match self.inode_mut(ino)? {
             Inode::File(file) => Ok(file),
             Inode::Directory(_) => Err(Trouble::IsADirectory),
         }
     }
 
-    fn directory(&mut self, ino: Ino) -> Result<&mut Directory> {
+    fn directory_mut(&mut self, ino: Ino) -> Result<&mut Directory> {
         match self.inode_mut(ino)? {
             Inode::Directory(directory) => Ok(directory),
             Inode::File(_) => Err(Trouble::NotADirectory),
@@ -356,44 +367,47 @@ mod tests {
     use super::*;
 
     /// What a thousand power losses make of a disk: everything that was seen afterwards.
-    fn losses<T: Ord>(prepare: impl Fn(&mut Disk), look: impl Fn(&Disk) -> T) -> BTreeSet<T> {
-        let after = |seed| {
+    fn power_loss_outcomes<T: Ord>(
+        prepare: impl Fn(&mut Disk),
+        observe: impl Fn(&Disk) -> T,
+    ) -> BTreeSet<T> {
+        let outcome_for_seed = |seed| {
             let mut disk = Disk::default();
             prepare(&mut disk);
-            disk.cut(&mut SmallRng::seed_from_u64(seed));
-            assert_eq!(disk.names(ROOT), Err(Trouble::Dead));
+            disk.cut_power(&mut SmallRng::seed_from_u64(seed));
+            assert_eq!(disk.directory_entries(ROOT), Err(Trouble::Dead));
             disk.power_on();
-            look(&disk)
+            observe(&disk)
         };
-        (0..1_000).map(after).collect()
+        (0..1_000).map(outcome_for_seed).collect()
     }
 
-    fn content(disk: &Disk, name: &str) -> Option<Vec<u8>> {
-        let ino = disk.look_up(ROOT, name).ok()?;
+    fn file_content(disk: &Disk, name: &str) -> Option<Vec<u8>> {
+        let ino = disk.lookup_name(ROOT, name).ok()?;
         disk.read(ino, 0, usize::MAX >> 1).ok()
     }
 
     #[test]
-    fn what_is_synced_stays() {
+    fn synced_data_survives_power_loss() {
         let prepare = |disk: &mut Disk| {
             let ino = disk.make_file(ROOT, "a").unwrap();
             disk.write(ino, 0, &[7; 1_000]).unwrap();
             disk.sync(ino).unwrap();
             disk.sync(ROOT).unwrap();
         };
-        let seen = losses(prepare, |disk| content(disk, "a"));
-        assert_eq!(seen, BTreeSet::from([Some(vec![7; 1_000])]));
+        let outcomes = power_loss_outcomes(prepare, |disk| file_content(disk, "a"));
+        assert_eq!(outcomes, BTreeSet::from([Some(vec![7; 1_000])]));
     }
 
     #[test]
-    fn a_name_needs_a_sync_of_its_directory() {
+    fn new_file_needs_directory_sync() {
         let prepare = |disk: &mut Disk| {
             let ino = disk.make_file(ROOT, "a").unwrap();
             disk.write(ino, 0, b"x").unwrap();
             disk.sync(ino).unwrap();
         };
-        let seen = losses(prepare, |disk| content(disk, "a"));
-        assert_eq!(seen, BTreeSet::from([None, Some(b"x".to_vec())]));
+        let outcomes = power_loss_outcomes(prepare, |disk| file_content(disk, "a"));
+        assert_eq!(outcomes, BTreeSet::from([None, Some(b"x".to_vec())]));
     }
 
     #[test]
@@ -405,19 +419,19 @@ mod tests {
             disk.sync(ROOT).unwrap();
             disk.write(ino, 0, &[1; 3 * SECTOR]).unwrap();
         };
-        let seen = losses(prepare, |disk| {
-            let bytes = content(disk, "a").unwrap();
-            let kept = |sector: &[u8]| {
+        let outcomes = power_loss_outcomes(prepare, |disk| {
+            let bytes = file_content(disk, "a").unwrap();
+            let sector_value = |sector: &[u8]| {
                 assert!(sector.iter().all(|byte| *byte == sector[0]));
                 sector[0]
             };
-            bytes.chunks(SECTOR).map(kept).collect::<Vec<_>>()
+            bytes.chunks(SECTOR).map(sector_value).collect::<Vec<_>>()
         });
-        assert_eq!(seen.len(), 8, "{seen:?}");
+        assert_eq!(outcomes.len(), 8, "{outcomes:?}");
     }
 
     #[test]
-    fn names_go_in_order_and_a_rename_is_whole() {
+    fn directory_changes_are_ordered_and_rename_is_atomic() {
         let prepare = |disk: &mut Disk| {
             disk.make_file(ROOT, "new").unwrap();
             disk.make_file(ROOT, "old").unwrap();
@@ -425,15 +439,16 @@ mod tests {
             disk.rename((ROOT, "new"), (ROOT, "old"), true).unwrap();
             disk.make_file(ROOT, "later").unwrap();
         };
-        let seen =
-            losses(prepare, |disk| disk.names(ROOT).unwrap().keys().cloned().collect::<Vec<_>>());
+        let outcomes = power_loss_outcomes(prepare, |disk| {
+            disk.directory_entries(ROOT).unwrap().keys().cloned().collect::<Vec<_>>()
+        });
         let expected = [vec!["later", "old"], vec!["new", "old"], vec!["old"]];
         let expected = expected.map(|names| names.into_iter().map(str::to_owned).collect());
-        assert_eq!(seen, BTreeSet::from(expected));
+        assert_eq!(outcomes, BTreeSet::from(expected));
     }
 
     #[test]
-    fn a_shorter_file_ends_with_what_it_had_or_was_cut_to() {
+    fn truncated_file_has_old_or_new_length() {
         let prepare = |disk: &mut Disk| {
             let ino = disk.make_file(ROOT, "a").unwrap();
             disk.write(ino, 0, &[1; 700]).unwrap();
@@ -442,10 +457,10 @@ mod tests {
             disk.resize(ino, 600).unwrap();
             disk.resize(ino, 700).unwrap();
         };
-        let seen = losses(prepare, |disk| {
-            let bytes = content(disk, "a").unwrap();
+        let outcomes = power_loss_outcomes(prepare, |disk| {
+            let bytes = file_content(disk, "a").unwrap();
             (bytes.len(), bytes[650])
         });
-        assert_eq!(seen, BTreeSet::from([(700, 0), (700, 1)]));
+        assert_eq!(outcomes, BTreeSet::from([(700, 0), (700, 1)]));
     }
 }

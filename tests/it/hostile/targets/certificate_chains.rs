@@ -27,14 +27,16 @@ const SEEDS: [&[&[u8]]; 3] = [
 
 /// The seeds as inputs.
 #[allow(dead_code, reason = "scripts/suites/fuzz gets the seeds from the tests")]
-pub(crate) fn seeds() -> Vec<Vec<u8>> {
+pub(crate) fn chain_seeds() -> Vec<Vec<u8>> {
     SEEDS.iter().map(|certificates| certificates.concat()).collect()
 }
 
 /// Splits off a DER value with a length of two bytes, as all certificates have; otherwise everything.
-fn split_value(bytes: &[u8]) -> (&[u8], &[u8]) {
+fn split_der_value(bytes: &[u8]) -> (&[u8], &[u8]) {
     let length = match bytes {
-        [_, 0x82, high, low, ..] => 4 + usize::from(u16::from_be_bytes([*high, *low])),
+        [_, 0x82, high_byte, low_byte, ..] => {
+            4 + usize::from(u16::from_be_bytes([*high_byte, *low_byte]))
+        }
         _ => bytes.len(),
     };
     bytes.split_at(length.min(bytes.len()))
@@ -42,29 +44,35 @@ fn split_value(bytes: &[u8]) -> (&[u8], &[u8]) {
 
 /// The part of a seed's certificate that its issuer has signed.
 fn signed_part(certificate: &[u8]) -> &[u8] {
-    split_value(&certificate[4..]).0
+    split_der_value(&certificate[4..]).0
 }
 
 /// A trusted certificate, then the chain of a peer. No input can have a new signature of the root, so under it only
 /// certificates that were issued for the seeds may be accepted.
-pub(super) fn validate(bytes: &[u8]) {
-    let (trusted, mut rest) = split_value(bytes);
+pub(super) fn fuzz_chain_validation(bytes: &[u8]) {
+    let (trusted_certificate, mut remaining_bytes) = split_der_value(bytes);
     let mut chain = Vec::new();
-    while !rest.is_empty() {
+    while !remaining_bytes.is_empty() {
         let certificate;
-        (certificate, rest) = split_value(rest);
+        (certificate, remaining_bytes) = split_der_value(remaining_bytes);
         chain.push(certificate);
     }
-    let is_accepted = is_trusted(trusted, &chain, bytes.len().is_multiple_of(2), NOW_SECONDS);
-    if trusted == ROOT && is_accepted {
-        let issued = [ROOT, INTERMEDIATE, LEAF, LIMITED, LIMITED_LEAF];
-        let contains = |signed: &[u8]| chain[0].windows(signed.len()).any(|part| part == signed);
+    let is_accepted =
+        is_trusted(trusted_certificate, &chain, bytes.len().is_multiple_of(2), NOW_SECONDS);
+    if trusted_certificate == ROOT && is_accepted {
+        let issued_certificates = [ROOT, INTERMEDIATE, LEAF, LIMITED, LIMITED_LEAF];
+        let contains = |signed_bytes: &[u8]| {
+            chain[0].windows(signed_bytes.len()).any(|part| part == signed_bytes)
+        };
         assert!(
-            issued.map(signed_part).into_iter().any(contains),
+            issued_certificates.map(signed_part).into_iter().any(contains),
             "accepted a certificate that was not issued"
         );
     }
-    if SEEDS[..2].iter().any(|valid| valid[0] == trusted && valid[1..] == chain[..]) {
+    if SEEDS[..2]
+        .iter()
+        .any(|valid_chain| valid_chain[0] == trusted_certificate && valid_chain[1..] == chain[..])
+    {
         assert!(is_accepted, "refused a valid chain");
     }
 }

@@ -32,11 +32,11 @@ use yakt::security::TokenValidator;
 use yakt::settings::Settings;
 use yakt::time_and_random::{Clock, RandomSource, SystemClock};
 
-use super::{IMAGE, check_records, with_ctx};
+use super::{IMAGE, check_records, with_decision_context};
 
 /// One request: method and path in a first line, as in `POST /create_topic`, then the body.
-pub(super) fn request(bytes: &[u8]) {
-    let Some(request) = parse(bytes) else { return };
+pub(super) fn fuzz_http_request(bytes: &[u8]) {
+    let Some(request) = parse_request(bytes) else { return };
     let (runtime, router) = &*NODE;
     let _guard = runtime.enter();
     // A request that waits for changes or for its own thread is not awaited.
@@ -53,7 +53,7 @@ pub(super) fn request(bytes: &[u8]) {
     }
 }
 
-fn parse(bytes: &[u8]) -> Option<Request<Body>> {
+fn parse_request(bytes: &[u8]) -> Option<Request<Body>> {
     let end = bytes.iter().position(|byte| *byte == b'\n')?;
     let (method, path) = std::str::from_utf8(&bytes[..end]).ok()?.split_once(' ')?;
     let body = Body::from(bytes[end + 1..].to_vec());
@@ -64,11 +64,11 @@ fn parse(bytes: &[u8]) -> Option<Request<Body>> {
 static NODE: LazyLock<(Runtime, Router)> = LazyLock::new(|| {
     let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.expect("a runtime without threads");
-    let router = http::router(context(), TokenValidator::default());
+    let router = http::router(http_context(), TokenValidator::default());
     (runtime, router)
 });
 
-fn context() -> HttpContext {
+fn http_context() -> HttpContext {
     let settings = Settings {
         node_id: BrokerId(3_000),
         cluster_id: "a cluster".to_owned(),
@@ -80,14 +80,16 @@ fn context() -> HttpContext {
         leader: Some(BrokerId(3_001)),
         ..QuorumView::default()
     };
-    let published = PublishedState { image: IMAGE.clone(), quorum, ..PublishedState::default() };
-    let (_, published) = watch::channel(Arc::new(published));
+    let published_state =
+        PublishedState { image: IMAGE.clone(), quorum, ..PublishedState::default() };
+    let (_, state_receiver) = watch::channel(Arc::new(published_state));
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
-    let fetch_server = FetchServer::new(published.clone(), Arc::clone(&clock), "a cluster", 2_000);
+    let fetch_server =
+        FetchServer::new(state_receiver.clone(), Arc::clone(&clock), "a cluster", 2_000);
     let (mailbox, settings) = (idle_controller(&settings), Arc::new(settings));
     let leader = LeaderRouter {
         moves: MoveService::new(Arc::clone(&clock), None),
-        published: published.clone(),
+        published: state_receiver.clone(),
         mailbox: Arc::new(mailbox.clone()),
         quorum: Arc::new(Stub),
         remote_leader: Arc::new(Stub),
@@ -96,13 +98,13 @@ fn context() -> HttpContext {
     let metrics = Arc::new(Metrics::default());
     let health = Arc::new(HealthMonitor::new(
         fetch_server.clone(),
-        published.clone(),
+        state_receiver.clone(),
         Arc::clone(&settings),
         Arc::clone(&clock),
         Arc::clone(&metrics),
     ));
     HttpContext {
-        published,
+        published: state_receiver,
         feed: fetch_server,
         leader,
         mailbox,
@@ -129,10 +131,11 @@ struct Stub;
 
 impl RemoteLeader for Stub {
     fn send(&self, _key: i16, body: Bytes) -> BoxedFuture<anyhow::Result<Bytes>> {
-        let forwarded: Value = serde_json::from_slice(&body).expect("a follower sends JSON");
-        let change: YaktRequest =
-            serde_json::from_value(forwarded["change"].clone()).expect("the leader can read it");
-        with_ctx(0, |ctx| {
+        let forwarded_request: Value =
+            serde_json::from_slice(&body).expect("a follower sends JSON");
+        let change: YaktRequest = serde_json::from_value(forwarded_request["change"].clone())
+            .expect("the leader can read it");
+        with_decision_context(0, |ctx| {
             if let Ok(decision) = AnyWriteRequest::decide(&change, ctx) {
                 check_records(&decision.records);
             }

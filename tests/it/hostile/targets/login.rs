@@ -65,12 +65,12 @@ impl PreAuthHandler for StubHandler {
 }
 
 /// Frames one behind the other, as on a connection, and the same bytes as a token of each mechanism.
-pub(super) fn server(bytes: &[u8]) {
-    let new = || {
+pub(super) fn fuzz_sasl_server(bytes: &[u8]) {
+    let new_server = || {
         SaslServer::new(Arc::clone(&KEYS), Arc::clone(&COMMON))
             .with_signing_keys(Some(Arc::clone(&SIGNING_KEYS)))
     };
-    let (mut server, mut buffer) = (new(), FrameBuffer::default());
+    let (mut server, mut buffer) = (new_server(), FrameBuffer::default());
     buffer.extend(bytes);
     while let Ok(Some(frame)) = buffer.next_frame(usize::MAX) {
         if !handle_frame(&mut server, frame) {
@@ -78,11 +78,11 @@ pub(super) fn server(bytes: &[u8]) {
         }
     }
     for mechanism in Mechanism::ALL {
-        let mut server = new();
+        let mut server = new_server();
         assert!(handle_frame(&mut server, handshake_frame(mechanism)));
         handle_frame(&mut server, Bytes::copy_from_slice(bytes));
         // What follows a challenge.
-        let mut server = new();
+        let mut server = new_server();
         assert!(handle_frame(&mut server, handshake_frame(mechanism)));
         if handle_frame(&mut server, Bytes::from_static(b"n,,n=c,r=x")) {
             handle_frame(&mut server, Bytes::copy_from_slice(bytes));
@@ -107,9 +107,9 @@ fn handle_frame(server: &mut SaslServer, frame: Bytes) -> bool {
             assert_eq!(identity.principal, "User:c", "nobody else has a password");
             true
         }
-        SaslServerStep::Close(ending) => {
-            assert!(!ending.why.contains(char::is_control), "{:?}", ending.why);
-            assert!(ending.why.len() < 2_000, "{}", ending.why);
+        SaslServerStep::Close(auth_failure) => {
+            assert!(!auth_failure.why.contains(char::is_control), "{:?}", auth_failure.why);
+            assert!(auth_failure.why.len() < 2_000, "{}", auth_failure.why);
             false
         }
     }
@@ -124,7 +124,7 @@ fn handshake_frame(mechanism: Mechanism) -> Bytes {
 }
 
 /// The bytes as the answer to each step of a controller's login, behind the right correlation id.
-pub(super) fn client(bytes: &[u8]) {
+pub(super) fn fuzz_sasl_client(bytes: &[u8]) {
     const HANDSHAKE_RESPONSE: &[u8] = &[0, 0, 0, 0, 0, 0];
     for responses in [&[bytes][..], &[HANDSHAKE_RESPONSE, bytes]] {
         let mut client = SaslClient::new(&KEYS, [7; 32]).expect("it dials");
@@ -149,14 +149,15 @@ pub(super) fn client(bytes: &[u8]) {
 }
 
 /// A `sasl.jaas.config`. What is read is written again, and that is read as the same.
-pub(super) fn jaas(bytes: &[u8]) {
+pub(super) fn fuzz_jaas_config(bytes: &[u8]) {
     let Ok(entry) = JaasEntry::parse(&String::from_utf8_lossy(bytes)) else { return };
-    let quoted = |text: &str| {
+    let quote_text = |text: &str| {
         let text = text.replace('\\', "\\\\").replace('"', "\\\"");
         format!("\"{}\"", text.replace('\n', "\\n").replace('\r', "\\r"))
     };
-    let options = entry.options().map(|(key, value)| format!("{}={}", quoted(key), quoted(value)));
+    let options =
+        entry.options().map(|(key, value)| format!("{}={}", quote_text(key), quote_text(value)));
     let options = options.collect::<Vec<_>>().join(" ");
-    let rendered = format!("{} required {options};", quoted(&entry.module));
-    assert_eq!(JaasEntry::parse(&rendered).as_ref(), Ok(&entry), "{rendered}");
+    let rendered_entry = format!("{} required {options};", quote_text(&entry.module));
+    assert_eq!(JaasEntry::parse(&rendered_entry).as_ref(), Ok(&entry), "{rendered_entry}");
 }

@@ -78,7 +78,7 @@ impl Broker {
         Self {
             id,
             disk: Disk {
-                id: requests::directory_of(id.0),
+                id: requests::broker_directory_id(id.0),
                 logs: BTreeMap::new(),
                 clean_epoch: None,
             },
@@ -96,12 +96,12 @@ impl Broker {
     }
 
     /// Its process, if it runs and reaches other brokers.
-    pub(super) fn running(&self, now_ms: i64) -> Option<&Process> {
+    pub(super) fn running_process(&self, now_ms: i64) -> Option<&Process> {
         self.process.as_ref().filter(|_| self.silent_until_ms.max(self.paused_until_ms) <= now_ms)
     }
 
     pub(super) fn reaches_controller(&self, now_ms: i64) -> bool {
-        self.running(now_ms).is_some() && self.resets_until_ms <= now_ms
+        self.running_process(now_ms).is_some() && self.resets_until_ms <= now_ms
     }
 
     pub(super) fn is_healthy(&self, now_ms: i64) -> bool {
@@ -135,7 +135,7 @@ impl Broker {
 
 impl Cluster {
     /// Ends the process of a broker, if it has one. The next one starts at `start_ms`.
-    pub(super) fn kill(&mut self, index: usize, start_ms: i64) {
+    pub(super) fn kill_broker(&mut self, index: usize, start_ms: i64) {
         self.close_all_connections(index);
         let broker = &mut self.brokers[index];
         broker.process = None;
@@ -146,7 +146,7 @@ impl Cluster {
 
     /// The broker closes its heartbeat connection, as after a request timeout, and connects again.
     pub(super) fn time_out_heartbeat(&mut self, index: usize) {
-        if self.brokers[index].running(self.now_ms).is_some() {
+        if self.brokers[index].running_process(self.now_ms).is_some() {
             self.close_heartbeat_connection(index);
             self.brokers[index].next_request_ms = self.now_ms + RETRY_MS;
         }
@@ -170,18 +170,19 @@ impl Cluster {
             return self.close_heartbeat_connection(index);
         }
         let epoch = broker.process.as_ref().and_then(|process| process.epoch);
-        if let Some(epoch) = epoch.or_else(|| self.register(index)) {
+        if let Some(epoch) = epoch.or_else(|| self.register_broker(index)) {
             self.send_heartbeat(index, epoch);
         }
     }
 
-    fn register(&mut self, index: usize) -> Option<BrokerEpoch> {
+    fn register_broker(&mut self, index: usize) -> Option<BrokerEpoch> {
         let Broker { id, disk, process, .. } = &self.brokers[index];
-        let request = requests::registration(id.0, CLUSTER_ID, process.as_ref()?.incarnation)
-            .with_log_dirs(vec![disk.id])
-            .with_previous_broker_epoch(disk.clean_epoch.unwrap_or(-1));
+        let request =
+            requests::broker_registration(id.0, CLUSTER_ID, process.as_ref()?.incarnation)
+                .with_log_dirs(vec![disk.id])
+                .with_previous_broker_epoch(disk.clean_epoch.unwrap_or(-1));
         let response =
-            self.send(erase(request), 4)?.downcast::<BrokerRegistrationResponse>().unwrap();
+            self.send_request(erase(request), 4)?.downcast::<BrokerRegistrationResponse>().unwrap();
         let broker = &mut self.brokers[index];
         broker.disk.clean_epoch = None;
         let process = broker.process.as_mut()?;
@@ -195,9 +196,9 @@ impl Cluster {
     fn send_heartbeat(&mut self, index: usize, epoch: BrokerEpoch) {
         if self.image.broker(self.brokers[index].id).is_none() {
             // A decommission has unregistered it while it was cut off. Only a new process registers again.
-            return self.kill(index, self.now_ms + RESTART_MS);
+            return self.kill_broker(index, self.now_ms + RESTART_MS);
         }
-        self.note_heartbeat(index, epoch);
+        self.record_heartbeat(index, epoch);
         let broker = &self.brokers[index];
         let offset = broker.process.as_ref().map_or(0, |process| process.image.end_offset()) - 1;
         let request = BrokerHeartbeatRequest::default()
@@ -206,15 +207,15 @@ impl Cluster {
             .with_current_metadata_offset(offset)
             .with_want_shut_down(broker.is_stopping);
         let seen_heartbeat = SeenHeartbeat { broker: broker.id, epoch, at: self.ticks() };
-        self.step(ControllerEvent::Heartbeats(vec![seen_heartbeat]));
-        let Some(response) = self.send(erase(request), 1) else { return };
+        self.step_controller(ControllerEvent::Heartbeats(vec![seen_heartbeat]));
+        let Some(response) = self.send_request(erase(request), 1) else { return };
         let response = response.downcast::<BrokerHeartbeatResponse>().unwrap();
         let broker = &mut self.brokers[index];
         broker.last_heartbeat_ms = self.now_ms;
         broker.failed_at_ms = None;
         if response.should_shut_down {
             broker.disk.clean_epoch = Some(epoch);
-            self.kill(index, self.now_ms + RESTART_MS);
+            self.kill_broker(index, self.now_ms + RESTART_MS);
         } else if let Some(process) =
             broker.process.as_mut().filter(|_| !response.is_fenced && !broker.is_stopping)
         {

@@ -10,7 +10,7 @@ use yakt::records::Record;
 
 use super::broker::Broker;
 use super::cluster::{Cluster, HEARTBEAT_INTERVAL_MS, SESSION_TIMEOUT_MS};
-use super::replication::{PartitionKey, PartitionLog, common_prefix, key_of};
+use super::replication::{PartitionKey, PartitionLog, common_prefix_length, partition_key};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Invariant {
@@ -60,7 +60,7 @@ pub(super) struct Checks {
 
 #[derive(Default)]
 struct PartitionHistory {
-    acknowledged: PartitionLog,
+    acknowledged_log: PartitionLog,
     /// The last ISR that was not empty, and that no election from outside has made.
     last_isr: Vec<BrokerId>,
     /// Why the members of `last_isr` stayed. `None` if another replica should have stayed.
@@ -70,24 +70,24 @@ struct PartitionHistory {
 }
 
 impl Checks {
-    pub(super) fn acknowledge(&mut self, key: PartitionKey, log: &PartitionLog) {
-        let acknowledged = &mut self.partitions.entry(key).or_default().acknowledged;
-        if common_prefix(acknowledged, log) < acknowledged.len() {
+    pub(super) fn acknowledge_records(&mut self, key: PartitionKey, log: &PartitionLog) {
+        let acknowledged_log = &mut self.partitions.entry(key).or_default().acknowledged_log;
+        if common_prefix_length(acknowledged_log, log) < acknowledged_log.len() {
             let text = format!("a former leader of {key:?} acknowledges other records");
             return self.violations.push((Invariant::RecordsSurvive, text));
         }
-        acknowledged.extend_from_slice(&log[acknowledged.len()..]);
+        acknowledged_log.extend_from_slice(&log[acknowledged_log.len()..]);
     }
 
-    pub(super) fn acknowledged(&self) -> usize {
-        self.partitions.values().map(|partition| partition.acknowledged.len()).sum()
+    pub(super) fn acknowledged_count(&self) -> usize {
+        self.partitions.values().map(|partition| partition.acknowledged_log.len()).sum()
     }
 
     /// The causes of losses in partitions that lost fewer records in the other run.
-    pub(super) fn losses_beyond(&self, other: &Self) -> BTreeSet<LossCause> {
+    pub(super) fn additional_loss_causes(&self, other_checks: &Self) -> BTreeSet<LossCause> {
         let lost_count = |partition: &PartitionHistory| partition.losses.values().sum::<usize>();
         let worse = self.partitions.iter().filter(|(key, partition)| {
-            lost_count(partition) > other.partitions.get(key).map_or(0, lost_count)
+            lost_count(partition) > other_checks.partitions.get(key).map_or(0, lost_count)
         });
         worse.flat_map(|(_, partition)| partition.losses.keys().copied()).collect()
     }
@@ -97,16 +97,20 @@ impl Cluster {
     /// Checks the log of the current leader, before any follower truncates to it.
     pub(super) fn check_leader(&mut self, leader: usize, key: PartitionKey) {
         let history = self.checks.partitions.entry(key).or_default();
-        let retained_by = |broker: &Broker| {
-            broker.disk.logs.get(&key).map_or(0, |log| common_prefix(&history.acknowledged, log))
+        let count_retained = |broker: &Broker| {
+            broker
+                .disk
+                .logs
+                .get(&key)
+                .map_or(0, |log| common_prefix_length(&history.acknowledged_log, log))
         };
-        let retained = retained_by(&self.brokers[leader]);
-        let lost_count = history.acknowledged.len() - retained;
+        let retained_count = count_retained(&self.brokers[leader]);
+        let lost_count = history.acknowledged_log.len() - retained_count;
         let partition = self.image.partition(key.0, key.1).expect("the leader is current");
         if lost_count > 0 {
             let mut replicas =
                 self.brokers.iter().filter(|broker| partition.replicas().contains(&broker.id));
-            let cause = if replicas.all(|broker| retained_by(broker) <= retained) {
+            let cause = if replicas.all(|broker| count_retained(broker) <= retained_count) {
                 Some(LossCause::AllCopiesLost)
             } else {
                 history.cause.filter(|_| history.last_isr == [self.brokers[leader].id])
@@ -115,14 +119,14 @@ impl Cluster {
                 let text = format!(
                     "at {} ms {} loses {lost_count} records under broker {leader}",
                     self.now_ms,
-                    name(partition)
+                    partition_name(partition)
                 );
                 self.checks.violations.push((Invariant::RecordsSurvive, text));
             }
             cause
                 .into_iter()
                 .for_each(|cause| *history.losses.entry(cause).or_default() += lost_count);
-            history.acknowledged.truncate(retained);
+            history.acknowledged_log.truncate(retained_count);
         }
         history.last_isr = partition.isr().to_vec();
         if self.brokers[leader].failed_at_ms.is_none() {
@@ -131,42 +135,48 @@ impl Cluster {
     }
 
     /// Checks a record that was just applied.
-    pub(super) fn check_record(&mut self, record: &Record, before: &Image) {
+    pub(super) fn check_record(&mut self, record: &Record, image_before: &Image) {
         let (topic_id, index) = match record {
             Record::Partition(partition) => (partition.topic_id, partition.partition_id),
             Record::PartitionChange(change) => (change.topic_id, change.partition_id),
-            _ => return self.check_sessions(before),
+            _ => return self.check_sessions(image_before),
         };
         let image = self.image.clone();
         let partition = image.partition(topic_id, index).expect("the record is applied");
-        if let Some(old) = before.partition(topic_id, index) {
-            self.check_election(old, partition);
+        if let Some(old_partition) = image_before.partition(topic_id, index) {
+            self.check_election(old_partition, partition);
         }
         self.check_isr_change(partition, matches!(record, Record::Partition(_)));
-        self.check_lower_factor(partition, before);
+        self.check_lower_factor(partition, image_before);
         self.check_empty_brokers();
     }
 
-    fn check_sessions(&mut self, before: &Image) {
-        for old in before.brokers() {
-            let new = self.image.broker(old.id);
-            let is_replaced = new.is_none_or(|new| new.epoch != old.epoch);
-            if !is_replaced && (old.fenced || new.is_some_and(|new| !new.fenced)) {
+    fn check_sessions(&mut self, image_before: &Image) {
+        for old_broker in image_before.brokers() {
+            let new_broker = self.image.broker(old_broker.id);
+            let is_replaced =
+                new_broker.is_none_or(|new_broker| new_broker.epoch != old_broker.epoch);
+            if !is_replaced
+                && (old_broker.fenced || new_broker.is_some_and(|new_broker| !new_broker.fenced))
+            {
                 continue;
             }
-            self.log(format!(
+            self.log_event(format!(
                 "broker {} is {}",
-                old.id.0,
+                old_broker.id.0,
                 if is_replaced { "replaced" } else { "fenced" }
             ));
-            let broker = &self.brokers[old.id.0 as usize];
-            let is_alive =
-                broker.process.as_ref().is_some_and(|process| process.epoch == Some(old.epoch));
+            let broker = &self.brokers[old_broker.id.0 as usize];
+            let is_alive = broker
+                .process
+                .as_ref()
+                .is_some_and(|process| process.epoch == Some(old_broker.epoch));
             if is_alive && !broker.is_stopping && self.has_session(broker) {
-                let text = format!("at {} ms broker {} loses its session", self.now_ms, old.id.0);
+                let text =
+                    format!("at {} ms broker {} loses its session", self.now_ms, old_broker.id.0);
                 self.checks.violations.push((Invariant::LivingBrokerKeepsSession, text));
             }
-            if let Some(failed_at_ms) = broker.failed_at_ms.filter(|_| !old.fenced) {
+            if let Some(failed_at_ms) = broker.failed_at_ms.filter(|_| !old_broker.fenced) {
                 self.checks.slowest_fence_ms =
                     self.checks.slowest_fence_ms.max(self.now_ms - failed_at_ms);
             }
@@ -176,48 +186,51 @@ impl Cluster {
     fn check_isr_change(&mut self, partition: PartitionView<'_>, is_new: bool) {
         let isr = partition.isr().to_vec();
         let leader = partition.leader().map(|leader| leader.0);
-        self.log(format!(
+        self.log_event(format!(
             "{} replicas {:?} isr {isr:?} leader {leader:?}",
-            name(partition),
+            partition_name(partition),
             partition.replicas()
         ));
-        let mut history = self.checks.partitions.remove(&key_of(partition)).unwrap_or_default();
+        let mut history =
+            self.checks.partitions.remove(&partition_key(partition)).unwrap_or_default();
         if is_new || self.checks.is_leader_changing_isr {
             history.last_isr = isr;
             history.cause = Some(LossCause::LastReplicaToFail);
         } else if !isr.is_empty() && isr.iter().all(|replica| history.last_isr.contains(replica)) {
-            for departed in history.last_isr.iter().filter(|replica| !isr.contains(replica)) {
-                let cause = self.cause_of_departure(*departed, partition);
+            for departed_broker in history.last_isr.iter().filter(|replica| !isr.contains(replica))
+            {
+                let cause = self.cause_of_departure(*departed_broker, partition);
                 if cause.is_none() {
                     let text = format!(
                         "at {} ms broker {} leaves {} to {isr:?}",
                         self.now_ms,
-                        departed.0,
-                        name(partition)
+                        departed_broker.0,
+                        partition_name(partition)
                     );
                     self.checks.violations.push((Invariant::FailureOrder, text));
                 }
-                history.cause = history.cause.zip(cause).map(|(earlier, cause)| earlier.max(cause));
+                history.cause =
+                    history.cause.zip(cause).map(|(earlier_cause, cause)| earlier_cause.max(cause));
             }
             history.last_isr = isr;
         }
-        self.checks.partitions.insert(key_of(partition), history);
+        self.checks.partitions.insert(partition_key(partition), history);
     }
 
     /// Why this broker may leave the ISR to the remaining members. `None` if it would not in Kafka.
     fn cause_of_departure(
         &self,
-        departed: BrokerId,
+        departed_broker: BrokerId,
         partition: PartitionView<'_>,
     ) -> Option<LossCause> {
         let failed_at_ms =
             |id: &BrokerId| self.brokers[id.0 as usize].failed_at_ms.unwrap_or(self.now_ms);
         let others_failed_at_ms = partition.isr().iter().map(failed_at_ms).max()?;
-        let later_by_ms = failed_at_ms(&departed) - others_failed_at_ms;
-        let broker = &self.brokers[departed.0 as usize];
+        let later_by_ms = failed_at_ms(&departed_broker) - others_failed_at_ms;
+        let broker = &self.brokers[departed_broker.0 as usize];
         if later_by_ms <= 0 {
             Some(LossCause::LastReplicaToFail)
-        } else if broker.is_stopping || !partition.replicas().contains(&departed) {
+        } else if broker.is_stopping || !partition.replicas().contains(&departed_broker) {
             Some(LossCause::OrderlyDeparture)
         } else if self.has_session(broker) {
             None
@@ -229,7 +242,7 @@ impl Cluster {
     }
 
     pub(super) fn check_empty_brokers(&mut self) {
-        for (id, disk) in &self.operator.reported_empty {
+        for (id, disk) in &self.operator.empty_brokers {
             let replicas = self.image.replica_count(*id);
             if replicas > 0 && self.brokers[id.0 as usize].disk.id == *disk {
                 let text = format!("at {} ms broker {} has {replicas} replicas", self.now_ms, id.0);
@@ -243,6 +256,6 @@ impl Cluster {
     }
 }
 
-fn name(partition: PartitionView<'_>) -> String {
+fn partition_name(partition: PartitionView<'_>) -> String {
     format!("{}-{}", partition.topic().name(), partition.index())
 }

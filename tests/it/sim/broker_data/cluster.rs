@@ -19,7 +19,7 @@ use yakt::rules::Caller;
 use yakt::settings::Settings;
 use yakt::time_and_random::{RandomSource, Ticks};
 
-use super::super::node::voter;
+use super::super::node::voter_at_index;
 use super::broker::Broker;
 use super::checks::{Checks, Invariant};
 use super::connections::Connections;
@@ -87,7 +87,7 @@ pub(super) struct Cluster {
     pub(super) maintenance: Maintenance,
     pub(super) checks: Checks,
     /// The number of records that producers have sent.
-    pub(super) produced: u32,
+    pub(super) produced_count: u32,
     history: Vec<String>,
 }
 
@@ -96,8 +96,8 @@ impl Cluster {
     pub(super) fn run(schedule: &Schedule, variant: Variant) -> Self {
         let mut cluster = Self::start(schedule, variant);
         for event in &schedule.events {
-            cluster.advance_to(event.at_ms);
-            cluster.inject(event);
+            cluster.advance_to_time(event.at_ms);
+            cluster.inject_fault(event);
         }
         let deadline_ms = cluster.now_ms + RECOVERY_MS_MAX;
         while let Some(obstacle) = cluster.obstacle_to_recovery() {
@@ -105,7 +105,7 @@ impl Cluster {
                 cluster.checks.violations.push((Invariant::ClusterRecovers, obstacle));
                 break;
             }
-            cluster.advance_to(cluster.now_ms + HEARTBEAT_INTERVAL_MS);
+            cluster.advance_to_time(cluster.now_ms + HEARTBEAT_INTERVAL_MS);
         }
         cluster.create_topic_after_decommission();
         cluster
@@ -114,7 +114,7 @@ impl Cluster {
     fn start(schedule: &Schedule, variant: Variant) -> Self {
         let settings = Settings {
             cluster_id: CLUSTER_ID.to_owned(),
-            node_id: voter(0).id,
+            node_id: voter_at_index(0).id,
             broker_session_timeout_ms: SESSION_TIMEOUT_MS,
             metadata_max_idle_interval_ms: 0,
             ..Settings::default()
@@ -132,7 +132,7 @@ impl Cluster {
             operator: Operator::default(),
             maintenance: Maintenance::default(),
             checks: Checks::default(),
-            produced: 0,
+            produced_count: 0,
             history: Vec::new(),
         };
         let is_elr = |record: &Record| matches!(record, Record::FeatureLevel(feature) if feature.name == ELR_VERSION);
@@ -158,11 +158,11 @@ impl Cluster {
         };
         let config = CreatableTopicConfig::default()
             .with_name("min.insync.replicas".into())
-            .with_value(Some(requests::text(min_isr)));
+            .with_value(Some(requests::str_bytes(min_isr)));
         let mut request = requests::create_topic(name, -1, -1);
         request.topics[0].assignments = (0..).zip(partitions).map(assignment).collect();
         request.topics[0].configs = vec![config];
-        self.send(erase(request), 7);
+        self.send_request(erase(request), 7);
         assert!(self.image.topic_by_name(name).is_some(), "{name} is created");
     }
 
@@ -171,21 +171,21 @@ impl Cluster {
         let random = RandomSource::seeded(self.controller_epoch as u64);
         self.controller =
             Some(QuorumController::new(Arc::clone(&self.settings), bootstrap_records, random));
-        self.step(ControllerEvent::Quorum(QuorumEvent::Voters(vec![voter(0)])));
-        let leading =
+        self.step_controller(ControllerEvent::Quorum(QuorumEvent::Voters(vec![voter_at_index(0)])));
+        let leading_event =
             QuorumEvent::Leading { epoch: self.controller_epoch, image: self.image.clone() };
-        self.step(ControllerEvent::Quorum(leading));
+        self.step_controller(ControllerEvent::Quorum(leading_event));
     }
 
-    fn inject(&mut self, event: &FaultEvent) {
+    fn inject_fault(&mut self, event: &FaultEvent) {
         let FaultEvent { fault, broker, .. } = *event;
         let until_ms = self.now_ms + event.duration_ms;
-        self.log(format!("{fault:?} of broker {broker} until {until_ms}"));
+        self.log_event(format!("{fault:?} of broker {broker} until {until_ms}"));
         match fault {
-            Fault::Crash | Fault::NewDisk => self.kill(broker, until_ms),
+            Fault::Crash | Fault::NewDisk => self.kill_broker(broker, until_ms),
             Fault::PowerLoss | Fault::HostReplaced => {
                 self.brokers[broker].silent_until_ms = until_ms;
-                self.kill(broker, until_ms);
+                self.kill_broker(broker, until_ms);
             }
             Fault::NetworkLoss => self.brokers[broker].silent_until_ms = until_ms,
             Fault::Pause => self.brokers[broker].paused_until_ms = until_ms,
@@ -196,7 +196,7 @@ impl Cluster {
             }
             Fault::ReplicationFactor => self.operator.factor.begin(broker),
             Fault::Restart => self.brokers[broker].begin_shutdown(self.now_ms),
-            Fault::Decommission => self.operator.decommission(broker),
+            Fault::Decommission => self.operator.begin_decommission(broker),
             Fault::Demotion => {
                 self.maintenance.begin(broker, MaintenanceStep::Demote, event.duration_ms)
             }
@@ -208,7 +208,7 @@ impl Cluster {
                 self.controller = None;
                 self.elected_at_ms = self.now_ms + ELECTION_MS;
                 self.connections = Connections::default();
-                self.operator.forget_plan();
+                self.operator.discard_plan();
             }
         }
         let broker = &mut self.brokers[broker];
@@ -221,7 +221,7 @@ impl Cluster {
     }
 
     /// Handles everything that is due up to this time.
-    fn advance_to(&mut self, end_ms: i64) {
+    fn advance_to_time(&mut self, end_ms: i64) {
         while self.now_ms < end_ms {
             let wake_at = self.controller.as_ref().and_then(QuorumController::wake_at);
             let deadlines = [
@@ -241,26 +241,27 @@ impl Cluster {
             self.fetch_metadata();
             let wake_at = self.controller.as_ref().and_then(QuorumController::wake_at);
             if wake_at.is_some_and(|deadline| deadline <= self.ticks()) {
-                self.step(ControllerEvent::Tick);
+                self.step_controller(ControllerEvent::Tick);
             }
             if self.now_ms % ROUND_MS == 0 {
                 self.run_operator();
                 self.run_maintenance();
                 self.fetch_metadata();
-                self.replicate();
+                self.run_replication_round();
             }
         }
     }
 
     /// What is not yet as it was before the faults.
     fn obstacle_to_recovery(&self) -> Option<String> {
-        let unhealthy = self.brokers.iter().find(|broker| !broker.is_healthy(self.now_ms));
-        let unhealthy = unhealthy.map(|broker| format!("broker {} has not returned", broker.id.0));
+        let unhealthy_broker = self.brokers.iter().find(|broker| !broker.is_healthy(self.now_ms));
+        let unhealthy_reason =
+            unhealthy_broker.map(|broker| format!("broker {} has not returned", broker.id.0));
         let is_settled =
             self.controller.is_some() && self.operator.is_done() && self.maintenance.is_done();
-        let unsettled =
+        let unsettled_reason =
             (!is_settled).then(|| "an election or an operation is not complete".to_owned());
-        unhealthy.or(unsettled).or_else(|| {
+        unhealthy_reason.or(unsettled_reason).or_else(|| {
             let mut partitions = self.image.partitions();
             let partition = partitions.find(|partition| {
                 partition.leader().is_none() || partition.isr().len() < partition.replicas().len()
@@ -270,13 +271,13 @@ impl Cluster {
     }
 
     /// Sends a request to the controller. `None` if there is none, or if it refuses the whole request.
-    pub(super) fn send(
+    pub(super) fn send_request(
         &mut self,
         request: Box<dyn AnyWriteRequest>,
         version: i16,
     ) -> Option<Box<dyn Any>> {
         let (sender, receiver) = mpsc::channel();
-        self.step(ControllerEvent::Requests(vec![QueuedRequest {
+        self.step_controller(ControllerEvent::Requests(vec![QueuedRequest {
             request,
             caller: Caller::internal().into(),
             source: ChangeSource::Http,
@@ -288,7 +289,7 @@ impl Cluster {
     }
 
     /// Passes an event to the controller, and commits its proposals.
-    pub(super) fn step(&mut self, event: ControllerEvent) {
+    pub(super) fn step_controller(&mut self, event: ControllerEvent) {
         let now = StepTime { millis: self.now_ms, ticks: self.ticks() };
         let Some(controller) = &mut self.controller else { return };
         let StepEffects { proposals, replies, fences, .. } = controller.step(event, now);
@@ -298,15 +299,15 @@ impl Cluster {
             // One batch can fence several brokers, and their order matters.
             let batch = Some(&proposal.batch).filter(|batch| !batch.is_control());
             for record in batch.into_iter().flat_map(|batch| batch.decode().unwrap()) {
-                let before = self.image.clone();
-                let stamp = Stamp { offset: before.end_offset(), time: self.now_ms };
+                let image_before = self.image.clone();
+                let stamp = Stamp { offset: image_before.end_offset(), time: self.now_ms };
                 self.image.apply(&record, stamp).unwrap();
-                self.check_record(&record, &before);
+                self.check_record(&record, &image_before);
             }
             self.image = proposal.after;
             let outcome =
                 QuorumEvent::Outcome { ticket: proposal.ticket, outcome: ProposalOutcome::Applied };
-            self.step(ControllerEvent::Quorum(outcome));
+            self.step_controller(ControllerEvent::Quorum(outcome));
         }
     }
 
@@ -318,12 +319,12 @@ impl Cluster {
         Ticks(self.now_ms * 1000)
     }
 
-    pub(super) fn log(&mut self, line: String) {
+    pub(super) fn log_event(&mut self, line: String) {
         self.history.push(format!("{:>6} {line}", self.now_ms));
     }
 
     /// The faults, and the changes of brokers and ISRs.
-    pub(super) fn history(&self) -> String {
+    pub(super) fn history_text(&self) -> String {
         self.history.join("\n")
     }
 }

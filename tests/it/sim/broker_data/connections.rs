@@ -28,7 +28,7 @@ pub(super) struct Connections {
 #[derive(Clone, Copy, Default)]
 struct OpenConnections {
     heartbeat: Option<BrokerEpoch>,
-    idle: Option<BrokerEpoch>,
+    idle_connection: Option<BrokerEpoch>,
     first_fetch: Option<Ticks>,
 }
 
@@ -39,7 +39,7 @@ impl Connections {
 }
 
 impl Cluster {
-    pub(super) fn note_heartbeat(&mut self, index: usize, epoch: BrokerEpoch) {
+    pub(super) fn record_heartbeat(&mut self, index: usize, epoch: BrokerEpoch) {
         let (id, now) = (self.brokers[index].id, self.ticks());
         let registration = self.image.broker(id).filter(|broker| broker.epoch == epoch);
         let Some(registration) = registration.filter(|_| self.variant != Variant::NoCrashDetection)
@@ -51,10 +51,15 @@ impl Cluster {
         if brokers[index].heartbeat.replace(epoch).is_none() {
             rules.open(id, epoch);
         }
-        rules.note_heartbeat(id, epoch, listener(id).ip(), now);
+        rules.note_heartbeat(id, epoch, listener_address(id).ip(), now);
         if !registration.fenced && rules.begin_search(id, epoch, now) {
-            rules.set_listeners(id, epoch, accepts.then_some(listener(id)).into_iter().collect());
-            brokers[index].idle = accepts.then_some(epoch).or(brokers[index].idle);
+            rules.set_listeners(
+                id,
+                epoch,
+                accepts.then_some(listener_address(id)).into_iter().collect(),
+            );
+            brokers[index].idle_connection =
+                accepts.then_some(epoch).or(brokers[index].idle_connection);
         }
     }
 
@@ -62,7 +67,7 @@ impl Cluster {
     pub(super) fn close_all_connections(&mut self, index: usize) {
         let (id, now) = (self.brokers[index].id, self.ticks());
         if self.brokers[index].silent_until_ms <= self.now_ms {
-            if let Some(epoch) = self.connections.brokers[index].idle {
+            if let Some(epoch) = self.connections.brokers[index].idle_connection {
                 self.connections.rules.close_idle(id, epoch, now);
             }
             self.close_heartbeat_connection(index);
@@ -80,7 +85,7 @@ impl Cluster {
         if self.connections.rules.close(broker, epoch, true, closed_at) {
             let suspect = DisconnectedBroker { broker, epoch, at: closed_at, refuses: false };
             self.connections.suspects.push_back(suspect);
-            self.step(ControllerEvent::Disconnected(suspect));
+            self.step_controller(ControllerEvent::Disconnected(suspect));
         }
     }
 
@@ -94,7 +99,7 @@ impl Cluster {
                 Some(false)
                     if self.connections.rules.has_ended(broker, epoch, closed_at, self.ticks()) =>
                 {
-                    self.step(ControllerEvent::Disconnected(DisconnectedBroker {
+                    self.step_controller(ControllerEvent::Disconnected(DisconnectedBroker {
                         refuses: true,
                         ..suspect
                     }));
@@ -114,12 +119,17 @@ impl Cluster {
                 self.controller.is_some() && self.brokers[index].reaches_controller(self.now_ms);
             let mut epoch = None;
             if let Some(process) = self.brokers[index].process.as_mut().filter(|_| has_fetched) {
-                let since = *self.connections.brokers[index].first_fetch.get_or_insert(now);
+                let first_fetch_at =
+                    *self.connections.brokers[index].first_fetch.get_or_insert(now);
                 if process.image.end_offset() == offset {
                     continue;
                 }
                 process.image = self.image.clone();
-                epoch = self.connections.rules.epoch_of_fetcher(id, listener(id).ip(), since);
+                epoch = self.connections.rules.epoch_of_fetcher(
+                    id,
+                    listener_address(id).ip(),
+                    first_fetch_at,
+                );
             }
             if self.has_defect(Defect::FencesWithoutProof)
                 || has_fetched && self.has_defect(Defect::CreditsFetchesById)
@@ -129,7 +139,7 @@ impl Cluster {
             fetches.extend(epoch.map(|epoch| BrokerFetch { broker: id, epoch, offset }));
         }
         if !fetches.is_empty() {
-            self.step(ControllerEvent::Fetches(fetches));
+            self.step_controller(ControllerEvent::Fetches(fetches));
         }
     }
 
@@ -143,6 +153,6 @@ impl Cluster {
 }
 
 /// No socket is opened for this address.
-fn listener(broker: BrokerId) -> SocketAddr {
+fn listener_address(broker: BrokerId) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1 + broker.0 as u8], 9092))
 }

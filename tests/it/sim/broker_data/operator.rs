@@ -19,7 +19,7 @@ use yakt::rules::moves::scheduler::MoveScheduler;
 
 use super::broker::Broker;
 use super::cluster::{BROKERS, Cluster, Defect, TOPICS};
-use super::replication::key_of;
+use super::replication::partition_key;
 use super::replication_factor::FactorRequest;
 use crate::requests;
 
@@ -31,12 +31,12 @@ const START_DELAY_MS: i64 = 1_000;
 #[derive(Default)]
 pub(super) struct Operator {
     /// The broker to decommission. Only one can go, because a topic has three replicas.
-    decommissioned: Option<BrokerId>,
+    decommissioned_broker: Option<BrokerId>,
     is_decommission_stored: bool,
     scheduler: MoveScheduler,
     pub(super) factor: FactorRequest,
     /// The brokers that were reported as empty, each with its disk at that time.
-    pub(super) reported_empty: BTreeMap<BrokerId, Uuid>,
+    pub(super) empty_brokers: BTreeMap<BrokerId, Uuid>,
     /// When to restore the topic.
     restore_at_ms: Option<i64>,
     /// The metadata before the deletion.
@@ -44,8 +44,8 @@ pub(super) struct Operator {
 }
 
 impl Operator {
-    pub(super) fn decommission(&mut self, broker: usize) {
-        self.decommissioned.get_or_insert(BrokerId(broker as i32));
+    pub(super) fn begin_decommission(&mut self, broker: usize) {
+        self.decommissioned_broker.get_or_insert(BrokerId(broker as i32));
     }
 
     pub(super) fn delete_and_restore(&mut self, restore_at_ms: i64) {
@@ -53,14 +53,16 @@ impl Operator {
     }
 
     /// A new controller plans again.
-    pub(super) fn forget_plan(&mut self) {
+    pub(super) fn discard_plan(&mut self) {
         self.scheduler = MoveScheduler::default();
     }
 
     pub(super) fn is_done(&self) -> bool {
         self.restore_at_ms.is_none()
             && self.factor.is_done()
-            && self.decommissioned.is_none_or(|broker| self.reported_empty.contains_key(&broker))
+            && self
+                .decommissioned_broker
+                .is_none_or(|broker| self.empty_brokers.contains_key(&broker))
     }
 }
 
@@ -71,22 +73,22 @@ impl Cluster {
             return;
         }
         self.run_factor_change();
-        if let Some(broker) = self.operator.decommissioned {
+        if let Some(broker) = self.operator.decommissioned_broker {
             self.run_decommission(broker);
         }
         let Some(restore_at_ms) = self.operator.restore_at_ms else { return };
         if self.operator.backup.is_none() {
             self.operator.backup = Some(self.image.clone());
-            self.send(erase(requests::delete_topic(RESTORED.0)), 6);
+            self.send_request(erase(requests::delete_topic(RESTORED.0)), 6);
         } else if restore_at_ms <= self.now_ms
-            && self.brokers.iter().all(|broker| self.can_restore_to(broker))
+            && self.brokers.iter().all(|broker| self.can_restore_to_broker(broker))
         {
-            self.restore();
+            self.restore_topic();
         }
     }
 
     /// The operator waits for silent hosts, and for a decommissioned broker to register again.
-    fn can_restore_to(&self, broker: &Broker) -> bool {
+    fn can_restore_to_broker(&self, broker: &Broker) -> bool {
         broker.silent_until_ms <= self.now_ms && self.image.broker(broker.id).is_some()
     }
 
@@ -101,7 +103,7 @@ impl Cluster {
             };
             self.operator.is_decommission_stored = self.request_moves(action);
         } else if self.has_defect(Defect::ForgetsDecommission)
-            && self.operator.reported_empty.contains_key(&broker)
+            && self.operator.empty_brokers.contains_key(&broker)
             && self.image.broker(broker).is_some_and(|registration| registration.fenced)
         {
             self.request_moves(MovesAction::CancelDecommission(brokers));
@@ -111,17 +113,18 @@ impl Cluster {
             report.brokers.iter().filter(|entry| entry.decommission == Some(MoveState::Empty))
         {
             self.operator
-                .reported_empty
+                .empty_brokers
                 .insert(BrokerId(empty.id), self.brokers[empty.id as usize].disk.id);
         }
         self.check_empty_brokers();
-        self.send(Box::new(round), 0);
+        self.send_request(Box::new(round), 0);
     }
 
     pub(super) fn next_round_of_moves(&mut self) -> (MoveRound, MovesReport) {
-        let published = PublishedState { image: self.image.clone(), ..PublishedState::default() };
+        let published_state =
+            PublishedState { image: self.image.clone(), ..PublishedState::default() };
         let (caller, intent) = (Caller::internal(), MoveIntent::of(&self.image));
-        let view = view(&published, &self.settings, &caller, 0);
+        let view = view(&published_state, &self.settings, &caller, 0);
         let context =
             MoveContext { view, intent: &intent, sizes: &Default::default(), now: self.now_ms };
         self.operator.scheduler.next_round(&context)
@@ -129,13 +132,13 @@ impl Cluster {
 
     pub(super) fn request_moves(&mut self, action: MovesAction) -> bool {
         let request = MovesRequest { action, throttle: None, is_dry_run: false, is_command: true };
-        self.send(Box::new(YaktRequest::Moves(request)), 0).is_some()
+        self.send_request(Box::new(YaktRequest::Moves(request)), 0).is_some()
     }
 
     /// A new topic must get no replica on a broker that was reported as empty.
     pub(super) fn create_topic_after_decommission(&mut self) {
-        if self.operator.decommissioned.is_some() {
-            self.send(erase(requests::create_topic("later", BROKERS as i32, 2)), 7);
+        if self.operator.decommissioned_broker.is_some() {
+            self.send_request(erase(requests::create_topic("later", BROKERS as i32, 2)), 7);
             assert!(
                 self.image.topic_by_name("later").is_some() || !self.checks.violations.is_empty()
             );
@@ -143,21 +146,24 @@ impl Cluster {
     }
 
     /// Kills all brokers, and restores the topic on those that have the newest records of each partition.
-    fn restore(&mut self) {
+    fn restore_topic(&mut self) {
         let Some(backup) = self.operator.backup.take() else { return };
-        (0..BROKERS).for_each(|broker| self.kill(broker, self.now_ms + START_DELAY_MS));
+        (0..BROKERS).for_each(|broker| self.kill_broker(broker, self.now_ms + START_DELAY_MS));
         // The topic returns to the brokers that have its records. A decommission then empties its broker again.
-        self.operator.reported_empty.clear();
+        self.operator.empty_brokers.clear();
         let topic = backup.topic_by_name(RESTORED.0).expect("the backup has the topic");
         let partitions = topic.partitions().map(|partition| {
             let log_end = |replica: &i32| {
-                let log = self.brokers[*replica as usize].disk.logs.get(&key_of(partition));
+                let log = self.brokers[*replica as usize].disk.logs.get(&partition_key(partition));
                 log.and_then(|log| Some((log.last()?.0, log.len())))
             };
             let replicas: Vec<i32> = partition.replicas().iter().map(|replica| replica.0).collect();
-            let newest = replicas.iter().map(log_end).max().flatten();
-            let holders: BTreeSet<i32> =
-                replicas.iter().copied().filter(|replica| log_end(replica) == newest).collect();
+            let newest_log_end = replicas.iter().map(log_end).max().flatten();
+            let holders: BTreeSet<i32> = replicas
+                .iter()
+                .copied()
+                .filter(|replica| log_end(replica) == newest_log_end)
+                .collect();
             RestoredPartition {
                 index: partition.index(),
                 replicas,
@@ -173,9 +179,9 @@ impl Cluster {
             partitions: partitions.collect(),
         };
         assert!(
-            self.send(Box::new(YaktRequest::RestoreTopic(request)), 0).is_some(),
+            self.send_request(Box::new(YaktRequest::RestoreTopic(request)), 0).is_some(),
             "{}",
-            self.history()
+            self.history_text()
         );
         self.operator.restore_at_ms = None;
     }

@@ -17,26 +17,27 @@ pub(super) type PartitionKey = (TopicId, PartitionIndex);
 pub(super) type PartitionLog = Vec<(Epoch, u32)>;
 
 /// The number of records at the start of both logs.
-pub(super) fn common_prefix(one: &PartitionLog, other: &PartitionLog) -> usize {
+pub(super) fn common_prefix_length(first_log: &PartitionLog, second_log: &PartitionLog) -> usize {
     // Logs that have the same record at one offset have the same records before it.
-    (0..one.len().min(other.len()))
-        .rfind(|offset| one[*offset] == other[*offset])
+    (0..first_log.len().min(second_log.len()))
+        .rfind(|offset| first_log[*offset] == second_log[*offset])
         .map_or(0, |offset| offset + 1)
 }
 
-pub(super) fn key_of(partition: PartitionView<'_>) -> PartitionKey {
+pub(super) fn partition_key(partition: PartitionView<'_>) -> PartitionKey {
     (partition.topic().id(), partition.index())
 }
 
 impl Cluster {
     /// Every broker applies its metadata to its disk, and every leader gets one record for each partition.
-    pub(super) fn replicate(&mut self) {
-        let serving = |index: usize| {
-            let process =
-                self.brokers[index].running(self.now_ms).filter(|process| process.is_serving)?;
+    pub(super) fn run_replication_round(&mut self) {
+        let serving_image = |index: usize| {
+            let process = self.brokers[index]
+                .running_process(self.now_ms)
+                .filter(|process| process.is_serving)?;
             Some(process.image.clone())
         };
-        let images: Vec<Option<Image>> = (0..BROKERS).map(serving).collect();
+        let images: Vec<Option<Image>> = (0..BROKERS).map(serving_image).collect();
         for (index, image) in images.iter().enumerate() {
             image.iter().for_each(|image| self.apply_assignments(index, image));
         }
@@ -68,7 +69,7 @@ impl Cluster {
         broker.disk.logs.retain(|key, _| !is_removed(key));
         let mut topics = Vec::new();
         for partition in image.partitions_on_broker(id, Default::default()) {
-            broker.disk.logs.entry(key_of(partition)).or_default();
+            broker.disk.logs.entry(partition_key(partition)).or_default();
             let position = partition.replicas().iter().position(|replica| *replica == id);
             if position.is_some_and(|position| partition.directories()[position] != directory) {
                 let partitions =
@@ -85,11 +86,11 @@ impl Cluster {
         } else if broker.reaches_controller(self.now_ms) {
             let request = AssignReplicasToDirsRequest::default()
                 .with_broker_id(id)
-                .with_broker_epoch(self.epoch_of(index))
+                .with_broker_epoch(self.broker_epoch(index))
                 .with_directories(vec![
                     DirectoryData::default().with_id(directory).with_topics(topics),
                 ]);
-            self.send(erase(request), 0);
+            self.send_request(erase(request), 0);
         }
     }
 
@@ -100,21 +101,21 @@ impl Cluster {
         partition: PartitionView<'_>,
         images: &[Option<Image>],
     ) {
-        let (key, epoch) = (key_of(partition), partition.leader_epoch());
+        let (key, epoch) = (partition_key(partition), partition.leader_epoch());
         let is_in_epoch = |image: &Image| {
             image.partition(key.0, key.1).is_some_and(|partition| partition.leader_epoch() == epoch)
         };
         if is_in_epoch(&self.image) {
             self.check_leader(leader, key);
         }
-        self.produced += 1;
+        self.produced_count += 1;
         let mut log = self.brokers[leader].disk.logs.remove(&key).unwrap_or_default();
-        log.push((epoch, self.produced));
+        log.push((epoch, self.produced_count));
         let mut caught_up = partition.replicas().to_vec();
         caught_up.retain(|replica| images[replica.0 as usize].as_ref().is_some_and(is_in_epoch));
         for follower in caught_up.iter().filter(|replica| replica.0 as usize != leader) {
             let copy = self.brokers[follower.0 as usize].disk.logs.entry(key).or_default();
-            copy.truncate(common_prefix(copy, &log));
+            copy.truncate(common_prefix_length(copy, &log));
             copy.extend_from_slice(&log[copy.len()..]);
         }
         let isr = partition.isr();
@@ -123,7 +124,7 @@ impl Cluster {
             .find(|topic| topic.0 == partition.topic().name())
             .map_or(1, |topic| topic.1.parse().unwrap());
         if isr.len() >= min_isr && isr.iter().all(|replica| caught_up.contains(replica)) {
-            self.checks.acknowledge(key, &log);
+            self.checks.acknowledge_records(key, &log);
         }
         self.brokers[leader].disk.logs.insert(key, log);
         caught_up.retain(|replica| !isr.contains(replica));
@@ -133,25 +134,35 @@ impl Cluster {
     }
 
     /// A leader that recovers from an unclean election first reports that it has recovered.
-    fn expand_isr(&mut self, leader: usize, partition: &Partition, mut joining: Vec<BrokerId>) {
-        joining.retain(|replica| {
+    fn expand_isr(
+        &mut self,
+        leader: usize,
+        partition: &Partition,
+        mut joining_replicas: Vec<BrokerId>,
+    ) {
+        joining_replicas.retain(|replica| {
             let registration = self.image.broker(*replica).filter(|broker| broker.is_active());
-            registration.is_some_and(|broker| broker.epoch == self.epoch_of(replica.0 as usize))
+            registration.is_some_and(|broker| broker.epoch == self.broker_epoch(replica.0 as usize))
         });
         if partition.recovering {
-            joining.clear();
-        } else if joining.is_empty() {
+            joining_replicas.clear();
+        } else if joining_replicas.is_empty() {
             return;
         }
-        let isr = [&partition.isr[..], &joining].concat();
-        let request =
-            alter_isr(&self.image, partition, isr, self.brokers[leader].id, self.epoch_of(leader));
+        let isr = [&partition.isr[..], &joining_replicas].concat();
+        let request = alter_isr(
+            &self.image,
+            partition,
+            isr,
+            self.brokers[leader].id,
+            self.broker_epoch(leader),
+        );
         self.checks.is_leader_changing_isr = true;
-        self.send(erase(request), 3);
+        self.send_request(erase(request), 3);
         self.checks.is_leader_changing_isr = false;
     }
 
-    fn epoch_of(&self, index: usize) -> i64 {
+    fn broker_epoch(&self, index: usize) -> i64 {
         self.brokers[index].process.as_ref().and_then(|process| process.epoch).unwrap_or(-1)
     }
 }

@@ -8,7 +8,7 @@ use yakt::time_and_random::RandomSource;
 
 use super::checks::Invariant;
 use super::cluster::{Cluster, Variant};
-use super::rounds;
+use super::round_range;
 use super::schedule::{Fault, FaultEvent, Schedule};
 
 /// The topic and its new factor. The `broker` of the event selects one.
@@ -56,17 +56,22 @@ impl Cluster {
             self.operator.factor.stored_at_ms = is_stored.then_some(self.now_ms);
         }
         let (round, _) = self.next_round_of_moves();
-        self.send(Box::new(round), 0);
+        self.send_request(Box::new(round), 0);
         self.operator.factor.has_ended = self.operator.factor.stored_at_ms.is_some()
             && MoveIntent::of(&self.image).factors.is_empty()
             && !throttles::has_rates(&self.image);
     }
 
     /// A lower factor must not leave a partition to a broker that had failed before the operator requested it.
-    pub(super) fn check_lower_factor(&mut self, partition: PartitionView<'_>, before: &Image) {
-        let old = before.partition(partition.topic_id(), partition.index());
-        let is_lowered = old.is_some_and(|old| {
-            !old.is_reassigning() && old.replica_count() > partition.replica_count()
+    pub(super) fn check_lower_factor(
+        &mut self,
+        partition: PartitionView<'_>,
+        image_before: &Image,
+    ) {
+        let old_partition = image_before.partition(partition.topic_id(), partition.index());
+        let is_lowered = old_partition.is_some_and(|old_partition| {
+            !old_partition.is_reassigning()
+                && old_partition.replica_count() > partition.replica_count()
         });
         let Some(stored_at_ms) = self.operator.factor.stored_at_ms.filter(|_| is_lowered) else {
             return;
@@ -86,16 +91,18 @@ impl Cluster {
 
 #[test]
 fn replication_factor_change_under_faults_keeps_invariants() {
-    for round in rounds() {
+    for round in round_range() {
         let random = RandomSource::seeded(round);
-        let pairs = Schedule::pairs(round).filter(|_| random.below(PAIRS_PER_CHANGE) == 0);
-        let mut completed = [0; CHANGES.len()];
+        let pairs =
+            Schedule::all_fault_pairs(round).filter(|_| random.below(PAIRS_PER_CHANGE) == 0);
+        let mut completed_counts = [0; CHANGES.len()];
         for mut schedule in
-            pairs.chain((0..SEEDED_SCHEDULES).map(|index| Schedule::seeded(round, index)))
+            pairs.chain((0..SEEDED_SCHEDULES).map(|index| Schedule::from_seed(round, index)))
         {
-            let (change, after) =
+            let (change, preceding_event) =
                 (random.below(CHANGES.len()), random.below(schedule.events.len()));
-            let at_ms = schedule.events[after].at_ms + GAPS_MS[random.below(GAPS_MS.len())];
+            let at_ms =
+                schedule.events[preceding_event].at_ms + GAPS_MS[random.below(GAPS_MS.len())];
             schedule.events.push(FaultEvent {
                 at_ms,
                 fault: Fault::ReplicationFactor,
@@ -105,7 +112,7 @@ fn replication_factor_change_under_faults_keeps_invariants() {
             schedule.events.sort_by_key(|event| event.at_ms);
             let cluster = Cluster::run(&schedule, Variant::Product);
             let violation = cluster.checks.violations.first();
-            assert!(violation.is_none(), "{violation:?}\n{schedule:?}\n{}", cluster.history());
+            assert!(violation.is_none(), "{violation:?}\n{schedule:?}\n{}", cluster.history_text());
             // The request ends when its topic is deleted.
             if schedule.events.iter().all(|event| event.fault != Fault::Restore) {
                 let (topic, factor) = CHANGES[change];
@@ -115,9 +122,9 @@ fn replication_factor_change_under_faults_keeps_invariants() {
                     partitions.all(|partition| partition.replica_count() == factor as usize),
                     "{schedule:?}"
                 );
-                completed[change] += 1;
+                completed_counts[change] += 1;
             }
         }
-        assert!(completed.iter().all(|count| *count > 0), "{completed:?}");
+        assert!(completed_counts.iter().all(|count| *count > 0), "{completed_counts:?}");
     }
 }

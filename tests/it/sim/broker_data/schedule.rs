@@ -94,11 +94,12 @@ pub(super) struct Schedule {
 impl Schedule {
     /// All sequences of two faults at all gaps. The second one hits the same broker or another one. The assignments of
     /// the partitions give these two brokers every role.
-    pub(super) fn pairs(round: u64) -> impl Iterator<Item = Self> {
+    pub(super) fn all_fault_pairs(round: u64) -> impl Iterator<Item = Self> {
         let random = RandomSource::seeded(round);
         let mut schedules = Vec::new();
-        for (first, second) in
-            Fault::ALL.into_iter().flat_map(|fault| Fault::ALL.map(|next| (fault, next)))
+        for (first, second) in Fault::ALL
+            .into_iter()
+            .flat_map(|fault| Fault::ALL.map(|second_fault| (fault, second_fault)))
         {
             let brokers =
                 if first.concerns_one_broker() && second.concerns_one_broker() { 2 } else { 1 };
@@ -115,7 +116,7 @@ impl Schedule {
     }
 
     /// Three to five faults of any broker.
-    pub(super) fn seeded(round: u64, index: u64) -> Self {
+    pub(super) fn from_seed(round: u64, index: u64) -> Self {
         let random = RandomSource::seeded(round << 32 | index);
         let fault = |_| {
             let gap_ms_max = GAPS_MS[random.below(GAPS_MS.len())];
@@ -126,7 +127,7 @@ impl Schedule {
         Self::new(round, &random, &faults)
     }
 
-    pub(super) fn single(round: u64, fault: Fault) -> Self {
+    pub(super) fn single_fault(round: u64, fault: Fault) -> Self {
         Self::new(round, &RandomSource::seeded(round), &[(0, fault, 0)])
     }
 

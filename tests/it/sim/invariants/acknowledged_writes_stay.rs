@@ -3,19 +3,21 @@
 
 use super::World;
 
-pub(super) fn check(world: &mut World) -> Result<(), String> {
+pub(super) fn check_acknowledged_writes(simulation: &mut World) -> Result<(), String> {
     // The node that has applied most is as far as any acknowledgement can have come.
-    let furthest = world.nodes.iter().max_by_key(|node| node.applied.index);
+    let furthest = simulation.nodes.iter().max_by_key(|node| node.applied_state.index);
     // Unless it has crashed, and no node has reached that index again yet.
-    let furthest = furthest.filter(|node| node.applied.index == world.max_applied);
-    let Some(image) = furthest.map(|node| &node.applied.image) else {
+    let furthest = furthest.filter(|node| node.applied_state.index == simulation.max_applied_index);
+    let Some(image) = furthest.map(|node| &node.applied_state.image) else {
         return Ok(());
     };
-    let history = &world.history;
-    if let Some(name) = history.created.iter().find(|name| image.topic_by_name(name).is_none()) {
+    let history = &simulation.history;
+    if let Some(name) =
+        history.created_topics.iter().find(|name| image.topic_by_name(name).is_none())
+    {
         return Err(format!("{name} was created and is gone"));
     }
-    match history.deleted.iter().find(|name| image.topic_by_name(name).is_some()) {
+    match history.deleted_topics.iter().find(|name| image.topic_by_name(name).is_some()) {
         Some(name) => Err(format!("{name} was deleted and is there")),
         None => Ok(()),
     }

@@ -2,19 +2,21 @@
 
 use super::World;
 
-pub(super) fn check(world: &mut World) -> Result<(), String> {
-    let Some(leader) = world.log.leader else {
+pub(super) fn check_ahead_is_committed(simulation: &mut World) -> Result<(), String> {
+    let Some(leader) = simulation.log.leader else {
         return Ok(());
     };
-    let node = &world.nodes[leader];
+    let node = &simulation.nodes[leader];
     let ahead = node.controller.ahead().ok_or("the leader does not lead, although all is calm")?;
-    let committed = &node.applied.image;
-    if ahead.end_offset() == committed.end_offset() && ahead.records().eq(committed.records()) {
+    let committed_image = &node.applied_state.image;
+    if ahead.end_offset() == committed_image.end_offset()
+        && ahead.records().eq(committed_image.records())
+    {
         return Ok(());
     }
     Err(format!(
         "the leader is at {} and the log at {}",
         ahead.end_offset(),
-        committed.end_offset()
+        committed_image.end_offset()
     ))
 }

@@ -8,19 +8,19 @@ use super::World;
 /// election timeout, 700 ms), events may be delayed 250 ms, and a step of the simulation takes up to 60 ms.
 const GRACE_MS: i64 = 1_300;
 
-pub(super) fn check(world: &mut World) -> Result<(), String> {
-    let Some(isolated) = &world.isolated else {
+pub(super) fn check_isolated_leader_responds(simulation: &mut World) -> Result<(), String> {
+    let Some(isolation) = &simulation.isolation else {
         return Ok(());
     };
-    let index = isolated.index;
+    let index = isolation.index;
     // A paused process sends no responses.
-    let since = isolated.since.max(world.nodes[index].runs_since);
-    let waits_ms = |sent_at| world.now.ticks.ms_since(since.max(sent_at));
-    if world.nodes[index].stopped_until.is_some() {
+    let start_time = isolation.isolated_at.max(simulation.nodes[index].runs_since);
+    let waits_ms = |sent_at| simulation.now.ticks.ms_since(start_time.max(sent_at));
+    if simulation.nodes[index].resumes_at.is_some() {
         return Ok(());
     }
     let overdue =
-        world.history.pending_at_node.values().find(|(target, sent_at)| {
+        simulation.history.pending_at_node.values().find(|(target, sent_at)| {
             *target == index && waits_ms(*sent_at) > CONTACT_MS + GRACE_MS
         });
     overdue.map_or(Ok(()), |(_, sent_at)| {

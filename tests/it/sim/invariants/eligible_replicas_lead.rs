@@ -3,8 +3,8 @@
 
 use super::World;
 
-pub(super) fn check(world: &mut World) -> Result<(), String> {
-    let image = &world.nodes[0].applied.image;
+pub(super) fn check_eligible_replicas(simulation: &mut World) -> Result<(), String> {
+    let image = &simulation.nodes[0].applied_state.image;
     for partition in image.partitions().filter(|partition| partition.leader().is_none()) {
         let mut candidates = [partition.isr().to_vec(), partition.elr().to_vec()].concat();
         candidates.retain(|id| image.broker(*id).is_some_and(|broker| broker.is_active()));

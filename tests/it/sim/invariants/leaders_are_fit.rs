@@ -3,9 +3,9 @@
 
 use super::World;
 
-pub(super) fn check(world: &mut World) -> Result<(), String> {
-    for (index, node) in world.nodes.iter().enumerate() {
-        let image = &node.applied.image;
+pub(super) fn check_partition_leaders(simulation: &mut World) -> Result<(), String> {
+    for (index, node) in simulation.nodes.iter().enumerate() {
+        let image = &node.applied_state.image;
         for partition in image.partitions() {
             let context = format!("node {index}: {}-{}", partition.topic_name(), partition.index());
             let isr: Vec<_> = partition.isr().to_vec();
@@ -21,7 +21,7 @@ pub(super) fn check(world: &mut World) -> Result<(), String> {
             if !isr.contains(&leader) {
                 return Err(format!("{context}: leader {leader:?} is not in the ISR {isr:?}"));
             }
-            if image.broker(leader).is_none_or(|broker| broker.fenced && !world.is_big) {
+            if image.broker(leader).is_none_or(|broker| broker.fenced && !simulation.is_big) {
                 return Err(format!("{context}: leader {leader:?} is fenced or gone"));
             }
         }

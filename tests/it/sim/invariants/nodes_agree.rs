@@ -3,17 +3,19 @@
 
 use super::World;
 
-pub(super) fn check(world: &mut World) -> Result<(), String> {
-    for (index, node) in world.nodes.iter().enumerate() {
-        for (other_index, other) in world.nodes.iter().enumerate().skip(index + 1) {
-            if node.applied.index != other.applied.index {
+pub(super) fn check_nodes_agree(simulation: &mut World) -> Result<(), String> {
+    for (index, node) in simulation.nodes.iter().enumerate() {
+        for (other_index, other_node) in simulation.nodes.iter().enumerate().skip(index + 1) {
+            if node.applied_state.index != other_node.applied_state.index {
                 continue;
             }
-            let (a, b) = (&node.applied.image, &other.applied.image);
-            if a.end_offset() != b.end_offset() || !a.records().eq(b.records()) {
+            let (image, other_image) = (&node.applied_state.image, &other_node.applied_state.image);
+            if image.end_offset() != other_image.end_offset()
+                || !image.records().eq(other_image.records())
+            {
                 return Err(format!(
                     "nodes {index} and {other_index} differ at {}",
-                    a.end_offset()
+                    image.end_offset()
                 ));
             }
         }

@@ -2,9 +2,9 @@
 
 use super::World;
 
-pub(super) fn check(world: &mut World) -> Result<(), String> {
-    match world.history.duplicate_producer_id {
-        Some(first) => Err(format!("the block from {first} was given to two brokers")),
+pub(super) fn check_producer_ids_unique(simulation: &mut World) -> Result<(), String> {
+    match simulation.history.duplicate_producer_id {
+        Some(first_id) => Err(format!("the block from {first_id} was given to two brokers")),
         None => Ok(()),
     }
 }

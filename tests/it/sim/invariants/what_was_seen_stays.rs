@@ -4,24 +4,25 @@
 
 use super::World;
 
-pub(super) fn check(world: &mut World) -> Result<(), String> {
-    match world.observers.iter().find_map(|observer| observer.fatal_error.clone()) {
+pub(super) fn check_observers(simulation: &mut World) -> Result<(), String> {
+    match simulation.observers.iter().find_map(|observer| observer.fatal_error.clone()) {
         Some(error) => Err(error),
         None => Ok(()),
     }
 }
 
-pub(super) fn check_quiescent(world: &mut World) -> Result<(), String> {
-    check(world)?;
-    let committed = &world.nodes[0].applied.tail;
-    let committed = committed.slice(0, usize::MAX).map_err(|error| error.to_string())?;
-    for observer in &world.observers {
-        for (fetched, batch) in observer.log.iter().zip(&committed) {
-            if fetched.0 != batch.0 {
+pub(super) fn check_quiescent_observers(simulation: &mut World) -> Result<(), String> {
+    check_observers(simulation)?;
+    let committed_tail = &simulation.nodes[0].applied_state.tail;
+    let committed_batches =
+        committed_tail.slice(0, usize::MAX).map_err(|error| error.to_string())?;
+    for observer in &simulation.observers {
+        for (fetched_batch, batch) in observer.log.iter().zip(&committed_batches) {
+            if fetched_batch.0 != batch.0 {
                 return Err(format!("another batch was seen at {}", batch.base_offset()));
             }
         }
-        if observer.log.len() > committed.len() {
+        if observer.log.len() > committed_batches.len() {
             return Err("more was seen than is committed".to_owned());
         }
     }

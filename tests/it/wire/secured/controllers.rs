@@ -10,8 +10,8 @@ use yakt::security::ConnectionSecurity;
 use yakt::settings::{Settings, listener_security, parse_properties};
 use yakt::sockets::ConnectionStream;
 
-use super::super::server::{PEER_KEY, Server, TIMEOUT, leader};
-use super::exchange;
+use super::super::server::{PEER_KEY, Server, TIMEOUT, state_with_leader};
+use super::exchange_request;
 
 /// Certificates that one script has made: all have the same subject and the same names.
 struct Authority {
@@ -30,48 +30,48 @@ impl Authority {
     }
 
     /// Writes a key and its certificate into this file.
-    fn sign(&self, name: &str, common_name: &str) {
+    fn issue_certificate(&self, name: &str, common_name: &str) {
         let key = KeyPair::generate().unwrap();
         let names = ["127.0.0.1", "controller.example.org"].map(str::to_owned);
         let mut params = CertificateParams::new(names).unwrap();
         params.distinguished_name = rcgen::DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, common_name);
         let pem = params.signed_by(&key, &self.issuer).unwrap().pem();
-        std::fs::write(self.path_of(name), key.serialize_pem() + &pem).unwrap();
+        std::fs::write(self.file_path(name), key.serialize_pem() + &pem).unwrap();
     }
 
-    fn path_of(&self, name: &str) -> std::path::PathBuf {
+    fn file_path(&self, name: &str) -> std::path::PathBuf {
         let path: &Path = self.directory.path();
         path.join(name)
     }
 
-    fn properties(&self, keystore: &str) -> String {
+    fn tls_properties(&self, keystore: &str) -> String {
         format!(
             "listener.security.protocol.map=CONTROLLER:SSL\nssl.client.auth=required\n\
              authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
              super.users=User:CN=admin\nssl.keystore.type=PEM\nssl.keystore.location={}\n\
              ssl.truststore.type=PEM\nssl.truststore.location={}\n",
-            self.path_of(keystore).display(),
-            self.path_of("ca").display()
+            self.file_path(keystore).display(),
+            self.file_path("ca").display()
         )
     }
 
-    async fn node(&self, keystore: &str, extra_config: &str) -> Server {
-        let text = self.properties(keystore) + extra_config;
+    async fn start_node(&self, keystore: &str, extra_config: &str) -> Server {
+        let text = self.tls_properties(keystore) + extra_config;
         let settings = Settings::from_given(parse_properties(text.as_bytes()).unwrap()).unwrap();
-        Server::with_state(settings, leader(3000)).await
+        Server::with_state(settings, state_with_leader(3000)).await
     }
 
     /// Whether a client with this certificate may speak as a controller there.
     async fn is_controller(&self, keystore: &str, node: &Server) -> bool {
         let mut stream = self.connect(keystore, node).await;
-        !exchange(&mut stream, PEER_KEY, 0, b"x").await.is_empty()
+        !exchange_request(&mut stream, PEER_KEY, 0, b"x").await.is_empty()
     }
 
     async fn connect(&self, keystore: &str, node: &Server) -> ConnectionStream {
-        let config = parse_properties(self.properties(keystore).as_bytes()).unwrap();
+        let config = parse_properties(self.tls_properties(keystore).as_bytes()).unwrap();
         let (listener, keys) = listener_security::of_broker(&config).unwrap();
-        let endpoint = endpoint(node);
+        let endpoint = node_endpoint(node);
         ConnectionSecurity::to_dial(listener, &keys)
             .unwrap()
             .connect(&[endpoint], TIMEOUT)
@@ -80,7 +80,7 @@ impl Authority {
     }
 }
 
-fn endpoint(node: &Server) -> Endpoint {
+fn node_endpoint(node: &Server) -> Endpoint {
     let host = "127.0.0.1".to_owned();
     Endpoint { name: "CONTROLLER".to_owned(), host, port: node.address.port() }
 }
@@ -88,13 +88,13 @@ fn endpoint(node: &Server) -> Endpoint {
 fn set_voters(node: &Server, voters: &[&Server]) {
     let voter = |(id, server): (i32, &&Server)| {
         let (id, directory_id) = (BrokerId(id), Uuid::from_u128(id as u128));
-        Voter { id, directory_id, endpoints: vec![endpoint(server)] }
+        Voter { id, directory_id, endpoints: vec![node_endpoint(server)] }
     };
     let voters: Vec<Voter> = (1..).zip(voters).map(voter).collect();
-    node.published.send_modify(|published| {
-        let mut next = published.as_ref().clone();
-        next.quorum.voters = voters.into();
-        *published = next.into();
+    node.state_sender.send_modify(|published_state| {
+        let mut next_state = published_state.as_ref().clone();
+        next_state.quorum.voters = voters.into();
+        *published_state = next_state.into();
     });
 }
 
@@ -102,13 +102,13 @@ fn set_voters(node: &Server, voters: &[&Server]) {
 async fn controller_is_recognized_by_voter_key() {
     let authority = Authority::new();
     for name in ["own", "voter", "other", "app"] {
-        authority.sign(name, "node");
+        authority.issue_certificate(name, "node");
     }
-    authority.sign("admin", "admin");
-    let (node, voter, other) = (
-        authority.node("own", "").await,
-        authority.node("voter", "").await,
-        authority.node("other", "").await,
+    authority.issue_certificate("admin", "admin");
+    let (node, voter, other_node) = (
+        authority.start_node("own", "").await,
+        authority.start_node("voter", "").await,
+        authority.start_node("other", "").await,
     );
     set_voters(&node, &[&voter]);
     assert!(authority.is_controller("own", &node).await, "it has the same key");
@@ -117,13 +117,13 @@ async fn controller_is_recognized_by_voter_key() {
     for name in ["app", "other"] {
         assert!(!authority.is_controller(name, &node).await, "{name}");
     }
-    set_voters(&node, &[&voter, &other]);
+    set_voters(&node, &[&voter, &other_node]);
     assert!(authority.is_controller("other", &node).await, "it votes by now");
 
     // What it shows is looked at again when it comes with another key.
-    authority.sign("next", "node");
-    let next = authority.node("next", "").await;
-    set_voters(&node, &[&next]);
+    authority.issue_certificate("next", "node");
+    let next_node = authority.start_node("next", "").await;
+    set_voters(&node, &[&next_node]);
     assert!(authority.is_controller("next", &node).await);
     assert!(!authority.is_controller("other", &node).await, "it votes no more");
 }
@@ -131,19 +131,22 @@ async fn controller_is_recognized_by_voter_key() {
 #[tokio::test]
 async fn bootstrap_servers_are_trusted_only_without_voters() {
     let authority = Authority::new();
-    authority.sign("own", "node");
-    authority.sign("server", "balancer");
-    let server = authority.node("server", "").await;
+    authority.issue_certificate("own", "node");
+    authority.issue_certificate("server", "balancer");
+    let server = authority.start_node("server", "").await;
     let bootstrap_config = format!("controller.quorum.bootstrap.servers={}\n", server.address);
-    let node = authority.node("own", &bootstrap_config).await;
+    let node = authority.start_node("own", &bootstrap_config).await;
     let mut stream = authority.connect("server", &node).await;
-    assert!(!exchange(&mut stream, PEER_KEY, 0, b"x").await.is_empty());
-    let forwarded = yakt::controller::forwarded_request_codec::CALL_KEY;
-    let mut other = authority.connect("server", &node).await;
-    assert!(exchange(&mut other, forwarded, 0, b"x").await.is_empty(), "it speaks for no client");
+    assert!(!exchange_request(&mut stream, PEER_KEY, 0, b"x").await.is_empty());
+    let forward_api_key = yakt::controller::forwarded_request_codec::CALL_KEY;
+    let mut other_connection = authority.connect("server", &node).await;
+    assert!(
+        exchange_request(&mut other_connection, forward_api_key, 0, b"x").await.is_empty(),
+        "it speaks for no client"
+    );
 
-    authority.sign("voter", "node");
-    let voter = authority.node("voter", "").await;
+    authority.issue_certificate("voter", "node");
+    let voter = authority.start_node("voter", "").await;
     set_voters(&node, &[&voter]);
-    assert!(exchange(&mut stream, PEER_KEY, 0, b"x").await.is_empty());
+    assert!(exchange_request(&mut stream, PEER_KEY, 0, b"x").await.is_empty());
 }

@@ -34,22 +34,26 @@ impl ReadList<'_> {
     }
 }
 
-pub(super) async fn list(node: &LargeCluster<'_>, results: &mut Results) -> Result<Vec<NamedRead>> {
+pub(super) async fn api_reads(
+    node: &LargeCluster<'_>,
+    results: &mut Results,
+) -> Result<Vec<NamedRead>> {
     let client = Client::connect(&node.address).await?;
     let reads = vec![("Fetch and FetchSnapshot, everything".to_owned(), Read::CatchUp)];
     let mut list = ReadList { versions: client.versions(), reads, api_keys: BTreeSet::new() };
     add_metadata_reads(&mut list)?;
     add_broker_apis(&mut list)?;
     let read_apis = TABLE.iter().filter(|api| matches!(api.kind, ApiHandler::Read(_)));
-    let unlisted = read_apis.filter(|api| !list.api_keys.contains(&(api.key as i16)));
-    let unlisted: Vec<String> = unlisted.map(|api| format!("{:?}", api.key)).collect();
-    results.add_remark(format!("APIs that are not measured as reads: {}.", unlisted.join(", ")));
+    let unlisted_apis = read_apis.filter(|api| !list.api_keys.contains(&(api.key as i16)));
+    let unlisted_apis: Vec<String> = unlisted_apis.map(|api| format!("{:?}", api.key)).collect();
+    results
+        .add_remark(format!("APIs that are not measured as reads: {}.", unlisted_apis.join(", ")));
     Ok(list.reads)
 }
 
 /// The APIs that a controller serves from its metadata.
 fn add_metadata_reads(list: &mut ReadList<'_>) -> Result<()> {
-    let name = StrBytes::from_string(topics::name(0, 0));
+    let name = StrBytes::from_string(topics::topic_name(0, 0));
     let topic_name = TopicName(name.clone());
     let topic =
         metadata_request::MetadataRequestTopic::default().with_name(Some(topic_name.clone()));

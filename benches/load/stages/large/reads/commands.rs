@@ -24,13 +24,16 @@ const COMMANDS: &[&str] = &[
     "backup {kafka} --output {directory}",
 ];
 
-pub(super) async fn list(node: &LargeCluster<'_>, work_dir: &Path) -> Result<Vec<NamedRead>> {
+pub(super) async fn command_reads(
+    node: &LargeCluster<'_>,
+    work_dir: &Path,
+) -> Result<Vec<NamedRead>> {
     let end_offset = node.end_offset().await?;
     let reads = COMMANDS.iter().map(|template| {
         let arguments = template.split(' ').map(|argument| match argument {
             "{kafka}" => node.address.clone(),
             "{http}" => node.http_address.clone(),
-            "{name}" => topics::name(0, 0),
+            "{name}" => topics::topic_name(0, 0),
             "{end}" => end_offset.to_string(),
             "{directory}" => work_dir.join("backups").display().to_string(),
             _ => argument.to_owned(),

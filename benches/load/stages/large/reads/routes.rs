@@ -38,7 +38,10 @@ const POST_READS: &[(&str, &str, &str)] = &[
     ("/v1/replication-factor", "?dry_run=true&factor=4&topics={name}", ""),
 ];
 
-pub(super) async fn list(node: &LargeCluster<'_>, results: &mut Results) -> Result<Vec<NamedRead>> {
+pub(super) async fn route_reads(
+    node: &LargeCluster<'_>,
+    results: &mut Results,
+) -> Result<Vec<NamedRead>> {
     let values = placeholder_values(node).await?;
     let fill = |template: &str| {
         let fill_one = |text: String, (name, value): &(&str, String)| text.replace(name, value);
@@ -78,14 +81,14 @@ async fn placeholder_values(node: &LargeCluster<'_>) -> Result<Vec<(&'static str
     let brokers = http::get(address, "/v1/brokers?limit=1").await?.json();
     let incarnation = brokers["brokers"][0]["incarnation_id"].as_str().context("no broker")?;
     let controller = http::get(address, "/v1/quorum").await?.json()["leader"].to_string();
-    let snapshot = http::send(address, "POST", "/v1/snapshots", &[], "").await?;
+    let snapshot = http::send_request(address, "POST", "/v1/snapshots", &[], "").await?;
     let snapshot_id = snapshot.json()["id"].as_str().map(str::to_owned);
     let snapshot_id = snapshot_id.with_context(|| format!("no snapshot: {}", snapshot.body))?;
     Ok(vec![
         ("/snapshots/{id}", format!("/snapshots/{snapshot_id}")),
         ("/controllers/{id}", format!("/controllers/{controller}")),
         ("{id}", "1".to_owned()),
-        ("{name}", topics::name(0, 0)),
+        ("{name}", topics::topic_name(0, 0)),
         ("{incarnation}", incarnation.to_owned()),
         ("{middle}", (end_offset / 2).to_string()),
         ("{end}", end_offset.to_string()),

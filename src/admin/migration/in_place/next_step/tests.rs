@@ -7,7 +7,12 @@ use super::*;
 use MigrationStage::{Exported, Sealed, Stopped};
 use MigrationTarget::{Kafka, Yakt};
 
-fn report(id: i32, target: MigrationTarget, stage: MigrationStage, end: (i32, i64)) -> VoterReport {
+fn voter_report(
+    id: i32,
+    target: MigrationTarget,
+    stage: MigrationStage,
+    end: (i32, i64),
+) -> VoterReport {
     let log = LogEnd { epoch: end.0, end_offset: end.1, known_epoch: end.0 };
     let log = Some(log).filter(|log| log.end_offset > 0);
     VoterReport {
@@ -20,9 +25,9 @@ fn report(id: i32, target: MigrationTarget, stage: MigrationStage, end: (i32, i6
     }
 }
 
-fn step(local: &VoterReport, others: [PeerState; 2]) -> MigrationStep {
-    let ids = (0..3).filter(|id| *id != local.node_id);
-    next_step(local, &ids.zip(others).collect::<Vec<_>>())
+fn step_with_peers(local_report: &VoterReport, peer_states: [PeerState; 2]) -> MigrationStep {
+    let ids = (0..3).filter(|id| *id != local_report.node_id);
+    next_step(local_report, &ids.zip(peer_states).collect::<Vec<_>>())
 }
 
 #[track_caller]
@@ -32,29 +37,48 @@ fn assert_waits(step: MigrationStep, expected: &str) {
 
 #[test]
 fn latest_epoch_wins_over_longest_log() {
-    let sealed = |id, end| report(id, Yakt, Sealed, end);
-    let peer = |id, end| PeerState::Migrating(sealed(id, end));
-    let others = || [peer(1, (4, 900)), peer(2, (5, 10))];
-    assert_eq!(step(&sealed(0, (5, 11)), others()), MigrationStep::InstallOwnLog);
-    assert_eq!(step(&sealed(0, (5, 10)), others()), MigrationStep::InstallOwnLog);
-    assert_waits(step(&sealed(0, (5, 9)), others()), "controller 2 has the newest log");
+    let sealed_report = |id, end| voter_report(id, Yakt, Sealed, end);
+    let peer = |id, end| PeerState::Migrating(sealed_report(id, end));
+    let peer_states = || [peer(1, (4, 900)), peer(2, (5, 10))];
+    assert_eq!(
+        step_with_peers(&sealed_report(0, (5, 11)), peer_states()),
+        MigrationStep::InstallOwnLog
+    );
+    assert_eq!(
+        step_with_peers(&sealed_report(0, (5, 10)), peer_states()),
+        MigrationStep::InstallOwnLog
+    );
+    assert_waits(
+        step_with_peers(&sealed_report(0, (5, 9)), peer_states()),
+        "controller 2 has the newest log",
+    );
 }
 
 #[test]
 fn minority_of_logs_is_not_sealed() {
-    let peer = |id, end| PeerState::Migrating(report(id, Yakt, Stopped, end));
-    let local = report(0, Yakt, Stopped, (1, 5));
-    assert_eq!(step(&local, [peer(1, (0, 0)), peer(2, (1, 5))]), MigrationStep::Seal);
-    assert_waits(step(&local, [peer(1, (0, 0)), peer(2, (0, 0))]), "only 1 of 3 controllers have");
+    let peer = |id, end| PeerState::Migrating(voter_report(id, Yakt, Stopped, end));
+    let local_report = voter_report(0, Yakt, Stopped, (1, 5));
+    assert_eq!(
+        step_with_peers(&local_report, [peer(1, (0, 0)), peer(2, (1, 5))]),
+        MigrationStep::Seal
+    );
+    assert_waits(
+        step_with_peers(&local_report, [peer(1, (0, 0)), peer(2, (0, 0))]),
+        "only 1 of 3 controllers have",
+    );
 }
 
 #[test]
 fn voter_of_another_migration_is_not_counted() {
     let check = |change: fn(&mut VoterReport), expected| {
-        let mut other = report(2, Yakt, Stopped, (1, 5));
-        change(&mut other);
-        let others = [report(1, Yakt, Stopped, (1, 5)), other].map(PeerState::Migrating);
-        assert_waits(step(&report(0, Yakt, Stopped, (1, 5)), others), expected);
+        let mut other_report = voter_report(2, Yakt, Stopped, (1, 5));
+        change(&mut other_report);
+        let peer_states =
+            [voter_report(1, Yakt, Stopped, (1, 5)), other_report].map(PeerState::Migrating);
+        assert_waits(
+            step_with_peers(&voter_report(0, Yakt, Stopped, (1, 5)), peer_states),
+            expected,
+        );
     };
     check(|report| report.node_id = 1, "controller 2 has the same address as node 1");
     check(|report| report.cluster_id.push('d'), "controller 2 belongs to cluster cd");
@@ -64,15 +88,27 @@ fn voter_of_another_migration_is_not_counted() {
 
 #[test]
 fn only_empty_or_sealed_directory_joins_quorum() {
-    let unreachable = || PeerState::Unknown("timed out".to_owned());
-    let yakt = |has_log| [PeerState::Yakt { has_log }, unreachable()];
-    assert_eq!(step(&report(0, Yakt, Stopped, (0, 0)), yakt(true)), MigrationStep::StartEmpty);
-    assert_waits(step(&report(0, Yakt, Sealed, (1, 5)), yakt(false)), "controller 1 runs YAKt");
-    assert_waits(step(&report(0, Yakt, Stopped, (1, 5)), yakt(true)), "controller 1 runs YAKt");
-    let empty = report(0, Kafka, Stopped, (0, 0));
-    assert_eq!(step(&empty, [PeerState::Kafka, PeerState::Kafka]), MigrationStep::StartEmpty);
+    let unreachable_peer = || PeerState::Unknown("timed out".to_owned());
+    let yakt = |has_log| [PeerState::Yakt { has_log }, unreachable_peer()];
+    assert_eq!(
+        step_with_peers(&voter_report(0, Yakt, Stopped, (0, 0)), yakt(true)),
+        MigrationStep::StartEmpty
+    );
     assert_waits(
-        step(&empty, [PeerState::Kafka, unreachable()]),
+        step_with_peers(&voter_report(0, Yakt, Sealed, (1, 5)), yakt(false)),
+        "controller 1 runs YAKt",
+    );
+    assert_waits(
+        step_with_peers(&voter_report(0, Yakt, Stopped, (1, 5)), yakt(true)),
+        "controller 1 runs YAKt",
+    );
+    let empty_report = voter_report(0, Kafka, Stopped, (0, 0));
+    assert_eq!(
+        step_with_peers(&empty_report, [PeerState::Kafka, PeerState::Kafka]),
+        MigrationStep::StartEmpty
+    );
+    assert_waits(
+        step_with_peers(&empty_report, [PeerState::Kafka, unreachable_peer()]),
         "controller 2 does not answer: timed out",
     );
 }
@@ -93,7 +129,7 @@ enum Disk {
 struct Model {
     disks: [Disk; 3],
     ends: [i64; 3],
-    committed: i64,
+    committed_offset: i64,
 }
 
 impl Model {
@@ -105,25 +141,25 @@ impl Model {
             (_, Kafka) => return PeerState::Kafka,
             (disk, Yakt) => return PeerState::Yakt { has_log: disk != Disk::SetAside },
         };
-        PeerState::Migrating(report(id as i32, target, stage, (1, self.ends[id])))
+        PeerState::Migrating(voter_report(id as i32, target, stage, (1, self.ends[id])))
     }
 
     /// The states after one step of a voter, with each choice of answers that it can get.
-    fn steps(&self, target: MigrationTarget) -> Vec<Self> {
-        let mut next = Vec::new();
+    fn states_after_step(&self, target: MigrationTarget) -> Vec<Self> {
+        let mut next_states = Vec::new();
         for (id, choice) in (0..3).flat_map(|id| (0..9).map(move |choice| (id, choice))) {
-            let PeerState::Migrating(local) = self.peer_state(target, id) else { continue };
-            let others: Vec<_> = (0..3).filter(|other| *other != id).collect();
-            let observe = |other: usize, choice| match (choice, self.disks[other], target) {
-                (0, ..) => self.peer_state(target, other),
+            let PeerState::Migrating(local_report) = self.peer_state(target, id) else { continue };
+            let other_ids: Vec<_> = (0..3).filter(|other_id| *other_id != id).collect();
+            let observe = |other_id: usize, choice| match (choice, self.disks[other_id], target) {
+                (0, ..) => self.peer_state(target, other_id),
                 (1, Disk::Old, Yakt) => PeerState::Kafka,
                 (1, Disk::Old, Kafka) => PeerState::Yakt { has_log: true },
                 _ => PeerState::Unknown(String::new()),
             };
-            let mut after = self.clone();
-            after.disks[id] = match step(
-                &local,
-                [observe(others[0], choice % 3), observe(others[1], choice / 3)],
+            let mut model_after = self.clone();
+            model_after.disks[id] = match step_with_peers(
+                &local_report,
+                [observe(other_ids[0], choice % 3), observe(other_ids[1], choice / 3)],
             ) {
                 MigrationStep::Wait(_) => continue,
                 MigrationStep::Seal => Disk::OldSealed,
@@ -132,20 +168,20 @@ impl Model {
                 MigrationStep::Download(from) => Disk::Converted(from as usize),
                 MigrationStep::StartEmpty => Disk::SetAside,
             };
-            next.push(after);
+            next_states.push(model_after);
         }
-        next
+        next_states
     }
 
     /// The states after two old controllers have run and committed a record.
-    fn commits(&self) -> impl Iterator<Item = Self> {
-        let may_run = |pair: &[usize; 2]| pair.iter().all(|id| self.disks[*id] == Disk::Old);
-        let pairs = [[0, 1], [0, 2], [1, 2]].into_iter().filter(may_run).collect::<Vec<_>>();
-        pairs.into_iter().filter(|_| self.committed < 4).map(|pair| {
-            let mut after = self.clone();
-            after.committed += 1;
-            pair.into_iter().for_each(|id| after.ends[id] = after.committed);
-            after
+    fn states_after_commit(&self) -> impl Iterator<Item = Self> {
+        let can_run = |pair: &[usize; 2]| pair.iter().all(|id| self.disks[*id] == Disk::Old);
+        let pairs = [[0, 1], [0, 2], [1, 2]].into_iter().filter(can_run).collect::<Vec<_>>();
+        pairs.into_iter().filter(|_| self.committed_offset < 4).map(|pair| {
+            let mut model_after = self.clone();
+            model_after.committed_offset += 1;
+            pair.into_iter().for_each(|id| model_after.ends[id] = model_after.committed_offset);
+            model_after
         })
     }
 }
@@ -153,10 +189,11 @@ impl Model {
 #[test]
 fn every_order_converts_one_complete_log() {
     for target in [Yakt, Kafka] {
-        let mut pending = vec![Model { disks: [Disk::Old; 3], ends: [1; 3], committed: 1 }];
-        let mut seen = BTreeSet::new();
-        while let Some(model) = pending.pop() {
-            if !seen.insert(model.clone()) {
+        let mut pending_models =
+            vec![Model { disks: [Disk::Old; 3], ends: [1; 3], committed_offset: 1 }];
+        let mut seen_models = BTreeSet::new();
+        while let Some(model) = pending_models.pop() {
+            if !seen_models.insert(model.clone()) {
                 continue;
             }
             let source =
@@ -164,17 +201,18 @@ fn every_order_converts_one_complete_log() {
             let sources: BTreeSet<_> = model.disks.iter().filter_map(source).collect();
             assert!(sources.len() <= 1, "{model:?}");
             for id in &sources {
-                assert_eq!(model.ends[*id], model.committed, "{model:?}");
+                assert_eq!(model.ends[*id], model.committed_offset, "{model:?}");
                 assert!(!model.disks.contains(&Disk::Old), "{model:?}");
             }
-            let empty = model.disks.iter().filter(|disk| **disk == Disk::SetAside).count();
-            assert!(empty == 0 || !sources.is_empty(), "{model:?}");
-            assert!(target == Yakt || empty < 2, "{model:?}");
-            let steps = model.steps(target);
+            let set_aside_count =
+                model.disks.iter().filter(|disk| **disk == Disk::SetAside).count();
+            assert!(set_aside_count == 0 || !sources.is_empty(), "{model:?}");
+            assert!(target == Yakt || set_aside_count < 2, "{model:?}");
+            let steps = model.states_after_step(target);
             let is_done = |disk: &Disk| matches!(disk, Disk::Converted(_) | Disk::SetAside);
             assert!(!steps.is_empty() || model.disks.iter().all(is_done), "stuck: {model:?}");
-            pending.extend(steps.into_iter().chain(model.commits()));
+            pending_models.extend(steps.into_iter().chain(model.states_after_commit()));
         }
-        assert!(seen.len() > 100, "{}", seen.len());
+        assert!(seen_models.len() > 100, "{}", seen_models.len());
     }
 }

@@ -11,7 +11,7 @@ use crate::ids::{BrokerId, Uuid};
 use crate::image::SnapshotLoader;
 use crate::image::changes_since::in_order;
 use crate::records::*;
-use crate::rules::test_cluster::ids;
+use crate::rules::test_cluster::broker_ids;
 
 /// The end of a page and its changes, by a sort of all changes.
 fn expected_page(
@@ -33,7 +33,7 @@ fn expected_page(
             return (Stamp { offset: last_offset + 1, time }, changes);
         }
     }
-    (end_of(image), changes)
+    (end_stamp(image), changes)
 }
 
 /// A program that follows the deltas.
@@ -49,17 +49,17 @@ impl Follower {
     fn read_page(&mut self, image: &Image, kinds: ObjectKinds, limit: usize) {
         let cursor = DeltaCursor::Offset(self.next_offset);
         let page = DeltaPage::new(image, cursor, kinds, limit).expect("the offset exists");
-        let to_json = |change| serde_json::to_value(delta(image, &change)).expect("JSON");
+        let to_json = |change| serde_json::to_value(change_to_json(image, &change)).expect("JSON");
         let changes: Vec<Value> = page.into_changes(image).map(to_json).collect();
-        let (expected_end, expected_changes) = expected_page(image, page.since, kinds, limit);
+        let (expected_end, expected_changes) = expected_page(image, page.start, kinds, limit);
         assert_eq!(changes, expected_changes.into_iter().map(to_json).collect::<Vec<_>>());
         assert_eq!(page.end, expected_end);
-        if !page.since.full {
-            assert!(changes.is_empty() || image.may_have_changed_since(page.since.after, kinds));
+        if !page.start.full {
+            assert!(changes.is_empty() || image.may_have_changed_since(page.start.after, kinds));
         }
 
         self.next_offset = page.end.offset;
-        self.objects.retain(|_, _| !page.since.full);
+        self.objects.retain(|_, _| !page.start.full);
         for change in changes {
             let key = format!("{} {}", change["kind"], change["key"]);
             if change["op"] == "set" {
@@ -77,56 +77,69 @@ fn change_cluster(mut fixture: TestCluster, choice: u8, number: usize) -> TestCl
     let (id, is_removal) = (Uuid::from_u128(1 + number as u128 % 7), number.is_multiple_of(3));
     let has_topic = fixture.image.topic_by_name(&name).is_some();
     match choice {
-        0..=2 if !has_topic => return fixture.topic(&name, &vec![&[1, 2][..]; number % 400]),
-        0 => fixture.write([RemoveTopicRecord { topic_id: topic_id(&name) }]),
+        0..=2 if !has_topic => return fixture.with_topic(&name, &vec![&[1, 2][..]; number % 400]),
+        0 => fixture.write_records([RemoveTopicRecord { topic_id: topic_id(&name) }]),
         1..=4 => {
             let partitions = fixture.image.partitions().step_by(1 + number % 90);
             let mut records: Vec<_> = partitions.map(|view| view.to_owned().to_record()).collect();
             records.reverse();
-            records.iter_mut().for_each(|record| record.eligible_leader_replicas = Some(ids(&[2])));
-            fixture.write(records);
+            records
+                .iter_mut()
+                .for_each(|record| record.eligible_leader_replicas = Some(broker_ids(&[2])));
+            fixture.write_records(records);
         }
         // One record changes many partitions.
-        5 => fixture.write([ClearElrRecord { topic_name: String::new() }]),
-        6 | 7 if has_topic => fixture.write([ConfigRecord {
+        5 => fixture.write_records([ClearElrRecord { topic_name: String::new() }]),
+        6 | 7 if has_topic => fixture.write_records([ConfigRecord {
             resource_type: 2,
             resource_name: name,
             name: "retention.ms".to_owned(),
             value: (!is_removal).then(|| number.to_string()),
         }]),
-        8 => fixture.write([ClientQuotaRecord {
+        8 => fixture.write_records([ClientQuotaRecord {
             entity: vec![EntityData { entity_type: "user".to_owned(), entity_name: Some(name) }],
             key: "producer_byte_rate".to_owned(),
             value: 1.0,
             remove: is_removal,
         }]),
         9 if fixture.image.acl(id).is_some() => {
-            fixture.write([RemoveAccessControlEntryRecord { id }])
+            fixture.write_records([RemoveAccessControlEntryRecord { id }])
         }
-        9 => fixture.write([AccessControlEntryRecord { id, ..Default::default() }]),
+        9 => fixture.write_records([AccessControlEntryRecord { id, ..Default::default() }]),
         10 if is_removal && fixture.image.scram_credential(1, &name).is_some() => {
-            fixture.write([RemoveUserScramCredentialRecord { name, mechanism: 1 }]);
+            fixture.write_records([RemoveUserScramCredentialRecord { name, mechanism: 1 }]);
         }
-        10 => {
-            fixture.write([UserScramCredentialRecord { name, mechanism: 1, ..Default::default() }])
+        10 => fixture.write_records([UserScramCredentialRecord {
+            name,
+            mechanism: 1,
+            ..Default::default()
+        }]),
+        11 if is_removal => fixture.write_records([RemoveDelegationTokenRecord { token_id: name }]),
+        11 => {
+            fixture.write_records([DelegationTokenRecord { token_id: name, ..Default::default() }])
         }
-        11 if is_removal => fixture.write([RemoveDelegationTokenRecord { token_id: name }]),
-        11 => fixture.write([DelegationTokenRecord { token_id: name, ..Default::default() }]),
         12 => match fixture.image.broker(BrokerId(3)).map(|broker| broker.epoch) {
             Some(broker_epoch) => {
-                fixture.write([UnregisterBrokerRecord { broker_id: BrokerId(3), broker_epoch }]);
+                fixture.write_records([UnregisterBrokerRecord {
+                    broker_id: BrokerId(3),
+                    broker_epoch,
+                }]);
             }
             None => fixture.add_broker(3, None),
         },
         13 => {
             let next_producer_id = fixture.image.next_producer_id().unwrap_or(0) + 1_000;
             let broker_id = BrokerId(1 + number as i32 % 2);
-            fixture.write([ProducerIdsRecord { broker_id, broker_epoch: 1, next_producer_id }]);
+            fixture.write_records([ProducerIdsRecord {
+                broker_id,
+                broker_epoch: 1,
+                next_producer_id,
+            }]);
         }
         14 => {
             // Without the extra state all objects get this offset, and older deletions are unknown.
-            fixture.write([NoOpRecord {}]);
-            fixture.image = reloaded(&fixture.image, !number.is_multiple_of(4));
+            fixture.write_records([NoOpRecord {}]);
+            fixture.image = reloaded_image(&fixture.image, !number.is_multiple_of(4));
         }
         _ => fixture.advance_ms(1 + number as i64),
     }
@@ -134,7 +147,7 @@ fn change_cluster(mut fixture: TestCluster, choice: u8, number: usize) -> TestCl
 }
 
 /// The image after a restart from a snapshot, which has the topics in the order of names.
-fn reloaded(image: &Image, with_extra_state: bool) -> Image {
+fn reloaded_image(image: &Image, with_extra_state: bool) -> Image {
     let extra_state = with_extra_state.then(|| image.side_bytes().into());
     let mut loader =
         SnapshotLoader::new(image.end_offset(), image.last_epoch(), extra_state).expect("it reads");
@@ -151,7 +164,7 @@ proptest! {
         limit in prop_oneof![1..5_usize, 5..300_usize],
         kind_index in 0..KINDS.len(),
     ) {
-        let mut fixture = TestCluster::new().brokers(2);
+        let mut fixture = TestCluster::new().with_brokers(2);
         let mut followers = [ObjectKinds::ALL, KINDS[kind_index].1].map(|kinds| (kinds, Follower::default()));
         for (choice, number) in steps {
             fixture = change_cluster(fixture, choice, number);
@@ -172,12 +185,12 @@ proptest! {
 
 /// A cluster with this many partitions, in topics of `topic_size`. Every tenth topic has a configuration.
 fn large_cluster(partition_count: usize, topic_size: usize) -> TestCluster {
-    let mut fixture = TestCluster::new().brokers(1);
+    let mut fixture = TestCluster::new().with_brokers(1);
     for number in 0..partition_count / topic_size {
         let name = format!("t{number}");
-        fixture = fixture.topic(&name, &vec![&[1][..]; topic_size]).clear_records();
+        fixture = fixture.with_topic(&name, &vec![&[1][..]; topic_size]).clear_records();
         if number.is_multiple_of(10) {
-            fixture = fixture.config(ConfigResource::topic(&name), "retention.ms", "1");
+            fixture = fixture.with_config(ConfigResource::topic(&name), "retention.ms", "1");
         }
     }
     fixture
@@ -190,14 +203,14 @@ fn scatter_offsets(fixture: &mut TestCluster) {
         .map(|(view, number)| (number.wrapping_mul(0x9e37_79b9), view.to_owned().to_record()))
         .collect();
     records.sort_by_key(|(order, _)| *order);
-    fixture.write(records.into_iter().map(|(_, record)| record));
+    fixture.write_records(records.into_iter().map(|(_, record)| record));
 }
 
 /// Objects that the search and the sending of a page look at. Also returns the page.
-fn page_visits(image: &Image, after: Offset, limit: usize) -> (usize, DeltaPage) {
+fn page_visits(image: &Image, after_offset: Offset, limit: usize) -> (usize, DeltaPage) {
     let mut page = None;
-    let visits = visits_of(|| {
-        let cursor = DeltaCursor::Offset(after);
+    let visits = measure_visits(|| {
+        let cursor = DeltaCursor::Offset(after_offset);
         page = DeltaPage::new(image, cursor, ObjectKinds::ALL, limit).ok();
         page.into_iter().flat_map(|page| page.into_changes(image)).for_each(drop);
     });
@@ -205,7 +218,7 @@ fn page_visits(image: &Image, after: Offset, limit: usize) -> (usize, DeltaPage)
 }
 
 /// Reads all pages. Only the first one sorts the image.
-fn assert_pages_cost_what_they_return(image: &Image) {
+fn assert_page_cost_is_proportional(image: &Image) {
     const LIMIT: usize = 2_000;
     let object_count = image.changed_since(-1, ObjectKinds::ALL).count();
     let (first_visits, mut page) = page_visits(image, 0, LIMIT);
@@ -221,28 +234,29 @@ fn assert_pages_cost_what_they_return(image: &Image) {
 }
 
 #[test]
-fn page_costs_what_it_returns() {
+fn page_cost_is_proportional_to_its_size() {
     for (partition_count, topic_size) in [(5_000, 100), (50_000, 100), (20_000, 1)] {
         let mut fixture = large_cluster(partition_count, topic_size);
-        assert_pages_cost_what_they_return(&fixture.image);
+        assert_page_cost_is_proportional(&fixture.image);
         scatter_offsets(&mut fixture);
-        assert_pages_cost_what_they_return(&fixture.image);
+        assert_page_cost_is_proportional(&fixture.image);
     }
 }
 
 #[test]
-fn poll_at_the_end_costs_what_it_returns() {
+fn latest_poll_cost_is_proportional_to_changes() {
     let fixture = large_cluster(20_000, 1);
-    let after = fixture.image.end_offset();
-    let fixture = fixture.partition("t7000", 0, &[1], -1, &[]);
-    let image = fixture.config(ConfigResource::topic("t10"), "retention.ms", "2").image;
-    let is_short =
-        |after| image.has_few_changes_since(after - 1, ObjectKinds::ALL, SHORT_SEARCH_MAX);
-    assert!(!is_short(after), "the configurations have no index yet");
-    page_visits(&image, after, CHANGES_MAX);
-    assert!(is_short(after) && !is_short(after - 1_000));
+    let after_offset = fixture.image.end_offset();
+    let fixture = fixture.with_partition_state("t7000", 0, &[1], -1, &[]);
+    let image = fixture.with_config(ConfigResource::topic("t10"), "retention.ms", "2").image;
+    let is_short = |after_offset| {
+        image.has_few_changes_since(after_offset - 1, ObjectKinds::ALL, SHORT_SEARCH_MAX)
+    };
+    assert!(!is_short(after_offset), "the configurations have no index yet");
+    page_visits(&image, after_offset, CHANGES_MAX);
+    assert!(is_short(after_offset) && !is_short(after_offset - 1_000));
 
-    let (visits, page) = page_visits(&image, after, CHANGES_MAX);
+    let (visits, page) = page_visits(&image, after_offset, CHANGES_MAX);
     assert!(page.count == 2 && visits < 50, "{visits} for {} changes", page.count);
     assert_eq!(page_visits(&image, image.end_offset(), CHANGES_MAX).0, 0);
 }

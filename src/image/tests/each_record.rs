@@ -5,18 +5,18 @@ use crate::records::batch::Batch;
 use crate::records::control::ControlRecord;
 
 /// An image with metadata.version 30 and a broker 1 of epoch 1.
-fn with_broker() -> ImageBuilder {
+fn image_with_broker() -> ImageBuilder {
     let mut builder = ImageBuilder::default();
-    builder.add(metadata_version(30));
-    builder.add(register(1, 1));
+    builder.apply_record(metadata_version_record(30));
+    builder.apply_record(registration_record(1, 1));
     builder
 }
 
 /// The same with a topic `t` of one partition on brokers 1 and 2.
-fn with_topic() -> ImageBuilder {
-    let mut builder = with_broker();
-    builder.add(TopicRecord { name: "t".to_owned(), topic_id: topic_id(0) });
-    builder.add(partition(0, 0, &[1, 2]));
+fn image_with_topic() -> ImageBuilder {
+    let mut builder = image_with_broker();
+    builder.apply_record(TopicRecord { name: "t".to_owned(), topic_id: topic_id(0) });
+    builder.apply_record(partition_record(0, 0, &[1, 2]));
     builder
 }
 
@@ -30,20 +30,24 @@ fn broker_change(broker: i32, epoch: i64) -> BrokerRegistrationChangeRecord {
 
 #[test]
 fn broker_registers_changes_and_unregisters() {
-    let mut builder = with_broker();
+    let mut builder = image_with_broker();
     let broker = builder.image.broker(BrokerId(1)).unwrap();
     assert_eq!((broker.fenced, broker.registered_at, broker.stamp.offset), (true, 1, 1));
 
     let dirs = [Uuid::from_u128(u128::MAX), Uuid::from_u128(5)].to_vec();
     let log_dirs = dirs.clone();
-    builder.add(BrokerRegistrationChangeRecord { fenced: -1, log_dirs, ..broker_change(1, 1) });
+    builder.apply_record(BrokerRegistrationChangeRecord {
+        fenced: -1,
+        log_dirs,
+        ..broker_change(1, 1)
+    });
     let broker = builder.image.broker(BrokerId(1)).unwrap();
     assert!(broker.is_active());
     assert_eq!(broker.log_dirs, dirs, "sorted as signed numbers");
     assert_eq!((broker.registered_at, broker.stamp.offset), (1, 2));
 
     let cordoned_log_dirs = Some(vec![]);
-    builder.add(BrokerRegistrationChangeRecord {
+    builder.apply_record(BrokerRegistrationChangeRecord {
         in_controlled_shutdown: 1,
         cordoned_log_dirs,
         ..broker_change(1, 1)
@@ -52,40 +56,43 @@ fn broker_registers_changes_and_unregisters() {
     assert!(broker.in_controlled_shutdown && !broker.fenced && !broker.is_active());
     assert_eq!((&broker.log_dirs, &broker.cordoned_log_dirs), (&dirs, &Some(vec![])));
 
-    builder.add(FenceBrokerRecord { id: BrokerId(1), epoch: 1 });
+    builder.apply_record(FenceBrokerRecord { id: BrokerId(1), epoch: 1 });
     assert!(builder.image.broker(BrokerId(1)).unwrap().fenced);
-    builder.add(UnfenceBrokerRecord { id: BrokerId(1), epoch: 1 });
+    builder.apply_record(UnfenceBrokerRecord { id: BrokerId(1), epoch: 1 });
     assert!(!builder.image.broker(BrokerId(1)).unwrap().fenced);
-    builder.add(UnregisterBrokerRecord { broker_id: BrokerId(1), broker_epoch: 1 });
+    builder.apply_record(UnregisterBrokerRecord { broker_id: BrokerId(1), broker_epoch: 1 });
     assert_eq!(builder.image.brokers().count(), 0);
 }
 
 #[test]
 fn invalid_broker_records_are_rejected() {
-    let builder = with_broker();
+    let builder = image_with_broker();
     let check = |record: Record, expected: ApplyError| {
         let mut image = builder.image.clone();
         assert_eq!(image.apply_records(2, 1, 0, &[record], &[]), Err(expected));
     };
-    let stale = ApplyError::BrokerEpoch { broker: BrokerId(1), expected: 1, found: 9 };
-    let unknown = ApplyError::UnknownBroker(BrokerId(7));
-    check(broker_change(1, 9).into(), stale.clone());
-    check(broker_change(7, 1).into(), unknown.clone());
-    check(UnregisterBrokerRecord { broker_id: BrokerId(1), broker_epoch: 9 }.into(), stale.clone());
+    let stale_epoch_error = ApplyError::BrokerEpoch { broker: BrokerId(1), expected: 1, found: 9 };
+    let unknown_broker_error = ApplyError::UnknownBroker(BrokerId(7));
+    check(broker_change(1, 9).into(), stale_epoch_error.clone());
+    check(broker_change(7, 1).into(), unknown_broker_error.clone());
+    check(
+        UnregisterBrokerRecord { broker_id: BrokerId(1), broker_epoch: 9 }.into(),
+        stale_epoch_error.clone(),
+    );
     check(
         UnregisterBrokerRecord { broker_id: BrokerId(7), broker_epoch: 1 }.into(),
-        unknown.clone(),
+        unknown_broker_error.clone(),
     );
-    check(FenceBrokerRecord { id: BrokerId(1), epoch: 9 }.into(), stale.clone());
-    check(UnfenceBrokerRecord { id: BrokerId(7), epoch: 1 }.into(), unknown);
-    let invalid = BrokerRegistrationChangeRecord { fenced: 2, ..broker_change(1, 1) };
-    check(invalid.into(), ApplyError::BadField("fenced", 2));
-    let invalid =
+    check(FenceBrokerRecord { id: BrokerId(1), epoch: 9 }.into(), stale_epoch_error.clone());
+    check(UnfenceBrokerRecord { id: BrokerId(7), epoch: 1 }.into(), unknown_broker_error);
+    let invalid_record = BrokerRegistrationChangeRecord { fenced: 2, ..broker_change(1, 1) };
+    check(invalid_record.into(), ApplyError::BadField("fenced", 2));
+    let invalid_record =
         BrokerRegistrationChangeRecord { in_controlled_shutdown: -1, ..broker_change(1, 1) };
-    check(invalid.into(), ApplyError::BadField("inControlledShutdown", -1));
-    let mut nameless = register(2, 2);
-    nameless.end_points[0].name.clear();
-    check(nameless.into(), ApplyError::BadListener(BrokerId(2)));
+    check(invalid_record.into(), ApplyError::BadField("inControlledShutdown", -1));
+    let mut nameless_listener_record = registration_record(2, 2);
+    nameless_listener_record.end_points[0].name.clear();
+    check(nameless_listener_record.into(), ApplyError::BadListener(BrokerId(2)));
     let end_point =
         ControllerEndpoint { name: "C".to_owned(), security_protocol: 4, ..Default::default() };
     let controller = RegisterControllerRecord {
@@ -98,9 +105,9 @@ fn invalid_broker_records_are_rejected() {
 
 #[test]
 fn controller_registers_reregisters_and_unregisters() {
-    let mut builder = with_broker();
+    let mut builder = image_with_broker();
     for incarnation in [1, 2] {
-        builder.add(RegisterControllerRecord {
+        builder.apply_record(RegisterControllerRecord {
             controller_id: BrokerId(3000),
             incarnation_id: Uuid::from_u128(incarnation),
             ..Default::default()
@@ -111,30 +118,30 @@ fn controller_registers_reregisters_and_unregisters() {
     assert_eq!(actual, [Uuid::from_u128(2)]);
 
     let controller_id = BrokerId(3000);
-    builder.add(UnregisterControllerRecord { controller_id });
+    builder.apply_record(UnregisterControllerRecord { controller_id });
     assert_eq!(builder.image.controllers().count(), 0);
     assert!(builder.image.records().all(|record| !matches!(record, Record::RegisterController(_))));
-    let deleted: Vec<_> = builder.image.deleted_since(0, ObjectKinds::CONTROLLER).collect();
+    let deletions: Vec<_> = builder.image.deleted_since(0, ObjectKinds::CONTROLLER).collect();
     assert!(matches!(
-        deleted[..],
+        deletions[..],
         [ObjectChange { what: ChangedObject::Deleted(DeletedObject::Controller(_)), .. }]
     ));
-    let restored = reloaded(&builder.image, true);
-    assert_eq!(restored.deleted_since(0, ObjectKinds::CONTROLLER).count(), 1);
-    let second_result = builder.try_add(UnregisterControllerRecord { controller_id });
+    let restored_image = reload_image(&builder.image, true);
+    assert_eq!(restored_image.deleted_since(0, ObjectKinds::CONTROLLER).count(), 1);
+    let second_result = builder.try_apply_record(UnregisterControllerRecord { controller_id });
     assert_eq!(second_result, Err(ApplyError::UnknownController(controller_id)));
 }
 
 #[test]
 fn topic_removal_deletes_partitions_and_config() {
-    let mut builder = with_topic();
+    let mut builder = image_with_topic();
     let config = ConfigRecord {
         resource_type: ConfigKind::Topic as i8,
         resource_name: "t".to_owned(),
         name: "retention.ms".to_owned(),
         value: Some("1".to_owned()),
     };
-    builder.add(config);
+    builder.apply_record(config);
     let topic = builder.image.topic_by_name("t").unwrap();
     assert_eq!(
         (topic.id(), topic.partition_count(), topic.next_partition_index()),
@@ -145,7 +152,7 @@ fn topic_removal_deletes_partitions_and_config() {
     assert_eq!(builder.image.leader_count(BrokerId(1)), 1);
     assert_eq!(builder.image.replica_count(BrokerId(2)), 1);
 
-    let removed = builder.add(RemoveTopicRecord { topic_id: topic_id(0) });
+    let removal_offset = builder.apply_record(RemoveTopicRecord { topic_id: topic_id(0) });
     let image = &builder.image;
     assert_eq!((image.counts(), image.configs().count()), (TopicCounts::default(), 0));
     assert_eq!((image.leader_count(BrokerId(1)), image.replica_count(BrokerId(2))), (0, 0));
@@ -154,16 +161,16 @@ fn topic_removal_deletes_partitions_and_config() {
         changes.iter().map(|change| change.stamp.offset).collect::<Vec<_>>()
     };
     assert_eq!(
-        offsets(image.changes(removed - 1, ObjectKinds::ALL)),
-        [removed; 3],
+        offsets(image.changes(removal_offset - 1, ObjectKinds::ALL)),
+        [removal_offset; 3],
         "partition, configuration, topic"
     );
-    builder.add(TopicRecord { name: "t".to_owned(), topic_id: topic_id(1) });
+    builder.apply_record(TopicRecord { name: "t".to_owned(), topic_id: topic_id(1) });
 }
 
 #[test]
 fn invalid_topic_records_are_rejected() {
-    let builder = with_topic();
+    let builder = image_with_topic();
     let check = |record: Record, expected: ApplyError| {
         let mut image = builder.image.clone();
         assert_eq!(image.apply_records(4, 1, 0, &[record], &[]), Err(expected));
@@ -172,32 +179,33 @@ fn invalid_topic_records_are_rejected() {
     check(TopicRecord { name: "t".to_owned(), topic_id: topic_id(9) }.into(), exists);
     let exists = ApplyError::TopicExists("u".to_owned());
     check(TopicRecord { name: "u".to_owned(), topic_id: topic_id(0) }.into(), exists);
-    let unknown = ApplyError::UnknownTopic(topic_id(9));
-    check(partition(9, 0, &[1]).into(), unknown.clone());
-    check(RemoveTopicRecord { topic_id: topic_id(9) }.into(), unknown.clone());
+    let unknown_topic_error = ApplyError::UnknownTopic(topic_id(9));
+    check(partition_record(9, 0, &[1]).into(), unknown_topic_error.clone());
+    check(RemoveTopicRecord { topic_id: topic_id(9) }.into(), unknown_topic_error.clone());
     let change = |topic, index| PartitionChangeRecord {
         partition_id: index,
         topic_id: topic_id(topic),
         ..Default::default()
     };
-    check(change(9, 0).into(), unknown);
+    check(change(9, 0).into(), unknown_topic_error);
     check(change(0, 1).into(), ApplyError::UnknownPartition(topic_id(0), 1));
-    check(partition(0, -1, &[1]).into(), ApplyError::BadPartition(topic_id(0), -1));
-    let mut short = partition(0, 1, &[1, 2]);
-    short.directories.pop();
-    check(short.into(), ApplyError::BadPartition(topic_id(0), 1));
-    let invalid = PartitionRecord { leader_recovery_state: 2, ..partition(0, 1, &[1]) };
-    check(invalid.into(), ApplyError::BadField("leaderRecoveryState", 2));
+    check(partition_record(0, -1, &[1]).into(), ApplyError::BadPartition(topic_id(0), -1));
+    let mut short_dirs_record = partition_record(0, 1, &[1, 2]);
+    short_dirs_record.directories.pop();
+    check(short_dirs_record.into(), ApplyError::BadPartition(topic_id(0), 1));
+    let invalid_record =
+        PartitionRecord { leader_recovery_state: 2, ..partition_record(0, 1, &[1]) };
+    check(invalid_record.into(), ApplyError::BadField("leaderRecoveryState", 2));
     let unknown_name = ApplyError::UnknownTopicName("u".to_owned());
     check(ClearElrRecord { topic_name: "u".to_owned() }.into(), unknown_name);
 }
 
 #[test]
 fn partition_indexes_may_be_unordered_and_sparse() {
-    let mut builder = with_topic();
-    builder.add(TopicRecord { name: "u".to_owned(), topic_id: topic_id(1) });
+    let mut builder = image_with_topic();
+    builder.apply_record(TopicRecord { name: "u".to_owned(), topic_id: topic_id(1) });
     for (topic, index) in [(1, 7), (0, 1), (1, 2), (1, 0), (1, 1), (0, 2), (1, 8)] {
-        builder.add(partition(topic, index, &[index]));
+        builder.apply_record(partition_record(topic, index, &[index]));
     }
     let topic = builder.image.topic(topic_id(1)).unwrap();
     let actual: Vec<_> = topic
@@ -212,10 +220,10 @@ fn partition_indexes_may_be_unordered_and_sparse() {
             && topic.partition(9).is_none()
     );
     assert_eq!(builder.image.topic(topic_id(0)).unwrap().next_partition_index(), 3);
-    builder.add(partition(1, 7, &[1, 2]));
-    let replaced = builder.image.partition(topic_id(1), 7).unwrap();
+    builder.apply_record(partition_record(1, 7, &[1, 2]));
+    let replaced_partition = builder.image.partition(topic_id(1), 7).unwrap();
     assert_eq!(
-        (replaced.replicas().len(), replaced.topic().partition_count()),
+        (replaced_partition.replicas().len(), replaced_partition.topic().partition_count()),
         (2, 5),
         "set, not added"
     );
@@ -223,14 +231,14 @@ fn partition_indexes_may_be_unordered_and_sparse() {
 
 #[test]
 fn clear_elr_bumps_only_partitions_with_elr() {
-    let mut builder = with_topic();
-    builder.add(TopicRecord { name: "u".to_owned(), topic_id: topic_id(1) });
+    let mut builder = image_with_topic();
+    builder.apply_record(TopicRecord { name: "u".to_owned(), topic_id: topic_id(1) });
     let elr = |topic, list: &[i32]| PartitionRecord {
-        eligible_leader_replicas: Some(ids(list)),
-        ..partition(topic, 1, &[1, 2, 3, 4, 5])
+        eligible_leader_replicas: Some(broker_ids(list)),
+        ..partition_record(topic, 1, &[1, 2, 3, 4, 5])
     };
-    builder.add(elr(0, &[2]));
-    builder.add(elr(1, &[3]));
+    builder.apply_record(elr(0, &[2]));
+    builder.apply_record(elr(1, &[3]));
     let state = |image: &Image| {
         let elr_and_epoch = |topic, index| {
             let partition = image.partition(topic_id(topic), index).unwrap();
@@ -239,17 +247,17 @@ fn clear_elr_bumps_only_partitions_with_elr() {
         [elr_and_epoch(0, 0), elr_and_epoch(0, 1), elr_and_epoch(1, 1)]
     };
     assert_eq!(state(&builder.image), [(0, 0), (1, 0), (1, 0)]);
-    builder.add(ClearElrRecord { topic_name: "t".to_owned() });
+    builder.apply_record(ClearElrRecord { topic_name: "t".to_owned() });
     assert_eq!(state(&builder.image), [(0, 0), (0, 1), (1, 0)]);
-    builder.add(ClearElrRecord { topic_name: String::new() });
+    builder.apply_record(ClearElrRecord { topic_name: String::new() });
     assert_eq!(state(&builder.image), [(0, 0), (0, 1), (0, 1)]);
 }
 
 #[test]
 fn configurations_are_set_and_deleted_key_by_key() {
     let mut builder = ImageBuilder::default();
-    let mut set = |kind: i8, name: &str, key: &str, value: Option<&str>| {
-        builder.add(ConfigRecord {
+    let mut set_config = |kind: i8, name: &str, key: &str, value: Option<&str>| {
+        builder.apply_record(ConfigRecord {
             resource_type: kind,
             resource_name: name.to_owned(),
             name: key.to_owned(),
@@ -257,21 +265,21 @@ fn configurations_are_set_and_deleted_key_by_key() {
         });
         builder.image.clone()
     };
-    set(4, "", "b", Some("1"));
-    set(4, "", "a", Some("2"));
-    set(4, "", "b", Some("3"));
-    set(8, "1", "a logger", Some("DEBUG"));
-    let image = set(4, "1", "a", Some("5"));
+    set_config(4, "", "b", Some("1"));
+    set_config(4, "", "a", Some("2"));
+    set_config(4, "", "b", Some("3"));
+    set_config(8, "1", "a logger", Some("DEBUG"));
+    let image = set_config(4, "1", "a", Some("5"));
     let cluster: Vec<_> = image.config(&ConfigResource::cluster()).unwrap().iter().collect();
     assert_eq!(cluster, [("a", "2"), ("b", "3")]);
     assert_eq!(image.configs().count(), 2, "loggers are no configuration");
     assert_eq!(image.config_value(&ConfigResource::broker(BrokerId(1)), "a"), Some("5"));
-    set(4, "1", "none", None);
-    let image = set(4, "1", "a", None);
+    set_config(4, "1", "none", None);
+    let image = set_config(4, "1", "a", None);
     assert_eq!(image.config(&ConfigResource::broker(BrokerId(1))), None);
-    let deleted = image.changes(5, ObjectKinds::CONFIG);
+    let deletions = image.changes(5, ObjectKinds::CONFIG);
     assert!(matches!(
-        deleted[..],
+        deletions[..],
         [ObjectChange { what: ChangedObject::Deleted(DeletedObject::Config(_)), .. }]
     ));
 }
@@ -290,29 +298,29 @@ fn quotas_are_set_and_removed_key_by_key() {
     };
     let parts = vec![part("user", None), part("client-id", Some("c"))];
     let mut builder = ImageBuilder::default();
-    builder.add(quota(parts.clone(), "rate", 1.5, false));
-    builder.add(quota(parts.iter().rev().cloned().collect(), "rate", 2.5, false));
-    builder.add(quota(parts.clone(), "other", 3.0, false));
+    builder.apply_record(quota(parts.clone(), "rate", 1.5, false));
+    builder.apply_record(quota(parts.iter().rev().cloned().collect(), "rate", 2.5, false));
+    builder.apply_record(quota(parts.clone(), "other", 3.0, false));
     let entity = QuotaEntity::new(&parts);
     assert_eq!(builder.image.quotas().count(), 1, "the order of parts does not matter");
     assert_eq!(builder.image.quota(&entity).unwrap().get("rate"), Some(&2.5));
-    builder.add(quota(parts.clone(), "rate", 0.0, true));
-    builder.add(quota(parts.clone(), "other", 0.0, true));
+    builder.apply_record(quota(parts.clone(), "rate", 0.0, true));
+    builder.apply_record(quota(parts.clone(), "other", 0.0, true));
     assert_eq!(builder.image.quota(&entity), None);
-    builder.add(quota(parts, "other", 0.0, true));
+    builder.apply_record(quota(parts, "other", 0.0, true));
 }
 
 #[test]
 fn producer_ids_increase_and_latest_blocks_remain() {
-    let mut builder = with_broker();
-    let block = |broker: i32, next| ProducerIdsRecord {
+    let mut builder = image_with_broker();
+    let block = |broker: i32, next_id| ProducerIdsRecord {
         broker_id: BrokerId(broker),
         broker_epoch: 1,
-        next_producer_id: next,
+        next_producer_id: next_id,
     };
-    builder.add(block(1, 1000));
-    builder.add(block(2, 2000));
-    builder.add(block(1, 3000));
+    builder.apply_record(block(1, 1000));
+    builder.apply_record(block(2, 2000));
+    builder.apply_record(block(1, 3000));
     let blocks: Vec<_> = builder
         .image
         .producer_blocks()
@@ -321,15 +329,15 @@ fn producer_ids_increase_and_latest_blocks_remain() {
     assert_eq!(blocks, [(1, 2000, 3000), (2, 1000, 2000)]);
     assert_eq!(builder.image.next_producer_id(), Some(3000));
     let error = Err(ApplyError::ProducerIdNotRising { expected_above: 3000, found: 3000 });
-    assert_eq!(builder.try_add(block(2, 3000)), error);
+    assert_eq!(builder.try_apply_record(block(2, 3000)), error);
 }
 
 #[test]
 fn acls_credentials_and_tokens_are_added_and_removed() {
     let mut builder = ImageBuilder::default();
     let id = Uuid::from_u128(5);
-    builder.add(AccessControlEntryRecord { id, ..Default::default() });
-    builder.add(UserScramCredentialRecord {
+    builder.apply_record(AccessControlEntryRecord { id, ..Default::default() });
+    builder.apply_record(UserScramCredentialRecord {
         name: "u".to_owned(),
         mechanism: 1,
         salt: b"salt".to_vec().into(),
@@ -337,8 +345,8 @@ fn acls_credentials_and_tokens_are_added_and_removed() {
         server_key: b"key".to_vec().into(),
         iterations: 4096,
     });
-    builder.add(DelegationTokenRecord { token_id: "k".to_owned(), ..Default::default() });
-    builder.add(DelegationTokenRecord {
+    builder.apply_record(DelegationTokenRecord { token_id: "k".to_owned(), ..Default::default() });
+    builder.apply_record(DelegationTokenRecord {
         token_id: "k".to_owned(),
         expiration_timestamp: 7,
         ..Default::default()
@@ -348,9 +356,9 @@ fn acls_credentials_and_tokens_are_added_and_removed() {
     assert!(image.scram_credential(1, "u").is_some() && image.scram_credential(2, "u").is_none());
     assert_eq!(image.delegation_token("k").unwrap().expiration_timestamp, 7);
 
-    builder.add(RemoveAccessControlEntryRecord { id });
-    builder.add(RemoveUserScramCredentialRecord { name: "u".to_owned(), mechanism: 1 });
-    builder.add(RemoveDelegationTokenRecord { token_id: "k".to_owned() });
+    builder.apply_record(RemoveAccessControlEntryRecord { id });
+    builder.apply_record(RemoveUserScramCredentialRecord { name: "u".to_owned(), mechanism: 1 });
+    builder.apply_record(RemoveDelegationTokenRecord { token_id: "k".to_owned() });
     assert_eq!(builder.image.records().count(), 0);
     assert_eq!(builder.image.changes(3, ObjectKinds::ALL).len(), 3, "three tombstones");
     let secrets = [&b"salt"[..], b"key"];
@@ -361,13 +369,13 @@ fn acls_credentials_and_tokens_are_added_and_removed() {
             .all(|secret| !extra_state.windows(secret.len()).any(|window| window == *secret))
     );
     assert_eq!(
-        builder.try_add(RemoveAccessControlEntryRecord { id }),
+        builder.try_apply_record(RemoveAccessControlEntryRecord { id }),
         Err(ApplyError::UnknownAcl(id))
     );
-    let unknown = Err(ApplyError::UnknownCredential("u".to_owned(), 1));
+    let unknown_credential_error = Err(ApplyError::UnknownCredential("u".to_owned(), 1));
     let removal = RemoveUserScramCredentialRecord { name: "u".to_owned(), mechanism: 1 };
-    assert_eq!(builder.try_add(removal), unknown);
-    builder.add(RemoveDelegationTokenRecord { token_id: "k".to_owned() });
+    assert_eq!(builder.try_apply_record(removal), unknown_credential_error);
+    builder.apply_record(RemoveDelegationTokenRecord { token_id: "k".to_owned() });
 }
 
 #[test]
@@ -377,10 +385,10 @@ fn only_supported_feature_levels_are_finalized() {
         |name: &str, feature_level| FeatureLevelRecord { name: name.to_owned(), feature_level };
     let elr = crate::features::ELR_VERSION;
     assert_eq!(builder.image.features().metadata_version(), None);
-    builder.add(metadata_version(25));
-    builder.add(level(elr, 1));
-    builder.add(level("kraft.version", 9));
-    builder.add(level("no.such.feature", 0));
+    builder.apply_record(metadata_version_record(25));
+    builder.apply_record(level(elr, 1));
+    builder.apply_record(level("kraft.version", 9));
+    builder.apply_record(level("no.such.feature", 0));
     assert_eq!(builder.image.features().epoch(), Some(3));
     assert!(builder.image.features().elr_enabled());
     let actual: Vec<_> =
@@ -390,33 +398,33 @@ fn only_supported_feature_levels_are_finalized() {
         [("metadata.version", 34), ("metadata.version", 6), (elr, 2), ("new", 1)]
     {
         let error = Err(ApplyError::BadFeatureLevel(name.to_owned(), unsupported));
-        assert_eq!(builder.try_add(level(name, unsupported)), error);
+        assert_eq!(builder.try_apply_record(level(name, unsupported)), error);
     }
-    builder.add(level(elr, 0));
+    builder.apply_record(level(elr, 0));
     assert_eq!(builder.image.features().level(elr), 0);
 }
 
 #[test]
 fn transaction_commits_or_rolls_back_on_abort() {
-    let mut builder = with_broker();
+    let mut builder = image_with_broker();
     let begin = BeginTransactionRecord { name: Some("n".to_owned()) };
-    builder.add(begin.clone());
+    builder.apply_record(begin.clone());
     assert_eq!(builder.image.open_transaction(), Some("n"));
-    let nested = Err(ApplyError::TransactionOrder("BeginTransactionRecord"));
-    assert_eq!(builder.try_add(begin.clone()), nested);
-    builder.add(register(2, 2));
-    builder.add(EndTransactionRecord {});
+    let nested_transaction_error = Err(ApplyError::TransactionOrder("BeginTransactionRecord"));
+    assert_eq!(builder.try_apply_record(begin.clone()), nested_transaction_error);
+    builder.apply_record(registration_record(2, 2));
+    builder.apply_record(EndTransactionRecord {});
     assert_eq!((builder.image.open_transaction(), builder.image.brokers().count()), (None, 2));
-    builder.add(begin);
-    builder.add(register(3, 3));
-    builder.add(AbortTransactionRecord { reason: None });
+    builder.apply_record(begin);
+    builder.apply_record(registration_record(3, 3));
+    builder.apply_record(AbortTransactionRecord { reason: None });
     assert_eq!((builder.image.open_transaction(), builder.image.brokers().count()), (None, 2));
     assert_eq!((builder.image.end_offset(), builder.image.last_time()), (8, 1_007_000));
     for record in
         [EndTransactionRecord {}.into(), Record::from(AbortTransactionRecord { reason: None })]
     {
         assert_eq!(
-            builder.try_add(record.clone()),
+            builder.try_apply_record(record.clone()),
             Err(ApplyError::TransactionOrder(record.name()))
         );
     }
@@ -424,12 +432,12 @@ fn transaction_commits_or_rolls_back_on_abort() {
 
 #[test]
 fn no_op_records_advance_end_offset() {
-    let mut builder = with_broker();
-    let before: Vec<_> = builder.image.records().collect();
-    builder.add(NoOpRecord {});
-    builder.add(ZkMigrationStateRecord { zk_migration_state: 3 });
+    let mut builder = image_with_broker();
+    let records_before: Vec<_> = builder.image.records().collect();
+    builder.apply_record(NoOpRecord {});
+    builder.apply_record(ZkMigrationStateRecord { zk_migration_state: 3 });
     assert_eq!(builder.image.end_offset(), 4);
-    assert!(builder.image.records().eq(before));
+    assert!(builder.image.records().eq(records_before));
 }
 
 #[test]
@@ -445,22 +453,23 @@ fn batches_are_contiguous_and_control_batches_set_voters() {
     assert_eq!((image.end_offset(), image.last_epoch(), image.last_time()), (2, 3, 50));
     assert_eq!(image.features().level("kraft.version"), 1);
     assert_eq!(**image.features().voters(), [voter]);
-    let records = [metadata_version(30).into(), NoOpRecord {}.into()];
+    let records = [metadata_version_record(30).into(), NoOpRecord {}.into()];
     let batch = Batch::build(2, 4, 60, 30, &records).unwrap();
     image.apply_batch(&batch, &[]).unwrap();
     assert_eq!((image.end_offset(), image.last_epoch(), image.last_time()), (4, 4, 60));
     assert_eq!(image.features().epoch(), Some(3), "the last offset of the batch");
     let gap = Err(ApplyError::NotNext { expected: 4, found: 2 });
     assert_eq!(image.apply_batch(&batch, &[]), gap);
-    assert_eq!(reloaded(&image, true), image);
+    assert_eq!(reload_image(&image, true), image);
 }
 
 #[test]
 fn incarnation_status_follows_broker_lifecycle() {
     let mut builder = ImageBuilder::default();
-    builder.add(metadata_version(30));
+    builder.apply_record(metadata_version_record(30));
     let state = |builder: &ImageBuilder, epoch| {
-        let incarnation = builder.image.incarnation(register(1, epoch).incarnation_id).unwrap();
+        let incarnation =
+            builder.image.incarnation(registration_record(1, epoch).incarnation_id).unwrap();
         (
             builder.image.status(incarnation),
             incarnation.changes,
@@ -468,43 +477,46 @@ fn incarnation_status_follows_broker_lifecycle() {
             incarnation.stamp().offset,
         )
     };
-    builder.add(register(1, 1));
+    builder.apply_record(registration_record(1, 1));
     assert_eq!(state(&builder, 1), (BrokerStatus::Init, 0, false, 1));
-    builder.add(BrokerRegistrationChangeRecord { fenced: -1, ..broker_change(1, 1) });
+    builder.apply_record(BrokerRegistrationChangeRecord { fenced: -1, ..broker_change(1, 1) });
     assert_eq!(state(&builder, 1), (BrokerStatus::Alive, 1, false, 2));
-    builder.add(BrokerRegistrationChangeRecord { fenced: 1, ..broker_change(1, 1) });
+    builder.apply_record(BrokerRegistrationChangeRecord { fenced: 1, ..broker_change(1, 1) });
     assert_eq!(state(&builder, 1), (BrokerStatus::Fenced, 2, false, 3));
 
     // A new incarnation of the same broker, registered over HTTP.
-    let sessionless = [BrokerId(1)];
-    builder.try_add_with(register(1, 4), &sessionless).unwrap();
+    let sessionless_brokers = [BrokerId(1)];
+    builder.try_apply_sessionless_record(registration_record(1, 4), &sessionless_brokers).unwrap();
     assert_eq!(state(&builder, 1), (BrokerStatus::Closed, 3, false, 4));
     assert_eq!(state(&builder, 4), (BrokerStatus::Fenced, 0, true, 4));
     assert!(builder.image.is_sessionless(BrokerId(1)));
     assert_eq!(builder.image.closed_brokers().next().unwrap().1.epoch, 1);
 
     // The same incarnation, registered with a BrokerRegistration request.
-    builder.add(register(1, 4));
+    builder.apply_record(registration_record(1, 4));
     assert_eq!(state(&builder, 4), (BrokerStatus::Init, 1, false, 5));
-    builder.add(UnregisterBrokerRecord { broker_id: BrokerId(1), broker_epoch: 4 });
+    builder.apply_record(UnregisterBrokerRecord { broker_id: BrokerId(1), broker_epoch: 4 });
     assert_eq!(state(&builder, 4), (BrokerStatus::Closed, 2, false, 6));
-    let incarnation = builder.image.incarnation(register(1, 4).incarnation_id).unwrap();
+    let incarnation = builder.image.incarnation(registration_record(1, 4).incarnation_id).unwrap();
     assert_eq!(builder.image.broker_of(incarnation).unwrap().end_points[0].host, "broker-1");
-    builder.add(register(1, 4));
+    builder.apply_record(registration_record(1, 4));
     assert_eq!(state(&builder, 4), (BrokerStatus::Init, 3, false, 7));
     assert_eq!(builder.image.closed_brokers().count(), 1);
 
-    let unknown = Err(ApplyError::UnknownBroker(BrokerId(9)));
-    let unregistered = [BrokerId(9)];
-    assert_eq!(builder.try_add_with(NoOpRecord {}, &unregistered), unknown);
+    let unknown_broker_error = Err(ApplyError::UnknownBroker(BrokerId(9)));
+    let unregistered_brokers = [BrokerId(9)];
+    assert_eq!(
+        builder.try_apply_sessionless_record(NoOpRecord {}, &unregistered_brokers),
+        unknown_broker_error
+    );
 }
 
 #[test]
 fn closed_incarnations_and_tombstones_are_bounded() {
     let mut builder = ImageBuilder::default();
-    builder.add(metadata_version(30));
-    for n in 1..=extra_state::CLOSED_MAX as i64 + 5 {
-        builder.add(register(1, n));
+    builder.apply_record(metadata_version_record(30));
+    for epoch in 1..=extra_state::CLOSED_MAX as i64 + 5 {
+        builder.apply_record(registration_record(1, epoch));
     }
     assert_eq!(builder.image.closed_brokers().count(), extra_state::CLOSED_MAX);
     assert_eq!(builder.image.incarnations().count(), extra_state::CLOSED_MAX + 1);
@@ -517,10 +529,10 @@ fn closed_incarnations_and_tombstones_are_bounded() {
     image.apply(&create.into(), Stamp { offset: 5000, time: 1 }).unwrap();
     for index in 0..changes_since::TOMBSTONES_MAX as i32 {
         let stamp = Stamp { offset: 5001 + i64::from(index), time: 1 };
-        image.apply(&partition(0, index, &[1]).into(), stamp).unwrap();
+        image.apply(&partition_record(0, index, &[1]).into(), stamp).unwrap();
     }
-    let removed = Stamp { offset: 50_000, time: 2 };
-    image.apply(&RemoveTopicRecord { topic_id: topic_id(0) }.into(), removed).unwrap();
+    let removal_stamp = Stamp { offset: 50_000, time: 2 };
+    image.apply(&RemoveTopicRecord { topic_id: topic_id(0) }.into(), removal_stamp).unwrap();
     assert_eq!(image.complete_since(), 50_000, "one tombstone too many went");
 
     // Fewer tombstones are kept if their strings are long.
@@ -529,22 +541,22 @@ fn closed_incarnations_and_tombstones_are_bounded() {
         let entry =
             AccessControlEntryRecord { id, resource_name: name.clone(), ..Default::default() };
         image.apply(&entry.into(), Stamp { offset, time: 3 }).unwrap();
-        let removed = Stamp { offset: offset + 1, time: 3 };
-        image.apply(&RemoveAccessControlEntryRecord { id }.into(), removed).unwrap();
+        let removal_stamp = Stamp { offset: offset + 1, time: 3 };
+        image.apply(&RemoveAccessControlEntryRecord { id }.into(), removal_stamp).unwrap();
     }
     assert_eq!(image.complete_since(), 60_001);
 }
 
 #[test]
 fn times_map_to_offsets_and_back() {
-    let mut builder = with_topic();
-    builder.add(NoOpRecord {});
+    let mut builder = image_with_topic();
+    builder.apply_record(NoOpRecord {});
     assert_eq!(builder.image.stamp_at(3).time, 1_003_000);
     assert_eq!(builder.image.offset_before(1_003_000), 2);
     assert_eq!(builder.image.offset_before(5), -1);
     assert_eq!(builder.image.offset_before(9_999_999), 4);
-    let changed = builder.image.changes(builder.image.offset_before(1_003_000), ObjectKinds::ALL);
-    assert!(matches!(changed[..], [ObjectChange { what: ChangedObject::Partition(_), .. }]));
+    let changes = builder.image.changes(builder.image.offset_before(1_003_000), ObjectKinds::ALL);
+    assert!(matches!(changes[..], [ObjectChange { what: ChangedObject::Partition(_), .. }]));
 }
 
 #[test]
@@ -553,11 +565,17 @@ fn snapshots_omit_fields_above_metadata_version() {
         [(30, true, true, true), (17, false, true, false), (7, false, false, false)]
     {
         let mut builder = ImageBuilder::default();
-        builder.add(metadata_version(level));
-        builder.add(RegisterBrokerRecord { cordoned_log_dirs: Some(vec![]), ..register(1, 1) });
-        builder.add(TopicRecord { name: "t".to_owned(), topic_id: topic_id(0) });
-        let eligible_leader_replicas = Some(ids(&[1]));
-        builder.add(PartitionRecord { eligible_leader_replicas, ..partition(0, 0, &[1]) });
+        builder.apply_record(metadata_version_record(level));
+        builder.apply_record(RegisterBrokerRecord {
+            cordoned_log_dirs: Some(vec![]),
+            ..registration_record(1, 1)
+        });
+        builder.apply_record(TopicRecord { name: "t".to_owned(), topic_id: topic_id(0) });
+        let eligible_leader_replicas = Some(broker_ids(&[1]));
+        builder.apply_record(PartitionRecord {
+            eligible_leader_replicas,
+            ..partition_record(0, 0, &[1])
+        });
         let records: Vec<_> = builder.image.records().collect();
         let Record::RegisterBroker(broker) = &records[1] else { panic!("{records:?}") };
         let Record::Partition(state) = &records[3] else { panic!("{records:?}") };
@@ -572,34 +590,38 @@ fn snapshots_omit_fields_above_metadata_version() {
 
 #[test]
 fn corrupt_extra_state_is_rejected() {
-    let mut builder = with_topic();
-    builder.add(RegisterBrokerRecord { cordoned_log_dirs: Some(vec![]), ..register(1, 4) });
-    builder.add(RemoveTopicRecord { topic_id: topic_id(0) });
-    builder.add(ProducerIdsRecord {
+    let mut builder = image_with_topic();
+    builder.apply_record(RegisterBrokerRecord {
+        cordoned_log_dirs: Some(vec![]),
+        ..registration_record(1, 4)
+    });
+    builder.apply_record(RemoveTopicRecord { topic_id: topic_id(0) });
+    builder.apply_record(ProducerIdsRecord {
         broker_id: BrokerId(1),
         broker_epoch: 4,
         next_producer_id: 1000,
     });
     let image = builder.image;
-    let read = |bytes: Vec<u8>| {
+    let load_extra_state = |bytes: Vec<u8>| {
         let mut loader = SnapshotLoader::new(image.end_offset(), 1, Some(bytes.into()))?;
         image.records().try_for_each(|record| loader.record(&record))?;
         loader.finish()
     };
-    let valid = image.side_bytes();
-    assert_eq!(read(valid.clone()), Ok(image.clone()));
-    for length in 0..valid.len() {
-        assert!(read(valid[..length].to_vec()).is_err(), "cut to {length} bytes");
+    let valid_bytes = image.side_bytes();
+    assert_eq!(load_extra_state(valid_bytes.clone()), Ok(image.clone()));
+    for length in 0..valid_bytes.len() {
+        assert!(load_extra_state(valid_bytes[..length].to_vec()).is_err(), "cut to {length} bytes");
     }
-    assert!(read([&*valid, &[0]].concat()).is_err(), "one byte too many");
-    for index in 0..valid.len() {
+    assert!(load_extra_state([&*valid_bytes, &[0]].concat()).is_err(), "one byte too many");
+    for index in 0..valid_bytes.len() {
         for damage in [1, 0x80, 0xff] {
-            let mut damaged = valid.clone();
-            damaged[index] ^= damage;
+            let mut damaged_bytes = valid_bytes.clone();
+            damaged_bytes[index] ^= damage;
             // Damaged bytes give an error or another image, but never a panic.
-            let _ = read(damaged);
+            let _ = load_extra_state(damaged_bytes);
         }
     }
-    let other = SnapshotLoader::new(image.end_offset() + 1, 1, Some(valid.into()));
-    assert!(other.is_err(), "it belongs to another snapshot");
+    let mismatched_loader =
+        SnapshotLoader::new(image.end_offset() + 1, 1, Some(valid_bytes.into()));
+    assert!(mismatched_loader.is_err(), "it belongs to another snapshot");
 }
