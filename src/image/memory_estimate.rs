@@ -2,8 +2,8 @@
 
 use super::Image;
 
-/// The empty shards of the index of topic ids.
-const FIXED_BYTES: usize = 200_000;
+/// The shards of the index of topic ids, without their entries.
+const FIXED_BYTES: usize = 120_000;
 /// A packed row, and its entries in the index of three brokers.
 const PARTITION_BYTES: usize = 56;
 /// The lists of a partition that does not fit a packed row.

@@ -60,10 +60,12 @@ async fn partition_without_topic_id_is_found_among_many_topics() {
         )
         .await;
     }
-    let mut request = create_topic("wide", 2, 1);
-    let small_topics = (0..5_000).map(|number| create_topic(&format!("t{number}"), 1, 1));
-    request.topics.extend(small_topics.flat_map(|request| request.topics));
-    node.submit_write(request, 7).await;
+    for numbers in [0..2_500, 2_500..5_000] {
+        let topics = numbers.flat_map(|number| create_topic(&format!("t{number}"), 1, 1).topics);
+        let request = create_topic("unused", 1, 1).with_topics(topics.collect());
+        node.submit_write(request, 7).await;
+    }
+    node.submit_write(create_topic("wide", 2, 1), 7).await;
     let partition = async || {
         let topic = client.get("/v1/topics/wide").await.json();
         topic["partitions"][1]["replicas"].as_array().expect("replicas").clone()
