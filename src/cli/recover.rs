@@ -64,8 +64,8 @@ fn format_plan(plan: &RecoveryPlan) -> String {
         best_copy.owner.cluster_id
     )];
     lines.extend(plan.copies.iter().enumerate().map(|(index, copy)| {
-        let is_best = if index == plan.chosen { "; selected" } else { "" };
-        format!("  {}{is_best}", format_copy(copy))
+        let selected_mark = if index == plan.chosen { "; selected" } else { "" };
+        format!("  {}{selected_mark}", format_copy(copy))
     }));
     lines.extend(plan.unusable.iter().map(|reason| format!("  Not usable: {reason}")));
     lines.push(format_missing_records(plan));

@@ -207,8 +207,8 @@ impl MetaProperties {
 
 /// `1@directory-id,…`
 fn parse_excluded_controllers(text: &str) -> anyhow::Result<Vec<(BrokerId, Uuid)>> {
-    let parse_entry = |parse_entry: &str| {
-        let (id, directory) = parse_entry.split_once('@')?;
+    let parse_entry = |entry: &str| {
+        let (id, directory) = entry.split_once('@')?;
         Some((BrokerId(id.parse().ok()?), parse_base64(directory)?))
     };
     let entries = text.split(',').map(parse_entry).collect::<Option<Vec<_>>>();

@@ -37,10 +37,10 @@ impl SchemaField {
             has_no_response_elements: false,
         }
     }
-    pub(super) const fn min_version(self, min_version: i16) -> Self {
+    pub(super) const fn since(self, min_version: i16) -> Self {
         Self { min_version, ..self }
     }
-    pub(super) const fn max_version(self, max_version: i16) -> Self {
+    pub(super) const fn until(self, max_version: i16) -> Self {
         Self { max_version, ..self }
     }
     pub(super) const fn between(self, min_version: i16, max_version: i16) -> Self {

@@ -14,113 +14,113 @@ pub(super) static REQUEST_SCHEMAS: &[MessageSchema] = &[
     MessageSchema::of(ApiKey::Produce, 9, &[
         string("transactional_id").nullable(), int16("acks"), int32("timeout_ms"),
         structs("topic_data", &[
-            string("name").max_version(12), uuid("topic_id").min_version(13),
+            string("name").until(12), uuid("topic_id").since(13),
             structs("partition_data", &[
                 int32("index"), bytes("records").nullable(),
             ]),
         ]),
     ]),
     MessageSchema::of(ApiKey::Fetch, 12, &[
-        string("cluster_id").nullable().min_version(12).tag(0), int32("replica_id").max_version(14),
-        structure("replica_state", &[int32("replica_id"), int64("replica_epoch")]).min_version(15).tag(1),
+        string("cluster_id").nullable().since(12).tag(0), int32("replica_id").until(14),
+        structure("replica_state", &[int32("replica_id"), int64("replica_epoch")]).since(15).tag(1),
         int32("max_wait_ms"), int32("min_bytes"), int32("max_bytes"), int8("isolation_level"),
-        int32("session_id").min_version(7), int32("session_epoch").min_version(7),
+        int32("session_id").since(7), int32("session_epoch").since(7),
         structs("topics", &[
-            string("topic").max_version(12), uuid("topic_id").min_version(13),
+            string("topic").until(12), uuid("topic_id").since(13),
             structs("partitions", &[
-                int32("partition"), int32("current_leader_epoch").min_version(9), int64("fetch_offset"),
-                int32("last_fetched_epoch").min_version(12), int64("log_start_offset").min_version(5),
-                int32("partition_max_bytes"), uuid("replica_directory_id").min_version(17).tag(0),
-                int64("high_watermark").min_version(18).tag(1),
+                int32("partition"), int32("current_leader_epoch").since(9), int64("fetch_offset"),
+                int32("last_fetched_epoch").since(12), int64("log_start_offset").since(5),
+                int32("partition_max_bytes"), uuid("replica_directory_id").since(17).tag(0),
+                int64("high_watermark").since(18).tag(1),
             ]),
         ]),
         structs("forgotten_topics_data", &[
-            string("topic").max_version(12), uuid("topic_id").min_version(13), array("partitions", INT32),
-        ]).min_version(7),
-        string("rack_id").min_version(11),
+            string("topic").until(12), uuid("topic_id").since(13), array("partitions", INT32),
+        ]).since(7),
+        string("rack_id").since(11),
     ]),
     MessageSchema::of(ApiKey::ListOffsets, 6, &[
-        int32("replica_id"), int8("isolation_level").min_version(2),
+        int32("replica_id"), int8("isolation_level").since(2),
         structs("topics", &[
             string("name"),
             structs("partitions", &[
-                int32("partition_index"), int32("current_leader_epoch").min_version(4),
+                int32("partition_index"), int32("current_leader_epoch").since(4),
                 int64("timestamp"),
             ]),
         ]),
-        int32("timeout_ms").min_version(10),
+        int32("timeout_ms").since(10),
     ]),
     MessageSchema::of(ApiKey::Metadata, 9, &[
         structs("topics", &[
-            uuid("topic_id").min_version(10), string("name").nullable_since(10),
+            uuid("topic_id").since(10), string("name").nullable_since(10),
         ]).nullable_since(1),
-        boolean("allow_auto_topic_creation").min_version(4),
+        boolean("allow_auto_topic_creation").since(4),
         boolean("include_cluster_authorized_operations").between(8, 10),
-        boolean("include_topic_authorized_operations").min_version(8),
+        boolean("include_topic_authorized_operations").since(8),
     ]),
     MessageSchema::of(ApiKey::OffsetCommit, 8, &[
         string("group_id"), int32("generation_id_or_member_epoch"), string("member_id"),
-        string("group_instance_id").nullable().min_version(7), int64("retention_time_ms").max_version(4),
+        string("group_instance_id").nullable().since(7), int64("retention_time_ms").until(4),
         structs("topics", &[
-            string("name").max_version(9), uuid("topic_id").min_version(10),
+            string("name").until(9), uuid("topic_id").since(10),
             structs("partitions", &[
                 int32("partition_index"), int64("committed_offset"),
-                int32("committed_leader_epoch").min_version(6), string("committed_metadata").nullable(),
+                int32("committed_leader_epoch").since(6), string("committed_metadata").nullable(),
             ]),
         ]),
     ]),
     MessageSchema::of(ApiKey::OffsetFetch, 6, &[
-        string("group_id").max_version(7),
+        string("group_id").until(7),
         structs("topics", &[
             string("name"), array("partition_indexes", INT32),
-        ]).nullable_since(2).max_version(7),
+        ]).nullable_since(2).until(7),
         structs("groups", &[
-            string("group_id"), string("member_id").nullable().min_version(9),
-            int32("member_epoch").min_version(9),
+            string("group_id"), string("member_id").nullable().since(9),
+            int32("member_epoch").since(9),
             structs("topics", &[
-                string("name").max_version(9), uuid("topic_id").min_version(10),
+                string("name").until(9), uuid("topic_id").since(10),
                 array("partition_indexes", INT32),
             ]).nullable(),
-        ]).min_version(8),
-        boolean("require_stable").min_version(7),
+        ]).since(8),
+        boolean("require_stable").since(7),
     ]),
     MessageSchema::of(ApiKey::FindCoordinator, 3, &[
-        string("key").max_version(3), int8("key_type").min_version(1),
-        array("coordinator_keys", STRING).min_version(4),
+        string("key").until(3), int8("key_type").since(1),
+        array("coordinator_keys", STRING).since(4),
     ]),
     MessageSchema::of(ApiKey::JoinGroup, 6, &[
-        string("group_id"), int32("session_timeout_ms"), int32("rebalance_timeout_ms").min_version(1),
-        string("member_id"), string("group_instance_id").nullable().min_version(5),
+        string("group_id"), int32("session_timeout_ms"), int32("rebalance_timeout_ms").since(1),
+        string("member_id"), string("group_instance_id").nullable().since(5),
         string("protocol_type"), structs("protocols", &[string("name"), bytes("metadata")]),
-        string("reason").nullable().min_version(8),
+        string("reason").nullable().since(8),
     ]),
     MessageSchema::of(ApiKey::Heartbeat, 4, &[
         string("group_id"), int32("generation_id"), string("member_id"),
-        string("group_instance_id").nullable().min_version(3),
+        string("group_instance_id").nullable().since(3),
     ]),
     MessageSchema::of(ApiKey::LeaveGroup, 4, &[
-        string("group_id"), string("member_id").max_version(2),
+        string("group_id"), string("member_id").until(2),
         structs("members", &[
             string("member_id"), string("group_instance_id").nullable(),
-            string("reason").nullable().min_version(5),
-        ]).min_version(3),
+            string("reason").nullable().since(5),
+        ]).since(3),
     ]),
     MessageSchema::of(ApiKey::SyncGroup, 4, &[
         string("group_id"), int32("generation_id"), string("member_id"),
-        string("group_instance_id").nullable().min_version(3),
-        string("protocol_type").nullable().min_version(5), string("protocol_name").nullable().min_version(5),
+        string("group_instance_id").nullable().since(3),
+        string("protocol_type").nullable().since(5), string("protocol_name").nullable().since(5),
         structs("assignments", &[string("member_id"), bytes("assignment")]),
     ]),
     MessageSchema::of(ApiKey::DescribeGroups, 5, &[
-        array("groups", STRING), boolean("include_authorized_operations").min_version(3),
+        array("groups", STRING), boolean("include_authorized_operations").since(3),
     ]),
     MessageSchema::of(ApiKey::ListGroups, 3, &[
-        array("states_filter", STRING).min_version(4), array("types_filter", STRING).min_version(5),
+        array("states_filter", STRING).since(4), array("types_filter", STRING).since(5),
     ]),
     MessageSchema::of(ApiKey::SaslHandshake, NEVER, &[string("mechanism")]),
     MessageSchema::of(ApiKey::ApiVersions, 3, &[
-        string("client_software_name").min_version(3), string("client_software_version").min_version(3),
-        string("cluster_id").nullable().min_version(5), int32("node_id").min_version(5),
+        string("client_software_name").since(3), string("client_software_version").since(3),
+        string("cluster_id").nullable().since(5), int32("node_id").since(5),
     ]),
     MessageSchema::of(ApiKey::CreateTopics, 5, &[
         structs("topics", &[
@@ -135,8 +135,8 @@ pub(super) static REQUEST_SCHEMAS: &[MessageSchema] = &[
         int32("timeout_ms"), boolean("validate_only"),
     ]),
     MessageSchema::of(ApiKey::DeleteTopics, 4, &[
-        structs("topics", &[string("name").nullable(), uuid("topic_id")]).min_version(6),
-        array("topic_names", STRING).max_version(5), int32("timeout_ms"),
+        structs("topics", &[string("name").nullable(), uuid("topic_id")]).since(6),
+        array("topic_names", STRING).until(5), int32("timeout_ms"),
     ]),
     MessageSchema::of(ApiKey::DeleteRecords, 2, &[
         structs("topics", &[
@@ -149,11 +149,11 @@ pub(super) static REQUEST_SCHEMAS: &[MessageSchema] = &[
     ]),
     MessageSchema::of(ApiKey::InitProducerId, 2, &[
         string("transactional_id").nullable(), int32("transaction_timeout_ms"),
-        int64("producer_id").min_version(3), int16("producer_epoch").min_version(3),
-        boolean("enable2_pc").min_version(6), boolean("keep_prepared_txn").min_version(6),
+        int64("producer_id").since(3), int16("producer_epoch").since(3),
+        boolean("enable2_pc").since(6), boolean("keep_prepared_txn").since(6),
     ]),
     MessageSchema::of(ApiKey::OffsetForLeaderEpoch, 4, &[
-        int32("replica_id").min_version(3),
+        int32("replica_id").since(3),
         structs("topics", &[
             string("topic"),
             structs("partitions", &[
@@ -168,10 +168,10 @@ pub(super) static REQUEST_SCHEMAS: &[MessageSchema] = &[
             structs("topics", &[
                 string("name"), array("partitions", INT32),
             ]),
-        ]).min_version(4),
-        string("v3_and_below_transactional_id").max_version(3),
-        int64("v3_and_below_producer_id").max_version(3), int16("v3_and_below_producer_epoch").max_version(3),
-        structs("v3_and_below_topics", &[string("name"), array("partitions", INT32)]).max_version(3),
+        ]).since(4),
+        string("v3_and_below_transactional_id").until(3),
+        int64("v3_and_below_producer_id").until(3), int16("v3_and_below_producer_epoch").until(3),
+        structs("v3_and_below_topics", &[string("name"), array("partitions", INT32)]).until(3),
     ]),
     MessageSchema::of(ApiKey::AddOffsetsToTxn, 3, &[
         string("transactional_id"), int64("producer_id"), int16("producer_epoch"),
@@ -187,18 +187,18 @@ pub(super) static REQUEST_SCHEMAS: &[MessageSchema] = &[
             structs("topics", &[
                 string("name"), array("partition_indexes", INT32),
             ]),
-            int32("coordinator_epoch"), int8("transaction_version").min_version(2),
+            int32("coordinator_epoch"), int8("transaction_version").since(2),
         ]),
     ]),
     MessageSchema::of(ApiKey::TxnOffsetCommit, 3, &[
         string("transactional_id"), string("group_id"), int64("producer_id"),
-        int16("producer_epoch"), int32("generation_id_or_member_epoch").min_version(3),
-        string("member_id").min_version(3), string("group_instance_id").nullable().min_version(3),
+        int16("producer_epoch"), int32("generation_id_or_member_epoch").since(3),
+        string("member_id").since(3), string("group_instance_id").nullable().since(3),
         structs("topics", &[
-            string("name").max_version(5), uuid("topic_id").min_version(6),
+            string("name").until(5), uuid("topic_id").since(6),
             structs("partitions", &[
                 int32("partition_index"), int64("committed_offset"),
-                int32("committed_leader_epoch").min_version(2), string("committed_metadata").nullable(),
+                int32("committed_leader_epoch").since(2), string("committed_metadata").nullable(),
             ]),
         ]),
     ]),
@@ -225,7 +225,7 @@ pub(super) static REQUEST_SCHEMAS: &[MessageSchema] = &[
             int8("resource_type"), string("resource_name"),
             array("configuration_keys", STRING).nullable(),
         ]),
-        boolean("include_synonyms"), boolean("include_documentation").min_version(3),
+        boolean("include_synonyms"), boolean("include_documentation").since(3),
     ]),
     MessageSchema::of(ApiKey::AlterConfigs, 2, &[
         structs("resources", &[
@@ -256,8 +256,8 @@ pub(super) static REQUEST_SCHEMAS: &[MessageSchema] = &[
         int32("timeout_ms"), boolean("validate_only"),
     ]),
     MessageSchema::of(ApiKey::CreateDelegationToken, 2, &[
-        string("owner_principal_type").nullable().min_version(3),
-        string("owner_principal_name").nullable().min_version(3),
+        string("owner_principal_type").nullable().since(3),
+        string("owner_principal_name").nullable().since(3),
         structs("renewers", &[
             string("principal_type"), string("principal_name"),
         ]),
@@ -272,7 +272,7 @@ pub(super) static REQUEST_SCHEMAS: &[MessageSchema] = &[
     ]),
     MessageSchema::of(ApiKey::DeleteGroups, 2, &[array("groups_names", STRING)]),
     MessageSchema::of(ApiKey::ElectLeaders, 2, &[
-        int8("election_type").min_version(1),
+        int8("election_type").since(1),
         structs("topic_partitions", &[string("topic"), array("partitions", INT32)]).nullable(),
         int32("timeout_ms"),
     ]),
@@ -286,7 +286,7 @@ pub(super) static REQUEST_SCHEMAS: &[MessageSchema] = &[
         boolean("validate_only"),
     ]),
     MessageSchema::of(ApiKey::AlterPartitionReassignments, 0, &[
-        int32("timeout_ms"), boolean("allow_replication_factor_change").min_version(1),
+        int32("timeout_ms"), boolean("allow_replication_factor_change").since(1),
         structs("topics", &[
             string("name"),
             structs("partitions", &[
@@ -332,28 +332,28 @@ pub(super) static REQUEST_SCHEMAS: &[MessageSchema] = &[
         ]),
     ]),
     MessageSchema::of(ApiKey::Vote, 0, &[
-        string("cluster_id").nullable(), int32("voter_id").min_version(1),
+        string("cluster_id").nullable(), int32("voter_id").since(1),
         structs("topics", &[
             string("topic_name"),
             structs("partitions", &[
                 int32("partition_index"), int32("replica_epoch"), int32("replica_id"),
-                uuid("replica_directory_id").min_version(1), uuid("voter_directory_id").min_version(1),
-                int32("last_offset_epoch"), int64("last_offset"), boolean("pre_vote").min_version(2),
+                uuid("replica_directory_id").since(1), uuid("voter_directory_id").since(1),
+                int32("last_offset_epoch"), int64("last_offset"), boolean("pre_vote").since(2),
             ]),
         ]),
     ]),
     MessageSchema::of(ApiKey::BeginQuorumEpoch, 1, &[
-        string("cluster_id").nullable(), int32("voter_id").min_version(1),
+        string("cluster_id").nullable(), int32("voter_id").since(1),
         structs("topics", &[
             string("topic_name"),
             structs("partitions", &[
-                int32("partition_index"), uuid("voter_directory_id").min_version(1), int32("leader_id"),
+                int32("partition_index"), uuid("voter_directory_id").since(1), int32("leader_id"),
                 int32("leader_epoch"),
             ]),
         ]),
         structs("leader_endpoints", &[
             string("name"), string("host"), int16("port"),
-        ]).min_version(1),
+        ]).since(1),
     ]),
     MessageSchema::of(ApiKey::EndQuorumEpoch, 1, &[
         string("cluster_id").nullable(),
@@ -361,15 +361,15 @@ pub(super) static REQUEST_SCHEMAS: &[MessageSchema] = &[
             string("topic_name"),
             structs("partitions", &[
                 int32("partition_index"), int32("leader_id"), int32("leader_epoch"),
-                array("preferred_successors", INT32).max_version(0),
+                array("preferred_successors", INT32).until(0),
                 structs("preferred_candidates", &[
                     int32("candidate_id"), uuid("candidate_directory_id"),
-                ]).min_version(1),
+                ]).since(1),
             ]),
         ]),
         structs("leader_endpoints", &[
             string("name"), string("host"), int16("port"),
-        ]).min_version(1),
+        ]).since(1),
     ]),
     MessageSchema::of(ApiKey::DescribeQuorum, 0, &[
         structs("topics", &[
@@ -382,10 +382,10 @@ pub(super) static REQUEST_SCHEMAS: &[MessageSchema] = &[
             uuid("topic_id"),
             structs("partitions", &[
                 int32("partition_index"), int32("leader_epoch"),
-                array("new_isr", INT32).one().max_version(2),
+                array("new_isr", INT32).one().until(2),
                 structs("new_isr_with_epochs", &[
                     int32("broker_id"), int64("broker_epoch"),
-                ]).one().min_version(3),
+                ]).one().since(3),
                 int8("leader_recovery_state"), int32("partition_epoch"),
             ]),
         ]),
@@ -393,10 +393,10 @@ pub(super) static REQUEST_SCHEMAS: &[MessageSchema] = &[
     MessageSchema::of(ApiKey::UpdateFeatures, 0, &[
         int32("timeout_ms"),
         structs("feature_updates", &[
-            string("feature"), int16("max_version_level"), boolean("allow_downgrade").max_version(0),
-            int8("upgrade_type").min_version(1),
+            string("feature"), int16("max_version_level"), boolean("allow_downgrade").until(0),
+            int8("upgrade_type").since(1),
         ]),
-        boolean("validate_only").min_version(1),
+        boolean("validate_only").since(1),
     ]),
     MessageSchema::of(ApiKey::Envelope, 0, &[
         bytes("request_data"), bytes("request_principal").nullable(), bytes("client_host_address"),
@@ -408,13 +408,13 @@ pub(super) static REQUEST_SCHEMAS: &[MessageSchema] = &[
             structs("partitions", &[
                 int32("partition"), int32("current_leader_epoch"),
                 structure("snapshot_id", &[int64("end_offset"), int32("epoch")]),
-                int64("position"), uuid("replica_directory_id").min_version(1).tag(0),
+                int64("position"), uuid("replica_directory_id").since(1).tag(0),
             ]),
         ]),
     ]),
     MessageSchema::of(ApiKey::DescribeCluster, 0, &[
-        boolean("include_cluster_authorized_operations"), int8("endpoint_type").min_version(1),
-        boolean("include_fenced_brokers").min_version(2),
+        boolean("include_cluster_authorized_operations"), int8("endpoint_type").since(1),
+        boolean("include_fenced_brokers").since(2),
     ]),
     MessageSchema::of(ApiKey::DescribeProducers, 0, &[
         structs("topics", &[
@@ -429,27 +429,27 @@ pub(super) static REQUEST_SCHEMAS: &[MessageSchema] = &[
         structs("features", &[
             string("name"), int16("min_supported_version"), int16("max_supported_version"),
         ]),
-        string("rack").nullable(), boolean("is_migrating_zk_broker").min_version(1),
-        array("log_dirs", UUID).min_version(2), int64("previous_broker_epoch").min_version(3),
+        string("rack").nullable(), boolean("is_migrating_zk_broker").since(1),
+        array("log_dirs", UUID).since(2), int64("previous_broker_epoch").since(3),
     ]),
     MessageSchema::of(ApiKey::BrokerHeartbeat, 0, &[
         int32("broker_id"), int64("broker_epoch"), int64("current_metadata_offset"),
         boolean("want_fence"), boolean("want_shut_down"),
-        array("offline_log_dirs", UUID).min_version(1).tag(0),
-        array("cordoned_log_dirs", UUID).nullable().min_version(2).tag(1),
+        array("offline_log_dirs", UUID).since(1).tag(0),
+        array("cordoned_log_dirs", UUID).nullable().since(2).tag(1),
     ]),
     MessageSchema::of(ApiKey::UnregisterBroker, 0, &[int32("broker_id")]),
     MessageSchema::of(ApiKey::DescribeTransactions, 0, &[array("transactional_ids", STRING)]),
     MessageSchema::of(ApiKey::ListTransactions, 0, &[
         array("state_filters", STRING), array("producer_id_filters", INT64),
-        int64("duration_filter").min_version(1), string("transactional_id_pattern").nullable().min_version(2),
+        int64("duration_filter").since(1), string("transactional_id_pattern").nullable().since(2),
     ]),
     MessageSchema::of(ApiKey::AllocateProducerIds, 0, &[int32("broker_id"), int64("broker_epoch")]),
     MessageSchema::of(ApiKey::ConsumerGroupHeartbeat, 0, &[
         string("group_id"), string("member_id"), int32("member_epoch"),
         string("instance_id").nullable(), string("rack_id").nullable(),
         int32("rebalance_timeout_ms"), array("subscribed_topic_names", STRING).nullable(),
-        string("subscribed_topic_regex").nullable().min_version(1), string("server_assignor").nullable(),
+        string("subscribed_topic_regex").nullable().since(1), string("server_assignor").nullable(),
         structs("topic_partitions", &[uuid("topic_id"), array("partitions", INT32)]).nullable(),
     ]),
     MessageSchema::of(ApiKey::ConsumerGroupDescribe, 0, &[
@@ -478,7 +478,7 @@ pub(super) static REQUEST_SCHEMAS: &[MessageSchema] = &[
             ]),
         ]),
     ]),
-    MessageSchema::of(ApiKey::ListConfigResources, 0, &[array("resource_types", INT8).min_version(1)]),
+    MessageSchema::of(ApiKey::ListConfigResources, 0, &[array("resource_types", INT8).since(1)]),
     MessageSchema::of(ApiKey::DescribeTopicPartitions, 0, &[
         structs("topics", &[string("name")]), int32("response_partition_limit"),
         structure("cursor", &[
@@ -495,8 +495,8 @@ pub(super) static REQUEST_SCHEMAS: &[MessageSchema] = &[
     MessageSchema::of(ApiKey::ShareFetch, 0, &[
         string("group_id").nullable(), string("member_id").nullable(),
         int32("share_session_epoch"), int32("max_wait_ms"), int32("min_bytes"), int32("max_bytes"),
-        int32("max_records"), int32("batch_size"), int8("share_acquire_mode").min_version(2),
-        boolean("is_renew_ack").min_version(2),
+        int32("max_records"), int32("batch_size"), int8("share_acquire_mode").since(2),
+        boolean("is_renew_ack").since(2),
         structs("topics", &[
             uuid("topic_id"),
             structs("partitions", &[
@@ -510,7 +510,7 @@ pub(super) static REQUEST_SCHEMAS: &[MessageSchema] = &[
     ]),
     MessageSchema::of(ApiKey::ShareAcknowledge, 0, &[
         string("group_id").nullable(), string("member_id").nullable(),
-        int32("share_session_epoch"), boolean("is_renew_ack").min_version(2),
+        int32("share_session_epoch"), boolean("is_renew_ack").since(2),
         structs("topics", &[
             uuid("topic_id"),
             structs("partitions", &[
@@ -527,7 +527,7 @@ pub(super) static REQUEST_SCHEMAS: &[MessageSchema] = &[
         structs("listeners", &[
             string("name"), string("host"), int16("port"),
         ]),
-        boolean("ack_when_committed").min_version(1),
+        boolean("ack_when_committed").since(1),
     ]),
     MessageSchema::of(ApiKey::RemoveRaftVoter, 0, &[
         string("cluster_id").nullable(), int32("voter_id"), uuid("voter_directory_id"),
