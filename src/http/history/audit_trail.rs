@@ -219,8 +219,11 @@ impl AuditPages {
         let range = self.range;
         let is_small = filter == ChangeFilter::default() && range.limit <= DEFAULT_LIMIT;
         let search = move || search_log(&log, &index, range, &filter);
-        let mut page =
-            if is_small { read_log(search).await } else { self.queue.run(search).await }?;
+        let mut page = if is_small {
+            read_log(search).await
+        } else {
+            self.queue.run_without_limit(search).await
+        }?;
         match page.next {
             Some(next_offset) if range.is_ascending => self.range.from = next_offset,
             next_offset => self.range.to = next_offset.unwrap_or(range.from),

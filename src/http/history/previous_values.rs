@@ -9,7 +9,7 @@ use super::change_filter::ChangeFilter;
 use super::committed_log::CommittedLog;
 use super::group_by_origin::entries_of_batch;
 use super::state_at::{PastState, PastStates};
-use super::state_builder::{REPLAYED_RECORDS_MAX, StateBuilder, replay_batches};
+use super::state_builder::{NoMemoryForState, REPLAYED_RECORDS_MAX, StateBuilder, replay_batches};
 use crate::api::describe_configs::effective_layers;
 use crate::describe::ChangeDescription;
 use crate::describe::resource_name_format::parse_config_key;
@@ -31,7 +31,8 @@ const FOLDED_LOOKUP_TIMEOUT_MS: i64 = 2_000;
 pub(super) struct PreviousValues {
     pub(super) context: HttpContext,
     pub(super) states: PastStates,
-    /// An image that this node has published. States shortly after it are built from it, and share its memory.
+    /// An image that this node has published, or the last state that was built from one. States shortly after it are
+    /// built from it, and share its memory.
     pub(super) published_image: Option<Image>,
     /// The end of the last state that was built otherwise. The next one takes its place in the cache.
     pub(super) built_offset: Option<Offset>,
@@ -41,7 +42,7 @@ pub(super) struct PreviousValues {
 
 impl PreviousValues {
     /// Adds old values to the entries of this filter. Also returns the number of entries for which this node has no
-    /// state, or could not build it in time.
+    /// state, or could not build it in time or within the memory limit.
     pub(super) async fn add_to_entries(
         &mut self,
         mut entries: Vec<EntryJson>,
@@ -56,10 +57,10 @@ impl PreviousValues {
         let filter = filter.clone();
         let add = move |builder: &StateBuilder| {
             let missing_count = lookup.fill_old_values(builder, &mut entries, &log, &filter)?;
-            Ok((std::mem::take(&mut entries), missing_count, lookup.built_offset))
+            Ok((std::mem::take(&mut entries), missing_count, lookup.clone()))
         };
-        let (entries, missing_count, built_offset) = self.states.run(add).await?;
-        self.built_offset = built_offset;
+        let (entries, missing_count, advanced_lookup) = self.states.run(add).await?;
+        *self = advanced_lookup;
         Ok((entries, missing_count))
     }
 
@@ -87,14 +88,13 @@ impl PreviousValues {
         let timeout_ms = if self.folds { FOLDED_LOOKUP_TIMEOUT_MS } else { LOOKUP_TIMEOUT_MS };
         let mut missing_count = selected_entries.len();
         let started_at = clock.ticks();
-        let mut state = None;
         for batch_entries in selected_entries.chunk_by_mut(|a, b| a.batch_offset == b.batch_offset)
         {
             let offset = batch_entries[0].batch_offset;
             if clock.ticks().ms_since(started_at) > timeout_ms {
                 break;
             }
-            state = self.state_at_offset(builder, log, offset, state)?;
+            let state = self.state_at_offset(builder, log, offset)?;
             let Some(PastState { image: image_before, .. }) = &state else { continue };
             let Some(logged_batch) = log.read_bytes(offset, offset + 1, 1)?.pop() else { continue };
             for described_entry in
@@ -120,29 +120,27 @@ impl PreviousValues {
         Ok(missing_count)
     }
 
-    /// The state before the batch at this offset. `earlier_state`: the one that this returned last.
+    /// The state before the batch at this offset.
     fn state_at_offset(
         &mut self,
         builder: &StateBuilder,
         log: &CommittedLog,
         offset: Offset,
-        earlier_state: Option<PastState>,
     ) -> Result<Option<PastState>> {
         let replay_range = log.first_offset().max(offset - REPLAYED_RECORDS_MAX)..=offset;
-        let is_near = |image: &&Image| replay_range.contains(&image.end_offset());
-        let state = if let Some(published_image) = self.published_image.as_ref().filter(is_near) {
-            let base = earlier_state.map(|past| past.image);
-            let base = base.filter(|image| image.end_offset() >= published_image.end_offset());
-            let base = base.unwrap_or_else(|| published_image.clone());
+        let is_near = |image: &mut Image| replay_range.contains(&image.end_offset());
+        let state = if let Some(base) = self.published_image.take_if(is_near) {
             let (image, _) = replay_batches(log, base, offset, builder.clock(), |_| Ok(()))?;
+            self.published_image = Some(image.clone());
             Some(PastState::from_published_image(image, None))
         } else if offset < log.oldest_state_offset() {
             None
         } else {
-            drop(earlier_state);
-            let state = builder.build(log, offset, self.built_offset)?;
-            self.built_offset = Some(offset);
-            state
+            match builder.build(log, offset, self.built_offset.replace(offset)) {
+                // Old values are optional: the entries themselves must not fail.
+                Err(error) if error.is::<NoMemoryForState>() => None,
+                result => result?,
+            }
         };
         Ok(state.filter(|past| past.image.end_offset() == offset))
     }

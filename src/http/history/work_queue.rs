@@ -54,6 +54,15 @@ impl WorkQueue {
             let text = "Too many long requests are running. Try again later.";
             return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, text));
         };
+        self.run_without_limit(work).await
+    }
+
+    /// The same for work that must not be refused, such as the next page of a download. The number of connections limits
+    /// how much of it waits.
+    pub(crate) async fn run_without_limit<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T> + Send + 'static,
+    ) -> Result<T, HttpError> {
         self.reads.run(work).await?.map_err(|error| {
             tracing::error!("a long request failed: {error:#}");
             refusal::internal().into()

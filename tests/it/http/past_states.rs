@@ -113,9 +113,12 @@ async fn requests_that_get_no_memory_are_refused() {
     let history = History::with_limit(|_| 1).await;
     let stream = history.open_stream(9).await;
     let diff = history.get(&format!("/v1/diff?from={}", history.offsets[3]));
-    let audit = history.get("/v1/audit?action=config&before=true");
-    let responses = tokio::join!(history.list_topics(7), diff, audit);
-    for response in <[Response; 3]>::from(responses) {
+    let audit = json_of(history.get("/v1/audit?action=config&before=true").await).await;
+    assert_eq!(audit["entries"].as_array().map(Vec::len), Some(11), "{audit}");
+    let warning = audit["query_warnings"][0].as_str().unwrap();
+    assert!(warning.starts_with("Entries without old values: 10."), "{warning}");
+    let responses = tokio::join!(history.list_topics(7), diff);
+    for response in <[Response; 2]>::from(responses) {
         assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);
         assert_eq!(
             json_of(response).await["error"],
