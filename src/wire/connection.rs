@@ -295,6 +295,10 @@ impl ConnectionTask {
                 }
             }
         }
+        if self.large_response.is_some() || self.out.len() >= OUT_BYTES_MAX {
+            // A request may have its turn in a queue of large reads. Other clients wait until it is polled.
+            self.in_flight.iter_mut().for_each(|request| request.poll_ahead(cx));
+        }
         if self.in_flight.is_empty() {
             self.in_flight.shrink_to(IDLE_QUEUE_CAPACITY);
         }

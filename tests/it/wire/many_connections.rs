@@ -300,8 +300,12 @@ async fn unread_response_counts_against_memory_budget() {
     for client in &mut non_reading {
         client.send_bytes(&(0..count).flat_map(all_topics).collect::<Vec<_>>()).await;
     }
-    let wait_for_refusal = async { while gets_response().await {} };
-    tokio::time::timeout(TIMEOUT, wait_for_refusal).await.expect("there is memory for all of them");
+    // Large reads run in the order of arrival, so each of these requests lets every other client get one response.
+    let mut served_count = 0;
+    while gets_response().await {
+        served_count += 1;
+        assert!(served_count < 4 * count, "there is memory for all of them");
+    }
     for client in &mut non_reading {
         for correlation in 0..count {
             // A connection for which there was no memory ends early.
