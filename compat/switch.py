@@ -195,7 +195,8 @@ class FaultyMigrationCluster(MigrationCluster):
         id = self.chance.choice(list(self.brokers))
         self.unharmed.pop(id, None)
         self.brokers[id].kill()
-        self.brokers[id].start()
+        # It can register only when a controller runs, which may be after this step.
+        self.brokers[id].start(wait=False)
 
     def to_apache(self) -> None:
         """Back by files: all YAKt nodes are stopped, and one directory is exported for each of Apache's controllers."""
@@ -251,6 +252,8 @@ def switch(seed: int) -> None:
             before = cluster.state()
             go()
             cluster.leads()
+            for broker in cluster.brokers.values():
+                broker.wait_up()
             cluster.settle()
             verifier.wait_for_progress()
             work.end()

@@ -239,7 +239,7 @@ impl<'a> ClusterPair<'a> {
             cluster_id: &side.cluster.id,
             range: &range,
         };
-        draw_request(&mut generator)
+        draw(&mut generator)
     }
 
     /// What both serve of an API, if both do.

@@ -39,7 +39,7 @@ fn main() -> ExitCode {
         match command.split_once(' ') {
             Some(("cut", seed)) => {
                 let seed = seed.parse().unwrap_or_default();
-                lock(&disk).cut(&mut SmallRng::seed_from_u64(seed));
+                lock(&disk).cut_power(&mut SmallRng::seed_from_u64(seed));
             }
             None if command == "restart" => {
                 // What the kernel still remembers goes with the mount.

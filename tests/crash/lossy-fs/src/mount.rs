@@ -64,7 +64,7 @@ impl Served {
 
     /// What the kernel wants to know of a file or directory.
     fn attributes(&self, ino: Ino) -> Result<FileAttr, Errno> {
-        let length = self.disk().length(ino).map_err(errno)?;
+        let length = self.disk().file_length(ino).map_err(errno)?;
         let (kind, perm) = match length {
             Some(_) => (FileType::RegularFile, 0o644),
             None => (FileType::Directory, 0o755),
@@ -133,7 +133,7 @@ fn text(name: &OsStr) -> &str {
 
 impl Filesystem for Served {
     fn lookup(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        let found = self.disk().look_up(parent.0, text(name));
+        let found = self.disk().lookup_name(parent.0, text(name));
         self.entry(found, reply);
     }
 
@@ -280,13 +280,13 @@ impl Filesystem for Served {
         mut reply: ReplyDirectory,
     ) {
         let disk = self.disk();
-        let names = match disk.names(ino.0) {
+        let names = match disk.directory_entries(ino.0) {
             Ok(names) => names,
             Err(trouble) => return reply.error(errno(trouble)),
         };
         let entries = names.iter().skip(offset as usize).zip(offset + 1..);
         for ((name, ino), next) in entries {
-            let kind = match disk.length(*ino) {
+            let kind = match disk.file_length(*ino) {
                 Ok(Some(_)) => FileType::RegularFile,
                 _ => FileType::Directory,
             };
