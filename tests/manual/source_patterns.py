@@ -13,7 +13,7 @@ REPOSITORY = Path(__file__).parents[2]
 SOURCE = REPOSITORY / "src"
 SETTINGS = SOURCE / "settings"
 
-KEY_ROW = re.compile(r'SupportedKey::(text|number|flag)\(\s*"([^"]+)"(.*?),?\s*"((?:[^"\\]|\\.)*)"\),\n', re.DOTALL)
+KEY_ROW = re.compile(r'SupportedKey::(text|number|flag)_key\(\s*"([^"]+)"(.*?),?\s*"((?:[^"\\]|\\.)*)"\),\n', re.DOTALL)
 ASSIGNED_FIELD = re.compile(r"settings\.(\w+) = ")
 FIELD_DEFAULT = re.compile(r"pub (\w+): [^=]+ = (.+),\n")
 CONSTANT = re.compile(r"const (\w+): \w+ = (.+);\n")
