@@ -18,7 +18,7 @@ use crate::metrics::CloseReason;
 use crate::refusal::Refusal;
 use crate::rules::authorize::RequestAuthorizer;
 
-/// The result of [`authorize`].
+/// The result of [`authorize_request`].
 pub(super) enum Authorization {
     /// The caller may send the request.
     Allow,

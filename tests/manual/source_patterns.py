@@ -17,7 +17,7 @@ KEY_ROW = re.compile(r'SupportedKey::(text|number|flag)_key\(\s*"([^"]+)"(.*?),?
 ASSIGNED_FIELD = re.compile(r"settings\.(\w+) = ")
 FIELD_DEFAULT = re.compile(r"pub (\w+): [^=]+ = (.+),\n")
 CONSTANT = re.compile(r"const (\w+): \w+ = (.+);\n")
-SECURITY_ROW = re.compile(r'^    key\("([^"]+)", "([^"]*)", "([^"]+)"\),$', re.MULTILINE)
+SECURITY_ROW = re.compile(r'^    security_key\("([^"]+)", "([^"]*)", "([^"]+)"\),$', re.MULTILINE)
 SECURITY_KEY = re.compile(r'"((?:ssl|sasl|connections?|principal)\.[a-z.]+[a-z])"')
 # The readers of OAuth keys name them without sasl.oauthbearer.
 OAUTH_KEY_SUFFIX = re.compile(r'"(?!ssl\.|sasl\.)([a-z]+(?:\.[a-z]+)+)"')

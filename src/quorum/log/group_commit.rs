@@ -17,7 +17,7 @@ const GROUP_BYTES_MAX: usize = 4 * 1024 * 1024;
 pub(crate) enum StoreOperation {
     /// Appends entries with consecutive indexes.
     Append {
-        /// Counts appends, see [`super::writer::WriterProgress::written`].
+        /// Counts appends, see [`super::writer::WriterProgress::written_sequence`].
         sequence: u64,
         /// Index and encoded entry.
         entries: Vec<(u64, Vec<u8>)>,

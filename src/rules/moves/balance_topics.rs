@@ -76,7 +76,7 @@ impl TopicSpread {
             .max(self.sum / self.destinations.max(1) / GAP_DIVISOR)
     }
 
-    /// The destinations that have too many, compared with the one that has the fewest. Call it right after [`Self::count`].
+    /// The destinations that have too many, compared with the one that has the fewest. Call it right after [`Self::count_topic`].
     pub(super) fn overloaded_brokers(&self, model: &ClusterModel<'_>) -> Vec<u32> {
         let brokers =
             || self.brokers.iter().copied().filter(|broker| model.broker(*broker).accepts_replicas);
