@@ -88,7 +88,7 @@ impl BodyStream {
     pub(super) async fn write(
         self,
         prefix: &[u8],
-        elements: impl Iterator<Item = Vec<u8>>,
+        elements: impl Iterator<Item = Bytes>,
         suffix: &[u8],
     ) {
         let mut chunk = prefix.to_vec();
@@ -96,7 +96,7 @@ impl BodyStream {
             if index > 0 {
                 chunk.push(b',');
             }
-            chunk.extend(element);
+            chunk.extend_from_slice(&element);
             if chunk.len() >= CHUNK_BYTES
                 && self.0.send(mem::take(&mut chunk).into()).await.is_err()
             {

@@ -7,9 +7,10 @@ use axum::response::Response;
 
 use crate::http::HttpContext;
 use crate::http::extractors::{JsonObject, LenientFields, require_field};
-use crate::http::legacy::record_json::{self, RecordJson};
+use crate::http::legacy::record_json::{self, KeyedRecordJson, RecordJson};
 use crate::http::response;
 use crate::http::response::{BodyStream, HttpError, end_stamp};
+use crate::http::v1::deltas::json_cache::JsonCache;
 use crate::http::v1::deltas::poll_scheduler::{PollScheduler, SHORT_SEARCH_MAX};
 use crate::http::v1::deltas::{
     DeltaCursor, Since, cursor_from_offset, cursor_from_time, to_json_bytes,
@@ -91,7 +92,9 @@ pub(crate) async fn changed_records_by_key(
     let search = move || (sorted_records(&image, start_position, small_kinds, is_selected), image);
     let (records_by_key, image) = scheduler.run_search(is_short, search).await?;
     let stamp = end_stamp(&image);
-    let write = async move |body| write_map(&image, start_position, records_by_key, body).await;
+    let cache = scheduler.records_cache();
+    let write =
+        async move |body| write_map(&cache, &image, start_position, records_by_key, body).await;
     Ok(scheduler.send_in_turns(response::stream_json(start_position.full, stamp, write)))
 }
 
@@ -138,20 +141,27 @@ fn sorted_records(
 
 /// Writes the response: the sorted records, then the kinds with up to millions of objects as they are found.
 async fn write_map(
+    cache: &JsonCache,
     image: &Image,
     since: Since,
     records_by_key: BTreeMap<String, RecordJson>,
     body: BodyStream,
 ) {
-    let records = |change: ObjectChange<'_>| record_json::change_records(image, &change);
-    let rows = image.changed_since(since.after, large_kinds()).flat_map(records);
-    let entries = records_by_key.into_iter().chain(rows).map(|(key, record)| {
-        let mut entry = to_json_bytes(&key);
-        entry.push(b':');
-        entry.extend(to_json_bytes(&record));
-        entry
+    let sorted_entries = records_by_key.into_iter().map(|record| encode_entry(record).into());
+    let large_entries = image.changed_since(since.after, large_kinds()).map(|change| {
+        cache.get_or_encode(image, &change, || {
+            let records = record_json::change_records(image, &change);
+            encode_entry(records.into_iter().next().expect("a topic or a partition has one record"))
+        })
     });
-    body.write(b"{", entries, b"}").await;
+    body.write(b"{", sorted_entries.chain(large_entries), b"}").await;
+}
+
+fn encode_entry((key, record): KeyedRecordJson) -> Vec<u8> {
+    let mut entry = to_json_bytes(&key);
+    entry.push(b':');
+    entry.extend(to_json_bytes(&record));
+    entry
 }
 
 /// Whether a topic or a partition of the same name exists now.

@@ -10,6 +10,7 @@
 //! that exists, and replaces what the caller had.
 
 mod delta_json;
+pub(in crate::http) mod json_cache;
 pub(in crate::http) mod poll_scheduler;
 
 use std::pin::pin;
@@ -216,12 +217,12 @@ pub(crate) async fn get_deltas(
         // A past state does not change.
         scheduler.wait_for_turn().await;
         let (image, page) = compute_page(past.image.clone()).await?;
-        return Ok(past.keep_until_sent(scheduler.send_in_turns(stream_page(image, page))));
+        return Ok(past.keep_until_sent(stream_page(&scheduler, image, page)));
     }
     let wait = Duration::from_secs(if short_connection.is_some() { 0 } else { wait });
     let (image, page) =
         wait_for_changes(&scheduler, &context.published, kinds, wait, compute_page).await?;
-    Ok(scheduler.send_in_turns(stream_page(image, page)))
+    Ok(stream_page(&scheduler, image, page))
 }
 
 /// The result of `compute_page` as soon as it has changes, or when the wait is over. `compute_page` gets a copy
@@ -375,16 +376,19 @@ fn stable_complete_since(image: &Image) -> Offset {
     oldest_deletions.last().map_or(complete_since, |change| change.stamp.offset)
 }
 
-fn stream_page(image: Image, page: DeltaPage) -> Response {
+fn stream_page(scheduler: &PollScheduler, image: Image, page: DeltaPage) -> Response {
+    let cache = scheduler.deltas_cache();
     let DeltaPage { start: Since { full, .. }, end, .. } = page;
-    response::stream_json(full, end, async move |body| {
+    let response = response::stream_json(full, end, async move |body| {
         let empty_page = Deltas { next: end.offset, time: end.time, full, changes: Vec::new() };
         let mut prefix = to_json_bytes(&empty_page);
         let suffix = prefix.split_off(prefix.len() - "]}".len());
-        let changes =
-            page.into_changes(&image).map(|change| to_json_bytes(&change_to_json(&image, &change)));
+        let changes = page.into_changes(&image).map(|change| {
+            cache.get_or_encode(&image, &change, || to_json_bytes(&change_to_json(&image, &change)))
+        });
         body.write(&prefix, changes, &suffix).await;
-    })
+    });
+    scheduler.send_in_turns(response)
 }
 
 /// Serializes one of YAKt's own structs.

@@ -5,6 +5,7 @@
 //! - Long searches run on a thread of low priority, one after the other.
 //! - A commit wakes one task for each combination of kinds that polls wait for, not each poll. That task wakes
 //!   its polls if an object of these kinds has changed.
+//! - Polls share the JSON of recent changes.
 
 use std::sync::{Arc, Mutex, OnceLock};
 
@@ -17,6 +18,7 @@ use crate::controller::large_reads::LargeReadQueue;
 use crate::feed::PublishedState;
 use crate::http::connections::CONNECTIONS_MAX;
 use crate::http::response::HttpError;
+use crate::http::v1::deltas::json_cache::JsonCache;
 use crate::ids::Offset;
 use crate::image::{Image, ObjectKinds};
 use crate::locks::lock;
@@ -36,6 +38,8 @@ struct SchedulerState {
     long_searches: LargeReadQueue,
     /// One for each combination of kinds that has subscribers.
     notifiers: Mutex<Vec<(ObjectKinds, watch::Sender<()>)>>,
+    deltas_cache: Arc<JsonCache>,
+    records_cache: Arc<JsonCache>,
 }
 
 impl Default for PollScheduler {
@@ -44,11 +48,23 @@ impl Default for PollScheduler {
             turn_requests: OnceLock::new(),
             long_searches: LargeReadQueue::new("http-polls"),
             notifiers: Mutex::default(),
+            deltas_cache: Arc::default(),
+            records_cache: Arc::default(),
         }))
     }
 }
 
 impl PollScheduler {
+    /// Recent changes in the format of `/v1/deltas`.
+    pub(super) fn deltas_cache(&self) -> Arc<JsonCache> {
+        Arc::clone(&self.0.deltas_cache)
+    }
+
+    /// Recent changes in the format of `broker_mgmt` and `client_mgmt`.
+    pub(in crate::http) fn records_cache(&self) -> Arc<JsonCache> {
+        Arc::clone(&self.0.records_cache)
+    }
+
     /// Returns when all earlier polls have had their turn. The turn ends when the caller waits again.
     pub(in crate::http) async fn wait_for_turn(&self) {
         let turn_requests = self.0.turn_requests.get_or_init(|| {

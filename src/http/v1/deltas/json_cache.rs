@@ -1,0 +1,109 @@
+//! The JSON of the topics and partitions that changed last. Many polls get the same changes, and each is encoded once.
+
+use std::sync::Mutex;
+
+use bytes::Bytes;
+
+use crate::ids::{PartitionIndex, Stamp, TopicId};
+use crate::image::{ChangedObject, Image, ObjectChange};
+use crate::locks::lock;
+
+/// The cache has the changes of so many offsets, up to the end of the log. That is about 2 MB.
+const CACHED_OFFSETS_MAX: usize = 4_096;
+
+/// One version of a topic or a partition. Its JSON depends on nothing else.
+#[derive(PartialEq, Eq)]
+struct ObjectVersion {
+    stamp: Stamp,
+    topic_id: TopicId,
+    /// `None`: the topic itself.
+    partition: Option<PartitionIndex>,
+}
+
+/// The JSON of recent changes in one format. The position of a change follows from its offset.
+#[derive(Default)]
+pub(in crate::http) struct JsonCache(Mutex<Vec<Option<(ObjectVersion, Bytes)>>>);
+
+impl JsonCache {
+    /// The result of `encode` for this change, from this call or an earlier one.
+    pub(in crate::http) fn get_or_encode(
+        &self,
+        image: &Image,
+        change: &ObjectChange<'_>,
+        encode: impl FnOnce() -> Vec<u8>,
+    ) -> Bytes {
+        let stamp = change.stamp;
+        // A reader of the whole state does not displace what polls need.
+        let is_recent = image.end_offset() - stamp.offset <= CACHED_OFFSETS_MAX as i64;
+        let (topic_id, partition) = match change.what {
+            ChangedObject::Topic(topic) if is_recent => (topic.id(), None),
+            ChangedObject::Partition(partition) if is_recent => {
+                (partition.topic_id(), Some(partition.index()))
+            }
+            _ => return encode().into(),
+        };
+        let version = ObjectVersion { stamp, topic_id, partition };
+        let mut entries = lock(&self.0);
+        entries.resize_with(CACHED_OFFSETS_MAX, || None);
+        match &mut entries[stamp.offset.rem_euclid(CACHED_OFFSETS_MAX as i64) as usize] {
+            Some((cached_version, json)) if *cached_version == version => json.clone(),
+            entry => entry.insert((version, encode().into())).1.clone(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+    use crate::http::v1::deltas::delta_json::change_to_json;
+    use crate::http::v1::deltas::to_json_bytes;
+    use crate::image::ObjectKinds;
+    use crate::records::{ClearElrRecord, PartitionRecord};
+    use crate::rules::test_cluster::{TestCluster, broker_ids, topic_id};
+
+    /// Reads all topics and partitions through the cache, compares their JSON, and returns how many were encoded.
+    fn count_encoded_changes(cache: &JsonCache, image: &Image) -> usize {
+        let count = Cell::new(0);
+        for change in image.changed_since(-1, ObjectKinds::TOPIC | ObjectKinds::PARTITION) {
+            let encode = || to_json_bytes(&change_to_json(image, &change));
+            let json = cache.get_or_encode(image, &change, || {
+                count.set(count.get() + 1);
+                encode()
+            });
+            assert_eq!(json, encode());
+        }
+        count.get()
+    }
+
+    #[test]
+    fn each_version_of_a_partition_is_encoded_once() {
+        let mut cluster = TestCluster::new().with_brokers(2).with_topic("a", &[&[1, 2], &[2, 1]]);
+        let (cache, earlier_image) = (JsonCache::default(), cluster.image.clone());
+        assert_eq!(count_encoded_changes(&cache, &cluster.image), 3);
+        assert_eq!(count_encoded_changes(&cache, &cluster.image), 0);
+
+        for index in 0..2 {
+            let mut partition = cluster.image.partition(topic_id("a"), index).unwrap().to_owned();
+            (partition.isr, partition.elr) = (broker_ids(&[index + 1]), broker_ids(&[2 - index]));
+            let record: PartitionRecord = partition.to_record();
+            cluster.write_records([record]);
+            assert_eq!(count_encoded_changes(&cache, &cluster.image), 1);
+        }
+        assert_eq!(count_encoded_changes(&cache, &earlier_image), 0);
+
+        // One record changes both partitions, so they have the same position.
+        cluster.write_records([ClearElrRecord { topic_name: "a".to_owned() }]);
+        assert_eq!(count_encoded_changes(&cache, &cluster.image), 2);
+    }
+
+    #[test]
+    fn old_changes_do_not_displace_recent_ones() {
+        let assignments: Vec<&[i32]> = vec![&[1]; CACHED_OFFSETS_MAX + 99];
+        let image = TestCluster::new().with_brokers(1).with_topic("a", &assignments).image;
+        let cache = JsonCache::default();
+        count_encoded_changes(&cache, &image);
+        assert_eq!(count_encoded_changes(&cache, &image), 100);
+    }
+}
