@@ -136,6 +136,8 @@ async fn wait_for_crash(identities: &PeerIdentities, leader: u64, heartbeat: Dur
             continue;
         };
         let mut addresses = identities.addresses(leader, &member);
+        // An outdated address may drop packets, so the one that has accepted a connection comes first.
+        addresses.sort_by_key(|address| Some(address) != accepted_address.as_ref());
         // A leader may replace its entry in the membership. The previous address then comes last.
         addresses.extend(accepted_address.clone().filter(|address| !addresses.contains(address)));
         let mut idle_connection = None;
@@ -216,6 +218,7 @@ fn is_connection_refused(error: &anyhow::Error) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
     use std::collections::{BTreeMap, BTreeSet};
 
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -324,6 +327,38 @@ mod tests {
             listener,
         )
         .await;
+    }
+
+    /// A connection to an address that drops packets would delay the detection by its timeout.
+    #[tokio::test]
+    async fn outdated_address_is_not_tried_after_the_crash() {
+        for is_registered in [true, false] {
+            let (other_listener, outdated_member) = listen_as_member().await;
+            let (listener, address) = listen_as_member().await;
+            let identities = if is_registered {
+                follower_identities(LOCAL.directory, &address, &outdated_member)
+            } else {
+                follower_identities(LOCAL.directory, &outdated_member, &address)
+            };
+            let has_crashed = Cell::new(false);
+            let leader = async {
+                drop((accept_hello(&listener, LEADER).await, listener));
+                has_crashed.set(true);
+                pending::<()>().await;
+            };
+            let other_node = async {
+                loop {
+                    accept_hello(&other_listener, 3).await;
+                    assert!(!has_crashed.get(), "the outdated address is tried first");
+                }
+            };
+            tokio::select! {
+                detection = timeout(WAIT_TIMEOUT, wait_for_crash(&identities, LEADER, HEARTBEAT)) => {
+                    detection.expect("the crash is not detected");
+                }
+                _ = futures::future::join(leader, other_node) => unreachable!("neither of them ends"),
+            }
+        }
     }
 
     #[tokio::test]
