@@ -15,6 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::DescribeQuorumRequest;
 use tokio::sync::{oneshot, watch};
 
 use super::mailbox::Mailbox;
@@ -212,6 +213,8 @@ impl LeaderRouter {
     pub fn ask_leader(&self, call: KafkaRequest) -> BoxedFuture<Option<ApiResult>> {
         let body = forwarded_request_codec::encode_kafka_request(&call, &self.settings.cluster_id);
         let response = match call.api {
+            // The health of a large cluster can take long.
+            ApiKey::DescribeQuorum if is_health_request(&call) => self.send_slow_read(body),
             ApiKey::DescribeQuorum => {
                 self.remote_leader.send(forwarded_request_codec::CALL_KEY, body)
             }
@@ -240,12 +243,20 @@ impl LeaderRouter {
         call: &KafkaRequest,
     ) -> anyhow::Result<Bytes> {
         let body = forwarded_request_codec::encode_kafka_request(call, &self.settings.cluster_id);
-        match self.remote_leader.send_unordered(forwarded_request_codec::CALL_KEY, body).await {
-            Ok(response) => Ok(forwarded_request_codec::decode_response_body(response)?.1),
-            // Nothing was sent, for example because too many such requests are in flight.
-            Err(error) if error.is::<Refusal>() => self.ask_remote_leader(call).await,
-            Err(error) => Err(error),
-        }
+        Ok(forwarded_request_codec::decode_response_body(self.send_slow_read(body).await?)?.1)
+    }
+
+    /// Sends a read on a connection of its own if one is free, and otherwise with the forwarded writes.
+    fn send_slow_read(&self, body: Bytes) -> BoxedFuture<anyhow::Result<Bytes>> {
+        let remote_leader = Arc::clone(&self.remote_leader);
+        Box::pin(async move {
+            let key = forwarded_request_codec::CALL_KEY;
+            match remote_leader.send_unordered(key, body.clone()).await {
+                // Nothing was sent, for example because too many such requests are in flight.
+                Err(error) if error.is::<Refusal>() => remote_leader.send(key, body).await,
+                response => response,
+            }
+        })
     }
 
     /// Decides a [`YaktRequest`] that a follower forwarded. `None` if it is for another cluster.
@@ -304,6 +315,12 @@ impl LeaderRouter {
             }
         }))
     }
+}
+
+/// Whether this DescribeQuorum request has YAKt's tagged field. Kafka defines none.
+fn is_health_request(call: &KafkaRequest) -> bool {
+    let request = call.request::<DescribeQuorumRequest>();
+    request.is_some_and(|request| !request.unknown_tagged_fields.is_empty())
 }
 
 fn refusal_result(request: &dyn AnyWriteRequest, refusal: Refusal) -> RequestResult {

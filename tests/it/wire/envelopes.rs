@@ -5,6 +5,7 @@ use kafka_protocol::messages::{
     AllocateProducerIdsResponse, DescribeQuorumRequest, EnvelopeRequest, EnvelopeResponse,
 };
 use kafka_protocol::protocol::{Decodable, Encodable};
+use yakt::controller::cluster_health_monitor::describe_quorum;
 use yakt::controller::forwarded_request_codec::CALL_KEY;
 use yakt::ids::ApiKey;
 use yakt::metrics::CloseReason;
@@ -188,6 +189,16 @@ async fn only_voter_changes_use_separate_connections() {
             "{key:?}"
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn health_request_is_not_forwarded_with_the_writes() {
+    let follower = Server::with_state(Settings::default(), state_with_leader(3001)).await;
+    let mut client = follower.connect().await;
+    let mut body = BytesMut::new();
+    describe_quorum(None).encode(&mut body, 0).unwrap();
+    client.send_and_receive(ApiKey::DescribeQuorum, 0, &body).await.unwrap();
+    assert_eq!(*follower.fakes.unordered_forward_count.lock().unwrap(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
