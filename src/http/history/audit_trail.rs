@@ -234,7 +234,7 @@ impl AuditPages {
                 previous_values.add_to_entries(page.entries, &self.log, &self.filter).await?;
             if missing_count > 0 {
                 self.warnings.add(format!(
-                    "Entries without old values: {missing_count}. This node has no state of that time, or could not build it in time."
+                    "Entries without old values: {missing_count}. This node has no state of that time, or could not build it in time or within yakt.history.memory.bytes."
                 ));
             }
         }

@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 
 use super::change_filter::ActionFilter;
 use super::committed_log::CommittedLog;
-use super::offset_or_time::{MomentJson, PositionParser};
+use super::offset_or_time::{MomentJson, PositionParser, is_now};
 use super::state_at::{PastStates, state_at};
 use super::state_builder::StateBuilder;
 use crate::describe;
@@ -76,7 +76,7 @@ pub(crate) async fn get_diff(
         .map_err(|_| HttpError::bad_request("skip must be a number."))?;
     let (from, to) = (
         positions.parse("from", &require_field("from", from)?)?,
-        positions.parse_optional("to", to)?,
+        positions.parse_optional("to", to.filter(|text| !is_now(text)))?,
     );
     let log = CommittedLog::from_state(&context.current_state())?;
     log.wait_until_written().await;

@@ -54,6 +54,11 @@ pub fn parse_offset_or_time(text: &str, now: Millis) -> Option<OffsetOrTime> {
     OffsetOrTime::parse(text, now, OFFSET_MAX).ok().map(|(position, _)| position)
 }
 
+/// Whether the text names the current state. As a time it could name an earlier one, because the log has the leader's times.
+pub(super) fn is_now(text: &str) -> bool {
+    trim(text).eq_ignore_ascii_case("now")
+}
+
 impl OffsetOrTime {
     /// Parses an offset or a time, which is in UTC unless it has a zone. A number is an offset, unless it is a Unix time
     /// far beyond `log_end`. A number that could be either comes with a warning that says how it was read.

@@ -57,9 +57,9 @@ impl PreviousValues {
         let filter = filter.clone();
         let add = move |builder: &StateBuilder| {
             let missing_count = lookup.fill_old_values(builder, &mut entries, &log, &filter)?;
-            Ok((std::mem::take(&mut entries), missing_count, lookup.clone()))
+            Ok((entries, missing_count, lookup))
         };
-        let (entries, missing_count, advanced_lookup) = self.states.run(add).await?;
+        let (entries, missing_count, advanced_lookup) = self.states.run_without_limit(add).await?;
         *self = advanced_lookup;
         Ok((entries, missing_count))
     }

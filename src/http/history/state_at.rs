@@ -19,7 +19,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 use super::committed_log::CommittedLog;
-use super::offset_or_time::{OffsetOrTime, PositionParser};
+use super::offset_or_time::{OffsetOrTime, PositionParser, is_now};
 use super::state_builder::{NoMemoryForState, StateBuilder};
 pub(crate) use super::state_cache::PastState;
 use super::state_cache::PastStateCache;
@@ -83,7 +83,11 @@ impl FromRequestParts<HttpContext> for RequestedState {
         let Some(at_parameter) = at_parameter else { return Ok(Self { latest_state, past: None }) };
         check_host_name(&parts.headers, &parts.extensions)?;
         let Ok(positions) = PositionParser::from_request_parts(parts, context).await;
-        let position = positions.parse("at", &at_parameter)?;
+        let position = if is_now(&at_parameter) {
+            OffsetOrTime::Offset(latest_state.image.end_offset())
+        } else {
+            positions.parse("at", &at_parameter)?
+        };
         let states = parts.extensions.get::<PastStates>().ok_or_else(refusal::internal)?;
         let log = CommittedLog::from_state(&latest_state)?;
         log.wait_until_written().await;
@@ -131,20 +135,12 @@ impl PastStates {
     ) -> Result<T, HttpError> {
         let mut deadline = None;
         loop {
-            let states = self.clone();
-            let runtime = tokio::runtime::Handle::current();
-            let attempt = move || {
-                let builder = StateBuilder::new(Arc::clone(&states.cache));
-                let result = work(&builder);
-                // Not after the wait for the result: the client may have gone by then.
-                states.start_expiry_task(&runtime);
-                match result {
-                    Err(error) if error.is::<NoMemoryForState>() => {
-                        Ok(Err((work, builder.bytes_used_by_others)))
-                    }
-                    result => result.map(Ok),
+            let attempt = self.bind_builder(move |builder| match work(builder) {
+                Err(error) if error.is::<NoMemoryForState>() => {
+                    Ok(Err((work, builder.bytes_used_by_others)))
                 }
-            };
+                result => result.map(Ok),
+            });
             let blocking_bytes;
             (work, blocking_bytes) = match self.queue.run(attempt).await? {
                 Ok(result) => return Ok(result),
@@ -161,6 +157,29 @@ impl PastStates {
                 );
                 return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, text));
             }
+        }
+    }
+
+    /// Runs `work` once, however many requests wait. A stream or a download cannot be refused after it has begun.
+    pub(super) async fn run_without_limit<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&StateBuilder) -> Result<T> + Send + 'static,
+    ) -> Result<T, HttpError> {
+        self.queue.run_without_limit(self.bind_builder(work)).await
+    }
+
+    /// A job for the queue that calls `work` with a new builder.
+    fn bind_builder<T, W: FnOnce(&StateBuilder) -> T>(
+        &self,
+        work: W,
+    ) -> impl FnOnce() -> T + use<T, W> {
+        let states = self.clone();
+        let runtime = tokio::runtime::Handle::current();
+        move || {
+            let result = work(&StateBuilder::new(Arc::clone(&states.cache)));
+            // Not after the wait for the result: the client may have gone by then.
+            states.start_expiry_task(&runtime);
+            result
         }
     }
 

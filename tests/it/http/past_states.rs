@@ -7,12 +7,15 @@ use axum::body::{Body, to_bytes};
 use axum::http::{Request, StatusCode};
 use axum::response::Response;
 use serde_json::{Value, json};
+use tokio::sync::Mutex;
 use tower::ServiceExt;
-use yakt::ids::{BrokerId, Offset, Stamp, Uuid};
+use yakt::http::HttpContext;
+use yakt::ids::{BrokerId, Millis, Offset, Stamp, Uuid};
 use yakt::image::Image;
 use yakt::records::{ConfigRecord, PartitionRecord, Record, TopicRecord};
 use yakt::security::TokenValidator;
 use yakt::settings::Settings;
+use yakt::time_and_random::{Clock, Ticks};
 
 use super::client::Client;
 use super::node::Node;
@@ -20,7 +23,7 @@ use crate::requests::{self, TOPIC};
 
 /// A node with ten topics, each created and then configured.
 struct History {
-    _node: Node,
+    node: Node,
     router: Router,
     /// The end offset after the creation of each topic.
     offsets: Vec<Offset>,
@@ -42,7 +45,12 @@ impl History {
         context.settings =
             Arc::new(Settings { yakt_history_memory_bytes: bytes_max as i64, ..settings });
         let router = yakt::http::router(context, TokenValidator::default());
-        Self { _node: node, router, offsets }
+        Self { node, router, offsets }
+    }
+
+    fn set_clock(&mut self, clock: TestClock) {
+        let context = HttpContext { clock: Arc::new(clock), ..self.node.context.clone() };
+        self.router = yakt::http::router(context, TokenValidator::default());
     }
 
     fn get(&self, path: &str) -> impl Future<Output = Response> + use<> {
@@ -61,6 +69,26 @@ impl History {
     /// Requests the state with this many topics.
     fn list_topics(&self, topics: usize) -> impl Future<Output = Response> + use<> {
         self.get(&format!("/v1/topics?at={}", self.offsets[topics - 1]))
+    }
+}
+
+/// The node's clock, with a lag. The thread that builds past states cannot read it while `pause` is locked.
+struct TestClock {
+    node_clock: Arc<dyn Clock>,
+    lag_ms: Millis,
+    pause: Arc<Mutex<()>>,
+}
+
+impl Clock for TestClock {
+    fn now(&self) -> Millis {
+        self.node_clock.now() - self.lag_ms
+    }
+
+    fn ticks(&self) -> Ticks {
+        if std::thread::current().name() == Some("past-states") {
+            drop(self.pause.blocking_lock());
+        }
+        self.node_clock.ticks()
     }
 }
 
@@ -127,6 +155,37 @@ async fn requests_that_get_no_memory_are_refused() {
     }
     drop(stream);
     assert_eq!(json_of(history.list_topics(7).await).await["total"], 7);
+}
+
+#[tokio::test]
+async fn now_is_the_current_state_if_the_clock_lags() {
+    let mut history = History::with_limit(|_| 1).await;
+    let node_clock = Arc::clone(&history.node.context.clock);
+    history.set_clock(TestClock { node_clock, lag_ms: 60_000, pause: Arc::default() });
+    assert_eq!(json_of(history.get("/v1/topics?at=now").await).await["total"], 10);
+    let diff = format!("/v1/diff?from={}&to=now&action=topic", history.offsets[6]);
+    let diff = json_of(history.get(&diff).await).await;
+    assert_eq!(diff["changes"].as_array().map(Vec::len), Some(3), "{diff}");
+}
+
+#[tokio::test]
+async fn long_queues_refuse_neither_searches_nor_old_values() {
+    let mut history = History::with_limit(|_| 1).await;
+    let node_clock = Arc::clone(&history.node.context.clock);
+    let pause = Arc::new(Mutex::new(()));
+    history.set_clock(TestClock { node_clock, lag_ms: 0, pause: Arc::clone(&pause) });
+    let pause_guard = pause.lock().await;
+    let request = |_| tokio::spawn(history.get("/v1/audit?action=config&before=true&limit=1"));
+    let requests: Vec<_> = (0..100).map(request).collect();
+    // Searches run in the order of arrival, so the other requests wait for their old values after this one.
+    let last_search = tokio::spawn(history.get("/v1/audit?action=config")).await.unwrap();
+    assert_eq!(last_search.status(), StatusCode::OK);
+    drop(pause_guard);
+    for request in requests {
+        let audit = json_of(request.await.unwrap()).await;
+        let defaults = &audit["entries"][0]["changes"][0]["defaults"];
+        assert_eq!(defaults["retention.ms"], "604800000", "{audit}");
+    }
 }
 
 #[test]
