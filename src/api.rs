@@ -163,7 +163,7 @@ fn count_items(items: impl Iterator) -> usize {
 }
 
 /// Most items that [`count_items`] counts.
-const COUNTED_ITEMS_MAX: usize = 20_000;
+pub(crate) const COUNTED_ITEMS_MAX: usize = 20_000;
 
 /// Refuses a request that needs more records than one decision may have.
 fn check_record_count<T>(records: &[T]) -> Result<(), Refusal> {

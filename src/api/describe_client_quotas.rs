@@ -33,7 +33,7 @@ impl ReadRequest for DescribeClientQuotasRequest {
     }
 
     fn max_items_in_response(&self, view: &ReadContext<'_>) -> usize {
-        super::count_items(view.image.quotas())
+        view.image.quota_count()
     }
 }
 

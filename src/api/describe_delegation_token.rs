@@ -27,7 +27,7 @@ impl ReadRequest for DescribeDelegationTokenRequest {
     }
 
     fn max_items_in_response(&self, view: &ReadContext<'_>) -> usize {
-        super::count_items(view.image.delegation_tokens())
+        view.image.token_count()
     }
 }
 

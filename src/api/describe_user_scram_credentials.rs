@@ -13,9 +13,7 @@ use kafka_protocol::messages::{
 
 use crate::api::ReadRequest;
 use crate::rules::ReadContext;
-
-/// SCRAM-SHA-256 and SCRAM-SHA-512.
-const MECHANISMS: [i8; 2] = [1, 2];
+use crate::rules::derive_scram_keys::ScramHash;
 
 impl ReadRequest for DescribeUserScramCredentialsRequest {
     /// Null or an empty list means all users. A user that is listed twice or has no credentials gets an
@@ -32,8 +30,9 @@ impl ReadRequest for DescribeUserScramCredentialsRequest {
             let result = DescribeUserScramCredentialsResult::default()
                 .with_user(user.to_owned().into())
                 .with_error_message(Some("".into()));
-            let credentials =
-                MECHANISMS.iter().filter_map(|code| view.image.scram_credential(*code, user));
+            let credentials = ScramHash::ALL
+                .iter()
+                .filter_map(|hash| view.image.scram_credential(*hash as i8, user));
             let infos = credentials.map(|credential| {
                 CredentialInfo::default()
                     .with_mechanism(credential.mechanism)
@@ -63,7 +62,7 @@ impl ReadRequest for DescribeUserScramCredentialsRequest {
 
     fn max_items_in_response(&self, view: &ReadContext<'_>) -> usize {
         match self.users.as_deref().unwrap_or_default() {
-            [] => super::count_items(view.image.scram_credentials()),
+            [] => view.image.credential_count(),
             users => users.len(),
         }
     }

@@ -230,6 +230,18 @@ impl Image {
     pub fn acl_count(&self) -> usize {
         self.acls.len()
     }
+    /// Number of entities with quotas.
+    pub(crate) fn quota_count(&self) -> usize {
+        self.quotas.len()
+    }
+    /// Number of delegation tokens.
+    pub(crate) fn token_count(&self) -> usize {
+        self.tokens.len()
+    }
+    /// Number of SCRAM credentials.
+    pub(crate) fn credential_count(&self) -> usize {
+        self.credentials.len()
+    }
     /// The user's credential of this mechanism (1: SHA-256, 2: SHA-512).
     pub fn scram_credential(
         &self,

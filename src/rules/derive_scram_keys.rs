@@ -22,6 +22,9 @@ pub enum ScramHash {
 }
 
 impl ScramHash {
+    /// All mechanisms.
+    pub(crate) const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
+
     /// The mechanism with this number.
     pub fn from_code(code: i8) -> Option<Self> {
         match code {

@@ -25,6 +25,8 @@ const BOOTSTRAP_APIS: [ApiKey; 2] = [ApiKey::Metadata, ApiKey::DescribeCluster];
 /// How long they wait for a leader and the first feature levels.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
+const _: () = assert!(crate::api::COUNTED_ITEMS_MAX > SMALL_READ_ITEMS_MAX);
+
 /// Responses that may contain more topics and partitions than this are created in a [`LargeReadQueue`], because
 /// a busy worker would delay brokers, other controllers and elections.
 pub const READ_AT_ONCE_PARTITIONS_MAX: usize = SMALL_READ_ITEMS_MAX;

@@ -231,9 +231,8 @@ fn find_matching_credential(
     if passwords.any(|expected| is_same_password(expected, password)) {
         return Some(MatchedCredential::Entry);
     }
-    let credentials = [ScramHash::Sha256, ScramHash::Sha512];
     let credentials =
-        credentials.map(|mechanism| verify_scram_password(image, mechanism, user, password));
+        ScramHash::ALL.map(|mechanism| verify_scram_password(image, mechanism, user, password));
     credentials.into_iter().flatten().next().map(MatchedCredential::Credential)
 }
 
