@@ -24,13 +24,13 @@ static TARGET: LazyLock<&Target> = LazyLock::new(|| {
     target.unwrap_or_else(|| panic!("YAKT_FUZZ_TARGET: no target is called {name:?}"))
 });
 
-fuzz_target!(init: write_seeds(), |bytes: &[u8]| TARGET.feed(bytes));
+fuzz_target!(init: write_seeds(), |bytes: &[u8]| TARGET.run_input(bytes));
 
 fn write_seeds() {
     let Ok(folder) = env::var("YAKT_FUZZ_CORPUS") else {
         return;
     };
-    for (number, seed) in corpus::seeds(TARGET.name).iter().enumerate() {
+    for (number, seed) in corpus::target_seeds(TARGET.name).iter().enumerate() {
         let file = Path::new(&folder).join(format!("seed-{number}"));
         fs::write(&file, seed).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
     }
