@@ -1,4 +1,4 @@
-//! Tools that people make their certificates with, and that every test machine has.
+//! Runs the tools with which operators make certificates.
 
 use std::io::Write;
 use std::process::{Command, Stdio};

@@ -7,6 +7,7 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use rustls::pki_types::{ServerName, UnixTime};
 use rustls::{ClientConnection, ServerConnection};
 use tempfile::TempDir;
+use testkit::host::lacks_program;
 
 use super::active_config::iana_suite_name;
 use super::*;
@@ -254,6 +255,9 @@ const EC: &[&str] = &["ec", "-pkeyopt", "ec_paramgen_curve:P-256"];
 
 #[test]
 fn legacy_certificates_work_in_all_tls_versions() {
+    if lacks_program(&["openssl"]) {
+        return;
+    }
     let folder = TempDir::new().unwrap();
     for (key, sign) in [(RSA, &[][..]), (EC, &[]), (RSA, &["-sha1"])] {
         let key_store = sign_with_openssl(&folder, key, sign);
@@ -281,6 +285,9 @@ fn legacy_certificates_work_in_all_tls_versions() {
 
 #[test]
 fn key_is_selected_by_peer_support() {
+    if lacks_program(&["openssl"]) {
+        return;
+    }
     let folder = TempDir::new().unwrap();
     let two_keys = sign_with_openssl(&folder, RSA, &[]) + &sign_with_openssl(&folder, EC, &[]);
     let two_keys = write_file(&folder, "two", &two_keys);

@@ -17,6 +17,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
+use testkit::host::report_skipped;
 use yakt::controller::{ProposalOutcome, QuorumEvent, RaftClient};
 use yakt::quorum::Quorum;
 use yakt::security::ConnectionSecurity;
@@ -25,7 +26,7 @@ use yakt::time_and_random::SystemClock;
 
 use crate::quorum::node::{Decider, Node};
 use crate::quorum::standalone_settings;
-use mount::{Mount, report_skipped};
+use mount::Mount;
 
 const DIRECTORY: &str = "YAKT_TEST_STORAGE_CHILD";
 /// A child that still runs after this time is hung and exits, so that no test waits for it indefinitely.

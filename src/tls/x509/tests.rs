@@ -1,4 +1,5 @@
 use rustls::pki_types::pem::PemObject;
+use testkit::host::lacks_program;
 
 use super::*;
 use crate::tls::testing::run_openssl;
@@ -16,6 +17,9 @@ fn generate_certificate(subject: &str) -> CertificateInfo {
 /// Each as Java 17 writes it.
 #[test]
 fn subject_format_matches_java() {
+    if lacks_program(&["openssl"]) {
+        return;
+    }
     for (subject, expected) in [
         (
             "/C=DE/ST=Bayern/L=Ort/O=Acme/OU=ops/CN=kafka1",

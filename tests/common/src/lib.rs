@@ -4,6 +4,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "other processes are polled in real time")]
 
+pub mod host;
 pub mod ports;
 pub mod process;
 pub mod client;

@@ -5,6 +5,7 @@ use std::process::Command;
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use tempfile::TempDir;
+use testkit::host::lacks_program;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
@@ -81,6 +82,9 @@ const TOPIC: &str = r#"{"name": "TopicRecord", "fields": {"name": "Likes"}}"#;
 
 #[tokio::test]
 async fn acls_authorize_https_requests() {
+    if lacks_program(&["curl"]) {
+        return;
+    }
     let folder = create_certificates();
     let node = start_https_node(&folder, AUTHORIZED).await;
     let carol = ["-E", "carol.pem"];
@@ -147,6 +151,9 @@ async fn commands_log_in_as_kafkas_tools_do() {
 /// Resources that are open to all still require an authenticated principal.
 #[tokio::test]
 async fn anonymous_clients_are_rejected_without_acls() {
+    if lacks_program(&["curl"]) {
+        return;
+    }
     let folder = create_certificates();
     let lines = format!("{AUTHORIZED}allow.everyone.if.no.acl.found=true\n");
     let node = start_https_node(&folder, &lines).await;
@@ -159,6 +166,9 @@ async fn anonymous_clients_are_rejected_without_acls() {
 
 #[tokio::test]
 async fn without_an_authorizer_every_authenticated_user_may_write() {
+    if lacks_program(&["curl"]) {
+        return;
+    }
     let folder = create_certificates();
     let node = start_https_node(&folder, "").await;
     assert_eq!(run_curl(&node, &folder, "/v1/quorum", &[]).await.0, 200);
@@ -176,6 +186,9 @@ async fn without_an_authorizer_every_authenticated_user_may_write() {
 
 #[tokio::test]
 async fn snapshots_require_super_user_without_authorizer() {
+    if lacks_program(&["curl"]) {
+        return;
+    }
     let folder = create_certificates();
     let node = start_https_node(&folder, "super.users=User:CN=carol\n").await;
     let (status, output) =
@@ -187,6 +200,9 @@ async fn snapshots_require_super_user_without_authorizer() {
 /// Authenticated users, with or without an authorizer.
 #[tokio::test]
 async fn disabled_writes_apply_to_all_listeners() {
+    if lacks_program(&["curl"]) {
+        return;
+    }
     let folder = create_certificates();
     for authorizer in ["", AUTHORIZED] {
         let lines = format!("{authorizer}yakt.http.writes=false\nsuper.users=User:CN=carol\n");
@@ -207,6 +223,9 @@ async fn disabled_writes_apply_to_all_listeners() {
 /// Where no Kafka listener authenticates its clients, Kafka wants them in super.users: that is meant for brokers.
 #[tokio::test]
 async fn anonymous_super_user_has_no_https_access() {
+    if lacks_program(&["curl"]) {
+        return;
+    }
     let folder = create_certificates();
     let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
          super.users=User:ANONYMOUS\n";
@@ -217,6 +236,9 @@ async fn anonymous_super_user_has_no_https_access() {
 
 #[tokio::test]
 async fn certificate_is_reloaded_without_restart() {
+    if lacks_program(&["curl"]) {
+        return;
+    }
     let folder = create_certificates();
     let (context, state_sender) =
         leader_context(|config| *config = https_settings(&folder, "")).await;
@@ -238,6 +260,9 @@ async fn certificate_is_reloaded_without_restart() {
 
 #[tokio::test]
 async fn unfinished_tls_handshake_times_out() {
+    if lacks_program(&["curl"]) {
+        return;
+    }
     let folder = create_certificates();
     let node = start_https_node(&folder, "").await;
     let address = node.http.addresses()[1];

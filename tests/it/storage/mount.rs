@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
 
 use tempfile::TempDir;
+use testkit::host::report_skipped;
 
 /// A file system that other processes do not see.
 pub(super) struct Mount {
@@ -62,12 +63,6 @@ impl Mount {
         let mount_point = self.directory.path().join("at");
         root.join(mount_point.strip_prefix("/").unwrap())
     }
-}
-
-/// Reports a test that passes without having tested anything. The message bypasses the harness, which shows only what
-/// failing tests print; `scripts/test` repeats it at its end.
-pub(super) fn report_skipped(reason: &str) {
-    writeln!(std::io::stderr(), "skipped: {reason}").ok();
 }
 
 impl Drop for Mount {
