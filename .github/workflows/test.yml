@@ -21,6 +21,8 @@ jobs:
       options: --privileged
     steps:
       - uses: actions/checkout@v4
+      - name: Let git read the checkout, which belongs to another user than the container's
+        run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Run the tests; at night and for a release all of them
         run: scripts/test ${{ (github.event_name == 'schedule' || github.ref_type == 'tag') && '--all' || '' }}
 

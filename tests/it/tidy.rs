@@ -492,6 +492,7 @@ fn tracked_files() -> Vec<PathBuf> {
         .current_dir(repository_root())
         .output()
         .expect("git runs");
+    assert!(output.status.success(), "git ls-files: {}", String::from_utf8_lossy(&output.stderr));
     let names = String::from_utf8(output.stdout).expect("file names are UTF-8");
     names
         .split('\0')

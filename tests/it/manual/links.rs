@@ -53,6 +53,7 @@ fn markdown_files() -> Vec<PathBuf> {
         .args(["ls-files", "*.md"])
         .output()
         .unwrap();
+    assert!(output.status.success(), "git ls-files: {}", String::from_utf8_lossy(&output.stderr));
     let output = String::from_utf8(output.stdout).unwrap();
     output.lines().map(PathBuf::from).filter(|path| repository_root().join(path).exists()).collect()
 }
