@@ -4,6 +4,7 @@
 //! requests and records need no conversion.
 
 mod api_key;
+pub(crate) mod close_reason;
 pub mod header;
 pub mod varint;
 

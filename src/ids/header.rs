@@ -4,7 +4,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::protocol::StrBytes;
 
 use super::{ApiKey, varint};
-use crate::metrics::CloseReason;
+use crate::ids::close_reason::CloseReason;
 
 /// API keys from this one on are used between YAKt nodes only, and never advertised.
 pub const PEER_KEY_MIN: i16 = 20_000;
