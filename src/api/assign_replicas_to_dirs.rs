@@ -130,7 +130,7 @@ mod tests {
     use super::*;
     use crate::ids::directory;
     use crate::rules::test_cluster::{TestCluster, directory_id, topic_id};
-    use kafka_protocol::messages::assign_replicas_to_dirs_request as ask;
+    use kafka_protocol::messages::assign_replicas_to_dirs_request as request_data;
 
     fn assignment_request(
         fixture: &TestCluster,
@@ -138,11 +138,12 @@ mod tests {
         topic: &str,
         index: i32,
     ) -> AssignReplicasToDirsRequest {
-        let partition = ask::PartitionData::default().with_partition_index(index);
-        let topic = ask::TopicData::default()
+        let partition = request_data::PartitionData::default().with_partition_index(index);
+        let topic = request_data::TopicData::default()
             .with_topic_id(topic_id(topic))
             .with_partitions(vec![partition]);
-        let directory = ask::DirectoryData::default().with_id(directory).with_topics(vec![topic]);
+        let directory =
+            request_data::DirectoryData::default().with_id(directory).with_topics(vec![topic]);
         let broker = fixture.image.broker(BrokerId(1)).expect("the fixture has it");
         AssignReplicasToDirsRequest::default()
             .with_broker_id(broker.id)

@@ -24,9 +24,9 @@ macro_rules! at_the_top {
     ($($request:ty: $($field:ident)?),* $(,)?) => { $(
         impl RefusableRequest for $request {
             fn error_response(&self, refusal: &Refusal, _version: i16) -> Self::Response {
-                let answer = Self::Response::default().with_error_code(refusal.code());
-                $(let answer = answer.$field(message(refusal));)?
-                answer
+                let response = Self::Response::default().with_error_code(refusal.code());
+                $(let response = response.$field(message(refusal));)?
+                response
             }
         }
     )* };

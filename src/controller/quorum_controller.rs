@@ -19,11 +19,11 @@
 //! A step first applies a change of leadership and then checks once whether this node leads. If so, an
 //! [`ActiveController`] handles the event. Otherwise requests are refused and all other events are ignored.
 //!
-//! A request passes through `requests`, `proposing` and `deferred_answers`. `multi_batch_operations` handles
+//! A request passes through `requests`, `proposing` and `deferred_responses`. `multi_batch_operations` handles
 //! work that is too long for one batch, `background` periodic tasks, `leadership_change` the begin and end of
 //! leadership, and `resync` lost proposals.
 
-mod deferred_answers;
+mod deferred_responses;
 mod background;
 mod events_and_effects;
 mod multi_batch_operations;
@@ -35,7 +35,7 @@ mod leadership_change;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use self::deferred_answers::{DeferredResponses, WaitingRequest};
+use self::deferred_responses::{DeferredResponses, WaitingRequest};
 pub use self::events_and_effects::{
     ControllerEvent, ElectionCounts, FenceCounts, QueuedRequest, ReplyCallback, RequestResult,
     RequestTimes, SeenHeartbeat, StepEffects, StepTime,

@@ -8,7 +8,7 @@ import shutil
 import time
 
 from records import Records
-from stand_ins import TIMEOUT_SECONDS, Cluster, Pod, wait_until_ready
+from stand_ins import TIMEOUT_SECONDS, Pod, PodCluster, wait_until_ready
 
 from harness.progress import note, until
 
@@ -56,13 +56,13 @@ def program(pod: Pod) -> str:
     return "kafka" if "java" in names else "yakt" if "yakt" in names else ""
 
 
-def blocks_the_operator(cluster: Cluster, pod: Pod) -> None:
+def blocks_the_operator(cluster: PodCluster, pod: Pod) -> None:
     """The quorum check lets this other controller run, or fails."""
     operator = cluster.connect()
     until(f"{pod.id} must not restart", lambda: operator.attempt("may-restart", pod.id) != "yes", TIMEOUT_SECONDS)
 
 
-def to_yakt(cluster: Cluster, records: Records) -> None:
+def to_yakt(cluster: PodCluster, records: Records) -> None:
     first, *others = pods = cluster.controllers()
     first.container.kill()
     first.image = cluster.yakt
@@ -88,7 +88,7 @@ def to_yakt(cluster: Cluster, records: Records) -> None:
     note("Strimzi's image on YAKt's directory: passed")
 
 
-def give_up(cluster: Cluster, records: Records) -> None:
+def give_up(cluster: PodCluster, records: Records) -> None:
     """The image is set back while the first controller waits."""
     first, second, _ = cluster.controllers()
     first.container.kill()
@@ -102,7 +102,7 @@ def give_up(cluster: Cluster, records: Records) -> None:
     records.after("a migration that is given up")
 
 
-def fall_back_on_empty_volume(cluster: Cluster, records: Records) -> None:
+def fall_back_on_empty_volume(cluster: PodCluster, records: Records) -> None:
     """With ephemeral storage nothing keeps Kafka from starting beside two YAKt nodes."""
     first, second, _ = cluster.controllers()
     for image in (cluster.stock, cluster.yakt):
@@ -116,7 +116,7 @@ def fall_back_on_empty_volume(cluster: Cluster, records: Records) -> None:
             blocks_the_operator(cluster, second)
 
 
-def to_kafka(cluster: Cluster, records: Records) -> None:
+def to_kafka(cluster: PodCluster, records: Records) -> None:
     first, *others = pods = cluster.controllers()
     first.stop()
     begin(first, "kafka")
@@ -141,7 +141,7 @@ def restart_without_metadata(broker: Pod, records: Records) -> None:
     records.after("restart of the broker without its metadata log")
 
 
-def accidents(cluster: Cluster, records: Records, seed: int) -> None:
+def accidents(cluster: PodCluster, records: Records, seed: int) -> None:
     """There and back. Each pod is killed when it reaches a stage, and comes back with a wrong definition."""
     chance = random.Random(seed)
     give_up(cluster, records)

@@ -71,7 +71,7 @@ class Secrets:
 class Pod:
     """Its volumes, and the definition that its next container starts with."""
 
-    def __init__(self, id: int, cluster: "Cluster"):
+    def __init__(self, id: int, cluster: "PodCluster"):
         self.id, self.cluster, self.folder = id, cluster, os.path.join(RUN, pod_name(id))
         self.image = cluster.yakt
         self.variables = {"KAFKA_JMX_EXPORTER_ENABLED": "true"}
@@ -179,7 +179,7 @@ class Operator:
         return answer
 
 
-class Cluster:
+class PodCluster:
     def __init__(self) -> None:
         self.net = Net(1, len(IDS))
         set_names(RUN, {host(id): address(id) for id in IDS})

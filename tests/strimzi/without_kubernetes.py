@@ -12,14 +12,14 @@ import migration
 from containers import CLUSTER, SPACE, Image
 from generated_config import VARIANTS, pod_name
 from records import Records
-from stand_ins import Cluster, Pod, wait_until_ready
+from stand_ins import Pod, PodCluster, wait_until_ready
 
 from harness.certificates import Authority
 from harness.progress import note, until
 from harness.stock import FORBIDDEN, RUN
 
 
-def refusals(cluster: Cluster, pod: Pod) -> None:
+def refusals(cluster: PodCluster, pod: Pod) -> None:
     secrets, name = cluster.secrets, pod_name(pod.id)
 
     def is_refused(*texts: str) -> None:
@@ -52,7 +52,7 @@ def start_empty(pods: list[Pod]) -> None:
     wait_until_ready(pods)
 
 
-def probes(cluster: Cluster) -> None:
+def probes(cluster: PodCluster) -> None:
     pod, *others = cluster.controllers()
     pod.start()
     until("it is alive", pod.container.is_alive)
@@ -69,7 +69,7 @@ def probes(cluster: Cluster) -> None:
     note("probes, metrics: passed")
 
 
-def compare(cluster: Cluster, what: str) -> None:
+def compare(cluster: PodCluster, what: str) -> None:
     """The operator finds nothing to restart a controller for."""
     operator = cluster.connect()
     for is_changed in (False, True):
@@ -80,7 +80,7 @@ def compare(cluster: Cluster, what: str) -> None:
     note(f"comparison of configurations, {what}: passed")
 
 
-def new_clusters(cluster: Cluster) -> None:
+def new_clusters(cluster: PodCluster) -> None:
     pods = cluster.controllers()
     refusals(cluster, pods[0])
     probes(cluster)
@@ -99,7 +99,7 @@ def new_clusters(cluster: Cluster) -> None:
         pod.changes = {}
 
 
-def scale(cluster: Cluster, records: Records) -> None:
+def scale(cluster: PodCluster, records: Records) -> None:
     cluster.voters = [1, 2, 3, 4, 5]
     added = cluster.controllers()[3:]
     start_empty(added)
@@ -114,7 +114,7 @@ def scale(cluster: Cluster, records: Records) -> None:
     records.after("five controllers become three")
 
 
-def replace_authority(cluster: Cluster, records: Records) -> None:
+def replace_authority(cluster: PodCluster, records: Records) -> None:
     """As for a new key of the cluster CA: all trust both, then all get new certificates, then the old one goes."""
     old, new = cluster.authority, Authority(os.path.join(RUN, "new-ca"))
     for trusted, issuer in (((old, new), None), ((old, new), new), ((new,), None)):
@@ -129,7 +129,7 @@ def replace_authority(cluster: Cluster, records: Records) -> None:
     records.after("new cluster CA")
 
 
-def start_with_clients(cluster: Cluster, image: Image) -> Records:
+def start_with_clients(cluster: PodCluster, image: Image) -> Records:
     pods = [*cluster.controllers(), cluster.broker]
     for pod in pods:
         pod.image = image
@@ -138,14 +138,14 @@ def start_with_clients(cluster: Cluster, image: Image) -> Records:
     return Records(cluster.servers)
 
 
-def close_verifier(cluster: Cluster, records: Records) -> None:
+def close_verifier(cluster: PodCluster, records: Records) -> None:
     records.close(cluster.broker.path("volumes/*"))
     with open(cluster.broker.container.log) as log:
         assert (faults := [line for line in log if FORBIDDEN.search(line)]) == [], faults
 
 
 def main() -> None:
-    cluster = Cluster()
+    cluster = PodCluster()
     if sys.argv[1] == "new":
         new_clusters(cluster)
         records = start_with_clients(cluster, cluster.yakt)

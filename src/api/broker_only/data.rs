@@ -53,18 +53,18 @@ macro_rules! not_leader {
         impl ReadRequest for $request {
             fn answer(&self, view: &ReadContext<'_>) -> Self::Response {
                 let authorizer = RequestAuthorizer::of(view, ApiKey::$api);
-                let mut answer = <Self::Response>::default();
-                fill_response_rows(&self.topics, &mut answer.topics, |asked, topic| {
-                    topic.$topic = asked.$topic.clone();
-                    let name = AclResource::Topic(&asked.$topic);
+                let mut response = <Self::Response>::default();
+                fill_response_rows(&self.topics, &mut response.topics, |requested, topic| {
+                    topic.$topic = requested.$topic.clone();
+                    let name = AclResource::Topic(&requested.$topic);
                     let error = error_code(&authorizer, AclOperation::$operation, name, NOT_LEADER);
-                    fill_response_rows(&asked.partitions, &mut topic.partitions, |asked, partition| {
-                        partition.$index = asked.$index;
+                    fill_response_rows(&requested.partitions, &mut topic.partitions, |requested, partition| {
+                        partition.$index = requested.$index;
                         partition.error_code = error;
                         $(partition.$field = $value;)?
                     });
                 });
-                answer
+                response
             }
         }
     )* };

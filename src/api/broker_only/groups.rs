@@ -36,24 +36,24 @@ not_coordinator!(
 
 /// Implements the APIs for several groups, each with its own error: the operation that they need on a group,
 /// and the fields of request and response.
-macro_rules! none_is_here {
-    ($($api:ident $request:ty: $operation:ident $kind:ident $asked:ident, $rows:ident $id:ident;)*) => { $(
+macro_rules! not_coordinator_per_row {
+    ($($api:ident $request:ty: $operation:ident $kind:ident $request_rows:ident, $rows:ident $id:ident;)*) => { $(
         impl ReadRequest for $request {
             fn answer(&self, view: &ReadContext<'_>) -> Self::Response {
                 let authorizer = RequestAuthorizer::of(view, ApiKey::$api);
-                let mut answer = <Self::Response>::default();
-                fill_response_rows(&self.$asked, &mut answer.$rows, |id, row| {
+                let mut response = <Self::Response>::default();
+                fill_response_rows(&self.$request_rows, &mut response.$rows, |id, row| {
                     let resource = AclResource::$kind(id);
                     row.error_code = error_code(&authorizer, AclOperation::$operation, resource, NOT_COORDINATOR);
                     row.$id = id.clone();
                 });
-                answer
+                response
             }
         }
     )* };
 }
 
-none_is_here!(
+not_coordinator_per_row!(
     DescribeGroups DescribeGroupsRequest: Describe Group groups, groups group_id;
     ConsumerGroupDescribe ConsumerGroupDescribeRequest: Describe Group group_ids, groups group_id;
     ShareGroupDescribe ShareGroupDescribeRequest: Describe Group group_ids, groups group_id;

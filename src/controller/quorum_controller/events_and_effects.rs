@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::deferred_answers::WaitingRequest;
+use super::deferred_responses::WaitingRequest;
 use crate::api::{AnyWriteRequest, ApiResult};
 use crate::controller::RecordOrigin;
 use crate::controller::{BackgroundTask, ChangeSource, Proposal, QuorumEvent};

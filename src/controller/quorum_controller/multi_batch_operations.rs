@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 
 use super::QueuedRequest;
-use super::deferred_answers::{DecisionResult, WaitingRequest};
+use super::deferred_responses::{DecisionResult, WaitingRequest};
 use crate::controller::RecordOrigin;
 use crate::ids::BrokerId;
 use crate::rules::broker_changes::{PlanSlice, RECORDS_PER_SLICE_MAX, slice};

@@ -2,7 +2,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use super::deferred_answers::{DecisionResult, WaitingRequest};
+use super::deferred_responses::{DecisionResult, WaitingRequest};
 use super::multi_batch_operations::MultiBatchOperation;
 use super::{ActiveController, QueuedRequest};
 use crate::controller::{ChangeSource, RecordOrigin};

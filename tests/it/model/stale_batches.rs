@@ -41,7 +41,7 @@ enum Rule {
     ResyncWaits,
     /// `controller/quorum_controller/leadership_change.rs`, `drop_leader_state`: lost leadership drops `ahead`.
     DropsAhead,
-    /// `controller/quorum_controller/deferred_answers.rs`: an answer waits for the outcome of its own proposal, not for an offset.
+    /// `controller/quorum_controller/deferred_responses.rs`: an answer waits for the outcome of its own proposal, not for an offset.
     OwnOutcome,
     /// openraft: what it appended ends as unknown only when it is cut off.
     UnknownIsTruncated,
