@@ -36,7 +36,12 @@ fn main() {
         for _ in 0..ROUNDS {
             let mut leader = Leader::new(image.clone());
             leader.advance_to_session_expiry();
-            let FenceStats { records, steps, total, slowest } = leader.measure_fencing();
+            let FenceStats {
+                record_count: records,
+                step_count: steps,
+                total_duration: total,
+                slowest_step_duration: slowest,
+            } = leader.measure_fencing();
             println!(
                 "{topics} topics: {records} records in {steps} steps and {} us, slowest step {} us",
                 total.as_micros(),
@@ -50,7 +55,7 @@ fn main() {
 struct Leader {
     controller: QuorumController,
     now: StepTime,
-    session_ms: i64,
+    session_timeout_ms: i64,
     /// All brokers except the one that stops its heartbeats.
     other_brokers: Vec<(BrokerId, i64)>,
     /// As the outside sees it: what it shares with `ahead` is copied before it is changed.
@@ -59,10 +64,10 @@ struct Leader {
 
 /// What the fencing took.
 struct FenceStats {
-    records: usize,
-    steps: usize,
-    total: Duration,
-    slowest: Duration,
+    record_count: usize,
+    step_count: usize,
+    total_duration: Duration,
+    slowest_step_duration: Duration,
 }
 
 impl Leader {
@@ -73,7 +78,7 @@ impl Leader {
             (id, broker.epoch)
         });
         let mut leader = Self {
-            session_ms: settings.broker_session_timeout_ms,
+            session_timeout_ms: settings.broker_session_timeout_ms,
             controller: QuorumController::new(settings, Vec::new(), RandomSource::seeded(1)),
             now: StepTime { millis: 0, ticks: Ticks(0) },
             other_brokers: other_brokers.to_vec(),
@@ -84,7 +89,7 @@ impl Leader {
     }
 
     fn advance_to_session_expiry(&mut self) {
-        while self.now.millis + HEARTBEAT_INTERVAL_MS < self.session_ms {
+        while self.now.millis + HEARTBEAT_INTERVAL_MS < self.session_timeout_ms {
             self.advance_clock(HEARTBEAT_INTERVAL_MS);
             let heartbeats = self.other_brokers.iter().map(|(broker, epoch)| SeenHeartbeat {
                 broker: *broker,
@@ -96,28 +101,32 @@ impl Leader {
             self.handle_event(ControllerEvent::Tick);
         }
         // Up to and including its last moment.
-        self.advance_clock(self.session_ms - self.now.millis + 1);
+        self.advance_clock(self.session_timeout_ms - self.now.millis + 1);
     }
 
     fn measure_fencing(&mut self) -> FenceStats {
-        let mut stats =
-            FenceStats { records: 0, steps: 0, total: Duration::ZERO, slowest: Duration::ZERO };
+        let mut stats = FenceStats {
+            record_count: 0,
+            step_count: 0,
+            total_duration: Duration::ZERO,
+            slowest_step_duration: Duration::ZERO,
+        };
         loop {
             let start = Instant::now();
             let proposals = self.handle_event(ControllerEvent::Tick);
             for proposal in &proposals {
                 proposal.batch.verify().expect("as the proposer does");
-                stats.records += proposal.batch.record_count() as usize;
+                stats.record_count += proposal.batch.record_count() as usize;
             }
             let elapsed_time = start.elapsed();
-            stats.steps += 1;
-            stats.total += elapsed_time;
-            stats.slowest = stats.slowest.max(elapsed_time);
+            stats.step_count += 1;
+            stats.total_duration += elapsed_time;
+            stats.slowest_step_duration = stats.slowest_step_duration.max(elapsed_time);
             if let Some(proposal) = proposals.into_iter().last() {
                 self.published_image = proposal.after;
             }
             if !self.controller.busy() {
-                assert!(stats.records > PARTITIONS as usize, "the broker was not fenced");
+                assert!(stats.record_count > PARTITIONS as usize, "the broker was not fenced");
                 return stats;
             }
         }

@@ -93,10 +93,10 @@ fn measure_planner(
 
     // Resets the peak.
     std::fs::write("/proc/self/clear_refs", "5").ok();
-    let (resident_mb_before, start) = (status_megabytes("VmRSS:"), Instant::now());
+    let (resident_mb_before, start) = (process_status_mb("VmRSS:"), Instant::now());
     let plan = planner::plan(&ctx, &BTreeSet::new());
     let (seconds, megabytes) =
-        (start.elapsed().as_secs_f64(), status_megabytes("VmHWM:") - resident_mb_before);
+        (start.elapsed().as_secs_f64(), process_status_mb("VmHWM:") - resident_mb_before);
     assert!(plan.obstacles.is_empty(), "{:?}", plan.obstacles);
     assert!(plan.factor_obstacles.is_empty(), "{:?}", plan.factor_obstacles);
 
@@ -200,7 +200,7 @@ fn replica_sizes(image: &Image) -> ReplicaSizes {
 }
 
 /// A line of `/proc/self/status`; 0 on other systems than Linux.
-fn status_megabytes(key: &str) -> f64 {
+fn process_status_mb(key: &str) -> f64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let kibibytes = status
         .lines()

@@ -248,7 +248,7 @@ impl<'a> ChangeDescriber<'a, '_> {
     fn end_groups_with_value(&mut self, actions: [&'static str; 2], key: &str, name: &str) {
         let keys = actions.map(|action| (action, key.to_owned()));
         let mut group_indexes = keys.iter().filter_map(|key| self.group_indexes.get(key));
-        if group_indexes.any(|index| self.groups[*index].values.contains_key(name)) {
+        if group_indexes.any(|index| self.groups[*index].new_values.contains_key(name)) {
             self.group_indexes.retain(|key, _| !keys.contains(key));
         }
     }

@@ -190,14 +190,14 @@ pub fn metadata_version_named(text: &str) -> Option<&'static MetadataVersion> {
     let (major, minor) = (parts.next()?, parts.next()?);
     if let Some((minor, iv)) = minor.split_once("-IV") {
         let is_match = |version: &&MetadataVersion| {
-            version.iv.to_string() == iv && is_release(version, major, minor)
+            version.iv.to_string() == iv && matches_release(version, major, minor)
         };
         return METADATA_VERSIONS.iter().find(is_match);
     }
-    METADATA_VERSIONS.iter().rev().find(|version| is_release(version, major, minor))
+    METADATA_VERSIONS.iter().rev().find(|version| matches_release(version, major, minor))
 }
 
-fn is_release(version: &MetadataVersion, major: &str, minor: &str) -> bool {
+fn matches_release(version: &MetadataVersion, major: &str, minor: &str) -> bool {
     version.release.split_once('.') == Some((major, minor))
 }
 

@@ -101,15 +101,19 @@ pub fn format(
         );
         records.push(add_scram_option::parse(option, random)?.into());
     }
-    let empty_dirs = empty_directories(settings, options)?;
+    let empty_dirs = unformatted_directories(settings, options)?;
     if empty_dirs.is_empty() {
         return Ok(vec!["All of the log directories are already formatted.".to_owned()]);
     }
     let content = FormatContent {
         settings,
         cluster_id: &options.cluster_id,
-        bootstrap: bootstrap_checkpoint::bootstrap(&records, levels.metadata_version, now)?,
-        levels,
+        bootstrap_checkpoint: bootstrap_checkpoint::bootstrap(
+            &records,
+            levels.metadata_version,
+            now,
+        )?,
+        feature_levels: levels,
         voters,
         // Who is to join a quorum that is there has no part in beginning one.
         is_unattended: options.is_unattended
@@ -133,7 +137,7 @@ pub fn check_can_format(settings: &Settings, cluster_id: &str) -> anyhow::Result
     check_formation_errors(settings)?;
     let cluster_id = cluster_id.to_owned();
     let options = FormatOptions { cluster_id, ignore_formatted: true, ..FormatOptions::default() };
-    empty_directories(settings, &options).map(drop)
+    unformatted_directories(settings, &options).map(drop)
 }
 
 /// Refuses to create a cluster with a configuration that has formation errors. An existing cluster continues
@@ -157,11 +161,11 @@ fn check_formation_errors(settings: &Settings) -> anyhow::Result<()> {
 struct FormatContent<'a> {
     settings: &'a Settings,
     cluster_id: &'a str,
-    levels: InitialFeatureLevels,
+    feature_levels: InitialFeatureLevels,
     /// The voters of the snapshot at offset 0, if it is written.
     voters: Option<Vec<Voter>>,
     /// `bootstrap.checkpoint`.
-    bootstrap: Vec<u8>,
+    bootstrap_checkpoint: Vec<u8>,
     is_unattended: bool,
     now: Millis,
 }
@@ -181,7 +185,7 @@ impl FormatContent<'_> {
         files::create_directory(directory)?;
         files::write_durably(
             &directory.join(bootstrap_checkpoint::BOOTSTRAP_FILE),
-            &self.bootstrap,
+            &self.bootstrap_checkpoint,
         )?;
         if let Some(voters) = voters {
             let log = directory.join(bootstrap_checkpoint::LOG_DIRECTORY);
@@ -201,7 +205,7 @@ impl FormatContent<'_> {
         Ok(format!(
             "Formatting {kind} {} with metadata.version {}.",
             directory.display(),
-            self.levels.version_name()
+            self.feature_levels.version_name()
         ))
     }
 }
@@ -249,7 +253,10 @@ pub fn directories(settings: &Settings) -> BTreeSet<PathBuf> {
 }
 
 /// The directories to format. Those that are formatted already must belong to the same node.
-fn empty_directories(settings: &Settings, options: &FormatOptions) -> anyhow::Result<Vec<PathBuf>> {
+fn unformatted_directories(
+    settings: &Settings,
+    options: &FormatOptions,
+) -> anyhow::Result<Vec<PathBuf>> {
     let mut empty_dirs = Vec::new();
     for directory in directories(settings) {
         match MetaProperties::read(&directory)? {
@@ -360,7 +367,7 @@ pub fn open(
     settings.earlier_controllers = meta.earlier_controllers;
     let bootstrap = bootstrap_checkpoint::read_beginning(&directory)?;
     settings.initial_voters.clone_from(&bootstrap.voters);
-    let records = bootstrap.records.unwrap_or_else(default_records);
+    let records = bootstrap.records.unwrap_or_else(default_bootstrap_records);
     check_feature_levels(&directory, &records)?;
     Ok(OpenedDirectory { lock, records, voters: bootstrap.voters, lines })
 }
@@ -381,7 +388,7 @@ fn check_feature_levels(directory: &Path, records: &[Record]) -> anyhow::Result<
 }
 
 /// Without bootstrap records a cluster begins with a metadata.version only, as in Kafka.
-fn default_records() -> Vec<Record> {
+fn default_bootstrap_records() -> Vec<Record> {
     let level = FeatureLevelRecord {
         name: METADATA_VERSION.to_owned(),
         feature_level: METADATA_VERSION_DEFAULT,

@@ -73,9 +73,9 @@ use unsupported_query_params::QueryCheck;
 const SECRETS: RouteAccess = Cluster(ApiKey::FetchSnapshot, Alter);
 
 /// All routes, in the order of the documentation: the path, the required permission, and the handler.
-fn routes() -> Vec<Route> {
+fn all_routes() -> Vec<Route> {
     vec![
-        Route::get("/get_node_info", Cluster(ApiKey::DescribeQuorum, Describe), get(legacy::endpoints::node_info))
+        Route::get("/get_node_info", Cluster(ApiKey::DescribeQuorum, Describe), get(legacy::endpoints::get_node_info))
             .with_description("This node: its address, role, leader and term.")
             .with_response_type::<legacy::endpoints::NodeInfo>(),
         Route::post("/register_broker", Cluster(ApiKey::BrokerRegistration, ClusterAction), post(legacy::endpoints::register_broker))
@@ -84,11 +84,11 @@ fn routes() -> Vec<Route> {
             .with_body_example(legacy::endpoints::REGISTER_BROKER)
             .with_required_names(&["name", "fields.brokerId"])
             .with_response_type::<legacy::endpoints::Registered>(),
-        Route::get("/get_active_brokers", Cluster(ApiKey::DescribeCluster, Describe), get(legacy::endpoints::active_brokers))
+        Route::get("/get_active_brokers", Cluster(ApiKey::DescribeCluster, Describe), get(legacy::endpoints::get_active_brokers))
             .with_alias("/get_all_active_brokers")
             .with_description("The brokers that are ALIVE.")
             .with_response_type::<legacy::endpoints::ActiveBrokers>(),
-        Route::post("/get_broker_by_id", Cluster(ApiKey::DescribeCluster, Describe), post(legacy::endpoints::broker_by_id))
+        Route::post("/get_broker_by_id", Cluster(ApiKey::DescribeCluster, Describe), post(legacy::endpoints::get_broker_by_id))
             .with_description("The record of a broker, a closed one too.")
             .mark_read_only()
             .with_body_example(r#"{"internalUUID": "L8yzvSMmSgCYTYFrEhJw8w"}"#)
@@ -99,7 +99,7 @@ fn routes() -> Vec<Route> {
             .with_body_example(legacy::endpoints::CREATE_TOPIC)
             .with_required_names(&["name", "fields.name"])
             .with_response_type::<legacy::endpoints::TopicCreated>(),
-        Route::post("/get_topic_by_name", Each("Describe on the topic"), post(legacy::endpoints::topic_by_name))
+        Route::post("/get_topic_by_name", Each("Describe on the topic"), post(legacy::endpoints::get_topic_by_name))
             .with_description("The record of a topic.")
             .mark_read_only()
             .with_body_example(r#"{"topic_name": "Likes"}"#)
@@ -120,7 +120,7 @@ fn routes() -> Vec<Route> {
             .with_body_example(legacy::endpoints::REMOVE_REPLICA)
             .with_required_names(&["name", "fields.partitionId"])
             .with_response_type::<legacy::endpoints::PartitionChanged>(),
-        Route::post("/record_producer", Cluster(ApiKey::AllocateProducerIds, ClusterAction), post(legacy::endpoints::record_producer))
+        Route::post("/record_producer", Cluster(ApiKey::AllocateProducerIds, ClusterAction), post(legacy::endpoints::allocate_producer_ids))
             .with_alias("/register_producer")
             .with_description("Allocates a block of 1,000 producer ids to a broker and gives its first.")
             .with_body_example(legacy::endpoints::RECORD_PRODUCER)
@@ -140,12 +140,12 @@ fn routes() -> Vec<Route> {
             .with_description("The records that changed since a time or an offset, by key, for brokers.")
             .mark_read_only()
             .with_body_example(r#"{"timestamp": 1700000000.5}"#)
-            .returns_map::<legacy::record_json::RecordJson>(),
+            .with_map_response::<legacy::record_json::RecordJson>(),
         Route::post("/client_mgmt", SECRETS, post(legacy::changed_records::post_client_mgmt))
             .with_description("The same for clients: topics, partitions and brokers only.")
             .mark_read_only()
             .with_body_example(r#"{"offset": 42}"#)
-            .returns_map::<legacy::record_json::RecordJson>(),
+            .with_map_response::<legacy::record_json::RecordJson>(),
         Route::get("/v1/deltas", SECRETS, get(v1::deltas::get_deltas))
             .with_description("What changed after an offset or since a time, in the order of offsets.")
             .with_query::<v1::deltas::DeltasQuery>()
@@ -159,7 +159,7 @@ fn routes() -> Vec<Route> {
         Route::get("/v1/watch", SECRETS, get(history::watch_stream::get_watch_stream))
             .with_description("New audit entries as server-sent events: hello, change, quorum, reset.")
             .with_query::<history::watch_stream::WatchQuery>()
-            .returns_bytes("text/event-stream"),
+            .with_bytes_response("text/event-stream"),
         Route::get("/v1/diff", SECRETS, get(history::diff::get_diff))
             .with_description("The differences between the states at two moments.")
             .with_query::<history::diff::DiffQuery>()
@@ -184,13 +184,13 @@ fn routes() -> Vec<Route> {
         Route::get("/v1/health", Cluster(ApiKey::DescribeCluster, Describe), get(v1::cluster_health::get_health))
             .with_description("The problems of the cluster, the most urgent ones first.")
             .with_response_type::<v1::cluster_health::ClusterHealthJson>(),
-        Route::get("/v1/brokers", Cluster(ApiKey::DescribeCluster, Describe), get(v1::describe_brokers_acls_users::brokers))
+        Route::get("/v1/brokers", Cluster(ApiKey::DescribeCluster, Describe), get(v1::describe_brokers_acls_users::get_brokers))
             .with_description("The registered brokers, by id.")
             .with_query::<v1::describe_brokers_acls_users::ListQuery>()
             .with_query::<history::state_at::StateAtQuery>()
             .with_response_type::<v1::describe_brokers_acls_users::BrokersJson>()
             .with_csv_format(csv_format::BROKERS),
-        Route::get("/v1/brokers/{id}/configs", Cluster(ApiKey::DescribeConfigs, DescribeConfigs), get(v1::describe_configs::broker_configs))
+        Route::get("/v1/brokers/{id}/configs", Cluster(ApiKey::DescribeConfigs, DescribeConfigs), get(v1::describe_configs::get_broker_configs))
             .with_description("The configuration that applies to a broker; default: the dynamic defaults of all brokers.")
             .with_query::<history::state_at::StateAtQuery>()
             .with_response_type::<v1::describe_configs::EffectiveConfigsJson>(),
@@ -212,11 +212,11 @@ fn routes() -> Vec<Route> {
             .with_query::<history::state_at::StateAtQuery>()
             .with_response_type::<v1::json_views::TopicDetailsJson>()
             .with_csv_format(csv_format::PARTITIONS),
-        Route::get("/v1/topics/{name}/configs", Each("DescribeConfigs on the topic"), get(v1::describe_configs::topic_configs))
+        Route::get("/v1/topics/{name}/configs", Each("DescribeConfigs on the topic"), get(v1::describe_configs::get_topic_configs))
             .with_description("The configuration that applies to a topic.")
             .with_query::<history::state_at::StateAtQuery>()
             .with_response_type::<v1::describe_configs::EffectiveConfigsJson>(),
-        Route::get("/v1/acls", Cluster(ApiKey::DescribeAcls, Describe), get(v1::describe_brokers_acls_users::acls))
+        Route::get("/v1/acls", Cluster(ApiKey::DescribeAcls, Describe), get(v1::describe_brokers_acls_users::get_acls))
             .with_description("The ACLs.")
             .with_query::<v1::describe_brokers_acls_users::AclsQuery>()
             .with_query::<history::state_at::StateAtQuery>()
@@ -319,7 +319,7 @@ fn routes() -> Vec<Route> {
             .with_description("Ends the protection by name.")
             .with_query::<v1::dry_run::DryRun>()
             .with_response_type::<PolicyReport>(),
-        Route::post("/v1/snapshots", SECRETS, post(v1::cluster_quorum_snapshots::make_snapshot))
+        Route::post("/v1/snapshots", SECRETS, post(v1::cluster_quorum_snapshots::create_snapshot))
             .with_description("Makes a snapshot of the state as it is now.")
             .with_query::<v1::dry_run::DryRun>()
             .with_response_type::<v1::cluster_quorum_snapshots::SnapshotJson>(),
@@ -338,19 +338,19 @@ fn routes() -> Vec<Route> {
                  yakt.http.writes is false, or if no authorizer is set and the user is not in \
                  super.users.",
             )
-            .returns_bytes("application/octet-stream"),
-        Route::get("/healthz", Nothing, get(health::healthz))
+            .with_bytes_response("application/octet-stream"),
+        Route::get("/healthz", Nothing, get(health::get_healthz))
             .with_description("Liveness: whether the process responds.")
             .with_response_type::<health::Health>(),
-        Route::get("/readyz", Nothing, get(health::readyz))
+        Route::get("/readyz", Nothing, get(health::get_readyz))
             .with_description("Readiness: 200 if this node has a live quorum and is caught up; else 503.")
             .with_response_type::<health::Health>(),
         Route::get("/metrics", OptionalLogin, get(metrics_page::get_metrics))
             .with_description("Metrics for Prometheus.")
-            .returns_bytes("text/plain"),
+            .with_bytes_response("text/plain"),
         Route::get("/openapi.json", Nothing, get(openapi::get_openapi_document))
             .with_description("This document.")
-            .returns_bytes("application/json"),
+            .with_bytes_response("application/json"),
     ]
 }
 
@@ -362,12 +362,12 @@ pub fn router(context: HttpContext, token_validator: TokenValidator) -> Router {
     let pages = Router::new()
         .route("/", get(console::get_console_page))
         .route("/console/{*name}", get(console::get_console_asset));
-    build_router(pages, routes(), context, token_validator)
+    build_router(pages, all_routes(), context, token_validator)
 }
 
 /// The router for metrics and health alone.
 fn monitoring_router(context: HttpContext, token_validator: TokenValidator) -> Router {
-    let mut routes = routes();
+    let mut routes = all_routes();
     routes.retain(|route| route.paths.iter().any(|path| MONITORING.contains(path)));
     build_router(Router::new(), routes, context, token_validator)
 }
@@ -384,8 +384,10 @@ fn build_router(
         let check = route.query_check();
         let Route { paths, handler, access, .. } = route;
         // The access check comes before the check of the query.
-        let handler =
-            handler.route_layer(middleware::from_fn_with_state(check, QueryCheck::middleware));
+        let handler = handler.route_layer(middleware::from_fn_with_state(
+            check,
+            QueryCheck::reject_unsupported_params,
+        ));
         let layer = AuthLayer {
             context: context.clone(),
             authenticator: Arc::clone(&authenticator),
@@ -435,7 +437,7 @@ async fn request_middleware(
     let stamp = response::end_stamp(&context.current_state().image);
     let query = request.uri().query().unwrap_or_default();
     let consistency_result = site_check::reject_cross_site_request(&request)
-        .map(|()| unsupported_query_params::is_consistent(query));
+        .map(|()| unsupported_query_params::is_consistent_read_requested(query));
     let response = match catch_up_if_consistent(&context, consistency_result).await {
         Ok(()) => next_handler.run(request).await,
         Err(error) => error.into_response(),
@@ -450,7 +452,7 @@ async fn catch_up_if_consistent(
     is_consistent: Result<bool, HttpError>,
 ) -> Result<(), HttpError> {
     if is_consistent? {
-        context.catch_up().await?;
+        context.catch_up_with_leader().await?;
     }
     Ok(())
 }
@@ -458,7 +460,7 @@ async fn catch_up_if_consistent(
 /// The HTTP listeners of a node.
 pub struct HttpServer {
     addresses: Vec<SocketAddr>,
-    stop: watch::Sender<bool>,
+    shutdown_sender: watch::Sender<bool>,
     tasks: Vec<JoinHandle<()>>,
     _worker: Worker,
 }
@@ -504,7 +506,7 @@ impl HttpServer {
     /// Stops accepting connections, and returns when the running responses have ended.
     pub async fn stop(&mut self) {
         // This fails if all listeners have ended already.
-        let _ = self.stop.send(true);
+        let _ = self.shutdown_sender.send(true);
         for task in self.tasks.drain(..) {
             let _ = task.await;
         }
@@ -526,7 +528,7 @@ pub async fn start(
     context: HttpContext,
     security: ListenerSecurity,
 ) -> anyhow::Result<HttpServer> {
-    let (stop, shutdown) = watch::channel(false);
+    let (shutdown_sender, shutdown) = watch::channel(false);
     let mut addresses = Vec::new();
     let mut tasks = Vec::new();
     let listeners: Vec<_> = context.settings.all_http_listeners().cloned().collect();
@@ -550,5 +552,5 @@ pub async fn start(
             shutdown.clone(),
         )));
     }
-    Ok(HttpServer { addresses, stop, tasks, _worker: worker })
+    Ok(HttpServer { addresses, shutdown_sender, tasks, _worker: worker })
 }

@@ -112,7 +112,7 @@ use topics::TopicsImage;
 pub struct Image {
     end_offset: Offset,
     last_epoch: Epoch,
-    last_time: Millis,
+    last_timestamp: Millis,
     features: FeaturesImage,
     cluster: ClusterImage,
     topics: TopicsImage,
@@ -121,12 +121,12 @@ pub struct Image {
     next_producer_id: Option<Stamped<i64>>,
     acls: AclsImage,
     /// By mechanism, then user.
-    credentials: StampedMap<(i8, String), UserScramCredentialRecord>,
-    tokens: StampedMap<String, DelegationTokenRecord>,
+    scram_credentials: StampedMap<(i8, String), UserScramCredentialRecord>,
+    delegation_tokens: StampedMap<String, DelegationTokenRecord>,
     transaction: Option<Arc<Transaction>>,
     extra_state: ExtraState,
     tombstones: Tombstones,
-    times: OffsetTimes,
+    offset_times: OffsetTimes,
     /// Shared by all clones. Only readers use it.
     stamp_indexes: Arc<StampIndexes>,
 }

@@ -39,8 +39,8 @@ struct RefusedRegistration {
 /// All metrics of one node.
 #[derive(Debug, Default)]
 pub struct Metrics {
-    apis: Apis,
-    heartbeats: Mutex<BTreeMap<BrokerId, Ticks>>,
+    api_metrics: Apis,
+    last_heartbeat_times: Mutex<BTreeMap<BrokerId, Ticks>>,
     refused_brokers: Mutex<BTreeMap<BrokerId, RefusedRegistration>>,
     policy_violations: Mutex<PolicyViolationCounts>,
 
@@ -119,8 +119,8 @@ impl Metrics {
     }
     /// The metrics of one API.
     pub fn api(&self, key: i16) -> &ApiMetrics {
-        let last_index = self.apis.0.len() - 1;
-        &self.apis.0[usize::try_from(key).unwrap_or(last_index).min(last_index)]
+        let last_index = self.api_metrics.0.len() - 1;
+        &self.api_metrics.0[usize::try_from(key).unwrap_or(last_index).min(last_index)]
     }
     /// Counts a closed Kafka connection.
     pub fn connection_closed(&self, reason: CloseReason) {
@@ -204,7 +204,7 @@ impl Metrics {
         lock(&self.policy_violations).clone()
     }
     fn lock_heartbeats(&self) -> std::sync::MutexGuard<'_, BTreeMap<BrokerId, Ticks>> {
-        lock(&self.heartbeats)
+        lock(&self.last_heartbeat_times)
     }
 }
 

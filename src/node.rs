@@ -85,7 +85,7 @@ pub async fn run(
     let quorum = node.state_receiver.borrow().quorum.clone();
     on_started(&StartedNode {
         settings: &node.settings,
-        kafka: node.wire.addresses(),
+        kafka: node.kafka_listeners.addresses(),
         http: node.http_server.addresses(),
         voters: if quorum.voters.is_empty() {
             &node.opened_directory.voters
@@ -93,8 +93,8 @@ pub async fn run(
             &quorum.voters
         },
     });
-    let notify_task =
-        Arc::clone(&manager).run_notifications(node.state_receiver.clone(), node.context.clone());
+    let notify_task = Arc::clone(&manager)
+        .run_notifications(node.state_receiver.clone(), node.http_context.clone());
     node.quorum.fault().spawn_vital("the sd_notify task", notify_task);
     let reload_task = async {
         let (Some(mut hangup), Some(reload)) = (hangup, reload) else {
@@ -102,7 +102,7 @@ pub async fn run(
         };
         while hangup.recv().await.is_some() {
             manager.notify_reloading();
-            node.reload_certificates.notify_one();
+            node.certificate_reload_signal.notify_one();
             reload();
             manager.notify_reloaded();
         }
@@ -128,11 +128,11 @@ struct RunningNode {
     settings: Arc<Settings>,
     quorum: Quorum,
     state_receiver: watch::Receiver<Arc<PublishedState>>,
-    wire: KafkaListeners,
+    kafka_listeners: KafkaListeners,
     http_server: HttpServer,
-    context: http::HttpContext,
+    http_context: http::HttpContext,
     /// Makes the certificates reload without a delay.
-    reload_certificates: Arc<Notify>,
+    certificate_reload_signal: Arc<Notify>,
     /// Locks the data directory.
     opened_directory: OpenedDirectory,
 }
@@ -147,7 +147,7 @@ impl RunningNode {
         let http_ports = http::bind(&settings).await?;
         let security = ConnectionSecurity::load(&settings)?;
         let metrics = Arc::new(Metrics::with_channel(Arc::clone(security.channel())));
-        let jwks_tasks = jwks_refresh::refresh_tasks(&security)?;
+        let jwks_tasks = jwks_refresh::key_refresh_tasks(&security)?;
         let (quorum, events, state_receiver) = Quorum::start(
             Arc::clone(&settings),
             security.clone(),
@@ -171,27 +171,27 @@ impl RunningNode {
             quorum.fault().spawn_vital("the JWKS refresh", task);
         }
         let https = security.web();
-        let wire = wire::start(kafka, wire_context(&quorum, &context), security)?;
+        let kafka_listeners = wire::start(kafka, wire_context(&quorum, &context), security)?;
         let http_server = http::start(http_ports, context.clone(), https).await?;
         Ok(Self {
             settings,
             quorum,
             state_receiver,
-            wire,
+            kafka_listeners,
             http_server,
-            context,
-            reload_certificates,
+            http_context: context,
+            certificate_reload_signal: reload_certificates,
             opened_directory,
         })
     }
 
     async fn stop(mut self) -> anyhow::Result<()> {
         if !self.quorum.leads_others() {
-            tokio::join!(self.http_server.stop(), self.wire.close_client_connections());
+            tokio::join!(self.http_server.stop(), self.kafka_listeners.close_client_connections());
         }
         let result = self.quorum.stop().await;
         // Both at once: brokers look for another controller when their connections close.
-        tokio::join!(self.http_server.stop(), self.wire.stop());
+        tokio::join!(self.http_server.stop(), self.kafka_listeners.stop());
         result
     }
 }
@@ -241,10 +241,12 @@ fn start_controller(
         fetch_server: fetch_server.clone(),
         state_receiver: state_receiver.clone(),
         settings: Arc::clone(settings),
-        health: Arc::clone(&health),
+        health_monitor: Arc::clone(&health),
     };
-    let moves =
-        MoveService::new(Arc::clone(&clock), broker_sizes::LogDirsClient::size_source(settings));
+    let moves = MoveService::new(
+        Arc::clone(&clock),
+        broker_sizes::LogDirsClient::new_size_source(settings),
+    );
     let leader = LeaderRouter {
         moves: Arc::clone(&moves),
         published: state_receiver.clone(),
@@ -418,7 +420,7 @@ mod tests {
         let leader = start_voter(1, ports, directories[0].path()).await;
         let follower = start_voter(2, ports, directories[1].path()).await;
         for (relay, node) in relays.into_iter().zip([&leader, &follower]) {
-            tokio::spawn(relay_traffic(relay, node.wire.addresses()[0]));
+            tokio::spawn(relay_traffic(relay, node.kafka_listeners.addresses()[0]));
         }
         let follower_address = follower.http_server.addresses()[0];
         while !http_response(follower_address, "GET /readyz", "").await.starts_with("HTTP/1.1 200")

@@ -114,8 +114,8 @@ struct QuorumInner {
     leadership_transfer: Arc<LeadershipTransfer>,
     leadership: Leadership,
     publisher: Publisher,
-    events: QuorumEventSender,
-    fault: FaultHandler,
+    event_sender: QuorumEventSender,
+    fault_handler: FaultHandler,
     settings: Arc<Settings>,
     running_state: Mutex<Option<RunningState>>,
 }
@@ -135,11 +135,18 @@ pub async fn ask_at(
     key: i16,
     body: &[u8],
 ) -> Result<Bytes> {
-    send_request(security, server, key, encoding::peer_messages::request_version(key), body).await
+    send_versioned_request(
+        security,
+        server,
+        key,
+        encoding::peer_messages::request_version(key),
+        body,
+    )
+    .await
 }
 
 /// The same in this version.
-pub(crate) async fn send_request(
+pub(crate) async fn send_versioned_request(
     security: &ConnectionSecurity,
     server: &(String, u16),
     key: i16,
@@ -150,8 +157,8 @@ pub(crate) async fn send_request(
     let mut connection =
         peers::peer_connection::PeerConnection::open(security, &server, CONNECT_TIMEOUT).await?;
     let correlation =
-        connection.send_version(key, version, |out| out.extend_from_slice(body)).await?;
-    connection.receive(correlation).await
+        connection.send_versioned_request(key, version, |out| out.extend_from_slice(body)).await?;
+    connection.receive_response(correlation).await
 }
 
 /// Whether a file or folder of this name in a metadata directory belongs to the log.
@@ -169,13 +176,13 @@ impl Quorum {
 
     /// Reports when this node must not continue: the process ends with status 1 and the message.
     pub fn fault(&self) -> &FaultHandler {
-        &self.0.fault
+        &self.0.fault_handler
     }
 
     /// The advertised controller listeners of this node; empty as long as they have no port.
     pub fn own_end_points(&self) -> Vec<Endpoint> {
         let settings = &self.0.settings;
-        let published_state = self.0.publisher.current();
+        let published_state = self.0.publisher.current_state();
         let voter_entry =
             published_state.quorum.voters.iter().find(|voter| voter.id == settings.node_id);
         let own_member = peers::configured_addresses::local_member(
@@ -189,7 +196,7 @@ impl Quorum {
 
     /// Publishes the leader of the controllers that the cluster was migrated to.
     pub fn show_successor(&self, successor: SuccessorQuorum) {
-        self.0.publisher.edit(|published_state| published_state.successor = Some(successor));
+        self.0.publisher.edit_state(|published_state| published_state.successor = Some(successor));
     }
 
     /// All members of the quorum with their positions, as this leader knows them; empty on a follower.
@@ -200,7 +207,7 @@ impl Quorum {
     /// Raises the quorum's epoch above this one, which brokers have seen: they follow no leader with an
     /// earlier epoch. Does nothing if another leader has it.
     pub async fn exceed_seen_epoch(&self, epoch: Epoch) {
-        if self.0.publisher.current().is_transferred() {
+        if self.0.publisher.current_state().is_transferred() {
             return;
         }
         let Some(term_and_role) = self.0.leadership.term_with_leader() else { return };
@@ -217,7 +224,7 @@ impl Quorum {
     /// be sent in the same order.
     pub fn answer_peer(&self, key: i16, version: i16, body: Bytes) -> BoxedFuture<Option<Bytes>> {
         let peer_server = self.0.peer_server.clone();
-        Box::pin(async move { peer_server.serve(key, version, body).await })
+        Box::pin(async move { peer_server.serve_request(key, version, body).await })
     }
 
     /// Takes a snapshot of the committed state and returns its id.
@@ -253,7 +260,7 @@ impl Quorum {
 
     /// Whether this node leads other voters, so that it has to transfer leadership before it stops.
     pub fn leads_others(&self) -> bool {
-        let quorum = &self.0.publisher.current().quorum;
+        let quorum = &self.0.publisher.current_state().quorum;
         quorum.leads() && quorum.voters.iter().any(|voter| voter.id.0 != quorum.node_id)
     }
 
@@ -279,14 +286,14 @@ impl Quorum {
             close_task.await.context("the store could not be closed")
         };
         let fault_timeout = async {
-            self.0.fault.raised().await;
+            self.0.fault_handler.raised().await;
             tokio::time::sleep(FAULT_CLOSE_TIMEOUT).await;
         };
         tokio::select! {
             result = shutdown => result?,
             () = fault_timeout => {}
         }
-        match self.0.fault.sentence() {
+        match self.0.fault_handler.sentence() {
             None => Ok(()),
             Some(message) => Err(anyhow::anyhow!("{message}")),
         }
@@ -295,7 +302,7 @@ impl Quorum {
 
 impl RemoteLeader for Quorum {
     fn send(&self, key: i16, body: Bytes) -> BoxedFuture<Result<Bytes>> {
-        Box::pin(self.0.forwarder.send(key, body))
+        Box::pin(self.0.forwarder.queue_request(key, body))
     }
 
     fn send_unordered(&self, key: i16, body: Bytes) -> BoxedFuture<Result<Bytes>> {
@@ -305,7 +312,7 @@ impl RemoteLeader for Quorum {
             .saturating_add(settings.controller_quorum_fetch_timeout_ms.unsigned_abs());
         let time_limit =
             if key == CHANGE_KEY { PLAN_TIMEOUT } else { Duration::from_millis(time_limit) };
-        Box::pin(self.0.forwarder.send_dedicated(key, body, time_limit))
+        Box::pin(self.0.forwarder.send_unshared(key, body, time_limit))
     }
 }
 
@@ -318,14 +325,14 @@ impl RaftClient for Quorum {
         let inner = Arc::clone(&self.0);
         if inner.proposer.is_closed() {
             // Raft may have stopped already.
-            inner.events.send(QuorumEvent::Barrier { epoch, image: None }).ok();
+            inner.event_sender.send(QuorumEvent::Barrier { epoch, image: None }).ok();
             return;
         }
         tokio::spawn(async move {
             let is_confirmed = inner.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.is_ok()
                 && inner.leadership.leader_term().map(term_to_epoch) == Some(epoch);
             let image = is_confirmed.then(|| inner.publisher.committed_image());
-            inner.events.send(QuorumEvent::Barrier { epoch, image }).ok();
+            inner.event_sender.send(QuorumEvent::Barrier { epoch, image }).ok();
         });
     }
 

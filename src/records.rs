@@ -41,7 +41,7 @@ impl Record {
 
     /// Appends the encoded value in this version. Errors as [`Record::encode`].
     pub fn encode_version(&self, version: i16, out: &mut BytesMut) -> Result<(), EncodeError> {
-        self.check(version)?;
+        self.check_encodable(version)?;
         self.write_value(version, out);
         Ok(())
     }
@@ -112,7 +112,7 @@ impl Record {
     }
 
     /// Checks whether the record can be written in this version.
-    pub(crate) fn check(&self, version: i16) -> Result<(), EncodeError> {
+    pub(crate) fn check_encodable(&self, version: i16) -> Result<(), EncodeError> {
         let check_result = if (0..=self.version_max()).contains(&version) {
             self.check_body(version)
         } else {
@@ -130,7 +130,7 @@ impl Record {
         header + self.body_size(version)
     }
 
-    /// Appends the encoded value; [`Record::check`] must have accepted this version.
+    /// Appends the encoded value; [`Record::check_encodable`] must have accepted this version.
     pub(crate) fn write_value(&self, version: i16, out: &mut BytesMut) {
         field_codec::put_unsigned_varint(out, FRAME_VERSION);
         field_codec::put_unsigned_varint(out, self.key() as u32);

@@ -45,10 +45,10 @@ pub struct ConnectionSecurity(Arc<ConnectionSecurityInner>);
 struct ConnectionSecurityInner {
     listeners: BTreeMap<String, ListenerSecurity>,
     /// The certificates for HTTPS.
-    https: Option<Tls>,
+    https_tls: Option<Tls>,
     /// The listener whose settings are used to connect to others, unless theirs are known.
     default_listener: String,
-    channel: Arc<RaftChannelMetrics>,
+    channel_metrics: Arc<RaftChannelMetrics>,
     /// The public keys of other controllers.
     peer_keys: PeerKeyCache,
 }
@@ -122,23 +122,23 @@ impl ConnectionSecurity {
 
     fn new(
         listeners: BTreeMap<String, ListenerSecurity>,
-        https: Option<Tls>,
+        https_tls: Option<Tls>,
         default_listener: String,
     ) -> Self {
-        let channel = Arc::default();
+        let channel_metrics = Arc::default();
         let peer_keys = PeerKeyCache::default();
         Self(Arc::new(ConnectionSecurityInner {
             listeners,
-            https,
+            https_tls,
             default_listener,
-            channel,
+            channel_metrics,
             peer_keys,
         }))
     }
 
     /// The metrics of the traffic between controllers.
     pub fn channel(&self) -> &Arc<RaftChannelMetrics> {
-        &self.0.channel
+        &self.0.channel_metrics
     }
 
     /// Whether a connection to others takes several round trips.
@@ -166,7 +166,7 @@ impl ConnectionSecurity {
     pub fn web(&self) -> ListenerSecurity {
         let issuers = self.issuers().map(|issuer| (issuer.rule, issuer.keys)).collect();
         ListenerSecurity {
-            tls: self.0.https.clone(),
+            tls: self.0.https_tls.clone(),
             token_validator: TokenValidator(issuers),
             ..ListenerSecurity::default()
         }
@@ -233,7 +233,7 @@ impl ConnectionSecurity {
             let replace_result = keys.and_then(|keys| tls.replace(&keys));
             Some(replace_result.unwrap_or_else(|reason| vec![StoreEvent::Kept(reason)]))
         };
-        let https_events = self.0.https.iter().flat_map(|tls| {
+        let https_events = self.0.https_tls.iter().flat_map(|tls| {
             let settings =
                 Settings::from_given(properties.clone()).map_err(|error| error.to_string());
             let replace_result = settings.and_then(|settings| match settings.yakt_http_tls {
@@ -267,7 +267,7 @@ impl ConnectionSecurity {
         let listeners = self.0.listeners.iter();
         let kafka_listeners =
             listeners.filter_map(|(name, security)| Some((name.as_str(), security.tls.as_ref()?)));
-        kafka_listeners.chain(self.0.https.iter().map(|tls| ("https", tls)))
+        kafka_listeners.chain(self.0.https_tls.iter().map(|tls| ("https", tls)))
     }
 }
 

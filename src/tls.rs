@@ -69,7 +69,7 @@ struct TlsInner {
     usage: TlsUse,
     active_config: Mutex<Arc<ActiveTlsConfig>>,
     /// Held while files are read. [`Self::active_config`] does not need it.
-    watch: Mutex<StoreWatch>,
+    store_watch: Mutex<StoreWatch>,
 }
 
 impl Tls {
@@ -78,27 +78,27 @@ impl Tls {
         let (active_config, watch) =
             load_active_config(keys, usage).map_err(|reason| anyhow!(reason))?;
         let active_config = Mutex::new(Arc::new(active_config));
-        let watch = Mutex::new(watch);
-        Ok(Self(Arc::new(TlsInner { usage, active_config, watch })))
+        let store_watch = Mutex::new(watch);
+        Ok(Self(Arc::new(TlsInner { usage, active_config, store_watch })))
     }
 
     /// The current configuration for accepted connections.
     pub fn server(&self) -> Arc<ServerConfig> {
-        Arc::clone(&self.active_config().server)
+        Arc::clone(&self.active_config().server_config)
     }
 
     /// The current configuration for connections to others.
     pub fn client(&self) -> Arc<ClientConfig> {
-        Arc::clone(&self.active_config().client)
+        Arc::clone(&self.active_config().client_config)
     }
 
     /// Loads changed files if their content is valid. This reads files, so it may take some time, but blocks
     /// no connection.
     pub fn refresh(&self) -> Vec<StoreEvent> {
-        let mut watch = lock(&self.0.watch);
+        let mut watch = lock(&self.0.store_watch);
         let active_config = self.active_config();
-        let keys = &active_config.keys;
-        let trust = watch.trust.reload_if_changed(
+        let keys = &active_config.tls_settings;
+        let trust = watch.trust_store.reload_if_changed(
             keys.trust_store.as_ref(),
             active_config.trust_store.as_ref(),
             TrustStore::load,
@@ -125,7 +125,7 @@ impl Tls {
 
     /// Uses other keys, as Kafka's tools set them while a node runs. After an error nothing has changed.
     pub fn replace(&self, keys: &TlsKeys) -> Result<Vec<StoreEvent>, String> {
-        let mut watch = lock(&self.0.watch);
+        let mut watch = lock(&self.0.store_watch);
         let config_before = self.active_config();
         let (new_config, new_watch) = load_active_config(keys, self.0.usage)?;
         if let (Some(key_store), Some(store)) = (&new_config.key_store, &keys.key_store) {
@@ -170,7 +170,7 @@ impl Tls {
             return Ok("User:ANONYMOUS".to_owned());
         };
         let subject = CertificateInfo::read(leaf).ok_or("its certificate cannot be read")?.subject;
-        let name = self.active_config().keys.rules.name_of(&subject);
+        let name = self.active_config().tls_settings.rules.name_of(&subject);
         name.map(|name| format!("User:{name}")).ok_or_else(|| {
             format!(
                 "no rule of ssl.principal.mapping.rules matches {subject}; add DEFAULT at the end"
@@ -194,14 +194,14 @@ impl Tls {
             return Vec::new();
         };
         let Some((leaf, intermediates)) = key_store.chain.split_first() else { return Vec::new() };
-        let provider = active_config::crypto_provider(&active_config.keys);
+        let provider = active_config::crypto_provider(&active_config.tls_settings);
         let verify =
             |purpose| trust.check_certificate(leaf, intermediates, purpose, now, &provider);
         let mut errors = vec![verify(Purpose::Server)];
         if connects {
             errors.push(verify(Purpose::Client));
         }
-        if let Some(host) = host.filter(|_| active_config.keys.checks_host_name) {
+        if let Some(host) = host.filter(|_| active_config.tls_settings.checks_host_name) {
             let name = ServerName::try_from(host)
                 .map_err(|error| path::certificate_error(error.to_string()));
             errors.push(name.and_then(|name| check_host_name(leaf, &name)));
@@ -242,8 +242,10 @@ fn load_active_config(
     }
     let key_store = keys.key_store.as_ref();
     let trust = keys.trust_store.as_ref();
-    let mut watch =
-        StoreWatch { key_store: WatchedStore::new(key_store), trust: WatchedStore::new(trust) };
+    let mut watch = StoreWatch {
+        key_store: WatchedStore::new(key_store),
+        trust_store: WatchedStore::new(trust),
+    };
     let trust = trust.map(TrustStore::load).transpose()?.map(Arc::new);
     let key_store = key_store.map(|store| KeyStore::load(store, keys)).transpose()?.map(Arc::new);
     if key_store.as_ref().is_some_and(|key_store| !key_store.selection_note.is_empty()) {

@@ -14,7 +14,7 @@ use yakt::image::{Image, ObjectKinds, PartitionCursor};
 use yakt::records::Record;
 
 use self::shape::{
-    BROKERS, BuiltImage, RECORDS_PER_SLICE, REPLICAS, SHAPES, Shape, change_record,
+    BROKERS, BuiltImage, RECORDS_PER_SLICE, REPLICAS, SHAPES, Shape, partition_change_record,
     replica_brokers, stamp_at_offset, topic_uuid,
 };
 
@@ -32,9 +32,9 @@ fn main() {
 
 fn measure_image(shape: &Shape) {
     println!("{} partitions of {REPLICAS} replicas on {BROKERS} brokers", shape.name);
-    let BuiltImage { mut image, resident_mb, elapsed_time, on_cpu } = shape.build_image();
+    let BuiltImage { mut image, resident_mb, elapsed_time, cpu_time: on_cpu } = shape.build_image();
     let partitions = shape.partition_count() as f64;
-    let records = partitions + shape.topics as f64;
+    let records = partitions + shape.topic_count as f64;
     let seconds = elapsed_time.as_secs_f64();
     println!("  resident         {resident_mb:8.1} MB");
     println!(
@@ -97,7 +97,7 @@ fn measure_fencing(image: &mut Image) {
                 let isr: Vec<_> =
                     view.isr().iter().copied().filter(|replica| *replica != broker).collect();
                 let leader = if view.leader() == Some(broker) { isr[0].0 } else { -2 };
-                change_record(view.topic_id(), view.index(), isr, leader).into()
+                partition_change_record(view.topic_id(), view.index(), isr, leader).into()
             })
             .collect();
         if records.is_empty() {
@@ -134,10 +134,10 @@ fn measure_scattered_changes(image: &mut Image, shape: &Shape) {
     let mut old_image = image.clone();
     for (offset, change_index) in (first_offset..).zip(0..CHANGES) {
         let position = change_index * 7_368_787 % partition_count;
-        let (topic, index) = (position / shape.partitions, position % shape.partitions);
+        let (topic, index) = (position / shape.partition_count, position % shape.partition_count);
         let leader = replica_brokers(topic, index)[1];
         let isr = replica_brokers(topic, index)[1..].to_vec();
-        let record = change_record(topic_uuid(topic), index as i32, isr, leader.0).into();
+        let record = partition_change_record(topic_uuid(topic), index as i32, isr, leader.0).into();
         let start = Instant::now();
         image.apply(&record, stamp_at_offset(offset)).expect("the record fits");
         if change_index % 100 == 99 {

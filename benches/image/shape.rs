@@ -20,17 +20,22 @@ pub(crate) const RECORDS_PER_SLICE: usize = 1_000;
 /// So many topics of so many partitions each.
 pub(crate) struct Shape {
     pub(crate) name: &'static str,
-    pub(crate) topics: usize,
-    pub(crate) partitions: usize,
+    pub(crate) topic_count: usize,
+    pub(crate) partition_count: usize,
     /// Topics arrive in the order of their names, as YAKt's own snapshots have them; else in none,
     /// as in Apache's.
     is_sorted: bool,
 }
 
 pub(crate) const SHAPES: &[Shape] = &[
-    Shape { name: "1,000 x 1,000", topics: 1_000, partitions: 1_000, is_sorted: true },
-    Shape { name: "1,000,000 x 1", topics: 1_000_000, partitions: 1, is_sorted: true },
-    Shape { name: "1,000,000 x 1, unsorted", topics: 1_000_000, partitions: 1, is_sorted: false },
+    Shape { name: "1,000 x 1,000", topic_count: 1_000, partition_count: 1_000, is_sorted: true },
+    Shape { name: "1,000,000 x 1", topic_count: 1_000_000, partition_count: 1, is_sorted: true },
+    Shape {
+        name: "1,000,000 x 1, unsorted",
+        topic_count: 1_000_000,
+        partition_count: 1,
+        is_sorted: false,
+    },
 ];
 
 /// An image, and what it took.
@@ -41,13 +46,13 @@ pub(crate) struct BuiltImage {
     /// For applying all its records, decoded before.
     pub(crate) elapsed_time: Duration,
     /// The part of it that this thread was on a processor.
-    pub(crate) on_cpu: Duration,
+    pub(crate) cpu_time: Duration,
 }
 
 impl Shape {
     /// How many partitions there are in all.
     pub(crate) fn partition_count(&self) -> usize {
-        self.topics * self.partitions
+        self.topic_count * self.partition_count
     }
 
     /// Builds the image, a slice of records at a time.
@@ -66,11 +71,11 @@ impl Shape {
             on_cpu += on_cpu_ns() - start_cpu;
             slice.clear();
         };
-        for topic in 0..self.topics {
+        for topic in 0..self.topic_count {
             // An odd multiplier visits every number below a power of ten once.
-            let number = if self.is_sorted { topic } else { topic * 7_368_787 % self.topics };
+            let number = if self.is_sorted { topic } else { topic * 7_368_787 % self.topic_count };
             slice.push(topic_record(number).into());
-            for index in 0..self.partitions {
+            for index in 0..self.partition_count {
                 slice.push(partition_record(number, index).into());
                 if slice.len() >= RECORDS_PER_SLICE {
                     flush(&mut slice);
@@ -82,7 +87,7 @@ impl Shape {
             image,
             resident_mb: resident_mb() - before_mb,
             elapsed_time,
-            on_cpu: Duration::from_nanos(on_cpu),
+            cpu_time: Duration::from_nanos(on_cpu),
         }
     }
 }
@@ -123,7 +128,7 @@ fn partition_record(topic: usize, index: usize) -> PartitionRecord {
     }
 }
 
-pub(crate) fn change_record(
+pub(crate) fn partition_change_record(
     topic_id: Uuid,
     partition_id: i32,
     isr: Vec<BrokerId>,

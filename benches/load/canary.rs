@@ -69,7 +69,7 @@ async fn send_requests<J: Job>(
     let mut requests = Vec::new();
     while requests.is_empty() || stop_receiver.try_recv() == Err(TryRecvError::Empty) {
         ticks.tick().await;
-        client.enqueue_request(&job.request(first_number + requests.len() as u64))?;
+        client.enqueue_request(&job.build_request(first_number + requests.len() as u64))?;
         let sent_at = Instant::now();
         client.send_enqueued_requests().await?;
         let response = tokio::time::timeout(REQUEST_TIMEOUT, client.receive_body::<J::Request>());
@@ -81,6 +81,6 @@ async fn send_requests<J: Job>(
 }
 
 /// The latencies of these requests.
-pub(crate) fn latencies(requests: &[TimedRequest]) -> Samples {
+pub(crate) fn request_latencies(requests: &[TimedRequest]) -> Samples {
     requests.iter().map(|request| request.latency).collect()
 }

@@ -19,26 +19,26 @@ const REPLICA: i32 = 500;
 /// What a cold observer was given, and how fast.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct CatchUpStats {
-    pub(crate) snapshot: Transfer,
-    pub(crate) log: Transfer,
+    pub(crate) snapshot_transfer: Transfer,
+    pub(crate) log_transfer: Transfer,
 }
 
 /// One of the two ways.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Transfer {
-    pub(crate) bytes: usize,
+    pub(crate) size_bytes: usize,
     pub(crate) duration: Duration,
 }
 
 impl Transfer {
     /// Megabytes of a million bytes in a second.
     pub(crate) fn mb_per_second(&self) -> f64 {
-        self.bytes as f64 / 1e6 / self.duration.as_secs_f64()
+        self.size_bytes as f64 / 1e6 / self.duration.as_secs_f64()
     }
 }
 
 /// Reads until the end of the log, with answers of at most so many bytes.
-pub(crate) async fn catch_up(
+pub(crate) async fn fetch_whole_log(
     address: &str,
     cluster_id: &str,
     bytes_max: i32,
@@ -52,21 +52,21 @@ pub(crate) async fn catch_up(
         if partition.snapshot_id.epoch >= 0 {
             let id = std::mem::take(&mut partition.snapshot_id);
             start = Instant::now();
-            stats.snapshot.bytes = download_snapshot(&mut observer, &id).await?;
-            stats.snapshot.duration = start.elapsed();
+            stats.snapshot_transfer.size_bytes = download_snapshot(&mut observer, &id).await?;
+            stats.snapshot_transfer.duration = start.elapsed();
             (observer.fetch_offset, observer.last_epoch) = (id.end_offset, id.epoch);
             start = Instant::now();
             continue;
         }
         let mut records = partition.records.unwrap_or_default();
         while let Some((batch, end)) = next_batch(&mut records) {
-            stats.log.bytes += batch.len();
+            stats.log_transfer.size_bytes += batch.len();
             (observer.fetch_offset, observer.last_epoch) =
                 (end, super::observer::batch_epoch(&batch));
         }
         observer.high_watermark = partition.high_watermark;
         if observer.fetch_offset >= partition.high_watermark {
-            stats.log.duration = start.elapsed();
+            stats.log_transfer.duration = start.elapsed();
             return Ok(stats);
         }
     }

@@ -15,8 +15,8 @@ use crate::stats::Samples;
 /// Concurrency and duration of a load.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LoadConfig {
-    pub(crate) connections: usize,
-    pub(crate) depth: usize,
+    pub(crate) connection_count: usize,
+    pub(crate) pipeline_depth: usize,
     pub(crate) duration: Duration,
     pub(crate) requests_max: u64,
 }
@@ -30,7 +30,7 @@ pub(crate) struct LoadResult {
 /// A kind of request: made from its number, and its answer looked at.
 pub(crate) trait Job: Copy + Send + Sync + 'static {
     type Request: Request + Send + Sync;
-    fn request(self, number: u64) -> Self::Request;
+    fn build_request(self, number: u64) -> Self::Request;
     fn check_response(self, response: &<Self::Request as Request>::Response) -> Result<()>;
     /// The same before the answer is decoded, for those who know where to look: whatever the
     /// generator does is taken from the cores that it shares with the controller.
@@ -52,7 +52,7 @@ where
     <J::Request as Request>::Response: Send,
 {
     let mut clients = Vec::new();
-    for _ in 0..config.connections {
+    for _ in 0..config.connection_count {
         clients.push(Client::connect_with_versions(address, versions).await?);
     }
     let sequence_end = sequence.load(Ordering::Relaxed) + config.requests_max;
@@ -61,7 +61,14 @@ where
     let mut workers = tokio::task::JoinSet::new();
     for client in clients {
         let sequence = Arc::clone(sequence);
-        workers.spawn(run_worker(client, config.depth, deadline, sequence_end, job, sequence));
+        workers.spawn(run_worker(
+            client,
+            config.pipeline_depth,
+            deadline,
+            sequence_end,
+            job,
+            sequence,
+        ));
     }
     let mut latencies = Samples::default();
     let join_workers = async {
@@ -93,7 +100,7 @@ async fn run_worker<J: Job>(
             if number >= sequence_end {
                 break;
             }
-            client.enqueue_request(&job.request(number))?;
+            client.enqueue_request(&job.build_request(number))?;
             in_flight.push_back(now);
         }
         client.send_enqueued_requests().await?;

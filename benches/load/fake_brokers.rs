@@ -50,7 +50,7 @@ impl Broker {
     }
 
     /// This broker's heartbeat request.
-    pub(crate) fn heartbeat(self) -> BrokerHeartbeatRequest {
+    pub(crate) fn heartbeat_request(self) -> BrokerHeartbeatRequest {
         BrokerHeartbeatRequest::default()
             .with_broker_id(self.id)
             .with_broker_epoch(self.epoch)
@@ -83,7 +83,7 @@ impl FakeBrokers {
         let address = &cluster.nodes[leader].address;
         let groups = (0..REGISTRATION_CONNECTIONS)
             .map(|first_index| ids.clone().skip(first_index).step_by(REGISTRATION_CONNECTIONS));
-        let registrations = groups.map(|group| register_group(address, &cluster.id, group));
+        let registrations = groups.map(|group| register_brokers(address, &cluster.id, group));
         let mut brokers: Vec<Broker> = try_join_all(registrations).await?.concat();
         brokers.sort_unstable_by_key(|broker| broker.id);
         let addresses = cluster.nodes.iter().map(|node| node.address.clone()).collect();
@@ -100,7 +100,7 @@ impl FakeBrokers {
         // A heartbeat that was in flight when the broker stopped is ordered before this one.
         tokio::time::sleep(RETRY_DELAY).await;
         let sent_at = Instant::now();
-        check_error_code(client.call_api(&broker.heartbeat()).await?.error_code)?;
+        check_error_code(client.call_api(&broker.heartbeat_request()).await?.error_code)?;
         Ok(sent_at)
     }
 
@@ -122,7 +122,7 @@ impl Drop for FakeBrokers {
 }
 
 /// Registers brokers one after another over one connection, then unfences them.
-async fn register_group(
+async fn register_brokers(
     address: &str,
     cluster_id: &str,
     ids: impl Iterator<Item = i32>,
@@ -181,7 +181,7 @@ async fn register_broker(
 
 async fn unfence_broker(client: &mut Client, broker: Broker) -> Result<()> {
     for _ in 0..ATTEMPTS_MAX {
-        let response = client.call_api(&broker.heartbeat()).await?;
+        let response = client.call_api(&broker.heartbeat_request()).await?;
         check_error_code(response.error_code)?;
         if !response.is_fenced {
             return Ok(());
@@ -208,7 +208,7 @@ async fn send_heartbeats(
                 client = connect_to_leader(&addresses).await;
             }
             let Some(connection) = &mut client else { break };
-            let response = connection.call_api(&broker.heartbeat()).await;
+            let response = connection.call_api(&broker.heartbeat_request()).await;
             if !response.is_ok_and(|response| response.error_code == 0) {
                 client = None;
                 break;

@@ -25,20 +25,20 @@ pub(crate) struct ResponseSummary {
     /// The header `YAKt-Offset`.
     pub(crate) offset: Option<i64>,
     pub(crate) body_bytes: usize,
-    prefix: Vec<u8>,
+    body_prefix: Vec<u8>,
 }
 
 impl ResponseSummary {
     /// The number that follows the first occurrence of this text at the beginning of the body.
-    pub(crate) fn number_after(&self, text: &str) -> Option<u64> {
-        let prefix = String::from_utf8_lossy(&self.prefix);
+    pub(crate) fn number_after_text(&self, text: &str) -> Option<u64> {
+        let prefix = String::from_utf8_lossy(&self.body_prefix);
         let (_, remaining_text) = prefix.split_once(text)?;
         remaining_text.split(|character: char| !character.is_ascii_digit()).next()?.parse().ok()
     }
 
     /// An error unless the status is 200.
     pub(crate) fn require_ok(self) -> Result<Self> {
-        let prefix = &self.prefix;
+        let prefix = &self.body_prefix;
         ensure!(self.status == 200, "status {}: {}", self.status, String::from_utf8_lossy(prefix));
         Ok(self)
     }
@@ -126,8 +126,8 @@ async fn read_body(
         let buffer = stream.fill_buf().await?;
         ensure!(!buffer.is_empty(), "the connection was closed within a body");
         let count = buffer.len().min(length);
-        let kept_count = count.min(PREFIX_BYTES_MAX - response.prefix.len());
-        response.prefix.extend_from_slice(&buffer[..kept_count]);
+        let kept_count = count.min(PREFIX_BYTES_MAX - response.body_prefix.len());
+        response.body_prefix.extend_from_slice(&buffer[..kept_count]);
         stream.consume(count);
         length -= count;
     }

@@ -49,8 +49,8 @@ impl HostileClients {
                 // Evenly spread, because they share a thread with the measured client.
                 tokio::time::sleep(PAUSE * index / count).await;
                 match index % 4 {
-                    0 => hold_open(announce_large_frame(&address).await?).await,
-                    1 => send_slowly(announce_large_frame(&address).await?).await,
+                    0 => hold_connection_open(announce_large_frame(&address).await?).await,
+                    1 => send_bytes_slowly(announce_large_frame(&address).await?).await,
                     2 => send_garbage(&address, index).await,
                     _ => fetch_without_reading(&address, &cluster_id).await,
                 }
@@ -68,12 +68,12 @@ impl HostileClients {
 }
 
 /// Keeps a connection, and does nothing with it.
-async fn hold_open<T>(_connection: T) -> Result<()> {
+async fn hold_connection_open<T>(_connection: T) -> Result<()> {
     std::future::pending().await
 }
 
 /// Sends one byte at intervals, so the connection is never idle and never completes a request.
-async fn send_slowly(mut stream: TcpStream) -> Result<()> {
+async fn send_bytes_slowly(mut stream: TcpStream) -> Result<()> {
     loop {
         tokio::time::sleep(PAUSE).await;
         stream.write_all(&[0]).await?;
@@ -99,5 +99,5 @@ async fn fetch_without_reading(address: &str, cluster_id: &str) -> Result<()> {
     for _ in 0..UNREAD_RESPONSES {
         observer.send_fetch().await?;
     }
-    hold_open(observer).await
+    hold_connection_open(observer).await
 }

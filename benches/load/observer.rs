@@ -27,7 +27,7 @@ const BATCH_HEADER_BYTES: usize = 61;
 /// An observer. It is asked by [`Self::send_fetch`], and answers in its own time.
 pub(crate) struct Observer {
     pub(crate) client: Client,
-    replica: i32,
+    replica_id: i32,
     pub(crate) cluster_id: StrBytes,
     /// The term of the controller that it follows.
     pub(crate) epoch: i32,
@@ -56,13 +56,13 @@ impl Observer {
     pub(crate) async fn connect(
         address: &str,
         cluster_id: &str,
-        replica: i32,
+        replica_id: i32,
         bytes_max: i32,
     ) -> Result<Self> {
         let state = quorum_state(address).await?;
         Ok(Self {
             client: Client::connect(address).await?,
-            replica,
+            replica_id,
             cluster_id: StrBytes::from_string(cluster_id.to_owned()),
             epoch: state.leader_epoch,
             last_epoch: 0,
@@ -101,8 +101,9 @@ impl Observer {
             .with_topic(TopicName(StrBytes::from_static_str("__cluster_metadata")))
             .with_topic_id(METADATA_TOPIC)
             .with_partitions(vec![partition]);
-        let replica =
-            ReplicaState::default().with_replica_id(BrokerId(self.replica)).with_replica_epoch(-1);
+        let replica = ReplicaState::default()
+            .with_replica_id(BrokerId(self.replica_id))
+            .with_replica_epoch(-1);
         let request = FetchRequest::default()
             .with_cluster_id(Some(self.cluster_id.clone()))
             .with_replica_state(replica)

@@ -76,75 +76,75 @@ impl SubjectSelection {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Workload {
     /// Measurements of each main figure.
-    pub(crate) runs: u32,
+    pub(crate) run_count: u32,
     /// Measurements of YAKt's other figures.
-    pub(crate) minor_runs: u32,
+    pub(crate) minor_run_count: u32,
     /// Load before a measurement of YAKt alone.
-    pub(crate) warm_up: Duration,
+    pub(crate) warm_up_duration: Duration,
     /// The longest warm-up of YAKt in the stages of writes. It has no compiler that needs more.
     pub(crate) yakt_warm_up_max: Duration,
     /// Apache's controller warms up until it has stopped getting faster, within these limits.
     pub(crate) apache_warm_up_min: Duration,
     pub(crate) apache_warm_up_max: Duration,
     /// Of each closed loop.
-    pub(crate) duration: Duration,
+    pub(crate) load_duration: Duration,
     /// Of each closed loop.
     pub(crate) requests_max: u64,
     /// Until resident memory is read.
     pub(crate) idle_duration: Duration,
-    pub(crate) propagations: usize,
+    pub(crate) propagation_count: usize,
     /// The largest size in the stage `scale`.
     pub(crate) partitions_max: usize,
     /// The two sizes of the cluster whose reads are measured.
-    pub(crate) read_partitions: [usize; 2],
+    pub(crate) read_partition_counts: [usize; 2],
     /// Heartbeats are counted for so long.
     pub(crate) heartbeat_duration: Duration,
     pub(crate) hostile_duration: Duration,
     /// Failures of each kind.
-    pub(crate) failovers: usize,
+    pub(crate) failover_count: usize,
     /// Load before the failovers with LAN timeouts.
-    pub(crate) steady_duration: Duration,
-    pub(crate) syncs: usize,
+    pub(crate) steady_load_duration: Duration,
+    pub(crate) disk_sync_count: usize,
 }
 
 const FULL: Workload = Workload {
-    runs: 3,
-    minor_runs: 1,
-    warm_up: Duration::from_secs(2),
+    run_count: 3,
+    minor_run_count: 1,
+    warm_up_duration: Duration::from_secs(2),
     yakt_warm_up_max: Duration::from_secs(8),
     apache_warm_up_min: Duration::from_secs(90),
     apache_warm_up_max: Duration::from_secs(150),
-    duration: Duration::from_secs(3),
+    load_duration: Duration::from_secs(3),
     requests_max: 200_000,
     idle_duration: Duration::from_secs(20),
-    propagations: 200,
+    propagation_count: 200,
     partitions_max: 2_000_000,
-    read_partitions: [100_000, 1_000_000],
+    read_partition_counts: [100_000, 1_000_000],
     heartbeat_duration: Duration::from_secs(6),
     hostile_duration: Duration::from_secs(3),
-    failovers: 5,
-    steady_duration: Duration::from_secs(12),
-    syncs: 1_000,
+    failover_count: 5,
+    steady_load_duration: Duration::from_secs(12),
+    disk_sync_count: 1_000,
 };
 
 const QUICK: Workload = Workload {
-    runs: 1,
-    minor_runs: 1,
-    warm_up: Duration::from_secs(1),
+    run_count: 1,
+    minor_run_count: 1,
+    warm_up_duration: Duration::from_secs(1),
     yakt_warm_up_max: Duration::from_secs(1),
     apache_warm_up_min: Duration::ZERO,
     apache_warm_up_max: Duration::from_secs(1),
-    duration: Duration::from_millis(1_500),
+    load_duration: Duration::from_millis(1_500),
     requests_max: 50_000,
     idle_duration: Duration::from_secs(3),
-    propagations: 50,
+    propagation_count: 50,
     partitions_max: 100_000,
-    read_partitions: [10_000, 100_000],
+    read_partition_counts: [10_000, 100_000],
     heartbeat_duration: Duration::from_secs(4),
     hostile_duration: Duration::from_secs(2),
-    failovers: 1,
-    steady_duration: Duration::from_secs(4),
-    syncs: 300,
+    failover_count: 1,
+    steady_load_duration: Duration::from_secs(4),
+    disk_sync_count: 300,
 };
 
 impl Plan {
@@ -182,7 +182,7 @@ impl Plan {
         if !self.report && !self.write {
             results = results.select(&stages, subjects);
         }
-        println!("{}", report::all_results(&results));
+        println!("{}", report::format_results(&results));
         let failed_stages = results.failed_stages().join(",");
         ensure!(
             failed_stages.is_empty(),
@@ -211,11 +211,11 @@ impl Plan {
     fn workload(&self) -> Workload {
         let mut workload = if self.quick { QUICK } else { FULL };
         if let Some(runs) = self.runs {
-            workload.runs = runs;
-            workload.minor_runs = runs;
+            workload.run_count = runs;
+            workload.minor_run_count = runs;
         }
         if let Some(minutes) = self.steady {
-            workload.steady_duration = Duration::from_mins(minutes);
+            workload.steady_load_duration = Duration::from_mins(minutes);
         }
         if self.ten_million {
             workload.partitions_max = 10_000_000;

@@ -109,7 +109,7 @@ impl Machine {
             "Measured on {} on {cores} cores {model}, Linux {}: {}.",
             time::OffsetDateTime::now_utc().date(),
             kernel.trim(),
-            versions(env, kafka_libs)?
+            describe_versions(env, kafka_libs)?
         );
         if is_quick {
             description
@@ -119,10 +119,12 @@ impl Machine {
     }
 }
 
-fn versions(env: &Environment, kafka_libs: &Path) -> Result<String> {
+fn describe_versions(env: &Environment, kafka_libs: &Path) -> Result<String> {
     let version = cluster::command_output(env.yakt_command().arg("--version"))?;
     let mut text = version.lines().next().unwrap_or_default().replacen("yakt", "YAKt", 1);
-    if let Some(commit) = first_line(Command::new("git").args(["rev-parse", "--short", "HEAD"])) {
+    if let Some(commit) =
+        first_output_line(Command::new("git").args(["rev-parse", "--short", "HEAD"]))
+    {
         text.push_str(&format!(" with the benchmark of commit {commit}"));
     }
     let jars = std::fs::read_dir(kafka_libs).into_iter().flatten().flatten();
@@ -134,13 +136,13 @@ fn versions(env: &Environment, kafka_libs: &Path) -> Result<String> {
     for version in kafka {
         text.push_str(&format!(", Apache Kafka {version}"));
     }
-    if let Some(java) = first_line(Command::new("java").arg("--version")) {
+    if let Some(java) = first_output_line(Command::new("java").arg("--version")) {
         text.push_str(&format!(" on {java}"));
     }
     Ok(text)
 }
 
-fn first_line(command: &mut Command) -> Option<String> {
+fn first_output_line(command: &mut Command) -> Option<String> {
     let output = command.output().ok().filter(|output| output.status.success())?;
     let text = String::from_utf8_lossy(&output.stdout);
     text.lines().next().map(ToOwned::to_owned)

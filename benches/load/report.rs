@@ -12,7 +12,7 @@ use crate::stats::median;
 const MISSING: &str = "–";
 
 /// All figures, the table of reads, and the notes and duration of each stage.
-pub(crate) fn all_results(results: &Results) -> String {
+pub(crate) fn format_results(results: &Results) -> String {
     let figures = TABLE.iter().filter(|figure| {
         [Subject::Yakt, APACHE]
             .iter()
@@ -33,7 +33,7 @@ pub(crate) fn all_results(results: &Results) -> String {
                 writeln!(text, "\nNot measured: {}, {}: {failure}", result.stage, result.subject);
         }
     }
-    write_reads(&mut text, results);
+    write_reads_table(&mut text, results);
     text.push_str("\n## Stages\n\n");
     let rows = results.stages.iter().map(|result| {
         vec![
@@ -65,18 +65,22 @@ pub(crate) fn figure_table(results: &Results, figures: &[&Figure]) -> String {
 
 fn value_cell(results: &Results, subject: Subject, figure: &Figure) -> String {
     let values = results.figure_values(subject, figure.key);
-    let min_text =
-        format_number(values.iter().copied().fold(f64::INFINITY, f64::min), figure.digits);
-    let max_text =
-        format_number(values.iter().copied().fold(f64::NEG_INFINITY, f64::max), figure.digits);
-    let median = format_number(median(&values), figure.digits);
+    let min_text = format_number(
+        values.iter().copied().fold(f64::INFINITY, f64::min),
+        figure.decimal_digit_count,
+    );
+    let max_text = format_number(
+        values.iter().copied().fold(f64::NEG_INFINITY, f64::max),
+        figure.decimal_digit_count,
+    );
+    let median = format_number(median(&values), figure.decimal_digit_count);
     if values.len() > 1 { format!("{median} ({min_text} to {max_text})") } else { median }
 }
 
 fn ratio_cell(results: &Results, figure: &Figure) -> String {
     let yakt_value = results.median(Subject::Yakt, figure.key);
     let apache_value = results.median(APACHE, figure.key);
-    let ratio = match figure.better {
+    let ratio = match figure.better_direction {
         Better::Less => apache_value / yakt_value,
         Better::More => yakt_value / apache_value,
         Better::Neither => f64::NAN,
@@ -88,7 +92,7 @@ fn ratio_cell(results: &Results, figure: &Figure) -> String {
     }
 }
 
-fn write_reads(text: &mut String, results: &Results) {
+fn write_reads_table(text: &mut String, results: &Results) {
     let reads: Vec<&ReadResult> = results.stages.iter().flat_map(|result| &result.reads).collect();
     let sizes = || reads.iter().map(|read_result| read_result.partitions);
     let (Some(smallest_size), Some(largest_size)) = (sizes().min(), sizes().max()) else { return };

@@ -129,7 +129,12 @@ impl Results {
         if !value.is_finite() {
             return self.record_failure(subject, format!("no value for {}", figure.description));
         }
-        eprintln!("  {}: {}: {value:.*}", subject.name(), figure.description, figure.digits);
+        eprintln!(
+            "  {}: {}: {value:.*}",
+            subject.name(),
+            figure.description,
+            figure.decimal_digit_count
+        );
         self.current_stage_result(subject).values.push((key.to_owned(), value));
     }
 

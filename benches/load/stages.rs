@@ -126,10 +126,10 @@ impl Stage {
     /// How often the stage starts its controllers.
     fn run_count(self, subject: Subject, workload: &Workload) -> u32 {
         match (self, subject) {
-            (Self::Start, _) | (Self::BrokerCrash, Subject::Yakt) => workload.runs,
+            (Self::Start, _) | (Self::BrokerCrash, Subject::Yakt) => workload.run_count,
             // These repeat their measurements themselves.
             (Self::Load | Self::Three | Self::Scale, _) => 1,
-            (_, Subject::Yakt) => workload.minor_runs,
+            (_, Subject::Yakt) => workload.minor_run_count,
             _ => 1,
         }
     }
@@ -160,7 +160,7 @@ pub(crate) async fn measure_stage_group(
         return idle::measure_idle_usage(&subjects, env, workload, results).await;
     }
     // The subjects alternate, so that a change of the machine's speed affects both.
-    for run_index in 0..workload.runs {
+    for run_index in 0..workload.run_count {
         for &subject in
             subjects.iter().filter(|subject| run_index < stage.run_count(**subject, workload))
         {
@@ -180,7 +180,7 @@ async fn run_catching_panic_and_timeout(
     workload: &Workload,
 ) -> Result<()> {
     let work = AssertUnwindSafe(work).catch_unwind();
-    let result = tokio::time::timeout(STAGE_TIMEOUT + workload.steady_duration, work).await;
+    let result = tokio::time::timeout(STAGE_TIMEOUT + workload.steady_load_duration, work).await;
     // A stage with TLS that was ended early has left its connector.
     testkit::client::set_connector(None);
     result.context("the stage timed out")?.map_err(|_| anyhow!("the stage panicked"))?

@@ -46,12 +46,12 @@ impl SecuredSetup {
             listener_security::of_broker(&parsed_properties).map_err(anyhow::Error::msg)?;
         let security = ConnectionSecurity::to_dial(listener, &keys).context("a client's keys")?;
         let connector: Connector =
-            Arc::new(move |address| Box::pin(connect(security.clone(), address)));
+            Arc::new(move |address| Box::pin(connect_secured(security.clone(), address)));
         Ok(Self { properties, connector })
     }
 }
 
-async fn connect(security: ConnectionSecurity, address: String) -> Result<Box<dyn Stream>> {
+async fn connect_secured(security: ConnectionSecurity, address: String) -> Result<Box<dyn Stream>> {
     let (host, port) = address.rsplit_once(':').context("an address without port")?;
     let endpoint = Endpoint { name: String::new(), host: host.to_owned(), port: port.parse()? };
     Ok(Box::new(security.connect(&[endpoint], REQUEST_TIMEOUT).await?))

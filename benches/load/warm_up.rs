@@ -9,22 +9,22 @@ const STEADY_ROUNDS: usize = 4;
 #[derive(Default)]
 pub(crate) struct WarmUp {
     lowest_latencies: Vec<f64>,
-    steady_rounds: usize,
+    steady_round_count: usize,
 }
 
 impl WarmUp {
     /// Notes the latencies of a round, always in the same order.
     pub(crate) fn record_round(&mut self, latencies: &[f64]) {
         self.lowest_latencies.resize(latencies.len(), f64::INFINITY);
-        self.steady_rounds += 1;
+        self.steady_round_count += 1;
         for (lowest_latency, latency) in self.lowest_latencies.iter_mut().zip(latencies) {
             if *latency < *lowest_latency * IMPROVEMENT_RATIO {
-                (*lowest_latency, self.steady_rounds) = (*latency, 0);
+                (*lowest_latency, self.steady_round_count) = (*latency, 0);
             }
         }
     }
 
     pub(crate) fn is_warm(&self) -> bool {
-        self.steady_rounds >= STEADY_ROUNDS
+        self.steady_round_count >= STEADY_ROUNDS
     }
 }

@@ -35,25 +35,25 @@ const TABLES: &[(&str, &str, &[&str])] = &[
 
 /// A generated part of a page: all that stands between two fixed texts.
 struct Passage {
-    page: &'static str,
+    page_file: &'static str,
     start_marker: String,
     end_marker: String,
     text: String,
 }
 
 impl Passage {
-    fn block(page: &'static str, name: &str, text: &str) -> Self {
+    fn from_text_block(page_file: &'static str, name: &str, text: &str) -> Self {
         Self {
-            page,
+            page_file,
             start_marker: format!("<!-- {name}: written by scripts/bench --write -->\n"),
             end_marker: format!("<!-- end of {name} -->"),
             text: format!("\n{}\n\n", text.trim_end()),
         }
     }
 
-    fn value(page: &'static str, start_marker: &str, value: f64, end_marker: &str) -> Self {
+    fn value(page_file: &'static str, start_marker: &str, value: f64, end_marker: &str) -> Self {
         Self {
-            page,
+            page_file,
             start_marker: start_marker.to_owned(),
             end_marker: end_marker.to_owned(),
             text: format_number(value, 0),
@@ -62,7 +62,7 @@ impl Passage {
 
     /// The page with the new text of this passage.
     fn updated_page(&self) -> Result<String> {
-        let Self { page, start_marker, end_marker, text } = self;
+        let Self { page_file: page, start_marker, end_marker, text } = self;
         let old_page = std::fs::read_to_string(page_path(page)).context(*page)?;
         let parts = old_page.split_once(start_marker).and_then(|(head, remaining_text)| {
             let (old_text, tail) = remaining_text.split_once(end_marker)?;
@@ -95,30 +95,34 @@ pub(crate) fn check_docs_writable(
         results.path().display(),
         missing_stages.join(",")
     );
-    passages(results).iter().try_for_each(|passage| passage.updated_page().map(drop))
+    generated_passages(results).iter().try_for_each(|passage| passage.updated_page().map(drop))
 }
 
 /// Replaces all generated parts of the pages.
 pub(crate) fn write_pages(results: &Results) -> Result<()> {
-    for passage in passages(results) {
-        std::fs::write(page_path(passage.page), passage.updated_page()?)?;
+    for passage in generated_passages(results) {
+        std::fs::write(page_path(passage.page_file), passage.updated_page()?)?;
     }
     Ok(())
 }
 
-fn passages(results: &Results) -> Vec<Passage> {
+fn generated_passages(results: &Results) -> Vec<Passage> {
     let million_mb = resident_mb(results, "1m");
     let heartbeat_percent = results.median(Subject::Yakt, "beats.1k.cpu").ceil();
     let mut passages = vec![
-        Passage::block(RESULTS, "results", &report::all_results(results)),
-        Passage::block(BENCHMARKS, "host", &results.machine.description),
-        Passage::block(INSTALL, "sizing", &sizing_table(results)),
+        Passage::from_text_block(RESULTS, "results", &report::format_results(results)),
+        Passage::from_text_block(BENCHMARKS, "host", &results.machine.description),
+        Passage::from_text_block(INSTALL, "sizing", &sizing_table(results)),
         Passage::value(README, "holds a million partitions in ", million_mb, " MB"),
         Passage::value(INSTALL, "1,000 idle brokers take ", heartbeat_percent, " %"),
     ];
     for (page, name, keys) in TABLES {
         let figures: Vec<_> = keys.iter().map(|key| figures::find_figure(key)).collect();
-        passages.push(Passage::block(page, name, &report::figure_table(results, &figures)));
+        passages.push(Passage::from_text_block(
+            page,
+            name,
+            &report::figure_table(results, &figures),
+        ));
     }
     passages
 }

@@ -47,8 +47,14 @@ pub(crate) async fn send_to_leader(
         let mut has_follower = false;
         for server in &controllers.servers {
             let (host, port) = server;
-            let reply =
-                quorum::send_request(security, server, CHANGE_KEY, COMMAND_VERSION, &request).await;
+            let reply = quorum::send_versioned_request(
+                security,
+                server,
+                CHANGE_KEY,
+                COMMAND_VERSION,
+                &request,
+            )
+            .await;
             match reply.and_then(take_done).map(|(_, result)| YaktResponse::of(result)) {
                 Ok(Ok(response)) => return Ok(response),
                 Ok(Err(refusal)) if refusal.code == ResponseError::NotController => {

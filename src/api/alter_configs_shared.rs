@@ -113,7 +113,7 @@ pub(super) fn alter_resources<R: AlteredResource>(
         let kind = ConfigKind::from_code(code);
         if kind.is_none() && code != BROKER_LOGGER {
             let refusal = refusal::unsupported_version(format!("Unknown resource type {code}."));
-            malformed_rows.push(outcome_row(resource, Err(refusal)));
+            malformed_rows.push(response_row_from_outcome(resource, Err(refusal)));
             continue;
         }
         match occurrences.get_mut(&(code, &**resource.name())) {
@@ -124,17 +124,19 @@ pub(super) fn alter_resources<R: AlteredResource>(
                     let alter_result = may_alter.and_then(|()| {
                         alter_resource(ctx, resource, kind, &layers, &mut guard, &topics)
                     });
-                    checked_rows.push(outcome_row(
+                    checked_rows.push(response_row_from_outcome(
                         resource,
                         alter_result.map(|new_records| records.extend(new_records)),
                     ));
                 }
-                None => loggers.push(outcome_row(resource, resource.check_logger(ctx))),
+                None => {
+                    loggers.push(response_row_from_outcome(resource, resource.check_logger(ctx)))
+                }
             },
             Some(occurrence @ Occurrence::Duplicate) => {
                 *occurrence = Occurrence::Refused;
                 let refusal = refusal::invalid_request("Duplicate resource.");
-                malformed_rows.push(outcome_row(resource, Err(refusal)));
+                malformed_rows.push(response_row_from_outcome(resource, Err(refusal)));
             }
             Some(Occurrence::Refused) | None => {}
         }
@@ -154,11 +156,14 @@ pub(super) fn refuse_resources<R: AlteredResource>(
     resources: &[R],
     refusal: &Refusal,
 ) -> Vec<R::Row> {
-    let error_row = |resource| outcome_row(resource, Err(refusal.clone()));
+    let error_row = |resource| response_row_from_outcome(resource, Err(refusal.clone()));
     resources.iter().map(error_row).collect()
 }
 
-fn outcome_row<R: AlteredResource>(resource: &R, outcome: Result<(), Refusal>) -> R::Row {
+fn response_row_from_outcome<R: AlteredResource>(
+    resource: &R,
+    outcome: Result<(), Refusal>,
+) -> R::Row {
     let refusal = outcome.err();
     resource
         .response_row(refusal.as_ref().map_or(0, Refusal::code), refusal.as_ref().and_then(message))

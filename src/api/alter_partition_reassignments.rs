@@ -38,11 +38,11 @@ impl WriteRequest for AlterPartitionReassignmentsRequest {
         let mut reassignments = Reassignments {
             ctx,
             eligibility: LeaderEligibility::of(ctx),
-            may_change_size: self.allow_replication_factor_change,
+            can_change_replica_count: self.allow_replication_factor_change,
             records: Vec::new(),
             changed_partitions: BTreeMap::new(),
             conflicts: MoveConflicts::new(ctx.view.image),
-            guard: PolicyGuard::of(ctx),
+            policy_guard: PolicyGuard::of(ctx),
         };
         let results = self.topics.iter().map(|topic| reassignments.alter_topic(topic)).collect();
         let response = AlterPartitionReassignmentsResponse::default()
@@ -50,7 +50,7 @@ impl WriteRequest for AlterPartitionReassignmentsRequest {
             .with_error_message(None)
             .with_responses(results);
         reassignments.records.extend(reassignments.conflicts.records());
-        Ok(reassignments.guard.save_in(Decision::write(reassignments.records, response)))
+        Ok(reassignments.policy_guard.save_in(Decision::write(reassignments.records, response)))
     }
 
     fn refuse(&self, refusal: &Refusal) -> Self::Response {
@@ -100,13 +100,13 @@ fn unknown_partition_error(text: String) -> Refusal {
 struct Reassignments<'a> {
     ctx: &'a DecisionContext<'a>,
     eligibility: LeaderEligibility<'a>,
-    may_change_size: bool,
+    can_change_replica_count: bool,
     records: Vec<Record>,
     /// The partitions after the changes of this request. If a partition is listed again, this state is used.
     /// Kafka uses the state before the request, and then writes contradictory records.
     changed_partitions: BTreeMap<(TopicId, PartitionIndex), Partition>,
     conflicts: MoveConflicts<'a>,
-    guard: PolicyGuard<'a>,
+    policy_guard: PolicyGuard<'a>,
 }
 
 impl<'a> Reassignments<'a> {
@@ -162,13 +162,13 @@ impl<'a> Reassignments<'a> {
     ) -> Result<Option<PartitionChangeRecord>, Refusal> {
         new_partitions::check_assignment(self.ctx, target, None)?;
         let size = reassignment::target_size(partition);
-        if !self.may_change_size && size != target.len() {
+        if !self.can_change_replica_count && size != target.len() {
             return Err(Refusal::new(
                 ResponseError::InvalidReplicationFactor,
                 format!("The replication factor is changed from {size} to {}", target.len()),
             ));
         }
-        self.guard.check_replicas(topic.name(), size, target.len())?;
+        self.policy_guard.check_replica_change(topic.name(), size, target.len())?;
         Ok(self.eligibility.reassign(topic, partition, target))
     }
 

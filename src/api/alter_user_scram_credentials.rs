@@ -110,14 +110,14 @@ fn upsert_credential(
     let mechanism = check_user_and_mechanism(ctx, &upsertion.name, upsertion.mechanism)?;
     let iterations = upsertion.iterations;
     if iterations < *ITERATIONS.start() {
-        return Err(unacceptable_credential("Too few iterations"));
+        return Err(unacceptable_credential_error("Too few iterations"));
     }
     if iterations > *ITERATIONS.end() {
-        return Err(unacceptable_credential("Too many iterations"));
+        return Err(unacceptable_credential_error("Too many iterations"));
     }
     // Java cannot make a key of an empty password, so Kafka returns UNKNOWN_SERVER_ERROR.
     if upsertion.salted_password.is_empty() {
-        return Err(unacceptable_credential("The salted password must not be empty"));
+        return Err(unacceptable_credential_error("The salted password must not be empty"));
     }
     let salt = upsertion.salt.to_vec();
     let salted_password = &upsertion.salted_password;
@@ -136,7 +136,7 @@ fn check_user_and_mechanism(
         ));
     }
     if user.is_empty() {
-        return Err(unacceptable_credential("Username must not be empty"));
+        return Err(unacceptable_credential_error("Username must not be empty"));
     }
     ScramHash::from_code(mechanism).ok_or_else(|| {
         let code = ResponseError::UnsupportedSaslMechanism;
@@ -144,7 +144,7 @@ fn check_user_and_mechanism(
     })
 }
 
-fn unacceptable_credential(reason: &'static str) -> Refusal {
+fn unacceptable_credential_error(reason: &'static str) -> Refusal {
     Refusal::new(ResponseError::UnacceptableCredential, reason)
 }
 

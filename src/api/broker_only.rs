@@ -15,7 +15,7 @@ use kafka_protocol::error::ResponseError;
 
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 
-pub(super) use data::{refuse_directories, refuse_markers};
+pub(super) use data::{log_dirs_error_response, txn_markers_error_response};
 
 const NOT_LEADER: i16 = ResponseError::NotLeaderOrFollower.code();
 const NOT_COORDINATOR: i16 = ResponseError::NotCoordinator.code();

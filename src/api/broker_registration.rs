@@ -270,7 +270,7 @@ fn check_features(
         let range = feature.min_supported_version..=feature.max_supported_version;
         let level = finalized_level(&feature.name);
         if !range.contains(&level) {
-            return Err(feature_out_of_range(&feature.name, level, &range));
+            return Err(unsupported_level_error(&feature.name, level, &range));
         }
     }
     let has_feature = |name: &str| request.features.iter().any(|feature| &*feature.name == name);
@@ -282,14 +282,14 @@ fn check_features(
     for feature in features::FEATURES.iter().filter(|feature| !has_feature(feature.name)) {
         let level = finalized_level(feature.name);
         if level != 0 {
-            return Err(feature_out_of_range(feature.name, level, &(0..=0)));
+            return Err(unsupported_level_error(feature.name, level, &(0..=0)));
         }
     }
     Ok(())
 }
 
 /// The broker does not support the finalized level of a feature.
-fn feature_out_of_range(name: &str, level: i16, range: &RangeInclusive<i16>) -> Refusal {
+fn unsupported_level_error(name: &str, level: i16, range: &RangeInclusive<i16>) -> Refusal {
     refusal::unsupported_version(format!(
         "Unable to register because the broker does not support finalized version {level} of \
          {name}. The broker wants a version between {} and {}, inclusive.",
@@ -532,7 +532,7 @@ mod tests {
             let fixture = TestCluster::new().with_brokers(2).with_topic("a", &[&[1, 2]]);
             let mut fixture = fixture.with_partition_state("a", 0, &[1], 1, &[]).clear_records();
             let epoch = fixture.image.broker(BrokerId(1)).expect("the fixture has it").epoch;
-            fixture.advance_ms(9_001);
+            fixture.advance_clocks(9_001);
             let mut request = registration_request(1, 7);
             request.previous_broker_epoch = if knows_epoch { epoch } else { -1 };
             let first_offset = fixture.image.end_offset();

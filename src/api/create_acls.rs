@@ -32,7 +32,7 @@ impl WriteRequest for CreateAclsRequest {
                 if records.len() == RECORDS_PER_DECISION_MAX {
                     return Err(refusal::too_many_records());
                 }
-                let id = unused_id(ctx);
+                let id = unused_acl_id(ctx);
                 records.push(AccessControlEntryRecord { id, ..entry }.into());
             }
             results.push(creation_result(check_result));
@@ -71,7 +71,7 @@ fn sort_key(creation: &AclCreation) -> impl Ord + use<'_> {
     (resource, access)
 }
 
-fn unused_id(ctx: &DecisionContext<'_>) -> Uuid {
+fn unused_acl_id(ctx: &DecisionContext<'_>) -> Uuid {
     loop {
         let id = ctx.random.uuid();
         if ctx.image.acl(id).is_none() {

@@ -121,7 +121,7 @@ fn create_partition_records(
 ) -> Result<Vec<Record>, Refusal> {
     let topic =
         ctx.image.topic_by_name(&request.name).ok_or_else(refusal::unknown_topic_or_partition)?;
-    let additional = additional_count(&topic, request)?;
+    let additional = added_partition_count(&topic, request)?;
     if let Some(assignments) = &request.assignments
         && assignments.len() != additional
     {
@@ -136,7 +136,7 @@ fn create_partition_records(
     let assigned_factor =
         request.assignments.iter().flatten().next().map(|assignment| assignment.broker_ids.len());
     let default = ctx.settings.default_replication_factor as usize;
-    guard.check_partitions(
+    guard.check_new_partitions(
         topic,
         additional,
         first_factor.or(assigned_factor).unwrap_or(default),
@@ -158,15 +158,17 @@ fn create_partition_records(
 }
 
 /// The number of partitions to add.
-fn additional_count(
+fn added_partition_count(
     topic: &TopicView<'_>,
     request: &CreatePartitionsTopic,
 ) -> Result<usize, Refusal> {
     let current_count = topic.partition_count();
     let requested_count = i64::from(request.count);
     match requested_count - current_count as i64 {
-        0 => Err(invalid_partitions(format!("Topic already has {current_count} partition(s)."))),
-        added if added < 0 => Err(invalid_partitions(format!(
+        0 => Err(invalid_partitions_error(format!(
+            "Topic already has {current_count} partition(s)."
+        ))),
+        added if added < 0 => Err(invalid_partitions_error(format!(
             "The topic {} currently has {current_count} partition(s); {requested_count} would not be an increase.",
             topic.name()
         ))),
@@ -174,7 +176,7 @@ fn additional_count(
         added
             if i64::from(topic.next_partition_index()) + added - 1 > PARTITION_INDEX_MAX.into() =>
         {
-            Err(invalid_partitions(format!(
+            Err(invalid_partitions_error(format!(
                 "The topic {} cannot have {added} more partition(s): their ids would be too high.",
                 topic.name()
             )))
@@ -205,7 +207,7 @@ fn place_replicas(
     Ok(assignments.iter().map(|assignment| assignment.broker_ids.clone()).collect())
 }
 
-fn invalid_partitions(text: String) -> Refusal {
+fn invalid_partitions_error(text: String) -> Refusal {
     Refusal::new(ResponseError::InvalidPartitions, text)
 }
 

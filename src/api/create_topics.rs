@@ -118,10 +118,10 @@ fn create_topics(
         response: CreateTopicsResponse::default()
             .with_throttle_time_ms(new_topics.quota.throttle_time_ms())
             .with_topics(results),
-        defaults: new_topics.defaults,
+        default_configs: new_topics.default_configs,
     };
     let decision = new_topics.quota.save_in(Decision::write(records, response));
-    Ok(new_topics.guard.save_unless_validate_only(request.validate_only, decision))
+    Ok(new_topics.policy_guard.save_unless_validate_only(request.validate_only, decision))
 }
 
 /// Refuses very large requests before any replicas are placed.
@@ -188,15 +188,15 @@ struct NewTopics<'a> {
     authorizer: RequestAuthorizer<'a>,
     records: Vec<Record>,
     /// Created only if a topic sets configurations, or if a configuration layer has changed.
-    layers: OnceCell<ConfigLayers<'a>>,
+    config_layers: OnceCell<ConfigLayers<'a>>,
     /// Created for the first topic that needs automatic placement.
     racks: Option<Arc<Racks>>,
     /// The configurations in the response for topics that set none; created for the first such topic.
-    defaults: Option<Arc<TopicDefaults>>,
+    default_configs: Option<Arc<TopicDefaults>>,
     /// Names of this request as they appear in metrics. The image has only earlier topics.
-    metric_names: BTreeSet<String>,
+    metric_topic_names: BTreeSet<String>,
     quota: MutationQuota,
-    guard: PolicyGuard<'a>,
+    policy_guard: PolicyGuard<'a>,
 }
 
 impl<'a> NewTopics<'a> {
@@ -205,12 +205,12 @@ impl<'a> NewTopics<'a> {
             ctx,
             authorizer,
             records: Vec::new(),
-            layers: OnceCell::new(),
+            config_layers: OnceCell::new(),
             racks: None,
-            defaults: None,
-            metric_names: BTreeSet::new(),
+            default_configs: None,
+            metric_topic_names: BTreeSet::new(),
             quota: MutationQuota::of(ctx, STRICT_QUOTA_SINCE),
-            guard: PolicyGuard::of(ctx),
+            policy_guard: PolicyGuard::of(ctx),
         }
     }
 
@@ -236,7 +236,7 @@ impl<'a> NewTopics<'a> {
             }
         };
         if topic_names::has_collision_chars(name) {
-            self.metric_names.insert(name.replace('.', "_"));
+            self.metric_topic_names.insert(name.replace('.', "_"));
         }
         let result = CreatableTopicResult::default()
             .with_name(topic.name.clone())
@@ -268,7 +268,7 @@ impl<'a> NewTopics<'a> {
     ) -> Result<NewPartitionCount, Refusal> {
         let partitions = size.count as usize;
         let is_auto_assigned = topic.assignments.is_empty();
-        self.guard.check_creation(NewTopicShape {
+        self.policy_guard.check_creation(NewTopicShape {
             name: &topic.name,
             partitions,
             replication_factor: Some(size.replication_factor as usize),
@@ -279,12 +279,12 @@ impl<'a> NewTopics<'a> {
             configs,
         })?;
         self.quota.charge(partitions)?;
-        self.guard.add_partitions(partitions);
+        self.policy_guard.add_partitions(partitions);
         Ok(size)
     }
 
     fn config_layers(&self) -> &ConfigLayers<'a> {
-        self.layers.get_or_init(|| ConfigLayers::of(self.ctx))
+        self.config_layers.get_or_init(|| ConfigLayers::of(self.ctx))
     }
 
     fn check_name(&self, name: &str) -> Result<(), Refusal> {
@@ -293,7 +293,7 @@ impl<'a> NewTopics<'a> {
             return Ok(());
         }
         let metric_name = name.replace('.', "_");
-        match self.metric_names.get(&metric_name) {
+        match self.metric_topic_names.get(&metric_name) {
             Some(colliding_name) => Err(collision_error(name, colliding_name)),
             None => Ok(()),
         }
@@ -388,10 +388,10 @@ impl<'a> NewTopics<'a> {
         if !overrides.is_empty() {
             return Some(created_topic_configs::of_topic(self.config_layers(), overrides));
         }
-        if self.defaults.is_none() {
+        if self.default_configs.is_none() {
             let cache = &self.ctx.soft_state.topic_defaults;
             let layer_marks = LayerMarks::of(self.ctx);
-            self.defaults =
+            self.default_configs =
                 Some(cache.get(layer_marks, || TopicDefaults::of(self.config_layers())));
         }
         None

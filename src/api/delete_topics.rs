@@ -50,7 +50,8 @@ impl WriteRequest for DeleteTopicsRequest {
 
     fn can_be_late(&self) -> bool {
         // Duplicate topics are refused at once, so they cannot time out.
-        let TopicsToDelete { names, ids } = requested_topics(self, &mut Vec::new());
+        let TopicsToDelete { counts_by_name: names, counts_by_id: ids } =
+            requested_topics(self, &mut Vec::new());
         names.into_values().chain(ids.into_values()).any(|count| count == 1)
     }
 }
@@ -104,8 +105,8 @@ fn check_deletion_enabled(ctx: &DecisionContext<'_>) -> Result<(), Refusal> {
 
 /// The topics of the request, with the number of times that each is listed.
 struct TopicsToDelete<'a> {
-    names: BTreeMap<&'a TopicName, u32>,
-    ids: BTreeMap<TopicId, u32>,
+    counts_by_name: BTreeMap<&'a TopicName, u32>,
+    counts_by_id: BTreeMap<TopicId, u32>,
 }
 
 /// Separates names and ids. Entries with neither or both are refused at once.
@@ -130,14 +131,14 @@ fn requested_topics<'a>(
             None => *ids.entry(id).or_default() += 1,
         }
     }
-    TopicsToDelete { names: count_names(names.into_iter()), ids }
+    TopicsToDelete { counts_by_name: count_names(names.into_iter()), counts_by_id: ids }
 }
 
 /// The topic to delete and the name for the response; `None` if the topic is listed more than once, by name
 /// or id. An error if it cannot be deleted.
 fn topics_to_delete(
     ctx: &DecisionContext<'_>,
-    TopicsToDelete { names, ids }: TopicsToDelete<'_>,
+    TopicsToDelete { counts_by_name: names, counts_by_id: ids }: TopicsToDelete<'_>,
     results: &mut Vec<DeletableTopicResult>,
 ) -> BTreeMap<TopicId, Option<TopicName>> {
     let mut refuse = |name: Option<&TopicName>, id: TopicId, refusal: &Refusal| {
@@ -149,8 +150,8 @@ fn topics_to_delete(
         let is_allowed =
             |operation| may_delete_all || authorizer.may(operation, AclResource::Topic(name));
         Permissions {
-            describe: is_allowed(AclOperation::Describe),
-            delete: is_allowed(AclOperation::Delete),
+            can_describe: is_allowed(AclOperation::Describe),
+            can_delete: is_allowed(AclOperation::Delete),
         }
     };
     let mut to_delete = BTreeMap::new();
@@ -161,8 +162,8 @@ fn topics_to_delete(
         } else if let Some(topic) = ctx.image.topic(id) {
             let name = TopicName(topic.name().to_owned().into());
             match permissions(&name) {
-                Permissions { delete: true, .. } => drop(to_delete.insert(id, Some(name))),
-                Permissions { describe: true, .. } => {
+                Permissions { can_delete: true, .. } => drop(to_delete.insert(id, Some(name))),
+                Permissions { can_describe: true, .. } => {
                     refuse(Some(&name), id, &authorization_error(&name))
                 }
                 Permissions { .. } => refuse(None, id, &authorization_error(&name)),
@@ -176,7 +177,7 @@ fn topics_to_delete(
             refuse(Some(name), Uuid::nil(), &refusal::duplicate_topic_name());
             continue;
         }
-        let Permissions { describe, delete } = permissions(name);
+        let Permissions { can_describe: describe, can_delete: delete } = permissions(name);
         let topic = ctx.image.topic_by_name(name);
         if !describe || !delete && topic.is_some() {
             refuse(Some(name), Uuid::nil(), &authorization_error(name));
@@ -196,8 +197,8 @@ fn topics_to_delete(
 
 /// The caller's permissions for a topic.
 struct Permissions {
-    describe: bool,
-    delete: bool,
+    can_describe: bool,
+    can_delete: bool,
 }
 
 fn authorization_error(name: &str) -> Refusal {

@@ -122,7 +122,7 @@ fn resource_results(
                 };
                 let requested_entries = entries.into_iter().filter(is_requested);
                 let configs =
-                    requested_entries.map(|entry| config_response(entry, request.include_synonyms));
+                    requested_entries.map(|entry| config_result(entry, request.include_synonyms));
                 result.with_configs(configs.collect())
             }
             // Without a message the field is empty, not null.
@@ -152,9 +152,9 @@ fn unexpected_type_error(resource_type: i8) -> Refusal {
 struct DescribedConfig {
     name: String,
     /// Its definition, if any. The value of an unknown key is not shown, because it may be a secret.
-    key: Option<&'static ConfigKey>,
+    definition: Option<&'static ConfigKey>,
     value: Option<String>,
-    read_only: bool,
+    is_read_only: bool,
     /// All synonyms with a value, in the order of precedence.
     synonyms: Vec<DescribedSynonym>,
 }
@@ -199,11 +199,11 @@ fn describe_resource<'a>(
                 layers.topic_keys(),
                 &configured_values,
                 ConfigSource::Topic,
-                |key| topic_fallback(layers, key),
+                |key| topic_config_fallback(layers, key),
             ))
         }
         ConfigKind::Broker if name.is_empty() => {
-            Ok(cluster_default(&configs_applied_by_brokers(configured_values, true)))
+            Ok(describe_cluster_defaults(&configs_applied_by_brokers(configured_values, true)))
         }
         ConfigKind::Broker => describe_broker(view, name, configured_values),
         ConfigKind::ClientMetrics if name.is_empty() => {
@@ -223,7 +223,7 @@ fn describe_resource<'a>(
         }
         ConfigKind::Group => {
             Ok(config_entries(GROUP, &configured_values, ConfigSource::Group, |key| {
-                group_fallback(layers, key)
+                group_config_fallback(layers, key)
             }))
         }
     }
@@ -249,13 +249,14 @@ fn config_entries(
         }
         let is_configured = synonyms.iter().any(|synonym| synonym.source != ConfigSource::Default);
         let name = key.name.to_owned();
-        let entry = DescribedConfig { name, key: Some(key), value, read_only: false, synonyms };
+        let entry =
+            DescribedConfig { name, definition: Some(key), value, is_read_only: false, synonyms };
         (!key.internal || is_configured).then_some(entry)
     };
     table.iter().filter_map(entry).collect()
 }
 
-fn topic_fallback(
+fn topic_config_fallback(
     layers: &ConfigLayers<'_>,
     key: &'static ConfigKey,
 ) -> (Option<String>, Vec<DescribedSynonym>) {
@@ -271,11 +272,11 @@ fn topic_fallback(
     (value, synonyms)
 }
 
-fn group_fallback(
+fn group_config_fallback(
     layers: &ConfigLayers<'_>,
     key: &'static ConfigKey,
 ) -> (Option<String>, Vec<DescribedSynonym>) {
-    let (value, mut synonyms) = topic_fallback(layers, key);
+    let (value, mut synonyms) = topic_config_fallback(layers, key);
     if let (true, Some(default)) = (key.behind.is_empty(), key.default) {
         let name = key.name.to_owned();
         let value = default.to_owned();
@@ -285,10 +286,11 @@ fn group_fallback(
 }
 
 /// The dynamic default for all brokers, without other sources.
-fn cluster_default(configured_values: &Overrides<'_>) -> Vec<DescribedConfig> {
+fn describe_cluster_defaults(configured_values: &Overrides<'_>) -> Vec<DescribedConfig> {
     let layers = ConfigLayers { cluster: configured_values.clone(), ..ConfigLayers::default() };
     let names = configured_values.keys().map(|name| (*name).to_owned());
-    let mut entries: Vec<DescribedConfig> = names.map(|name| broker_entry(&layers, name)).collect();
+    let mut entries: Vec<DescribedConfig> =
+        names.map(|name| describe_broker_config(&layers, name)).collect();
     for entry in &mut entries {
         entry.synonyms.retain(|synonym| synonym.source == ConfigSource::DynamicDefaultBroker);
     }
@@ -303,7 +305,7 @@ pub(crate) fn configs_applied_by_brokers(
     is_cluster_wide: bool,
 ) -> Overrides<'_> {
     let is_effective = |name: &str, text: &str| {
-        if broker_key(name).is_some_and(|key| parse(key, text).is_err()) {
+        if find_broker_key(name).is_some_and(|key| parse(key, text).is_err()) {
             return false;
         }
         match config_keys::find(BROKER, name).map(|key| key.update) {
@@ -348,7 +350,7 @@ fn describe_broker(
 ) -> Result<Vec<DescribedConfig>, Refusal> {
     let id = BrokerId(parse_broker_id(name)?);
     let values = if id == view.settings.node_id {
-        values_in_use(view)
+        effective_node_configs(view)
     } else if let Some(broker) = view.image.broker(id) {
         let rack = broker.rack.clone().map(|rack| ("broker.rack", rack));
         let ids = [("node.id", id.0.to_string()), ("broker.id", id.0.to_string())];
@@ -368,11 +370,11 @@ fn describe_broker(
     let public_keys = BROKER.iter().filter(|key| !key.internal).map(|key| key.name);
     let configured_keys = layers.layers().into_iter().flat_map(|(layer, _)| layer.keys().copied());
     let names: BTreeSet<&str> = public_keys.chain(configured_keys).collect();
-    Ok(names.into_iter().map(|name| broker_entry(&layers, name.to_owned())).collect())
+    Ok(names.into_iter().map(|name| describe_broker_config(&layers, name.to_owned())).collect())
 }
 
 /// The values in use on this node: those of its file, and defaults that it computed.
-fn values_in_use(view: &ReadContext<'_>) -> BTreeMap<String, String> {
+fn effective_node_configs(view: &ReadContext<'_>) -> BTreeMap<String, String> {
     let settings = view.settings;
     let listener = |endpoint: &crate::ids::Endpoint| {
         format!("{}://{}:{}", endpoint.name, endpoint.host, endpoint.port)
@@ -392,8 +394,8 @@ fn values_in_use(view: &ReadContext<'_>) -> BTreeMap<String, String> {
     values
 }
 
-fn broker_entry(layers: &ConfigLayers<'_>, name: String) -> DescribedConfig {
-    let key = broker_key(&name);
+fn describe_broker_config(layers: &ConfigLayers<'_>, name: String) -> DescribedConfig {
+    let key = find_broker_key(&name);
     let configured_value =
         layers.layers().into_iter().find_map(|(layer, _)| layer.get(&*name).copied());
     let value = match (key, configured_value) {
@@ -403,19 +405,19 @@ fn broker_entry(layers: &ConfigLayers<'_>, name: String) -> DescribedConfig {
         (None, configured_value) => configured_value.map(str::to_owned),
     };
     let row = config_keys::find(BROKER, &name);
-    let read_only = row.is_none_or(|row| row.update == UpdateMode::ReadOnly);
+    let is_read_only = row.is_none_or(|row| row.update == UpdateMode::ReadOnly);
     let synonyms = synonyms_with_values(layers, &name);
-    DescribedConfig { name, key, value, read_only, synonyms }
+    DescribedConfig { name, definition: key, value, is_read_only, synonyms }
 }
 
 /// The definition of a broker key, or of the general key behind one with a listener prefix.
-fn broker_key(name: &str) -> Option<&'static ConfigKey> {
+fn find_broker_key(name: &str) -> Option<&'static ConfigKey> {
     let general = || broker_synonyms(name).pop().and_then(|key| config_keys::find(BROKER, &key));
-    config_keys::find(BROKER, name).or_else(general).or_else(|| yakt_key(name))
+    config_keys::find(BROKER, name).or_else(general).or_else(|| find_yakt_key(name))
 }
 
 /// YAKt's own keys hold no secrets; their type is string.
-fn yakt_key(name: &str) -> Option<&'static ConfigKey> {
+fn find_yakt_key(name: &str) -> Option<&'static ConfigKey> {
     const YAKT_KEY: &ConfigKey = &ConfigKey { name: "yakt.", ..BROKER_TEXT };
     name.starts_with(YAKT_KEY.name).then_some(YAKT_KEY)
 }
@@ -509,8 +511,8 @@ fn parse_broker_id(name: &str) -> Result<i32, Refusal> {
     })
 }
 
-fn config_response(entry: DescribedConfig, with_synonyms: bool) -> DescribeConfigsResourceResult {
-    let is_sensitive = entry.key.is_none_or(ConfigKey::is_sensitive);
+fn config_result(entry: DescribedConfig, with_synonyms: bool) -> DescribeConfigsResourceResult {
+    let is_sensitive = entry.definition.is_none_or(ConfigKey::is_sensitive);
     let redact = |text: String| (!is_sensitive).then(|| StrBytes::from_string(text));
     let source = entry.synonyms.first().map_or(ConfigSource::Default, |synonym| synonym.source);
     let synonym = |synonym: DescribedSynonym| {
@@ -523,11 +525,11 @@ fn config_response(entry: DescribedConfig, with_synonyms: bool) -> DescribeConfi
     DescribeConfigsResourceResult::default()
         .with_name(entry.name.into())
         .with_value(entry.value.and_then(redact))
-        .with_read_only(entry.read_only)
+        .with_read_only(entry.is_read_only)
         .with_config_source(source as i8)
         .with_is_sensitive(is_sensitive)
         .with_synonyms(synonyms.map(synonym).collect())
-        .with_config_type(entry.key.map_or(0, |key| key.kind as i8))
+        .with_config_type(entry.definition.map_or(0, |key| key.kind as i8))
         .with_documentation(None)
 }
 

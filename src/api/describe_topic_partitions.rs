@@ -43,7 +43,7 @@ impl ReadRequest for DescribeTopicPartitionsRequest {
             return invalid_request_response(self);
         }
         let mut page = TopicPartitionsPage {
-            view,
+            read_context: view,
             authorizer: RequestAuthorizer::of(view, ApiKey::DescribeTopicPartitions),
             reachable_brokers: ReachableBrokers::of(view),
             remaining_capacity: usize::try_from(self.response_partition_limit)
@@ -122,7 +122,7 @@ pub(crate) fn decode_counts(response: &DescribeTopicPartitionsResponse) -> Optio
 
 /// A response under construction.
 struct TopicPartitionsPage<'a> {
-    view: &'a ReadContext<'a>,
+    read_context: &'a ReadContext<'a>,
     authorizer: RequestAuthorizer<'a>,
     reachable_brokers: ReachableBrokers,
     /// Number of partitions that still fit.
@@ -141,7 +141,7 @@ impl TopicPartitionsPage<'_> {
         let partitions: Vec<_> = remaining_partitions
             .by_ref()
             .take(self.remaining_capacity)
-            .map(|candidate| partition_row(candidate, self.view, &self.reachable_brokers))
+            .map(|candidate| partition_row(candidate, self.read_context, &self.reachable_brokers))
             .collect();
         self.remaining_capacity -= partitions.len();
         self.response.topics.push(

@@ -29,7 +29,7 @@ impl WriteRequest for ElectLeadersRequest {
         let mut elections = RequestedElections {
             ctx,
             eligibility: LeaderEligibility::of(ctx),
-            election: parse_election_type(self.election_type)?,
+            election_type: parse_election_type(self.election_type)?,
             records: Vec::new(),
         };
         let results = match &self.topic_partitions {
@@ -46,7 +46,7 @@ impl WriteRequest for ElectLeadersRequest {
     fn refuse(&self, refusal: &Refusal) -> ElectLeadersResponse {
         let topic_error =
             |topic: &kafka_protocol::messages::elect_leaders_request::TopicPartitions| {
-                let results = uniform_results(&topic.partitions, Err(refusal.clone()));
+                let results = same_result_per_partition(&topic.partitions, Err(refusal.clone()));
                 topic_result(topic.topic.clone(), results)
             };
         let requested_topics = self.topic_partitions.iter().flatten();
@@ -92,7 +92,7 @@ fn parse_election_type(code: i8) -> Result<Election, Refusal> {
 struct RequestedElections<'a> {
     ctx: &'a DecisionContext<'a>,
     eligibility: LeaderEligibility<'a>,
-    election: Election,
+    election_type: Election,
     records: Vec<Record>,
 }
 
@@ -106,7 +106,10 @@ impl RequestedElections<'_> {
         let Some(topic) = self.ctx.view.image.topic_by_name(name) else {
             let text = format!("No such topic as {}", name.as_str());
             let unknown_error = Refusal::new(ResponseError::UnknownTopicOrPartition, text);
-            return Ok(topic_result(name.clone(), uniform_results(partitions, Err(unknown_error))));
+            return Ok(topic_result(
+                name.clone(),
+                same_result_per_partition(partitions, Err(unknown_error)),
+            ));
         };
         let mut results = Vec::with_capacity(partitions.len());
         for index in partitions {
@@ -122,7 +125,7 @@ impl RequestedElections<'_> {
     /// often before the first partition.
     fn elect_all_partitions(&mut self) -> Result<Vec<ReplicaElectionResult>, Refusal> {
         let image = self.ctx.view.image;
-        let election = self.election;
+        let election = self.election_type;
         let counts = image.counts();
         let mut remaining_count = match election {
             Election::Preferred => counts.not_preferred,
@@ -145,15 +148,15 @@ impl RequestedElections<'_> {
     }
 
     fn elect_leader(&self, view: PartitionView<'_>) -> Result<PartitionChangeRecord, Refusal> {
-        if !needs_election(view, self.election) {
+        if !needs_election(view, self.election_type) {
             let text = "Leader election not needed for topic partition.";
             return Err(Refusal::new(ResponseError::ElectionNotNeeded, text));
         }
         let partition = view.to_owned();
         let record = self.eligibility.change(view.topic(), &partition, |change| {
-            change.election = self.election;
+            change.election = self.election_type;
         });
-        let (code, text) = match self.election {
+        let (code, text) = match self.election_type {
             Election::Preferred => (
                 ResponseError::PreferredLeaderNotAvailable,
                 "The preferred leader was not available.",
@@ -203,7 +206,7 @@ fn partition_result(index: PartitionIndex, outcome: Result<(), Refusal>) -> Part
 }
 
 /// The same result for each partition; all share one message.
-fn uniform_results(
+fn same_result_per_partition(
     partitions: &[PartitionIndex],
     outcome: Result<(), Refusal>,
 ) -> Vec<PartitionResult> {

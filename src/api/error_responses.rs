@@ -141,12 +141,12 @@ impl RefusableRequest for ListPartitionReassignmentsRequest {
 
 impl RefusableRequest for WriteTxnMarkersRequest {
     fn error_response(&self, refusal: &Refusal, _version: i16) -> WriteTxnMarkersResponse {
-        broker_only::refuse_markers(self, refusal.code())
+        broker_only::txn_markers_error_response(self, refusal.code())
     }
 }
 
 impl RefusableRequest for AlterReplicaLogDirsRequest {
     fn error_response(&self, refusal: &Refusal, _version: i16) -> AlterReplicaLogDirsResponse {
-        broker_only::refuse_directories(self, refusal.code())
+        broker_only::log_dirs_error_response(self, refusal.code())
     }
 }

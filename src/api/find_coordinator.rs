@@ -84,7 +84,7 @@ fn coordinator_not_available(text: impl Into<std::borrow::Cow<'static, str>>) ->
 struct CoordinatorFinder {
     topic: InternalTopic,
     /// By partition index; `None` if the leader is not available.
-    leaders: Result<Vec<Option<AdvertisedNode>>, Refusal>,
+    partition_leaders: Result<Vec<Option<AdvertisedNode>>, Refusal>,
 }
 
 impl CoordinatorFinder {
@@ -97,14 +97,15 @@ impl CoordinatorFinder {
             .map(|view| view.partitions().map(|view| unfenced_node(view.leader()?)).collect());
         Self {
             topic,
-            leaders: leaders.ok_or_else(|| missing_topic_error(topic, &reachable_brokers, view)),
+            partition_leaders: leaders
+                .ok_or_else(|| missing_topic_error(topic, &reachable_brokers, view)),
         }
     }
 
     /// The coordinator of this key.
     fn find_coordinator(&self, key: &str) -> Result<AdvertisedNode, Refusal> {
         check_key(self.topic, key)?;
-        let leaders = self.leaders.as_ref().map_err(Clone::clone)?;
+        let leaders = self.partition_leaders.as_ref().map_err(Clone::clone)?;
         let index = partition_for_key(key, leaders.len());
         let leader = index.and_then(|index| leaders.get(index)?.clone());
         leader.ok_or_else(|| coordinator_not_available("The coordinator is not available."))

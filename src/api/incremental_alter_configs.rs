@@ -55,7 +55,10 @@ impl AlteredResource for AlterConfigsResource {
             self.configs.iter().map(|config| (&*config.name, config)).collect();
         let mut changes = ConfigChanges::default();
         for (key, config) in last_operations {
-            changes.named.insert(key, new_value(kind, config, existing_configs.get(key).copied())?);
+            changes.named.insert(
+                key,
+                updated_config_value(kind, config, existing_configs.get(key).copied())?,
+            );
         }
         Ok(changes)
     }
@@ -97,7 +100,7 @@ const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
 /// The new value of a key, given the current one; `None` if the key is deleted.
-fn new_value(
+fn updated_config_value(
     kind: ConfigKind,
     config: &AlterableConfig,
     current_value: Option<&str>,
@@ -128,11 +131,12 @@ fn new_value(
     let mut elements: Vec<&str> = base.split(',').filter(|element| !element.is_empty()).collect();
     if config.config_operation == APPEND {
         let mut present_elements: BTreeSet<&str> = elements.iter().copied().collect();
-        elements.extend(java_split(operand).filter(|element| present_elements.insert(element)));
+        elements
+            .extend(split_like_java(operand).filter(|element| present_elements.insert(element)));
     } else {
         // Each subtracted element removes one occurrence, the first that is left.
         let mut to_remove: BTreeMap<&str, usize> = BTreeMap::new();
-        java_split(operand).for_each(|element| *to_remove.entry(element).or_default() += 1);
+        split_like_java(operand).for_each(|element| *to_remove.entry(element).or_default() += 1);
         elements.retain(|element| match to_remove.get_mut(element) {
             Some(remaining_count) if *remaining_count > 0 => {
                 *remaining_count -= 1;
@@ -145,7 +149,7 @@ fn new_value(
 }
 
 /// Java's `split`: trailing empty elements are dropped, but an empty string is one empty element.
-fn java_split(text: &str) -> impl Iterator<Item = &str> {
+fn split_like_java(text: &str) -> impl Iterator<Item = &str> {
     let trimmed_text = text.trim_end_matches(',');
     let count = if trimmed_text.is_empty() && !text.is_empty() { 0 } else { usize::MAX };
     trimmed_text.split(',').take(count)

@@ -27,7 +27,7 @@ impl WriteRequest for InitProducerIdRequest {
             Some(id) if id.is_empty() => {
                 return Err(refusal::invalid_request("The transactional id is empty."));
             }
-            Some(_) => return Err(not_coordinator()),
+            Some(_) => return Err(not_coordinator_error()),
             None => (),
         }
         if (self.producer_id.0 == -1) != (self.producer_epoch == -1) {
@@ -76,7 +76,7 @@ fn check_permissions(
 }
 
 /// Groups and transactions are coordinated by brokers.
-fn not_coordinator() -> Refusal {
+fn not_coordinator_error() -> Refusal {
     Refusal::new(ResponseError::NotCoordinator, "This node coordinates no group or transaction.")
 }
 

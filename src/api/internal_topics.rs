@@ -72,7 +72,7 @@ impl InternalTopic {
 
 /// The settings for an internal topic.
 struct InternalTopicSettings {
-    partitions: i32,
+    partition_count: i32,
     replication_factor: Option<i16>,
     min_isr: Option<i32>,
     segment_bytes: i32,
@@ -82,19 +82,19 @@ impl InternalTopicSettings {
     fn new(topic: InternalTopic, settings: &Settings) -> Self {
         match topic {
             InternalTopic::Groups => Self {
-                partitions: settings.offsets_topic_num_partitions,
+                partition_count: settings.offsets_topic_num_partitions,
                 replication_factor: settings.offsets_topic_replication_factor,
                 min_isr: None,
                 segment_bytes: settings.offsets_topic_segment_bytes,
             },
             InternalTopic::Transactions => Self {
-                partitions: settings.transaction_state_log_num_partitions,
+                partition_count: settings.transaction_state_log_num_partitions,
                 replication_factor: settings.transaction_state_log_replication_factor,
                 min_isr: settings.transaction_state_log_min_isr,
                 segment_bytes: settings.transaction_state_log_segment_bytes,
             },
             InternalTopic::ShareGroups => Self {
-                partitions: settings.share_coordinator_state_topic_num_partitions,
+                partition_count: settings.share_coordinator_state_topic_num_partitions,
                 replication_factor: settings.share_coordinator_state_topic_replication_factor,
                 min_isr: settings.share_coordinator_state_topic_min_isr,
                 segment_bytes: settings.share_coordinator_state_topic_segment_bytes,
@@ -129,7 +129,7 @@ pub(super) fn creatable_topic(topic: InternalTopic, view: &ReadContext<'_>) -> C
     };
     CreatableTopic::default()
         .with_name(TopicName(topic.name().into()))
-        .with_num_partitions(topic_settings.partitions)
+        .with_num_partitions(topic_settings.partition_count)
         .with_replication_factor(replication_factor)
         .with_configs(configs.into_iter().map(config).collect())
 }
@@ -183,7 +183,7 @@ pub fn complete(ctx: &DecisionContext<'_>) -> Option<Decision<()>> {
         let factor = topic_settings.replication_factor.unwrap_or(REPLICATION_FACTOR);
         let min_replicas = view.partitions().map(|partition| partition.replicas().len()).min()?;
         if min_replicas >= factor as usize {
-            return Some(remove_marker(topic, &topic_settings, ctx));
+            return Some(remove_undersized_marker(topic, &topic_settings, ctx));
         }
         let racks = new_partitions::unfenced_racks(ctx.image);
         let available_brokers = racks.unfenced().min(factor as usize);
@@ -243,7 +243,7 @@ fn keep_current_replicas(placement: Vec<BrokerId>, current_replicas: &[BrokerId]
 
 /// All replicas exist: removes the mark, and sets min.insync.replicas as for a topic created with all
 /// replicas.
-fn remove_marker(
+fn remove_undersized_marker(
     topic: InternalTopic,
     topic_settings: &InternalTopicSettings,
     ctx: &DecisionContext<'_>,

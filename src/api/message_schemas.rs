@@ -177,18 +177,18 @@ fn scan_body(
     version: i16,
     body: &[u8],
 ) -> Result<(usize, usize), MalformedBody> {
-    let flexible = version >= schema.flexible_since;
+    let is_flexible = version >= schema.flexible_since;
     let mut walker = Walker {
         remaining_bytes: body,
-        field: "request",
+        field_name: "request",
         version,
-        flexible,
+        is_flexible,
         decoded_bytes: STRUCT_BYTES,
     };
     let result = walker.check_fields(schema.fields);
     let offset = body.len().saturating_sub(walker.remaining_bytes.len());
     result.map(|()| (walker.decoded_bytes, offset)).map_err(|violation| MalformedBody {
-        field: walker.field,
+        field: walker.field_name,
         offset,
         what: violation,
     })
@@ -203,9 +203,9 @@ pub fn find(key: ApiKey) -> Option<&'static MessageSchema> {
 
 struct Walker<'a> {
     remaining_bytes: &'a [u8],
-    field: &'static str,
+    field_name: &'static str,
     version: i16,
-    flexible: bool,
+    is_flexible: bool,
     decoded_bytes: usize,
 }
 
@@ -216,11 +216,11 @@ impl Walker<'_> {
                 self.check_field(field)?;
             }
         }
-        if self.flexible { self.check_tagged_fields(fields) } else { Ok(()) }
+        if self.is_flexible { self.check_tagged_fields(fields) } else { Ok(()) }
     }
 
     fn check_field(&mut self, field: &SchemaField) -> Result<(), SchemaViolation> {
-        self.field = field.name;
+        self.field_name = field.name;
         let nullable = field.may_be_null(self.version);
         match field.kind {
             FieldType::Bool => self.skip_bytes(1),
@@ -232,7 +232,7 @@ impl Walker<'_> {
             }
             FieldType::Bytes => match self.read_length(4)? {
                 Some(length) => self.skip_bytes(length),
-                None => check_null(nullable),
+                None => check_nullable(nullable),
             },
             FieldType::Struct(fields) if nullable => match self.read_byte()? {
                 1 => self.check_fields(fields),
@@ -243,11 +243,11 @@ impl Walker<'_> {
             FieldType::Array(item) => match self.read_length(4)? {
                 Some(count) => {
                     if !field.has_no_response_elements {
-                        self.add_memory(count, RESPONSE_ELEMENT_BYTES);
+                        self.add_decoded_bytes(count, RESPONSE_ELEMENT_BYTES);
                     }
                     self.check_items(count, item)
                 }
-                None => check_null(nullable),
+                None => check_nullable(nullable),
             },
         }
     }
@@ -259,18 +259,18 @@ impl Walker<'_> {
         }
         match item {
             ElementType::Fixed(width) => {
-                self.add_memory(count, width);
+                self.add_decoded_bytes(count, width);
                 self.skip_bytes(count.saturating_mul(width))
             }
             ElementType::String => {
-                self.add_memory(count, STRING_BYTES);
+                self.add_decoded_bytes(count, STRING_BYTES);
                 (0..count).try_for_each(|_| {
                     let length = self.read_length(2)?;
                     self.check_string(length, false)
                 })
             }
             ElementType::Struct(fields) => {
-                self.add_memory(count, STRUCT_BYTES);
+                self.add_decoded_bytes(count, STRUCT_BYTES);
                 (0..count).try_for_each(|_| self.check_fields(fields))
             }
         }
@@ -287,11 +287,11 @@ impl Walker<'_> {
             match known_field {
                 Some(field) if field.is_in(self.version) => self.check_known_tag(field, length)?,
                 Some(field) => {
-                    self.field = field.name;
+                    self.field_name = field.name;
                     return Err(SchemaViolation::Tag);
                 }
                 None => {
-                    self.add_memory(1, UNKNOWN_TAG_BYTES);
+                    self.add_decoded_bytes(1, UNKNOWN_TAG_BYTES);
                     self.skip_bytes(length)?;
                 }
             }
@@ -321,13 +321,13 @@ impl Walker<'_> {
         match length {
             Some(length) if length > STRING_BYTES_MAX => Err(SchemaViolation::LongString),
             Some(length) => self.skip_bytes(length),
-            None => check_null(nullable),
+            None => check_nullable(nullable),
         }
     }
 
     /// A length or count: compact, or an integer of `width` bytes. `None` means null.
     fn read_length(&mut self, width: usize) -> Result<Option<usize>, SchemaViolation> {
-        if self.flexible {
+        if self.is_flexible {
             return Ok((self.read_varint()? as usize).checked_sub(1));
         }
         let length = match width {
@@ -368,11 +368,11 @@ impl Walker<'_> {
         Ok(())
     }
 
-    fn add_memory(&mut self, count: usize, bytes_each: usize) {
+    fn add_decoded_bytes(&mut self, count: usize, bytes_each: usize) {
         self.decoded_bytes = self.decoded_bytes.saturating_add(count.saturating_mul(bytes_each));
     }
 }
 
-fn check_null(is_nullable: bool) -> Result<(), SchemaViolation> {
+fn check_nullable(is_nullable: bool) -> Result<(), SchemaViolation> {
     if is_nullable { Ok(()) } else { Err(SchemaViolation::Null) }
 }

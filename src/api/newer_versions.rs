@@ -25,7 +25,7 @@ pub(super) fn downgrade_body(key: i16, version: i16, body: Bytes) -> anyhow::Res
     if key == ApiKey::AddRaftVoter as i16 && version == 1 {
         let position = ack_when_committed_position(&body);
         let position = position.ok_or_else(|| anyhow::anyhow!("ack_when_committed is missing"))?;
-        return Ok(without_byte(&body, position));
+        return Ok(remove_byte(&body, position));
     }
     if key == ApiKey::ApiVersions as i16 && version == 5 {
         let converted_body = without_cluster_and_node_id(&body);
@@ -91,7 +91,7 @@ impl BodyReader<'_> {
     }
 }
 
-fn without_byte(body: &[u8], position: usize) -> Bytes {
+fn remove_byte(body: &[u8], position: usize) -> Bytes {
     let (head, tail) = body.split_at(position);
     let mut out = BytesMut::with_capacity(body.len());
     out.extend_from_slice(head);

@@ -16,8 +16,8 @@ use BodyPart::{Array, Dropped, Fixed, Inserted, Rest, Text};
 pub struct RemovedVersion {
     api: ApiKey,
     version: i16,
-    request: &'static [BodyPart],
-    response: &'static [BodyPart],
+    request_layout: &'static [BodyPart],
+    response_layout: &'static [BodyPart],
 }
 
 /// A part of a body without tagged fields, and what the conversion does with it.
@@ -65,10 +65,10 @@ const REMOVED: &[RemovedVersion] = &[
 const fn removed_version(
     api: ApiKey,
     version: i16,
-    request: &'static [BodyPart],
-    response: &'static [BodyPart],
+    request_layout: &'static [BodyPart],
+    response_layout: &'static [BodyPart],
 ) -> RemovedVersion {
-    RemovedVersion { api, version, request, response }
+    RemovedVersion { api, version, request_layout, response_layout }
 }
 
 impl RemovedVersion {
@@ -92,13 +92,13 @@ impl RemovedVersion {
     /// The request in that version, not checked against its schema yet. `None` if the body ends too early.
     pub fn convert_request(&self, mut body: &[u8]) -> Option<Bytes> {
         let mut out = BytesMut::with_capacity(body.len());
-        convert_parts(self.request, &mut body, &mut out)?;
+        convert_parts(self.request_layout, &mut body, &mut out)?;
         Some(out.freeze())
     }
 
     /// Appends a response of that version in the removed one.
     pub fn put_response(&self, mut body: &[u8], out: &mut BytesMut) -> anyhow::Result<()> {
-        convert_parts(self.response, &mut body, out).context("the response ends too early")
+        convert_parts(self.response_layout, &mut body, out).context("the response ends too early")
     }
 }
 

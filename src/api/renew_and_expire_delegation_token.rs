@@ -22,7 +22,7 @@ impl WriteRequest for RenewDelegationTokenRequest {
         &self,
         ctx: &DecisionContext<'_>,
     ) -> Result<Decision<RenewDelegationTokenResponse>, Refusal> {
-        Ok(to_decision(ctx, renew_token(self, ctx)).map(|(code, expiry)| {
+        Ok(expiry_decision(ctx, renew_token(self, ctx)).map(|(code, expiry)| {
             RenewDelegationTokenResponse::default()
                 .with_error_code(code)
                 .with_expiry_timestamp_ms(expiry)
@@ -39,7 +39,7 @@ impl WriteRequest for ExpireDelegationTokenRequest {
         &self,
         ctx: &DecisionContext<'_>,
     ) -> Result<Decision<ExpireDelegationTokenResponse>, Refusal> {
-        Ok(to_decision(ctx, expire_token(self, ctx)).map(|(code, expiry)| {
+        Ok(expiry_decision(ctx, expire_token(self, ctx)).map(|(code, expiry)| {
             ExpireDelegationTokenResponse::default()
                 .with_error_code(code)
                 .with_expiry_timestamp_ms(expiry)
@@ -61,7 +61,7 @@ fn renew_token(
     delegation_tokens::check_renewer(token, &ctx.caller.principal)?;
     let configured_expiry_ms = ctx.view.settings.delegation_token_expiry_time_ms;
     let period = delegation_tokens::lifetime(configured_expiry_ms, request.renew_period_ms);
-    Ok(with_expiry(token, ctx.now.saturating_add(period)))
+    Ok(token_with_expiry(token, ctx.now.saturating_add(period)))
 }
 
 /// Here Kafka checks the owner first, and a negative period expires any token at once.
@@ -76,18 +76,18 @@ fn expire_token(
         return Ok((delegation_tokens::remove(token), ctx.now));
     }
     delegation_tokens::check_expiry(token, ctx.now)?;
-    Ok(with_expiry(token, ctx.now.saturating_add(period)))
+    Ok(token_with_expiry(token, ctx.now.saturating_add(period)))
 }
 
 /// The token with a new expiry time, limited by its maximum.
-fn with_expiry(token: &DelegationTokenRecord, end: Millis) -> RenewedToken {
+fn token_with_expiry(token: &DelegationTokenRecord, end: Millis) -> RenewedToken {
     let expiration_timestamp = end.min(token.max_timestamp);
     let token = DelegationTokenRecord { expiration_timestamp, ..token.clone() };
     (token.into(), expiration_timestamp)
 }
 
 /// The error code and the expiry time of the response.
-fn to_decision(
+fn expiry_decision(
     ctx: &DecisionContext<'_>,
     result: Result<RenewedToken, Refusal>,
 ) -> Decision<(i16, Millis)> {
@@ -186,7 +186,7 @@ mod tests {
 
     fn switch_user_after_delay(mut fixture: TestCluster, user: &str, delay_ms: i64) -> TestCluster {
         fixture.caller.principal = format!("User:{user}").into();
-        fixture.advance_ms(delay_ms);
+        fixture.advance_clocks(delay_ms);
         fixture
     }
 
@@ -234,7 +234,7 @@ mod tests {
         assert_expiration(cluster_fixture(), "mallory", HOUR + 1, 5, 63, 0);
         let mut expired_cluster = cluster_fixture();
         expired_cluster.caller.principal = "User:alice".into();
-        expired_cluster.advance_ms(2 * HOUR);
+        expired_cluster.advance_clocks(2 * HOUR);
         let request = ExpireDelegationTokenRequest::default()
             .with_hmac(token_hmac("id"))
             .with_expiry_time_period_ms(-1);

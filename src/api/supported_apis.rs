@@ -79,7 +79,7 @@ pub struct SupportedApi {
     /// The module that handles it.
     pub kind: ApiHandler,
     /// Builds the response to a refused request; writes have their own function.
-    refuse: Option<RefuseFn>,
+    error_response_builder: Option<RefuseFn>,
     flags: &'static [ApiFlag],
 }
 
@@ -93,7 +93,7 @@ impl SupportedApi {
         kind: ApiHandler,
     ) -> Self {
         assert!(key as i16 == R::KEY, "the row names another API than its request type");
-        Self { key, versions, needs: access, kind, refuse: None, flags: &[] }
+        Self { key, versions, needs: access, kind, error_response_builder: None, flags: &[] }
     }
 
     /// The same row, for a request that can be refused as a whole.
@@ -102,7 +102,7 @@ impl SupportedApi {
             let request = decode::<R>(body, version)?;
             Ok(Box::new(request.error_response(refusal, version)))
         };
-        Self { refuse: Some(refuse), ..self }
+        Self { error_response_builder: Some(refuse), ..self }
     }
 
     const fn with_flags(self, flags: &'static [ApiFlag]) -> Self {
@@ -135,7 +135,7 @@ impl SupportedApi {
         version: i16,
         refusal: &Refusal,
     ) -> Option<Box<dyn AnyResponse>> {
-        self.refuse.and_then(|refuse| refuse(body, version, refusal).ok())
+        self.error_response_builder.and_then(|refuse| refuse(body, version, refusal).ok())
     }
 }
 
@@ -147,7 +147,7 @@ pub(super) fn check_access(key: i16, view: &ReadContext<'_>) -> Result<(), Refus
     find(key).map_or(Ok(()), |row| row.check(view))
 }
 
-const fn read_row<R: ReadRequest>(
+const fn read_api_entry<R: ReadRequest>(
     key: ApiKey,
     versions: RangeInclusive<i16>,
     access: ApiAccess,
@@ -184,7 +184,7 @@ const fn build_read_row<R: ReadRequest>(
     SupportedApi::new::<R>(versions, key, access, ApiHandler::Read(decode))
 }
 
-const fn write_row<R: WriteRequest>(
+const fn write_api_entry<R: WriteRequest>(
     key: ApiKey,
     versions: RangeInclusive<i16>,
     access: ApiAccess,
@@ -195,7 +195,7 @@ const fn write_row<R: WriteRequest>(
 }
 
 /// An API of another module that needs this operation on the cluster.
-const fn delegated_row<R: RefusableRequest>(
+const fn delegated_api_entry<R: RefusableRequest>(
     key: ApiKey,
     versions: RangeInclusive<i16>,
     access: AclOperation,
@@ -207,84 +207,84 @@ const fn delegated_row<R: RefusableRequest>(
 /// One row per API, ordered by number: API, versions, required permission.
 #[rustfmt::skip]
 pub const TABLE: &[SupportedApi] = &[
-    read_row::<ProduceRequest>(ApiKey::Produce, 3..=13, Each),
-    delegated_row::<FetchRequest>(ApiKey::Fetch, 4..=18, ClusterAction, ApiHandler::Feed).with_flags(&[LogsDenials]),
-    read_row::<ListOffsetsRequest>(ApiKey::ListOffsets, 1..=10, Each),
+    read_api_entry::<ProduceRequest>(ApiKey::Produce, 3..=13, Each),
+    delegated_api_entry::<FetchRequest>(ApiKey::Fetch, 4..=18, ClusterAction, ApiHandler::Feed).with_flags(&[LogsDenials]),
+    read_api_entry::<ListOffsetsRequest>(ApiKey::ListOffsets, 1..=10, Each),
     refusable_read_row::<MetadataRequest>(ApiKey::Metadata, 0..=13, Each),
-    read_row::<OffsetCommitRequest>(ApiKey::OffsetCommit, 2..=9, Each),
-    read_row::<OffsetFetchRequest>(ApiKey::OffsetFetch, 1..=9, Each),
-    read_row::<FindCoordinatorRequest>(ApiKey::FindCoordinator, 0..=6, Each),
+    read_api_entry::<OffsetCommitRequest>(ApiKey::OffsetCommit, 2..=9, Each),
+    read_api_entry::<OffsetFetchRequest>(ApiKey::OffsetFetch, 1..=9, Each),
+    read_api_entry::<FindCoordinatorRequest>(ApiKey::FindCoordinator, 0..=6, Each),
     refusable_read_row::<JoinGroupRequest>(ApiKey::JoinGroup, 0..=9, Each),
     refusable_read_row::<HeartbeatRequest>(ApiKey::Heartbeat, 0..=4, Each),
     refusable_read_row::<LeaveGroupRequest>(ApiKey::LeaveGroup, 0..=5, Each),
     refusable_read_row::<SyncGroupRequest>(ApiKey::SyncGroup, 0..=5, Each),
-    read_row::<DescribeGroupsRequest>(ApiKey::DescribeGroups, 0..=6, Each),
+    read_api_entry::<DescribeGroupsRequest>(ApiKey::DescribeGroups, 0..=6, Each),
     refusable_read_row::<ListGroupsRequest>(ApiKey::ListGroups, 0..=5, Nothing),
-    read_row::<SaslHandshakeRequest>(ApiKey::SaslHandshake, 0..=1, Nothing),
-    read_row::<ApiVersionsRequest>(ApiKey::ApiVersions, 0..=5, Nothing),
-    write_row::<CreateTopicsRequest>(ApiKey::CreateTopics, 2..=7, Each).with_flags(&[Forwarded, Throttled]),
-    write_row::<DeleteTopicsRequest>(ApiKey::DeleteTopics, 1..=6, Each).with_flags(&[Forwarded, Throttled]),
-    read_row::<DeleteRecordsRequest>(ApiKey::DeleteRecords, 0..=2, Each),
-    write_row::<InitProducerIdRequest>(ApiKey::InitProducerId, 0..=5, Each),
-    read_row::<OffsetForLeaderEpochRequest>(ApiKey::OffsetForLeaderEpoch, 2..=4, Each),
-    read_row::<AddPartitionsToTxnRequest>(ApiKey::AddPartitionsToTxn, 0..=5, Each),
+    read_api_entry::<SaslHandshakeRequest>(ApiKey::SaslHandshake, 0..=1, Nothing),
+    read_api_entry::<ApiVersionsRequest>(ApiKey::ApiVersions, 0..=5, Nothing),
+    write_api_entry::<CreateTopicsRequest>(ApiKey::CreateTopics, 2..=7, Each).with_flags(&[Forwarded, Throttled]),
+    write_api_entry::<DeleteTopicsRequest>(ApiKey::DeleteTopics, 1..=6, Each).with_flags(&[Forwarded, Throttled]),
+    read_api_entry::<DeleteRecordsRequest>(ApiKey::DeleteRecords, 0..=2, Each),
+    write_api_entry::<InitProducerIdRequest>(ApiKey::InitProducerId, 0..=5, Each),
+    read_api_entry::<OffsetForLeaderEpochRequest>(ApiKey::OffsetForLeaderEpoch, 2..=4, Each),
+    read_api_entry::<AddPartitionsToTxnRequest>(ApiKey::AddPartitionsToTxn, 0..=5, Each),
     refusable_read_row::<AddOffsetsToTxnRequest>(ApiKey::AddOffsetsToTxn, 0..=4, Each),
     refusable_read_row::<EndTxnRequest>(ApiKey::EndTxn, 0..=5, Each),
     cluster_read_row::<WriteTxnMarkersRequest>(ApiKey::WriteTxnMarkers, 1..=1, ClusterAction),
-    read_row::<TxnOffsetCommitRequest>(ApiKey::TxnOffsetCommit, 0..=5, Each),
+    read_api_entry::<TxnOffsetCommitRequest>(ApiKey::TxnOffsetCommit, 0..=5, Each),
     cluster_read_row::<DescribeAclsRequest>(ApiKey::DescribeAcls, 1..=3, Describe),
-    write_row::<CreateAclsRequest>(ApiKey::CreateAcls, 1..=3, Cluster(Alter)).with_flags(&[Forwarded]),
-    write_row::<DeleteAclsRequest>(ApiKey::DeleteAcls, 1..=3, Cluster(Alter)).with_flags(&[Forwarded]),
-    read_row::<DescribeConfigsRequest>(ApiKey::DescribeConfigs, 1..=4, Each),
-    write_row::<AlterConfigsRequest>(ApiKey::AlterConfigs, 0..=2, Each).with_flags(&[Forwarded]),
+    write_api_entry::<CreateAclsRequest>(ApiKey::CreateAcls, 1..=3, Cluster(Alter)).with_flags(&[Forwarded]),
+    write_api_entry::<DeleteAclsRequest>(ApiKey::DeleteAcls, 1..=3, Cluster(Alter)).with_flags(&[Forwarded]),
+    read_api_entry::<DescribeConfigsRequest>(ApiKey::DescribeConfigs, 1..=4, Each),
+    write_api_entry::<AlterConfigsRequest>(ApiKey::AlterConfigs, 0..=2, Each).with_flags(&[Forwarded]),
     cluster_read_row::<AlterReplicaLogDirsRequest>(ApiKey::AlterReplicaLogDirs, 1..=2, Alter),
     cluster_read_row::<DescribeLogDirsRequest>(ApiKey::DescribeLogDirs, 1..=4, Describe),
-    read_row::<SaslAuthenticateRequest>(ApiKey::SaslAuthenticate, 0..=2, Nothing),
-    write_row::<CreatePartitionsRequest>(ApiKey::CreatePartitions, 0..=3, Each).with_flags(&[Forwarded, Throttled]),
-    write_row::<CreateDelegationTokenRequest>(ApiKey::CreateDelegationToken, 1..=3, Each).with_flags(&[Forwarded]),
-    write_row::<RenewDelegationTokenRequest>(ApiKey::RenewDelegationToken, 1..=2, Each).with_flags(&[Forwarded]),
-    write_row::<ExpireDelegationTokenRequest>(ApiKey::ExpireDelegationToken, 1..=2, Each).with_flags(&[Forwarded]),
+    read_api_entry::<SaslAuthenticateRequest>(ApiKey::SaslAuthenticate, 0..=2, Nothing),
+    write_api_entry::<CreatePartitionsRequest>(ApiKey::CreatePartitions, 0..=3, Each).with_flags(&[Forwarded, Throttled]),
+    write_api_entry::<CreateDelegationTokenRequest>(ApiKey::CreateDelegationToken, 1..=3, Each).with_flags(&[Forwarded]),
+    write_api_entry::<RenewDelegationTokenRequest>(ApiKey::RenewDelegationToken, 1..=2, Each).with_flags(&[Forwarded]),
+    write_api_entry::<ExpireDelegationTokenRequest>(ApiKey::ExpireDelegationToken, 1..=2, Each).with_flags(&[Forwarded]),
     refusable_read_row::<DescribeDelegationTokenRequest>(ApiKey::DescribeDelegationToken, 1..=3, Each),
-    read_row::<DeleteGroupsRequest>(ApiKey::DeleteGroups, 0..=2, Each),
-    write_row::<ElectLeadersRequest>(ApiKey::ElectLeaders, 0..=2, Cluster(Alter)).with_flags(&[Forwarded]),
-    write_row::<IncrementalAlterConfigsRequest>(ApiKey::IncrementalAlterConfigs, 0..=1, Each).with_flags(&[Forwarded]),
-    write_row::<AlterPartitionReassignmentsRequest>(ApiKey::AlterPartitionReassignments, 0..=1, Cluster(Alter)).with_flags(&[Forwarded]),
+    read_api_entry::<DeleteGroupsRequest>(ApiKey::DeleteGroups, 0..=2, Each),
+    write_api_entry::<ElectLeadersRequest>(ApiKey::ElectLeaders, 0..=2, Cluster(Alter)).with_flags(&[Forwarded]),
+    write_api_entry::<IncrementalAlterConfigsRequest>(ApiKey::IncrementalAlterConfigs, 0..=1, Each).with_flags(&[Forwarded]),
+    write_api_entry::<AlterPartitionReassignmentsRequest>(ApiKey::AlterPartitionReassignments, 0..=1, Cluster(Alter)).with_flags(&[Forwarded]),
     cluster_read_row::<ListPartitionReassignmentsRequest>(ApiKey::ListPartitionReassignments, 0..=0, Describe).with_flags(&[Forwarded]),
-    read_row::<OffsetDeleteRequest>(ApiKey::OffsetDelete, 0..=0, Each),
+    read_api_entry::<OffsetDeleteRequest>(ApiKey::OffsetDelete, 0..=0, Each),
     cluster_read_row::<DescribeClientQuotasRequest>(ApiKey::DescribeClientQuotas, 0..=1, DescribeConfigs),
-    write_row::<AlterClientQuotasRequest>(ApiKey::AlterClientQuotas, 0..=1, Cluster(AlterConfigs)).with_flags(&[Forwarded]),
+    write_api_entry::<AlterClientQuotasRequest>(ApiKey::AlterClientQuotas, 0..=1, Cluster(AlterConfigs)).with_flags(&[Forwarded]),
     cluster_read_row::<DescribeUserScramCredentialsRequest>(ApiKey::DescribeUserScramCredentials, 0..=0, Describe),
-    write_row::<AlterUserScramCredentialsRequest>(ApiKey::AlterUserScramCredentials, 0..=0, Cluster(Alter)).with_flags(&[Forwarded]),
-    delegated_row::<DescribeQuorumRequest>(ApiKey::DescribeQuorum, 0..=2, Describe, ApiHandler::Quorum).with_flags(&[Forwarded]),
-    write_row::<AlterPartitionRequest>(ApiKey::AlterPartition, 2..=3, Cluster(ClusterAction)).with_flags(&[SenderFindsLeader]),
-    write_row::<UpdateFeaturesRequest>(ApiKey::UpdateFeatures, 0..=2, Cluster(Alter)).with_flags(&[Forwarded]),
-    delegated_row::<EnvelopeRequest>(ApiKey::Envelope, 0..=0, ClusterAction, ApiHandler::Session).with_flags(&[LogsDenials]),
-    delegated_row::<FetchSnapshotRequest>(ApiKey::FetchSnapshot, 0..=1, ClusterAction, ApiHandler::Feed).with_flags(&[LogsDenials]),
+    write_api_entry::<AlterUserScramCredentialsRequest>(ApiKey::AlterUserScramCredentials, 0..=0, Cluster(Alter)).with_flags(&[Forwarded]),
+    delegated_api_entry::<DescribeQuorumRequest>(ApiKey::DescribeQuorum, 0..=2, Describe, ApiHandler::Quorum).with_flags(&[Forwarded]),
+    write_api_entry::<AlterPartitionRequest>(ApiKey::AlterPartition, 2..=3, Cluster(ClusterAction)).with_flags(&[SenderFindsLeader]),
+    write_api_entry::<UpdateFeaturesRequest>(ApiKey::UpdateFeatures, 0..=2, Cluster(Alter)).with_flags(&[Forwarded]),
+    delegated_api_entry::<EnvelopeRequest>(ApiKey::Envelope, 0..=0, ClusterAction, ApiHandler::Session).with_flags(&[LogsDenials]),
+    delegated_api_entry::<FetchSnapshotRequest>(ApiKey::FetchSnapshot, 0..=1, ClusterAction, ApiHandler::Feed).with_flags(&[LogsDenials]),
     refusable_read_row::<DescribeClusterRequest>(ApiKey::DescribeCluster, 0..=2, Each),
-    read_row::<DescribeProducersRequest>(ApiKey::DescribeProducers, 0..=0, Each),
-    write_row::<BrokerRegistrationRequest>(ApiKey::BrokerRegistration, 0..=4, Cluster(ClusterAction)).with_flags(&[SenderFindsLeader, ActiveLeaderOnly]),
-    write_row::<BrokerHeartbeatRequest>(ApiKey::BrokerHeartbeat, 0..=2, Cluster(ClusterAction)).with_flags(&[SenderFindsLeader, ActiveLeaderOnly]),
-    write_row::<UnregisterBrokerRequest>(ApiKey::UnregisterBroker, 0..=0, Cluster(Alter)).with_flags(&[Forwarded]),
-    read_row::<DescribeTransactionsRequest>(ApiKey::DescribeTransactions, 0..=0, Each),
+    read_api_entry::<DescribeProducersRequest>(ApiKey::DescribeProducers, 0..=0, Each),
+    write_api_entry::<BrokerRegistrationRequest>(ApiKey::BrokerRegistration, 0..=4, Cluster(ClusterAction)).with_flags(&[SenderFindsLeader, ActiveLeaderOnly]),
+    write_api_entry::<BrokerHeartbeatRequest>(ApiKey::BrokerHeartbeat, 0..=2, Cluster(ClusterAction)).with_flags(&[SenderFindsLeader, ActiveLeaderOnly]),
+    write_api_entry::<UnregisterBrokerRequest>(ApiKey::UnregisterBroker, 0..=0, Cluster(Alter)).with_flags(&[Forwarded]),
+    read_api_entry::<DescribeTransactionsRequest>(ApiKey::DescribeTransactions, 0..=0, Each),
     refusable_read_row::<ListTransactionsRequest>(ApiKey::ListTransactions, 0..=2, Nothing),
-    write_row::<AllocateProducerIdsRequest>(ApiKey::AllocateProducerIds, 0..=0, Cluster(ClusterAction)).with_flags(&[Forwarded, SenderFindsLeader]),
+    write_api_entry::<AllocateProducerIdsRequest>(ApiKey::AllocateProducerIds, 0..=0, Cluster(ClusterAction)).with_flags(&[Forwarded, SenderFindsLeader]),
     refusable_read_row::<ConsumerGroupHeartbeatRequest>(ApiKey::ConsumerGroupHeartbeat, 0..=1, Each),
-    read_row::<ConsumerGroupDescribeRequest>(ApiKey::ConsumerGroupDescribe, 0..=1, Each),
-    write_row::<ControllerRegistrationRequest>(ApiKey::ControllerRegistration, 0..=0, Cluster(ClusterAction)).with_flags(&[SenderFindsLeader]),
+    read_api_entry::<ConsumerGroupDescribeRequest>(ApiKey::ConsumerGroupDescribe, 0..=1, Each),
+    write_api_entry::<ControllerRegistrationRequest>(ApiKey::ControllerRegistration, 0..=0, Cluster(ClusterAction)).with_flags(&[SenderFindsLeader]),
     refusable_read_row::<GetTelemetrySubscriptionsRequest>(ApiKey::GetTelemetrySubscriptions, 0..=0, Nothing),
     refusable_read_row::<PushTelemetryRequest>(ApiKey::PushTelemetry, 0..=0, Nothing),
-    write_row::<AssignReplicasToDirsRequest>(ApiKey::AssignReplicasToDirs, 0..=0, Cluster(ClusterAction)).with_flags(&[SenderFindsLeader]),
+    write_api_entry::<AssignReplicasToDirsRequest>(ApiKey::AssignReplicasToDirs, 0..=0, Cluster(ClusterAction)).with_flags(&[SenderFindsLeader]),
     cluster_read_row::<ListConfigResourcesRequest>(ApiKey::ListConfigResources, 0..=1, DescribeConfigs),
-    read_row::<DescribeTopicPartitionsRequest>(ApiKey::DescribeTopicPartitions, 0..=0, Each),
+    read_api_entry::<DescribeTopicPartitionsRequest>(ApiKey::DescribeTopicPartitions, 0..=0, Each),
     refusable_read_row::<ShareGroupHeartbeatRequest>(ApiKey::ShareGroupHeartbeat, 1..=1, Each),
-    read_row::<ShareGroupDescribeRequest>(ApiKey::ShareGroupDescribe, 1..=1, Each),
-    delegated_row::<AddRaftVoterRequest>(ApiKey::AddRaftVoter, 0..=1, Alter, ApiHandler::Quorum).with_flags(&[Forwarded]),
-    delegated_row::<RemoveRaftVoterRequest>(ApiKey::RemoveRaftVoter, 0..=0, Alter, ApiHandler::Quorum).with_flags(&[Forwarded]),
-    delegated_row::<UpdateRaftVoterRequest>(ApiKey::UpdateRaftVoter, 0..=0, ClusterAction, ApiHandler::Quorum),
-    read_row::<DescribeShareGroupOffsetsRequest>(ApiKey::DescribeShareGroupOffsets, 0..=0, Each),
-    read_row::<AlterShareGroupOffsetsRequest>(ApiKey::AlterShareGroupOffsets, 0..=0, Each),
-    read_row::<DeleteShareGroupOffsetsRequest>(ApiKey::DeleteShareGroupOffsets, 0..=0, Each),
-    write_row::<UnregisterControllerRequest>(ApiKey::UnregisterController, 0..=0, Cluster(Alter)).with_flags(&[Forwarded]),
+    read_api_entry::<ShareGroupDescribeRequest>(ApiKey::ShareGroupDescribe, 1..=1, Each),
+    delegated_api_entry::<AddRaftVoterRequest>(ApiKey::AddRaftVoter, 0..=1, Alter, ApiHandler::Quorum).with_flags(&[Forwarded]),
+    delegated_api_entry::<RemoveRaftVoterRequest>(ApiKey::RemoveRaftVoter, 0..=0, Alter, ApiHandler::Quorum).with_flags(&[Forwarded]),
+    delegated_api_entry::<UpdateRaftVoterRequest>(ApiKey::UpdateRaftVoter, 0..=0, ClusterAction, ApiHandler::Quorum),
+    read_api_entry::<DescribeShareGroupOffsetsRequest>(ApiKey::DescribeShareGroupOffsets, 0..=0, Each),
+    read_api_entry::<AlterShareGroupOffsetsRequest>(ApiKey::AlterShareGroupOffsets, 0..=0, Each),
+    read_api_entry::<DeleteShareGroupOffsetsRequest>(ApiKey::DeleteShareGroupOffsets, 0..=0, Each),
+    write_api_entry::<UnregisterControllerRequest>(ApiKey::UnregisterController, 0..=0, Cluster(Alter)).with_flags(&[Forwarded]),
 ];
 
 /// The row of this API, whatever the version; `None` if the API is not supported.

@@ -34,10 +34,10 @@ pub(super) struct BackupArgs {
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
     keep: Option<u32>,
     /// With --keep: how long to keep the last backup that has a deleted topic, ACL, configuration, quota or user.
-    #[arg(long, value_name = "TIME", value_parser = parse_time, default_value = "7d", requires = "keep")]
+    #[arg(long, value_name = "TIME", value_parser = parse_bounded_duration, default_value = "7d", requires = "keep")]
     keep_deleted: Duration,
     /// Keep running, and take a backup at this interval, for example 90s, 10m, 6h or 1d.
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, value_name = "TIME", value_parser = parse_bounded_duration)]
     every: Option<Duration>,
 }
 
@@ -118,7 +118,7 @@ pub(super) fn check_local_directory(option: &str, directory: &Path) -> anyhow::R
     Ok(())
 }
 
-pub(super) fn parse_time(text: &str) -> Result<Duration, String> {
+pub(super) fn parse_bounded_duration(text: &str) -> Result<Duration, String> {
     let duration = Duration::from_millis(parse_duration_ms(text)?.unsigned_abs());
     let is_in_range = (Duration::from_secs(1)..=DURATION_MAX).contains(&duration);
     is_in_range

@@ -37,7 +37,7 @@ impl ClusterArgs {
         let Some(addresses) = self.addresses() else { return Ok(None) };
         Ok(
             match block_on_new_thread(|| {
-                ClusterAddress::identify(addresses, self.command_config.as_deref())
+                ClusterAddress::detect_protocol(addresses, self.command_config.as_deref())
             })? {
                 ClusterAddress::Http(client) => Some(client),
                 ClusterAddress::Controllers(controllers) => {
@@ -56,7 +56,7 @@ impl ClusterArgs {
         let command_config = self.command_config.as_deref();
         if let Some(addresses) = self.addresses() {
             return block_on_new_thread(|| async {
-                ClusterAddress::identify(addresses, command_config)
+                ClusterAddress::detect_protocol(addresses, command_config)
                     .await?
                     .into_controllers(command_config)
                     .await

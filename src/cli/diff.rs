@@ -98,7 +98,7 @@ fn compare_states(args: &DiffArgs) -> anyhow::Result<bool> {
                 None
             }
             HistorySource::Log(source) => {
-                let states = states_in_log(&source, since_option, until_option);
+                let states = load_images_from_log(&source, since_option, until_option);
                 source.close();
                 Some(states?)
             }
@@ -152,7 +152,7 @@ async fn read_from_node(
     Ok(())
 }
 
-fn states_in_log(
+fn load_images_from_log(
     source: &MetadataSource,
     since_option: &TimeOption,
     until_option: Option<&TimeOption>,

@@ -98,10 +98,10 @@ fn record_json(record: &Record, version: i16) -> Map<String, Value> {
     {
         data.insert("value".to_owned(), Value::Null);
     }
-    line_json(capitals(record.name()), version, data.into())
+    typed_record_json(capitals(record.name()), version, data.into())
 }
 
-fn line_json(name: String, version: i16, data: Value) -> Map<String, Value> {
+fn typed_record_json(name: String, version: i16, data: Value) -> Map<String, Value> {
     let pairs = [("type", name.into()), ("version", version.into()), ("data", data)];
     pairs.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
 }
@@ -129,7 +129,7 @@ fn control_record_json(record: &ControlRecord) -> Map<String, Value> {
             ("KRAFT_VOTERS", json!({"voters": voters.collect::<Vec<_>>()}))
         }
     };
-    line_json(name.to_owned(), 0, data)
+    typed_record_json(name.to_owned(), 0, data)
 }
 
 fn fields_json(values: Vec<(&'static str, FieldValue)>) -> Map<String, Value> {

@@ -38,7 +38,7 @@ pub(super) fn migrate_to_kafka(args: &HandBackArgs) -> anyhow::Result<()> {
     block_on(async {
         let response = migration::migrate_to_kafka(&controllers, args.to.clone(), args.yes).await?;
         print_line(&format_controllers(&response.successors))?;
-        if response.has_policy {
+        if response.has_topic_policy {
             print_to_stderr(&format!("Warning: {MIGRATION_WARNING}."));
         }
         if response.ends_demotions {

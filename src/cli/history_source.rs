@@ -33,7 +33,7 @@ impl HistorySource {
         let defaults = Settings::default();
         match location {
             Some(location) if !ClusterAddress::is_path(location) => {
-                match ClusterAddress::identify(location, command_config).await? {
+                match ClusterAddress::detect_protocol(location, command_config).await? {
                     ClusterAddress::Http(client) => Ok(Self::Http(Box::new(client))),
                     ClusterAddress::Controllers(controllers) => {
                         Self::from_controllers(controllers, command_config, &defaults).await
@@ -115,7 +115,7 @@ pub(super) struct TimeOption {
     text: String,
     now: Millis,
     /// `None`: a number, whose meaning depends on the length of the log.
-    time: Option<TypedTime>,
+    parsed_time: Option<TypedTime>,
 }
 
 impl TimeOption {
@@ -123,13 +123,15 @@ impl TimeOption {
         let text = trim(text).to_owned();
         let now = SystemClock::new().now();
         OffsetOrTime::parse(&text, now, 0)?;
-        let time = text.parse::<u64>().is_err().then(|| parse_time(&text, now, 0)).transpose()?;
-        Ok(Self { text, now, time })
+        let parsed_time =
+            text.parse::<u64>().is_err().then(|| parse_time(&text, now, 0)).transpose()?;
+        Ok(Self { text, now, parsed_time })
     }
 
     /// Says which zone a time without one is in.
     pub(super) fn warn_about_default_zone(&self) {
-        if let Some(typed_time) = self.time.filter(|typed_time| typed_time.uses_default_zone) {
+        if let Some(typed_time) = self.parsed_time.filter(|typed_time| typed_time.uses_default_zone)
+        {
             print_warning(&format!(
                 "{} has no zone, and is read as {}",
                 self.text,
@@ -139,12 +141,13 @@ impl TimeOption {
     }
 
     pub(super) fn is_now(&self) -> bool {
-        self.time.is_some_and(|typed_time| typed_time.is_relative && typed_time.time == self.now)
+        self.parsed_time
+            .is_some_and(|typed_time| typed_time.is_relative && typed_time.time == self.now)
     }
 
     /// The value for a query, in a form that all releases read. A relative time is counted by the node's clock.
     pub(super) fn query_value(&self) -> String {
-        match self.time {
+        match self.parsed_time {
             Some(typed_time) if typed_time.is_relative => {
                 format!("-{}s", self.now.abs_diff(typed_time.time).div_ceil(1_000))
             }
@@ -156,7 +159,8 @@ impl TimeOption {
     pub(super) fn fixed_query_value(&self) -> String {
         let with_millis =
             |time: Millis| utc(time).replace('Z', &format!(".{:03}Z", time.rem_euclid(1_000)));
-        self.time.map_or_else(|| self.text.clone(), |typed_time| with_millis(typed_time.time))
+        self.parsed_time
+            .map_or_else(|| self.text.clone(), |typed_time| with_millis(typed_time.time))
     }
 
     /// The position in a log that ends at this offset.

@@ -21,11 +21,11 @@ pub(super) const ADDRESS: &str = "127.0.0.1:9092";
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct LocalBroker {
     /// An absolute path, because Kafka's scripts are often run in another directory.
-    pub(super) file: PathBuf,
+    pub(super) properties_path: PathBuf,
     /// Whether the file differs from the one that would be written now.
     pub(super) is_changed: bool,
     /// The broker's data directory, if it was formatted for another cluster.
-    pub(super) foreign_data: Option<PathBuf>,
+    pub(super) foreign_data_dir: Option<PathBuf>,
 }
 
 /// Whether this node is a single controller in the default directory, which a broker can join without credentials.
@@ -54,7 +54,11 @@ pub(super) fn prepare_broker_config(
     // Kafka's own commands report a file that cannot be read.
     let meta = MetaProperties::read(&data).ok().flatten();
     let is_foreign = meta.is_some_and(|meta| meta.cluster_id != settings.cluster_id);
-    Ok(LocalBroker { file, is_changed, foreign_data: is_foreign.then_some(data) })
+    Ok(LocalBroker {
+        properties_path: file,
+        is_changed,
+        foreign_data_dir: is_foreign.then_some(data),
+    })
 }
 
 /// Returns whether the file exists with other contents.
@@ -110,7 +114,8 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let folder = root.path().join("Zürich's \\ a=b");
         let broker = prepare_broker_config(&folder, &test_settings("a"), "[::1]:9093").unwrap();
-        let keys = properties::parse_properties(&fs::read(broker.file).unwrap()).unwrap();
+        let keys =
+            properties::parse_properties(&fs::read(broker.properties_path).unwrap()).unwrap();
         assert_eq!(Path::new(&keys["log.dirs"]), folder.join("data"));
         assert_eq!(keys["controller.quorum.bootstrap.servers"], "[::1]:9093");
 
@@ -127,9 +132,9 @@ mod tests {
         let first_broker = prepare();
         assert!(!first_broker.is_changed);
         assert_eq!(prepare(), first_broker);
-        fs::write(&first_broker.file, "node.id=7").unwrap();
+        fs::write(&first_broker.properties_path, "node.id=7").unwrap();
         assert!(prepare().is_changed);
-        assert_eq!(fs::read_to_string(first_broker.file).unwrap(), "node.id=7");
+        assert_eq!(fs::read_to_string(first_broker.properties_path).unwrap(), "node.id=7");
     }
 
     #[test]
@@ -140,7 +145,9 @@ mod tests {
         let meta = MetaProperties::new("a".to_owned(), BrokerId(1), Uuid::from_u128(1 << 70));
         meta.write(&data, 0).unwrap();
         let foreign_data = |id| {
-            prepare_broker_config(folder.path(), &test_settings(id), "c:1").unwrap().foreign_data
+            prepare_broker_config(folder.path(), &test_settings(id), "c:1")
+                .unwrap()
+                .foreign_data_dir
         };
         assert_eq!(foreign_data("a"), None);
         assert_eq!(foreign_data("b"), Some(data));

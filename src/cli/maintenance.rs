@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::{ArgGroup, Args};
 use tokio::time::Instant;
 
-use super::backup::parse_time;
+use super::backup::parse_bounded_duration;
 use super::cluster_args::ClusterArgs;
 use super::stdout_lines::{StdoutClosed, escape_strings};
 use super::{block_on, print_line, print_to_stderr};
@@ -36,7 +36,7 @@ pub(super) struct CanStopArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
     /// Wait until they can be stopped, at most for this time, such as 10m.
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, value_name = "TIME", value_parser = parse_bounded_duration)]
     wait: Option<Option<Duration>>,
     /// List up to 1,000 partitions instead of 20.
     #[arg(long)]
@@ -65,7 +65,7 @@ pub(super) struct DemoteArgs {
     cancel: bool,
     /// Wait until the leaders have moved, and with --if-can-stop first until the brokers can be stopped; at most for this
     /// time, such as 10m.
-    #[arg(long, value_name = "TIME", value_parser = parse_time, requires = "change")]
+    #[arg(long, value_name = "TIME", value_parser = parse_bounded_duration, requires = "change")]
     wait: Option<Option<Duration>>,
     /// List up to 1,000 partitions that prevent a stop instead of 20.
     #[arg(long)]
@@ -149,14 +149,14 @@ fn print_outcome(text: &str, is_success: bool) -> anyhow::Result<ExitCode> {
 
 /// The time limit of `--wait`.
 struct Polling {
-    start: Instant,
-    limit: Duration,
+    started_at: Instant,
+    timeout: Duration,
 }
 
 impl Polling {
     fn new(wait: Option<Option<Duration>>) -> Self {
-        let limit = wait.map_or(Duration::ZERO, |limit| limit.unwrap_or(Duration::MAX));
-        Self { start: Instant::now(), limit }
+        let timeout = wait.map_or(Duration::ZERO, |timeout| timeout.unwrap_or(Duration::MAX));
+        Self { started_at: Instant::now(), timeout }
     }
 
     /// Repeats a request while its response has an obstacle, and returns the last result. Errors are retried too: the request has
@@ -169,7 +169,7 @@ impl Polling {
     ) -> anyhow::Result<T> {
         let mut result = anyhow::Ok(first_response);
         let mut last_message = String::new();
-        while self.start.elapsed() < self.limit {
+        while self.started_at.elapsed() < self.timeout {
             let message =
                 result.as_ref().map_or_else(|error| Some(format!("{error:#}")), &obstacle);
             let Some(message) = message else { break };

@@ -41,7 +41,7 @@ struct StderrLogState {
     /// Whether each line is a JSON object.
     is_json: AtomicBool,
     /// Whether systemd's journal reads standard error. It takes a number before each line as its priority.
-    is_journal: AtomicBool,
+    is_systemd_journal: AtomicBool,
 }
 
 /// Text that is not written yet.
@@ -49,7 +49,7 @@ struct StderrLogState {
 struct UnwrittenText {
     text: Vec<u8>,
     /// Number of lines that did not fit behind it.
-    dropped_lines: u64,
+    dropped_line_count: u64,
     /// Whether earlier text is being written at the moment.
     is_writing: bool,
 }
@@ -58,7 +58,7 @@ impl StderrLog {
     /// Starts the thread that writes to standard error. Panics are logged as well.
     pub(super) fn start() -> io::Result<Self> {
         let log = Self::default();
-        log.0.is_journal.store(is_stderr_journal(), Ordering::Relaxed);
+        log.0.is_systemd_journal.store(is_stderr_journal(), Ordering::Relaxed);
         let writer = log.clone();
         thread::Builder::new().name("log".to_owned()).spawn(move || {
             loop {
@@ -94,7 +94,7 @@ impl StderrLog {
 
     /// For the journal, adds a priority before each line: `sd-daemon(3)`.
     fn with_priority<'a>(&self, level: Level, text: &'a [u8]) -> Cow<'a, [u8]> {
-        if !self.0.is_journal.load(Ordering::Relaxed) {
+        if !self.0.is_systemd_journal.load(Ordering::Relaxed) {
             return text.into();
         }
         let priority: &[u8] = match level {
@@ -122,8 +122,8 @@ impl StderrLog {
         let fits = buffer.text.len() + line.len() <= BUFFER_BYTES_MAX;
         // Dropped lines are reported with the next write. If no text is waiting there is none, so any line is
         // accepted.
-        if buffer.dropped_lines > 0 || !(fits || buffer.text.is_empty()) {
-            buffer.dropped_lines += 1;
+        if buffer.dropped_line_count > 0 || !(fits || buffer.text.is_empty()) {
+            buffer.dropped_line_count += 1;
             return;
         }
         buffer.text.extend_from_slice(line);
@@ -145,7 +145,7 @@ impl StderrLog {
         let mut buffer = buffer.unwrap_or_else(PoisonError::into_inner);
         buffer.is_writing = true;
         let mut text = std::mem::take(&mut buffer.text);
-        let dropped_lines = std::mem::take(&mut buffer.dropped_lines);
+        let dropped_lines = std::mem::take(&mut buffer.dropped_line_count);
         if dropped_lines > 0 {
             let notice = format!(
                 "yakt: {dropped_lines} log lines were dropped here: standard error was not read in time\n"
@@ -233,7 +233,7 @@ mod tests {
     #[test]
     fn journal_lines_have_priority_prefix() {
         let log = StderrLog::default();
-        log.0.is_journal.store(true, Ordering::Relaxed);
+        log.0.is_systemd_journal.store(true, Ordering::Relaxed);
         log.write_fatal_error("yakt: a\nand b\n");
         assert_eq!(log.take_text(), b"<3>yakt: a\n<3>and b\n");
         LogLine(log.clone(), Level::WARN).write_all(b"x\n").unwrap();

@@ -42,14 +42,14 @@ pub(super) fn run_recover(args: &RecoverArgs) -> anyhow::Result<()> {
             return print_line(&format!(
                 "{}\n{}",
                 format_plan(&plan),
-                command_line(args, &plan.code())
+                format_confirmation_hint(args, &plan.code())
             ));
         };
         anyhow::ensure!(
             *code == plan.code(),
             "--confirm: the code does not match the current plan; run the command without --confirm to see it"
         );
-        let message = format_result(&plan);
+        let message = format_recovery_result(&plan);
         let old_files = plan.execute().await?;
         let old_files =
             old_files.map(|old_files| format!(" Its old files are in {}.", old_files.display()));
@@ -139,7 +139,7 @@ fn format_ids(noun: &str, ids: impl Iterator<Item = BrokerId>) -> String {
     format!("{noun}{plural} {}", ids.join(", "))
 }
 
-fn command_line(args: &RecoverArgs, code: &str) -> String {
+fn format_confirmation_hint(args: &RecoverArgs, code: &str) -> String {
     let mut options = String::new();
     if let Some(file) = args.node.path() {
         options += &format!(" -c {}", quote_shell_argument(file.display()));
@@ -155,7 +155,7 @@ fn command_line(args: &RecoverArgs, code: &str) -> String {
     )
 }
 
-fn format_result(plan: &RecoveryPlan) -> String {
+fn format_recovery_result(plan: &RecoveryPlan) -> String {
     let cluster = &plan.best().owner.cluster_id;
     let others: Vec<_> = plan.others().map(|voter| voter.id).collect();
     let others = if others.is_empty() {

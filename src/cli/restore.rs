@@ -76,14 +76,14 @@ pub(super) fn run_restore(args: &RestoreArgs) -> anyhow::Result<()> {
         users: args.users || !has_selection,
         is_empty_accepted: args.empty,
     };
-    let DescribedPlan { plan, cluster_id, lines } = match &args.from {
+    let DescribedPlan { plan, cluster_id, description_lines: lines } = match &args.from {
         Some(from) => plan_from_backups(&controllers, from, args, &selection)?,
         None => plan_from_history(&controllers, &selection)?,
     };
-    for line in format_records_to_save(&plan.to_save).iter().chain(&lines) {
+    for line in format_records_to_save(&plan.records_to_save).iter().chain(&lines) {
         print_line(line)?;
     }
-    let is_partial = !plan.obstacles.is_empty() || !plan.to_save.is_empty();
+    let is_partial = !plan.obstacles.is_empty() || !plan.records_to_save.is_empty();
     if plan.is_empty() {
         ensure!(plan.obstacles.is_empty(), "{}", plan.obstacles.join("; "));
         ensure!(
@@ -112,7 +112,7 @@ pub(super) fn run_restore(args: &RestoreArgs) -> anyhow::Result<()> {
 struct DescribedPlan {
     plan: RestorePlan,
     cluster_id: String,
-    lines: Vec<String>,
+    description_lines: Vec<String>,
 }
 
 fn plan_from_history(
@@ -131,8 +131,8 @@ fn plan_from_history(
         selection,
         SystemClock::new().now(),
     )?;
-    let lines = format_plan(None, &current_state.image, selection, &plan);
-    Ok(DescribedPlan { plan, cluster_id: current_state.cluster_id, lines })
+    let description_lines = format_plan(None, &current_state.image, selection, &plan);
+    Ok(DescribedPlan { plan, cluster_id: current_state.cluster_id, description_lines })
 }
 
 fn plan_from_backups(
@@ -150,11 +150,11 @@ fn plan_from_backups(
     let mut comparison = Comparison::new(controllers, newest_backup)?;
     let mut older_backups = Vec::new();
     if args.topic.is_empty() {
-        older_backups = older_objects(&backups, &comparison)?;
+        older_backups = find_older_objects(&backups, &comparison)?;
     } else if let Some(backup) = newest_backup_with_topics(&args.topic, &backups, &comparison) {
         comparison = Comparison::new(controllers, backup)?;
     }
-    let Comparison { backup, backup_state, current_state, history } = comparison;
+    let Comparison { backup, backup_state, current_state, deleted_topics: history } = comparison;
     let time = SystemClock::new().now();
     let plan = RestorePlan::from_backup(
         &backup_state.image,
@@ -168,8 +168,8 @@ fn plan_from_backups(
     let mut lines =
         vec![format!("Current metadata compared with {directory}, taken {creation_date}:")];
     lines.extend(format_plan(Some(&backup_state.image), &current_state.image, selection, &plan));
-    lines.extend(older_backups.iter().map(OlderObjects::text));
-    Ok(DescribedPlan { plan, cluster_id: current_state.cluster_id, lines })
+    lines.extend(older_backups.iter().map(OlderObjects::format_listing));
+    Ok(DescribedPlan { plan, cluster_id: current_state.cluster_id, description_lines: lines })
 }
 
 /// A backup beside the current metadata.
@@ -177,16 +177,16 @@ struct Comparison<'a> {
     backup: &'a Backup,
     backup_state: ClusterState,
     current_state: ClusterState,
-    history: DeletedTopics,
+    deleted_topics: DeletedTopics,
 }
 
 impl<'a> Comparison<'a> {
     fn new(controllers: &BootstrapControllers, backup: &'a Backup) -> anyhow::Result<Self> {
         let backup_state = backup.state()?;
         // Only later changes are fetched. They also tell which brokers were offline at a deletion.
-        let (current_state, history) =
+        let (current_state, deleted_topics) =
             block_on(DeletedTopics::read_since_backup(controllers, &backup_state))??;
-        Ok(Self { backup, backup_state, current_state, history })
+        Ok(Self { backup, backup_state, current_state, deleted_topics })
     }
 }
 
@@ -216,11 +216,11 @@ struct OlderObjects<'a> {
     backup: &'a Backup,
     topics: BTreeSet<String>,
     /// Everything in words.
-    texts: Vec<String>,
+    descriptions: Vec<String>,
 }
 
 impl OlderObjects<'_> {
-    fn text(&self) -> String {
+    fn format_listing(&self) -> String {
         let directory = self.backup.directory.display();
         let creation_date = date(self.backup.taken);
         let title = format!("Deleted earlier, and still in {directory}, taken {creation_date}:");
@@ -231,14 +231,14 @@ impl OlderObjects<'_> {
             ),
             None => format!("  To restore them: --from {directory}"),
         };
-        let mut lines = format_list(&title, &self.texts);
+        let mut lines = format_list(&title, &self.descriptions);
         lines.push(hint);
         lines.join("\n")
     }
 }
 
 /// What the backups before the newest have, and neither a newer one nor the cluster, the newest backup first.
-fn older_objects<'a>(
+fn find_older_objects<'a>(
     backups: &'a [Backup],
     comparison: &Comparison<'_>,
 ) -> anyhow::Result<Vec<OlderObjects<'a>>> {
@@ -278,7 +278,7 @@ fn older_objects<'a>(
             texts.push(acl.or_else(|| text.strip_prefix("deleted ")).unwrap_or(&text).to_owned());
         }
         if !texts.is_empty() {
-            older_backups.push(OlderObjects { backup, topics, texts });
+            older_backups.push(OlderObjects { backup, topics, descriptions: texts });
         }
         newer_image = backup_image;
     }

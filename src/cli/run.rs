@@ -93,7 +93,7 @@ pub(super) fn run_node(args: &RunArgs, log: &StderrLog) -> anyhow::Result<()> {
     stopped_node::check_log_is_owned(&settings)?;
     if args.mounted.is_some() && MetaProperties::read(&settings.metadata_log_dir)?.is_none() {
         let options = std::env::var(FORMAT_OPTIONS).unwrap_or_default();
-        format_with_options(&settings, cluster_id, &options, now, &random)?;
+        format_storage_with_options(&settings, cluster_id, &options, now, &random)?;
     }
     let opened_directory =
         format::open(&mut settings, cluster_id, args.release_version.as_deref(), now, &random)?;
@@ -160,7 +160,7 @@ fn print_banner(started_node: &StartedNode<'_>, has_defaults: bool) {
 
 /// Formats the directories with the options that Apache's container image takes for that. Without options,
 /// the start formats them.
-fn format_with_options(
+fn format_storage_with_options(
     settings: &Settings,
     cluster_id: Option<&str>,
     options: &str,
@@ -312,8 +312,13 @@ mod tests {
             ..Settings::default()
         };
         let format = |id, options| {
-            let result =
-                format_with_options(&settings, id, options, 0, &RandomSource::from_entropy());
+            let result = format_storage_with_options(
+                &settings,
+                id,
+                options,
+                0,
+                &RandomSource::from_entropy(),
+            );
             result.map_err(|error| format!("{error:#}"))
         };
         assert_eq!(format(None, " "), Ok(()));

@@ -48,9 +48,9 @@ pub(super) fn format_banner(
 
 /// The commands that format and start the broker. They can be repeated after a restart.
 fn local_broker_commands(broker: &LocalBroker, cluster: &str, servers: &str) -> String {
-    let file = quote_shell_argument(broker.file.display());
+    let file = quote_shell_argument(broker.properties_path.display());
     let mut lines = Vec::new();
-    if let Some(data) = &broker.foreign_data {
+    if let Some(data) = &broker.foreign_data_dir {
         lines.push(format!(
             "{} belongs to another cluster: move it away first.",
             quote_shell_argument(data.display())
@@ -185,9 +185,9 @@ mod tests {
     #[test]
     fn obstacles_precede_quoted_commands() {
         let broker = LocalBroker {
-            file: "/a b/it's".into(),
+            properties_path: "/a b/it's".into(),
             is_changed: true,
-            foreign_data: Some("/data".into()),
+            foreign_data_dir: Some("/data".into()),
         };
         expect_test::expect![[r#"
             /data belongs to another cluster: move it away first.

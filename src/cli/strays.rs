@@ -39,7 +39,7 @@ pub(super) fn run_strays(args: &StraysArgs) -> anyhow::Result<()> {
     block_on(async {
         let options = StrayOptions {
             topics: args.topic.iter().cloned().collect(),
-            is_separate: args.separate,
+            should_restore_separately: args.separate,
             is_unclean_accepted: args.unclean,
         };
         let strays = StrayReplicas::find_with_options(&args.config, &options).await?;
@@ -56,7 +56,7 @@ pub(super) fn run_strays(args: &StraysArgs) -> anyhow::Result<()> {
             "some replicas were not restored: {}. Run the command again before you start the broker",
             problems.join("; ")
         );
-        print_line(&format_result(&strays))
+        print_line(&format_restore_result(&strays))
     })?
 }
 
@@ -86,7 +86,8 @@ fn format_strays(strays: &StrayReplicas, args: &StraysArgs) -> String {
     if args.topic.is_empty() && names.len() > 1 {
         lines.push("To restore only some of these topics, add --topic NAME.".to_owned());
     }
-    if strays.found.iter().any(|stray| stray.state == StrayState::Gone && !stray.is_in_history) {
+    if strays.found.iter().any(|stray| stray.state == StrayState::Gone && !stray.has_known_deletion)
+    {
         lines.push(
             "Other brokers may have newer records of the same partitions: check them first."
                 .to_owned(),
@@ -94,7 +95,7 @@ fn format_strays(strays: &StrayReplicas, args: &StraysArgs) -> String {
     }
     let action = match (
         strays.found.iter().any(FoundStray::is_restored),
-        strays.found.iter().any(FoundStray::is_kept),
+        strays.found.iter().any(FoundStray::is_only_renamed),
     ) {
         (true, false) => "restore the replicas where possible",
         (true, true) => {
@@ -133,11 +134,11 @@ fn next_step_hint(state: &StrayState) -> Option<&'static str> {
 }
 
 /// What was done, and what is left to do.
-fn format_result(strays: &StrayReplicas) -> String {
+fn format_restore_result(strays: &StrayReplicas) -> String {
     let count =
         |test: fn(&FoundStray) -> bool| strays.found.iter().filter(|stray| test(stray)).count();
     let restored_count = count(FoundStray::is_restored);
-    let kept_count = count(FoundStray::is_kept);
+    let kept_count = count(FoundStray::is_only_renamed);
     let mut lines = Vec::new();
     if restored_count > 0 {
         lines.push(

@@ -118,14 +118,14 @@ impl FilterArgs {
 /// Prints changes until it is stopped; those of a file or of a stopped node to their end.
 pub(super) fn run_tail(args: &TailArgs) -> anyhow::Result<()> {
     args.since.iter().chain(&args.until).for_each(TimeOption::warn_about_default_zone);
-    let mut printer = Printer { lines: Lines::new(), json: args.json };
+    let mut printer = Printer { stdout_lines: Lines::new(), is_json: args.json };
     let location = args.at.as_deref().or(args.config.as_deref());
     match block_on_multi_thread(HistorySource::open(location, args.command_config.as_deref()))?? {
         HistorySource::Http(client) => tail_node(args, &client, &mut printer),
         HistorySource::Log(source) => {
             let result = tail_log(args, &source, &mut printer);
             source.close();
-            printer.lines.flush()?;
+            printer.stdout_lines.flush()?;
             result
         }
     }
@@ -144,7 +144,7 @@ fn tail_node(args: &TailArgs, client: &HttpClient, printer: &mut Printer) -> any
     let mut on_event = |event| match event {
         WatchEvent::Change(entry) => {
             printer.print_entry(&entry)?;
-            printer.lines.flush()
+            printer.stdout_lines.flush()
         }
         WatchEvent::Warning(text) => {
             print_warning(&text);
@@ -186,8 +186,8 @@ fn tail_log(args: &TailArgs, source: &MetadataSource, printer: &mut Printer) -> 
         }
         let is_known =
             state.as_ref().is_some_and(|image| image.end_offset() == batch.base_offset());
-        if start_position.is_none_or(|bound| !is_before(batch, bound))
-            && end_position.is_none_or(|bound| is_before(batch, bound))
+        if start_position.is_none_or(|bound| !is_batch_before(batch, bound))
+            && end_position.is_none_or(|bound| is_batch_before(batch, bound))
         {
             let image_before = state.as_ref().filter(|_| is_known);
             let entries = matching_audit_entries(&logged, &names, &filter, image_before)?;
@@ -203,7 +203,7 @@ fn tail_log(args: &TailArgs, source: &MetadataSource, printer: &mut Printer) -> 
     Ok(())
 }
 
-fn is_before(batch: &Batch, position: OffsetOrTime) -> bool {
+fn is_batch_before(batch: &Batch, position: OffsetOrTime) -> bool {
     match position {
         OffsetOrTime::Offset(offset) => batch.next_offset() <= offset,
         OffsetOrTime::Time(time) => batch.time() < time,
@@ -227,28 +227,28 @@ fn warn_if_log_starts_later(start_position: Option<OffsetOrTime>, first_stamp: S
 }
 
 struct Printer {
-    lines: Lines,
-    json: bool,
+    stdout_lines: Lines,
+    is_json: bool,
 }
 
 impl Printer {
     /// Prints what one request changed, or the controller's own work.
     fn print_entry(&mut self, entry: &Value) -> anyhow::Result<()> {
-        if self.json {
-            return self.lines.write_line(entry);
+        if self.is_json {
+            return self.stdout_lines.write_line(entry);
         }
         let time = utc(entry["time"].as_i64().unwrap_or_default());
         let author = format_author(entry);
         for change in entry["changes"].as_array().into_iter().flatten() {
             let text = change["text"].as_str().unwrap_or_default();
-            self.lines.write_line(format_args!("{time}  {author}{text}"))?;
+            self.stdout_lines.write_line(format_args!("{time}  {author}{text}"))?;
         }
         // Nodes of older releases send only the first changes of an entry.
         match entry["more"].as_u64() {
             None | Some(0) => Ok(()),
-            Some(omitted_count) => {
-                self.lines.write_line(format_args!("{time}  {author}{omitted_count} more changes"))
-            }
+            Some(omitted_count) => self
+                .stdout_lines
+                .write_line(format_args!("{time}  {author}{omitted_count} more changes")),
         }
     }
 }

@@ -55,7 +55,7 @@ async fn migrate_from_directories(
     check: bool,
 ) -> anyhow::Result<()> {
     let copies = KafkaQuorumCopies::read(from)?;
-    let findings = migration_findings(&copies, &settings, &[])?;
+    let findings = check_and_print_findings(&copies, &settings, &[])?;
     if check {
         return print_line(match findings.running.as_slice() {
             [] => "No obstacles found.",
@@ -82,7 +82,7 @@ async fn migrate_from_running_quorum(
     let mut follower = LogFollower::begin(&security, &servers, writer, &print_progress).await?;
     let warnings = follower.check_voters().await?;
     follower.catch_up().await?;
-    migration_findings(&read_complete_copy(&directory, &follower)?, &settings, &warnings)?;
+    check_and_print_findings(&read_complete_copy(&directory, &follower)?, &settings, &warnings)?;
     if check {
         return print_line("No obstacles found.");
     }
@@ -100,7 +100,7 @@ fn read_complete_copy(
 }
 
 /// Prints what was found, with warnings. It fails if something prevents the migration.
-fn migration_findings(
+fn check_and_print_findings(
     copies: &KafkaQuorumCopies,
     settings: &Settings,
     warnings: &[String],

@@ -24,13 +24,13 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Clone)]
 pub(crate) struct BrokerConnector {
     settings: Arc<Settings>,
-    security: Arc<Mutex<Option<(Instant, ConnectionSecurity)>>>,
+    cached_security: Arc<Mutex<Option<(Instant, ConnectionSecurity)>>>,
 }
 
 impl BrokerConnector {
     /// `None` if `yakt.moves.sizes` is false: then a controller connects to no broker.
     pub(crate) fn from_settings(settings: &Arc<Settings>) -> Option<Self> {
-        let connector = Self { settings: Arc::clone(settings), security: Arc::default() };
+        let connector = Self { settings: Arc::clone(settings), cached_security: Arc::default() };
         settings.yakt_moves_sizes.then_some(connector)
     }
 
@@ -40,7 +40,7 @@ impl BrokerConnector {
             return Ok(ConnectionSecurity::none());
         };
         if let Some((_, cached_security)) =
-            lock(&self.security).clone().filter(|entry| entry.0.elapsed() < RELOAD_INTERVAL)
+            lock(&self.cached_security).clone().filter(|entry| entry.0.elapsed() < RELOAD_INTERVAL)
         {
             return Ok(cached_security);
         }
@@ -49,7 +49,7 @@ impl BrokerConnector {
             ConnectionSecurity::to_dial(listener, &keys)
         });
         let security = task.await?.context("yakt.moves.client.config")?;
-        *lock(&self.security) = Some((Instant::now(), security.clone()));
+        *lock(&self.cached_security) = Some((Instant::now(), security.clone()));
         Ok(security)
     }
 

@@ -40,7 +40,7 @@ impl ClusterAddress {
 
     /// Connects to find out which protocol these addresses speak. If none responds, their form decides, and the command
     /// reports the error. `command_config`: the file of `--command-config`.
-    pub async fn identify(text: &str, command_config: Option<&Path>) -> Result<Self> {
+    pub async fn detect_protocol(text: &str, command_config: Option<&Path>) -> Result<Self> {
         let addresses = parse_addresses(text).map_err(anyhow::Error::msg)?;
         let probes =
             addresses.iter().map(|address| probe_address(address, command_config).boxed_local());

@@ -52,14 +52,15 @@ impl HttpClient {
         );
         // Over plain HTTP others could read the credentials, and the node would refuse them.
         let is_private = listener.is_tls || is_loopback(&listener.host);
-        let credentials = HttpClientCredentials::find(&keys).transpose()?.filter(|_| is_private);
+        let credentials =
+            HttpClientCredentials::from_security_keys(&keys).transpose()?.filter(|_| is_private);
         let tls = ListenerSecurityKeys { tls: keys.tls, sasl: None };
         Ok(Self::new(listener, ConnectionSecurity::to_dial(String::new(), &tls)?, credentials))
     }
 }
 
 impl HttpClientCredentials {
-    fn find(keys: &ListenerSecurityKeys) -> Option<Result<Self>> {
+    fn from_security_keys(keys: &ListenerSecurityKeys) -> Option<Result<Self>> {
         match keys.sasl.as_ref()?.outbound.as_ref()? {
             OutboundLogin::Password(_, credentials) => {
                 Some(Ok(Self::Password(credentials.clone())))

@@ -10,7 +10,7 @@ use kafka_protocol::messages::end_quorum_epoch_request::{
 };
 use kafka_protocol::messages::{EndQuorumEpochRequest, TopicName};
 
-use super::quorum_description::{HostAndPort, find, voter_address};
+use super::quorum_description::{HostAndPort, fetch_quorum_description, voter_address};
 use super::single_controller_connection::ControllerConnection;
 use crate::feed::SuccessorQuorum;
 use crate::ids::{Endpoint, Epoch, METADATA_TOPIC, Voter};
@@ -26,7 +26,7 @@ pub async fn find_leader(
 ) -> Result<SuccessorQuorum> {
     let servers: Vec<_> =
         successors.iter().filter_map(|successor| voter_address(successor).ok()).collect();
-    let quorum = find(security, &servers).await?;
+    let quorum = fetch_quorum_description(security, &servers).await?;
     let is_reachable = |voter: &Voter| voter.id == quorum.leader && !voter.endpoints.is_empty();
     ensure!(quorum.voters.iter().any(is_reachable), "their leader has no address");
     let epoch = quorum.epoch;

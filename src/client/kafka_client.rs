@@ -137,13 +137,13 @@ impl KafkaClient {
         version: i16,
         request: &R,
     ) -> Result<R::Response> {
-        let mut body = self.send_for_body(version, request).await?;
+        let mut body = self.send_without_decoding(version, request).await?;
         R::Response::decode(&mut body, version)
             .with_context(|| format!("{} does not answer", self.address))
     }
 
     /// The same, with the body of the response as it was encoded.
-    pub(crate) async fn send_for_body<R: Request>(
+    pub(crate) async fn send_without_decoding<R: Request>(
         &mut self,
         version: i16,
         request: &R,

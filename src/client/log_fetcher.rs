@@ -58,7 +58,7 @@ pub(crate) struct LeaderConnection {
 impl LeaderConnection {
     /// Asks these controllers for the leader, as brokers do: each of them names it. `Ok(None)`: there is no
     /// leader.
-    pub(crate) async fn find(
+    pub(crate) async fn connect_to_leader(
         security: &ConnectionSecurity,
         servers: &[(String, u16)],
     ) -> Result<Option<Self>> {

@@ -24,7 +24,7 @@ pub(crate) struct QuorumDescription {
 const INACTIVE_TIMEOUT_MS: i64 = 10_000;
 
 /// Asks these controllers for their leader.
-pub(crate) async fn find(
+pub(crate) async fn fetch_quorum_description(
     security: &ConnectionSecurity,
     servers: &[HostAndPort],
 ) -> Result<QuorumDescription> {

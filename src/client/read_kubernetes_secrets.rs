@@ -34,17 +34,17 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
 /// Reads the entries of an object. An error is a clause that names the object and the cause.
 pub fn read_object(object: &ObjectReference) -> Result<BTreeMap<String, String>, String> {
     // Configurations are also read on threads that run a runtime already.
-    let join_result = thread::scope(|scope| scope.spawn(|| read_blocking(object)).join());
+    let join_result = thread::scope(|scope| scope.spawn(|| read_object_blocking(object)).join());
     let read_result = join_result.unwrap_or_else(|_| Err(anyhow::anyhow!("the request panicked")));
     read_result.map_err(|error| format!("{object} cannot be read: {error:#}"))
 }
 
-fn read_blocking(object: &ObjectReference) -> Result<BTreeMap<String, String>> {
+fn read_object_blocking(object: &ObjectReference) -> Result<BTreeMap<String, String>> {
     let api = KubernetesApi::from_environment(|name| {
         std::env::var(name).ok().filter(|value| !value.is_empty())
     })?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(api.read(object))
+    runtime.block_on(api.get_object_data(object))
 }
 
 struct KubernetesApi {
@@ -81,7 +81,7 @@ impl KubernetesApi {
         Ok(Self { client: HttpClient::new(listener, security, Some(token)), namespace })
     }
 
-    async fn read(&self, object: &ObjectReference) -> Result<BTreeMap<String, String>> {
+    async fn get_object_data(&self, object: &ObjectReference) -> Result<BTreeMap<String, String>> {
         let namespace = object.namespace.as_ref().unwrap_or(&self.namespace);
         ensure!(!namespace.is_empty(), "its namespace is unknown; write NAMESPACE/{}", object.name);
         let kind = match object.kind {
@@ -164,7 +164,7 @@ mod tests {
         let client = HttpClient::new(listener, ConnectionSecurity::none(), None);
         let object =
             ObjectReference { kind: ObjectKind::ConfigMap, namespace: None, name: "a".to_owned() };
-        KubernetesApi { client, namespace: "kafka".to_owned() }.read(&object).await
+        KubernetesApi { client, namespace: "kafka".to_owned() }.get_object_data(&object).await
     }
 
     #[tokio::test]

@@ -21,8 +21,8 @@ pub(super) struct BatchAccumulator {
     builder: BatchBuilder,
     sessionless_brokers: Vec<BrokerId>,
     origins: Vec<(u32, RecordOrigin)>,
-    decisions: usize,
-    complete: bool,
+    decision_count: usize,
+    is_complete: bool,
 }
 
 pub(super) struct AccumulatedBatch {
@@ -48,18 +48,18 @@ impl BatchAccumulator {
             builder: BatchBuilder::new(ahead.end_offset(), epoch, time),
             sessionless_brokers: Vec::new(),
             origins: Vec::new(),
-            decisions: 0,
-            complete: false,
+            decision_count: 0,
+            is_complete: false,
         }
     }
 
     /// Whether the batch takes no further decision.
     pub(super) fn is_complete(&self) -> bool {
-        self.complete || self.builder.len() >= BYTES_MAX || self.decisions >= DECISIONS_MAX
+        self.is_complete || self.builder.len() >= BYTES_MAX || self.decision_count >= DECISIONS_MAX
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.decisions == 0
+        self.decision_count == 0
     }
 
     /// Adds all records of one decision, or none, and applies them to `ahead`.
@@ -87,7 +87,7 @@ impl BatchAccumulator {
         result.map_err(|error| Rejected::BatchAborted(error.to_string()))?;
         // Sessionless brokers and the epoch of the features take the last offset of the batch, so these
         // records must be the last ones.
-        self.complete |=
+        self.is_complete |=
             !sessionless_brokers.is_empty() || ahead.features().epoch() != features_before;
         self.sessionless_brokers.extend_from_slice(sessionless_brokers);
         let count = records.len() as u32;
@@ -95,7 +95,7 @@ impl BatchAccumulator {
             Some((records, last_origin)) if last_origin == origin => *records += count,
             _ => self.origins.push((count, origin.clone())),
         }
-        self.decisions += 1;
+        self.decision_count += 1;
         Ok(())
     }
 

@@ -55,17 +55,17 @@ pub struct HealthMonitor {
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
     state: Arc<Mutex<HealthState>>,
-    policy: Arc<Mutex<PolicyCache>>,
+    policy_cache: Arc<Mutex<PolicyCache>>,
     /// Set by [`Self::run`].
-    moves: Arc<OnceLock<Arc<MoveService>>>,
+    move_service: Arc<OnceLock<Arc<MoveService>>>,
     /// For evaluations that look at all partitions. They wait for no other kind of read.
-    evaluations: LargeReadQueue,
+    evaluation_queue: LargeReadQueue,
 }
 
 #[derive(Default)]
 struct HealthState {
     /// What other nodes have reported, by node id.
-    conditions: BTreeMap<i32, (Ticks, NodeCondition)>,
+    node_conditions: BTreeMap<i32, (Ticks, NodeCondition)>,
     /// The result of the last exchange.
     latest_health: Option<ExchangedHealth>,
     /// The term in which this node leads, and since when.
@@ -96,15 +96,15 @@ impl HealthMonitor {
             clock,
             metrics,
             state: Arc::default(),
-            policy: Arc::default(),
-            moves: Arc::default(),
-            evaluations: LargeReadQueue::new("health"),
+            policy_cache: Arc::default(),
+            move_service: Arc::default(),
+            evaluation_queue: LargeReadQueue::new("health"),
         }
     }
 
     /// Exchanges conditions with the leader as long as the node runs.
     pub async fn run(self: Arc<Self>, leader: LeaderRouter) {
-        self.moves.get_or_init(|| Arc::clone(&leader.moves));
+        self.move_service.get_or_init(|| Arc::clone(&leader.moves));
         loop {
             let state_before = self.current_state();
             let leader_id = state_before.quorum.leader;
@@ -130,7 +130,7 @@ impl HealthMonitor {
             caller: Arc::new(Caller::internal()),
         };
         let response = async {
-            if self.items_to_read() > SMALL_READ_ITEMS_MAX {
+            if self.evaluation_item_count() > SMALL_READ_ITEMS_MAX {
                 leader.send_to_leader_unordered(&call).await
             } else {
                 leader.ask_remote_leader(&call).await
@@ -154,18 +154,19 @@ impl HealthMonitor {
         evaluate: impl FnOnce(&Self) -> T + Send + 'static,
     ) -> T {
         let monitor = self.clone();
-        let result =
-            self.evaluations.run_if_large(self.items_to_read(), move || evaluate(&monitor));
+        let result = self
+            .evaluation_queue
+            .run_if_large(self.evaluation_item_count(), move || evaluate(&monitor));
         result.await.expect("an evaluation does not panic")
     }
 
-    fn items_to_read(&self) -> usize {
-        health::items_to_read(&self.published_state.borrow().image)
+    fn evaluation_item_count(&self) -> usize {
+        health::max_items_evaluated(&self.published_state.borrow().image)
     }
 
     /// [`Self::latest`] for async tasks.
     pub async fn latest_health_async(&self) -> ClusterHealth {
-        match self.exchanged_health() {
+        match self.cached_cluster_health() {
             Some(health) => health,
             None => self.run_evaluation(Self::latest).await,
         }
@@ -173,10 +174,10 @@ impl HealthMonitor {
 
     /// The result of the last exchange. If that is outdated, this node evaluates the health.
     pub fn latest(&self) -> ClusterHealth {
-        self.exchanged_health().unwrap_or_else(|| self.evaluate())
+        self.cached_cluster_health().unwrap_or_else(|| self.evaluate())
     }
 
-    fn exchanged_health(&self) -> Option<ClusterHealth> {
+    fn cached_cluster_health(&self) -> Option<ClusterHealth> {
         let published_state = self.current_state();
         let ticks = self.clock.ticks();
         let state = lock(&self.state);
@@ -197,9 +198,11 @@ impl HealthMonitor {
         {
             let now = self.clock.ticks();
             let mut state = lock(&self.state);
-            state.conditions.retain(|_, (received_at, _)| now.ms_since(*received_at) <= AGE_MS_MAX);
-            if state.conditions.len() < NODES_MAX {
-                state.conditions.insert(condition.node_id, (now, condition));
+            state
+                .node_conditions
+                .retain(|_, (received_at, _)| now.ms_since(*received_at) <= AGE_MS_MAX);
+            if state.node_conditions.len() < NODES_MAX {
+                state.node_conditions.insert(condition.node_id, (now, condition));
             }
         }
         let mut health = self.evaluate();
@@ -216,7 +219,7 @@ impl HealthMonitor {
         let mut state = lock(&self.state);
         let mut leading_ms = 0;
         if quorum.active {
-            let reported_conditions = state.conditions.values();
+            let reported_conditions = state.node_conditions.values();
             let valid_conditions = reported_conditions
                 .filter(|(received_at, _)| ticks.ms_since(*received_at) <= AGE_MS_MAX);
             nodes.extend(valid_conditions.map(|(_, condition)| condition.clone()));
@@ -240,7 +243,7 @@ impl HealthMonitor {
             now: self.clock.now(),
             leading_ms,
         });
-        if let Some(moves) = self.moves.get().filter(|_| quorum.active) {
+        if let Some(moves) = self.move_service.get().filter(|_| quorum.active) {
             health.add_log_dir_paths(&moves.failed_dir_paths(&health.failed_dirs));
             if let Some(report) = moves.current_report(&published_state) {
                 health.add_move_problems(
@@ -259,7 +262,7 @@ impl HealthMonitor {
         let published_state = self.current_state();
         let caller = Caller::internal();
         let view = view(&published_state, &self.settings, &caller, 0);
-        if let Some(policy) = TopicPolicy::from_cache(&view, &lock(&self.policy)) {
+        if let Some(policy) = TopicPolicy::from_cache(&view, &lock(&self.policy_cache)) {
             health.add_policy_problems(&view, &policy);
         }
         health

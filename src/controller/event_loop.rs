@@ -32,13 +32,13 @@ pub struct ControllerLoop {
     controller: QuorumController,
     clock: Arc<dyn Clock>,
     raft_client: Arc<dyn RaftClient>,
-    events: mpsc::UnboundedReceiver<QuorumEvent>,
-    clients: mpsc::Receiver<QueuedRequest>,
-    brokers: mpsc::Receiver<QueuedRequest>,
+    quorum_events: mpsc::UnboundedReceiver<QuorumEvent>,
+    client_requests: mpsc::Receiver<QueuedRequest>,
+    broker_requests: mpsc::Receiver<QueuedRequest>,
     heartbeats: Arc<Mutex<Vec<SeenHeartbeat>>>,
-    disconnects: mpsc::Receiver<DisconnectedBroker>,
-    fetches: mpsc::Receiver<BrokerFetch>,
-    mutations: Arc<Mutex<QuotaBuckets>>,
+    broker_disconnects: mpsc::Receiver<DisconnectedBroker>,
+    broker_fetches: mpsc::Receiver<BrokerFetch>,
+    mutation_quotas: Arc<Mutex<QuotaBuckets>>,
     observers: Arc<Observers>,
     /// Whether `QuorumController` was notified of diverged brokers.
     has_reported_divergence: bool,
@@ -48,28 +48,28 @@ pub struct ControllerLoop {
 }
 
 impl ControllerLoop {
-    /// Creates the loop and its handle. The length of `events` is bounded by the proposals in flight: each
+    /// Creates the loop and its handle. The length of `quorum_events` is bounded by the proposals in flight: each
     /// gets one outcome.
     pub fn new(
         controller: QuorumController,
         clock: Arc<dyn Clock>,
         raft_client: Arc<dyn RaftClient>,
-        events: mpsc::UnboundedReceiver<QuorumEvent>,
+        quorum_events: mpsc::UnboundedReceiver<QuorumEvent>,
     ) -> (Self, ControllerHandle) {
-        let (client_sender, clients) = mpsc::channel(MAILBOX_MAX);
-        let (broker_sender, brokers) = mpsc::channel(BROKER_MAILBOX_MAX);
-        let (disconnect_sender, disconnects) = mpsc::channel(DISCONNECTS_MAX);
-        let (fetch_sender, fetches) = mpsc::channel(FETCHES_MAX);
+        let (client_sender, client_requests) = mpsc::channel(MAILBOX_MAX);
+        let (broker_sender, broker_requests) = mpsc::channel(BROKER_MAILBOX_MAX);
+        let (disconnect_sender, broker_disconnects) = mpsc::channel(DISCONNECTS_MAX);
+        let (fetch_sender, broker_fetches) = mpsc::channel(FETCHES_MAX);
         let heartbeats = Arc::new(Mutex::new(Vec::new()));
         let mutations = Arc::<Mutex<QuotaBuckets>>::default();
         let handle = ControllerHandle {
-            clients: client_sender,
-            brokers: broker_sender,
+            client_request_sender: client_sender,
+            broker_request_sender: broker_sender,
             heartbeats: Arc::clone(&heartbeats),
-            disconnects: disconnect_sender,
-            fetches: fetch_sender,
+            disconnect_sender,
+            fetch_sender,
             clock: Arc::clone(&clock),
-            mutations: Arc::clone(&mutations),
+            mutation_quotas: Arc::clone(&mutations),
         };
         let loop_metrics = ControllerMetrics::new(Arc::default(), Arc::clone(&clock));
         (
@@ -77,13 +77,13 @@ impl ControllerLoop {
                 controller,
                 clock,
                 raft_client,
-                events,
-                clients,
-                brokers,
+                quorum_events,
+                client_requests,
+                broker_requests,
                 heartbeats,
-                disconnects,
-                fetches,
-                mutations,
+                broker_disconnects,
+                broker_fetches,
+                mutation_quotas: mutations,
                 observers: Arc::default(),
                 has_reported_divergence: false,
                 loop_metrics,
@@ -116,23 +116,23 @@ impl ControllerLoop {
             let takes_requests = self.controller.takes_requests();
             tokio::select! {
                 biased;
-                event = self.events.recv() => match event {
+                event = self.quorum_events.recv() => match event {
                     Some(event) => self.step(ControllerEvent::Quorum(event)),
                     None => return,
                 },
-                Some(disconnected_broker) = self.disconnects.recv() => {
+                Some(disconnected_broker) = self.broker_disconnects.recv() => {
                     // A heartbeat on another connection may have come first.
-                    self.step_heartbeats();
+                    self.process_heartbeats();
                     self.step(ControllerEvent::Disconnected(disconnected_broker));
                 }
-                count = self.brokers.recv_many(&mut from_brokers, REQUESTS_PER_POLL_MAX), if takes_requests => {
+                count = self.broker_requests.recv_many(&mut from_brokers, REQUESTS_PER_POLL_MAX), if takes_requests => {
                     if count == 0 { return }
-                    self.step_heartbeats();
-                    self.step_requests(std::mem::take(&mut from_brokers));
+                    self.process_heartbeats();
+                    self.process_requests(std::mem::take(&mut from_brokers));
                 }
                 () = timer => {
                     let has_slices = self.controller.busy();
-                    self.step_heartbeats();
+                    self.process_heartbeats();
                     self.step(ControllerEvent::Tick);
                     if has_slices {
                         // tokio polls sockets only when a worker is idle. Yielding between two slices lets
@@ -140,12 +140,12 @@ impl ControllerLoop {
                         tokio::task::yield_now().await;
                     }
                 }
-                1.. = self.fetches.recv_many(&mut fetches, FETCHES_MAX) => {
+                1.. = self.broker_fetches.recv_many(&mut fetches, FETCHES_MAX) => {
                     self.step(ControllerEvent::Fetches(std::mem::take(&mut fetches)));
                 }
-                count = self.clients.recv_many(&mut from_clients, REQUESTS_PER_POLL_MAX), if takes_requests => {
+                count = self.client_requests.recv_many(&mut from_clients, REQUESTS_PER_POLL_MAX), if takes_requests => {
                     if count == 0 { return }
-                    self.step_requests(std::mem::take(&mut from_clients));
+                    self.process_requests(std::mem::take(&mut from_clients));
                 }
             }
         }
@@ -169,13 +169,13 @@ impl ControllerLoop {
         }
     }
 
-    fn step_heartbeats(&mut self) {
+    fn process_heartbeats(&mut self) {
         let mut heartbeats = lock(&self.heartbeats);
         let pending_heartbeats = std::mem::take(&mut *heartbeats);
         drop(heartbeats);
         if !pending_heartbeats.is_empty() {
             if let Some(ahead) = self.controller.ahead() {
-                self.loop_metrics.note_heartbeats(&pending_heartbeats, ahead);
+                self.loop_metrics.record_heartbeats(&pending_heartbeats, ahead);
             }
             self.step(ControllerEvent::Heartbeats(pending_heartbeats));
         }
@@ -204,11 +204,11 @@ impl ControllerLoop {
         }));
     }
 
-    fn step_requests(&mut self, mut requests: Vec<QueuedRequest>) {
+    fn process_requests(&mut self, mut requests: Vec<QueuedRequest>) {
         self.step_broker_logs(&requests);
         requests
             .iter_mut()
-            .for_each(|queued_request| self.loop_metrics.note_dequeued(queued_request));
+            .for_each(|queued_request| self.loop_metrics.record_dequeue(queued_request));
         self.step(ControllerEvent::Requests(requests));
     }
 
@@ -216,20 +216,20 @@ impl ControllerLoop {
         let now = StepTime { millis: self.clock.now(), ticks: self.clock.ticks() };
         let mut completed_proposal = None;
         if let ControllerEvent::Quorum(quorum_event) = &event {
-            self.loop_metrics.note_event(quorum_event, self.controller.node_id());
+            self.loop_metrics.record_quorum_event(quorum_event, self.controller.node_id());
             match quorum_event {
                 QuorumEvent::Outcome { ticket, outcome } => {
                     completed_proposal = Some((*ticket, *outcome))
                 }
                 QuorumEvent::Following { .. } => {
                     self.operator_log.clear();
-                    *lock(&self.mutations) = QuotaBuckets::default();
+                    *lock(&self.mutation_quotas) = QuotaBuckets::default();
                 }
                 _ => {}
             }
         }
         let effects = self.controller.step(event, now);
-        self.loop_metrics.note_step(now.ticks, &effects);
+        self.loop_metrics.record_step(now.ticks, &effects);
         let StepEffects {
             proposals,
             replies,
@@ -242,7 +242,7 @@ impl ControllerLoop {
             policy_violations,
         } = effects;
         for proposal in proposals {
-            self.operator_log.note_proposal(&proposal);
+            self.operator_log.track_proposal(&proposal);
             self.raft_client.propose(proposal);
         }
         // Before the response, because the operator may start the broker as soon as it arrives.
@@ -265,10 +265,10 @@ impl ControllerLoop {
             reply(result);
         }
         for (owner, bucket) in mutations {
-            lock(&self.mutations).put(owner, bucket);
+            lock(&self.mutation_quotas).put(owner, bucket);
         }
         if let Some((ticket, outcome)) = completed_proposal {
-            self.operator_log.note_outcome(ticket, outcome, now.ticks);
+            self.operator_log.log_if_committed(ticket, outcome, now.ticks);
         }
         if let Some(epoch) = barrier {
             self.raft_client.barrier(epoch);

@@ -19,7 +19,7 @@ pub(super) struct ControllerMetrics {
     pub(super) metrics: Arc<Metrics>,
     clock: Arc<dyn Clock>,
     /// Proposals in flight by ticket, with the time of each proposal.
-    in_flight: VecDeque<(u64, Ticks)>,
+    in_flight_proposals: VecDeque<(u64, Ticks)>,
     leader: Option<BrokerId>,
     /// Since when no leader has been known.
     leaderless_since: Option<Ticks>,
@@ -28,11 +28,17 @@ pub(super) struct ControllerMetrics {
 impl ControllerMetrics {
     pub(super) fn new(metrics: Arc<Metrics>, clock: Arc<dyn Clock>) -> Self {
         let leaderless_since = Some(clock.ticks());
-        Self { metrics, clock, in_flight: VecDeque::new(), leader: None, leaderless_since }
+        Self {
+            metrics,
+            clock,
+            in_flight_proposals: VecDeque::new(),
+            leader: None,
+            leaderless_since,
+        }
     }
 
     /// Records that a request leaves the mailbox: its queue time ends and its processing time begins.
-    pub(super) fn note_dequeued(&self, queued_request: &mut QueuedRequest) {
+    pub(super) fn record_dequeue(&self, queued_request: &mut QueuedRequest) {
         let started_at = self.clock.ticks();
         self.metrics.operations_started.inc();
         self.metrics.queue_time.note(queued_request.arrived, started_at);
@@ -73,7 +79,7 @@ impl ControllerMetrics {
     }
 
     /// Records heartbeats from the listener. They can claim any broker id, so only ids in this image count.
-    pub(super) fn note_heartbeats(&self, heartbeats: &[SeenHeartbeat], image: &Image) {
+    pub(super) fn record_heartbeats(&self, heartbeats: &[SeenHeartbeat], image: &Image) {
         let is_registered = |broker| image.broker(broker).is_some();
         for heartbeat in heartbeats.iter().filter(|heartbeat| is_registered(heartbeat.broker)) {
             self.metrics.note_heartbeat(heartbeat.broker, heartbeat.at);
@@ -82,19 +88,20 @@ impl ControllerMetrics {
     }
 
     /// Records a quorum event before `QuorumController` handles it.
-    pub(super) fn note_event(&mut self, event: &QuorumEvent, node: BrokerId) {
+    pub(super) fn record_quorum_event(&mut self, event: &QuorumEvent, node: BrokerId) {
         match event {
-            QuorumEvent::Leading { .. } => self.note_leader(Some(node)),
+            QuorumEvent::Leading { .. } => self.record_leader_change(Some(node)),
             QuorumEvent::Following { leader, .. } => {
-                self.in_flight.clear();
-                self.note_leader(*leader);
+                self.in_flight_proposals.clear();
+                self.record_leader_change(*leader);
             }
             QuorumEvent::Outcome { ticket, .. } => {
-                while let Some((oldest_ticket, proposed_at)) = self.in_flight.front().copied()
+                while let Some((oldest_ticket, proposed_at)) =
+                    self.in_flight_proposals.front().copied()
                     && oldest_ticket <= *ticket
                 {
                     self.metrics.commit_latency.note(proposed_at, self.clock.ticks());
-                    self.in_flight.pop_front();
+                    self.in_flight_proposals.pop_front();
                 }
             }
             QuorumEvent::Barrier { .. }
@@ -103,7 +110,7 @@ impl ControllerMetrics {
         }
     }
 
-    fn note_leader(&mut self, leader: Option<BrokerId>) {
+    fn record_leader_change(&mut self, leader: Option<BrokerId>) {
         if leader == self.leader {
             return;
         }
@@ -120,14 +127,15 @@ impl ControllerMetrics {
     }
 
     /// Records the effects and the duration of a step that began at `started_at`.
-    pub(super) fn note_step(&mut self, started_at: Ticks, effects: &StepEffects) {
+    pub(super) fn record_step(&mut self, started_at: Ticks, effects: &StepEffects) {
         let now = self.clock.ticks();
         self.metrics.busy_us.add(u64::try_from(now.0 - started_at.0).unwrap_or(0));
         self.metrics.unclean_elections.add(effects.elections.unclean);
         self.metrics.eligible_elections.add(effects.elections.eligible);
         self.metrics.fenced_session_timeout.add(effects.fences.session_timeout);
         self.metrics.fenced_process_ended.add(effects.fences.process_ended);
-        self.in_flight.extend(effects.proposals.iter().map(|proposal| (proposal.ticket, now)));
+        self.in_flight_proposals
+            .extend(effects.proposals.iter().map(|proposal| (proposal.ticket, now)));
     }
 }
 
@@ -149,11 +157,11 @@ mod tests {
             let record = RegisterBrokerRecord { broker_id, ..RegisterBrokerRecord::default() };
             image.apply_records(image.end_offset(), 1, 0, &[record.into()], &[]).unwrap();
         }
-        loop_metrics.note_heartbeats(&heartbeats, &image);
+        loop_metrics.record_heartbeats(&heartbeats, &image);
         assert_eq!(tracked_ids(), [1, 2]);
         let unregister = UnregisterBrokerRecord { broker_id: BrokerId(1), broker_epoch: 0 };
         image.apply_records(image.end_offset(), 1, 0, &[unregister.into()], &[]).unwrap();
-        loop_metrics.note_heartbeats(&heartbeats[1..], &image);
+        loop_metrics.record_heartbeats(&heartbeats[1..], &image);
         assert_eq!(tracked_ids(), [2]);
     }
 }

@@ -137,7 +137,7 @@ impl LeaderRouter {
     pub fn change(&self, change: YaktRequest, caller: Caller) -> WriteReply {
         let published_state = Arc::clone(&self.published.borrow());
         if published_state.quorum.active {
-            return self.change_locally(change, caller);
+            return self.submit_local_change(change, caller);
         }
         // The leader may know a topic that this node has not applied yet.
         let is_unknown_topic = matches!(&change, YaktRequest::CreatePartition(request) if published_state.image.topic(request.topic_id).is_none());
@@ -179,7 +179,7 @@ impl LeaderRouter {
         }
     }
 
-    fn change_locally(&self, change: YaktRequest, caller: Caller) -> WriteReply {
+    fn submit_local_change(&self, change: YaktRequest, caller: Caller) -> WriteReply {
         let source = if change.is_command() { ChangeSource::Command } else { ChangeSource::Http };
         if let YaktRequest::Moves(request) = change {
             let moves = Arc::clone(&self.moves);
@@ -281,7 +281,7 @@ impl LeaderRouter {
                     (Err(Refusal::new(ResponseError::ClusterAuthorizationFailed, message)), 0)
                 }
                 Ok((change, named_caller)) => {
-                    match self.change_locally(change, sender.unwrap_or(named_caller)).await {
+                    match self.submit_local_change(change, sender.unwrap_or(named_caller)).await {
                         Some(reply) => (YaktResponse::of(reply.result), reply.offset),
                         None => (Err(refusal::outcome_unknown()), 0),
                     }

@@ -31,13 +31,13 @@ pub(super) const FETCHES_MAX: usize = 16_384;
 /// Queues requests for the controller. Clones are cheap. Calls from one task keep their order.
 #[derive(Clone)]
 pub struct ControllerHandle {
-    pub(super) clients: mpsc::Sender<QueuedRequest>,
-    pub(super) brokers: mpsc::Sender<QueuedRequest>,
+    pub(super) client_request_sender: mpsc::Sender<QueuedRequest>,
+    pub(super) broker_request_sender: mpsc::Sender<QueuedRequest>,
     pub(super) heartbeats: Arc<Mutex<Vec<SeenHeartbeat>>>,
-    pub(super) disconnects: mpsc::Sender<DisconnectedBroker>,
-    pub(super) fetches: mpsc::Sender<BrokerFetch>,
+    pub(super) disconnect_sender: mpsc::Sender<DisconnectedBroker>,
+    pub(super) fetch_sender: mpsc::Sender<BrokerFetch>,
     pub(super) clock: Arc<dyn Clock>,
-    pub(super) mutations: Arc<Mutex<QuotaBuckets>>,
+    pub(super) mutation_quotas: Arc<Mutex<QuotaBuckets>>,
 }
 
 /// The queue of requests that this node decides.
@@ -86,7 +86,11 @@ impl Mailbox for ControllerHandle {
         });
         let queued_request =
             QueuedRequest { request, caller, source, version, arrived: arrival_time, reply };
-        let mailbox = if broker.is_some() { &self.brokers } else { &self.clients };
+        let mailbox = if broker.is_some() {
+            &self.broker_request_sender
+        } else {
+            &self.client_request_sender
+        };
         if let Err(
             mpsc::error::TrySendError::Full(queued) | mpsc::error::TrySendError::Closed(queued),
         ) = mailbox.try_send(queued_request)
@@ -104,24 +108,24 @@ impl Mailbox for ControllerHandle {
 
     fn disconnect(&self, disconnected_broker: DisconnectedBroker) {
         // Without this report the session of the broker expires as usual.
-        let _ = self.disconnects.try_send(disconnected_broker);
+        let _ = self.disconnect_sender.try_send(disconnected_broker);
     }
 
     fn report_fetch(&self, fetch: BrokerFetch) {
-        let _ = self.fetches.try_send(fetch);
+        let _ = self.fetch_sender.try_send(fetch);
     }
 }
 
 impl ControllerHandle {
     /// The number of requests that wait for a decision.
     pub fn waiting(&self) -> usize {
-        let mailboxes = [&self.clients, &self.brokers];
+        let mailboxes = [&self.client_request_sender, &self.broker_request_sender];
         let lengths = mailboxes.map(|mailbox| mailbox.max_capacity() - mailbox.capacity());
         lengths.into_iter().sum()
     }
 
     /// The remaining mutation quotas of all principals that have used them since this node became leader.
     pub fn mutations(&self) -> Vec<QuotaBalance> {
-        lock(&self.mutations).balances(self.clock.ticks())
+        lock(&self.mutation_quotas).balances(self.clock.ticks())
     }
 }

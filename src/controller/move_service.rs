@@ -63,16 +63,16 @@ pub struct LocalController {
 /// Carries out decommissions and rebalances while this node leads.
 pub struct MoveService {
     clock: Arc<dyn Clock>,
-    source: Option<Box<dyn SizeSource>>,
+    size_source: Option<Box<dyn SizeSource>>,
     /// With its term. It is locked for a whole round or request, so that each sees the result of the previous one.
     scheduler: tokio::sync::Mutex<(Epoch, MoveScheduler)>,
     /// Locked while brokers are asked.
-    measure_lock: tokio::sync::Mutex<()>,
+    size_query_lock: tokio::sync::Mutex<()>,
     /// With the time at which the last broker had responded.
-    sizes: Mutex<Option<(Millis, Arc<ReplicaSizes>)>>,
+    cached_sizes: Mutex<Option<(Millis, Arc<ReplicaSizes>)>>,
     /// The report of the last round, with its term.
-    report: Mutex<Option<(Epoch, Arc<MovesReport>)>>,
-    failed_paths: Mutex<FailedPaths>,
+    last_report: Mutex<Option<(Epoch, Arc<MovesReport>)>>,
+    failed_dir_paths: Mutex<FailedPaths>,
     planning_queue: LargeReadQueue,
 }
 
@@ -87,16 +87,16 @@ struct FailedPaths {
 
 impl MoveService {
     /// Without a source, partitions are placed by count.
-    pub fn new(clock: Arc<dyn Clock>, source: Option<Box<dyn SizeSource>>) -> Arc<Self> {
+    pub fn new(clock: Arc<dyn Clock>, size_source: Option<Box<dyn SizeSource>>) -> Arc<Self> {
         Arc::new(Self {
             planning_queue: LargeReadQueue::new("move-plans"),
             clock,
-            source,
+            size_source,
             scheduler: Default::default(),
-            measure_lock: Default::default(),
-            sizes: Mutex::default(),
-            report: Mutex::default(),
-            failed_paths: Mutex::default(),
+            size_query_lock: Default::default(),
+            cached_sizes: Mutex::default(),
+            last_report: Mutex::default(),
+            failed_dir_paths: Mutex::default(),
         })
     }
 
@@ -118,10 +118,10 @@ impl MoveService {
                 }
                 match leader_state(&controller) {
                     Ok(published_state) if !MoveIntent::of(&published_state.image).is_idle() => {
-                        self.fresh_sizes(&published_state.image).await;
+                        self.refresh_replica_sizes(&published_state.image).await;
                     }
                     _ => {
-                        _ = lock(&self.sizes)
+                        _ = lock(&self.cached_sizes)
                             .take_if(|(measured_at, _)| self.is_measurement_stale(*measured_at, 0))
                     }
                 }
@@ -133,7 +133,7 @@ impl MoveService {
 
     /// The report of the last round, if this node led this term then.
     pub fn latest(&self, epoch: Epoch) -> Option<Arc<MovesReport>> {
-        lock(&self.report)
+        lock(&self.last_report)
             .as_ref()
             .filter(|(report_epoch, _)| *report_epoch == epoch)
             .map(|(_, report)| Arc::clone(report))
@@ -147,7 +147,7 @@ impl MoveService {
 
     /// The paths of these directories, by broker. They are unknown at the first call, and on other nodes than the leader.
     pub(super) fn failed_dir_paths(&self, dirs: &FailedLogDirs) -> BTreeMap<BrokerId, Vec<String>> {
-        let mut cached_paths = lock(&self.failed_paths);
+        let mut cached_paths = lock(&self.failed_dir_paths);
         if cached_paths.requested_dirs != *dirs {
             *cached_paths = FailedPaths { requested_dirs: dirs.clone(), paths: None };
         }
@@ -156,18 +156,18 @@ impl MoveService {
 
     async fn find_failed_paths(&self, image: &Image) {
         let requested_dirs = {
-            let cached_paths = lock(&self.failed_paths);
+            let cached_paths = lock(&self.failed_dir_paths);
             if cached_paths.requested_dirs.is_empty() || cached_paths.paths.is_some() {
                 return;
             }
             cached_paths.requested_dirs.clone()
         };
         // Sizes from before the failure do not have it.
-        lock(&self.sizes).take_if(|(_, sizes)| {
+        lock(&self.cached_sizes).take_if(|(_, sizes)| {
             !requested_dirs.keys().all(|id| sizes.failed_dirs().contains_key(id))
         });
-        let sizes = self.fresh_sizes(image).await;
-        let mut cached_paths = lock(&self.failed_paths);
+        let sizes = self.refresh_replica_sizes(image).await;
+        let mut cached_paths = lock(&self.failed_dir_paths);
         if cached_paths.requested_dirs == requested_dirs {
             cached_paths.paths = Some(sizes.failed_dirs().clone());
         }
@@ -221,7 +221,7 @@ impl MoveService {
         )?;
         let (is_start, intent) =
             (request.action.begins_operation(), request.intent(&published_state.image)?);
-        let sizes = self.sizes_for_intent(&intent, &published_state.image, is_start).await;
+        let sizes = self.replica_sizes_if_needed(&intent, &published_state.image, is_start).await;
         let mut guard = self.scheduler.lock().await;
         let published_state = leader_state(controller)?;
         let (epoch, intent) =
@@ -287,7 +287,7 @@ impl MoveService {
         {
             return Ok(());
         }
-        let sizes = self.sizes_for_intent(&intent, &published_state.image, false).await;
+        let sizes = self.replica_sizes_if_needed(&intent, &published_state.image, false).await;
         let scheduler = std::mem::take(&mut guard.1);
         let (scheduler, round, report) = self
             .schedule_moves(controller, Arc::clone(&published_state), scheduler, intent, sizes)
@@ -299,7 +299,7 @@ impl MoveService {
             let caller =
                 Caller { principal: Arc::default(), host: String::new(), ..Caller::internal() };
             let removed_brokers = round
-                .frees_broker_ids
+                .should_free_broker_ids
                 .then(|| listed(round.intent.removed_brokers.iter().copied()));
             submit_request(controller, Box::new(round), caller, source).await?;
             let is_done = || stored_epochs(&controller.published.borrow().image).is_empty();
@@ -339,7 +339,7 @@ impl MoveService {
 
     /// Keeps the report, and logs a change of its state.
     fn publish_report(&self, epoch: Epoch, report: Arc<MovesReport>) {
-        let previous_report = lock(&self.report).replace((epoch, Arc::clone(&report)));
+        let previous_report = lock(&self.last_report).replace((epoch, Arc::clone(&report)));
         if previous_report.map_or(MoveState::Idle, |(_, report)| report.state) == report.state {
             return;
         }
@@ -351,36 +351,36 @@ impl MoveService {
     }
 
     /// The sizes, if the intent needs any. Known ones suffice unless they `needs_fresh_sizes`.
-    async fn sizes_for_intent(
+    async fn replica_sizes_if_needed(
         &self,
         intent: &MoveIntent,
         image: &Image,
         needs_fresh_sizes: bool,
     ) -> Arc<ReplicaSizes> {
-        let cached_sizes = lock(&self.sizes).clone().filter(|_| !needs_fresh_sizes);
+        let cached_sizes = lock(&self.cached_sizes).clone().filter(|_| !needs_fresh_sizes);
         match cached_sizes {
             _ if intent.is_idle() => Arc::default(),
             Some((_, sizes)) => sizes,
-            None => self.fresh_sizes(image).await,
+            None => self.refresh_replica_sizes(image).await,
         }
     }
 
     /// The newest sizes. The brokers are asked if those are old.
-    async fn fresh_sizes(&self, image: &Image) -> Arc<ReplicaSizes> {
-        let _guard = self.measure_lock.lock().await;
+    async fn refresh_replica_sizes(&self, image: &Image) -> Arc<ReplicaSizes> {
+        let _guard = self.size_query_lock.lock().await;
         let partitions = image.counts().partitions;
-        if let Some((_, sizes)) = lock(&self.sizes)
+        if let Some((_, sizes)) = lock(&self.cached_sizes)
             .clone()
             .filter(|(measured_at, _)| !self.is_measurement_stale(*measured_at, partitions))
         {
             return sizes;
         }
         let sizes = ReplicaSizes::new(self.clock.now());
-        let sizes = Arc::new(match &self.source {
+        let sizes = Arc::new(match &self.size_source {
             Some(source) => source.measure(image.clone(), sizes).await,
             None => sizes,
         });
-        *lock(&self.sizes) = Some((self.clock.now(), Arc::clone(&sizes)));
+        *lock(&self.cached_sizes) = Some((self.clock.now(), Arc::clone(&sizes)));
         sizes
     }
 

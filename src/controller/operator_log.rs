@@ -31,7 +31,7 @@ const AHEAD_MS_MAX: Millis = 10_000;
 
 /// Logs that this node leads. `log_ahead_ms`: how far the newest timestamp of the log is ahead of this node's
 /// clock.
-pub(super) fn log_leading(epoch: Epoch, log_ahead_ms: Millis) {
+pub(super) fn log_became_leader(epoch: Epoch, log_ahead_ms: Millis) {
     tracing::info!(epoch, "this node leads the quorum");
     if let Some(warning) = clock_skew_warning(log_ahead_ms) {
         tracing::warn!("{warning}");
@@ -49,7 +49,7 @@ fn clock_skew_warning(log_ahead_ms: Millis) -> Option<String> {
 }
 
 /// Logs that another node leads, or that no leader is known.
-pub(super) fn log_following(epoch: Epoch, leader: Option<BrokerId>) {
+pub(super) fn log_became_follower(epoch: Epoch, leader: Option<BrokerId>) {
     match leader {
         Some(leader) => tracing::info!(epoch, "node {} leads the quorum", leader.0),
         None => tracing::info!(epoch, "no leader of the quorum is known"),
@@ -107,7 +107,7 @@ fn fence_reason(source: ChangeSource) -> &'static str {
 
 /// Warns of a user whose password is changed or removed while controllers still have the old one in their configuration.
 pub(super) fn warn_outdated_passwords(records: &[Record], settings: &Settings) {
-    for key in records.iter().filter_map(|record| outdated_login(record, settings)) {
+    for key in records.iter().filter_map(|record| outdated_password_key(record, settings)) {
         tracing::warn!(
             "the committed password of the user in {key} changes. Controllers still log in to each other with the one in that key, \
              but other clients cannot. Change it on each controller, with the old one as secondary_password until all have the new one"
@@ -116,7 +116,7 @@ pub(super) fn warn_outdated_passwords(records: &[Record], settings: &Settings) {
 }
 
 /// The key that has another password of this user than the record.
-fn outdated_login(record: &Record, settings: &Settings) -> Option<String> {
+fn outdated_password_key(record: &Record, settings: &Settings) -> Option<String> {
     let (name, mechanism, credential) = match record {
         Record::UserScramCredential(record) => (&record.name, record.mechanism, Some(record)),
         Record::RemoveUserScramCredential(record) => (&record.name, record.mechanism, None),
@@ -141,11 +141,11 @@ fn outdated_login(record: &Record, settings: &Settings) -> Option<String> {
 /// writing the log can be slow.
 #[derive(Default)]
 pub(super) struct OperatorLog {
-    in_flight: VecDeque<(u64, BatchLogLine)>,
+    in_flight_lines: VecDeque<(u64, BatchLogLine)>,
     /// The state after the last proposal, with its epoch and run.
     last_proposal: Option<(Epoch, u32, Image)>,
     /// When the current second began, and how many records were described in it.
-    described_window: (Ticks, i64),
+    rate_limit_window: (Ticks, i64),
 }
 
 /// The log line of a batch.
@@ -154,13 +154,13 @@ struct BatchLogLine {
     last_offset: Offset,
     origins: Vec<(u32, RecordOrigin)>,
     /// The batch and the state before it; `None`: that is not known.
-    content: Option<(Batch, Image)>,
+    batch_and_image: Option<(Batch, Image)>,
 }
 
 impl OperatorLog {
     /// Notes a batch for the log. Skipped if the log level is off, and for the controller's own work, unless it moves
     /// replicas: an idle controller writes a record every half second.
-    pub(super) fn note_proposal(&mut self, proposal: &Proposal) {
+    pub(super) fn track_proposal(&mut self, proposal: &Proposal) {
         if !tracing::enabled!(tracing::Level::INFO) {
             return self.clear();
         }
@@ -173,22 +173,27 @@ impl OperatorLog {
                 (last_proposal.0, last_proposal.1, last_proposal.2.end_offset())
                     == (*epoch, *run, first_offset)
             });
-            let content = image_before.map(|(.., image)| (batch.clone(), image));
-            self.in_flight.push_back((
+            let batch_and_image = image_before.map(|(.., image)| (batch.clone(), image));
+            self.in_flight_lines.push_back((
                 *ticket,
-                BatchLogLine { first_offset, last_offset, origins: origins.clone(), content },
+                BatchLogLine {
+                    first_offset,
+                    last_offset,
+                    origins: origins.clone(),
+                    batch_and_image,
+                },
             ));
         }
     }
 
     /// Logs the batch of this proposal if it was committed.
-    pub(super) fn note_outcome(&mut self, ticket: u64, outcome: ProposalOutcome, now: Ticks) {
+    pub(super) fn log_if_committed(&mut self, ticket: u64, outcome: ProposalOutcome, now: Ticks) {
         let Some(line) = self.take_line(ticket).filter(|_| outcome == ProposalOutcome::Applied)
         else {
             return;
         };
         match self
-            .may_describe(line.last_offset - line.first_offset + 1, now)
+            .try_reserve_records(line.last_offset - line.first_offset + 1, now)
             .then(|| line.lines_with_changes())
             .flatten()
         {
@@ -197,25 +202,27 @@ impl OperatorLog {
         }
     }
 
-    fn may_describe(&mut self, records: i64, now: Ticks) -> bool {
-        if now.ms_since(self.described_window.0) >= 1_000 {
-            self.described_window = (now, 0);
+    fn try_reserve_records(&mut self, records: i64, now: Ticks) -> bool {
+        if now.ms_since(self.rate_limit_window.0) >= 1_000 {
+            self.rate_limit_window = (now, 0);
         }
-        let fits = self.described_window.1 + records <= DESCRIBED_RECORDS_MAX;
-        self.described_window.1 += if fits { records } else { 0 };
+        let fits = self.rate_limit_window.1 + records <= DESCRIBED_RECORDS_MAX;
+        self.rate_limit_window.1 += if fits { records } else { 0 };
         fits
     }
 
     /// Removes the line of this proposal and all earlier ones, which have ended too.
     fn take_line(&mut self, ticket: u64) -> Option<BatchLogLine> {
-        while self.in_flight.pop_front_if(|(line_ticket, _)| *line_ticket < ticket).is_some() {}
-        let entry = self.in_flight.pop_front_if(|(line_ticket, _)| *line_ticket == ticket);
+        while self.in_flight_lines.pop_front_if(|(line_ticket, _)| *line_ticket < ticket).is_some()
+        {
+        }
+        let entry = self.in_flight_lines.pop_front_if(|(line_ticket, _)| *line_ticket == ticket);
         entry.map(|(_, line)| line)
     }
 
     /// Forgets all batches in flight, because their outcomes will not be reported.
     pub(super) fn clear(&mut self) {
-        self.in_flight.clear();
+        self.in_flight_lines.clear();
         self.last_proposal = None;
     }
 }
@@ -232,7 +239,7 @@ fn is_logged(source: ChangeSource) -> bool {
 impl BatchLogLine {
     /// One line for each origin, with its changes in the words of `yakt tail`.
     fn lines_with_changes(&self) -> Option<Vec<String>> {
-        let (batch, image_before) = self.content.as_ref()?;
+        let (batch, image_before) = self.batch_and_image.as_ref()?;
         let records = batch.decode().ok()?;
         let names = ResourceNames::new(image_before.clone());
         let mut previous_state = PreviousState::new(image_before);
@@ -251,7 +258,7 @@ impl BatchLogLine {
                 first_offset,
                 last_offset,
                 origins: vec![(*count, origin.clone())],
-                content: None,
+                batch_and_image: None,
             }
             .to_string();
             let texts: Vec<_> =
@@ -378,7 +385,7 @@ mod tests {
             first_offset: 7,
             last_offset,
             origins: origins(clients),
-            content: None,
+            batch_and_image: None,
         };
         let single_origin_line = "offset 7: 2 by CreateTopics of User:bob (a)";
         assert_eq!(line(7, &["a"]).to_string(), single_origin_line);
@@ -394,10 +401,10 @@ mod tests {
             first_offset,
             last_offset: first_offset,
             origins: Vec::new(),
-            content: None,
+            batch_and_image: None,
         };
         let lines = [(1, line(10)), (2, line(20)), (5, line(50))];
-        let mut log = OperatorLog { in_flight: lines.into(), ..OperatorLog::default() };
+        let mut log = OperatorLog { in_flight_lines: lines.into(), ..OperatorLog::default() };
         let mut take_offset = |ticket| log.take_line(ticket).map(|line| line.first_offset);
         assert_eq!(take_offset(2), Some(20), "the one before it is over");
         assert_eq!([take_offset(1), take_offset(3)], [None, None]);
@@ -407,7 +414,7 @@ mod tests {
     #[test]
     fn described_records_are_rate_limited() {
         let mut log = OperatorLog::default();
-        let mut may_describe = |records, ms| log.may_describe(records, Ticks(0).plus_ms(ms));
+        let mut may_describe = |records, ms| log.try_reserve_records(records, Ticks(0).plus_ms(ms));
         assert!(
             !may_describe(DESCRIBED_RECORDS_MAX + 1, 0) && may_describe(DESCRIBED_RECORDS_MAX, 0)
         );
@@ -426,7 +433,7 @@ mod tests {
         let credential_record = |user: &str, hash: ScramHash, password: &str| {
             let salted_password = hash.salted_password(password.as_bytes(), b"salt", 4096);
             let record = hash.credential(user, b"salt".to_vec(), &salted_password, 4096).into();
-            outdated_login(&record, &settings)
+            outdated_password_key(&record, &settings)
         };
         let key = "listener.name.controller.scram-sha-512.sasl.jaas.config";
         assert_eq!(credential_record("c", ScramHash::Sha512, "new").as_deref(), Some(key));
@@ -434,6 +441,6 @@ mod tests {
         assert_eq!(credential_record("c", ScramHash::Sha256, "new"), None);
         assert_eq!(credential_record("d", ScramHash::Sha512, "new"), None);
         let removal_record = RemoveUserScramCredentialRecord { name: "c".to_owned(), mechanism: 2 };
-        assert_eq!(outdated_login(&removal_record.into(), &settings).as_deref(), Some(key));
+        assert_eq!(outdated_password_key(&removal_record.into(), &settings).as_deref(), Some(key));
     }
 }

@@ -76,7 +76,7 @@ struct LocalNode {
     bootstrap_records: Vec<Record>,
     /// The caller of background work.
     task_caller: Caller,
-    next_ticket: u64,
+    next_proposal_id: u64,
 }
 
 /// The controller during a step in which this node leads.
@@ -90,8 +90,8 @@ struct ActiveController<'a> {
 /// The state of a leader.
 struct LeaderState {
     epoch: Epoch,
-    run: u32,
-    ahead: Image,
+    run_number: u32,
+    ahead_image: Image,
     /// The batch of this step. It is already applied to `ahead`; its responses are the last of `deferred_responses`.
     batch: Option<BatchAccumulator>,
     soft_state: LeaderSoftState,
@@ -99,7 +99,7 @@ struct LeaderState {
     operations: MultiBatchOperations,
     schedule: TaskSchedule,
     pending_resync: Option<Resync>,
-    last_step: Ticks,
+    last_step_at: Ticks,
     /// After a background task failed, none is started until then.
     tasks_paused_until: Ticks,
     refusal_log: RefusalLog<BrokerId>,
@@ -131,8 +131,8 @@ impl QuorumController {
     fn extend_sessions_after_pause(&mut self, now: StepTime) {
         let Some(leader) = &mut self.leader else { return };
         let timeout_ms = self.node.settings.broker_session_timeout_ms;
-        let pause_ms = now.ticks.ms_since(leader.last_step);
-        leader.last_step = now.ticks;
+        let pause_ms = now.ticks.ms_since(leader.last_step_at);
+        leader.last_step_at = now.ticks;
         if pause_ms > timeout_ms / 8 && leader.soft_state.next_expiry(timeout_ms).is_some() {
             tracing::warn!(
                 away_ms = pause_ms,
@@ -151,8 +151,14 @@ impl QuorumController {
     ) -> Self {
         let quorum = QuorumView { node_id: settings.node_id.0, ..QuorumView::default() };
         let task_caller = Caller::internal();
-        let node =
-            LocalNode { settings, quorum, random, bootstrap_records, task_caller, next_ticket: 1 };
+        let node = LocalNode {
+            settings,
+            quorum,
+            random,
+            bootstrap_records,
+            task_caller,
+            next_proposal_id: 1,
+        };
         Self { node, leader: None }
     }
 
@@ -171,22 +177,23 @@ impl QuorumController {
 
     /// The image with all proposed batches, while this node leads.
     pub fn ahead(&self) -> Option<&Image> {
-        self.leader.as_ref().map(|leader| &leader.ahead)
+        self.leader.as_ref().map(|leader| &leader.ahead_image)
     }
 
     /// When the next [`ControllerEvent::Tick`] is due: an exact deadline, not a polling interval.
     pub fn wake_at(&self) -> Option<Ticks> {
         let leader = self.leader.as_ref()?;
         if let Some(pending_resync) = &leader.pending_resync {
-            let retry = (!pending_resync.barrier_requested && leader.deferred_responses.is_empty())
-                .then_some(pending_resync.retry_at);
+            let retry = (!pending_resync.is_barrier_requested
+                && leader.deferred_responses.is_empty())
+            .then_some(pending_resync.retry_at);
             return retry.into_iter().chain([pending_resync.resign_at]).min();
         }
         let timeout_ms = self.node.settings.broker_session_timeout_ms;
         let expiry = leader.soft_state.next_expiry(timeout_ms);
         // While there are sessions, regular steps make a pause of the controller distinguishable from silent
         // brokers.
-        let step_deadline = expiry.map(|_| leader.last_step.plus_ms((timeout_ms / 16).max(1)));
+        let step_deadline = expiry.map(|_| leader.last_step_at.plus_ms((timeout_ms / 16).max(1)));
         let fence = leader.next_fence_time(timeout_ms);
         let task =
             fence.into_iter().chain(leader.schedule.next_due_time(leader.may_begin_slice())).min();
@@ -236,9 +243,9 @@ impl ActiveController<'_> {
             QuorumEvent::Leading { .. } => self.begin_term(),
             // It has ended the leadership, so it does not arrive here.
             QuorumEvent::Following { .. } => {}
-            QuorumEvent::Outcome { ticket, outcome } => self.on_outcome(ticket, outcome),
+            QuorumEvent::Outcome { ticket, outcome } => self.on_proposal_outcome(ticket, outcome),
             QuorumEvent::Barrier { epoch, image } => self.on_barrier(epoch, image),
-            QuorumEvent::OutOfContact { epoch } => self.on_out_of_contact(epoch),
+            QuorumEvent::OutOfContact { epoch } => self.on_majority_unreachable(epoch),
             QuorumEvent::Voters(_) => self.write_voters(),
         }
     }
@@ -246,7 +253,7 @@ impl ActiveController<'_> {
     /// The context of a decision.
     fn decision_context<'a>(&'a self, caller: &'a Caller, version: i16) -> DecisionContext<'a> {
         let view = ReadContext {
-            image: &self.leader.ahead,
+            image: &self.leader.ahead_image,
             quorum: &self.node.quorum,
             caller,
             settings: &self.node.settings,
@@ -269,14 +276,14 @@ impl LeaderState {
     }
 
     /// Whether the result of a barrier in this term ends a resync.
-    fn awaits_barrier(&self, epoch: Epoch) -> bool {
+    fn is_awaiting_barrier(&self, epoch: Epoch) -> bool {
         self.epoch == epoch && self.is_resyncing()
     }
 
     /// Whether the limit of slices in flight allows another one.
     fn may_begin_slice(&self) -> bool {
         let slices = self.deferred_responses.iter().filter(|deferred_responses| {
-            deferred_responses.has_slice && !deferred_responses.has_outcome
+            deferred_responses.has_operation_slice && !deferred_responses.has_outcome
         });
         slices.count() < SLICES_IN_FLIGHT_MAX
     }
@@ -286,20 +293,20 @@ impl LeaderState {
         if self.deferred_responses.len() >= PROPOSALS_BEFORE_FENCES_MAX {
             None
         } else if self.can_fence_crashed_broker() {
-            Some(self.last_step)
+            Some(self.last_step_at)
         } else {
             self.soft_state.next_expiry(timeout_ms)
         }
     }
 
     fn can_fence_crashed_broker(&self) -> bool {
-        crashed_brokers::next_broker_to_fence(&self.ahead, &self.soft_state).is_some()
+        crashed_brokers::next_broker_to_fence(&self.ahead_image, &self.soft_state).is_some()
     }
 
     /// Marks the newest proposal as a slice.
-    fn mark_slice(&mut self) {
+    fn mark_proposal_as_slice(&mut self) {
         if let Some(deferred_responses) = self.deferred_responses.back_mut() {
-            deferred_responses.has_slice = true;
+            deferred_responses.has_operation_slice = true;
         }
     }
 

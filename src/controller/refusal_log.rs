@@ -18,7 +18,7 @@ impl<Who: Ord> RefusalLog<Who> {
     /// Logs a refusal, unless the previous request of this sender was refused for the same reason. `sender_name` is
     /// the sender as the log names it.
     pub fn note(&mut self, sender: Who, api: i16, sender_name: Arguments<'_>, refusal: &Refusal) {
-        if let Some(line) = self.log_line(sender, api, sender_name, refusal) {
+        if let Some(line) = self.line_for_new_refusal(sender, api, sender_name, refusal) {
             tracing::warn!("{line}");
         }
     }
@@ -33,7 +33,7 @@ impl<Who: Ord> RefusalLog<Who> {
         self.0.is_empty()
     }
 
-    fn log_line(
+    fn line_for_new_refusal(
         &mut self,
         sender: Who,
         api: i16,
@@ -72,7 +72,8 @@ mod tests {
         let api = ApiKey::BrokerRegistration as i16;
         let duplicate = refusal::duplicate_broker_registration();
         let other_cluster = refusal::inconsistent_cluster_id("ours", "a\nb");
-        let mut line = |refusal| log.log_line(1, api, format_args!("broker 1"), refusal);
+        let mut line =
+            |refusal| log.line_for_new_refusal(1, api, format_args!("broker 1"), refusal);
         let message = line(&duplicate).unwrap();
         let prefix = "BrokerRegistration of broker 1 is refused: DuplicateBrokerReg";
         assert!(message.starts_with(prefix), "{message}");
@@ -82,7 +83,7 @@ mod tests {
         assert!(line(&duplicate).is_some());
         log.forget(1, api);
         assert!(log.is_empty());
-        let repeated_line = log.log_line(1, api, format_args!("broker 1"), &duplicate);
+        let repeated_line = log.line_for_new_refusal(1, api, format_args!("broker 1"), &duplicate);
         assert!(repeated_line.is_some());
     }
 
@@ -91,7 +92,8 @@ mod tests {
         let mut log = RefusalLog::default();
         let refusal = refusal::duplicate_broker_registration();
         let mut is_logged = |broker| {
-            let line = log.log_line(broker, 62, format_args!("broker {broker}"), &refusal);
+            let line =
+                log.line_for_new_refusal(broker, 62, format_args!("broker {broker}"), &refusal);
             line.is_some()
         };
         assert!((0..ENTRIES_MAX as i32).all(&mut is_logged));

@@ -65,16 +65,16 @@ impl DueTask {
 /// When each periodic task is due next. Sessions are not included: `LeaderSoftState` knows when they expire.
 pub(super) struct TaskSchedule {
     /// Due at the begin of leadership, and after a broker was unfenced.
-    leaderless_elections: Option<(Ticks, PartitionCursor)>,
+    next_leaderless_election: Option<(Ticks, PartitionCursor)>,
     /// Whether a broker was unfenced in this step.
     has_unfenced_broker: bool,
     /// Due only while a broker is demoted or returning.
-    demotions: Option<(Ticks, TransferCursor)>,
-    balance: PeriodicTask,
-    unclean_elections: PeriodicTask,
-    tokens: PeriodicTask,
-    internal_topics: PeriodicTask,
-    idle_task: PeriodicTask,
+    next_demotion_check: Option<(Ticks, TransferCursor)>,
+    leader_balance_task: PeriodicTask,
+    unclean_election_task: PeriodicTask,
+    token_expiry_task: PeriodicTask,
+    internal_topics_task: PeriodicTask,
+    no_op_task: PeriodicTask,
 }
 
 /// A periodic task. Without a period it never runs.
@@ -90,28 +90,34 @@ impl TaskSchedule {
         let balance_ms = settings.leader_imbalance_check_interval_seconds.saturating_mul(1000);
         let balance_ms = if settings.auto_leader_rebalance_enable { balance_ms } else { 0 };
         Self {
-            leaderless_elections: Some((now, PartitionCursor::default())),
-            demotions: None,
-            balance: PeriodicTask::new(balance_ms, now),
-            unclean_elections: PeriodicTask::new(settings.unclean_leader_election_interval_ms, now),
-            tokens: PeriodicTask::new(settings.delegation_token_expiry_check_interval_ms, now),
-            internal_topics: PeriodicTask::new(INTERNAL_TOPICS_INTERVAL_MS, now),
-            idle_task: PeriodicTask::new(settings.metadata_max_idle_interval_ms, now),
+            next_leaderless_election: Some((now, PartitionCursor::default())),
+            next_demotion_check: None,
+            leader_balance_task: PeriodicTask::new(balance_ms, now),
+            unclean_election_task: PeriodicTask::new(
+                settings.unclean_leader_election_interval_ms,
+                now,
+            ),
+            token_expiry_task: PeriodicTask::new(
+                settings.delegation_token_expiry_check_interval_ms,
+                now,
+            ),
+            internal_topics_task: PeriodicTask::new(INTERNAL_TOPICS_INTERVAL_MS, now),
+            no_op_task: PeriodicTask::new(settings.metadata_max_idle_interval_ms, now),
             has_unfenced_broker: false,
         }
     }
 
     /// Notes that a batch was written, so that the log is not idle.
-    pub(super) fn note_write(&mut self, now: Ticks) {
-        self.idle_task.postpone(now);
+    pub(super) fn record_write(&mut self, now: Ticks) {
+        self.no_op_task.postpone(now);
     }
 
     /// Notes that a broker was unfenced. Kafka then checks all partitions without a leader. Those of this
     /// broker are already done, but others may have become electable through a configuration or a directory
     /// that is online again.
-    pub(super) fn note_unfenced(&mut self, now: Ticks) {
+    pub(super) fn on_broker_unfenced(&mut self, now: Ticks) {
         self.has_unfenced_broker = true;
-        self.leaderless_elections = Some((now, PartitionCursor::default()));
+        self.next_leaderless_election = Some((now, PartitionCursor::default()));
     }
 
     /// The task that a step runs at its end if it unfenced a broker, so that all elections are in one batch,
@@ -131,7 +137,7 @@ impl TaskSchedule {
         next_cursor: Option<PartitionCursor>,
         now: Ticks,
     ) {
-        self.leaderless_elections =
+        self.next_leaderless_election =
             next_cursor.map(|cursor| (now.plus_ms(RESCHEDULE_DELAY_MS), cursor));
     }
 
@@ -141,7 +147,7 @@ impl TaskSchedule {
         next_cursor: Option<PartitionCursor>,
         now: Ticks,
     ) {
-        self.balance.note_progress(next_cursor, now);
+        self.leader_balance_task.record_progress(next_cursor, now);
     }
 
     /// Notes that unclean elections were held. `next_cursor`: where to continue.
@@ -150,13 +156,13 @@ impl TaskSchedule {
         next_cursor: Option<PartitionCursor>,
         now: Ticks,
     ) {
-        self.unclean_elections.note_progress(next_cursor, now);
+        self.unclean_election_task.record_progress(next_cursor, now);
     }
 
     /// Begins a check of all demotions now, or ends the checks if there are no demotions.
-    pub(super) fn restart_demotions(&mut self, image: &Image, now: Ticks) {
+    pub(super) fn reschedule_demotion_check(&mut self, image: &Image, now: Ticks) {
         let has_demotions = !Demotions::of(image).brokers().is_empty();
-        self.demotions = has_demotions.then(|| (now, TransferCursor::default()));
+        self.next_demotion_check = has_demotions.then(|| (now, TransferCursor::default()));
     }
 
     /// Notes that leaders were moved because of demotions. `next_cursor`: where to continue.
@@ -166,28 +172,28 @@ impl TaskSchedule {
         now: Ticks,
     ) {
         if let Some(cursor) = next_cursor {
-            self.demotions = Some((now.plus_ms(RESCHEDULE_DELAY_MS), cursor));
+            self.next_demotion_check = Some((now.plus_ms(RESCHEDULE_DELAY_MS), cursor));
         }
     }
 
     /// Notes that expired tokens were removed. `has_more`: the run reached its limit.
     pub(super) fn note_expired_tokens(&mut self, has_more: bool, now: Ticks) {
-        self.tokens.finish_run(has_more, now);
+        self.token_expiry_task.finish_run(has_more, now);
     }
 
     /// When the next task is due. `may_scan` includes those that go through all partitions.
     pub(super) fn next_due_time(&self, may_scan: bool) -> Option<Ticks> {
         let scans = [
-            self.balance.next_due_time(),
-            self.unclean_elections.next_due_time(),
-            self.leaderless_elections.map(|(due_at, _)| due_at),
-            self.demotions.map(|(due_at, _)| due_at),
+            self.leader_balance_task.next_due_time(),
+            self.unclean_election_task.next_due_time(),
+            self.next_leaderless_election.map(|(due_at, _)| due_at),
+            self.next_demotion_check.map(|(due_at, _)| due_at),
         ];
         let scans = scans.into_iter().filter(|_| may_scan);
         let other_due_times = [
-            self.tokens.next_due_time(),
-            self.internal_topics.next_due_time(),
-            self.idle_task.next_due_time(),
+            self.token_expiry_task.next_due_time(),
+            self.internal_topics_task.next_due_time(),
+            self.no_op_task.next_due_time(),
         ];
         scans.chain(other_due_times).flatten().min()
     }
@@ -204,25 +210,26 @@ impl TaskSchedule {
             return Some(DueTask::Expiry);
         }
         let scan = if may_scan { self.take_due_scan(now) } else { None };
-        scan.or_else(|| self.tokens.take_if_due(now).map(|_| DueTask::Tokens))
-            .or_else(|| self.internal_topics.take_if_due(now).map(|_| DueTask::InternalTopics))
-            .or_else(|| self.idle_task.take_if_due(now).map(|_| DueTask::Idle))
+        scan.or_else(|| self.token_expiry_task.take_if_due(now).map(|_| DueTask::Tokens))
+            .or_else(|| self.internal_topics_task.take_if_due(now).map(|_| DueTask::InternalTopics))
+            .or_else(|| self.no_op_task.take_if_due(now).map(|_| DueTask::Idle))
     }
 
     fn take_due_scan(&mut self, now: Ticks) -> Option<DueTask> {
         if let Some(due_task) = self.take_leaderless_task(now) {
             return Some(due_task);
         }
-        if let Some((_, cursor)) = self.demotions.filter(|(due_at, _)| *due_at <= now) {
-            self.demotions = Some((now.plus_ms(DEMOTIONS_INTERVAL_MS), TransferCursor::default()));
+        if let Some((_, cursor)) = self.next_demotion_check.filter(|(due_at, _)| *due_at <= now) {
+            self.next_demotion_check =
+                Some((now.plus_ms(DEMOTIONS_INTERVAL_MS), TransferCursor::default()));
             return Some(DueTask::Demotions(cursor));
         }
-        let balance = self.balance.take_if_due(now).map(DueTask::Balance);
-        balance.or_else(|| self.unclean_elections.take_if_due(now).map(DueTask::Unclean))
+        let balance = self.leader_balance_task.take_if_due(now).map(DueTask::Balance);
+        balance.or_else(|| self.unclean_election_task.take_if_due(now).map(DueTask::Unclean))
     }
 
     fn take_leaderless_task(&mut self, now: Ticks) -> Option<DueTask> {
-        let entry = self.leaderless_elections.take_if(|(due_at, _)| *due_at <= now);
+        let entry = self.next_leaderless_election.take_if(|(due_at, _)| *due_at <= now);
         entry.map(|(_, cursor)| DueTask::Leaderless(cursor))
     }
 }
@@ -253,7 +260,7 @@ impl PeriodicTask {
         self.due_at = now.plus_ms(self.interval_ms.unwrap_or(0));
     }
 
-    fn note_progress(&mut self, next_cursor: Option<PartitionCursor>, now: Ticks) {
+    fn record_progress(&mut self, next_cursor: Option<PartitionCursor>, now: Ticks) {
         self.cursor = next_cursor.unwrap_or_default();
         self.finish_run(next_cursor.is_some(), now);
     }
@@ -302,7 +309,7 @@ mod tests {
     fn write_postpones_idle_task() {
         let settings = Settings { metadata_max_idle_interval_ms: 500, ..Settings::default() };
         let mut schedule = started_schedule(&settings);
-        schedule.note_write(ticks_at_ms(400));
+        schedule.record_write(ticks_at_ms(400));
         assert_eq!(schedule.take_due_task(None, true, ticks_at_ms(899)), None);
         assert_eq!(schedule.take_due_task(None, true, ticks_at_ms(900)), Some(DueTask::Idle));
         assert_eq!(schedule.take_due_task(None, true, ticks_at_ms(900)), None, "it is put off");

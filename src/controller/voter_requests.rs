@@ -32,7 +32,7 @@ pub struct VoterRequests<'a> {
 impl VoterRequests<'_> {
     /// Makes an observer a voter.
     pub async fn add(&self, request: &AddRaftVoterRequest) -> AddRaftVoterResponse {
-        let result = match self.validate_add(request) {
+        let result = match self.validate_add_voter(request) {
             Ok(voter) => self.propose.add_voter(voter).await,
             Err(refusal) => Err(refusal),
         };
@@ -50,10 +50,11 @@ impl VoterRequests<'_> {
     pub async fn remove(&self, request: &RemoveRaftVoterRequest) -> RemoveRaftVoterResponse {
         let id = BrokerId(request.voter_id);
         let directory_id = request.voter_directory_id;
-        let result = match self.validate_remove(request.cluster_id.as_deref(), id, directory_id) {
-            Ok(()) => self.propose.remove_voter(id, directory_id).await,
-            Err(refusal) => Err(refusal),
-        };
+        let result =
+            match self.validate_remove_voter(request.cluster_id.as_deref(), id, directory_id) {
+                Ok(()) => self.propose.remove_voter(id, directory_id).await,
+                Err(refusal) => Err(refusal),
+            };
         let response = RemoveRaftVoterResponse::default();
         match result {
             Ok(()) => response,
@@ -65,7 +66,7 @@ impl VoterRequests<'_> {
 
     /// Replaces a voter's listeners.
     pub async fn update(&self, request: &UpdateRaftVoterRequest) -> UpdateRaftVoterResponse {
-        let result = match self.validate_update(request) {
+        let result = match self.validate_update_voter(request) {
             Ok(voter) => self.propose.update_voter(voter).await,
             Err(refusal) => Err(refusal),
         };
@@ -82,7 +83,7 @@ impl VoterRequests<'_> {
         response.with_current_leader(leader)
     }
 
-    fn validate_add(&self, request: &AddRaftVoterRequest) -> Result<Voter, Refusal> {
+    fn validate_add_voter(&self, request: &AddRaftVoterRequest) -> Result<Voter, Refusal> {
         self.check_cluster_id(request.cluster_id.as_deref())?;
         self.check_leader()?;
         let id = BrokerId(request.voter_id);
@@ -103,7 +104,7 @@ impl VoterRequests<'_> {
         Ok(Voter { id, directory_id: request.voter_directory_id, endpoints })
     }
 
-    fn validate_remove(
+    fn validate_remove_voter(
         &self,
         cluster_id: Option<&str>,
         id: BrokerId,
@@ -115,7 +116,7 @@ impl VoterRequests<'_> {
         self.check_ready()
     }
 
-    fn validate_update(&self, request: &UpdateRaftVoterRequest) -> Result<Voter, Refusal> {
+    fn validate_update_voter(&self, request: &UpdateRaftVoterRequest) -> Result<Voter, Refusal> {
         self.check_cluster_id(request.cluster_id.as_deref())?;
         self.check_epoch(request.current_leader_epoch)?;
         self.check_leader()?;

@@ -11,32 +11,32 @@ const LISTED_PARTITIONS_MAX: usize = 8;
 /// Records that did the same to the same object.
 pub(super) struct ChangeGroup {
     pub(super) action: &'static str,
-    pub(super) key: String,
+    pub(super) resource_key: String,
     pub(super) topic: Option<String>,
     pub(super) text: String,
-    pub(super) values: BTreeMap<String, Option<String>>,
+    pub(super) new_values: BTreeMap<String, Option<String>>,
     pub(super) old_values: BTreeMap<String, Option<String>>,
     /// Names that are known to have had no value.
-    were_unset: BTreeSet<String>,
+    previously_unset_names: BTreeSet<String>,
     /// The partitions with each change of replicas, and the order in which the change first appeared.
     moves: BTreeMap<String, (usize, Vec<i32>)>,
     pub(super) partitions: Vec<i32>,
-    pub(super) replicas: usize,
+    pub(super) replica_count: usize,
 }
 
 impl ChangeGroup {
     pub(super) fn new(action: &'static str, key: &str) -> Self {
         Self {
             action,
-            key: key.to_owned(),
+            resource_key: key.to_owned(),
             topic: None,
             text: String::new(),
-            values: BTreeMap::new(),
+            new_values: BTreeMap::new(),
             old_values: BTreeMap::new(),
-            were_unset: BTreeSet::new(),
+            previously_unset_names: BTreeSet::new(),
             moves: BTreeMap::new(),
             partitions: Vec::new(),
-            replicas: 0,
+            replica_count: 0,
         }
     }
 
@@ -65,7 +65,7 @@ impl ChangeGroup {
         old_value: Option<String>,
         new_value: Option<String>,
     ) {
-        self.values.insert(name.to_owned(), new_value);
+        self.new_values.insert(name.to_owned(), new_value);
         if old_value.is_some() {
             self.old_values.entry(name.to_owned()).or_insert(old_value);
         }
@@ -76,13 +76,21 @@ impl ChangeGroup {
         if old_value.is_some() {
             self.old_values.insert(name.to_owned(), old_value.filter(|_| !is_secret));
         } else {
-            self.were_unset.insert(name.to_owned());
+            self.previously_unset_names.insert(name.to_owned());
         }
     }
 
     pub(super) fn into_description(self) -> ChangeDescription {
         let text = self.format_text();
-        let Self { action, mut key, topic, values, old_values, partitions, .. } = self;
+        let Self {
+            action,
+            resource_key: mut key,
+            topic,
+            new_values: values,
+            old_values,
+            partitions,
+            ..
+        } = self;
         if let ([partition], true) = (&*partitions, action.starts_with("partition.")) {
             key = format!("{key}-{partition}");
         }
@@ -91,7 +99,7 @@ impl ChangeGroup {
     }
 
     fn format_text(&self) -> String {
-        let Self { key, text, .. } = self;
+        let Self { resource_key: key, text, .. } = self;
         let count = self.partitions.len();
         match self.action {
             "topic.create" => {
@@ -149,7 +157,7 @@ impl ChangeGroup {
             "config.set" | "quota.set" => format!("{text}: {}", self.settings_text()),
             "config.unset" | "quota.unset" => {
                 let name = |name: &String| format!("{name}{}", self.old_value_suffix(name));
-                let names: Vec<_> = self.values.keys().map(name).collect();
+                let names: Vec<_> = self.new_values.keys().map(name).collect();
                 format!("{text}: {} reset to default", names.join(", "))
             }
             "acl.remove" => format!("deleted ACL: {text}"),
@@ -160,7 +168,7 @@ impl ChangeGroup {
     /// The size of a topic, if it is known.
     fn size_text(&self) -> String {
         let partitions = self.partitions.len();
-        let replicas = self.replicas;
+        let replicas = self.replica_count;
         match partitions {
             0 => String::new(),
             _ => format!(": {}, {} each", many(partitions, "partition"), many(replicas, "replica")),
@@ -170,14 +178,15 @@ impl ChangeGroup {
     /// The old value, if it is known and not secret.
     fn old_value_suffix(&self, name: &str) -> String {
         let old_value = self.old_values.get(name).and_then(Option::as_deref);
-        let old_value = old_value.or_else(|| self.were_unset.contains(name).then_some("not set"));
+        let old_value =
+            old_value.or_else(|| self.previously_unset_names.contains(name).then_some("not set"));
         old_value.map_or_else(String::new, |old_value| format!(" (was {old_value})"))
     }
 
     /// The same if there is only one value.
     fn single_old_value_suffix(&self) -> String {
-        match self.values.first_key_value() {
-            Some((name, _)) if self.values.len() == 1 => self.old_value_suffix(name),
+        match self.new_values.first_key_value() {
+            Some((name, _)) if self.new_values.len() == 1 => self.old_value_suffix(name),
             _ => String::new(),
         }
     }
@@ -187,14 +196,14 @@ impl ChangeGroup {
             Some(value) => format!("{name} = {value}{}", self.old_value_suffix(name)),
             None => format!("{name} (secret)"),
         };
-        self.values.iter().map(pair).collect::<Vec<_>>().join(", ")
+        self.new_values.iter().map(pair).collect::<Vec<_>>().join(", ")
     }
 
     /// `orders-3`, or several partitions of a topic.
     fn partitions_text(&self) -> String {
         match self.partitions.len() {
             ..=LISTED_PARTITIONS_MAX => self.format_partitions(&self.partitions),
-            count => format!("{} ({count} partitions)", self.key),
+            count => format!("{} ({count} partitions)", self.resource_key),
         }
     }
 
@@ -204,8 +213,8 @@ impl ChangeGroup {
         sorted_partitions.sort_unstable();
         let numbers: Vec<_> = sorted_partitions.iter().map(i32::to_string).collect();
         match &*numbers {
-            [index] => format!("{}-{index}", self.key),
-            _ => format!("{}-{{{}}}", self.key, numbers.join(",")),
+            [index] => format!("{}-{index}", self.resource_key),
+            _ => format!("{}-{{{}}}", self.resource_key, numbers.join(",")),
         }
     }
 }

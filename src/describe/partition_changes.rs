@@ -23,7 +23,7 @@ impl ChangeDescriber<'_, '_> {
         if moves.into_iter().any(Option::is_some) {
             let change = match states {
                 Some((old_partition, new_partition)) => {
-                    ReplicaChange::between(&old_partition, new_partition)
+                    ReplicaChange::from_partitions(&old_partition, new_partition)
                 }
                 None => ReplicaChange::from_record(record),
             };
@@ -62,7 +62,7 @@ impl ChangeDescriber<'_, '_> {
         group.add_partition(record.partition_id, text);
         if let Some((old_value, new_value)) = values {
             group.add_value(
-                &format!("{}-{}", group.key, record.partition_id),
+                &format!("{}-{}", group.resource_key, record.partition_id),
                 Some(old_value),
                 Some(new_value),
             );
@@ -78,7 +78,7 @@ pub(super) struct ReplicaChange {
 }
 
 impl ReplicaChange {
-    pub(super) fn between(old_partition: &Partition, new_partition: &Partition) -> Self {
+    pub(super) fn from_partitions(old_partition: &Partition, new_partition: &Partition) -> Self {
         Self::new(
             Some(&old_partition.replicas),
             Some(&new_partition.replicas),
@@ -126,7 +126,11 @@ impl ReplicaChange {
     pub(super) fn add_to_group(self, group: &mut ChangeGroup, partition: i32) {
         group.add_move(partition, self.text);
         if self.new_value.is_some() {
-            group.add_value(&format!("{}-{partition}", group.key), self.old_value, self.new_value);
+            group.add_value(
+                &format!("{}-{partition}", group.resource_key),
+                self.old_value,
+                self.new_value,
+            );
         }
     }
 }

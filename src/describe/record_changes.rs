@@ -100,7 +100,8 @@ impl ChangeDescriber<'_, '_> {
     fn add_topic_removal(&mut self, removal: &RemoveTopicRecord) {
         let image = self.previous_state.as_ref().map(|previous_state| previous_state.image);
         let group = self.topic_group("topic.delete", removal.topic_id);
-        let config = image.and_then(|image| image.config(&ConfigResource::topic(&group.key)));
+        let config =
+            image.and_then(|image| image.config(&ConfigResource::topic(&group.resource_key)));
         for (key, value) in config.iter().flat_map(|config| config.iter()) {
             group.old_values.insert(key.to_owned(), Some(value.to_owned()));
         }
@@ -111,7 +112,7 @@ impl ChangeDescriber<'_, '_> {
         let action = if is_new { "topic.create" } else { "partition.add" };
         let group = self.topic_group(action, partition.topic_id);
         group.partitions.push(partition.partition_id);
-        group.replicas = group.replicas.max(partition.replicas.len());
+        group.replica_count = group.replica_count.max(partition.replicas.len());
     }
 
     fn add_config_record(&mut self, config: &ConfigRecord) {
@@ -251,7 +252,7 @@ impl ChangeDescriber<'_, '_> {
             (false, None) => self.get_or_add_group("config.unset", &config_key(resource)),
         };
         let value = value.filter(|_| !is_secret(*kind, key));
-        group.values.insert(key.to_owned(), value.map(str::to_owned));
+        group.new_values.insert(key.to_owned(), value.map(str::to_owned));
         group.topic = is_topic.then(|| name.clone());
         group.text = match (resource_type(*kind), &**name) {
             ("topic", name) => name.to_owned(),
@@ -271,7 +272,7 @@ impl ChangeDescriber<'_, '_> {
         let entity_key = quota_key(entity);
         let action = if value.is_none() { "quota.unset" } else { "quota.set" };
         let group = self.get_or_add_group(action, &entity_key);
-        group.values.insert(key.to_owned(), value.map(|value| value.to_string()));
+        group.new_values.insert(key.to_owned(), value.map(|value| value.to_string()));
         group.text = entity_key;
         group
     }

@@ -278,7 +278,7 @@ impl ChangeDescriber<'_, '_> {
             || (&old_partition.adding, &old_partition.removing)
                 != (&new_partition.adding, &new_partition.removing)
         {
-            ReplicaChange::between(old_partition, new_partition).add_to_group(
+            ReplicaChange::from_partitions(old_partition, new_partition).add_to_group(
                 self.topic_group_by_name("partition.move", topic),
                 new_partition.index,
             );
@@ -286,7 +286,7 @@ impl ChangeDescriber<'_, '_> {
         let mut add_change = |action, text: String, old_text: String, new_text: String| {
             let group = self.topic_group_by_name(action, topic);
             group.add_partition(new_partition.index, text);
-            if group.values.len() < VALUES_MAX {
+            if group.new_values.len() < VALUES_MAX {
                 group.add_value(
                     &format!("{topic}-{}", new_partition.index),
                     Some(old_text),
@@ -459,6 +459,6 @@ impl ChangeDescriber<'_, '_> {
 /// Adds the size of this topic.
 fn set_topic_size(group: &mut ChangeGroup, topic: TopicView<'_>) {
     group.partitions = topic.partitions().map(|partition| partition.index()).collect();
-    group.replicas =
+    group.replica_count =
         topic.partitions().map(|partition| partition.replicas().len()).max().unwrap_or_default();
 }

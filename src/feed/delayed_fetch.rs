@@ -68,11 +68,11 @@ impl FetchServer {
         version: i16,
         listener: &str,
     ) -> Option<FetchResponse> {
-        Some(self.fetch_with_error(request, version, listener).await?.0)
+        Some(self.handle_fetch(request, version, listener).await?.0)
     }
 
     /// The response of [`Self::fetch`], and the error if it refuses the sender.
-    pub(crate) async fn fetch_with_error(
+    pub(crate) async fn handle_fetch(
         &self,
         request: &FetchRequest,
         version: i16,
@@ -137,7 +137,7 @@ impl FetchServer {
         ctx.trust = diverged_brokers.status(replica);
         ctx.awaited_snapshot_end =
             published_state.awaited_snapshots.awaited_end_offset(replica.0, ctx.now);
-        let (decision, error) = fetch::decide_with_error(request, published_state, &ctx);
+        let (decision, error) = fetch::decide_fetch(request, published_state, &ctx);
         let partition = request.topics.first().and_then(|topic| topic.partitions.first());
         let Some(partition) = partition.filter(|_| replica.0.0 >= 0) else {
             return (decision, error);
@@ -186,11 +186,11 @@ impl FetchServer {
         version: i16,
         listener: &str,
     ) -> Option<FetchSnapshotResponse> {
-        Some(self.fetch_snapshot_with_error(request, version, listener).await?.0)
+        Some(self.handle_fetch_snapshot(request, version, listener).await?.0)
     }
 
     /// The response of [`Self::fetch_snapshot`], and the error if it refuses the sender.
-    pub(crate) async fn fetch_snapshot_with_error(
+    pub(crate) async fn handle_fetch_snapshot(
         &self,
         request: &FetchSnapshotRequest,
         version: i16,
@@ -202,7 +202,7 @@ impl FetchServer {
         loop {
             let state = Arc::clone(&published_state.borrow_and_update());
             let ctx = self.fetch_context(version, listener);
-            let (decision, error) = fetch_snapshot::decide_with_error(request, &state, &ctx);
+            let (decision, error) = fetch_snapshot::decide_snapshot_fetch(request, &state, &ctx);
             let (timeout_response, wait_ms) = match decision {
                 FetchSnapshotDecision::Close => return None,
                 FetchSnapshotDecision::Answer(response) => return Some((response, error)),

@@ -44,7 +44,7 @@ pub struct DivergedBrokers {
 struct DivergenceState {
     diverged_brokers: BTreeMap<Replica, DivergedBroker>,
     admitted_replicas: BTreeSet<Replica>,
-    claim: Option<LaterEpochClaim>,
+    later_epoch_claim: Option<LaterEpochClaim>,
 }
 
 /// An epoch later than the leader's that brokers report.
@@ -115,13 +115,14 @@ impl DivergedBrokers {
     /// Records that a broker sends requests with this epoch, although the leader's is earlier.
     pub fn report_later_epoch(&self, epoch: Epoch, now: Ticks) {
         let mut state = lock(&self.state);
-        let previous_claim = state.claim.filter(|claim| {
+        let previous_claim = state.later_epoch_claim.filter(|claim| {
             claim.epoch == epoch && now.ms_since(claim.last_report_time) <= CLAIM_SILENT_MS_MAX
         });
         let first_report_time = previous_claim.map_or(now, |claim| claim.first_report_time);
-        state.claim = Some(LaterEpochClaim { epoch, first_report_time, last_report_time: now });
+        state.later_epoch_claim =
+            Some(LaterEpochClaim { epoch, first_report_time, last_report_time: now });
         if now.ms_since(first_report_time) >= CLAIMED_MS_MIN {
-            state.claim = None;
+            state.later_epoch_claim = None;
             drop(state);
             self.epoch_to_exceed.send_replace(epoch);
         }

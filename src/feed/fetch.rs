@@ -24,7 +24,7 @@ use kafka_protocol::messages::{FetchRequest, FetchResponse};
 
 use self::responses::FetchResponses;
 use super::PublishedState;
-use super::leader_check::{HOLD_MS, LeaderCheck, check_leader, observes_successor};
+use super::leader_check::{HOLD_MS, LeaderCheck, check_leader, is_new_quorum_observer};
 use super::metadata_log::EpochEnd;
 use super::snapshot_file::SnapshotId;
 use super::stale_state_guard;
@@ -154,11 +154,11 @@ pub fn decide(
     published_state: &PublishedState,
     ctx: &FetchContext<'_>,
 ) -> FetchDecision {
-    decide_with_error(request, published_state, ctx).0
+    decide_fetch(request, published_state, ctx).0
 }
 
 /// The decision, and the error if its response refuses the sender.
-pub(super) fn decide_with_error(
+pub(super) fn decide_fetch(
     request: &FetchRequest,
     published_state: &PublishedState,
     ctx: &FetchContext<'_>,
@@ -196,11 +196,11 @@ pub(super) fn decide_with_error(
         let error = FetchError::ControllerId;
         return (FetchDecision::Hold(top_level_error(error), wait_ms.min(HOLD_MS)), Some(error));
     }
-    (decide_by_position(request, partition, responses, wait_ms), None)
+    (decide_fetch_by_position(request, partition, responses, wait_ms), None)
 }
 
 /// Decides a well-formed request by the epoch and the log position of its sender.
-fn decide_by_position(
+fn decide_fetch_by_position(
     request: &FetchRequest,
     partition: &FetchPartition,
     responses: FetchResponses<'_>,
@@ -215,15 +215,15 @@ fn decide_by_position(
         LeaderCheck::BeforeBarrier => {
             return FetchDecision::Hold(responses.empty_response(), wait_ms.min(HOLD_MS));
         }
-        LeaderCheck::Refuses { error: ResponseError::NotLeaderOrFollower, hold_ms }
-            if observes_successor(published_state, requester) =>
+        LeaderCheck::Refuses { error: ResponseError::NotLeaderOrFollower, delay_ms: hold_ms }
+            if is_new_quorum_observer(published_state, requester) =>
         {
             return FetchDecision::Hold(responses.empty_response(), wait_ms.min(hold_ms));
         }
-        LeaderCheck::Refuses { error, hold_ms: 0 } => {
+        LeaderCheck::Refuses { error, delay_ms: 0 } => {
             return FetchDecision::Answer(responses.error_response(error));
         }
-        LeaderCheck::Refuses { error, hold_ms } => {
+        LeaderCheck::Refuses { error, delay_ms: hold_ms } => {
             return FetchDecision::Hold(responses.error_response(error), wait_ms.min(hold_ms));
         }
     }
@@ -238,10 +238,10 @@ fn decide_by_position(
     let is_broker = stale_state_guard::is_broker(&published_state.image, requester);
     match compare_log_position(published_state, offset, partition.last_fetched_epoch) {
         Position::Snapshot(_) if is_broker => {
-            current_snapshot(requester, ctx.awaited_snapshot_end, responses, wait_ms)
+            decide_snapshot_response(requester, ctx.awaited_snapshot_end, responses, wait_ms)
         }
         Position::Snapshot(_)
-            if requester.0 < 0 && continues_in_history(partition, published_state) =>
+            if requester.0 < 0 && can_serve_from_history(partition, published_state) =>
         {
             decide_valid_fetch(request, partition, responses, wait_ms)
         }
@@ -284,7 +284,7 @@ fn decide_by_position(
         {
             // A snapshot that is not beyond its log ends the process of a broker.
             let awaited_end = ctx.awaited_snapshot_end.filter(|end| *end > offset);
-            current_snapshot(requester, awaited_end, responses, wait_ms)
+            decide_snapshot_response(requester, awaited_end, responses, wait_ms)
         }
         Position::Valid => decide_valid_fetch(request, partition, responses, wait_ms),
     }
@@ -292,7 +292,7 @@ fn decide_by_position(
 
 /// Whether the history before the log start offset continues this log. Only consumers get it: `yakt restore` needs the
 /// records since a backup to find the brokers that were offline at a deletion.
-fn continues_in_history(partition: &FetchPartition, published_state: &PublishedState) -> bool {
+fn can_serve_from_history(partition: &FetchPartition, published_state: &PublishedState) -> bool {
     let log = &published_state.log;
     let offset = partition.fetch_offset;
     offset > 0
@@ -301,7 +301,7 @@ fn continues_in_history(partition: &FetchPartition, published_state: &PublishedS
 }
 
 /// The newest snapshot, if it is the one that the broker waits for, or if its replicas have not changed since.
-fn current_snapshot(
+fn decide_snapshot_response(
     broker: BrokerId,
     awaited_end: Option<Offset>,
     responses: FetchResponses<'_>,

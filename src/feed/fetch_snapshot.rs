@@ -51,11 +51,11 @@ pub fn decide(
     published_state: &PublishedState,
     ctx: &FetchContext<'_>,
 ) -> FetchSnapshotDecision {
-    decide_with_error(request, published_state, ctx).0
+    decide_snapshot_fetch(request, published_state, ctx).0
 }
 
 /// The decision, and the error if its response refuses the sender.
-pub(super) fn decide_with_error(
+pub(super) fn decide_snapshot_fetch(
     request: &FetchSnapshotRequest,
     published_state: &PublishedState,
     ctx: &FetchContext<'_>,
@@ -100,10 +100,10 @@ fn decide_chunk(
         LeaderCheck::Leads => {}
         LeaderCheck::OutOfContact => return FetchSnapshotDecision::Close,
         LeaderCheck::BeforeBarrier => return FetchSnapshotDecision::Hold(None, HOLD_MS),
-        LeaderCheck::Refuses { error, hold_ms: 0 } => {
+        LeaderCheck::Refuses { error, delay_ms: 0 } => {
             return FetchSnapshotDecision::Answer(responses.error_response(error));
         }
-        LeaderCheck::Refuses { error, hold_ms } => {
+        LeaderCheck::Refuses { error, delay_ms: hold_ms } => {
             return FetchSnapshotDecision::Hold(Some(responses.error_response(error)), hold_ms);
         }
     }

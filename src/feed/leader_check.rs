@@ -35,7 +35,7 @@ pub(super) enum LeaderCheck {
     OutOfContact,
     /// It refuses after this wait. Without the wait, a broker that learns nothing new from an error would
     /// retry thousands of times a second.
-    Refuses { error: ResponseError, hold_ms: i64 },
+    Refuses { error: ResponseError, delay_ms: i64 },
 }
 
 /// Kafka's check of the leader (`KafkaRaftClient.validateLeaderOnlyRequest`, 4.3.1), preceded by the checks
@@ -47,7 +47,7 @@ pub(super) fn check_leader(
     fetch_timeout_ms: i64,
 ) -> LeaderCheck {
     let quorum = &published_state.quorum;
-    let reject = |error, hold_ms| LeaderCheck::Refuses { error, hold_ms };
+    let reject = |error, delay_ms| LeaderCheck::Refuses { error, delay_ms };
     let visible_epoch = reported_epoch(published_state);
     if published_state.is_transferred() && published_state.successor.is_none() {
         // The log of this quorum has ended, so every node can answer for its last leader.
@@ -90,7 +90,7 @@ pub(super) fn check_leader(
 /// a fetch succeeds or the epoch changes (KAFKA-19354). These may all be nodes of this quorum, so after one pause a
 /// broker would get no more metadata. The empty response restarts the timeout, and the broker returns to the leader.
 /// Voters keep the error: their timeout has to expire if the leader fails.
-pub(super) fn observes_successor(published_state: &PublishedState, replica: BrokerId) -> bool {
+pub(super) fn is_new_quorum_observer(published_state: &PublishedState, replica: BrokerId) -> bool {
     let successor = published_state.successor.as_ref().filter(|_| replica.0 >= 0);
     successor.is_some_and(|successor| successor.voters.iter().all(|voter| voter.id != replica))
 }

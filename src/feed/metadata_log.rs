@@ -64,43 +64,46 @@ pub struct EpochEnd {
 /// The committed log. Clones take constant time.
 #[derive(Clone, Debug, Default)]
 pub struct MetadataLog {
-    end: Offset,
-    epochs: Vector<EpochStart>,
+    end_offset: Offset,
+    epoch_starts: Vector<EpochStart>,
     batches: Vector<Batch>,
-    bytes: usize,
+    memory_bytes: usize,
     history: Option<Arc<dyn LogHistory>>,
 }
 
 impl MetadataLog {
-    /// A log that ends at `end`, without batches in memory. `epochs` are in ascending order and begin with
+    /// A log that ends at `end_offset`, without batches in memory. `epochs` are in ascending order and begin with
     /// the epoch at the log start offset, which the snapshot contains.
     pub fn new(
-        end: Offset,
+        end_offset: Offset,
         epochs: impl IntoIterator<Item = EpochStart>,
         history: Arc<dyn LogHistory>,
     ) -> Self {
-        let epochs = epochs.into_iter().collect();
-        Self { end, epochs, history: Some(history), ..Self::default() }
+        let epoch_starts = epochs.into_iter().collect();
+        Self { end_offset, epoch_starts, history: Some(history), ..Self::default() }
     }
 
     /// A log of which only the end and the epochs are known.
-    pub fn without_records(end: Offset, epochs: impl IntoIterator<Item = EpochStart>) -> Self {
-        Self { end, epochs: epochs.into_iter().collect(), ..Self::default() }
+    pub fn without_records(
+        end_offset: Offset,
+        epochs: impl IntoIterator<Item = EpochStart>,
+    ) -> Self {
+        Self { end_offset, epoch_starts: epochs.into_iter().collect(), ..Self::default() }
     }
 
     /// The offset after the last committed record: the high watermark.
     pub fn end(&self) -> Offset {
-        self.end
+        self.end_offset
     }
 
     /// The start of every known epoch, oldest first.
     pub fn epochs(&self) -> &Vector<EpochStart> {
-        &self.epochs
+        &self.epoch_starts
     }
 
     /// The epoch of the newest record; 0 if there is none.
     pub fn last_epoch(&self) -> Epoch {
-        self.epochs.last().map_or(0, |newest_epoch| newest_epoch.epoch)
+        self.epoch_starts.last().map_or(0, |newest_epoch| newest_epoch.epoch)
     }
 
     /// The stored log, which also has the entries before the log start offset.
@@ -110,29 +113,34 @@ impl MetadataLog {
 
     /// Adds a committed batch, which begins at the end of the log.
     pub fn push(&mut self, batch: Batch) {
-        debug_assert_eq!(batch.base_offset(), self.end, "a batch that leaves a gap in the log");
-        self.end = batch.next_offset();
-        if self.epochs.last().is_none_or(|last_start| last_start.epoch < batch.epoch()) {
-            self.epochs.push_back(EpochStart { epoch: batch.epoch(), offset: batch.base_offset() });
+        debug_assert_eq!(
+            batch.base_offset(),
+            self.end_offset,
+            "a batch that leaves a gap in the log"
+        );
+        self.end_offset = batch.next_offset();
+        if self.epoch_starts.last().is_none_or(|last_start| last_start.epoch < batch.epoch()) {
+            self.epoch_starts
+                .push_back(EpochStart { epoch: batch.epoch(), offset: batch.base_offset() });
         }
-        self.bytes += batch.len() + BATCH_OVERHEAD_BYTES;
+        self.memory_bytes += batch.len() + BATCH_OVERHEAD_BYTES;
         self.batches.push_back(batch);
-        while self.bytes > TAIL_BYTES_MAX && self.batches.len() > 1 {
+        while self.memory_bytes > TAIL_BYTES_MAX && self.batches.len() > 1 {
             let oldest_batch_bytes = self.batches.pop_front().map_or(0, |batch| batch.len());
-            self.bytes -= oldest_batch_bytes + BATCH_OVERHEAD_BYTES;
+            self.memory_bytes -= oldest_batch_bytes + BATCH_OVERHEAD_BYTES;
         }
     }
 
     /// Whether [`MetadataLog::slice`] from this offset reads no disk.
     pub fn is_in_memory(&self, offset: Offset) -> bool {
-        let first_offset = self.batches.front().map_or(self.end, Batch::base_offset);
-        (first_offset..=self.end).contains(&offset)
+        let first_offset = self.batches.front().map_or(self.end_offset, Batch::base_offset);
+        (first_offset..=self.end_offset).contains(&offset)
     }
 
     /// Whole batches from the one that contains `offset` on: at least one, and otherwise up to `bytes_max`;
     /// none at or after the end. Reads the disk unless [`MetadataLog::is_in_memory`].
     pub fn slice(&self, offset: Offset, bytes_max: usize) -> anyhow::Result<Vec<Batch>> {
-        if offset >= self.end {
+        if offset >= self.end_offset {
             return Ok(Vec::new());
         }
         if !self.is_in_memory(offset) {
@@ -141,7 +149,7 @@ impl MetadataLog {
                 history.ok_or_else(|| anyhow::anyhow!("offset {offset} is not available"))?;
             let mut batches = history.read(offset, bytes_max)?;
             // The stored log may be ahead of this published state, whose end is the high watermark.
-            batches.retain(|batch| batch.next_offset() <= self.end);
+            batches.retain(|batch| batch.next_offset() <= self.end_offset);
             return Ok(batches);
         }
         let position = self.batches.binary_search_by_key(&offset, Batch::base_offset);
@@ -162,12 +170,12 @@ impl MetadataLog {
     /// Whether this log contains the record before `offset`, written in `epoch`. Records older than all known
     /// epochs are assumed to match.
     pub fn holds(&self, offset: Offset, epoch: Epoch) -> bool {
-        let position = self.epochs.binary_search_by_key(&offset, |start| start.offset);
+        let position = self.epoch_starts.binary_search_by_key(&offset, |start| start.offset);
         let started_epochs = position.unwrap_or_else(|index| index);
         let record_epoch =
-            started_epochs.checked_sub(1).and_then(|last_index| self.epochs.get(last_index));
-        offset <= self.end
-            && match (record_epoch, self.epochs.front()) {
+            started_epochs.checked_sub(1).and_then(|last_index| self.epoch_starts.get(last_index));
+        offset <= self.end_offset
+            && match (record_epoch, self.epoch_starts.front()) {
                 (Some(record_epoch), _) => record_epoch.epoch == epoch,
                 (None, Some(first_start)) => epoch <= first_start.epoch,
                 (None, None) => true,
@@ -180,13 +188,13 @@ impl MetadataLog {
     pub fn end_of_epoch(&self, epoch: Epoch, earliest_snapshot: Option<SnapshotId>) -> EpochEnd {
         let snapshot_epoch = earliest_snapshot.map_or(0, |id| id.epoch);
         let newest_epoch =
-            self.epochs.last().map_or(snapshot_epoch, |newest_epoch| newest_epoch.epoch);
+            self.epoch_starts.last().map_or(snapshot_epoch, |newest_epoch| newest_epoch.epoch);
         if epoch >= newest_epoch {
-            return EpochEnd { epoch: newest_epoch, offset: self.end };
+            return EpochEnd { epoch: newest_epoch, offset: self.end_offset };
         }
-        let higher_epoch_start = self.epochs.iter().find(|start| start.epoch > epoch);
-        let offset = higher_epoch_start.map_or(self.end, |start| start.offset);
-        match self.epochs.iter().rfind(|start| start.epoch <= epoch) {
+        let higher_epoch_start = self.epoch_starts.iter().find(|start| start.epoch > epoch);
+        let offset = higher_epoch_start.map_or(self.end_offset, |start| start.offset);
+        match self.epoch_starts.iter().rfind(|start| start.epoch <= epoch) {
             Some(start) => EpochEnd { epoch: start.epoch, offset },
             None => match earliest_snapshot {
                 Some(id) if id.end_offset == offset => EpochEnd { epoch: id.epoch, offset },
@@ -299,7 +307,7 @@ pub(crate) mod tests {
             .collect();
         let mut log = MetadataLog::new(0, [], Arc::new(Store(stored_batches.clone())));
         stored_batches.iter().for_each(|batch| log.push(batch.clone()));
-        assert!(log.bytes <= TAIL_BYTES_MAX);
+        assert!(log.memory_bytes <= TAIL_BYTES_MAX);
         assert_eq!(log.batches.len(), count - 3);
         assert!(!log.is_in_memory(0));
         assert!(log.is_in_memory((3 * per_batch) as i64));

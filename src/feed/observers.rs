@@ -19,7 +19,7 @@ const EXPIRY_CHECK_INTERVAL_MS: i64 = 1_000;
 /// All observers of the current term, and the diverged brokers. Shared by all connections.
 #[derive(Debug, Default)]
 pub struct Observers {
-    term: Mutex<Term>,
+    term_state: Mutex<Term>,
     diverged_brokers: DivergedBrokers,
 }
 
@@ -103,7 +103,7 @@ impl Observers {
 
     fn lock(&self) -> MutexGuard<'_, Term> {
         // A panic cannot leave an inconsistent state: every change is a sequence of simple assignments.
-        lock(&self.term)
+        lock(&self.term_state)
     }
 }
 

@@ -125,13 +125,13 @@ pub fn write(
         header,
         metadata_version,
         next_offset: 0,
-        bytes: 0,
+        written_bytes: 0,
         unsynced_bytes: 0,
         crc: 0,
     };
     writer.write_records(records).with_context(context)?;
     writer.file.sync_all().with_context(context)?;
-    Ok(FileChecksum { bytes: writer.bytes, crc: writer.crc })
+    Ok(FileChecksum { bytes: writer.written_bytes, crc: writer.crc })
 }
 
 /// Opens a snapshot file and reads its header. The data batches follow one by one, verified. Errors name the
@@ -188,7 +188,7 @@ pub struct Snapshot {
     id: SnapshotId,
     path: PathBuf,
     file: File,
-    bytes: u64,
+    size_bytes: u64,
     last_read_time: AtomicI64,
 }
 
@@ -197,8 +197,8 @@ impl Snapshot {
     pub fn open(dir: &Path, id: SnapshotId) -> anyhow::Result<Self> {
         let path = dir.join(id.file_name());
         let file = File::open(&path).with_context(|| format!("opening {}", path.display()))?;
-        let bytes = file.metadata()?.len();
-        Ok(Self { id, path, file, bytes, last_read_time: AtomicI64::new(i64::MIN) })
+        let size_bytes = file.metadata()?.len();
+        Ok(Self { id, path, file, size_bytes, last_read_time: AtomicI64::new(i64::MIN) })
     }
 
     /// The id.
@@ -207,7 +207,7 @@ impl Snapshot {
     }
     /// The file's length.
     pub fn bytes(&self) -> u64 {
-        self.bytes
+        self.size_bytes
     }
     /// The path.
     pub fn path(&self) -> &Path {
@@ -216,7 +216,7 @@ impl Snapshot {
 
     /// At most `bytes_max` bytes from `position` on, up to the end of the file. Blocks.
     pub fn read_at(&self, position: u64, bytes_max: usize) -> io::Result<Bytes> {
-        let remaining_bytes = self.bytes.saturating_sub(position);
+        let remaining_bytes = self.size_bytes.saturating_sub(position);
         let size = remaining_bytes.min(bytes_max.min(CHUNK_BYTES_MAX) as u64) as usize;
         let mut chunk = BytesMut::zeroed(size);
         self.file.read_exact_at(&mut chunk, position)?;
@@ -256,7 +256,7 @@ struct SnapshotWriter<'a> {
     header: &'a SnapshotHeader,
     metadata_version: i16,
     next_offset: Offset,
-    bytes: u64,
+    written_bytes: u64,
     unsynced_bytes: usize,
     crc: u32,
 }
@@ -298,7 +298,7 @@ impl SnapshotWriter<'_> {
         self.file.write_all(&batch.0)?;
         self.crc = crc32c::crc32c_append(self.crc, &batch.0);
         self.next_offset = batch.next_offset();
-        self.bytes += batch.len() as u64;
+        self.written_bytes += batch.len() as u64;
         self.unsynced_bytes += batch.len();
         if self.unsynced_bytes >= SYNC_INTERVAL_BYTES {
             self.file.sync_data()?;

@@ -55,7 +55,7 @@ pub(super) fn follower_state(leader: Option<i32>) -> PublishedState {
 
 /// The same with snapshot files of ten bytes. The log begins at the end of the first one. The files are
 /// deleted with the state.
-pub(super) fn with_snapshots(
+pub(super) fn state_with_snapshots(
     mut published_state: PublishedState,
     ids: &[(Epoch, Offset)],
 ) -> PublishedState {

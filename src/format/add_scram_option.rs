@@ -13,10 +13,14 @@ use crate::time_and_random::RandomSource;
 
 /// Reads one option and derives the stored keys. Without a salt in the option, a random one is used.
 pub fn parse(option: &str, random: &RandomSource) -> anyhow::Result<UserScramCredentialRecord> {
-    parse_parts(option, random).with_context(|| format!("--add-scram {}", without_password(option)))
+    parse_scram_credential(option, random)
+        .with_context(|| format!("--add-scram {}", mechanism_name(option)))
 }
 
-fn parse_parts(option: &str, random: &RandomSource) -> anyhow::Result<UserScramCredentialRecord> {
+fn parse_scram_credential(
+    option: &str,
+    random: &RandomSource,
+) -> anyhow::Result<UserScramCredentialRecord> {
     let (mechanism, config) = option.split_once('=').context("there is no equals sign in it")?;
     let mechanism = match mechanism {
         "SCRAM-SHA-256" => ScramHash::Sha256,
@@ -100,7 +104,7 @@ fn random_salt(random: &RandomSource) -> Vec<u8> {
 }
 
 /// Only the mechanism of the option, because the rest may contain a password in any spelling.
-fn without_password(option: &str) -> &str {
+fn mechanism_name(option: &str) -> &str {
     option.split(['=', '[']).next().unwrap_or_default()
 }
 

@@ -75,7 +75,7 @@ pub fn read_beginning(directory: &Path) -> anyhow::Result<BootstrapRecords> {
 fn read_checkpoint(path: &Path) -> anyhow::Result<Option<(Vec<Record>, Vec<Voter>)>> {
     let mut records = Vec::new();
     let mut voters = Vec::new();
-    let exists = read_file(path, |batch| {
+    let exists = read_checkpoint_batches(path, |batch| {
         if !batch.is_control() {
             records.extend(batch.decode()?);
             return Ok(());
@@ -91,7 +91,7 @@ fn read_checkpoint(path: &Path) -> anyhow::Result<Option<(Vec<Record>, Vec<Voter
 }
 
 /// Calls `on_batch` with every checked batch of the file; `false` if it does not exist.
-fn read_file(
+fn read_checkpoint_batches(
     path: &Path,
     on_batch: impl FnMut(&Batch) -> anyhow::Result<()>,
 ) -> anyhow::Result<bool> {

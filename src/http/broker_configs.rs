@@ -48,7 +48,7 @@ pub(crate) struct UnknownFileJson {
 }
 
 /// The brokers among these whose file is unknown.
-pub(crate) fn unknown_files(files: &BrokerFiles) -> Vec<UnknownFileJson> {
+pub(crate) fn brokers_with_unknown_file(files: &BrokerFiles) -> Vec<UnknownFileJson> {
     let failed_brokers = files.iter().filter_map(|(id, file)| Some((id.0, file.clone().err()?)));
     failed_brokers.map(|(broker, reason)| UnknownFileJson { broker, reason }).collect()
 }
@@ -62,13 +62,13 @@ pub(crate) struct InheritedValue {
     /// `None`: the value is known.
     pub(crate) assumption: Option<Assumption>,
     /// The value of each broker, if they differ.
-    pub(crate) by_broker: BTreeMap<i32, Option<String>>,
+    pub(crate) values_by_broker: BTreeMap<i32, Option<String>>,
 }
 
 /// What topics inherit from the brokers.
 pub(crate) struct InheritedConfigs<'a> {
     /// The layers of each broker, and its file if that is known.
-    brokers: Vec<(BrokerId, ConfigLayers<'a>, Option<&'a BrokerFile>)>,
+    broker_layers: Vec<(BrokerId, ConfigLayers<'a>, Option<&'a BrokerFile>)>,
     local_layers: ConfigLayers<'a>,
 }
 
@@ -89,24 +89,27 @@ impl<'a> InheritedConfigs<'a> {
             };
             (*id, layers, file)
         });
-        Self { brokers: brokers.collect(), local_layers }
+        Self { broker_layers: brokers.collect(), local_layers }
     }
 
     /// The value of a topic key. Brokers that have not reported their file do not count while another one has.
     pub(crate) fn inherited_value(&self, key: &'static ConfigKey) -> InheritedValue {
         let broker_value =
             |(id, layers, file): &(BrokerId, ConfigLayers<'_>, Option<&BrokerFile>)| {
-                Some((id.0, known_value(key, layers, *file)?))
+                Some((id.0, broker_value_if_known(key, layers, *file)?))
             };
-        let known_values: Vec<_> = self.brokers.iter().filter_map(broker_value).collect();
-        let has_file = self.brokers.iter().any(|(.., file)| file.is_some());
+        let known_values: Vec<_> = self.broker_layers.iter().filter_map(broker_value).collect();
+        let has_file = self.broker_layers.iter().any(|(.., file)| file.is_some());
         let first_value = match known_values.first() {
-            Some((_, first_value)) => {
-                (has_file || known_values.len() == self.brokers.len()).then(|| first_value.clone())
-            }
+            Some((_, first_value)) => (has_file || known_values.len() == self.broker_layers.len())
+                .then(|| first_value.clone()),
             None => {
                 let cluster = self.local_layers.cluster.clone();
-                known_value(key, &ConfigLayers { cluster, ..ConfigLayers::default() }, None)
+                broker_value_if_known(
+                    key,
+                    &ConfigLayers { cluster, ..ConfigLayers::default() },
+                    None,
+                )
             }
         };
         let Some((value, source)) = first_value else {
@@ -117,14 +120,14 @@ impl<'a> InheritedConfigs<'a> {
                 value,
                 source: resolved_value.source,
                 assumption,
-                by_broker: [].into(),
+                values_by_broker: [].into(),
             };
         };
         let differs = known_values.iter().any(|(_, (other_value, _))| *other_value != value);
         let by_broker =
             known_values.into_iter().filter(|_| differs).map(|(id, (value, _))| (id, value));
         let assumption = differs.then_some(Assumption::DiffersByBroker);
-        InheritedValue { value, source, assumption, by_broker: by_broker.collect() }
+        InheritedValue { value, source, assumption, values_by_broker: by_broker.collect() }
     }
 
     /// The same by the name of a topic key.
@@ -137,7 +140,7 @@ impl<'a> InheritedConfigs<'a> {
 }
 
 /// The value that one broker applies; `None`: it depends on its file, which is unknown.
-fn known_value(
+fn broker_value_if_known(
     key: &'static ConfigKey,
     layers: &ConfigLayers<'_>,
     file: Option<&BrokerFile>,
@@ -146,8 +149,10 @@ fn known_value(
     let value = match resolved_value.source {
         ConfigSource::Default if !key.behind.is_empty() => {
             // Defaults differ between releases.
-            let defaults =
-                ConfigLayers { given: file?.other_defaults().collect(), ..ConfigLayers::default() };
+            let defaults = ConfigLayers {
+                given: file?.differing_defaults().collect(),
+                ..ConfigLayers::default()
+            };
             defaults.resolve(key).value
         }
         _ => resolved_value.value,

@@ -110,8 +110,8 @@ async fn serve_connection(
     let HttpAcceptor { listener, security, router } = acceptor;
     let connection_info = Arc::new(ConnectionInfo {
         listener,
-        host: peer.ip().to_canonical().to_string(),
-        certificate: OnceLock::new(),
+        client_host: peer.ip().to_canonical().to_string(),
+        certificate_principal: OnceLock::new(),
     });
     let info_for_handshake = Arc::clone(&connection_info);
     let shutdown = ShutdownSignal(stop.clone());
@@ -168,7 +168,7 @@ impl AsyncRead for IdentifiedStream {
         let Self { stream, security, connection_info } = self.get_mut();
         let read_result = ready!(Pin::new(&mut *stream).poll_read(cx, buffer));
         if let (Some(tls), Some(certificates)) = (&security.tls, stream.certificates()) {
-            connection_info.certificate.get_or_init(|| tls.principal(Some(certificates)));
+            connection_info.certificate_principal.get_or_init(|| tls.principal(Some(certificates)));
         }
         Poll::Ready(read_result)
     }

@@ -30,13 +30,13 @@ const COMPRESSION_LEVEL: u8 = 6;
 /// A source file.
 struct Asset {
     name: &'static str,
-    kind: &'static str,
+    content_type: &'static str,
     text: &'static str,
 }
 
 macro_rules! assets {
-    ($($name:literal $kind:expr,)*) => {
-        &[$(Asset { name: $name, kind: $kind, text: include_str!(concat!("console/", $name)) },)*]
+    ($($name:literal $content_type:expr,)*) => {
+        &[$(Asset { name: $name, content_type: $content_type, text: include_str!(concat!("console/", $name)) },)*]
     };
 }
 
@@ -87,31 +87,33 @@ const ASSETS: &[Asset] = assets! {
 /// A file as browsers get it.
 struct ServedFile {
     name: &'static str,
-    kind: &'static str,
+    content_type: &'static str,
     text: String,
     deflated_bytes: Vec<u8>,
     hash: String,
 }
 
 impl ServedFile {
-    fn new(name: &'static str, kind: &'static str, text: String) -> Self {
+    fn new(name: &'static str, content_type: &'static str, text: String) -> Self {
         let deflated_bytes = compress_to_vec_zlib(text.as_bytes(), COMPRESSION_LEVEL);
         let hash = format!("{:016x}", xxh3_64(text.as_bytes()));
-        Self { name, kind, text, deflated_bytes, hash }
+        Self { name, content_type, text, deflated_bytes, hash }
     }
 }
 
 static FILES: LazyLock<Vec<ServedFile>> = LazyLock::new(|| {
-    let scripts = ASSETS.iter().filter(|asset| asset.kind == SCRIPT);
+    let scripts = ASSETS.iter().filter(|asset| asset.content_type == SCRIPT);
     let scripts: Vec<_> = scripts.map(|asset| (asset.name, asset.text)).collect();
     let script =
         console_script::bundle_modules("main.js", &scripts).expect("a test joins the same text");
-    let style = ASSETS.iter().filter(|asset| asset.kind == STYLE).map(|asset| asset.text).collect();
+    let style =
+        ASSETS.iter().filter(|asset| asset.content_type == STYLE).map(|asset| asset.text).collect();
     let bundled_files =
         [ServedFile::new("main.js", SCRIPT, script), ServedFile::new("console.css", STYLE, style)];
-    let other_assets = ASSETS.iter().filter(|asset| ![SCRIPT, STYLE, HTML].contains(&asset.kind));
-    let other_files =
-        other_assets.map(|asset| ServedFile::new(asset.name, asset.kind, asset.text.to_owned()));
+    let other_assets =
+        ASSETS.iter().filter(|asset| ![SCRIPT, STYLE, HTML].contains(&asset.content_type));
+    let other_files = other_assets
+        .map(|asset| ServedFile::new(asset.name, asset.content_type, asset.text.to_owned()));
     let mut files: Vec<_> = other_files.chain(bundled_files).collect();
     let page =
         files.iter().fold(ASSETS[0].text.to_owned(), |page, ServedFile { name, hash, .. }| {
@@ -154,7 +156,7 @@ fn serve_file(
     let is_immutable = hash == Some(&file.hash);
     let tag = format!("W/\"{}\"", file.hash);
     let response_headers: [(HeaderName, &str); 7] = [
-        (header::CONTENT_TYPE, file.kind),
+        (header::CONTENT_TYPE, file.content_type),
         (header::ETAG, &tag),
         (
             header::CACHE_CONTROL,
@@ -210,7 +212,7 @@ mod tests {
         let served_names: BTreeSet<_> = ASSETS.iter().map(|asset| asset.name.to_owned()).collect();
         assert_eq!(served_names, on_disk);
         let text = |name| &FILES.iter().find(|file| file.name == name).expect("it is served").text;
-        for asset in ASSETS.iter().filter(|asset| asset.kind == SCRIPT) {
+        for asset in ASSETS.iter().filter(|asset| asset.content_type == SCRIPT) {
             let definition = format!("modules[{:?}] = ", asset.name);
             assert!(text("main.js").contains(&definition), "{}", asset.name);
         }

@@ -16,24 +16,26 @@ const DEPTH_MAX: usize = 32;
 pub(super) fn bundle_modules(main: &str, modules: &[(&str, &str)]) -> Result<String> {
     let mut script = ConsoleScript {
         modules,
-        import: Regex::new(r#"(?m)^import\s*(?:\{([^}]*)\}|(\w+))\s*from\s*"\./([^"]+)";"#)?,
-        declaration: Regex::new(r"(?m)^export ((?:const|class|function|async function) (\w+))")?,
-        list: Regex::new(r"\bexport\{([^}]*)\};")?,
+        import_regex: Regex::new(r#"(?m)^import\s*(?:\{([^}]*)\}|(\w+))\s*from\s*"\./([^"]+)";"#)?,
+        export_declaration_regex: Regex::new(
+            r"(?m)^export ((?:const|class|function|async function) (\w+))",
+        )?,
+        export_list_regex: Regex::new(r"\bexport\{([^}]*)\};")?,
         bundled_modules: Vec::new(),
-        text: "const modules = {};\n".to_owned(),
+        bundled_text: "const modules = {};\n".to_owned(),
     };
     script.add_module(main, 0)?;
-    Ok(script.text)
+    Ok(script.bundled_text)
 }
 
 struct ConsoleScript<'a> {
     modules: &'a [(&'a str, &'a str)],
-    import: Regex,
-    declaration: Regex,
-    list: Regex,
+    import_regex: Regex,
+    export_declaration_regex: Regex,
+    export_list_regex: Regex,
     /// The names of the modules in `text`.
     bundled_modules: Vec<String>,
-    text: String,
+    bundled_text: String,
 }
 
 impl ConsoleScript<'_> {
@@ -47,7 +49,7 @@ impl ConsoleScript<'_> {
         let (_, text) = module.with_context(|| format!("the console has no module {name}"))?;
         let folder = name.rfind('/').map_or("", |end| &name[..=end]);
         let (mut imports, mut exports) = (Vec::new(), Vec::new());
-        let text = self.import.replace_all(text, |captures: &Captures<'_>| {
+        let text = self.import_regex.replace_all(text, |captures: &Captures<'_>| {
             let names = captures.get(1).map(|names| names.as_str().replace(" as ", ": "));
             let names = names.unwrap_or_else(|| format!("default: {}", &captures[2]));
             let from = format!("{folder}{}", &captures[3]);
@@ -55,11 +57,11 @@ impl ConsoleScript<'_> {
             imports.push(from);
             line
         });
-        let text = self.declaration.replace_all(&text, |captures: &Captures<'_>| {
+        let text = self.export_declaration_regex.replace_all(&text, |captures: &Captures<'_>| {
             exports.push(captures[2].to_owned());
             captures[1].to_owned()
         });
-        let text = self.list.replace(&text, |captures: &Captures<'_>| {
+        let text = self.export_list_regex.replace(&text, |captures: &Captures<'_>| {
             let pairs = captures[1].split(',').filter_map(|pair| pair.split_once(" as "));
             exports.extend(
                 pairs.map(|(local_name, exported_name)| format!("{exported_name}: {local_name}")),
@@ -85,7 +87,7 @@ impl ConsoleScript<'_> {
         }
         let exports = exports.join(", ");
         writeln!(
-            self.text,
+            self.bundled_text,
             "modules[{name:?}] = (function () {{\n{text}\nreturn {{ {exports} }};\n}})();"
         )?;
         self.bundled_modules.push(name.to_owned());

@@ -101,7 +101,7 @@ impl HttpContext {
     }
 
     /// The published state for users: a leader that its quorum does not answer is no leader.
-    pub(super) fn published_for_users(&self) -> Arc<PublishedState> {
+    pub(super) fn user_visible_state(&self) -> Arc<PublishedState> {
         let fetch_timeout_ms = self.settings.controller_quorum_fetch_timeout_ms;
         self.current_state().for_users(self.clock.ticks(), fetch_timeout_ms)
     }
@@ -184,7 +184,7 @@ impl HttpContext {
 
     /// Waits until this node has applied everything that was decided before. Nothing is written, so any
     /// failure is a 503.
-    pub(super) async fn catch_up(&self) -> Result<(), HttpError> {
+    pub(super) async fn catch_up_with_leader(&self) -> Result<(), HttpError> {
         to_http_result(self.submit_write(YaktRequest::Nothing, Caller::internal()).await.map(drop))
     }
 
@@ -195,7 +195,7 @@ impl HttpContext {
             Err(WriteError::Refused(refusal))
                 if refusal.code == ResponseError::UnsupportedVersion =>
             {
-                self.catch_up().await
+                self.catch_up_with_leader().await
             }
             result => to_http_result(result.map(drop)),
         }

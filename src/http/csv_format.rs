@@ -39,17 +39,17 @@ pub(crate) struct CsvRequested;
 #[derive(Debug)]
 pub(super) struct CsvFormat {
     /// The list that has the rows.
-    pub(super) rows: &'static str,
+    pub(super) rows_key: &'static str,
     /// A list in each row. Each of its elements gets a row of its own.
-    pub(super) nested_list: Option<&'static str>,
+    pub(super) nested_list_key: Option<&'static str>,
     /// The fields that become columns, of a row or of its inner element.
     pub(super) columns: &'static [&'static str],
 }
 
 /// `/v1/audit`.
 pub(super) const AUDIT: &CsvFormat = &CsvFormat {
-    rows: "entries",
-    nested_list: Some("changes"),
+    rows_key: "entries",
+    nested_list_key: Some("changes"),
     columns: &[
         "time",
         "offset",
@@ -65,8 +65,8 @@ pub(super) const AUDIT: &CsvFormat = &CsvFormat {
 };
 /// `/v1/topics`.
 pub(super) const TOPICS: &CsvFormat = &CsvFormat {
-    rows: "topics",
-    nested_list: None,
+    rows_key: "topics",
+    nested_list_key: None,
     columns: &[
         "name",
         "id",
@@ -81,26 +81,29 @@ pub(super) const TOPICS: &CsvFormat = &CsvFormat {
 };
 /// `/v1/partitions`.
 pub(super) const ALL_PARTITIONS: &CsvFormat = &CsvFormat {
-    rows: "partitions",
-    nested_list: None,
+    rows_key: "partitions",
+    nested_list_key: None,
     columns: &["topic", "partition", "leader", "replicas", "isr", "adding", "removing", "states"],
 };
 /// `/v1/brokers`.
 pub(super) const BROKERS: &CsvFormat = &CsvFormat {
-    rows: "brokers",
-    nested_list: None,
+    rows_key: "brokers",
+    nested_list_key: None,
     columns: &["id", "status", "rack", "leader_count", "replica_count", "epoch"],
 };
 /// `/v1/quotas`.
 pub(super) const QUOTAS: &CsvFormat =
-    &CsvFormat { rows: "quotas", nested_list: None, columns: &["entity", "quotas"] };
+    &CsvFormat { rows_key: "quotas", nested_list_key: None, columns: &["entity", "quotas"] };
 /// `/v1/users`.
-pub(super) const USERS: &CsvFormat =
-    &CsvFormat { rows: "users", nested_list: None, columns: &["user", "mechanism", "iterations"] };
+pub(super) const USERS: &CsvFormat = &CsvFormat {
+    rows_key: "users",
+    nested_list_key: None,
+    columns: &["user", "mechanism", "iterations"],
+};
 /// `/v1/topics/{name}`: its partitions.
 pub(super) const PARTITIONS: &CsvFormat = &CsvFormat {
-    rows: "partitions",
-    nested_list: None,
+    rows_key: "partitions",
+    nested_list_key: None,
     columns: &[
         "topic",
         "partition",
@@ -117,8 +120,8 @@ pub(super) const PARTITIONS: &CsvFormat = &CsvFormat {
 };
 /// `/v1/acls`.
 pub(super) const ACLS: &CsvFormat = &CsvFormat {
-    rows: "acls",
-    nested_list: None,
+    rows_key: "acls",
+    nested_list_key: None,
     columns: &[
         "text",
         "principal",
@@ -201,9 +204,10 @@ impl CsvFormat {
         if has_header {
             writer.write_record(self.columns)?;
         }
-        for row in json[self.rows].as_array().into_iter().flatten() {
+        for row in json[self.rows_key].as_array().into_iter().flatten() {
             let single_row = std::slice::from_ref(row);
-            let nested_rows = self.nested_list.and_then(|nested_rows| row[nested_rows].as_array());
+            let nested_rows =
+                self.nested_list_key.and_then(|nested_rows| row[nested_rows].as_array());
             for element in nested_rows.map_or(single_row, Vec::as_slice) {
                 // A cell has no room for a mark, so it says `broker default` in place of an assumed value.
                 let column_value = |name: &&str| {

@@ -20,7 +20,7 @@ pub(super) struct Health {
 }
 
 /// `GET /healthz`: the process lives and answers.
-pub(super) async fn healthz(State(context): State<HttpContext>) -> JsonReply<Health> {
+pub(super) async fn get_healthz(State(context): State<HttpContext>) -> JsonReply<Health> {
     JsonReply::at_image_end(
         &context.current_state().image,
         Health { status: "ok", problems: Vec::new() },
@@ -30,7 +30,7 @@ pub(super) async fn healthz(State(context): State<HttpContext>) -> JsonReply<Hea
 /// `GET /readyz`: a leader is known, and this node has everything that the leader had committed a moment ago,
 /// which takes a round trip to the leader. A configured voter must be one. The leader must not block any diverged broker, and no other controller
 /// may have a diverged log.
-pub(super) async fn readyz(
+pub(super) async fn get_readyz(
     State(context): State<HttpContext>,
 ) -> Result<JsonReply<Health>, HttpError> {
     check_readiness(&context).await?;

@@ -53,7 +53,7 @@ pub(super) async fn get_metrics(
     Extension(client): Extension<Arc<HttpCaller>>,
 ) -> impl IntoResponse {
     let health = context.health.latest_health_async().await;
-    let published_state = context.published_for_users();
+    let published_state = context.user_visible_state();
     let mut page = MetricsPage::default();
     add_controller_metrics(&mut page, &context, &published_state);
     let rate = rates.rates_since_last_sample(&context, &published_state);
@@ -62,7 +62,7 @@ pub(super) async fn get_metrics(
     add_loader_and_snapshot_metrics(&mut page, &context, &published_state);
     add_request_metrics(&mut page, &context);
     let authorizer = RequestAuthorizer::of(
-        &client.read_view(&published_state, &context.settings),
+        &client.read_context(&published_state, &context.settings),
         ApiKey::DescribeClientQuotas,
     );
     // The names of users and clients need the same permission as DescribeClientQuotas.
@@ -219,8 +219,8 @@ fn add_raft_metrics(
         ("election-latency-avg", metrics.election_latency.mean_ms()),
         ("election-latency-max", metrics.election_latency.max_ms()),
         // The log grows by records that a leader appends, and that all other nodes fetch.
-        ("append-records-rate", if quorum.active { rates.records } else { 0.0 }),
-        ("fetch-records-rate", if quorum.active { 0.0 } else { rates.records }),
+        ("append-records-rate", if quorum.active { rates.records_per_second } else { 0.0 }),
+        ("fetch-records-rate", if quorum.active { 0.0 } else { rates.records_per_second }),
     ];
     if quorum.active {
         let replicas = context.replica_states(published_state);
@@ -253,7 +253,7 @@ fn add_loader_and_snapshot_metrics(
     let image = &published_state.image;
     let version = image.features().metadata_version().map_or(-1.0, f64::from);
     let leader = published_state.quorum.leader.map_or(-1.0, |leader| f64::from(leader.0));
-    let (snapshot_bytes, snapshot_age) = newest_snapshot(context, published_state);
+    let (snapshot_bytes, snapshot_age) = snapshot_size_and_age(context, published_state);
     let gauges = [
         ("MetadataLoader", "CurrentMetadataVersion", version),
         ("MetadataLoader", "CurrentControllerId", leader),
@@ -284,7 +284,7 @@ fn add_loader_and_snapshot_metrics(
         "minimum-supported-level",
         supported_levels(|feature| feature.min),
     );
-    if let Some((read_bytes, written_bytes)) = disk_bytes() {
+    if let Some((read_bytes, written_bytes)) = disk_io_bytes() {
         page.add_gauge(
             "server",
             "ControllerServer",
@@ -297,7 +297,7 @@ fn add_loader_and_snapshot_metrics(
 }
 
 /// Size of the newest snapshot, and how many milliseconds ago it was finished; zeros before the first.
-fn newest_snapshot(context: &HttpContext, published_state: &PublishedState) -> (f64, f64) {
+fn snapshot_size_and_age(context: &HttpContext, published_state: &PublishedState) -> (f64, f64) {
     let Some(snapshot) = published_state.snapshots.last() else {
         return (0.0, 0.0);
     };
@@ -326,7 +326,7 @@ fn dashed_name(feature: &crate::features::Feature) -> String {
 }
 
 /// What this process read from and wrote to disks, as Linux counts it.
-fn disk_bytes() -> Option<(f64, f64)> {
+fn disk_io_bytes() -> Option<(f64, f64)> {
     let text = std::fs::read_to_string("/proc/self/io").ok()?;
     let value = |name: &str| -> Option<f64> {
         let line = text.lines().find_map(|line| line.strip_prefix(name))?;
@@ -519,7 +519,7 @@ pub(super) struct Rates(Mutex<Window>);
 
 #[derive(Default)]
 struct Window {
-    from: Option<CounterSample>,
+    start_sample: Option<CounterSample>,
     rate: Rate,
 }
 
@@ -528,19 +528,19 @@ struct Window {
 struct CounterSample {
     time: Ticks,
     busy_us: u64,
-    end: Offset,
+    end_offset: Offset,
 }
 
 /// Rates per second, and the share of the time in which the controller was idle.
 #[derive(Clone, Copy)]
 struct Rate {
     idle_ratio: f64,
-    records: f64,
+    records_per_second: f64,
 }
 
 impl Default for Rate {
     fn default() -> Self {
-        Self { idle_ratio: 1.0, records: 0.0 }
+        Self { idle_ratio: 1.0, records_per_second: 0.0 }
     }
 }
 
@@ -553,17 +553,19 @@ impl Rates {
         let sample = CounterSample {
             time: context.clock.ticks(),
             busy_us: context.metrics.busy_us.get(),
-            end: published_state.image.end_offset(),
+            end_offset: published_state.image.end_offset(),
         };
         let mut window = lock(&self.0);
-        let from = *window.from.get_or_insert(sample);
+        let from = *window.start_sample.get_or_insert(sample);
         let ms = sample.time.ms_since(from.time);
         if ms >= RATE_WINDOW_MS {
-            let records = (sample.end - from.end).max(0) as f64 * 1000.0 / ms as f64;
+            let records_per_second =
+                (sample.end_offset - from.end_offset).max(0) as f64 * 1000.0 / ms as f64;
             let busy_ratio =
                 sample.busy_us.saturating_sub(from.busy_us) as f64 / (ms as f64 * 1000.0);
-            window.rate = Rate { idle_ratio: (1.0 - busy_ratio).clamp(0.0, 1.0), records };
-            window.from = Some(sample);
+            window.rate =
+                Rate { idle_ratio: (1.0 - busy_ratio).clamp(0.0, 1.0), records_per_second };
+            window.start_sample = Some(sample);
         }
         window.rate
     }

@@ -31,15 +31,15 @@ pub(super) struct Route {
     is_read_only: bool,
     /// Whether its response is also available as CSV.
     has_csv: bool,
-    example: Option<&'static str>,
+    body_example: Option<&'static str>,
     /// An example of a body that is plain text.
-    text_example: Option<&'static str>,
+    text_body_example: Option<&'static str>,
     response: RouteResponse,
 }
 
 /// The content of a response.
 enum RouteResponse {
-    Json { schema: Value, parts: Vec<(String, RefOr<Schema>)>, map: bool },
+    Json { schema: Value, component_schemas: Vec<(String, RefOr<Schema>)>, is_map: bool },
     Bytes(&'static str),
 }
 
@@ -74,8 +74,8 @@ impl Route {
             required_names: &[],
             is_read_only: method == "get",
             has_csv: false,
-            example: None,
-            text_example: None,
+            body_example: None,
+            text_body_example: None,
             response: RouteResponse::Bytes("text/plain"),
         }
     }
@@ -139,9 +139,9 @@ impl Route {
     /// The check for unknown parameters in its queries.
     pub(super) fn query_check(&self) -> QueryCheck {
         QueryCheck {
-            writes: !self.is_read_only,
-            is_v1: self.paths.iter().all(|path| path.starts_with("/v1/")),
-            known_names: self.parameters.iter().map(|parameter| parameter.name).collect(),
+            is_write_route: !self.is_read_only,
+            is_v1_route: self.paths.iter().all(|path| path.starts_with("/v1/")),
+            parameter_names: self.parameters.iter().map(|parameter| parameter.name).collect(),
         }
     }
     /// Adds CSV as a format of the response.
@@ -153,33 +153,33 @@ impl Route {
     }
     /// Sets an example of the request body.
     pub(super) fn with_body_example(mut self, example: &'static str) -> Self {
-        self.example = Some(example);
+        self.body_example = Some(example);
         self
     }
     /// Sets an example of a request body that is plain text.
     pub(super) fn with_text_example(mut self, example: &'static str) -> Self {
-        self.text_example = Some(example);
+        self.text_body_example = Some(example);
         self
     }
     /// Sets the type of the JSON response.
     pub(super) fn with_response_type<T: ToSchema>(self) -> Self {
-        self.returns_json::<T>(false)
+        self.with_json_response::<T>(false)
     }
     /// Sets the response to a JSON object with values of this type.
-    pub(super) fn returns_map<T: ToSchema>(self) -> Self {
-        self.returns_json::<T>(true)
+    pub(super) fn with_map_response<T: ToSchema>(self) -> Self {
+        self.with_json_response::<T>(true)
     }
     /// Sets the content type of a response that is not JSON.
-    pub(super) fn returns_bytes(mut self, content_type: &'static str) -> Self {
+    pub(super) fn with_bytes_response(mut self, content_type: &'static str) -> Self {
         self.response = RouteResponse::Bytes(content_type);
         self
     }
 
-    fn returns_json<T: ToSchema>(mut self, map: bool) -> Self {
+    fn with_json_response<T: ToSchema>(mut self, is_map: bool) -> Self {
         let mut parts = vec![(T::name().into_owned(), T::schema())];
         T::schemas(&mut parts);
         let schema = json!({"$ref": format!("#/components/schemas/{}", T::name())});
-        self.response = RouteResponse::Json { schema, parts, map };
+        self.response = RouteResponse::Json { schema, component_schemas: parts, is_map };
         self
     }
 
@@ -195,10 +195,10 @@ impl Route {
             json!({"name": parameter.name, "in": "query", "required": is_required, "description": parameter.description, "schema": schema})
         });
         let mut content = match &self.response {
-            RouteResponse::Json { schema, map: false, .. } => {
+            RouteResponse::Json { schema, is_map: false, .. } => {
                 json!({"application/json": {"schema": schema}})
             }
-            RouteResponse::Json { schema, map: true, .. } => {
+            RouteResponse::Json { schema, is_map: true, .. } => {
                 let schema = json!({"type": "object", "additionalProperties": schema});
                 json!({"application/json": {"schema": schema}})
             }
@@ -222,14 +222,14 @@ impl Route {
             operation["description"] = json!(permission);
             operation["security"] = json!([{}, {"basic": []}, {"bearer": []}]);
         }
-        if let Some(example) = self.example {
+        if let Some(example) = self.body_example {
             let example: Value = serde_json::from_str(example).expect("examples are JSON");
             operation["requestBody"] = json!({
                 "required": true,
                 "content": {"application/json": {"schema": object_schema(self.required_names, &example), "example": example}},
             });
         }
-        if let Some(example) = self.text_example {
+        if let Some(example) = self.text_body_example {
             operation["requestBody"] = json!({
                 "required": true,
                 "content": {"text/plain": {"schema": {"type": "string"}, "example": example}},
@@ -282,16 +282,18 @@ pub(super) fn openapi_document(routes: &[Route]) -> Value {
             let path_item = paths.entry(*path).or_insert_with(|| json!({}));
             path_item[route.method] = route.openapi_operation(path);
         }
-        if let RouteResponse::Json { parts, .. } = &route.response {
+        if let RouteResponse::Json { component_schemas: parts, .. } = &route.response {
             for (name, schema) in parts {
                 schemas.insert(name.clone(), relax_union_schemas(json!(schema)));
             }
         }
     }
     schemas.insert("Error".to_owned(), error_schema());
-    let v1_routes = routes.iter().filter(|route| route.query_check().is_v1);
+    let v1_routes = routes.iter().filter(|route| route.query_check().is_v1_route);
     let responses = v1_routes.filter_map(|route| match &route.response {
-        RouteResponse::Json { parts, .. } => parts.first().map(|(name, _)| name.as_str()),
+        RouteResponse::Json { component_schemas: parts, .. } => {
+            parts.first().map(|(name, _)| name.as_str())
+        }
         RouteResponse::Bytes(_) => None,
     });
     for name in responses.chain(["Error"]) {
@@ -375,7 +377,7 @@ mod tests {
 
     #[test]
     fn document_lists_all_routes_and_resolves_references() {
-        let routes = super::super::routes();
+        let routes = super::super::all_routes();
         let document = openapi_document(&routes);
         let documented_paths: Vec<_> =
             document["paths"].as_object().expect("paths").keys().collect();

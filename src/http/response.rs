@@ -151,13 +151,13 @@ impl From<Refusal> for WriteError {
 #[derive(Debug)]
 pub(crate) struct HttpError {
     status: StatusCode,
-    text: String,
+    message: String,
     /// Whether the caller lacks a permission.
-    lacks_permission: bool,
+    is_permission_denied: bool,
     /// The write succeeded nevertheless. States from this end offset on include it.
     written_offset: Option<Offset>,
     /// The requested state is too old. This is the oldest one.
-    oldest_state: Option<Stamp>,
+    oldest_state_stamp: Option<Stamp>,
 }
 
 impl HttpError {
@@ -165,10 +165,10 @@ impl HttpError {
     pub(super) fn new(status: StatusCode, text: impl Into<String>) -> Self {
         Self {
             status,
-            text: text.into(),
-            lacks_permission: false,
+            message: text.into(),
+            is_permission_denied: false,
             written_offset: None,
-            oldest_state: None,
+            oldest_state_stamp: None,
         }
     }
     /// 400.
@@ -181,7 +181,7 @@ impl HttpError {
             "History before offset {} is deleted on this node. Another node may still have it.",
             oldest_state.offset
         );
-        Self { oldest_state: Some(oldest_state), ..Self::new(StatusCode::GONE, text) }
+        Self { oldest_state_stamp: Some(oldest_state), ..Self::new(StatusCode::GONE, text) }
     }
     /// 404.
     pub(super) fn not_found(text: impl Into<String>) -> Self {
@@ -194,9 +194,9 @@ impl From<Refusal> for HttpError {
         use ResponseError::{ClusterAuthorizationFailed, TopicAuthorizationFailed};
         let status = StatusCode::from_u16(refusal.http_status());
         let status = status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        let lacks_permission =
+        let is_permission_denied =
             [ClusterAuthorizationFailed, TopicAuthorizationFailed].contains(&refusal.code);
-        Self { lacks_permission, ..Self::new(status, refusal.text) }
+        Self { is_permission_denied, ..Self::new(status, refusal.text) }
     }
 }
 
@@ -213,30 +213,30 @@ impl From<WriteError> for HttpError {
 
 impl fmt::Display for HttpError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.status, self.text)
+        write!(f, "{}: {}", self.status, self.message)
     }
 }
 
 impl IntoResponse for HttpError {
     fn into_response(self) -> Response {
         let body = match (self.written_offset, self.status) {
-            (Some(_), _) => json!({ "error": self.text, "outcome": "written" }),
+            (Some(_), _) => json!({ "error": self.message, "outcome": "written" }),
             (None, StatusCode::GONE) => {
                 let oldest_state = self
-                    .oldest_state
+                    .oldest_state_stamp
                     .map(|stamp| json!({ "offset": stamp.offset, "time": stamp.time }));
-                json!({ "error": self.text, "oldest": oldest_state })
+                json!({ "error": self.message, "oldest": oldest_state })
             }
             (None, StatusCode::GATEWAY_TIMEOUT) => {
-                json!({ "error": self.text, "outcome": "unknown" })
+                json!({ "error": self.message, "outcome": "unknown" })
             }
-            _ => json!({ "error": self.text }),
+            _ => json!({ "error": self.message }),
         };
         let mut response = (self.status, Json(body)).into_response();
         if let Some(offset) = self.written_offset {
             response.headers_mut().insert(OFFSET, offset.into());
         }
-        if self.lacks_permission {
+        if self.is_permission_denied {
             response.extensions_mut().insert(MissingPermission);
         }
         if self.status == StatusCode::UNAUTHORIZED {

@@ -22,16 +22,16 @@ const DRY_RUNS: [&str; 2] = ["dryrun", "validateonly"];
 #[derive(Clone, Debug)]
 pub(super) struct QueryCheck {
     /// Whether the route may change something.
-    pub(super) writes: bool,
+    pub(super) is_write_route: bool,
     /// Whether the route belongs to `/v1`.
-    pub(super) is_v1: bool,
+    pub(super) is_v1_route: bool,
     /// The names of its parameters.
-    pub(super) known_names: Vec<&'static str>,
+    pub(super) parameter_names: Vec<&'static str>,
 }
 
 impl QueryCheck {
     /// Refuses such a request before anything is done.
-    pub(super) async fn middleware(
+    pub(super) async fn reject_unsupported_params(
         State(check): State<Self>,
         mut request: Request,
         next_handler: Next,
@@ -45,16 +45,16 @@ impl QueryCheck {
             .filter_map(|(name, value)| check.parameter_warning(&name, &value))
             .for_each(|warning| warnings.add(warning));
         request.extensions_mut().insert(warnings.clone());
-        warnings.add_to_response(next_handler.run(request).await, check.is_v1)
+        warnings.add_to_response(next_handler.run(request).await, check.is_v1_route)
     }
 
     fn parameter_warning(&self, name: &str, value: &str) -> Option<String> {
         match name {
             CONSISTENT => None,
             DRY_RUN if value == "false" => None,
-            _ if !self.known_names.contains(&name) => {
+            _ if !self.parameter_names.contains(&name) => {
                 let known_names: Vec<_> =
-                    self.known_names.iter().copied().chain([CONSISTENT]).collect();
+                    self.parameter_names.iter().copied().chain([CONSISTENT]).collect();
                 Some(format!(
                     "Unknown parameter {name:?} is ignored. Known: {}.",
                     known_names.join(", ")
@@ -71,19 +71,19 @@ impl QueryCheck {
 
     fn check(&self, path: &str, query: &str) -> Result<(), HttpError> {
         for (name, value) in parse_parameters(query) {
-            if self.known_names.contains(&&*name) {
+            if self.parameter_names.contains(&&*name) {
                 continue;
             }
-            if self.is_v1 && name == AT {
+            if self.is_v1_route && name == AT {
                 return Err(HttpError::bad_request(format!(
                     "{path} does not know the parameter at."
                 )));
             }
             let is_off = name == DRY_RUN && value == "false";
-            if !self.writes || is_off || !is_dry_run(&name) {
+            if !self.is_write_route || is_off || !is_dry_run(&name) {
                 continue;
             }
-            let text = if self.known_names.contains(&DRY_RUN) {
+            let text = if self.parameter_names.contains(&DRY_RUN) {
                 format!("Nothing was done: the parameter is {DRY_RUN}, not {name}.")
             } else {
                 format!(
@@ -104,7 +104,7 @@ fn is_dry_run(name: &str) -> bool {
 
 /// Whether `consistent` is requested. Every value but a negative one counts, because an ignored request would
 /// promise what is not true.
-pub(super) fn is_consistent(query: &str) -> bool {
+pub(super) fn is_consistent_read_requested(query: &str) -> bool {
     let is_false = |value: &str| {
         ["false", "0", "no"].iter().any(|negative_value| value.eq_ignore_ascii_case(negative_value))
     };
@@ -121,8 +121,12 @@ mod tests {
 
     #[test]
     fn unsupported_dry_run_is_rejected() {
-        let check = |known_names: &[&'static str], writes, query: &str| {
-            let check = QueryCheck { writes, is_v1: false, known_names: known_names.to_vec() };
+        let check = |known_names: &[&'static str], is_write_route, query: &str| {
+            let check = QueryCheck {
+                is_write_route,
+                is_v1_route: false,
+                parameter_names: known_names.to_vec(),
+            };
             check.check("/x", query).map_err(|error| error.to_string())
         };
         for query in
@@ -149,7 +153,7 @@ mod tests {
             ("inconsistent=true", false),
             ("", false),
         ] {
-            assert_eq!(is_consistent(query), expected, "{query}");
+            assert_eq!(is_consistent_read_requested(query), expected, "{query}");
         }
     }
 }

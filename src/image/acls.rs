@@ -47,7 +47,7 @@ pub const WILDCARD: &str = "*";
 #[derive(Clone, Default)]
 pub(super) struct AclsImage {
     pub(super) by_id: OrdMap<Uuid, Arc<Stamped<AccessControlEntryRecord>>>,
-    by_content: OrdSet<AclByResource>,
+    by_resource: OrdSet<AclByResource>,
     by_principal: AclsByPrincipal,
     /// Offset of the newest change.
     pub(super) last_change_offset: Offset,
@@ -78,7 +78,7 @@ impl AclsImage {
             pattern_type: i8::MIN,
             ..AccessControlEntryRecord::default()
         };
-        self.by_content.range(AclByResource::new(start_key, Stamp::default())..).map(|acl| &*acl.0)
+        self.by_resource.range(AclByResource::new(start_key, Stamp::default())..).map(|acl| &*acl.0)
     }
 
     pub(super) fn matching_entries<'a>(
@@ -108,14 +108,14 @@ impl AclsImage {
             AclByResource::new(record, Stamp::default())
         };
         let has_entry = |name: &str, pattern_type| {
-            let next_entry = self.by_content.get_next(&search_key(name, pattern_type));
+            let next_entry = self.by_resource.get_next(&search_key(name, pattern_type));
             next_entry.is_some_and(|AclByResource(acl)| {
                 (acl.resource_type, &*acl.resource_name, acl.pattern_type)
                     == (resource_type, name, pattern_type)
             })
         };
         let floor_name = |name: &str| {
-            let AclByResource(entry) = self.by_content.get_prev(&search_key(name, i8::MAX))?;
+            let AclByResource(entry) = self.by_resource.get_prev(&search_key(name, i8::MAX))?;
             (entry.resource_type == resource_type).then_some(&*entry.resource_name)
         };
         has_entry(name, LITERAL)
@@ -128,11 +128,11 @@ impl AclsImage {
     }
 
     /// Whether there is an entry with the same content, whatever its id.
-    pub(super) fn has_content(&self, entry: &AccessControlEntryRecord) -> bool {
+    pub(super) fn has_equal_entry(&self, entry: &AccessControlEntryRecord) -> bool {
         let start_key = AccessControlEntryRecord { id: Uuid::nil(), ..entry.clone() };
         let candidate =
-            self.by_content.range(AclByResource::new(start_key, Stamp::default())..).next();
-        candidate.is_some_and(|acl| content_order(&acl.0) == content_order(entry))
+            self.by_resource.range(AclByResource::new(start_key, Stamp::default())..).next();
+        candidate.is_some_and(|acl| content_sort_key(&acl.0) == content_sort_key(entry))
     }
 
     pub(super) fn put(&mut self, entry: AccessControlEntryRecord, stamp: Stamp) {
@@ -141,12 +141,12 @@ impl AclsImage {
         let entry = AclByResource::new(entry, stamp);
         self.by_id.insert(entry.0.id, entry.0.clone());
         self.by_principal.insert(Arc::clone(&entry.0));
-        self.by_content.insert(entry);
+        self.by_resource.insert(entry);
     }
 
     pub(super) fn remove(&mut self, id: Uuid) -> Option<Arc<Stamped<AccessControlEntryRecord>>> {
         let entry = self.by_id.remove(&id)?;
-        self.by_content.remove(&AclByResource(entry.clone()));
+        self.by_resource.remove(&AclByResource(entry.clone()));
         self.by_principal.remove(&entry);
         Some(entry)
     }
@@ -157,14 +157,14 @@ impl AclByResource {
         Self(Arc::new(Stamped { value, stamp }))
     }
     fn sort_key(&self) -> impl Ord + use<'_> {
-        (content_order(&self.0), self.0.id)
+        (content_sort_key(&self.0), self.0.id)
     }
 }
 
 order_by_sort_key!(AclByResource);
 
 /// The whole content of an entry, its resource first.
-fn content_order(acl: &AccessControlEntryRecord) -> impl Ord + use<'_> {
+fn content_sort_key(acl: &AccessControlEntryRecord) -> impl Ord + use<'_> {
     let resource = (acl.resource_type, &acl.resource_name, acl.pattern_type);
     let access = (&acl.principal, &acl.host, acl.operation, acl.permission_type);
     (resource, access)

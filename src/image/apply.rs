@@ -166,7 +166,7 @@ impl Image {
                 self.tombstones.push(stamp, DeletedObject::Acl(removed_acl.value.clone()));
             }
             Record::UserScramCredential(record) => {
-                self.credentials.put(
+                self.scram_credentials.put(
                     (record.mechanism, record.name.clone()),
                     record.clone(),
                     stamp,
@@ -174,7 +174,7 @@ impl Image {
             }
             Record::RemoveUserScramCredential(record) => {
                 let removed_credential =
-                    self.credentials.remove(&(record.mechanism, record.name.clone()));
+                    self.scram_credentials.remove(&(record.mechanism, record.name.clone()));
                 let unknown_credential_error =
                     || ApplyError::UnknownCredential(record.name.clone(), record.mechanism);
                 let removed_credential = removed_credential.ok_or_else(unknown_credential_error)?;
@@ -182,10 +182,10 @@ impl Image {
                     .push(stamp, DeletedObject::credential(removed_credential.value.clone()));
             }
             Record::DelegationToken(record) => {
-                self.tokens.put(record.token_id.clone(), record.clone(), stamp)
+                self.delegation_tokens.put(record.token_id.clone(), record.clone(), stamp)
             }
             Record::RemoveDelegationToken(record) => {
-                let removed_token = self.tokens.remove(&record.token_id);
+                let removed_token = self.delegation_tokens.remove(&record.token_id);
                 self.add_tombstone(
                     stamp,
                     removed_token
@@ -242,8 +242,8 @@ impl Image {
 
     fn advance_end_offset(&mut self, stamp: Stamp) {
         self.end_offset = self.end_offset.max(stamp.offset + 1);
-        self.last_time = self.last_time.max(stamp.time);
-        self.times.record_batch(stamp.offset, stamp.time);
+        self.last_timestamp = self.last_timestamp.max(stamp.time);
+        self.offset_times.add_batch_time(stamp.offset, stamp.time);
     }
 
     fn on_broker_changed(&mut self, id: BrokerId) {
@@ -311,8 +311,8 @@ impl Image {
             transaction.ok_or(ApplyError::TransactionOrder("AbortTransactionRecord"))?;
         let aborted_image = std::mem::replace(self, transaction.image_before.clone());
         self.end_offset = aborted_image.end_offset;
-        self.last_time = aborted_image.last_time;
-        self.times = aborted_image.times;
+        self.last_timestamp = aborted_image.last_timestamp;
+        self.offset_times = aborted_image.offset_times;
         Ok(())
     }
 }

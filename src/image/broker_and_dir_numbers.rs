@@ -18,7 +18,7 @@ impl BrokerNumber {
 #[derive(Clone, Default)]
 pub(super) struct Interner {
     brokers: Vec<InternedBroker>,
-    numbers: HashMap<i32, u16, FxBuildHasher>,
+    numbers_by_id: HashMap<i32, u16, FxBuildHasher>,
 }
 
 #[derive(Clone)]
@@ -33,7 +33,7 @@ const RESERVED: [Uuid; 3] = [directory::MIGRATING, directory::UNASSIGNED, direct
 impl Interner {
     /// The broker's number, if it has one.
     pub(super) fn find_broker(&self, id: BrokerId) -> Option<BrokerNumber> {
-        self.numbers.get(&id.0).map(|number| BrokerNumber(*number))
+        self.numbers_by_id.get(&id.0).map(|number| BrokerNumber(*number))
     }
 
     /// The number of this directory on this broker, if it has one.
@@ -60,7 +60,7 @@ impl Interner {
         }
         let number = self.brokers.len() as u16;
         self.brokers.push(InternedBroker { id, directories: Vec::new() });
-        self.numbers.insert(id.0, number);
+        self.numbers_by_id.insert(id.0, number);
         Some(BrokerNumber(number))
     }
 

@@ -56,7 +56,7 @@ impl Image {
                 ),
             );
         }
-        let map_changes = |kind| self.map_changes(after_offset, kinds, kind);
+        let map_changes = |kind| self.changes_in_map(after_offset, kinds, kind);
         sources
             .extend([ObjectKinds::CONFIG, ObjectKinds::QUOTA].into_iter().filter_map(map_changes));
         sources.push(Box::new(sorted_changes(ObjectKinds::PRODUCER_IDS)));
@@ -92,7 +92,7 @@ impl Image {
         };
         self.end_offset.abs_diff(after_offset + 1) <= count_max as u64
             && self.deleted_since(after_offset, ObjectKinds::ALL).nth(count_max).is_none()
-            && self.changed_maps(after_offset, kinds).all(is_index_near)
+            && self.changed_map_kinds(after_offset, kinds).all(is_index_near)
     }
 
     /// False if no object of these kinds changed or was deleted after this offset. It searches no map.
@@ -103,14 +103,14 @@ impl Image {
             | ObjectKinds::TOPIC
             | ObjectKinds::PARTITION
             | ObjectKinds::PRODUCER_IDS;
-        self.changed_maps(after_offset, kinds).next().is_some()
+        self.changed_map_kinds(after_offset, kinds).next().is_some()
             || self.changed_since(after_offset, kinds.intersection(other_kinds)).next().is_some()
             || self.deleted_since(after_offset, kinds).next().is_some()
     }
 
     /// Those of `kinds` that are stored in a map with a change after this offset, and the offset of the map's
     /// newest change.
-    fn changed_maps(
+    fn changed_map_kinds(
         &self,
         after_offset: Offset,
         kinds: ObjectKinds,
@@ -119,20 +119,21 @@ impl Image {
             (ObjectKinds::CONFIG, self.configs.last_change_offset),
             (ObjectKinds::QUOTA, self.quotas.last_change_offset),
             (ObjectKinds::ACL, self.acls.last_change_offset),
-            (ObjectKinds::CREDENTIAL, self.credentials.last_change_offset),
-            (ObjectKinds::TOKEN, self.tokens.last_change_offset),
+            (ObjectKinds::CREDENTIAL, self.scram_credentials.last_change_offset),
+            (ObjectKinds::TOKEN, self.delegation_tokens.last_change_offset),
         ];
         maps.into_iter().filter(move |(kind, offset)| kinds.has(*kind) && *offset > after_offset)
     }
 
     /// The changes in the map of this kind, if it is one of `kinds` and has any.
-    fn map_changes(
+    fn changes_in_map(
         &self,
         after_offset: Offset,
         kinds: ObjectKinds,
         kind: ObjectKinds,
     ) -> Option<SortedChanges<'_>> {
-        let (_, last_offset) = self.changed_maps(after_offset, kinds.intersection(kind)).next()?;
+        let (_, last_offset) =
+            self.changed_map_kinds(after_offset, kinds.intersection(kind)).next()?;
         let indexes = &*self.stamp_indexes;
         let change = |stamp, changed_object| ObjectChange { stamp, what: changed_object };
         Some(match kind {
@@ -170,7 +171,7 @@ impl Image {
             }
             ObjectKinds::CREDENTIAL => {
                 let credentials = indexes.credentials.entries_changed_since(
-                    &self.credentials.map,
+                    &self.scram_credentials.map,
                     last_offset,
                     stamp_offset,
                     after_offset,
@@ -181,7 +182,7 @@ impl Image {
             }
             _ => {
                 let tokens = indexes.tokens.entries_changed_since(
-                    &self.tokens.map,
+                    &self.delegation_tokens.map,
                     last_offset,
                     stamp_offset,
                     after_offset,
@@ -199,7 +200,7 @@ impl Image {
         rows: impl Iterator<Item = (Offset, u32)> + Send + 'a,
         object_at: impl Fn(u32) -> Option<ChangedObject<'a>> + Send + 'a,
     ) -> SortedChanges<'a> {
-        let mut time_at = self.times.ascending_time_lookup();
+        let mut time_at = self.offset_times.ascending_time_lookup();
         Box::new(rows.filter_map(move |(offset, slot)| {
             let stamp = Stamp { offset, time: time_at(offset) };
             Some(ObjectChange { stamp, what: object_at(slot)? })

@@ -208,22 +208,22 @@ impl DeletedObject {
 /// The newest tombstones, oldest first. Clone is O(1).
 #[derive(Clone, Default)]
 pub(super) struct Tombstones {
-    log: Vector<Arc<(Stamp, DeletedObject)>>,
+    entries: Vector<Arc<(Stamp, DeletedObject)>>,
     /// The size of all their strings.
-    bytes: usize,
+    string_bytes: usize,
     /// All tombstones with a later offset than this one are still kept.
     pub(super) complete_since: Option<Offset>,
 }
 
 impl Tombstones {
     pub(super) fn push(&mut self, stamp: Stamp, deleted_object: DeletedObject) {
-        self.bytes += deleted_object.size_bytes();
-        self.log.push_back(Arc::new((stamp, deleted_object)));
-        while self.log.len() > TOMBSTONES_MAX || self.bytes > TOMBSTONES_BYTES_MAX {
-            let Some(evicted_tombstone) = self.log.pop_front() else {
+        self.string_bytes += deleted_object.size_bytes();
+        self.entries.push_back(Arc::new((stamp, deleted_object)));
+        while self.entries.len() > TOMBSTONES_MAX || self.string_bytes > TOMBSTONES_BYTES_MAX {
+            let Some(evicted_tombstone) = self.entries.pop_front() else {
                 return;
             };
-            self.bytes -= evicted_tombstone.1.size_bytes();
+            self.string_bytes -= evicted_tombstone.1.size_bytes();
             self.complete_since = self.complete_since.max(Some(evicted_tombstone.0.offset));
         }
     }
@@ -233,21 +233,22 @@ impl Tombstones {
         &self,
         after_offset: Offset,
     ) -> impl Iterator<Item = &(Stamp, DeletedObject)> {
-        let (mut low_index, mut high_index) = (0, self.log.len());
+        let (mut low_index, mut high_index) = (0, self.entries.len());
         while low_index < high_index {
             let middle = low_index + (high_index - low_index) / 2;
-            if self.log.get(middle).is_some_and(|tombstone| tombstone.0.offset <= after_offset) {
+            if self.entries.get(middle).is_some_and(|tombstone| tombstone.0.offset <= after_offset)
+            {
                 low_index = middle + 1;
             } else {
                 high_index = middle;
             }
         }
-        let newer_tombstones = self.log.focus().narrow(low_index..);
+        let newer_tombstones = self.entries.focus().narrow(low_index..);
         newer_tombstones.into_iter().map(|tombstone| &**tombstone)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &(Stamp, DeletedObject)> {
-        self.log.iter().map(|tombstone| &**tombstone)
+        self.entries.iter().map(|tombstone| &**tombstone)
     }
 }
 
@@ -331,11 +332,12 @@ impl Image {
             ))
             .chain(include_if(
                 kinds.has(ObjectKinds::CREDENTIAL)
-                    && self.credentials.last_change_offset > after_offset,
+                    && self.scram_credentials.last_change_offset > after_offset,
                 credentials,
             ))
             .chain(include_if(
-                kinds.has(ObjectKinds::TOKEN) && self.tokens.last_change_offset > after_offset,
+                kinds.has(ObjectKinds::TOKEN)
+                    && self.delegation_tokens.last_change_offset > after_offset,
                 tokens,
             ))
             .filter(move |object| object.stamp.offset > after_offset)

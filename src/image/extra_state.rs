@@ -89,7 +89,7 @@ pub(super) struct ExtraState {
     pub(super) closed_incarnations: Vector<Uuid>,
     /// The newest end of an incarnation that is no longer kept.
     pub(super) last_evicted_offset: Option<Offset>,
-    pub(super) blocks: OrdMap<BrokerId, Arc<ProducerBlock>>,
+    pub(super) producer_id_blocks: OrdMap<BrokerId, Arc<ProducerBlock>>,
 }
 
 impl ExtraState {
@@ -190,11 +190,11 @@ impl ExtraState {
             next: next_id,
             stamp,
         };
-        self.blocks.insert(record.broker_id, Arc::new(block));
-        if self.blocks.len() > PRODUCER_BLOCKS_MAX {
-            let oldest_block = self.blocks.values().min_by_key(|block| block.stamp);
+        self.producer_id_blocks.insert(record.broker_id, Arc::new(block));
+        if self.producer_id_blocks.len() > PRODUCER_BLOCKS_MAX {
+            let oldest_block = self.producer_id_blocks.values().min_by_key(|block| block.stamp);
             if let Some(oldest_broker) = oldest_block.map(|block| block.broker_id) {
-                self.blocks.remove(&oldest_broker);
+                self.producer_id_blocks.remove(&oldest_broker);
             }
         }
     }

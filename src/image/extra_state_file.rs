@@ -46,10 +46,10 @@ impl Image {
         }
         out.write_signed(self.end_offset);
         out.write_signed(i64::from(self.last_epoch));
-        out.write_signed(self.last_time);
+        out.write_signed(self.last_timestamp);
         out.write_signed(self.features.epoch().unwrap_or(-1));
         out.write_signed(self.complete_since());
-        out.write_list(self.times.iter(), |out, (offset, time)| {
+        out.write_list(self.offset_times.iter(), |out, (offset, time)| {
             out.write_stamp(Stamp { offset, time })
         });
         out.write_list(self.tombstones.iter(), |out, (stamp, deleted_object)| {
@@ -60,7 +60,7 @@ impl Image {
             out.write_incarnation(incarnation)
         });
         out.write_list(self.extra_state.closed_incarnations.iter(), |out, id| out.write_uuid(*id));
-        out.write_list(self.extra_state.blocks.values(), |out, block| {
+        out.write_list(self.extra_state.producer_id_blocks.values(), |out, block| {
             out.write_producer_block(block)
         });
         for item in self.snapshot_items() {
@@ -73,7 +73,7 @@ impl Image {
         let stamp = item.stamp();
         out.write_signed(self.end_offset - stamp.offset);
         if !matches!(item, SnapshotItem::Topic(_) | SnapshotItem::Partition(_)) {
-            out.write_signed(self.last_time - stamp.time);
+            out.write_signed(self.last_timestamp - stamp.time);
         }
         if let SnapshotItem::Broker(broker) = item {
             out.write_signed(self.end_offset - broker.registered_at);
@@ -91,14 +91,14 @@ pub(super) fn read_extra_state(bytes: Bytes, image: &mut Image) -> Result<Stamps
     };
     image.end_offset = input.read_signed()?;
     image.last_epoch = input.read_number()?;
-    image.last_time = input.read_signed()?;
+    image.last_timestamp = input.read_signed()?;
     let feature_epoch = input.read_signed()?;
     image.features.last_change_offset = (feature_epoch >= 0).then_some(feature_epoch);
     let complete_since = input.read_signed()?;
     image.tombstones.complete_since = (complete_since >= 0).then_some(complete_since);
     for _ in 0..input.read_count()? {
         let Stamp { offset, time } = input.read_stamp()?;
-        image.times.record_batch(offset, time);
+        image.offset_times.add_batch_time(offset, time);
     }
     for _ in 0..input.read_count()? {
         let stamp = input.read_stamp()?;
@@ -113,16 +113,16 @@ pub(super) fn read_extra_state(bytes: Bytes, image: &mut Image) -> Result<Stamps
     }
     for _ in 0..input.read_count()? {
         let block = input.read_producer_block()?;
-        image.extra_state.blocks.insert(block.broker_id, Arc::new(block));
+        image.extra_state.producer_id_blocks.insert(block.broker_id, Arc::new(block));
     }
-    Ok(Stamps { input, end_offset: image.end_offset, last_time: image.last_time })
+    Ok(Stamps { input, end_offset: image.end_offset, last_timestamp: image.last_timestamp })
 }
 
 /// The stamps of a snapshot's records.
 pub(super) struct Stamps {
     input: ExtraStateReader,
     end_offset: Offset,
-    last_time: i64,
+    last_timestamp: i64,
 }
 
 impl Stamps {
@@ -131,7 +131,7 @@ impl Stamps {
         let offset = self.end_offset.saturating_sub(self.input.read_signed()?);
         let is_row = matches!(record, Record::Topic(_) | Record::Partition(_));
         let time =
-            if is_row { 0 } else { self.last_time.saturating_sub(self.input.read_signed()?) };
+            if is_row { 0 } else { self.last_timestamp.saturating_sub(self.input.read_signed()?) };
         Ok(Stamp { offset, time })
     }
     /// Where a broker registered; follows the broker's stamp.

@@ -20,8 +20,8 @@ impl Image {
             + self.configs.len()
             + self.acls.len()
             + self.quotas.len()
-            + self.credentials.len()
-            + self.tokens.len();
+            + self.scram_credentials.len()
+            + self.delegation_tokens.len();
         FIXED_BYTES
             + self.counts().partitions * PARTITION_BYTES
             + self.topics.partitions.wide_partition_count() * WIDE_PARTITION_BYTES

@@ -15,7 +15,7 @@ pub(super) struct OffsetTimes(Vector<(Offset, Millis)>);
 
 impl OffsetTimes {
     /// Adds a batch that begins at this offset and has this time.
-    pub(super) fn record_batch(&mut self, offset: Offset, time: Millis) {
+    pub(super) fn add_batch_time(&mut self, offset: Offset, time: Millis) {
         if self
             .0
             .last()
@@ -82,7 +82,7 @@ mod tests {
     fn newest_offset_times_are_exact() {
         let mut times = OffsetTimes::default();
         for (offset, time) in [(0, 1000), (3, 1000), (5, 1010), (9, 2000)] {
-            times.record_batch(offset, time);
+            times.add_batch_time(offset, time);
         }
         let actual = [0, 4, 5, 8, 9, 100].map(|offset| times.time_at(offset));
         assert_eq!(actual, [1000, 1000, 1010, 1010, 2000, 2000]);
@@ -98,7 +98,7 @@ mod tests {
         let mut times = OffsetTimes::default();
         let end = 10 * TIMES_MAX as i64;
         for offset in 0..end {
-            times.record_batch(offset, offset * 7);
+            times.add_batch_time(offset, offset * 7);
         }
         assert!(times.0.len() <= TIMES_MAX);
         for offset in (0..end).step_by(1001) {

@@ -19,15 +19,15 @@ const VACANT: u8 = 4;
 /// One partition in 48 bytes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PartitionRow {
-    pub(super) stamp: Offset,
+    pub(super) last_change_offset: Offset,
     /// Position of its topic's row.
-    pub(super) topic: u32,
+    pub(super) topic_slot: u32,
     pub(super) index: PartitionIndex,
     pub(super) leader_epoch: Epoch,
     pub(super) partition_epoch: i32,
     pub(super) replicas: [BrokerNumber; PACKED_MAX],
     /// Number of each replica's directory on its broker.
-    pub(super) directories: [u8; PACKED_MAX],
+    pub(super) directory_numbers: [u8; PACKED_MAX],
     pub(super) leader: BrokerNumber,
     pub(super) isr: ReplicaPositions,
     pub(super) elr: ReplicaPositions,
@@ -36,10 +36,10 @@ pub(super) struct PartitionRow {
 }
 
 impl VectorRow for PartitionRow {
-    fn stamp(&self) -> Offset {
+    fn last_change_offset(&self) -> Offset {
         #[cfg(test)]
         super::visit_counter::count_visit();
-        self.stamp
+        self.last_change_offset
     }
     fn is_vacant(&self) -> bool {
         self.flags & VACANT != 0
@@ -48,13 +48,13 @@ impl VectorRow for PartitionRow {
 
 impl PartitionRow {
     pub(super) const VACANT: Self = Self {
-        stamp: 0,
-        topic: 0,
+        last_change_offset: 0,
+        topic_slot: 0,
         index: 0,
         leader_epoch: 0,
         partition_epoch: 0,
         replicas: [BrokerNumber::NONE; PACKED_MAX],
-        directories: [0; PACKED_MAX],
+        directory_numbers: [0; PACKED_MAX],
         leader: BrokerNumber::NONE,
         isr: ReplicaPositions::EMPTY,
         elr: ReplicaPositions::EMPTY,
@@ -71,17 +71,18 @@ impl PartitionRow {
         stamp: Offset,
     ) -> Option<Self> {
         let is_packable = value.replicas.len() <= PACKED_MAX
-            && value.adding.is_empty()
-            && value.removing.is_empty();
+            && value.adding_replicas.is_empty()
+            && value.removing_replicas.is_empty();
         if !is_packable {
             return None;
         }
-        let mut row = Self::without_lists(topic, value, stamp);
+        let mut row = Self::new_wide(topic, value, stamp);
         row.flags &= !WIDE;
         for (index, id) in value.replicas.iter().enumerate() {
             let number = interner.find_broker(*id)?;
             row.replicas[index] = number;
-            row.directories[index] = interner.find_directory(number, value.directory(index))?;
+            row.directory_numbers[index] =
+                interner.find_directory(number, value.directory(index))?;
         }
         if let Some(id) = value.leader {
             row.leader = interner.find_broker(id)?;
@@ -93,10 +94,14 @@ impl PartitionRow {
     }
 
     /// The row of a wide partition, whose lists are in a separate map.
-    pub(super) fn without_lists(topic: u32, value: &PartitionRef<'_>, stamp: Offset) -> Self {
+    pub(super) fn new_wide(
+        topic_slot: u32,
+        value: &PartitionRef<'_>,
+        last_change_offset: Offset,
+    ) -> Self {
         let mut row = Self {
-            stamp,
-            topic,
+            last_change_offset,
+            topic_slot,
             index: value.index,
             leader_epoch: value.leader_epoch,
             partition_epoch: value.partition_epoch,
@@ -204,11 +209,11 @@ impl ReplicaPositions {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TopicRow {
     pub(super) id: TopicId,
-    pub(super) stamp: Offset,
+    pub(super) last_change_offset: Offset,
     /// Partition `i` is at `first + i`, except for the constants below.
     pub(super) first_slot: u32,
     /// How many partitions it has.
-    pub(super) count: u32,
+    pub(super) partition_count: u32,
 }
 
 impl TopicRow {
@@ -216,8 +221,12 @@ impl TopicRow {
     pub(super) const SPLIT: u32 = u32::MAX;
     const REMOVED: u32 = u32::MAX - 1;
 
-    pub(super) const VACANT: Self =
-        Self { id: Uuid::nil(), stamp: 0, first_slot: Self::REMOVED, count: 0 };
+    pub(super) const VACANT: Self = Self {
+        id: Uuid::nil(),
+        last_change_offset: 0,
+        first_slot: Self::REMOVED,
+        partition_count: 0,
+    };
 }
 
 impl TopicRow {
@@ -227,10 +236,10 @@ impl TopicRow {
 }
 
 impl VectorRow for TopicRow {
-    fn stamp(&self) -> Offset {
+    fn last_change_offset(&self) -> Offset {
         #[cfg(test)]
         super::visit_counter::count_visit();
-        self.stamp
+        self.last_change_offset
     }
     fn is_vacant(&self) -> bool {
         self.first_slot == Self::REMOVED
@@ -240,16 +249,16 @@ impl VectorRow for TopicRow {
 /// Consecutive partitions of a topic: `index`, `index + 1`, … at `slot`, `slot + 1`, …
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Run {
-    pub(super) index: PartitionIndex,
-    pub(super) slot: u32,
-    pub(super) count: u32,
+    pub(super) first_index: PartitionIndex,
+    pub(super) first_slot: u32,
+    pub(super) partition_count: u32,
 }
 
 impl Run {
     /// Whether a partition with this index and position continues the run.
     pub(super) fn is_next_partition(&self, index: PartitionIndex, slot: u32) -> bool {
-        i64::from(self.index) + i64::from(self.count) == i64::from(index)
-            && self.slot + self.count == slot
+        i64::from(self.first_index) + i64::from(self.partition_count) == i64::from(index)
+            && self.first_slot + self.partition_count == slot
     }
 }
 

@@ -68,7 +68,7 @@ impl Partition {
             adding: list(&record.adding_replicas, &self.adding),
             removing: list(&record.removing_replicas, &self.removing),
             leader: if changes_leader {
-                parse_leader(BrokerId(record.leader))
+                optional_leader(BrokerId(record.leader))
             } else {
                 self.leader
             },
@@ -131,8 +131,8 @@ impl Partition {
             isr: &self.isr,
             elr: &self.elr,
             last_known_elr: &self.last_known_elr,
-            adding: &self.adding,
-            removing: &self.removing,
+            adding_replicas: &self.adding,
+            removing_replicas: &self.removing,
             leader: self.leader,
             leader_epoch: self.leader_epoch,
             partition_epoch: self.partition_epoch,
@@ -151,8 +151,8 @@ pub(super) struct PartitionRef<'a> {
     pub(super) isr: &'a [BrokerId],
     pub(super) elr: &'a [BrokerId],
     pub(super) last_known_elr: &'a [BrokerId],
-    pub(super) adding: &'a [BrokerId],
-    pub(super) removing: &'a [BrokerId],
+    pub(super) adding_replicas: &'a [BrokerId],
+    pub(super) removing_replicas: &'a [BrokerId],
     pub(super) leader: Option<BrokerId>,
     pub(super) leader_epoch: Epoch,
     pub(super) partition_epoch: i32,
@@ -164,7 +164,7 @@ impl<'a> PartitionRef<'a> {
     /// the index is negative, or the recovery state is unknown.
     pub(super) fn from_record(record: &'a PartitionRecord) -> Result<Self, ApplyError> {
         let directories =
-            if is_migrating(&record.directories) { &[] } else { &*record.directories };
+            if are_directories_migrating(&record.directories) { &[] } else { &*record.directories };
         let has_valid_directories =
             directories.is_empty() || directories.len() == record.replicas.len();
         if record.partition_id < 0 || !has_valid_directories {
@@ -178,9 +178,9 @@ impl<'a> PartitionRef<'a> {
             isr: &record.isr,
             elr: record.eligible_leader_replicas.as_deref().unwrap_or_default(),
             last_known_elr: record.last_known_elr.as_deref().unwrap_or_default(),
-            adding: &record.adding_replicas,
-            removing: &record.removing_replicas,
-            leader: parse_leader(record.leader),
+            adding_replicas: &record.adding_replicas,
+            removing_replicas: &record.removing_replicas,
+            leader: optional_leader(record.leader),
             leader_epoch: record.leader_epoch,
             partition_epoch: record.partition_epoch,
             is_recovering: parse_recovery_state(record.leader_recovery_state)?,
@@ -213,8 +213,8 @@ impl<'a> PartitionRef<'a> {
             isr: self.isr.to_vec(),
             elr: self.elr.to_vec(),
             last_known_elr: self.last_known_elr.to_vec(),
-            adding: self.adding.to_vec(),
-            removing: self.removing.to_vec(),
+            adding: self.adding_replicas.to_vec(),
+            removing: self.removing_replicas.to_vec(),
             leader: self.leader,
             leader_epoch: self.leader_epoch,
             partition_epoch: self.partition_epoch,
@@ -225,10 +225,14 @@ impl<'a> PartitionRef<'a> {
 
 /// A list of zero ids, of any length, means MIGRATING for each replica.
 fn directories_or_migrating(ids: &[Uuid], replicas: usize) -> Cow<'_, [Uuid]> {
-    if is_migrating(ids) { vec![directory::MIGRATING; replicas].into() } else { ids.into() }
+    if are_directories_migrating(ids) {
+        vec![directory::MIGRATING; replicas].into()
+    } else {
+        ids.into()
+    }
 }
 
-fn is_migrating(ids: &[Uuid]) -> bool {
+fn are_directories_migrating(ids: &[Uuid]) -> bool {
     ids.iter().all(|id| *id == directory::MIGRATING)
 }
 
@@ -240,7 +244,7 @@ pub(super) fn parse_recovery_state(state: i8) -> Result<bool, ApplyError> {
     }
 }
 
-pub(super) fn parse_leader(id: BrokerId) -> Option<BrokerId> {
+pub(super) fn optional_leader(id: BrokerId) -> Option<BrokerId> {
     (id != NO_BROKER).then_some(id)
 }
 

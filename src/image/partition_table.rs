@@ -12,7 +12,7 @@ use super::error::ApplyError;
 use super::packed_rows;
 use super::packed_rows::{PartitionRow, RECOVERING, ReplicaPositions};
 use super::partition::{
-    NO_LEADER_CHANGE, Partition, PartitionRef, parse_leader, parse_recovery_state,
+    NO_LEADER_CHANGE, Partition, PartitionRef, optional_leader, parse_recovery_state,
 };
 use super::partitions_by_broker::{BrokerPartitions, PartitionsByBroker};
 use super::persistent_vector::PersistentVector;
@@ -22,10 +22,10 @@ use super::persistent_vector::PersistentVector;
 pub(super) struct PartitionTable {
     rows: PersistentVector<PartitionRow>,
     /// Wide partitions, whose lists do not fit into a row, by position.
-    wide: OrdMap<u32, Arc<Partition>>,
+    wide_partitions: OrdMap<u32, Arc<Partition>>,
     by_broker: PartitionsByBroker,
     interner: Arc<Interner>,
-    count: u32,
+    partition_count: u32,
     leaderless_count: u32,
     non_preferred_count: u32,
     under_replicated_count: u32,
@@ -34,7 +34,7 @@ pub(super) struct PartitionTable {
 /// The properties of a partition that are counted.
 struct PartitionHealth {
     has_leader: bool,
-    is_preferred: bool,
+    has_preferred_leader: bool,
     is_under_replicated: bool,
 }
 
@@ -43,7 +43,7 @@ impl PartitionHealth {
     fn from_row(row: &PartitionRow) -> Self {
         Self {
             has_leader: row.leader != BrokerNumber::NONE,
-            is_preferred: row.has_preferred_leader(),
+            has_preferred_leader: row.has_preferred_leader(),
             is_under_replicated: row.isr.iter().count() < row.replica_numbers().len(),
         }
     }
@@ -56,24 +56,24 @@ impl PartitionTable {
         let row = self.pack_row(topic, value, stamp);
         let slot = self.rows.push(row);
         if row.is_wide() {
-            self.wide.insert(slot, Arc::new(value.to_partition()));
+            self.wide_partitions.insert(slot, Arc::new(value.to_partition()));
         }
-        self.count += 1;
+        self.partition_count += 1;
         self.update_counts(slot, 1);
         slot
     }
 
     /// Replaces a partition.
-    pub(super) fn put(&mut self, slot: u32, value: &PartitionRef<'_>, stamp: Offset) {
-        let Some(topic) = self.rows.get(slot).map(|row| row.topic) else {
+    pub(super) fn replace_partition(&mut self, slot: u32, value: &PartitionRef<'_>, stamp: Offset) {
+        let Some(topic) = self.rows.get(slot).map(|row| row.topic_slot) else {
             return;
         };
         let row = self.pack_row(topic, value, stamp);
         self.update_counts(slot, -1);
         if row.is_wide() {
-            self.wide.insert(slot, Arc::new(value.to_partition()));
+            self.wide_partitions.insert(slot, Arc::new(value.to_partition()));
         } else {
-            self.wide.remove(&slot);
+            self.wide_partitions.remove(&slot);
         }
         self.write_row(slot, row);
         self.update_counts(slot, 1);
@@ -95,7 +95,7 @@ impl PartitionTable {
         let unknown_partition_error = ApplyError::UnknownPartition(topic_id, record.partition_id);
         let merged_partition =
             self.unpack(slot, topic_id).ok_or(unknown_partition_error)?.merge(record)?;
-        self.put(slot, &merged_partition.borrow(), stamp);
+        self.replace_partition(slot, &merged_partition.borrow(), stamp);
         Ok(())
     }
 
@@ -111,7 +111,7 @@ impl PartitionTable {
             partition.elr.clear();
             partition.last_known_elr.clear();
             partition.partition_epoch += 1;
-            self.put(slot, &partition.borrow(), stamp);
+            self.replace_partition(slot, &partition.borrow(), stamp);
         }
     }
 
@@ -119,8 +119,8 @@ impl PartitionTable {
     pub(super) fn remove(&mut self, slot: u32, topic_id: TopicId) -> Option<Partition> {
         let partition = self.unpack(slot, topic_id)?;
         self.update_counts(slot, -1);
-        self.count -= 1;
-        self.wide.remove(&slot);
+        self.partition_count -= 1;
+        self.wide_partitions.remove(&slot);
         self.rows.vacate_slot(slot, PartitionRow::VACANT);
         Some(partition)
     }
@@ -148,7 +148,7 @@ impl PartitionTable {
 
     /// Number of wide partitions.
     pub(super) fn wide_partition_count(&self) -> usize {
-        self.wide.len()
+        self.wide_partitions.len()
     }
 
     /// The offsets of their last changes and their positions, in that order.
@@ -161,12 +161,12 @@ impl PartitionTable {
 
     /// The lists of a wide partition.
     pub(super) fn wide_partition(&self, slot: u32) -> Option<&Partition> {
-        self.wide.get(&slot).map(|wide| &**wide)
+        self.wide_partitions.get(&slot).map(|wide| &**wide)
     }
 
     /// Positions of the partitions with a reassignment in progress.
     pub(super) fn reassigning_slots(&self) -> impl Iterator<Item = u32> + use<'_> {
-        let wide = self.wide.iter().filter(|(_, partition)| partition.is_reassigning());
+        let wide = self.wide_partitions.iter().filter(|(_, partition)| partition.is_reassigning());
         wide.map(|(slot, _)| *slot)
     }
 
@@ -217,7 +217,7 @@ impl PartitionTable {
 
     /// The directory of each replica in a packed row.
     pub(super) fn directories<'a>(&'a self, row: &'a PartitionRow) -> impl Iterator<Item = Uuid> {
-        let numbers = row.replica_numbers().iter().zip(row.directories);
+        let numbers = row.replica_numbers().iter().zip(row.directory_numbers);
         numbers.map(|(broker, directory)| self.interner.directory(*broker, directory))
     }
 
@@ -227,21 +227,26 @@ impl PartitionTable {
     }
 
     /// The number of this broker in rows.
-    pub(super) fn broker_number(&self, broker: BrokerId) -> Option<BrokerNumber> {
+    pub(super) fn number_of_broker(&self, broker: BrokerId) -> Option<BrokerNumber> {
         self.interner.find_broker(broker)
     }
 
     /// Number of partitions; of those without a leader, of those not led by the preferred leader, and of
     /// those with replicas out of sync.
-    pub(super) fn counts(&self) -> [u32; 4] {
-        [self.count, self.leaderless_count, self.non_preferred_count, self.under_replicated_count]
+    pub(super) fn partition_counts(&self) -> [u32; 4] {
+        [
+            self.partition_count,
+            self.leaderless_count,
+            self.non_preferred_count,
+            self.under_replicated_count,
+        ]
     }
 
     /// Number of replicas on this broker, and number of partitions that it leads.
     pub(super) fn counts_on_broker(&self, broker: BrokerId) -> (usize, usize) {
         let partitions = self.broker_partitions(broker);
         partitions.map_or((0, 0), |partitions| {
-            (partitions.replicas as usize, partitions.leaders as usize)
+            (partitions.replica_count as usize, partitions.leader_count as usize)
         })
     }
 
@@ -252,7 +257,8 @@ impl PartitionTable {
         from: u32,
     ) -> impl Iterator<Item = u32> + use<'_> {
         let indexed_slots = self.broker_partitions(broker);
-        let scanned_partitions = self.may_lack_number(broker).then(|| self.wide.range(from..));
+        let scanned_partitions =
+            self.may_lack_number(broker).then(|| self.wide_partitions.range(from..));
         let has_broker = move |(_, partition): &(&u32, &Arc<Partition>)| {
             partition.borrow().all_brokers().contains(&broker)
         };
@@ -265,11 +271,11 @@ impl PartitionTable {
     /// Whether partitions may contain this broker although it has no number, which happens only if all
     /// numbers are used. Such brokers are rare, so their partitions are found by a linear search.
     fn may_lack_number(&self, broker: BrokerId) -> bool {
-        self.interner.is_full() && self.broker_number(broker).is_none()
+        self.interner.is_full() && self.number_of_broker(broker).is_none()
     }
 
     fn broker_partitions(&self, broker: BrokerId) -> Option<&BrokerPartitions> {
-        self.by_broker.get(self.broker_number(broker)?)
+        self.by_broker.get(self.number_of_broker(broker)?)
     }
 }
 
@@ -282,11 +288,11 @@ impl PartitionTable {
         }
         packed_rows::assign_numbers(Arc::make_mut(&mut self.interner), value);
         PartitionRow::pack(&self.interner, topic, value, stamp)
-            .unwrap_or_else(|| PartitionRow::without_lists(topic, value, stamp))
+            .unwrap_or_else(|| PartitionRow::new_wide(topic, value, stamp))
     }
 
     fn write_row(&mut self, slot: u32, row: PartitionRow) {
-        if let Some(target) = self.rows.edit(slot, row.stamp) {
+        if let Some(target) = self.rows.row_mut(slot, row.last_change_offset) {
             *target = row;
         }
     }
@@ -309,20 +315,21 @@ impl PartitionTable {
             return Ok(None);
         };
         let mut row_after = *row_before;
-        row_after.stamp = stamp;
+        row_after.last_change_offset = stamp;
         row_after.partition_epoch += 1;
         if record.leader_recovery_state != -1 {
             row_after.set_recovering(parse_recovery_state(record.leader_recovery_state)?);
         }
         if record.leader != NO_LEADER_CHANGE {
-            let number = parse_leader(BrokerId(record.leader)).map(|id| self.broker_number(id));
+            let number =
+                optional_leader(BrokerId(record.leader)).map(|id| self.number_of_broker(id));
             let Some(number) = number.unwrap_or(Some(BrokerNumber::NONE)) else {
                 return Ok(None);
             };
             row_after.leader = number;
             row_after.leader_epoch += 1;
         }
-        let position = |id| row_before.replica_position(self.broker_number(id)?);
+        let position = |id| row_before.replica_position(self.number_of_broker(id)?);
         for (list, target) in [
             (&record.isr, &mut row_after.isr),
             (&record.eligible_leader_replicas, &mut row_after.elr),
@@ -344,7 +351,7 @@ impl PartitionTable {
     fn update_leader_counts(&mut self, row_before: &PartitionRow, row_after: &PartitionRow) {
         for (row, delta) in [(row_before, -1), (row_after, 1)] {
             if row.leader != BrokerNumber::NONE && row_before.leader != row_after.leader {
-                adjust_count(&mut self.by_broker.edit(row.leader).leaders, delta);
+                adjust_count(&mut self.by_broker.get_or_insert(row.leader).leader_count, delta);
             }
             self.update_health_counts(&PartitionHealth::from_row(row), delta);
         }
@@ -358,12 +365,12 @@ impl PartitionTable {
         };
         let by_broker = &mut self.by_broker;
         let mut update_broker = |number: BrokerNumber, is_replica: bool, is_leader: bool| {
-            let partitions = by_broker.edit(number);
-            adjust_count(&mut partitions.replicas, delta * i32::from(is_replica));
-            adjust_count(&mut partitions.leaders, delta * i32::from(is_leader));
+            let partitions = by_broker.get_or_insert(number);
+            adjust_count(&mut partitions.replica_count, delta * i32::from(is_replica));
+            adjust_count(&mut partitions.leader_count, delta * i32::from(is_leader));
             if delta > 0 { partitions.insert(slot) } else { partitions.remove(slot) }
         };
-        if let Some(wide) = self.wide.get(&slot) {
+        if let Some(wide) = self.wide_partitions.get(&slot) {
             let with_number = |id: BrokerId| Some((id, self.interner.find_broker(id)?));
             for (id, number) in wide.borrow().all_brokers().into_iter().filter_map(with_number) {
                 update_broker(number, wide.replicas.contains(&id), wide.leader == Some(id));
@@ -372,7 +379,8 @@ impl PartitionTable {
             let expected_isr = wide.replicas.len().saturating_sub(wide.adding.len());
             let health = PartitionHealth {
                 has_leader: wide.leader.is_some(),
-                is_preferred: wide.leader.is_some() && wide.leader == wide.preferred_leader(),
+                has_preferred_leader: wide.leader.is_some()
+                    && wide.leader == wide.preferred_leader(),
                 is_under_replicated: wide.isr.len() < expected_isr,
             };
             return self.update_health_counts(&health, delta);
@@ -392,7 +400,10 @@ impl PartitionTable {
 
     fn update_health_counts(&mut self, health: &PartitionHealth, delta: i32) {
         adjust_count(&mut self.leaderless_count, delta * i32::from(!health.has_leader));
-        adjust_count(&mut self.non_preferred_count, delta * i32::from(!health.is_preferred));
+        adjust_count(
+            &mut self.non_preferred_count,
+            delta * i32::from(!health.has_preferred_leader),
+        );
         adjust_count(
             &mut self.under_replicated_count,
             delta * i32::from(health.is_under_replicated),

@@ -23,10 +23,10 @@ pub(super) struct PartitionsByBroker(PersistentVector<BrokerPartitions>);
 #[derive(Clone, Default)]
 pub(super) struct BrokerPartitions {
     /// Number of its replicas.
-    pub(super) replicas: u32,
+    pub(super) replica_count: u32,
     /// Number of partitions that it leads.
-    pub(super) leaders: u32,
-    pages: Arc<Vec<(u16, Arc<PositionPage>)>>,
+    pub(super) leader_count: u32,
+    position_pages: Arc<Vec<(u16, Arc<PositionPage>)>>,
 }
 
 #[derive(Clone)]
@@ -36,7 +36,7 @@ enum PositionPage {
 }
 
 impl VectorRow for BrokerPartitions {
-    fn stamp(&self) -> Offset {
+    fn last_change_offset(&self) -> Offset {
         Offset::MIN
     }
     fn is_vacant(&self) -> bool {
@@ -51,12 +51,12 @@ impl PartitionsByBroker {
     }
 
     /// The partitions of this broker, for changes.
-    pub(super) fn edit(&mut self, broker: BrokerNumber) -> &mut BrokerPartitions {
+    pub(super) fn get_or_insert(&mut self, broker: BrokerNumber) -> &mut BrokerPartitions {
         let index = u32::from(broker.0);
         while self.0.len() <= index {
             self.0.push(BrokerPartitions::default());
         }
-        self.0.edit(index, Offset::MIN).expect("it was just made")
+        self.0.row_mut(index, Offset::MIN).expect("it was just made")
     }
 }
 
@@ -65,8 +65,8 @@ impl BrokerPartitions {
     pub(super) fn slots(&self, from: u32) -> impl Iterator<Item = u32> + use<'_> {
         let first_page = (from >> 16) as u16;
         let low_bits = from as u16;
-        let start = self.pages.partition_point(|(page, _)| *page < first_page);
-        self.pages[start..].iter().flat_map(move |(page, slots)| {
+        let start = self.position_pages.partition_point(|(page, _)| *page < first_page);
+        self.position_pages[start..].iter().flat_map(move |(page, slots)| {
             let base = u32::from(*page) << 16;
             let start_low = if *page == first_page { low_bits } else { 0 };
             slots.iter_from(start_low).map(move |low_bits| base | u32::from(low_bits))
@@ -76,7 +76,7 @@ impl BrokerPartitions {
     /// Adds a position; does nothing if it exists.
     pub(super) fn insert(&mut self, slot: u32) {
         let (high_bits, low_bits) = ((slot >> 16) as u16, slot as u16);
-        let pages = Arc::make_mut(&mut self.pages);
+        let pages = Arc::make_mut(&mut self.position_pages);
         match pages.binary_search_by_key(&high_bits, |(page, _)| *page) {
             Ok(index) => Arc::make_mut(&mut pages[index].1).insert(low_bits),
             Err(index) => {
@@ -88,7 +88,7 @@ impl BrokerPartitions {
     /// Removes a position; does nothing if it is missing.
     pub(super) fn remove(&mut self, slot: u32) {
         let (high_bits, low_bits) = ((slot >> 16) as u16, slot as u16);
-        let pages = Arc::make_mut(&mut self.pages);
+        let pages = Arc::make_mut(&mut self.position_pages);
         if let Ok(index) = pages.binary_search_by_key(&high_bits, |(page, _)| *page) {
             let page = Arc::make_mut(&mut pages[index].1);
             page.remove(low_bits);
@@ -184,14 +184,14 @@ mod tests {
         assert!(partitions.slots(0).eq(expected.iter().copied()));
         assert!(partitions.slots(70_001).eq(expected.range(70_001..).copied()));
         (0..200_000).for_each(|slot| partitions.remove(slot));
-        assert!(partitions.pages.is_empty());
+        assert!(partitions.position_pages.is_empty());
     }
 
     #[test]
     fn full_page_becomes_bitmap() {
         let mut partitions = BrokerPartitions::default();
         (0..10_000).for_each(|slot| partitions.insert(slot));
-        assert!(matches!(*partitions.pages[0].1, PositionPage::Bits(_)));
+        assert!(matches!(*partitions.position_pages[0].1, PositionPage::Bits(_)));
         for from in [0, 63, 64, 65, 9_990, 10_000] {
             assert!(partitions.slots(from).eq(from..10_000));
         }

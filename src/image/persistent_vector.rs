@@ -32,14 +32,14 @@ const POSITIONS_MAX: u32 = u32::MAX;
 /// A row of a [`PersistentVector`].
 pub(super) trait VectorRow: Clone {
     /// Offset of the row's last change.
-    fn stamp(&self) -> Offset;
+    fn last_change_offset(&self) -> Offset;
     /// The row was removed; only its position remains.
     fn is_vacant(&self) -> bool;
 }
 
 #[derive(Clone)]
 struct Branch<C> {
-    max_stamp: Offset,
+    last_change_offset: Offset,
     children: ArrayVec<Option<Arc<C>>, FANOUT>,
     /// Only a [`VectorNode`] uses it.
     stamp_order: StampOrder,
@@ -51,7 +51,7 @@ struct StampOrder {
     /// Their positions within the node.
     positions: OnceLock<Box<[u16]>>,
     /// Where the last search ended. For most nodes the search for the next page ends there, too.
-    last_older_count: AtomicU16,
+    last_search_index: AtomicU16,
 }
 
 impl Clone for StampOrder {
@@ -63,7 +63,7 @@ impl Clone for StampOrder {
 
 #[derive(Clone)]
 struct Leaf<T> {
-    max_stamp: Offset,
+    last_change_offset: Offset,
     rows: ArrayVec<T, ROWS_PER_LEAF>,
 }
 
@@ -73,13 +73,13 @@ type Root<T> = Branch<VectorNode<T>>;
 /// A persistent vector of rows, at most [`POSITIONS_MAX`] of them. Clone is O(1).
 #[derive(Clone)]
 pub(super) struct PersistentVector<T> {
-    root: Arc<Vec<Option<Arc<Root<T>>>>>,
+    roots: Arc<Vec<Option<Arc<Root<T>>>>>,
     len: u32,
 }
 
 impl<T> Default for PersistentVector<T> {
     fn default() -> Self {
-        Self { root: Arc::new(Vec::new()), len: 0 }
+        Self { roots: Arc::new(Vec::new()), len: 0 }
     }
 }
 
@@ -92,23 +92,23 @@ impl<T: VectorRow> PersistentVector<T> {
     /// The row at this position, unless it is vacant.
     pub(super) fn get(&self, slot: u32) -> Option<&T> {
         let index = slot as usize;
-        let root = self.root.get(index / PER_ROOT)?.as_ref()?;
+        let root = self.roots.get(index / PER_ROOT)?.as_ref()?;
         let node = root.children.get(index % PER_ROOT / PER_NODE)?.as_ref()?;
         let leaf = node.children.get(index % PER_NODE / ROWS_PER_LEAF)?.as_ref()?;
         leaf.rows.get(index % ROWS_PER_LEAF).filter(|row| !row.is_vacant())
     }
 
     /// The row at this position for a change with this stamp; `None` if it is vacant or not assigned.
-    pub(super) fn edit(&mut self, slot: u32, stamp: Offset) -> Option<&mut T> {
+    pub(super) fn row_mut(&mut self, slot: u32, stamp: Offset) -> Option<&mut T> {
         self.get(slot)?;
         let index = slot as usize;
-        let root = Arc::make_mut(Arc::make_mut(&mut self.root)[index / PER_ROOT].as_mut()?);
-        root.max_stamp = root.max_stamp.max(stamp);
+        let root = Arc::make_mut(Arc::make_mut(&mut self.roots)[index / PER_ROOT].as_mut()?);
+        root.last_change_offset = root.last_change_offset.max(stamp);
         let node = Arc::make_mut(root.children[index % PER_ROOT / PER_NODE].as_mut()?);
-        node.max_stamp = node.max_stamp.max(stamp);
+        node.last_change_offset = node.last_change_offset.max(stamp);
         node.stamp_order.positions.take();
         let leaf = Arc::make_mut(node.children[index % PER_NODE / ROWS_PER_LEAF].as_mut()?);
-        leaf.max_stamp = leaf.max_stamp.max(stamp);
+        leaf.last_change_offset = leaf.last_change_offset.max(stamp);
         Some(&mut leaf.rows[index % ROWS_PER_LEAF])
     }
 
@@ -121,24 +121,25 @@ impl<T: VectorRow> PersistentVector<T> {
             "{POSITIONS_MAX} rows were added since this node started: restart it"
         );
         let index = slot as usize;
-        let stamp = row.stamp();
-        let roots = Arc::make_mut(&mut self.root);
+        let stamp = row.last_change_offset();
+        let roots = Arc::make_mut(&mut self.roots);
         if roots.len() == index / PER_ROOT {
             roots.push(Some(Arc::new(Branch::new())));
         }
-        let root = child_mut(roots.last_mut());
-        root.max_stamp = root.max_stamp.max(stamp);
+        let root = last_child_mut(roots.last_mut());
+        root.last_change_offset = root.last_change_offset.max(stamp);
         if root.children.len() == index % PER_ROOT / PER_NODE {
             root.children.push(Some(Arc::new(Branch::new())));
         }
-        let node = child_mut(root.children.last_mut());
-        node.max_stamp = node.max_stamp.max(stamp);
+        let node = last_child_mut(root.children.last_mut());
+        node.last_change_offset = node.last_change_offset.max(stamp);
         node.stamp_order.positions.take();
         if node.children.len() == index % PER_NODE / ROWS_PER_LEAF {
-            node.children.push(Some(Arc::new(Leaf { max_stamp: stamp, rows: ArrayVec::new() })));
+            node.children
+                .push(Some(Arc::new(Leaf { last_change_offset: stamp, rows: ArrayVec::new() })));
         }
-        let leaf = child_mut(node.children.last_mut());
-        leaf.max_stamp = leaf.max_stamp.max(stamp);
+        let leaf = last_child_mut(node.children.last_mut());
+        leaf.last_change_offset = leaf.last_change_offset.max(stamp);
         leaf.rows.push(row);
         self.len += 1;
         slot
@@ -146,14 +147,14 @@ impl<T: VectorRow> PersistentVector<T> {
 
     /// Replaces a row with `vacant`, and frees its leaf if the leaf is full and has no live row left.
     pub(super) fn vacate_slot(&mut self, slot: u32, vacant: T) {
-        let Some(row) = self.edit(slot, Offset::MIN) else {
+        let Some(row) = self.row_mut(slot, Offset::MIN) else {
             return;
         };
         *row = vacant;
         let index = slot as usize;
-        let roots = Arc::make_mut(&mut self.root);
-        let root = child_mut(roots.get_mut(index / PER_ROOT));
-        let node = child_mut(root.children.get_mut(index % PER_ROOT / PER_NODE));
+        let roots = Arc::make_mut(&mut self.roots);
+        let root = last_child_mut(roots.get_mut(index / PER_ROOT));
+        let node = last_child_mut(root.children.get_mut(index % PER_ROOT / PER_NODE));
         let leaf = &mut node.children[index % PER_NODE / ROWS_PER_LEAF];
         if leaf
             .as_ref()
@@ -197,7 +198,7 @@ impl<T: VectorRow> PersistentVector<T> {
             VectorNode::sorted_changes_since(node, after_offset)
                 .map(move |(stamp, position)| (stamp, (base + position) as u32))
         };
-        let mut nodes: Vec<_> = self.nodes_since(0, after_offset).map(newer_rows).collect();
+        let mut nodes: Vec<_> = self.nodes_changed_since(0, after_offset).map(newer_rows).collect();
         let first_rows = nodes.iter_mut().enumerate();
         let mut next_rows: BinaryHeap<_> =
             first_rows.filter_map(|(index, rows)| Some(Reverse((rows.next()?, index)))).collect();
@@ -213,17 +214,20 @@ impl<T: VectorRow> PersistentVector<T> {
     }
 
     /// The nodes from position `from` on that may have a stamp above `after_offset`, with their first positions.
-    fn nodes_since(
+    fn nodes_changed_since(
         &self,
         from: usize,
         after_offset: Offset,
     ) -> impl Iterator<Item = (usize, &VectorNode<T>)> {
         let is_newer =
             move |max_stamp: Offset| max_stamp > after_offset || after_offset == Offset::MIN;
-        let roots = self.root.iter().enumerate().skip(from / PER_ROOT);
+        let roots = self.roots.iter().enumerate().skip(from / PER_ROOT);
         roots
             .filter_map(move |(i, root)| {
-                Some((i * PER_ROOT, root.as_ref().filter(|branch| is_newer(branch.max_stamp))?))
+                Some((
+                    i * PER_ROOT,
+                    root.as_ref().filter(|branch| is_newer(branch.last_change_offset))?,
+                ))
             })
             .flat_map(move |(base, root)| {
                 let nodes = root.children.iter().enumerate();
@@ -231,7 +235,7 @@ impl<T: VectorRow> PersistentVector<T> {
                     move |(node_index, node)| {
                         Some((
                             base + node_index * PER_NODE,
-                            node.as_deref().filter(|branch| is_newer(branch.max_stamp))?,
+                            node.as_deref().filter(|branch| is_newer(branch.last_change_offset))?,
                         ))
                     },
                 )
@@ -246,21 +250,21 @@ impl<T: VectorRow> PersistentVector<T> {
         let from = from as usize;
         let is_newer =
             move |max_stamp: Offset| max_stamp > after_offset || after_offset == Offset::MIN;
-        self.nodes_since(from, after_offset)
+        self.nodes_changed_since(from, after_offset)
             .flat_map(move |(base, node)| {
                 let leaves = node.children.iter().enumerate();
                 leaves.skip(from.saturating_sub(base) / ROWS_PER_LEAF).filter_map(
                     move |(leaf_index, leaf)| {
                         Some((
                             base + leaf_index * ROWS_PER_LEAF,
-                            leaf.as_ref().filter(|leaf| is_newer(leaf.max_stamp))?,
+                            leaf.as_ref().filter(|leaf| is_newer(leaf.last_change_offset))?,
                         ))
                     },
                 )
             })
             .flat_map(move |(base, leaf)| {
                 let rows = leaf.rows.iter().enumerate().skip(from.saturating_sub(base));
-                rows.filter(move |(_, row)| !row.is_vacant() && is_newer(row.stamp()))
+                rows.filter(move |(_, row)| !row.is_vacant() && is_newer(row.last_change_offset()))
                     .map(move |(row_index, row)| ((base + row_index) as u32, row))
             })
     }
@@ -269,33 +273,35 @@ impl<T: VectorRow> PersistentVector<T> {
 impl<T: VectorRow> VectorNode<T> {
     /// Stamps and positions of the rows with a stamp above `after_offset`, in the order of [`StampOrder`].
     fn sorted_changes_since(&self, after_offset: Offset) -> impl Iterator<Item = (Offset, usize)> {
-        let order = self.stamp_order.positions.get_or_init(|| self.sort_by_stamp());
+        let order = self.stamp_order.positions.get_or_init(|| self.positions_by_stamp());
         let stamp_at_position = move |position: &u16| {
             let position = usize::from(*position);
             let leaf = self.children[position / ROWS_PER_LEAF].as_ref();
-            leaf.expect("the order has only live rows").rows[position % ROWS_PER_LEAF].stamp()
+            leaf.expect("the order has only live rows").rows[position % ROWS_PER_LEAF]
+                .last_change_offset()
         };
         let is_older = |position: &u16| stamp_at_position(position) <= after_offset;
         let mut older_count =
-            order.len().min(self.stamp_order.last_older_count.load(Relaxed).into());
+            order.len().min(self.stamp_order.last_search_index.load(Relaxed).into());
         let (older_positions, newer_positions) = order.split_at(older_count);
         if !older_positions.last().is_none_or(is_older)
             || newer_positions.first().is_some_and(is_older)
         {
             older_count = order.partition_point(is_older);
-            self.stamp_order.last_older_count.store(older_count as u16, Relaxed);
+            self.stamp_order.last_search_index.store(older_count as u16, Relaxed);
         }
         order[older_count..]
             .iter()
             .map(move |position| (stamp_at_position(position), (*position).into()))
     }
 
-    fn sort_by_stamp(&self) -> Box<[u16]> {
+    fn positions_by_stamp(&self) -> Box<[u16]> {
         let mut stamps = Vec::with_capacity(PER_NODE);
         for (base, leaf) in (0_u16..).step_by(ROWS_PER_LEAF).zip(&self.children) {
             let rows = (base..).zip(leaf.iter().flat_map(|leaf| &leaf.rows));
             let occupied_rows = rows.filter(|(_, row)| !row.is_vacant());
-            stamps.extend(occupied_rows.map(|(position, row)| (row.stamp(), position)));
+            stamps
+                .extend(occupied_rows.map(|(position, row)| (row.last_change_offset(), position)));
         }
         stamps.sort();
         stamps.iter().map(|(_, position)| *position).collect()
@@ -305,7 +311,7 @@ impl<T: VectorRow> VectorNode<T> {
 impl<C> Branch<C> {
     fn new() -> Self {
         Self {
-            max_stamp: Offset::MIN,
+            last_change_offset: Offset::MIN,
             children: ArrayVec::new(),
             stamp_order: StampOrder::default(),
         }
@@ -317,7 +323,7 @@ impl<C> Branch<C> {
 }
 
 /// The node on the right edge. It always exists: only full nodes are freed, and the next push adds a new one.
-fn child_mut<C: Clone>(child: Option<&mut Option<Arc<C>>>) -> &mut C {
+fn last_child_mut<C: Clone>(child: Option<&mut Option<Arc<C>>>) -> &mut C {
     let child = child.and_then(Option::as_mut);
     Arc::make_mut(child.expect("a node with room left, or just edited, is never given back"))
 }
@@ -330,7 +336,7 @@ mod tests {
     struct Cell(Offset, u32);
 
     impl VectorRow for Cell {
-        fn stamp(&self) -> Offset {
+        fn last_change_offset(&self) -> Offset {
             self.0
         }
         fn is_vacant(&self) -> bool {
@@ -372,8 +378,8 @@ mod tests {
     fn clone_is_unaffected_by_later_changes() {
         let mut rows = filled_vector(1000);
         let rows_before = rows.clone();
-        rows.edit(500, 5000).unwrap().1 = 7;
-        rows.edit(500, 5000).unwrap().0 = 5000;
+        rows.row_mut(500, 5000).unwrap().1 = 7;
+        rows.row_mut(500, 5000).unwrap().0 = 5000;
         rows.push(Cell(5001, 1));
         rows.vacate_slot(3, VACANT);
         assert_eq!(rows_before.get(500), Some(&Cell(500, 500)));
@@ -386,7 +392,7 @@ mod tests {
     fn since_finds_exactly_the_newer_rows() {
         let mut rows = filled_vector(60_000);
         for slot in [7, 30_000, 59_999] {
-            rows.edit(slot, 70_000).unwrap().0 = 70_000;
+            rows.row_mut(slot, 70_000).unwrap().0 = 70_000;
         }
         let newer_slots: Vec<u32> = rows.rows_changed_since(59_998).map(|(slot, _)| slot).collect();
         assert_eq!(newer_slots, [7, 30_000, 59_999]);
@@ -415,7 +421,7 @@ mod tests {
         for step in [97, 101] {
             for slot in (0..30_000).step_by(step) {
                 let stamp = 40_000 + i64::from(slot % 7);
-                rows.edit(slot, stamp).into_iter().for_each(|row| row.0 = stamp);
+                rows.row_mut(slot, stamp).into_iter().for_each(|row| row.0 = stamp);
             }
             check(&rows);
             (step as u32 * 10..step as u32 * 11).for_each(|slot| rows.vacate_slot(slot, VACANT));
@@ -434,7 +440,7 @@ mod tests {
         for slot in 0..row_count {
             rows.vacate_slot(slot, VACANT);
         }
-        assert!(rows.root[0].is_none(), "a whole root node is empty");
+        assert!(rows.roots[0].is_none(), "a whole root node is empty");
         assert_eq!(rows.push(Cell(1, 1)), row_count);
         assert_eq!(rows.iter().count(), 1);
         rows.vacate_slot(0, VACANT); // twice is harmless

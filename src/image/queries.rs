@@ -31,7 +31,7 @@ impl Image {
     }
     /// Log time of the last batch; 0 before the first.
     pub fn last_time(&self) -> Millis {
-        self.last_time
+        self.last_timestamp
     }
     /// The name of the open metadata transaction (empty if it has none). Such an image must be neither
     /// published nor written as a snapshot; [`visible`](Self::visible) may be published.
@@ -45,12 +45,12 @@ impl Image {
     /// An offset for [`changed_since`](Self::changed_since) that misses no change with a log time of at least
     /// `time`. -1 if `time` is older than the known log times.
     pub fn offset_before(&self, time: Millis) -> Offset {
-        self.times.offset_before(time, self.end_offset).unwrap_or(-1)
+        self.offset_times.offset_before(time, self.end_offset).unwrap_or(-1)
     }
     /// The stamp with this offset. Its log time is exact for the newest offsets, and may be too old for
     /// others.
-    pub(super) fn stamp_at(&self, offset: Offset) -> Stamp {
-        Stamp { offset, time: self.times.time_at(offset) }
+    pub(super) fn stamp_at_offset(&self, offset: Offset) -> Stamp {
+        Stamp { offset, time: self.offset_times.time_at(offset) }
     }
 }
 
@@ -224,7 +224,7 @@ impl Image {
     }
     /// Whether there is an entry with the same content, whatever its id. O(log n).
     pub fn has_acl(&self, entry: &AccessControlEntryRecord) -> bool {
-        self.acls.has_content(entry)
+        self.acls.has_equal_entry(entry)
     }
     /// Number of access control entries.
     pub fn acl_count(&self) -> usize {
@@ -236,11 +236,11 @@ impl Image {
     }
     /// Number of delegation tokens.
     pub(crate) fn token_count(&self) -> usize {
-        self.tokens.len()
+        self.delegation_tokens.len()
     }
     /// Number of SCRAM credentials.
     pub(crate) fn credential_count(&self) -> usize {
-        self.credentials.len()
+        self.scram_credentials.len()
     }
     /// The user's credential of this mechanism (1: SHA-256, 2: SHA-512).
     pub fn scram_credential(
@@ -248,19 +248,19 @@ impl Image {
         mechanism: i8,
         user: &str,
     ) -> Option<&Stamped<UserScramCredentialRecord>> {
-        self.credentials.get(&(mechanism, user.to_owned()))
+        self.scram_credentials.get(&(mechanism, user.to_owned()))
     }
     /// All SCRAM credentials, in the order of mechanisms, then users.
     pub fn scram_credentials(&self) -> impl Iterator<Item = &Stamped<UserScramCredentialRecord>> {
-        self.credentials.iter().map(|(_, credential)| credential)
+        self.scram_credentials.iter().map(|(_, credential)| credential)
     }
     /// The delegation token with this id.
     pub fn delegation_token(&self, id: &str) -> Option<&Stamped<DelegationTokenRecord>> {
-        self.tokens.get(&id.to_owned())
+        self.delegation_tokens.get(&id.to_owned())
     }
     /// All delegation tokens, in the order of ids.
     pub fn delegation_tokens(&self) -> impl Iterator<Item = &Stamped<DelegationTokenRecord>> {
-        self.tokens.iter().map(|(_, token)| token)
+        self.delegation_tokens.iter().map(|(_, token)| token)
     }
 }
 
@@ -311,7 +311,7 @@ impl Image {
     }
     /// The newest block of producer ids of each broker, in the order of broker ids.
     pub fn producer_blocks(&self) -> impl Iterator<Item = &ProducerBlock> {
-        self.extra_state.blocks.values().map(|block| &**block)
+        self.extra_state.producer_id_blocks.values().map(|block| &**block)
     }
 }
 

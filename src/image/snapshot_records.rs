@@ -130,8 +130,8 @@ impl SnapshotItem<'_> {
             | Self::ProducerIds(_, stamp) => stamp,
             Self::Broker(broker) => broker.stamp,
             Self::Controller(controller) => controller.stamp,
-            Self::Topic(topic) => Stamp { offset: topic.offset(), time: 0 },
-            Self::Partition(partition) => Stamp { offset: partition.offset(), time: 0 },
+            Self::Topic(topic) => Stamp { offset: topic.last_change_offset(), time: 0 },
+            Self::Partition(partition) => Stamp { offset: partition.last_change_offset(), time: 0 },
             Self::Acl(acl) => acl.stamp,
             Self::Credential(credential) => credential.stamp,
             Self::Token(token) => token.stamp,
@@ -234,8 +234,8 @@ impl SnapshotLoader {
             && self.stamps.is_none()
         {
             self.end_stamp.time = *last_contained_log_time;
-            self.image.last_time = *last_contained_log_time;
-            self.image.times.record_batch(self.end_stamp.offset, *last_contained_log_time);
+            self.image.last_timestamp = *last_contained_log_time;
+            self.image.offset_times.add_batch_time(self.end_stamp.offset, *last_contained_log_time);
         }
         self.image.apply_control_record(record);
     }

@@ -102,7 +102,7 @@ pub(super) fn reload_image(image: &Image, with_extra_state: bool) -> Image {
     let mut loader =
         SnapshotLoader::new(image.end_offset(), image.last_epoch(), extra_state).expect("it reads");
     let features = image.features();
-    let header = snapshot_head(image.last_time, features.kraft_version(), features.voters());
+    let header = snapshot_head(image.last_timestamp, features.kraft_version(), features.voters());
     header.iter().for_each(|record| loader.control(record));
     for record in image.records() {
         loader.record(&record).expect("a snapshot's records fit each other");

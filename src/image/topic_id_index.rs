@@ -40,11 +40,11 @@ struct Shard(Arc<Table>);
 #[derive(Clone, Default)]
 struct Table {
     entries: Vec<u64>,
-    count: usize,
+    entry_count: usize,
 }
 
 impl VectorRow for Shard {
-    fn stamp(&self) -> Offset {
+    fn last_change_offset(&self) -> Offset {
         Offset::MIN
     }
     fn is_vacant(&self) -> bool {
@@ -74,19 +74,19 @@ impl TopicIdIndex {
             self.0 = EMPTY_SHARDS.clone();
         }
         let (shard, hash) = shard_and_hash(id);
-        self.edit_shard(shard).insert(u64::from(hash) << 32 | u64::from(slot + 1));
+        self.shard_mut(shard).insert(u64::from(hash) << 32 | u64::from(slot + 1));
     }
 
     /// Removes an id.
     pub(super) fn remove(&mut self, id: TopicId, slot: u32) {
         if self.find(id, |other_slot| other_slot == slot).is_some() {
             let (shard, hash) = shard_and_hash(id);
-            self.edit_shard(shard).remove(u64::from(hash) << 32 | u64::from(slot + 1));
+            self.shard_mut(shard).remove(u64::from(hash) << 32 | u64::from(slot + 1));
         }
     }
 
-    fn edit_shard(&mut self, shard: u32) -> &mut Table {
-        let shard = self.0.edit(shard, Offset::MIN);
+    fn shard_mut(&mut self, shard: u32) -> &mut Table {
+        let shard = self.0.row_mut(shard, Offset::MIN);
         Arc::make_mut(&mut shard.expect("all shards were made before the first id").0)
     }
 }
@@ -99,7 +99,7 @@ impl Table {
 
     fn insert(&mut self, entry: u64) {
         // The table is at most three quarters full, so every search ends at an empty entry.
-        if 4 * (self.count + 1) > 3 * self.entries.len() {
+        if 4 * (self.entry_count + 1) > 3 * self.entries.len() {
             let larger_table = vec![EMPTY; (2 * self.entries.len()).max(8)];
             let old_entries = std::mem::replace(&mut self.entries, larger_table);
             old_entries
@@ -108,7 +108,7 @@ impl Table {
                 .for_each(|entry| self.store_entry(entry));
         }
         self.store_entry(entry);
-        self.count += 1;
+        self.entry_count += 1;
     }
 
     fn store_entry(&mut self, entry: u64) {
@@ -126,7 +126,7 @@ impl Table {
             index = self.wrap_index(index as u32 + 1);
         }
         self.entries[index] = EMPTY;
-        self.count -= 1;
+        self.entry_count -= 1;
         // Later entries may have been displaced by the removed one, so they are inserted again.
         loop {
             index = self.wrap_index(index as u32 + 1);
@@ -190,7 +190,7 @@ mod tests {
         remaining_entries.retain(|entry| *entry != EMPTY);
         remaining_entries.sort();
         assert_eq!(
-            (remaining_entries, table.count),
+            (remaining_entries, table.entry_count),
             (vec![entry(3), entry(4), entry(5), 7 << 32 | 9], 4)
         );
         assert_eq!(table.entries[table.wrap_index(6)], entry(3), "nothing stands behind a gap");

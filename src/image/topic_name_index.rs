@@ -25,15 +25,15 @@ pub(super) struct TopicNameIndex {
     blocks: PersistentVector<TopicNameBlock>,
     /// Positions ordered by name, in pieces. The key of a piece is not greater than any name in it, and
     /// greater than all names before it; the first key is empty.
-    order: OrdMap<Arc<str>, Arc<Vec<u32>>>,
+    positions_by_name: OrdMap<Arc<str>, Arc<Vec<u32>>>,
 }
 
 /// The names of sixteen positions, concatenated.
 #[derive(Clone)]
 struct TopicNameBlock {
-    text: Arc<str>,
+    concatenated_names: Arc<str>,
     /// Where each name ends.
-    ends: [u16; PER_BLOCK],
+    name_ends: [u16; PER_BLOCK],
     /// How many of the positions got a name so far.
     assigned_count: u8,
     /// Which of them still have one, one bit each.
@@ -41,7 +41,7 @@ struct TopicNameBlock {
 }
 
 impl VectorRow for TopicNameBlock {
-    fn stamp(&self) -> Offset {
+    fn last_change_offset(&self) -> Offset {
         Offset::MIN
     }
     fn is_vacant(&self) -> bool {
@@ -51,18 +51,23 @@ impl VectorRow for TopicNameBlock {
 
 impl TopicNameBlock {
     fn new(assigned_count: u8) -> Self {
-        Self { text: "".into(), ends: [0; PER_BLOCK], assigned_count, occupied_mask: 0 }
+        Self {
+            concatenated_names: "".into(),
+            name_ends: [0; PER_BLOCK],
+            assigned_count,
+            occupied_mask: 0,
+        }
     }
 
     fn name(&self, index: usize) -> &str {
-        let start = index.checked_sub(1).map_or(0, |previous_index| self.ends[previous_index]);
-        &self.text[usize::from(start)..usize::from(self.ends[index])]
+        let start = index.checked_sub(1).map_or(0, |previous_index| self.name_ends[previous_index]);
+        &self.concatenated_names[usize::from(start)..usize::from(self.name_ends[index])]
     }
 
     fn push(&mut self, name: &str) {
         let index = usize::from(self.assigned_count);
-        self.text = [&*self.text, name].concat().into();
-        self.ends[index] = self.text.len() as u16;
+        self.concatenated_names = [&*self.concatenated_names, name].concat().into();
+        self.name_ends[index] = self.concatenated_names.len() as u16;
         self.occupied_mask |= 1 << index;
         self.assigned_count += 1;
     }
@@ -77,17 +82,18 @@ impl TopicNameIndex {
 
     /// The position of the topic with this name.
     pub(super) fn find(&self, name: &str) -> Option<u32> {
-        let (_, chunk) = self.order.get_prev(name)?;
+        let (_, chunk) = self.positions_by_name.get_prev(name)?;
         Some(chunk[self.search_chunk(chunk, name).ok()?])
     }
 
     /// Positions in the order of their names, from the first name that is not less than `from`.
     pub(super) fn slots_from(&self, from: &str) -> impl Iterator<Item = u32> + use<'_> {
-        let first_chunk = self.order.get_prev(from).map(|(_, chunk)| {
+        let first_chunk = self.positions_by_name.get_prev(from).map(|(_, chunk)| {
             let index = self.search_chunk(chunk, from).unwrap_or_else(|index| index);
             chunk[index..].iter()
         });
-        let later_chunks = self.order.range::<_, str>((Bound::Excluded(from), Bound::Unbounded));
+        let later_chunks =
+            self.positions_by_name.range::<_, str>((Bound::Excluded(from), Bound::Unbounded));
         first_chunk
             .into_iter()
             .flatten()
@@ -97,8 +103,9 @@ impl TopicNameIndex {
 
     /// Number of names that are less than this one. It looks at the pieces, not at their names.
     pub(super) fn count_names_before(&self, name: &str) -> usize {
-        let pieces = self.order.range::<_, str>((Bound::Unbounded, Bound::Included(name)));
-        let count_from_name = self.order.get_prev(name).map_or(0, |(_, chunk)| {
+        let pieces =
+            self.positions_by_name.range::<_, str>((Bound::Unbounded, Bound::Included(name)));
+        let count_from_name = self.positions_by_name.get_prev(name).map_or(0, |(_, chunk)| {
             chunk.len() - self.search_chunk(chunk, name).unwrap_or_else(|index| index)
         });
         pieces.map(|(_, chunk)| chunk.len()).sum::<usize>() - count_from_name
@@ -114,7 +121,7 @@ impl TopicNameIndex {
         if number == self.blocks.len() {
             self.blocks.push(TopicNameBlock::new(0));
         }
-        let block = self.blocks.edit(number, Offset::MIN);
+        let block = self.blocks.row_mut(number, Offset::MIN);
         block.expect("a block is kept until all its positions were named").push(name);
         true
     }
@@ -124,7 +131,7 @@ impl TopicNameIndex {
         let name = self.name(slot).to_owned();
         self.remove_ordered(&name);
         let number = slot / PER_BLOCK as u32;
-        let Some(block) = self.blocks.edit(number, Offset::MIN) else {
+        let Some(block) = self.blocks.row_mut(number, Offset::MIN) else {
             return;
         };
         let occupied_mask = block.occupied_mask & !(1 << (slot as usize % PER_BLOCK));
@@ -136,10 +143,10 @@ impl TopicNameIndex {
     }
 
     fn insert_ordered(&mut self, slot: u32, name: &str) -> bool {
-        if self.order.is_empty() {
-            self.order.insert("".into(), Arc::default());
+        if self.positions_by_name.is_empty() {
+            self.positions_by_name.insert("".into(), Arc::default());
         }
-        let Some((lower_bound, chunk)) = self.order.get_prev(name) else {
+        let Some((lower_bound, chunk)) = self.positions_by_name.get_prev(name) else {
             return false;
         };
         let Err(index) = self.search_chunk(chunk, name) else {
@@ -147,14 +154,14 @@ impl TopicNameIndex {
         };
         let is_last = index == chunk.len();
         let lower_bound = lower_bound.clone();
-        let Some(chunk) = self.order.get_mut(&lower_bound).map(Arc::make_mut) else {
+        let Some(chunk) = self.positions_by_name.get_mut(&lower_bound).map(Arc::make_mut) else {
             return false;
         };
         if chunk.len() < PER_CHUNK {
             chunk.insert(index, slot);
         } else if is_last {
             // Names that are added in order leave full pieces behind, so a new piece is started.
-            self.order.insert(name.into(), Arc::new(vec![slot]));
+            self.positions_by_name.insert(name.into(), Arc::new(vec![slot]));
         } else {
             let mut upper = chunk.split_off(PER_CHUNK / 2);
             match index.checked_sub(PER_CHUNK / 2) {
@@ -162,25 +169,25 @@ impl TopicNameIndex {
                 _ => chunk.insert(index, slot),
             }
             let lower_bound = self.name(upper[0]).into();
-            self.order.insert(lower_bound, Arc::new(upper));
+            self.positions_by_name.insert(lower_bound, Arc::new(upper));
         }
         true
     }
 
     fn remove_ordered(&mut self, name: &str) {
-        let Some((lower_bound, chunk)) = self.order.get_prev(name) else {
+        let Some((lower_bound, chunk)) = self.positions_by_name.get_prev(name) else {
             return;
         };
         let Ok(index) = self.search_chunk(chunk, name) else {
             return;
         };
         let lower_bound = lower_bound.clone();
-        let Some(chunk) = self.order.get_mut(&lower_bound).map(Arc::make_mut) else {
+        let Some(chunk) = self.positions_by_name.get_mut(&lower_bound).map(Arc::make_mut) else {
             return;
         };
         chunk.remove(index);
         if chunk.is_empty() && !lower_bound.is_empty() {
-            self.order.remove(&lower_bound);
+            self.positions_by_name.remove(&lower_bound);
         }
     }
 

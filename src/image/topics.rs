@@ -26,9 +26,9 @@ pub(super) struct TopicsImage {
     /// The runs of split topics, by the topic's position.
     split_runs: OrdMap<u32, Arc<Vec<Run>>>,
     pub(super) partitions: PartitionTable,
-    count: usize,
+    topic_count: usize,
     /// The topic of the last record, which is tried first.
-    last_topic: u32,
+    last_topic_slot: u32,
 }
 
 /// Numbers of topics and partitions.
@@ -55,7 +55,11 @@ pub(super) struct RemovedTopic {
 /// Records.
 impl TopicsImage {
     /// TopicRecord: creates a topic without partitions.
-    pub(super) fn create(&mut self, record: &TopicRecord, stamp: Offset) -> Result<(), ApplyError> {
+    pub(super) fn create(
+        &mut self,
+        record: &TopicRecord,
+        last_change_offset: Offset,
+    ) -> Result<(), ApplyError> {
         if record.name.len() > NAME_BYTES_MAX {
             return Err(ApplyError::NameTooLong(record.topic_id));
         }
@@ -64,10 +68,10 @@ impl TopicsImage {
         if self.find_by_id(id).is_some() || !self.names.insert(slot, &record.name) {
             return Err(ApplyError::TopicExists(record.name.clone()));
         }
-        self.rows.push(TopicRow { id, stamp, first_slot: 0, count: 0 });
+        self.rows.push(TopicRow { id, last_change_offset, first_slot: 0, partition_count: 0 });
         self.by_id.insert(id, slot);
-        self.count += 1;
-        self.last_topic = slot;
+        self.topic_count += 1;
+        self.last_topic_slot = slot;
         Ok(())
     }
 
@@ -86,7 +90,7 @@ impl TopicsImage {
         self.by_id.remove(id, topic);
         self.rows.vacate_slot(topic, TopicRow::VACANT);
         self.names.remove(topic);
-        self.count -= 1;
+        self.topic_count -= 1;
         Ok(RemovedTopic { name, partitions })
     }
 
@@ -98,10 +102,10 @@ impl TopicsImage {
     ) -> Result<(), ApplyError> {
         let unknown_topic_error = ApplyError::UnknownTopic(record.topic_id);
         let topic = self.find_by_id(record.topic_id).ok_or(unknown_topic_error)?;
-        self.last_topic = topic;
+        self.last_topic_slot = topic;
         let value = PartitionRef::from_record(record)?;
         match self.partition_slot(topic, value.index) {
-            Some(slot) => self.partitions.put(slot, &value, stamp),
+            Some(slot) => self.partitions.replace_partition(slot, &value, stamp),
             None => {
                 let slot = self.partitions.push(topic, &value, stamp);
                 self.add_partition_slot(topic, value.index, slot);
@@ -118,7 +122,7 @@ impl TopicsImage {
     ) -> Result<(), ApplyError> {
         let id = record.topic_id;
         let topic = self.find_by_id(id).ok_or(ApplyError::UnknownTopic(id))?;
-        self.last_topic = topic;
+        self.last_topic_slot = topic;
         let unknown_partition_error = ApplyError::UnknownPartition(id, record.partition_id);
         let slot =
             self.partition_slot(topic, record.partition_id).ok_or(unknown_partition_error)?;
@@ -176,7 +180,7 @@ impl TopicsImage {
     pub(super) fn find_by_id(&self, id: TopicId) -> Option<u32> {
         let is_match = |topic| self.rows.get(topic).is_some_and(|row| row.id == id);
         // Consecutive records about partitions are mostly about the same topic.
-        Some(self.last_topic)
+        Some(self.last_topic_slot)
             .filter(|topic| is_match(*topic))
             .or_else(|| self.by_id.find(id, is_match))
     }
@@ -198,14 +202,14 @@ impl TopicsImage {
 
     /// Number of topics named `from` or later.
     pub(super) fn count_from_name(&self, from: &str) -> usize {
-        self.count - self.names.count_names_before(from)
+        self.topic_count - self.names.count_names_before(from)
     }
 
     pub(super) fn counts(&self) -> TopicCounts {
         let [partitions, leaderless_count, non_preferred_count, under_replicated_count] =
-            self.partitions.counts().map(|count| count as usize);
+            self.partitions.partition_counts().map(|count| count as usize);
         TopicCounts {
-            topics: self.count,
+            topics: self.topic_count,
             partitions,
             leaderless: leaderless_count,
             not_preferred: non_preferred_count,
@@ -221,23 +225,25 @@ impl TopicsImage {
     pub(super) fn partition_slot(&self, topic: u32, index: PartitionIndex) -> Option<u32> {
         let row = self.rows.get(topic)?;
         if !row.is_split() {
-            let position = u32::try_from(index).ok().filter(|position| *position < row.count)?;
+            let position =
+                u32::try_from(index).ok().filter(|position| *position < row.partition_count)?;
             return Some(row.first_slot + position);
         }
         let runs = self.split_runs.get(&topic)?;
-        let next_run = runs.partition_point(|run| run.index <= index);
+        let next_run = runs.partition_point(|run| run.first_index <= index);
         let run = &runs[next_run.checked_sub(1)?];
-        let position = (index - run.index) as u32;
-        (position < run.count).then_some(run.slot + position)
+        let position = (index - run.first_index) as u32;
+        (position < run.partition_count).then_some(run.first_slot + position)
     }
 
     /// Positions of the topic's partitions, in the order of their indexes.
     pub(super) fn partition_slots(&self, topic: u32) -> impl Iterator<Item = u32> + use<'_> {
         let contiguous_row = self.rows.get(topic).filter(|row| !row.is_split());
         let contiguous_slots =
-            contiguous_row.map_or(0..0, |row| row.first_slot..row.first_slot + row.count);
+            contiguous_row.map_or(0..0, |row| row.first_slot..row.first_slot + row.partition_count);
         let runs = self.split_runs.get(&topic).into_iter().flat_map(|runs| runs.iter());
-        contiguous_slots.chain(runs.flat_map(|run| run.slot..run.slot + run.count))
+        contiguous_slots
+            .chain(runs.flat_map(|run| run.first_slot..run.first_slot + run.partition_count))
     }
 
     /// The same from the partition with this index on.
@@ -247,47 +253,57 @@ impl TopicsImage {
         from: PartitionIndex,
     ) -> impl Iterator<Item = u32> + use<'_> {
         let contiguous_row = self.rows.get(topic).filter(|row| !row.is_split());
-        let contiguous_run =
-            contiguous_row.map(|row| Run { index: 0, slot: row.first_slot, count: row.count });
+        let contiguous_run = contiguous_row.map(|row| Run {
+            first_index: 0,
+            first_slot: row.first_slot,
+            partition_count: row.partition_count,
+        });
         let runs = self.split_runs.get(&topic).into_iter().flat_map(|runs| runs.iter().copied());
         contiguous_run.into_iter().chain(runs).flat_map(move |run| {
-            let skip_count = from.saturating_sub(run.index).max(0) as u32;
-            run.slot + skip_count.min(run.count)..run.slot + run.count
+            let skip_count = from.saturating_sub(run.first_index).max(0) as u32;
+            run.first_slot + skip_count.min(run.partition_count)
+                ..run.first_slot + run.partition_count
         })
     }
 
     /// The highest partition index plus one, at most `i32::MAX`.
-    pub(super) fn next_index(&self, topic: u32) -> PartitionIndex {
+    pub(super) fn next_partition_index(&self, topic: u32) -> PartitionIndex {
         match self.split_runs.get(&topic).and_then(|runs| runs.last()) {
-            Some(run) => run.index.saturating_add(run.count as i32),
-            None => self.rows.get(topic).map_or(0, |row| row.count as i32),
+            Some(run) => run.first_index.saturating_add(run.partition_count as i32),
+            None => self.rows.get(topic).map_or(0, |row| row.partition_count as i32),
         }
     }
 
     /// Adds the position of a new partition.
     fn add_partition_slot(&mut self, topic: u32, index: PartitionIndex, slot: u32) {
         // The stamp of the topic stays: partitions have their own.
-        let Some(row) = self.rows.edit(topic, Offset::MIN) else {
+        let Some(row) = self.rows.row_mut(topic, Offset::MIN) else {
             return;
         };
         let row_before = *row;
-        row.count += 1;
+        row.partition_count += 1;
         let is_contiguous = !row_before.is_split()
-            && index as u32 == row_before.count
-            && (row_before.count == 0 || row_before.first_slot + row_before.count == slot);
+            && index as u32 == row_before.partition_count
+            && (row_before.partition_count == 0
+                || row_before.first_slot + row_before.partition_count == slot);
         if is_contiguous {
-            row.first_slot = slot - row_before.count;
+            row.first_slot = slot - row_before.partition_count;
             return;
         }
         row.first_slot = TopicRow::SPLIT;
         let runs = Arc::make_mut(self.split_runs.entry(topic).or_default());
-        if !row_before.is_split() && row_before.count > 0 {
-            runs.push(Run { index: 0, slot: row_before.first_slot, count: row_before.count });
+        if !row_before.is_split() && row_before.partition_count > 0 {
+            runs.push(Run {
+                first_index: 0,
+                first_slot: row_before.first_slot,
+                partition_count: row_before.partition_count,
+            });
         }
-        let position = runs.partition_point(|run| run.index < index);
+        let position = runs.partition_point(|run| run.first_index < index);
         match position.checked_sub(1).map(|position| &mut runs[position]) {
-            Some(run) if run.is_next_partition(index, slot) => run.count += 1,
-            _ => runs.insert(position, Run { index, slot, count: 1 }),
+            Some(run) if run.is_next_partition(index, slot) => run.partition_count += 1,
+            _ => runs
+                .insert(position, Run { first_index: index, first_slot: slot, partition_count: 1 }),
         }
     }
 }

@@ -33,18 +33,18 @@ impl<'a> TopicView<'a> {
     }
     /// When it was created. Its partitions have stamps of their own.
     pub fn stamp(self) -> Stamp {
-        self.image.stamp_at(self.row.stamp)
+        self.image.stamp_at_offset(self.row.last_change_offset)
     }
-    pub(super) fn offset(self) -> Offset {
-        self.row.stamp
+    pub(super) fn last_change_offset(self) -> Offset {
+        self.row.last_change_offset
     }
     /// Number of partitions. Their indexes may have gaps.
     pub fn partition_count(self) -> usize {
-        self.row.count as usize
+        self.row.partition_count as usize
     }
     /// The next index: the highest one plus one.
     pub fn next_partition_index(self) -> PartitionIndex {
-        self.image.topics.next_index(self.slot)
+        self.image.topics.next_partition_index(self.slot)
     }
     /// The partition with this index.
     pub fn partition(self, index: PartitionIndex) -> Option<PartitionView<'a>> {
@@ -79,14 +79,15 @@ pub struct PartitionView<'a> {
     image: &'a Image,
     slot: u32,
     row: &'a PartitionRow,
-    wide: Option<&'a Partition>,
+    wide_partition: Option<&'a Partition>,
 }
 
 impl<'a> PartitionView<'a> {
     pub(super) fn from_slot(image: &'a Image, slot: u32) -> Option<Self> {
         let row = image.topics.partitions.get(slot)?;
-        let wide = if row.is_wide() { image.topics.partitions.wide_partition(slot) } else { None };
-        Some(Self { image, slot, row, wide })
+        let wide_partition =
+            if row.is_wide() { image.topics.partitions.wide_partition(slot) } else { None };
+        Some(Self { image, slot, row, wide_partition })
     }
     /// The image that it is part of.
     pub fn image(self) -> &'a Image {
@@ -94,7 +95,7 @@ impl<'a> PartitionView<'a> {
     }
     /// Its topic.
     pub fn topic(self) -> TopicView<'a> {
-        TopicView::from_slot(self.image, self.row.topic)
+        TopicView::from_slot(self.image, self.row.topic_slot)
             .expect("a partition goes together with its topic")
     }
     /// Id of its topic.
@@ -103,7 +104,7 @@ impl<'a> PartitionView<'a> {
     }
     /// Name of its topic.
     pub fn topic_name(self) -> &'a str {
-        self.image.topics.name(self.row.topic)
+        self.image.topics.name(self.row.topic_slot)
     }
     /// Its number within the topic.
     pub fn index(self) -> PartitionIndex {
@@ -111,10 +112,10 @@ impl<'a> PartitionView<'a> {
     }
     /// When it changed last.
     pub fn stamp(self) -> Stamp {
-        self.image.stamp_at(self.row.stamp)
+        self.image.stamp_at_offset(self.row.last_change_offset)
     }
-    pub(super) fn offset(self) -> Offset {
-        self.row.stamp
+    pub(super) fn last_change_offset(self) -> Offset {
+        self.row.last_change_offset
     }
     /// The cursor after this partition, to continue an iteration.
     pub fn next(self) -> PartitionCursor {
@@ -122,16 +123,16 @@ impl<'a> PartitionView<'a> {
     }
     /// Replicas, the preferred leader first.
     pub fn replicas(self) -> Brokers<'a> {
-        match self.wide {
+        match self.wide_partition {
             Some(wide) => IdList::Wide(&wide.replicas),
-            None => IdList::from_packed_items(self.table().replicas(self.row)),
+            None => IdList::from_packed_items(self.partition_table().replicas(self.row)),
         }
     }
     /// The log directory of each replica, in the order of the replicas.
     pub fn directories(self) -> Directories<'a> {
-        match self.wide {
+        match self.wide_partition {
             Some(wide) => IdList::Wide(&wide.directories),
-            None => IdList::from_packed_items(self.table().directories(self.row)),
+            None => IdList::from_packed_items(self.partition_table().directories(self.row)),
         }
     }
     /// The in-sync replicas.
@@ -140,7 +141,7 @@ impl<'a> PartitionView<'a> {
     }
     /// Whether this broker is in the ISR. Faster than unpacking the list.
     pub fn is_in_sync(self, broker: BrokerId) -> bool {
-        match self.wide {
+        match self.wide_partition {
             Some(wide) => wide.isr.contains(&broker),
             None => self
                 .replica_position(broker)
@@ -157,11 +158,11 @@ impl<'a> PartitionView<'a> {
     }
     /// Replicas that a reassignment adds.
     pub fn adding(self) -> &'a [BrokerId] {
-        self.wide.map_or(&[], |wide| &wide.adding)
+        self.wide_partition.map_or(&[], |wide| &wide.adding)
     }
     /// Replicas that a reassignment will remove.
     pub fn removing(self) -> &'a [BrokerId] {
-        self.wide.map_or(&[], |wide| &wide.removing)
+        self.wide_partition.map_or(&[], |wide| &wide.removing)
     }
     /// Whether replicas are out of sync that no reassignment adds (`Partition.isUnderReplicated`, 4.3.1).
     pub fn is_under_replicated(self) -> bool {
@@ -169,21 +170,22 @@ impl<'a> PartitionView<'a> {
     }
     /// Number of replicas. Faster than unpacking the list.
     pub fn replica_count(self) -> usize {
-        self.wide.map_or_else(|| self.row.replica_numbers().len(), |wide| wide.replicas.len())
+        self.wide_partition
+            .map_or_else(|| self.row.replica_numbers().len(), |wide| wide.replicas.len())
     }
     /// Number of in-sync replicas. Faster than unpacking the list.
     pub fn isr_count(self) -> usize {
-        self.wide.map_or_else(|| self.row.isr.iter().count(), |wide| wide.isr.len())
+        self.wide_partition.map_or_else(|| self.row.isr.iter().count(), |wide| wide.isr.len())
     }
     /// Whether a reassignment is in progress.
     pub fn is_reassigning(self) -> bool {
-        self.wide.is_some_and(Partition::is_reassigning)
+        self.wide_partition.is_some_and(Partition::is_reassigning)
     }
     /// The leader, if any.
     pub fn leader(self) -> Option<BrokerId> {
-        match self.wide {
+        match self.wide_partition {
             Some(wide) => wide.leader,
-            None => self.table().leader(self.row),
+            None => self.partition_table().leader(self.row),
         }
     }
     /// The replica that should lead: the first one.
@@ -204,22 +206,22 @@ impl<'a> PartitionView<'a> {
     }
     /// The partition as a plain struct.
     pub fn to_owned(self) -> Partition {
-        self.table()
+        self.partition_table()
             .unpack(self.slot, self.topic_id())
             .expect("the view was made from a row that is there")
     }
 
     /// [`to_owned`](Self::to_owned) into an existing value, whose lists keep their memory.
     pub fn copy_to(self, target: &mut Partition) {
-        let unpack_result = self.table().unpack_into(target, self.slot, self.topic_id());
+        let unpack_result = self.partition_table().unpack_into(target, self.slot, self.topic_id());
         unpack_result.expect("the view was made from a row that is there");
     }
 
     fn replica_position(self, broker: BrokerId) -> Option<u8> {
-        self.row.replica_position(self.table().broker_number(broker)?)
+        self.row.replica_position(self.partition_table().number_of_broker(broker)?)
     }
 
-    fn table(self) -> &'a PartitionTable {
+    fn partition_table(self) -> &'a PartitionTable {
         &self.image.topics.partitions
     }
 
@@ -228,7 +230,7 @@ impl<'a> PartitionView<'a> {
         packed_positions: ReplicaPositions,
         wide: impl Fn(&'a Partition) -> &'a Vec<BrokerId>,
     ) -> Brokers<'a> {
-        match self.wide {
+        match self.wide_partition {
             Some(partition) => IdList::Wide(wide(partition)),
             None => {
                 let replicas = self.replicas();

@@ -41,7 +41,7 @@ impl SizeSource for LogDirsClient {
 
 impl LogDirsClient {
     /// `None` if `yakt.moves.sizes` is false.
-    pub(super) fn size_source(settings: &Arc<Settings>) -> Option<Box<dyn SizeSource>> {
+    pub(super) fn new_size_source(settings: &Arc<Settings>) -> Option<Box<dyn SizeSource>> {
         Some(Box::new(Self(BrokerConnector::from_settings(settings)?)))
     }
 
@@ -86,7 +86,7 @@ impl LogDirsClient {
 
 async fn describe_log_dirs(mut client: KafkaClient) -> Result<DescribeLogDirsResponse> {
     let request = DescribeLogDirsRequest::default().with_topics(None);
-    let mut body = client.send_for_body(VERSION, &request).await?;
+    let mut body = client.send_without_decoding(VERSION, &request).await?;
     let task = spawn_blocking(move || {
         // The decoder reserves memory for any length that a response claims.
         let decoded_bytes = check_response(&LOG_DIRS_RESPONSE, VERSION, &body)

@@ -32,7 +32,7 @@ pub(crate) fn check_free_space(directory: &Path) -> anyhow::Result<()> {
 
 /// The free bytes on the disk of this directory, if it is nearly full.
 pub(crate) fn free_bytes_if_low(directory: &Path) -> Option<u64> {
-    let DiskSpace { free_bytes, size } = DiskSpace::from_directory(directory)?;
+    let DiskSpace { free_bytes, total_bytes: size } = DiskSpace::from_directory(directory)?;
     (free_bytes < low_disk_bytes(Some(size))).then_some(free_bytes)
 }
 
@@ -44,8 +44,8 @@ pub(super) async fn watch_disk_space(directory: PathBuf, metrics: Arc<Metrics>) 
         let gauge =
             |bytes: Option<u64>| bytes.map_or(0, |bytes| bytes.try_into().unwrap_or(i64::MAX));
         metrics.disk_free_bytes.set(gauge(space.map(|space| space.free_bytes)));
-        metrics.disk_size_bytes.set(gauge(space.map(|space| space.size)));
-        if let Some(DiskSpace { free_bytes, size }) = space
+        metrics.disk_size_bytes.set(gauge(space.map(|space| space.total_bytes)));
+        if let Some(DiskSpace { free_bytes, total_bytes: size }) = space
             && should_warn(&mut last_warned_bytes, free_bytes, low_disk_bytes(Some(size)))
         {
             tracing::warn!(
@@ -77,7 +77,7 @@ fn should_warn(last_warned_bytes: &mut Option<u64>, free_bytes: u64, threshold: 
 struct DiskSpace {
     /// Bytes that this user can still write.
     free_bytes: u64,
-    size: u64,
+    total_bytes: u64,
 }
 
 impl DiskSpace {
@@ -86,7 +86,7 @@ impl DiskSpace {
         let disk = statvfs(directory).ok()?;
         let free_bytes = if geteuid().is_root() { disk.f_bfree } else { disk.f_bavail };
         let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
-        Some(Self { free_bytes: bytes(free_bytes), size: bytes(disk.f_blocks) })
+        Some(Self { free_bytes: bytes(free_bytes), total_bytes: bytes(disk.f_blocks) })
     }
 }
 

@@ -19,7 +19,7 @@ const EARLY_REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(10);
 const REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 /// One task for each listener that accepts tokens. Fails if a certificate store cannot be used.
-pub(super) fn refresh_tasks(
+pub(super) fn key_refresh_tasks(
     security: &ConnectionSecurity,
 ) -> Result<Vec<impl Future<Output = ()> + Send + use<>>> {
     let task = |issuer: TokenIssuer| {

@@ -31,7 +31,7 @@ pub(super) struct QuorumApi {
     pub(super) fetch_server: FetchServer,
     pub(super) state_receiver: watch::Receiver<Arc<PublishedState>>,
     pub(super) settings: Arc<Settings>,
-    pub(super) health: Arc<HealthMonitor>,
+    pub(super) health_monitor: Arc<HealthMonitor>,
 }
 
 impl AsyncApiHandler for QuorumApi {
@@ -82,7 +82,8 @@ impl QuorumApi {
         });
         if let Some(report) = request.unknown_tagged_fields.get(&HEALTH_TAG).cloned() {
             let caller = Arc::clone(&call.caller);
-            let health = self.health.run_evaluation(move |health| health.answer(&report, &caller));
+            let health =
+                self.health_monitor.run_evaluation(move |health| health.answer(&report, &caller));
             response.unknown_tagged_fields.extend(health.await.map(|health| (HEALTH_TAG, health)));
         }
         Some(response)

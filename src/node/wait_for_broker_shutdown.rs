@@ -86,7 +86,7 @@ struct BrokerShutdownWait {
     /// Brokers in controlled shutdown that may not stop yet.
     stopping_brokers: Vec<BrokerId>,
     /// Since when no broker has needed this node.
-    idle_start: Duration,
+    idle_since: Duration,
 }
 
 impl BrokerShutdownWait {
@@ -108,13 +108,13 @@ impl BrokerShutdownWait {
         // Without a leader no leadership can move, and the other controllers may never come back.
         let is_needed = !self.stopping_brokers.is_empty() && state.quorum.leader.is_some();
         if is_needed || running_brokers.len() != self.running_count {
-            self.idle_start = elapsed_time;
+            self.idle_since = elapsed_time;
         }
         self.running_count = running_brokers.len();
         self.running_count == 0
             || !state.quorum.votes()
             || elapsed_time >= WAIT_TIMEOUT
-            || (elapsed_time >= self.idle_start + QUIET_PERIOD
+            || (elapsed_time >= self.idle_since + QUIET_PERIOD
                 && !(is_quorum_stopping && state.quorum.leader.is_some()))
     }
 }

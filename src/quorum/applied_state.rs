@@ -12,8 +12,8 @@ pub(crate) struct AppliedState {
     pub(crate) last_applied_id: Option<LogId>,
     pub(crate) membership: StoredMembership,
     pub(crate) image: Image,
-    pub(crate) fence: StaleBatchFence,
-    pub(crate) index: OffsetIndex,
+    pub(crate) stale_batch_fence: StaleBatchFence,
+    pub(crate) offset_index: OffsetIndex,
 }
 
 impl AppliedState {

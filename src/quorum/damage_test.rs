@@ -250,7 +250,7 @@ async fn damaged_table_is_rejected() {
     let directory = intact_store().await;
     let store = open_store(directory.path(), raft_log_storage::CACHE_BYTES_MAX, None).unwrap();
     let flush = move || {
-        store.entries.rotate_memtable_and_wait().unwrap();
+        store.entries_keyspace.rotate_memtable_and_wait().unwrap();
         store.close();
     };
     tokio::task::spawn_blocking(flush).await.unwrap();
@@ -339,7 +339,7 @@ async fn snapshot_before_log_gap_is_not_served() {
         let snapshots = SnapshotStore::open(directory.path(), clock, FaultHandler::new()).unwrap();
         let publisher = Publisher::new(PublishedState::default());
         snapshots.attach_log(store.log.clone(), history_floor, publisher.clone()).unwrap();
-        let published_state = publisher.current();
+        let published_state = publisher.current_state();
         let ends = published_state
             .snapshots
             .iter()
@@ -356,7 +356,7 @@ async fn snapshot_before_log_gap_is_not_served() {
             image,
             ..AppliedState::default()
         };
-        snapshots.builder(state).build_snapshot().await.unwrap();
+        snapshots.snapshot_builder(state).build_snapshot().await.unwrap();
     }
     assert_eq!(open_snapshots(10).1, [old_end, new_end]);
     assert_eq!(open_snapshots(100).1, [new_end]);
@@ -381,7 +381,7 @@ async fn snapshot_waits_for_log_sync() {
             image,
             ..AppliedState::default()
         };
-        let mut builder = snapshots.builder(state);
+        let mut builder = snapshots.snapshot_builder(state);
         async move { builder.build_snapshot().await.is_ok() }
     };
     assert!(take_snapshot(1).await);

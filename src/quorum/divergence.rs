@@ -116,14 +116,14 @@ struct Inner {
 /// This node's log, as published.
 #[derive(Debug)]
 struct LocalLog {
-    node: u64,
+    node_id: u64,
     is_formatted: bool,
     publisher: Publisher,
 }
 
 #[derive(Debug)]
 struct PeerLog {
-    directory: Uuid,
+    directory_id: Uuid,
     relation: Relation,
     position: Option<LogPosition>,
     is_formatted: bool,
@@ -133,27 +133,27 @@ struct PeerLog {
 
 impl Divergence {
     /// Sets the publisher and the id of this node, whose log the others are compared with.
-    pub(super) fn set_local_log(&self, publisher: Publisher, node: u64, is_formatted: bool) {
-        self.0.local_log.get_or_init(|| LocalLog { node, is_formatted, publisher });
+    pub(super) fn set_local_log(&self, publisher: Publisher, node_id: u64, is_formatted: bool) {
+        self.0.local_log.get_or_init(|| LocalLog { node_id, is_formatted, publisher });
     }
 
     fn local_log(&self) -> LogOutline {
         let Some(local_log) = self.0.local_log.get() else { return LogOutline::default() };
-        let published_state = local_log.publisher.current();
+        let published_state = local_log.publisher.current_state();
         let image = &published_state.image;
         let position = LogPosition { end_offset: image.end_offset(), epoch: image.last_epoch() };
-        LogOutline { position, epochs: published_state.log.clone() }
+        LogOutline { position, metadata_log: published_state.log.clone() }
     }
 
     /// The report to this controller.
     pub(super) fn report_for_peer(&self, to: ReplicaKey) -> LogReport {
         let peers = lock(&self.0.peers);
-        let peer = peers.get(&to.node).filter(|peer| peer.directory == to.directory);
+        let peer = peers.get(&to.node_id).filter(|peer| peer.directory_id == to.directory_id);
         LogReport {
             position: self.local_log().position,
             relation: peer.map(|peer| peer.relation).unwrap_or_default(),
             is_formatted: self.0.local_log.get().is_some_and(|local_log| local_log.is_formatted),
-            cannot_reach_leader: *lock(&self.0.unreachable_leader) == Some(to.node),
+            cannot_reach_leader: *lock(&self.0.unreachable_leader) == Some(to.node_id),
         }
     }
 
@@ -197,7 +197,7 @@ impl Divergence {
     }
 
     /// Notes that data from this controller contradicts what is committed here.
-    pub(super) fn set_diverged(&self, from: ReplicaKey) {
+    pub(super) fn mark_diverged(&self, from: ReplicaKey) {
         self.update_peer(from, Some(Relation::Diverged), None);
     }
 
@@ -209,22 +209,23 @@ impl Divergence {
         report: Option<&LogReport>,
     ) -> Relation {
         let mut peers = lock(&self.0.peers);
-        let previous_peer = peers.get(&from.node).filter(|peer| peer.directory == from.directory);
+        let previous_peer =
+            peers.get(&from.node_id).filter(|peer| peer.directory_id == from.directory_id);
         let relation_before = previous_peer.map(|previous_peer| previous_peer.relation);
         let relation = new_relation.or(relation_before).unwrap_or_default();
         let position = report.map(|report| report.position).or_else(|| previous_peer?.position);
         let is_formatted = report.is_some_and(|report| report.is_formatted);
         let cannot_reach_leader = report.is_some_and(|report| report.cannot_reach_leader);
         let has_changed = relation_before != Some(relation);
-        if peers.len() >= PEERS_MAX && !peers.contains_key(&from.node) {
+        if peers.len() >= PEERS_MAX && !peers.contains_key(&from.node_id) {
             return relation;
         }
-        let directory = from.directory;
+        let directory_id = from.directory_id;
         let last_contact = Instant::now();
         peers.insert(
-            from.node,
+            from.node_id,
             PeerLog {
-                directory,
+                directory_id,
                 relation,
                 position,
                 is_formatted,
@@ -246,7 +247,8 @@ impl Divergence {
     /// Whether this controller has a diverged log. Also notes that it is still running.
     pub(super) fn has_diverged(&self, from: ReplicaKey) -> bool {
         let mut peers = lock(&self.0.peers);
-        let peer = peers.get_mut(&from.node).filter(|peer| peer.directory == from.directory);
+        let peer =
+            peers.get_mut(&from.node_id).filter(|peer| peer.directory_id == from.directory_id);
         peer.is_some_and(|peer| {
             peer.last_contact = Instant::now();
             peer.relation == Relation::Diverged
@@ -289,8 +291,8 @@ impl Divergence {
     fn publish_divergence(&self, peers: &BTreeMap<u64, PeerLog>) {
         let Some(local_log) = self.0.local_log.get() else { return };
         let message = self.divergence_message(peers).map(Arc::from);
-        if local_log.publisher.current().divergence != message {
-            local_log.publisher.edit(|published_state| published_state.divergence = message);
+        if local_log.publisher.current_state().divergence != message {
+            local_log.publisher.edit_state(|published_state| published_state.divergence = message);
         }
     }
 
@@ -313,7 +315,7 @@ impl Divergence {
                 "Controller {}{} and {} have different metadata logs of the same cluster. They do not replicate to each \
                  other or vote for each other. Keep the data directories of all. To choose the log to continue with, stop the \
                  controllers and compare their directories with yakt recover, which changes nothing until it is confirmed",
-                local_log.node,
+                local_log.node_id,
                 position_text(&self.local_log().position),
                 diverged_peers.join(" and ")
             )
@@ -330,7 +332,7 @@ pub(super) struct OtherLog;
 #[derive(Debug, Default)]
 pub(super) struct LogOutline {
     pub(super) position: LogPosition,
-    pub(super) epochs: MetadataLog,
+    pub(super) metadata_log: MetadataLog,
 }
 
 impl LogOutline {
@@ -345,7 +347,7 @@ impl LogOutline {
             Relation::Unknown
         } else if end_offset > self.position.end_offset {
             reported_relation
-        } else if self.epochs.holds(end_offset, epoch) {
+        } else if self.metadata_log.holds(end_offset, epoch) {
             Relation::Same
         } else {
             Relation::Diverged
@@ -385,7 +387,11 @@ mod tests {
         let divergence = Divergence::default();
         let publisher = Publisher::new(state_with_epochs(epochs));
         divergence.set_local_log(publisher.clone(), id, false);
-        (divergence, ReplicaKey { node: id, directory: Uuid::from_u128(id.into()) }, publisher)
+        (
+            divergence,
+            ReplicaKey { node_id: id, directory_id: Uuid::from_u128(id.into()) },
+            publisher,
+        )
     }
 
     /// Lets two controllers exchange reports until both know the relation.
@@ -417,7 +423,7 @@ mod tests {
             for (publisher, peer_name) in
                 [(a_publisher, "controller 3"), (b_publisher, "controller 1")]
             {
-                let message = publisher.current().divergence.clone();
+                let message = publisher.current_state().divergence.clone();
                 assert_eq!(message.is_some_and(|message| message.contains(peer_name)), is_diverged);
             }
         }
@@ -442,11 +448,11 @@ mod tests {
         let (divergence, _, publisher) = node_with_log(1, &[(100, 50)]);
         let (other_node, other_id, _) = node_with_log(3, &[(900, 5)]);
         divergence.on_log_report(other_id, Some(&other_node.report_for_peer(other_id)), None);
-        assert!(divergence.is_node_diverged(3) && publisher.current().divergence.is_some());
-        let wiped_replica = ReplicaKey { directory: Uuid::from_u128(9), ..other_id };
+        assert!(divergence.is_node_diverged(3) && publisher.current_state().divergence.is_some());
+        let wiped_replica = ReplicaKey { directory_id: Uuid::from_u128(9), ..other_id };
         assert!(!divergence.has_diverged(wiped_replica));
         divergence.on_log_report(wiped_replica, Some(&LogReport::default()), None);
-        assert!(!divergence.is_node_diverged(3) && publisher.current().divergence.is_none());
+        assert!(!divergence.is_node_diverged(3) && publisher.current_state().divergence.is_none());
     }
 
     #[test]

@@ -18,7 +18,7 @@ impl FaultHandler {
         Self(Arc::new(watch::Sender::new(None)))
     }
 
-    pub(super) fn raise(&self, message: String) {
+    pub(super) fn raise_fault(&self, message: String) {
         let is_first = self.0.send_if_modified(|fault| {
             let is_first = fault.is_none();
             if is_first {
@@ -56,7 +56,7 @@ impl FaultHandler {
         let fault = self.clone();
         tokio::spawn(async move {
             if AssertUnwindSafe(task).catch_unwind().await.is_err() {
-                fault.raise(format!("{name} panicked; see the log above"));
+                fault.raise_fault(format!("{name} panicked; see the log above"));
             }
         })
     }

@@ -33,13 +33,13 @@ pub fn read(bytes: &[u8]) {
     drop(raft_values::decode_log_id(bytes));
     drop(raft_values::decode_sessionless_brokers(&Bytes::copy_from_slice(bytes)));
     // The checksum is corrected, because a checksum detects damage, not malice.
-    read_entry(with_crc(bytes, crc32c::crc32c(&ENTRY_INDEX.to_be_bytes())));
-    drop(RaftStateFile::decode(with_crc(bytes, 0)));
+    fuzz_entry(append_crc(bytes, crc32c::crc32c(&ENTRY_INDEX.to_be_bytes())));
+    drop(RaftStateFile::decode(append_crc(bytes, 0)));
 }
 
 const ENTRY_INDEX: u64 = 9;
 
-fn read_entry(bytes: Bytes) {
+fn fuzz_entry(bytes: Bytes) {
     let Ok(entry) = raft_values::decode_entry(ENTRY_INDEX, bytes) else {
         return;
     };
@@ -49,7 +49,7 @@ fn read_entry(bytes: Bytes) {
     }
 }
 
-fn with_crc(bytes: &[u8], initial_crc: u32) -> Bytes {
+fn append_crc(bytes: &[u8], initial_crc: u32) -> Bytes {
     let mut out = bytes.to_vec();
     out.put_u32(crc32c::crc32c_append(initial_crc, bytes));
     out.into()

@@ -50,7 +50,8 @@ impl StoreBuilder<TypeConfig, raft_log_storage::RaftLog, StateMachine, Cleanup> 
         let (events, _) = mpsc::unbounded_channel();
         let clock = Arc::new(ManualClock::default());
         let leadership = Leadership::new(1, clock, publisher.clone(), events);
-        let history = StoredLogHistory::new(store.entries.clone(), snapshots.retained_states());
+        let history =
+            StoredLogHistory::new(store.entries_keyspace.clone(), snapshots.retained_states());
         let machine = StateMachine::new(
             ProposedImages::default(),
             publisher,

@@ -33,15 +33,15 @@ pub(super) struct PeerServer(Arc<PeerServerInner>);
 
 struct PeerServerInner {
     raft: Raft<TypeConfig, StateMachine>,
-    replication: ReplicationReceiver,
+    replication_receiver: ReplicationReceiver,
     identities: PeerIdentities,
     log: RaftLog,
     log_format: LogFormatVersion,
     shutdown: QuorumShutdown,
     voter_manager: VoterManager,
     /// The configured voters, as text ([`super::membership::quorum_bootstrap`]).
-    voters: String,
-    fault: FaultHandler,
+    voters_text: String,
+    fault_handler: FaultHandler,
 }
 
 impl PeerServer {
@@ -51,11 +51,11 @@ impl PeerServer {
         log: RaftLog,
         voter_manager: VoterManager,
         directory: PathBuf,
-        voters: String,
-        fault: FaultHandler,
+        voters_text: String,
+        fault_handler: FaultHandler,
     ) -> Self {
         Self(Arc::new(PeerServerInner {
-            replication: ReplicationReceiver::new(
+            replication_receiver: ReplicationReceiver::new(
                 raft.clone(),
                 directory,
                 identities.divergence().clone(),
@@ -66,8 +66,8 @@ impl PeerServer {
             log,
             shutdown: QuorumShutdown::default(),
             voter_manager,
-            voters,
-            fault,
+            voters_text,
+            fault_handler,
         }))
     }
 
@@ -77,7 +77,7 @@ impl PeerServer {
     }
 
     /// The body of the response; `None` closes the connection.
-    pub(super) async fn serve(&self, key: i16, version: i16, body: Bytes) -> Option<Bytes> {
+    pub(super) async fn serve_request(&self, key: i16, version: i16, body: Bytes) -> Option<Bytes> {
         let mut input = ByteReader(body);
         let header = peer_messages::read_request_header(&mut input);
         let result = match header {
@@ -106,12 +106,12 @@ impl PeerServer {
         let server = &*self.0;
         let status = server.identities.admit_request(header);
         if status != PeerStatus::Accepted {
-            return Ok(self.refuse_request(status, header));
+            return Ok(self.refusal_response(status, header));
         }
         // With these two requests a diverged controller learns about it, and learns when it is over.
         let is_status_request = matches!(key, peer_messages::HELLO | peer_messages::FORMATS);
         if !is_status_request && server.identities.divergence().has_diverged(header.from) {
-            return Ok(self.refuse_request(PeerStatus::Refused, header));
+            return Ok(self.refusal_response(PeerStatus::Refused, header));
         }
         match key {
             peer_messages::APPEND => self.handle_append(header, &mut input).await,
@@ -122,26 +122,29 @@ impl PeerServer {
             peer_messages::TRANSFER_LEADER => {
                 let request = peer_messages::read_transfer_request(&mut input)?;
                 let Ok(response) = server.raft.handle_transfer_leader(request).await else {
-                    return Ok(self.refuse_request(PeerStatus::Stopping, header));
+                    return Ok(self.refusal_response(PeerStatus::Stopping, header));
                 };
-                Ok(self
-                    .accept_request(|out| peer_messages::write_transfer_response(out, &response)))
+                Ok(self.acceptance_response(|out| {
+                    peer_messages::write_transfer_response(out, &response)
+                }))
             }
             peer_messages::HELLO => self.handle_hello(&mut input).await,
             peer_messages::UPDATE_ENDPOINTS => {
                 let member = input.read_member()?;
                 input.expect_end()?;
                 match server.voter_manager.on_announcement(header.from, member.endpoints).await {
-                    PeerStatus::Accepted => Ok(self.accept_request(|_| {})),
-                    status => Ok(self.refuse_request(status, header)),
+                    PeerStatus::Accepted => Ok(self.acceptance_response(|_| {})),
+                    status => Ok(self.refusal_response(status, header)),
                 }
             }
             peer_messages::FORMATS => self.handle_formats(header, &mut input),
             peer_messages::SHUTDOWN_NOTICE => {
-                let from = header.from.node;
+                let from = header.from.node_id;
                 ensure!(server.identities.member(from).is_some(), "node {from} is not a member");
                 let is_stopping = server.shutdown.on_member_shutdown(from);
-                Ok(self.accept_request(|out| peer_messages::write_shutdown_flag(out, is_stopping)))
+                Ok(self.acceptance_response(|out| {
+                    peer_messages::write_shutdown_flag(out, is_stopping)
+                }))
             }
             _ => Ok(self.refuse_as_too_old(header, &format!("request {key}"))),
         }
@@ -166,15 +169,15 @@ impl PeerServer {
         let term = request.vote.leader_id.term;
         let has_valid_term = |entry: &LogEntry| log_term(&entry.log_id) <= term;
         if !self.is_plausible_vote(&request.vote) || !request.entries.iter().all(has_valid_term) {
-            return Ok(self.refuse_request(PeerStatus::Refused, header));
+            return Ok(self.refusal_response(PeerStatus::Refused, header));
         }
         if server.log.contradicts_committed(&request) {
             return Ok(self.refuse_as_diverged(header));
         }
-        let Ok(response) = server.replication.append(request).await else {
-            return Ok(self.refuse_request(PeerStatus::Stopping, header));
+        let Ok(response) = server.replication_receiver.append_entries(request).await else {
+            return Ok(self.refusal_response(PeerStatus::Stopping, header));
         };
-        Ok(self.accept_request(|out| peer_messages::write_append_response(out, &response)))
+        Ok(self.acceptance_response(|out| peer_messages::write_append_response(out, &response)))
     }
 
     async fn handle_vote(
@@ -186,12 +189,12 @@ impl PeerServer {
         let server = &*self.0;
         let request = peer_messages::read_vote_request(input)?;
         if !self.is_plausible_vote(&request.vote) {
-            return Ok(self.refuse_request(PeerStatus::Refused, header));
+            return Ok(self.refusal_response(PeerStatus::Refused, header));
         }
         let status =
             server.identities.admit_vote(header, request.last_log_id, server.log.last_log_id());
         if status != PeerStatus::Accepted {
-            return Ok(self.refuse_request(status, header));
+            return Ok(self.refusal_response(status, header));
         }
         let response = if key == peer_messages::VOTE {
             server.raft.vote(request).await
@@ -199,9 +202,9 @@ impl PeerServer {
             server.raft.pre_vote(request).await
         };
         let Ok(response) = response else {
-            return Ok(self.refuse_request(PeerStatus::Stopping, header));
+            return Ok(self.refusal_response(PeerStatus::Stopping, header));
         };
-        Ok(self.accept_request(|out| peer_messages::write_vote_response(out, &response)))
+        Ok(self.acceptance_response(|out| peer_messages::write_vote_response(out, &response)))
     }
 
     async fn handle_snapshot(
@@ -213,7 +216,7 @@ impl PeerServer {
         let step = peer_messages::read_snapshot_request(input)?;
         if let SnapshotStep::Begin { vote, meta, .. } = &step {
             if !self.is_plausible_vote(vote) {
-                return Ok(self.refuse_request(PeerStatus::Refused, header));
+                return Ok(self.refusal_response(PeerStatus::Refused, header));
             }
             let last_id = meta.last_log_id;
             if last_id.is_some_and(|last_id| server.log.contains_committed(&last_id) == Some(false))
@@ -221,8 +224,8 @@ impl PeerServer {
                 return Ok(self.refuse_as_diverged(header));
             }
         }
-        match server.replication.receive_snapshot_step(header.from.node, step).await {
-            Ok(vote) => Ok(self.accept_request(|out| raft_values::write_vote(out, &vote))),
+        match server.replication_receiver.receive_snapshot_step(header.from.node_id, step).await {
+            Ok(vote) => Ok(self.acceptance_response(|out| raft_values::write_vote(out, &vote))),
             Err(error) => Ok(self.refuse_snapshot(header, &error)),
         }
     }
@@ -235,14 +238,14 @@ impl PeerServer {
         if error.is::<OtherLog>() {
             return self.refuse_as_diverged(header);
         }
-        let message = format!("a snapshot from node {}: {error:#}", header.from.node);
+        let message = format!("a snapshot from node {}: {error:#}", header.from.node_id);
         // A disk that refuses a snapshot refuses the log as well.
         if error.chain().any(|cause| cause.is::<io::Error>()) {
-            self.0.fault.raise(message);
+            self.0.fault_handler.raise_fault(message);
         } else {
             tracing::warn!("{message}");
         }
-        self.refuse_request(PeerStatus::Refused, header)
+        self.refusal_response(PeerStatus::Refused, header)
     }
 
     async fn handle_hello(&self, input: &mut ByteReader) -> Result<Bytes> {
@@ -252,16 +255,16 @@ impl PeerServer {
         let is_initialized = server.raft.is_initialized().await.unwrap_or(true);
         let membership = self.membership();
         let is_only_voter =
-            membership.membership().voter_ids().eq([server.identities.local_key().node]);
-        let same_voters = voters == server.voters;
-        let hello = HelloResponse { is_empty: !is_initialized, same_voters, is_only_voter };
-        Ok(self.accept_request(|out| peer_messages::write_hello_response(out, hello)))
+            membership.membership().voter_ids().eq([server.identities.local_key().node_id]);
+        let has_same_voters = voters == server.voters_text;
+        let hello = HelloResponse { is_empty: !is_initialized, has_same_voters, is_only_voter };
+        Ok(self.acceptance_response(|out| peer_messages::write_hello_response(out, hello)))
     }
 
     fn handle_formats(&self, header: &PeerRequestHeader, input: &mut ByteReader) -> Result<Bytes> {
         let server = &*self.0;
-        let from = header.from.node;
-        let local_id = server.identities.local_key().node;
+        let from = header.from.node_id;
+        let local_id = server.identities.local_key().node_id;
         let (peer_formats, local_formats) =
             (peer_messages::read_formats(input)?, server.log_format.supported_formats());
         let problem = log_format_version::describe_incompatibility(
@@ -281,7 +284,7 @@ impl PeerServer {
         let hard_states =
             server.identities.hard_states().message_for_peer(&server.log, header.from);
         let report = server.identities.divergence().report_for_peer(header.from);
-        Ok(self.accept_request(|out| {
+        Ok(self.acceptance_response(|out| {
             peer_messages::write_formats(out, local_formats);
             hard_states.encode(out);
             report.encode(out);
@@ -289,8 +292,10 @@ impl PeerServer {
     }
 
     fn is_plausible_vote(&self, vote: &Vote) -> bool {
-        let plausible =
-            PeerIdentities::is_plausible_term(vote, self.0.replication.vote().leader_id.term);
+        let plausible = PeerIdentities::is_plausible_term(
+            vote,
+            self.0.replication_receiver.vote().leader_id.term,
+        );
         if !plausible {
             tracing::error!("refused a request with the implausible term {}", vote.leader_id.term);
         }
@@ -301,30 +306,30 @@ impl PeerServer {
         Arc::clone(&self.0.raft.server_metrics().borrow_watched().membership_config)
     }
 
-    fn accept_request(&self, body: impl FnOnce(&mut Vec<u8>)) -> Bytes {
+    fn acceptance_response(&self, body: impl FnOnce(&mut Vec<u8>)) -> Bytes {
         peer_messages::encode_response(PeerStatus::Accepted, self.0.identities.local_key(), body)
     }
 
-    fn refuse_request(&self, status: PeerStatus, header: &PeerRequestHeader) -> Bytes {
-        tracing::debug!("node {} is refused: {status:?}", header.from.node);
+    fn refusal_response(&self, status: PeerStatus, header: &PeerRequestHeader) -> Bytes {
+        tracing::debug!("node {} is refused: {status:?}", header.from.node_id);
         peer_messages::encode_response(status, self.0.identities.local_key(), |_| {})
     }
 
     /// Notes that the sender has another log, and refuses its request.
     fn refuse_as_diverged(&self, header: &PeerRequestHeader) -> Bytes {
-        self.0.identities.divergence().set_diverged(header.from);
-        self.refuse_request(PeerStatus::Refused, header)
+        self.0.identities.divergence().mark_diverged(header.from);
+        self.refusal_response(PeerStatus::Refused, header)
     }
 
     /// The response to a request of a newer release.
     fn refuse_as_too_old(&self, header: &PeerRequestHeader, subject: &str) -> Bytes {
-        let from = header.from.node;
-        let local_id = self.0.identities.local_key().node;
+        let from = header.from.node_id;
+        let local_id = self.0.identities.local_key().node_id;
         let problem = format!(
             "node {from} runs a newer release, whose data this node cannot read ({subject}). Start \
              node {local_id} with the release that node {from} runs"
         );
         self.0.log_format.log_incompatibility(from, Some(&problem));
-        self.refuse_request(PeerStatus::TooOld, header)
+        self.refusal_response(PeerStatus::TooOld, header)
     }
 }

@@ -31,7 +31,7 @@ impl Publisher {
     }
 
     /// Applies an edit. Readers see all of it or nothing.
-    pub(super) fn edit(&self, edit: impl FnOnce(&mut PublishedState)) {
+    pub(super) fn edit_state(&self, edit: impl FnOnce(&mut PublishedState)) {
         self.0.sender.send_modify(|published_state| {
             let mut next_state = PublishedState::clone(published_state);
             edit(&mut next_state);
@@ -42,10 +42,10 @@ impl Publisher {
 
     /// Publishes the committed state. Brokers get every batch, but readers of the image see a transaction
     /// only after its end (`MetadataBatchLoader`, 4.3.1).
-    pub(super) fn commit(&self, image: &Image, log: &MetadataLog) {
+    pub(super) fn publish_commit(&self, image: &Image, log: &MetadataLog) {
         let transaction_image = image.open_transaction().map(|_| image.clone());
         *lock(&self.0.transaction_image) = transaction_image;
-        self.edit(|published_state| {
+        self.edit_state(|published_state| {
             published_state.image.clone_from(image.visible());
             published_state.log.clone_from(log);
         });
@@ -54,10 +54,10 @@ impl Publisher {
     /// The committed image for decisions.
     pub(super) fn committed_image(&self) -> Image {
         let transaction_image = lock(&self.0.transaction_image).clone();
-        transaction_image.unwrap_or_else(|| self.current().image.clone())
+        transaction_image.unwrap_or_else(|| self.current_state().image.clone())
     }
 
-    pub(super) fn current(&self) -> Arc<PublishedState> {
+    pub(super) fn current_state(&self) -> Arc<PublishedState> {
         Arc::clone(&self.0.sender.borrow())
     }
 

@@ -141,7 +141,7 @@ mod tests {
     struct ProposedBatch {
         base: BatchBase,
         entry_term: u64,
-        batch: u32,
+        batch_id: u32,
         base_batches: Vec<u32>,
     }
 
@@ -151,12 +151,12 @@ mod tests {
         /// The applied batches, in order.
         applied_batches: Vec<u32>,
         /// What the leader assumes: the applied batches and all that it has decided since.
-        ahead: Vec<u32>,
+        assumed_batches: Vec<u32>,
         term: u64,
         run: u32,
-        next_batch: u32,
+        next_batch_id: u32,
         /// In the log, not applied yet.
-        log: Vec<ProposedBatch>,
+        unapplied_batches: Vec<ProposedBatch>,
         /// Delayed on its way into the log.
         delayed_batch: Option<ProposedBatch>,
         /// Terms and runs with a void batch.
@@ -191,30 +191,35 @@ mod tests {
         fn elect_leader(&mut self) -> bool {
             while self.apply_next_batch() {}
             (self.term, self.run) = (self.term + 1, 1);
-            self.ahead.clone_from(&self.applied_batches);
+            self.assumed_batches.clone_from(&self.applied_batches);
             true
         }
 
         fn decide(&mut self) -> bool {
-            let base_offset = self.ahead.len() as Offset;
+            let base_offset = self.assumed_batches.len() as Offset;
             let base = BatchBase { term: self.term, run: self.run, base_offset };
-            let base_batches = self.ahead.clone();
-            let batch = self.next_batch;
-            self.log.push(ProposedBatch { base, entry_term: self.term, batch, base_batches });
-            self.ahead.push(batch);
-            self.next_batch += 1;
+            let base_batches = self.assumed_batches.clone();
+            let batch = self.next_batch_id;
+            self.unapplied_batches.push(ProposedBatch {
+                base,
+                entry_term: self.term,
+                batch_id: batch,
+                base_batches,
+            });
+            self.assumed_batches.push(batch);
+            self.next_batch_id += 1;
             self.term > 0
         }
 
         /// The newest proposal is lost, and the leader does not know it yet.
         fn lose_proposal(&mut self) -> bool {
-            self.log.pop().is_some()
+            self.unapplied_batches.pop().is_some()
         }
 
         /// The newest proposal is delayed.
         fn delay_proposal(&mut self) -> bool {
             if self.delayed_batch.is_none() {
-                self.delayed_batch = self.log.pop();
+                self.delayed_batch = self.unapplied_batches.pop();
                 return self.delayed_batch.is_some();
             }
             false
@@ -226,15 +231,16 @@ mod tests {
                 return false;
             };
             delayed_batch.entry_term = self.term;
-            self.log.push(delayed_batch);
+            self.unapplied_batches.push(delayed_batch);
             true
         }
 
         fn apply_next_batch(&mut self) -> bool {
-            if self.log.is_empty() {
+            if self.unapplied_batches.is_empty() {
                 return false;
             }
-            let ProposedBatch { base, entry_term, batch, base_batches } = self.log.remove(0);
+            let ProposedBatch { base, entry_term, batch_id: batch, base_batches } =
+                self.unapplied_batches.remove(0);
             let run = (base.term, base.run);
             if self.fence.pass(base, entry_term, self.applied_batches.len() as Offset) {
                 assert_eq!(self.applied_batches, base_batches, "{base:?} met another state");
@@ -260,7 +266,7 @@ mod tests {
             }
             while self.apply_next_batch() {}
             self.run += 1;
-            self.ahead.clone_from(&self.applied_batches);
+            self.assumed_batches.clone_from(&self.applied_batches);
             self.term > 0
         }
     }

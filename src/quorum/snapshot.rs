@@ -62,10 +62,10 @@ struct SnapshotStoreInner {
     /// time.
     floor_lock: tokio::sync::Mutex<()>,
     /// Size of the batches that were applied since the last snapshot.
-    new_bytes: AtomicU64,
+    bytes_since_snapshot: AtomicU64,
     /// When the last snapshot was begun.
     last_started_at: Mutex<Ticks>,
-    fault: FaultHandler,
+    fault_handler: FaultHandler,
 }
 
 impl SnapshotStore {
@@ -73,7 +73,7 @@ impl SnapshotStore {
     pub(crate) fn open(
         directory: &Path,
         clock: Arc<dyn Clock>,
-        fault: FaultHandler,
+        fault_handler: FaultHandler,
     ) -> Result<Self> {
         fs::create_dir_all(directory)
             .with_context(|| format!("cannot create {}", directory.display()))?;
@@ -91,7 +91,7 @@ impl SnapshotStore {
             last_started_at: Mutex::new(clock.ticks()),
             clock,
             retained_snapshots: Arc::new(Mutex::new(RetainedSnapshots {
-                bases: Vec::new(),
+                history_snapshots: Vec::new(),
                 newest_snapshots: retained_snapshots,
             })),
             startup_scan,
@@ -99,8 +99,8 @@ impl SnapshotStore {
             publisher: Mutex::default(),
             history_floor: AtomicU64::new(0),
             floor_lock: tokio::sync::Mutex::default(),
-            new_bytes: AtomicU64::new(0),
-            fault,
+            bytes_since_snapshot: AtomicU64::new(0),
+            fault_handler,
         })))
     }
 
@@ -116,8 +116,8 @@ impl SnapshotStore {
         *lock(&self.0.log) = Some(log);
         *lock(&self.0.publisher) = Some(publisher);
         self.0.history_floor.store(history_floor, Ordering::Release);
-        let obsolete = self.remove_unreachable(history_floor);
-        self.publish();
+        let obsolete = self.remove_unreachable_snapshots(history_floor);
+        self.publish_snapshots();
         self.delete_snapshots(&obsolete);
         Ok(())
     }
@@ -128,7 +128,7 @@ impl SnapshotStore {
     }
 
     /// The oldest snapshot that the log continues; `None` if the log begins at offset 0. Blocks.
-    pub(crate) fn first_state(&self) -> Result<Option<Image>> {
+    pub(crate) fn oldest_image(&self) -> Result<Option<Image>> {
         let retained_snapshots: Vec<_> = lock(&self.0.retained_snapshots).iter().cloned().collect();
         let is_reachable = |pair: &&SnapshotFilePair| self.history_floor() <= pair.next_index();
         let Some(oldest_snapshot) =
@@ -142,8 +142,9 @@ impl SnapshotStore {
 
     /// Removes snapshots that the log does not reach back to, except the newest one: this node stopped when
     /// it had just installed that one, and never had the entries before it.
-    fn remove_unreachable(&self, history_floor: u64) -> Vec<SnapshotFilePair> {
-        let RetainedSnapshots { bases, newest_snapshots } = &mut *lock(&self.0.retained_snapshots);
+    fn remove_unreachable_snapshots(&self, history_floor: u64) -> Vec<SnapshotFilePair> {
+        let RetainedSnapshots { history_snapshots: bases, newest_snapshots } =
+            &mut *lock(&self.0.retained_snapshots);
         let older_count = newest_snapshots.len().saturating_sub(1);
         let is_unreachable = |pair: &&SnapshotFilePair| pair.next_index() < history_floor;
         let unreachable_count =
@@ -168,8 +169,12 @@ impl SnapshotStore {
     }
 
     /// Disk space of the snapshots that are kept for the past alone.
-    pub(crate) fn base_bytes(&self) -> u64 {
-        lock(&self.0.retained_snapshots).bases.iter().map(SnapshotFilePair::size_bytes).sum()
+    pub(crate) fn base_snapshot_bytes(&self) -> u64 {
+        lock(&self.0.retained_snapshots)
+            .history_snapshots
+            .iter()
+            .map(SnapshotFilePair::size_bytes)
+            .sum()
     }
 
     /// The kept states, for requests about the past.
@@ -208,7 +213,7 @@ impl SnapshotStore {
 
     /// Publishes the snapshots for brokers. The list is read under the publisher's lock, so that of two
     /// concurrent calls the later one publishes the newer list.
-    fn publish(&self) {
+    fn publish_snapshots(&self) {
         if let Some(publisher) = &*lock(&self.0.publisher) {
             let retained_snapshots = lock(&self.0.retained_snapshots);
             let files = retained_snapshots
@@ -217,23 +222,23 @@ impl SnapshotStore {
                 .map(|pair| Arc::clone(&pair.checkpoint))
                 .collect();
             drop(retained_snapshots);
-            publisher.edit(|published_state| published_state.snapshots = Arc::new(files));
+            publisher.edit_state(|published_state| published_state.snapshots = Arc::new(files));
         }
     }
 
     /// Adds the size of applied batches.
     pub(crate) fn add_applied_bytes(&self, bytes: u64) {
-        self.0.new_bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.0.bytes_since_snapshot.fetch_add(bytes, Ordering::Relaxed);
     }
 
     /// Whether the next snapshot is due: after the configured number of bytes, or the size of the last
     /// snapshot if that is larger, or after the configured time if anything was applied.
-    pub(crate) fn is_due(&self, settings: &Settings) -> bool {
-        let new_bytes = self.0.new_bytes.load(Ordering::Relaxed);
+    pub(crate) fn is_snapshot_due(&self, settings: &Settings) -> bool {
+        let new_bytes = self.0.bytes_since_snapshot.load(Ordering::Relaxed);
         let last_bytes = lock(&self.0.retained_snapshots)
             .newest_snapshots
             .last()
-            .map_or(0, |pair| pair.summary.checkpoint.bytes);
+            .map_or(0, |pair| pair.summary.checkpoint_checksum.bytes);
         let threshold_bytes =
             settings.metadata_log_max_record_bytes_between_snapshots.max(last_bytes);
         let interval_ms = settings.metadata_log_max_snapshot_interval_ms;
@@ -243,8 +248,8 @@ impl SnapshotStore {
     }
 
     /// Whether a broker waits for a newer snapshot than there is.
-    pub(crate) fn is_awaited(&self) -> bool {
-        let published_state = lock(&self.0.publisher).as_ref().map(Publisher::current);
+    pub(crate) fn is_snapshot_awaited(&self) -> bool {
+        let published_state = lock(&self.0.publisher).as_ref().map(Publisher::current_state);
         published_state.is_some_and(|state| {
             state
                 .awaited_snapshots
@@ -253,8 +258,8 @@ impl SnapshotStore {
     }
 
     /// A builder that writes this state for openraft.
-    pub(crate) fn builder(&self, state: AppliedState) -> SnapshotBuilder {
-        self.0.new_bytes.store(0, Ordering::Relaxed);
+    pub(crate) fn snapshot_builder(&self, state: AppliedState) -> SnapshotBuilder {
+        self.0.bytes_since_snapshot.store(0, Ordering::Relaxed);
         *lock(&self.0.last_started_at) = self.0.clock.ticks();
         SnapshotBuilder { snapshots: self.clone(), state }
     }
@@ -265,13 +270,13 @@ impl SnapshotStore {
         let retained_snapshots = lock(&self.0.retained_snapshots);
         let open_snapshot = |newest_pair: &SnapshotFilePair| {
             let snapshot = SnapshotFiles::open(&self.0.directory, &newest_pair.summary)?;
-            Ok(Snapshot { meta: newest_pair.summary.meta(), snapshot })
+            Ok(Snapshot { meta: newest_pair.summary.snapshot_meta(), snapshot })
         };
         retained_snapshots.newest_snapshots.last().map(open_snapshot).transpose()
     }
 
     /// Loads the state from a snapshot: the newest one at start, or a received one.
-    pub(crate) async fn install(
+    pub(crate) async fn install_snapshot(
         &self,
         meta: &SnapshotMeta,
         files: SnapshotFiles,
@@ -286,7 +291,8 @@ impl SnapshotStore {
             self.raise_history_floor(last_id.map_or(0, |last_id| last_id.index + 1)).await?;
         }
         let snapshots = self.clone();
-        let work = tokio::task::spawn_blocking(move || snapshots.load(last_id, &files, is_local));
+        let work =
+            tokio::task::spawn_blocking(move || snapshots.load_snapshot(last_id, &files, is_local));
         work.await.context("the task that installs a snapshot panicked")?
     }
 
@@ -301,8 +307,8 @@ impl SnapshotStore {
         if let Some(log) = log {
             log.writer()
                 .send_and_sync(|done_sender| StoreOperation::HistoryFloor {
-                    floor,
-                    done: done_sender,
+                    floor_index: floor,
+                    done_sender,
                 })
                 .await?;
         }
@@ -316,15 +322,13 @@ impl SnapshotStore {
         let log = lock(&self.0.log).clone();
         match log {
             Some(log) => {
-                log.writer()
-                    .send_and_sync(|done_sender| StoreOperation::Sync { done: done_sender })
-                    .await
+                log.writer().send_and_sync(|done_sender| StoreOperation::Sync { done_sender }).await
             }
             None => Ok(()),
         }
     }
 
-    fn load(
+    fn load_snapshot(
         &self,
         last_id: Option<LogId>,
         files: &SnapshotFiles,
@@ -347,28 +351,30 @@ impl SnapshotStore {
                 raft_state,
                 &existing_snapshots,
             )?;
-            let new_snapshots =
-                RetainedSnapshots { bases: Vec::new(), newest_snapshots: vec![new_snapshot] };
+            let new_snapshots = RetainedSnapshots {
+                history_snapshots: Vec::new(),
+                newest_snapshots: vec![new_snapshot],
+            };
             let obsolete = std::mem::replace(&mut *lock(&self.0.retained_snapshots), new_snapshots);
             let obsolete: Vec<_> = obsolete.iter().cloned().collect();
-            self.publish();
+            self.publish_snapshots();
             self.delete_snapshots(&obsolete);
         }
-        state.index.remove_below(self.history_floor());
+        state.offset_index.remove_below_index(self.history_floor());
         Ok(state)
     }
 
     /// Writes a snapshot of this state, unless there is a newer one by then. Blocks.
-    fn build(&self, state: &AppliedState) -> Result<()> {
+    fn build_snapshot(&self, state: &AppliedState) -> Result<()> {
         let existing_snapshots: Vec<_> = lock(&self.0.retained_snapshots).iter().cloned().collect();
         if existing_snapshots.iter().any(|pair| pair.summary.last_id == state.last_applied_id) {
             return Ok(());
         }
         let obsolete = self.add_and_trim(
             SnapshotFilePair::write(&self.0.directory, state, &existing_snapshots)?,
-            &state.index,
+            &state.offset_index,
         );
-        self.publish();
+        self.publish_snapshots();
         self.delete_snapshots(&obsolete);
         Ok(())
     }
@@ -392,7 +398,7 @@ impl SnapshotStore {
         let surplus = newest_snapshots.len().saturating_sub(RETAINED_MIN);
         let is_unused = |pair: &&SnapshotFilePair| !pair.checkpoint.is_being_downloaded(now);
         let count = newest_snapshots.iter().take(surplus).take_while(is_unused).count();
-        retained_snapshots.bases.extend(newest_snapshots.drain(..count));
+        retained_snapshots.history_snapshots.extend(newest_snapshots.drain(..count));
         retained_snapshots.remove_unneeded_bases(index)
     }
 
@@ -418,7 +424,7 @@ pub(crate) fn newest_snapshot_meta(directory: &Path) -> Result<Option<SnapshotMe
     Ok(scan_snapshots(directory)?
         .valid_snapshots
         .last()
-        .map(raft_state_file::SnapshotSummary::meta))
+        .map(raft_state_file::SnapshotSummary::snapshot_meta))
 }
 
 /// Writes one snapshot, outside of raft's tasks.
@@ -435,14 +441,14 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         let snapshots = self.snapshots.clone();
         let state = self.state.clone();
         let build = move || {
-            snapshots.build(&state)?;
+            snapshots.build_snapshot(&state)?;
             snapshots.open_newest()?.context("none is kept")
         };
         let result = tokio::task::spawn_blocking(build).await;
         let result = result.context("the task that takes a snapshot panicked");
         result.and_then(|result| result).map_err(|error| {
-            let fault = &self.snapshots.0.fault;
-            fault.raise(format!("cannot take a snapshot: {error:#}"));
+            let fault = &self.snapshots.0.fault_handler;
+            fault.raise_fault(format!("cannot take a snapshot: {error:#}"));
             fault.to_io_error()
         })
     }

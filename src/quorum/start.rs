@@ -61,7 +61,7 @@ impl Quorum {
         let raft = raft_environment.start_raft().await?;
         skip_used_terms::raise_term_of_single_voter(
             &raft,
-            raft_environment.identities.local_key().node,
+            raft_environment.identities.local_key().node_id,
             raft_environment.clock.now(),
         )
         .await?;
@@ -88,14 +88,14 @@ impl Quorum {
             raft.clone(),
             raft_environment.proposed_images.clone(),
             log_format,
-            raft_environment.events.clone(),
+            raft_environment.event_sender.clone(),
         );
         let time_limit_ms = raft_environment.settings.controller_quorum_fetch_timeout_ms as u64;
         let (forwarder, forwarder_task) = Forwarder::start(
             raft_environment.publisher.clone(),
-            raft_environment.identities.security().clone(),
+            raft_environment.identities.connection_security().clone(),
             Duration::from_millis(time_limit_ms),
-            &raft_environment.fault,
+            &raft_environment.fault_handler,
         );
         let mut tasks = vec![forwarder_task];
         tasks.extend(raft_environment.spawn_background_tasks(&raft, &voter_manager, &quorum_check));
@@ -103,11 +103,11 @@ impl Quorum {
             let watch = LeaderWatch {
                 raft: raft.clone(),
                 identities: raft_environment.identities.clone(),
-                heartbeat,
+                heartbeat_interval: heartbeat,
             };
             tasks.push(
                 raft_environment
-                    .fault
+                    .fault_handler
                     .spawn_vital("the check of the leader's process", watch.run()),
             );
         }
@@ -122,8 +122,8 @@ impl Quorum {
             quorum_check,
             leadership: raft_environment.leadership,
             publisher: raft_environment.publisher,
-            events: raft_environment.events,
-            fault: raft_environment.fault,
+            event_sender: raft_environment.event_sender,
+            fault_handler: raft_environment.fault_handler,
             settings: raft_environment.settings,
             running_state: Mutex::new(Some(RunningState {
                 store: raft_environment.store,
@@ -139,8 +139,8 @@ impl Quorum {
 pub(super) struct RaftEnvironment {
     settings: Arc<Settings>,
     clock: Arc<dyn Clock>,
-    fault: FaultHandler,
-    events: QuorumEventSender,
+    fault_handler: FaultHandler,
+    event_sender: QuorumEventSender,
     publisher: Publisher,
     leadership: Leadership,
     proposed_images: ProposedImages,
@@ -161,10 +161,16 @@ impl RaftEnvironment {
         let (events, event_receiver) = mpsc::unbounded_channel();
         let publisher = Publisher::new(initial_state(&settings));
         let state_receiver = publisher.subscribe();
-        let local_key =
-            ReplicaKey { node: raft_node_id(settings.node_id), directory: settings.directory_id };
-        let leadership =
-            Leadership::new(local_key.node, Arc::clone(&clock), publisher.clone(), events.clone());
+        let local_key = ReplicaKey {
+            node_id: raft_node_id(settings.node_id),
+            directory_id: settings.directory_id,
+        };
+        let leadership = Leadership::new(
+            local_key.node_id,
+            Arc::clone(&clock),
+            publisher.clone(),
+            events.clone(),
+        );
         let (store, snapshots) = open_store(&settings, &clock, &publisher, &fault).await?;
         store.log.set_slow_vote_limit(Arc::clone(&clock), settings.raft_election_min_ms as i64 / 3);
         let excluded_directories = settings.left_behind.clone();
@@ -181,12 +187,15 @@ impl RaftEnvironment {
                 identities.clone(),
             ),
             identities,
-            history: StoredLogHistory::new(store.entries.clone(), snapshots.retained_states()),
+            history: StoredLogHistory::new(
+                store.entries_keyspace.clone(),
+                snapshots.retained_states(),
+            ),
             proposed_images: ProposedImages::default(),
             settings,
             clock,
-            fault,
-            events,
+            fault_handler: fault,
+            event_sender: events,
             publisher,
             leadership,
             store,
@@ -196,7 +205,7 @@ impl RaftEnvironment {
         let is_formatted = raft_environment.settings.is_formatted_by_administrator;
         raft_environment.identities.divergence().set_local_log(
             publisher,
-            local_key.node,
+            local_key.node_id,
             is_formatted,
         );
         let excluded_directories =
@@ -212,7 +221,7 @@ impl RaftEnvironment {
             self.leadership.clone(),
             self.snapshots.clone(),
             self.history.clone(),
-            self.fault.clone(),
+            self.fault_handler.clone(),
         );
         let config = Arc::new(openraft_config::raft_config(&self.settings)?);
         let network = PeerNetwork(
@@ -220,10 +229,10 @@ impl RaftEnvironment {
             PeerReachability::default(),
             ConnectionPool::default(),
         );
-        let id = self.identities.local_key().node;
+        let id = self.identities.local_key().node_id;
         let log = self.store.log.clone();
         let raft = Raft::new(id, config, network, log, state_machine).await;
-        raft.map_err(|error| match self.fault.sentence() {
+        raft.map_err(|error| match self.fault_handler.sentence() {
             Some(message) => anyhow::anyhow!("{message}"),
             None => anyhow::anyhow!("cannot start raft: {error}"),
         })
@@ -236,7 +245,7 @@ impl RaftEnvironment {
         };
         let members = raft.with_raft_state(members).await.context("raft has stopped")?;
         self.identities.set_membership(&members);
-        let ReplicaKey { node, directory } = self.identities.local_key();
+        let ReplicaKey { node_id: node, directory_id: directory } = self.identities.local_key();
         let is_member = self.identities.member_directory(node).is_some();
         if let Some(owner) = self.identities.directory_owner(directory).filter(|_| !is_member) {
             bail!(
@@ -262,7 +271,7 @@ impl RaftEnvironment {
             voter_manager.clone(),
             self.settings.metadata_log_dir.clone(),
             voters,
-            self.fault.clone(),
+            self.fault_handler.clone(),
         )
     }
 
@@ -278,10 +287,10 @@ impl RaftEnvironment {
             leadership: self.leadership.clone(),
             leadership_transfer: Arc::clone(leadership_transfer),
             identities: self.identities.clone(),
-            lease: Duration::from_millis(self.settings.raft_election_max_ms),
+            lease_timeout: Duration::from_millis(self.settings.raft_election_max_ms),
             fetch_timeout_ms: self.settings.controller_quorum_fetch_timeout_ms,
             clock: Arc::clone(&self.clock),
-            last_caught_up: Arc::default(),
+            caught_up_times: Arc::default(),
         }
     }
 
@@ -296,7 +305,7 @@ impl RaftEnvironment {
             raft.clone(),
             self.leadership.clone(),
             self.identities.clone(),
-            self.fault.clone(),
+            self.fault_handler.clone(),
             Duration::from_millis(self.settings.controller_quorum_fetch_timeout_ms.unsigned_abs()),
         );
         let retention_task = LogRetention {
@@ -306,12 +315,12 @@ impl RaftEnvironment {
             snapshots: self.snapshots.clone(),
             history: self.history.clone(),
             log: self.store.log.clone(),
-            entries: self.store.entries.clone(),
+            log_keyspace: self.store.entries_keyspace.clone(),
         };
         let repair_task = voter_manager.clone().run_repair_loop();
         let directory = self.settings.metadata_log_dir.clone();
         let directory_task =
-            deleted_directory_check::watch_directory(directory, self.fault.clone());
+            deleted_directory_check::watch_directory(directory, self.fault_handler.clone());
         let leadership_transfer = Arc::clone(&quorum_check.leadership_transfer);
         let resign = move || {
             let leadership_transfer = Arc::clone(&leadership_transfer);
@@ -321,7 +330,7 @@ impl RaftEnvironment {
         let log = self.store.log.clone();
         let format_task =
             peer_status_exchange::negotiate_formats(raft.clone(), identities, log, resign);
-        let fault = &self.fault;
+        let fault = &self.fault_handler;
         let hard_state_task = peer_status_exchange::check_own_hard_state(
             self.identities.clone(),
             self.store.log.clone(),
@@ -349,10 +358,10 @@ impl RaftEnvironment {
     ) -> impl Iterator<Item = JoinHandle<()>> {
         let raft = raft.clone();
         let identities = self.identities.clone();
-        let fault = self.fault.clone();
+        let fault = self.fault_handler.clone();
         let settings = Arc::clone(&self.settings);
         let clock = Arc::clone(&self.clock);
-        let is_initial = members.contains_key(&identities.local_key().node);
+        let is_initial = members.contains_key(&identities.local_key().node_id);
         let join_task = join::run_join_loop(
             raft.clone(),
             identities.clone(),
@@ -360,7 +369,7 @@ impl RaftEnvironment {
             is_initial,
             self.store.log.last_log_id().is_none(),
         );
-        let join_task = self.fault.spawn_vital("joining the quorum", join_task);
+        let join_task = self.fault_handler.spawn_vital("joining the quorum", join_task);
         let log = self.store.log.clone();
         let bootstrap_task = is_initial.then(|| {
             let bootstrap_task = async move {
@@ -374,10 +383,10 @@ impl RaftEnvironment {
                 )
                 .await;
                 if let Err(error) = result {
-                    fault.raise(format!("{error:#}"));
+                    fault.raise_fault(format!("{error:#}"));
                 }
             };
-            self.fault.spawn_vital("creating the quorum", bootstrap_task)
+            self.fault_handler.spawn_vital("creating the quorum", bootstrap_task)
         });
         std::iter::once(join_task).chain(bootstrap_task)
     }

@@ -204,7 +204,7 @@ impl Batch {
             input: RecordReader::new(self.0.get(HEADER_BYTES..).unwrap_or_default()),
             offset: self.base_offset(),
             remaining_count: self.record_count(),
-            control: self.is_control(),
+            is_control: self.is_control(),
         }
     }
 
@@ -252,7 +252,7 @@ pub struct RawRecords<'a> {
     input: RecordReader<'a>,
     offset: Offset,
     remaining_count: i32,
-    control: bool,
+    is_control: bool,
 }
 
 impl<'a> Iterator for RawRecords<'a> {
@@ -288,8 +288,8 @@ impl<'a> RawRecords<'a> {
         let refuse = |text: &str| DecodeError::new(format!("offset {offset}: {text}"));
         let size = self.input.read_zigzag()?;
         let size = usize::try_from(size).map_err(|_| refuse("negative record size"))?;
-        let mut input = RecordReader::new(self.input.take(size)?);
-        let [_attributes] = input.fixed()?;
+        let mut input = RecordReader::new(self.input.take_bytes(size)?);
+        let [_attributes] = input.read_array()?;
         if input.read_zigzag_long()? != 0 {
             return Err(refuse("a record with a time of its own"));
         }
@@ -301,8 +301,8 @@ impl<'a> RawRecords<'a> {
             return Err(refuse("a record with headers"));
         }
         input.expect_end()?;
-        if key.is_some_and(|key| !key.is_empty()) != self.control
-            || (key.is_some() && !self.control)
+        if key.is_some_and(|key| !key.is_empty()) != self.is_control
+            || (key.is_some() && !self.is_control)
         {
             return Err(refuse("control records have a key, data records have none"));
         }
@@ -315,7 +315,7 @@ fn read_nullable_bytes<'a>(input: &mut RecordReader<'a>) -> Result<Option<&'a [u
         -1 => Ok(None),
         size => {
             let size = usize::try_from(size).map_err(|_| DecodeError::new("negative length"))?;
-            input.take(size).map(Some)
+            input.take_bytes(size).map(Some)
         }
     }
 }

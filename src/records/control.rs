@@ -74,8 +74,8 @@ impl ControlRecord {
     /// unknown type is an error.
     pub fn decode(key: &[u8], value: &[u8]) -> Result<Self, DecodeError> {
         let mut key = RecordReader::new(key);
-        let _version = i16::from_be_bytes(key.fixed()?);
-        let kind = i16::from_be_bytes(key.fixed()?);
+        let _version = i16::from_be_bytes(key.read_array()?);
+        let kind = i16::from_be_bytes(key.read_array()?);
         let mut input = RecordReader::new(value);
         let record = match kind {
             2 => LeaderChangeMessage::read_record(&mut input)?.into(),
@@ -122,15 +122,15 @@ impl ControlRecord {
     }
 
     /// Appends the encoded key.
-    pub(super) fn put_key(&self, out: &mut BytesMut) {
+    pub(super) fn write_key(&self, out: &mut BytesMut) {
         out.put_i16(0);
         out.put_i16(self.key());
     }
 }
 
 fn encode_message<M: MessageCodec>(message: &M) -> Result<BytesMut, EncodeError> {
-    message.check(0).map_err(|error| error.with_field_context(M::SCHEMA.name))?;
-    let mut out = BytesMut::with_capacity(message.size(0));
+    message.check_encodable(0).map_err(|error| error.with_field_context(M::SCHEMA.name))?;
+    let mut out = BytesMut::with_capacity(message.encoded_size(0));
     message.write(0, &mut out);
     Ok(out)
 }

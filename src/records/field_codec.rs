@@ -53,13 +53,13 @@ pub(super) trait FieldCodec: Sized {
     /// The type's name in Kafka's schema files, for example `[]int32`.
     fn type_name() -> String;
     /// Checks whether Kafka could decode this value.
-    fn check(&self, version: i16) -> Result<(), EncodeError>;
+    fn check_encodable(&self, version: i16) -> Result<(), EncodeError>;
     /// How many bytes [`FieldCodec::write`] appends.
-    fn size(&self, version: i16) -> usize;
+    fn encoded_size(&self, version: i16) -> usize;
     fn write(&self, version: i16, out: &mut BytesMut);
     fn read(input: &mut RecordReader<'_>, version: i16) -> Result<Self, DecodeError>;
     /// The value for display.
-    fn show(&self, version: i16) -> FieldValue;
+    fn display_value(&self, version: i16) -> FieldValue;
 }
 
 /// A struct: a record's body, or an element of an array. Implemented by `schema::message!`.
@@ -67,19 +67,23 @@ pub(super) trait MessageCodec: Default {
     /// The schema of the struct.
     const SCHEMA: Schema;
     /// Refuses strings that are too long, and fields that are set but do not exist in `version`.
-    fn check(&self, version: i16) -> Result<(), EncodeError>;
-    fn size(&self, version: i16) -> usize;
+    fn check_encodable(&self, version: i16) -> Result<(), EncodeError>;
+    fn encoded_size(&self, version: i16) -> usize;
     fn write(&self, version: i16, out: &mut BytesMut);
     /// Decodes into a default message, because a message returned by value would be copied several times.
     /// Accepts any version: newer versions than the newest known one are tried with its layout, as Kafka does
     /// for records.
-    fn fill(&mut self, input: &mut RecordReader<'_>, version: i16) -> Result<(), DecodeError>;
+    fn read_in_place(
+        &mut self,
+        input: &mut RecordReader<'_>,
+        version: i16,
+    ) -> Result<(), DecodeError>;
     /// The fields of this version, by name.
-    fn show(&self, version: i16) -> Vec<(&'static str, FieldValue)>;
+    fn display_fields(&self, version: i16) -> Vec<(&'static str, FieldValue)>;
     /// The same, returned by value.
     fn read(input: &mut RecordReader<'_>, version: i16) -> Result<Self, DecodeError> {
         let mut message = Self::default();
-        message.fill(input, version)?;
+        message.read_in_place(input, version)?;
         Ok(message)
     }
 }
@@ -90,11 +94,12 @@ impl<M: MessageCodec> FieldCodec for M {
     fn type_name() -> String {
         M::SCHEMA.name.to_owned()
     }
-    fn check(&self, version: i16) -> Result<(), EncodeError> {
-        MessageCodec::check(self, version).map_err(|error| error.with_field_context(M::SCHEMA.name))
+    fn check_encodable(&self, version: i16) -> Result<(), EncodeError> {
+        MessageCodec::check_encodable(self, version)
+            .map_err(|error| error.with_field_context(M::SCHEMA.name))
     }
-    fn size(&self, version: i16) -> usize {
-        MessageCodec::size(self, version)
+    fn encoded_size(&self, version: i16) -> usize {
+        MessageCodec::encoded_size(self, version)
     }
     fn write(&self, version: i16, out: &mut BytesMut) {
         MessageCodec::write(self, version, out);
@@ -110,8 +115,8 @@ impl<M: MessageCodec> FieldCodec for M {
         }
         MessageCodec::read(input, version).map_err(|error| error.with_field_context(M::SCHEMA.name))
     }
-    fn show(&self, version: i16) -> FieldValue {
-        FieldValue::Fields(MessageCodec::show(self, version))
+    fn display_value(&self, version: i16) -> FieldValue {
+        FieldValue::Fields(MessageCodec::display_fields(self, version))
     }
 }
 
@@ -123,10 +128,10 @@ macro_rules! fixed_width {
             fn type_name() -> String {
                 $name.to_owned()
             }
-            fn check(&self, _: i16) -> Result<(), EncodeError> {
+            fn check_encodable(&self, _: i16) -> Result<(), EncodeError> {
                 Ok(())
             }
-            fn size(&self, _: i16) -> usize {
+            fn encoded_size(&self, _: i16) -> usize {
                 $bytes
             }
             fn write(&self, _: i16, out: &mut BytesMut) {
@@ -134,10 +139,10 @@ macro_rules! fixed_width {
                 out.$put($give);
             }
             fn read(input: &mut RecordReader<'_>, _: i16) -> Result<Self, DecodeError> {
-                let $raw = input.fixed::<$bytes>()?;
+                let $raw = input.read_array::<$bytes>()?;
                 Ok($get)
             }
-            fn show(&self, _: i16) -> FieldValue {
+            fn display_value(&self, _: i16) -> FieldValue {
                 FieldValue::from(*self)
             }
         }
@@ -167,14 +172,14 @@ impl FieldCodec for String {
     fn type_name() -> String {
         "string".to_owned()
     }
-    fn check(&self, _: i16) -> Result<(), EncodeError> {
+    fn check_encodable(&self, _: i16) -> Result<(), EncodeError> {
         if self.len() <= STRING_BYTES_MAX {
             return Ok(());
         }
         let length = self.len();
         Err(EncodeError::new(format!("a string of {length} bytes is over {STRING_BYTES_MAX}")))
     }
-    fn size(&self, _: i16) -> usize {
+    fn encoded_size(&self, _: i16) -> usize {
         compact_length_size(self.len()) + self.len()
     }
     fn write(&self, _: i16, out: &mut BytesMut) {
@@ -186,10 +191,10 @@ impl FieldCodec for String {
         if length > STRING_BYTES_MAX {
             return Err(DecodeError::new(format!("a string of {length} bytes")));
         }
-        let text = std::str::from_utf8(input.take(length)?);
+        let text = std::str::from_utf8(input.take_bytes(length)?);
         text.map(str::to_owned).map_err(|error| DecodeError::new(format!("a string: {error}")))
     }
-    fn show(&self, _: i16) -> FieldValue {
+    fn display_value(&self, _: i16) -> FieldValue {
         FieldValue::Text(self.clone())
     }
 }
@@ -202,10 +207,10 @@ impl FieldCodec for Vec<u8> {
     fn type_name() -> String {
         "bytes".to_owned()
     }
-    fn check(&self, _: i16) -> Result<(), EncodeError> {
+    fn check_encodable(&self, _: i16) -> Result<(), EncodeError> {
         Ok(())
     }
-    fn size(&self, _: i16) -> usize {
+    fn encoded_size(&self, _: i16) -> usize {
         compact_length_size(self.len()) + self.len()
     }
     fn write(&self, _: i16, out: &mut BytesMut) {
@@ -214,10 +219,10 @@ impl FieldCodec for Vec<u8> {
     }
     fn read(input: &mut RecordReader<'_>, _: i16) -> Result<Self, DecodeError> {
         let length = input.read_compact_length()?;
-        Ok(input.take(length)?.to_vec())
+        Ok(input.take_bytes(length)?.to_vec())
     }
     /// Bytes in records are always secrets.
-    fn show(&self, _: i16) -> FieldValue {
+    fn display_value(&self, _: i16) -> FieldValue {
         FieldValue::Nothing
     }
 }
@@ -228,11 +233,11 @@ impl FieldCodec for Secret {
     fn type_name() -> String {
         Vec::<u8>::type_name()
     }
-    fn check(&self, version: i16) -> Result<(), EncodeError> {
-        self.0.check(version)
+    fn check_encodable(&self, version: i16) -> Result<(), EncodeError> {
+        self.0.check_encodable(version)
     }
-    fn size(&self, version: i16) -> usize {
-        self.0.size(version)
+    fn encoded_size(&self, version: i16) -> usize {
+        self.0.encoded_size(version)
     }
     fn write(&self, version: i16, out: &mut BytesMut) {
         self.0.write(version, out);
@@ -240,7 +245,7 @@ impl FieldCodec for Secret {
     fn read(input: &mut RecordReader<'_>, version: i16) -> Result<Self, DecodeError> {
         Vec::read(input, version).map(Self)
     }
-    fn show(&self, _: i16) -> FieldValue {
+    fn display_value(&self, _: i16) -> FieldValue {
         FieldValue::Nothing
     }
 }
@@ -253,15 +258,15 @@ impl<T: FieldCodec> FieldCodec for Vec<T> {
     fn type_name() -> String {
         format!("[]{}", T::type_name())
     }
-    fn check(&self, version: i16) -> Result<(), EncodeError> {
+    fn check_encodable(&self, version: i16) -> Result<(), EncodeError> {
         if self.len() > ARRAY_LENGTH_MAX {
             let length = self.len();
             return Err(EncodeError::new(format!("{length} elements are over {ARRAY_LENGTH_MAX}")));
         }
-        self.iter().try_for_each(|element| element.check(version))
+        self.iter().try_for_each(|element| element.check_encodable(version))
     }
-    fn size(&self, version: i16) -> usize {
-        let elements = self.iter().map(|element| element.size(version)).sum::<usize>();
+    fn encoded_size(&self, version: i16) -> usize {
+        let elements = self.iter().map(|element| element.encoded_size(version)).sum::<usize>();
         compact_length_size(self.len()) + elements
     }
     fn write(&self, version: i16, out: &mut BytesMut) {
@@ -284,8 +289,8 @@ impl<T: FieldCodec> FieldCodec for Vec<T> {
         }
         Ok(elements)
     }
-    fn show(&self, version: i16) -> FieldValue {
-        FieldValue::List(self.iter().map(|element| element.show(version)).collect())
+    fn display_value(&self, version: i16) -> FieldValue {
+        FieldValue::List(self.iter().map(|element| element.display_value(version)).collect())
     }
 }
 
@@ -295,11 +300,11 @@ impl<T: LengthPrefixed> FieldCodec for Option<T> {
     fn type_name() -> String {
         T::type_name()
     }
-    fn check(&self, version: i16) -> Result<(), EncodeError> {
-        self.as_ref().map_or(Ok(()), |value| value.check(version))
+    fn check_encodable(&self, version: i16) -> Result<(), EncodeError> {
+        self.as_ref().map_or(Ok(()), |value| value.check_encodable(version))
     }
-    fn size(&self, version: i16) -> usize {
-        self.as_ref().map_or(1, |value| value.size(version))
+    fn encoded_size(&self, version: i16) -> usize {
+        self.as_ref().map_or(1, |value| value.encoded_size(version))
     }
     fn write(&self, version: i16, out: &mut BytesMut) {
         match self {
@@ -310,8 +315,8 @@ impl<T: LengthPrefixed> FieldCodec for Option<T> {
     fn read(input: &mut RecordReader<'_>, version: i16) -> Result<Self, DecodeError> {
         if input.skip_null() { Ok(None) } else { T::read(input, version).map(Some) }
     }
-    fn show(&self, version: i16) -> FieldValue {
-        self.as_ref().map_or(FieldValue::Nothing, |value| value.show(version))
+    fn display_value(&self, version: i16) -> FieldValue {
+        self.as_ref().map_or(FieldValue::Nothing, |value| value.display_value(version))
     }
 }
 
@@ -323,13 +328,13 @@ pub(super) fn put_tagged_field<T: FieldCodec>(
     version: i16,
 ) {
     put_unsigned_varint(out, tag);
-    put_unsigned_varint(out, value.size(version) as u32);
+    put_unsigned_varint(out, value.encoded_size(version) as u32);
     value.write(version, out);
 }
 
 /// How many bytes [`put_tagged_field`] appends.
 pub(super) fn tagged_field_size<T: FieldCodec>(tag: u32, value: &T, version: i16) -> usize {
-    let size = value.size(version);
+    let size = value.encoded_size(version);
     unsigned_varint_size(tag) + unsigned_varint_size(size as u32) + size
 }
 
@@ -346,14 +351,14 @@ impl<'a> RecordReader<'a> {
     pub(super) fn remaining_len(&self) -> usize {
         self.bytes.len()
     }
-    pub(super) fn take(&mut self, count: usize) -> Result<&'a [u8], DecodeError> {
+    pub(super) fn take_bytes(&mut self, count: usize) -> Result<&'a [u8], DecodeError> {
         let Some((chunk, tail)) = self.bytes.split_at_checked(count) else {
             return Err(self.too_short_error(count));
         };
         self.bytes = tail;
         Ok(chunk)
     }
-    pub(super) fn fixed<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
+    pub(super) fn read_array<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
         let Some((chunk, tail)) = self.bytes.split_first_chunk::<N>() else {
             return Err(self.too_short_error(N));
         };
@@ -432,11 +437,11 @@ pub(super) fn unsigned_varint_size(value: u32) -> usize {
 }
 
 /// Appends a zig-zag varint.
-pub(super) fn put_zigzag(out: &mut BytesMut, value: i32) {
+pub(super) fn write_zigzag(out: &mut BytesMut, value: i32) {
     put_unsigned_varint(out, zigzag_encode(value));
 }
 
-/// How many bytes [`put_zigzag`] appends.
+/// How many bytes [`write_zigzag`] appends.
 pub(super) fn zigzag_size(value: i32) -> usize {
     unsigned_varint_size(zigzag_encode(value))
 }
@@ -467,7 +472,7 @@ mod tests {
         }
         for value in [0, -1, 1, 63, -64, 64, i32::MAX, i32::MIN] {
             let mut out = BytesMut::new();
-            put_zigzag(&mut out, value);
+            write_zigzag(&mut out, value);
             assert_eq!(out.len(), zigzag_size(value), "{value}");
             assert_eq!(RecordReader::new(&out).read_zigzag(), Ok(value));
         }

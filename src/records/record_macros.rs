@@ -51,7 +51,7 @@ pub struct Schema {
 }
 
 /// The encoded default; the version does not matter, because no default has elements.
-pub(super) fn default_bytes<T: FieldCodec>(value: &T) -> Vec<u8> {
+pub(super) fn encoded_default<T: FieldCodec>(value: &T) -> Vec<u8> {
     let mut out = bytes::BytesMut::new();
     value.write(0, &mut out);
     out.to_vec()
@@ -145,16 +145,16 @@ macro_rules! message {
                     type_name: <$ty as FieldCodec>::type_name,
                     since: $since,
                     tag: tag_of!($($tag)?),
-                    default: || record_macros::default_bytes(&Self::default().$field),
+                    default: || record_macros::encoded_default(&Self::default().$field),
                     nullable: <$ty as Nullable>::NULLABLE,
                 }, )* ],
             };
 
-            fn check(&self, version: i16) -> Result<(), EncodeError> {
+            fn check_encodable(&self, version: i16) -> Result<(), EncodeError> {
                 let default = Self::default();
                 $(
                     if version >= $since {
-                        let checked = FieldCodec::check(&self.$field, version);
+                        let checked = FieldCodec::check_encodable(&self.$field, version);
                         checked.map_err(|error| error.with_field_context(stringify!($field)))?;
                     } else if self.$field != default.$field {
                         let text = concat!(stringify!($field), " is set, but needs version ", $since);
@@ -164,14 +164,14 @@ macro_rules! message {
                 Ok(())
             }
 
-            fn size(&self, version: i16) -> usize {
+            fn encoded_size(&self, version: i16) -> usize {
                 let default = Self::default();
                 let mut size = 0;
                 let mut tags = 0;
                 $(
                     match tag_of!($($tag)?) {
                         _ if version < $since => {}
-                        None => size += FieldCodec::size(&self.$field, version),
+                        None => size += FieldCodec::encoded_size(&self.$field, version),
                         Some(_) if self.$field == default.$field => {}
                         Some(tag) => {
                             tags += 1;
@@ -200,7 +200,7 @@ macro_rules! message {
                 )?)*
             }
 
-            fn fill(&mut self, input: &mut RecordReader<'_>, version: i16) -> Result<(), DecodeError> {
+            fn read_in_place(&mut self, input: &mut RecordReader<'_>, version: i16) -> Result<(), DecodeError> {
                 $(
                     if tag_of!($($tag)?).is_none() && version >= $since {
                         let value = FieldCodec::read(input, version);
@@ -210,7 +210,7 @@ macro_rules! message {
                 for _ in 0..input.read_unsigned_varint()? {
                     let tag = input.read_unsigned_varint()?;
                     let size = input.read_unsigned_varint()?;
-                    let payload = input.take(size as usize)?;
+                    let payload = input.take_bytes(size as usize)?;
                     match tag {
                         $($(
                             $tag if version < $since => {
@@ -230,11 +230,11 @@ macro_rules! message {
                 Ok(())
             }
 
-            fn show(&self, version: i16) -> Vec<(&'static str, FieldValue)> {
+            fn display_fields(&self, version: i16) -> Vec<(&'static str, FieldValue)> {
                 let mut shown = Vec::new();
                 $(
                     if version >= $since {
-                        shown.push((stringify!($field), FieldCodec::show(&self.$field, version)));
+                        shown.push((stringify!($field), FieldCodec::display_value(&self.$field, version)));
                     }
                 )*
                 shown
@@ -280,13 +280,13 @@ macro_rules! records {
             }
             /// The fields of this version, by name, without secrets.
             pub fn show(&self, version: i16) -> Vec<(&'static str, FieldValue)> {
-                match self { $( Self::$variant(record) => MessageCodec::show(record, version), )* }
+                match self { $( Self::$variant(record) => MessageCodec::display_fields(record, version), )* }
             }
             pub(super) fn check_body(&self, version: i16) -> Result<(), EncodeError> {
-                match self { $( Self::$variant(record) => MessageCodec::check(record, version), )* }
+                match self { $( Self::$variant(record) => MessageCodec::check_encodable(record, version), )* }
             }
             pub(super) fn body_size(&self, version: i16) -> usize {
-                match self { $( Self::$variant(record) => MessageCodec::size(record, version), )* }
+                match self { $( Self::$variant(record) => MessageCodec::encoded_size(record, version), )* }
             }
             pub(super) fn write_body(&self, version: i16, out: &mut bytes::BytesMut) {
                 match self { $( Self::$variant(record) => MessageCodec::write(record, version, out), )* }
@@ -298,7 +298,7 @@ macro_rules! records {
                     $( $key => {
                         let mut record = <$record>::default();
                         let place = concat!(stringify!($record), " v");
-                        let filled = record.fill(input, version);
+                        let filled = record.read_in_place(input, version);
                         filled.map_err(|error| error.with_field_context(format_args!("{place}{version}")))?;
                         Ok(Self::$variant(record))
                     } )*

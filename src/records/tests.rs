@@ -390,8 +390,8 @@ fn oversized_arrays_are_rejected() {
         replicas: broker_ids(&vec![1; replicas]),
         ..partition_record()
     };
-    assert!(Record::from(with_replicas(1_000_000)).check(0).is_ok());
-    let error = Record::from(with_replicas(1_000_001)).check(0).unwrap_err().to_string();
+    assert!(Record::from(with_replicas(1_000_000)).check_encodable(0).is_ok());
+    let error = Record::from(with_replicas(1_000_001)).check_encodable(0).unwrap_err().to_string();
     assert!(error.contains("1000001 elements are over 1000000"), "{error}");
 }
 

@@ -24,7 +24,7 @@ pub fn activation(image: &Image, bootstrap: &[Record], settings: &Settings) -> V
     // During a bootstrap transaction the metadata.version is not valid yet.
     let is_bootstrapped = image.features().metadata_version().is_some();
     if !is_bootstrapped || image.open_transaction() == Some(TRANSACTION) {
-        records.extend(first_records(bootstrap, settings));
+        records.extend(initial_records(bootstrap, settings));
     }
     records
 }
@@ -32,7 +32,7 @@ pub fn activation(image: &Image, bootstrap: &[Record], settings: &Settings) -> V
 /// Kafka's name for the transaction around the first records.
 const TRANSACTION: &str = "Bootstrap records";
 
-fn first_records(bootstrap: &[Record], settings: &Settings) -> Vec<Record> {
+fn initial_records(bootstrap: &[Record], settings: &Settings) -> Vec<Record> {
     let mut records = bootstrap.to_vec();
     if bootstrap_feature_level(bootstrap, features::ELR_VERSION) > 0 {
         // ELR needs a `min.insync.replicas` that all controllers agree on.

@@ -231,12 +231,12 @@ impl<'a> RequestAuthorizer<'a> {
 
     /// Whether the caller may do this. A denial is logged as one.
     pub fn may(&self, operation: AclOperation, resource: AclResource<'_>) -> bool {
-        self.is_authorized_with_effect(operation, resource, authorizer_log::ResultEffect::Required)
+        self.authorize_and_log(operation, resource, authorizer_log::ResultEffect::Required)
     }
 
     /// The same if a denial only changes the response: a part is omitted, or another permission is checked.
     pub fn may_also(&self, operation: AclOperation, resource: AclResource<'_>) -> bool {
-        self.is_authorized_with_effect(operation, resource, authorizer_log::ResultEffect::Filtering)
+        self.authorize_and_log(operation, resource, authorizer_log::ResultEffect::Filtering)
     }
 
     /// [`Self::may`] with the refusal of the resource's type.
@@ -257,7 +257,7 @@ impl<'a> RequestAuthorizer<'a> {
     pub fn operations(&self, resource: AclResource<'_>) -> i32 {
         let all_operations = resource.operations().iter();
         let allowed_operations = all_operations.filter(|operation| {
-            self.is_authorized_with_effect(
+            self.authorize_and_log(
                 **operation,
                 resource,
                 authorizer_log::ResultEffect::Informational,
@@ -305,7 +305,7 @@ impl<'a> RequestAuthorizer<'a> {
         allow_entries.into_iter().any(is_not_denied)
     }
 
-    fn is_authorized_with_effect(
+    fn authorize_and_log(
         &self,
         operation: AclOperation,
         resource: AclResource<'_>,

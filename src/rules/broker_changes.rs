@@ -88,7 +88,7 @@ pub fn slice(
     from: PlanCursor,
     records_max: usize,
 ) -> PlanSlice {
-    let eligibility = plan.eligibility(ctx);
+    let eligibility = plan.leader_eligibility(ctx);
     let mut records = Vec::with_capacity(records_max.min(ctx.image.replica_count(plan.broker)));
     let mut scanned_count = 0;
     let mut cursor = from;
@@ -201,7 +201,7 @@ impl BrokerChangePlan {
             && brokers.any(|broker| soft_state.is_busy(broker) && !soft_state.is_unfencing(broker))
     }
 
-    fn eligibility<'a>(&self, ctx: &'a DecisionContext<'a>) -> LeaderEligibility<'a> {
+    fn leader_eligibility<'a>(&self, ctx: &'a DecisionContext<'a>) -> LeaderEligibility<'a> {
         match self.kind {
             PlanKind::Unfence => LeaderEligibility::of(ctx).with(self.broker),
             _ => LeaderEligibility::of(ctx).without(self.broker).before_other_plans(),
@@ -325,28 +325,28 @@ mod tests {
         assert_eq!(run_plan(&mut fixture, plan), expected);
     }
 
-    fn three_brokers() -> TestCluster {
+    fn three_broker_cluster() -> TestCluster {
         TestCluster::new().with_brokers(3).with_topic("a", &[&[1, 2, 3], &[2, 3], &[2, 1]])
     }
 
     #[test]
     fn registration_record_order_matches_kafka() {
         assert_plan_records(
-            three_brokers().clear_records(),
+            three_broker_cluster().clear_records(),
             BrokerChangePlan::fence,
             &["a-0 isr=[2, 3] leader=2", "a-2 isr=[2]", "broker 1 fenced=1"],
         );
         assert_plan_records(
-            three_brokers().clear_records(),
+            three_broker_cluster().clear_records(),
             BrokerChangePlan::shut_down,
             &["broker 1 stopping", "a-0 isr=[2, 3] leader=2", "a-2 isr=[2]"],
         );
         assert_plan_records(
-            three_brokers().clear_records(),
+            three_broker_cluster().clear_records(),
             BrokerChangePlan::unregister,
             &["a-0 isr=[2, 3] leader=2", "a-2 isr=[2]", "unregister 1"],
         );
-        let cluster = three_brokers()
+        let cluster = three_broker_cluster()
             .with_fenced_brokers(&[1, 2])
             .with_partition_state("a", 0, &[], -1, &[1, 2])
             .with_partition_state("a", 2, &[], -1, &[2]);
@@ -359,8 +359,13 @@ mod tests {
 
     #[test]
     fn unregistered_broker_is_removed_from_elr() {
-        let elr_cluster =
-            three_brokers().with_fenced_brokers(&[1]).with_partition_state("a", 0, &[2], 2, &[1]);
+        let elr_cluster = three_broker_cluster().with_fenced_brokers(&[1]).with_partition_state(
+            "a",
+            0,
+            &[2],
+            2,
+            &[1],
+        );
         assert_plan_records(
             elr_cluster
                 .with_config(crate::ids::ConfigResource::cluster(), "min.insync.replicas", "2")
@@ -372,7 +377,7 @@ mod tests {
 
     #[test]
     fn failed_directory_removes_its_replicas_from_isr() {
-        fn plan(broker: &BrokerRegistration) -> BrokerChangePlan {
+        fn offline_directory_plan(broker: &BrokerRegistration) -> BrokerChangePlan {
             BrokerChangePlan::directories_offline(
                 broker,
                 &[crate::rules::test_cluster::directory_id(1)],
@@ -380,13 +385,13 @@ mod tests {
             .expect("it was online")
         }
         assert_plan_records(
-            three_brokers().clear_records(),
-            plan,
+            three_broker_cluster().clear_records(),
+            offline_directory_plan,
             &["a-0 isr=[2, 3] leader=2", "a-2 isr=[2]", "broker 1"],
         );
     }
 
-    fn plan_started(broker: i32, kind: PlanKind, directories: &[Uuid]) -> SoftStateChange {
+    fn plan_begun_change(broker: i32, kind: PlanKind, directories: &[Uuid]) -> SoftStateChange {
         let directories = directories.to_vec();
         SoftStateChange::PlanBegun { broker: BrokerId(broker), kind, directories }
     }
@@ -404,7 +409,7 @@ mod tests {
             BrokerChangePlan::fence(broker),
         );
         assert_eq!(decision.records.len(), RECORDS_PER_SLICE_MAX);
-        assert_eq!(decision.soft_state_changes, [plan_started(1, PlanKind::Fence, &[])]);
+        assert_eq!(decision.soft_state_changes, [plan_begun_change(1, PlanKind::Fence, &[])]);
         fixture.apply_decision(decision);
         let written_records = fixture.take_records();
         assert_eq!(written_records.len(), replicas.len() + 1);
@@ -425,19 +430,19 @@ mod tests {
 
     #[test]
     fn leadership_does_not_move_to_a_broker_that_is_being_fenced() {
-        let mut fixture = three_brokers().clear_records();
-        fixture.soft_state.apply(plan_started(2, PlanKind::Fence, &[]));
+        let mut fixture = three_broker_cluster().clear_records();
+        fixture.soft_state.apply(plan_begun_change(2, PlanKind::Fence, &[]));
         assert_eq!(next_leader(&fixture), 3);
     }
 
     /// The slices that are already written may have skipped the partition.
     #[test]
     fn unfencing_broker_is_electable_by_other_decisions() {
-        let mut fixture = three_brokers()
+        let mut fixture = three_broker_cluster()
             .with_fenced_brokers(&[2, 3])
             .with_partition_state("a", 0, &[1], 1, &[2, 3])
             .clear_records();
-        fixture.soft_state.apply(plan_started(2, PlanKind::Unfence, &[]));
+        fixture.soft_state.apply(plan_begun_change(2, PlanKind::Unfence, &[]));
         let written_records = run_plan(&mut fixture, BrokerChangePlan::fence);
         assert_eq!(written_records[0], "a-0 isr=[2] leader=2 elr=[1, 3]");
     }
@@ -445,9 +450,9 @@ mod tests {
     #[test]
     fn leadership_does_not_move_into_a_failing_directory() {
         let mut fixture =
-            three_brokers().with_partition_state("a", 0, &[1, 2, 3], 1, &[]).clear_records();
+            three_broker_cluster().with_partition_state("a", 0, &[1, 2, 3], 1, &[]).clear_records();
         let directory = crate::rules::test_cluster::directory_id(2);
-        fixture.soft_state.apply(plan_started(2, PlanKind::DirectoriesOffline, &[directory]));
+        fixture.soft_state.apply(plan_begun_change(2, PlanKind::DirectoriesOffline, &[directory]));
         assert_eq!(next_leader(&fixture), 3);
     }
 

@@ -47,17 +47,17 @@ pub struct BrokerConnections(BTreeMap<BrokerId, ConnectedBroker>);
 struct ConnectedBroker {
     epoch: BrokerEpoch,
     /// The number of open connections.
-    open_count: usize,
+    connection_count: usize,
     /// The listeners of the broker that have accepted connections of this controller.
     listeners: Vec<SocketAddr>,
     /// When the next search for such listeners may begin.
-    search_at: Ticks,
+    next_search_at: Ticks,
     /// When the broker closed its last connection.
     closed_at: Option<Ticks>,
     /// When the broker closed the idle connection to its listener.
     idle_closed_at: Option<Ticks>,
     /// The source address and the time of its newest heartbeat.
-    heartbeat: Option<(IpAddr, Ticks)>,
+    last_heartbeat: Option<(IpAddr, Ticks)>,
 }
 
 impl BrokerConnections {
@@ -67,7 +67,7 @@ impl BrokerConnections {
         if connected_broker.epoch != epoch {
             *connected_broker = ConnectedBroker::new(epoch);
         }
-        connected_broker.open_count += 1;
+        connected_broker.connection_count += 1;
         connected_broker.closed_at = None;
     }
 
@@ -80,7 +80,7 @@ impl BrokerConnections {
         now: Ticks,
     ) {
         if let Some(connected_broker) = self.get_mut(broker, epoch) {
-            connected_broker.heartbeat = Some((from, now));
+            connected_broker.last_heartbeat = Some((from, now));
         }
     }
 
@@ -95,8 +95,8 @@ impl BrokerConnections {
         fetch_start: Ticks,
     ) -> Option<BrokerEpoch> {
         let connected_broker =
-            self.0.get(&broker).filter(|connected_broker| connected_broker.open_count > 0)?;
-        let (address, heartbeat_time) = connected_broker.heartbeat?;
+            self.0.get(&broker).filter(|connected_broker| connected_broker.connection_count > 0)?;
+        let (address, heartbeat_time) = connected_broker.last_heartbeat?;
         (address == from && fetch_start < heartbeat_time).then_some(connected_broker.epoch)
     }
 
@@ -110,9 +110,9 @@ impl BrokerConnections {
     /// Whether to search now for listeners of this broker that accept connections.
     pub fn begin_search(&mut self, broker: BrokerId, epoch: BrokerEpoch, now: Ticks) -> bool {
         let Some(connected_broker) = self.get_mut(broker, epoch) else { return false };
-        let is_due = connected_broker.search_at <= now;
+        let is_due = connected_broker.next_search_at <= now;
         if is_due {
-            connected_broker.search_at = now.plus_ms(SEARCH_INTERVAL_MS);
+            connected_broker.next_search_at = now.plus_ms(SEARCH_INTERVAL_MS);
         }
         is_due
     }
@@ -138,11 +138,11 @@ impl BrokerConnections {
         now: Ticks,
     ) -> bool {
         self.0.retain(|_, connected_broker| {
-            connected_broker.open_count > 0 || connected_broker.is_recently_closed(now)
+            connected_broker.connection_count > 0 || connected_broker.is_recently_closed(now)
         });
         let Some(connected_broker) = self.get_mut(broker, epoch) else { return false };
-        connected_broker.open_count = connected_broker.open_count.saturating_sub(1);
-        let is_last = connected_broker.open_count == 0;
+        connected_broker.connection_count = connected_broker.connection_count.saturating_sub(1);
+        let is_last = connected_broker.connection_count == 0;
         if is_last && by_broker {
             connected_broker.closed_at = Some(now);
         } else if is_last {
@@ -201,12 +201,12 @@ impl ConnectedBroker {
     fn new(epoch: BrokerEpoch) -> Self {
         Self {
             epoch,
-            open_count: 0,
+            connection_count: 0,
             listeners: Vec::new(),
-            search_at: Ticks(i64::MIN),
+            next_search_at: Ticks(i64::MIN),
             closed_at: None,
             idle_closed_at: None,
-            heartbeat: None,
+            last_heartbeat: None,
         }
     }
 
@@ -227,16 +227,16 @@ mod tests {
         Ticks(ms * 1000)
     }
 
-    fn listener(port: u16) -> SocketAddr {
+    fn listener_address(port: u16) -> SocketAddr {
         SocketAddr::from(([127, 0, 0, 1], port))
     }
 
     /// Brokers 1 and 2 with one connection each. Their listeners accept connections.
-    fn two_brokers() -> BrokerConnections {
+    fn two_broker_connections() -> BrokerConnections {
         let mut connections = BrokerConnections::default();
         for (broker, port) in [(A, 9092), (B, 9093)] {
             connections.open(broker, EPOCH);
-            connections.set_listeners(broker, EPOCH, vec![listener(port)]);
+            connections.set_listeners(broker, EPOCH, vec![listener_address(port)]);
         }
         connections
     }
@@ -252,7 +252,7 @@ mod tests {
         for (idle_closed_at, has_ended) in
             [(None, false), (Some(900), false), (Some(990), true), (Some(1_100), true)]
         {
-            let mut connections = two_brokers();
+            let mut connections = two_broker_connections();
             connections.close(A, EPOCH, true, ticks_from_ms(1_000));
             idle_closed_at
                 .into_iter()
@@ -265,8 +265,8 @@ mod tests {
 
     #[test]
     fn fetch_of_new_process_has_no_broker_epoch() {
-        let mut connections = two_brokers();
-        let address = listener(0).ip();
+        let mut connections = two_broker_connections();
+        let address = listener_address(0).ip();
         connections.note_heartbeat(A, EPOCH, address, ticks_from_ms(100));
         assert_eq!(connections.epoch_of_fetcher(A, address, ticks_from_ms(99)), Some(EPOCH));
         assert_eq!(connections.epoch_of_fetcher(A, address, ticks_from_ms(101)), None);
@@ -280,9 +280,12 @@ mod tests {
 
     #[test]
     fn closed_and_refused_connections_indicate_crash() {
-        let mut connections = two_brokers();
+        let mut connections = two_broker_connections();
         assert!(crash_broker(&mut connections, A, 0));
-        assert_eq!(connections.listeners_to_probe(A, EPOCH, ticks_from_ms(0)), [listener(9092)]);
+        assert_eq!(
+            connections.listeners_to_probe(A, EPOCH, ticks_from_ms(0)),
+            [listener_address(9092)]
+        );
         assert!(connections.has_ended(A, EPOCH, ticks_from_ms(0), ticks_from_ms(300)));
         assert!(
             !connections.has_ended(B, EPOCH, ticks_from_ms(0), ticks_from_ms(300)),
@@ -292,7 +295,7 @@ mod tests {
 
     #[test]
     fn only_last_connection_closed_by_broker_counts() {
-        let mut connections = two_brokers();
+        let mut connections = two_broker_connections();
         connections.open(A, EPOCH);
         assert!(!connections.close(A, EPOCH, true, ticks_from_ms(0)), "it has another one");
         assert!(!connections.close(A, EPOCH, false, ticks_from_ms(1)), "this controller closed it");
@@ -306,7 +309,7 @@ mod tests {
 
     #[test]
     fn reconnecting_or_listening_broker_is_alive() {
-        let mut connections = two_brokers();
+        let mut connections = two_broker_connections();
         crash_broker(&mut connections, A, 0);
         connections.open(A, EPOCH);
         assert_eq!(connections.listeners_to_probe(A, EPOCH, ticks_from_ms(0)), []);
@@ -326,12 +329,12 @@ mod tests {
 
     #[test]
     fn simultaneous_disconnects_are_not_crashes() {
-        let mut connections = two_brokers();
+        let mut connections = two_broker_connections();
         crash_broker(&mut connections, A, 0);
         crash_broker(&mut connections, B, 250);
         assert!(!connections.has_ended(A, EPOCH, ticks_from_ms(0), ticks_from_ms(300)));
         assert!(!connections.has_ended(B, EPOCH, ticks_from_ms(250), ticks_from_ms(550)));
-        let mut connections = two_brokers();
+        let mut connections = two_broker_connections();
         crash_broker(&mut connections, A, 0);
         crash_broker(&mut connections, B, SIMULTANEOUS_DISCONNECT_MS);
         assert!(connections.has_ended(
@@ -348,8 +351,8 @@ mod tests {
         connections.open(A, EPOCH);
         crash_broker(&mut connections, A, 0);
         assert!(!connections.has_ended(A, EPOCH, ticks_from_ms(0), ticks_from_ms(300)));
-        let mut connections = two_brokers();
-        connections.set_listeners(B, EPOCH, vec![listener(9093), listener(9092)]);
+        let mut connections = two_broker_connections();
+        connections.set_listeners(B, EPOCH, vec![listener_address(9093), listener_address(9092)]);
         crash_broker(&mut connections, A, 0);
         assert!(!connections.has_ended(A, EPOCH, ticks_from_ms(0), ticks_from_ms(300)));
     }
@@ -362,7 +365,7 @@ mod tests {
         let searches = [0, 2_000, SEARCH_INTERVAL_MS]
             .map(|time_ms| connections.begin_search(A, EPOCH, ticks_from_ms(time_ms)));
         assert_eq!(searches, [true, false, true]);
-        connections.set_listeners(A, EPOCH, vec![listener(9092)]);
+        connections.set_listeners(A, EPOCH, vec![listener_address(9092)]);
         assert!(
             connections.begin_search(A, EPOCH, ticks_from_ms(1_000_000)),
             "evidence is renewed"

@@ -43,7 +43,7 @@ pub fn broker_node(view: &ReadContext<'_>, broker: &BrokerRegistration) -> Optio
     let is_reachable = |host: &str, port: u16| !host.is_empty() && port != 0;
     let mut end_points =
         broker.end_points.iter().filter(|endpoint| is_reachable(&endpoint.host, endpoint.port));
-    let protocol = callers_protocol(view);
+    let protocol = caller_security_protocol(view);
     let end_point = end_points
         .clone()
         .find(|endpoint| endpoint.name == view.caller.listener)
@@ -65,7 +65,7 @@ pub fn broker_node(view: &ReadContext<'_>, broker: &BrokerRegistration) -> Optio
 }
 
 /// The security protocol of the listener that the caller uses.
-fn callers_protocol(view: &ReadContext<'_>) -> i16 {
+fn caller_security_protocol(view: &ReadContext<'_>) -> i16 {
     let Settings { listener_security_protocol_map: map, controller_listener_names, .. } =
         view.settings;
     let protocol =
@@ -105,7 +105,7 @@ pub fn controller_for_clients(
     view: &ReadContext<'_>,
     brokers: &ReachableBrokers,
 ) -> Option<AdvertisedNode> {
-    let protocol = callers_protocol(view);
+    let protocol = caller_security_protocol(view);
     let has_protocol = |broker: &BrokerRegistration| {
         broker.end_points.iter().any(|endpoint| endpoint.security_protocol == protocol)
     };

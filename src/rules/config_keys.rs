@@ -147,147 +147,154 @@ const LONG_MAX: &str = "9223372036854775807";
 
 /// Keys of topics, by name.
 pub const TOPIC: &[ConfigKey] = &[
-    list("cleanup.policy", "delete")
+    list_key("cleanup.policy", "delete")
         .with_validator(ConfigValidator::EachOf(&["compact", "delete"]))
-        .with_synonyms(&[synonym("log.cleanup.policy")]),
-    int("compression.gzip.level", "-1")
+        .with_synonyms(&[plain_synonym("log.cleanup.policy")]),
+    int_key("compression.gzip.level", "-1")
         .with_validator(ConfigValidator::GzipLevel)
-        .with_synonyms(&[synonym("compression.gzip.level")]),
-    int("compression.lz4.level", "9")
+        .with_synonyms(&[plain_synonym("compression.gzip.level")]),
+    int_key("compression.lz4.level", "9")
         .between(1, 17)
-        .with_synonyms(&[synonym("compression.lz4.level")]),
-    string("compression.type", "producer")
+        .with_synonyms(&[plain_synonym("compression.lz4.level")]),
+    string_key("compression.type", "producer")
         .with_validator(ConfigValidator::OneOf(COMPRESSION))
-        .with_synonyms(&[synonym("compression.type")]),
-    int("compression.zstd.level", "3")
+        .with_synonyms(&[plain_synonym("compression.type")]),
+    int_key("compression.zstd.level", "3")
         .between(-131_072, 22)
-        .with_synonyms(&[synonym("compression.zstd.level")]),
-    long("delete.retention.ms", "86400000")
+        .with_synonyms(&[plain_synonym("compression.zstd.level")]),
+    long_key("delete.retention.ms", "86400000")
         .at_least(0)
-        .with_synonyms(&[synonym("log.cleaner.delete.retention.ms")]),
-    boolean("errors.deadletterqueue.group.enable", "false"),
-    long("file.delete.delay.ms", "60000")
+        .with_synonyms(&[plain_synonym("log.cleaner.delete.retention.ms")]),
+    boolean_key("errors.deadletterqueue.group.enable", "false"),
+    long_key("file.delete.delay.ms", "60000")
         .at_least(0)
-        .with_synonyms(&[synonym("log.segment.delete.delay.ms")]),
-    long("flush.messages", LONG_MAX)
+        .with_synonyms(&[plain_synonym("log.segment.delete.delay.ms")]),
+    long_key("flush.messages", LONG_MAX)
         .at_least(1)
-        .with_synonyms(&[synonym("log.flush.interval.messages")]),
-    long("flush.ms", LONG_MAX).at_least(0).with_synonyms(&[
-        synonym("log.flush.interval.ms"),
-        synonym("log.flush.scheduler.interval.ms"),
+        .with_synonyms(&[plain_synonym("log.flush.interval.messages")]),
+    long_key("flush.ms", LONG_MAX).at_least(0).with_synonyms(&[
+        plain_synonym("log.flush.interval.ms"),
+        plain_synonym("log.flush.scheduler.interval.ms"),
     ]),
-    list("follower.replication.throttled.replicas", "").with_validator(ConfigValidator::Replicas),
-    int("index.interval.bytes", "4096")
+    list_key("follower.replication.throttled.replicas", "")
+        .with_validator(ConfigValidator::Replicas),
+    int_key("index.interval.bytes", "4096")
         .at_least(0)
-        .with_synonyms(&[synonym("log.index.interval.bytes")]),
-    key_without_default(ConfigType::Int, "internal.segment.bytes").mark_internal(),
-    list("leader.replication.throttled.replicas", "").with_validator(ConfigValidator::Replicas),
-    long("local.retention.bytes", "-2")
+        .with_synonyms(&[plain_synonym("log.index.interval.bytes")]),
+    key_without_default(ConfigType::Int, "internal.segment.bytes").as_internal(),
+    list_key("leader.replication.throttled.replicas", "").with_validator(ConfigValidator::Replicas),
+    long_key("local.retention.bytes", "-2")
         .at_least(-2)
-        .with_synonyms(&[synonym("log.local.retention.bytes")]),
-    long("local.retention.ms", "-2")
+        .with_synonyms(&[plain_synonym("log.local.retention.bytes")]),
+    long_key("local.retention.ms", "-2")
         .at_least(-2)
-        .with_synonyms(&[synonym("log.local.retention.ms")]),
-    long("max.compaction.lag.ms", LONG_MAX)
+        .with_synonyms(&[plain_synonym("log.local.retention.ms")]),
+    long_key("max.compaction.lag.ms", LONG_MAX)
         .at_least(1)
-        .with_synonyms(&[synonym("log.cleaner.max.compaction.lag.ms")]),
-    int("max.decompressed.message.bytes", "2147483639")
+        .with_synonyms(&[plain_synonym("log.cleaner.max.compaction.lag.ms")]),
+    int_key("max.decompressed.message.bytes", "2147483639")
         .between(1, 2_147_483_639)
-        .with_synonyms(&[synonym("max.decompressed.message.bytes")]),
-    int("max.message.bytes", "1048588").at_least(0).with_synonyms(&[synonym("message.max.bytes")]),
-    long("message.timestamp.after.max.ms", "3600000")
+        .with_synonyms(&[plain_synonym("max.decompressed.message.bytes")]),
+    int_key("max.message.bytes", "1048588")
         .at_least(0)
-        .with_synonyms(&[synonym("log.message.timestamp.after.max.ms")]),
-    long("message.timestamp.before.max.ms", LONG_MAX)
+        .with_synonyms(&[plain_synonym("message.max.bytes")]),
+    long_key("message.timestamp.after.max.ms", "3600000")
         .at_least(0)
-        .with_synonyms(&[synonym("log.message.timestamp.before.max.ms")]),
-    string("message.timestamp.type", "CreateTime")
+        .with_synonyms(&[plain_synonym("log.message.timestamp.after.max.ms")]),
+    long_key("message.timestamp.before.max.ms", LONG_MAX)
+        .at_least(0)
+        .with_synonyms(&[plain_synonym("log.message.timestamp.before.max.ms")]),
+    string_key("message.timestamp.type", "CreateTime")
         .with_validator(ConfigValidator::OneOf(&["CreateTime", "LogAppendTime"]))
-        .with_synonyms(&[synonym("log.message.timestamp.type")]),
-    double("min.cleanable.dirty.ratio", "0.5")
+        .with_synonyms(&[plain_synonym("log.message.timestamp.type")]),
+    double_key("min.cleanable.dirty.ratio", "0.5")
         .between(0, 1)
-        .with_synonyms(&[synonym("log.cleaner.min.cleanable.ratio")]),
-    long("min.compaction.lag.ms", "0")
+        .with_synonyms(&[plain_synonym("log.cleaner.min.cleanable.ratio")]),
+    long_key("min.compaction.lag.ms", "0")
         .at_least(0)
-        .with_synonyms(&[synonym("log.cleaner.min.compaction.lag.ms")]),
-    int("min.insync.replicas", "1").at_least(1).with_synonyms(&[synonym("min.insync.replicas")]),
-    boolean("preallocate", "false").with_synonyms(&[synonym("log.preallocate")]),
-    long("remote.copy.lag.bytes", "-1")
+        .with_synonyms(&[plain_synonym("log.cleaner.min.compaction.lag.ms")]),
+    int_key("min.insync.replicas", "1")
+        .at_least(1)
+        .with_synonyms(&[plain_synonym("min.insync.replicas")]),
+    boolean_key("preallocate", "false").with_synonyms(&[plain_synonym("log.preallocate")]),
+    long_key("remote.copy.lag.bytes", "-1")
         .at_least(-1)
-        .with_synonyms(&[synonym("log.remote.copy.lag.bytes")]),
-    long("remote.copy.lag.ms", "0")
+        .with_synonyms(&[plain_synonym("log.remote.copy.lag.bytes")]),
+    long_key("remote.copy.lag.ms", "0")
         .at_least(-1)
-        .with_synonyms(&[synonym("log.remote.copy.lag.ms")]),
-    boolean("remote.log.copy.disable", "false"),
-    boolean("remote.log.delete.on.disable", "false"),
-    boolean("remote.storage.enable", "false"),
-    long("retention.bytes", "-1").with_synonyms(&[synonym("log.retention.bytes")]),
-    long("retention.ms", "604800000").at_least(-1).with_synonyms(&[
-        synonym("log.retention.ms"),
+        .with_synonyms(&[plain_synonym("log.remote.copy.lag.ms")]),
+    boolean_key("remote.log.copy.disable", "false"),
+    boolean_key("remote.log.delete.on.disable", "false"),
+    boolean_key("remote.storage.enable", "false"),
+    long_key("retention.bytes", "-1").with_synonyms(&[plain_synonym("log.retention.bytes")]),
+    long_key("retention.ms", "604800000").at_least(-1).with_synonyms(&[
+        plain_synonym("log.retention.ms"),
         minutes_synonym("log.retention.minutes"),
         hours_synonym("log.retention.hours"),
     ]),
-    int("segment.bytes", "1073741824")
+    int_key("segment.bytes", "1073741824")
         .at_least(1_048_576)
-        .with_synonyms(&[synonym("log.segment.bytes")]),
-    int("segment.index.bytes", "10485760")
+        .with_synonyms(&[plain_synonym("log.segment.bytes")]),
+    int_key("segment.index.bytes", "10485760")
         .at_least(4)
-        .with_synonyms(&[synonym("log.index.size.max.bytes")]),
-    long("segment.jitter.ms", "0")
-        .at_least(0)
-        .with_synonyms(&[synonym("log.roll.jitter.ms"), hours_synonym("log.roll.jitter.hours")]),
-    long("segment.ms", "604800000")
+        .with_synonyms(&[plain_synonym("log.index.size.max.bytes")]),
+    long_key("segment.jitter.ms", "0").at_least(0).with_synonyms(&[
+        plain_synonym("log.roll.jitter.ms"),
+        hours_synonym("log.roll.jitter.hours"),
+    ]),
+    long_key("segment.ms", "604800000")
         .at_least(1)
-        .with_synonyms(&[synonym("log.roll.ms"), hours_synonym("log.roll.hours")]),
-    boolean("unclean.leader.election.enable", "false")
-        .with_synonyms(&[synonym("unclean.leader.election.enable")]),
+        .with_synonyms(&[plain_synonym("log.roll.ms"), hours_synonym("log.roll.hours")]),
+    boolean_key("unclean.leader.election.enable", "false")
+        .with_synonyms(&[plain_synonym("unclean.leader.election.enable")]),
 ];
 
 /// Keys of client-metrics subscriptions, by name.
 pub const CLIENT_METRICS: &[ConfigKey] = &[
-    int("interval.ms", "300000"),
-    list("match", "").with_validator(ConfigValidator::Distinct),
-    list("metrics", "").with_validator(ConfigValidator::Distinct),
+    int_key("interval.ms", "300000"),
+    list_key("match", "").with_validator(ConfigValidator::Distinct),
+    list_key("metrics", "").with_validator(ConfigValidator::Distinct),
 ];
 
 /// A group key whose default is the broker key with `group.` before its name.
 macro_rules! with_brokers {
     ($kind:ident, $name:literal, $default:literal) => {
-        $kind($name, $default).with_synonyms(&[synonym(concat!("group.", $name))])
+        $kind($name, $default).with_synonyms(&[plain_synonym(concat!("group.", $name))])
     };
 }
 
 /// Keys of groups, by name.
 pub const GROUP: &[ConfigKey] = &[
-    with_brokers!(int, "consumer.assignment.interval.ms", "1000").at_least(0),
-    with_brokers!(boolean, "consumer.assignor.offload.enable", "true").mark_internal(),
-    with_brokers!(int, "consumer.heartbeat.interval.ms", "5000").at_least(1),
-    with_brokers!(int, "consumer.session.timeout.ms", "45000").at_least(1),
-    boolean("errors.deadletterqueue.copy.record.enable", "false"),
-    string("errors.deadletterqueue.topic.name", ""),
-    with_brokers!(int, "share.assignment.interval.ms", "1000").at_least(0),
-    with_brokers!(boolean, "share.assignor.offload.enable", "true").mark_internal(),
-    string("share.auto.offset.reset", "latest").with_validator(ConfigValidator::OffsetReset),
-    with_brokers!(int, "share.delivery.count.limit", "5").at_least(2),
-    with_brokers!(int, "share.heartbeat.interval.ms", "5000").at_least(1),
-    string("share.isolation.level", "read_uncommitted")
+    with_brokers!(int_key, "consumer.assignment.interval.ms", "1000").at_least(0),
+    with_brokers!(boolean_key, "consumer.assignor.offload.enable", "true").as_internal(),
+    with_brokers!(int_key, "consumer.heartbeat.interval.ms", "5000").at_least(1),
+    with_brokers!(int_key, "consumer.session.timeout.ms", "45000").at_least(1),
+    boolean_key("errors.deadletterqueue.copy.record.enable", "false"),
+    string_key("errors.deadletterqueue.topic.name", ""),
+    with_brokers!(int_key, "share.assignment.interval.ms", "1000").at_least(0),
+    with_brokers!(boolean_key, "share.assignor.offload.enable", "true").as_internal(),
+    string_key("share.auto.offset.reset", "latest").with_validator(ConfigValidator::OffsetReset),
+    with_brokers!(int_key, "share.delivery.count.limit", "5").at_least(2),
+    with_brokers!(int_key, "share.heartbeat.interval.ms", "5000").at_least(1),
+    string_key("share.isolation.level", "read_uncommitted")
         .with_validator(ConfigValidator::OneOf(&["read_committed", "read_uncommitted"])),
-    with_brokers!(int, "share.partition.max.record.locks", "2000").at_least(100),
-    with_brokers!(int, "share.record.lock.duration.ms", "30000").at_least(1000),
-    boolean("share.renew.acknowledge.enable", "true"),
-    with_brokers!(int, "share.session.timeout.ms", "45000").at_least(1),
-    with_brokers!(long, "streams.acceptable.recovery.lag", "10000").at_least(0).mark_internal(),
-    with_brokers!(int, "streams.assignment.interval.ms", "1000").at_least(0),
-    string("streams.assignor.name", "sticky").with_synonyms(&[synonym("group.streams.assignors")]),
-    with_brokers!(boolean, "streams.assignor.offload.enable", "true").mark_internal(),
-    with_brokers!(int, "streams.heartbeat.interval.ms", "5000").at_least(1),
-    with_brokers!(int, "streams.initial.rebalance.delay.ms", "3000").at_least(0),
-    with_brokers!(int, "streams.num.standby.replicas", "0").at_least(0),
-    with_brokers!(int, "streams.num.warmup.replicas", "2").at_least(0).mark_internal(),
-    with_brokers!(list, "streams.rack.aware.assignment.tags", "")
+    with_brokers!(int_key, "share.partition.max.record.locks", "2000").at_least(100),
+    with_brokers!(int_key, "share.record.lock.duration.ms", "30000").at_least(1000),
+    boolean_key("share.renew.acknowledge.enable", "true"),
+    with_brokers!(int_key, "share.session.timeout.ms", "45000").at_least(1),
+    with_brokers!(long_key, "streams.acceptable.recovery.lag", "10000").at_least(0).as_internal(),
+    with_brokers!(int_key, "streams.assignment.interval.ms", "1000").at_least(0),
+    string_key("streams.assignor.name", "sticky")
+        .with_synonyms(&[plain_synonym("group.streams.assignors")]),
+    with_brokers!(boolean_key, "streams.assignor.offload.enable", "true").as_internal(),
+    with_brokers!(int_key, "streams.heartbeat.interval.ms", "5000").at_least(1),
+    with_brokers!(int_key, "streams.initial.rebalance.delay.ms", "3000").at_least(0),
+    with_brokers!(int_key, "streams.num.standby.replicas", "0").at_least(0),
+    with_brokers!(int_key, "streams.num.warmup.replicas", "2").at_least(0).as_internal(),
+    with_brokers!(list_key, "streams.rack.aware.assignment.tags", "")
         .with_validator(ConfigValidator::Distinct),
-    with_brokers!(int, "streams.session.timeout.ms", "45000").at_least(1),
-    with_brokers!(int, "streams.task.offset.interval.ms", "60000").at_least(1).mark_internal(),
+    with_brokers!(int_key, "streams.session.timeout.ms", "45000").at_least(1),
+    with_brokers!(int_key, "streams.task.offset.interval.ms", "60000").at_least(1).as_internal(),
 ];
 
 // Functions that create rows.
@@ -299,26 +306,26 @@ const fn key_without_default(kind: ConfigType, name: &'static str) -> ConfigKey 
     ConfigKey { name, kind, default: None, check, internal: false, update, behind: &[] }
 }
 
-const fn key(name: &'static str, kind: ConfigType, default: &'static str) -> ConfigKey {
+const fn config_key(name: &'static str, kind: ConfigType, default: &'static str) -> ConfigKey {
     ConfigKey { default: Some(default), ..key_without_default(kind, name) }
 }
 
 macro_rules! written_as {
     ($($function:ident: $kind:ident),*) => { $(
         const fn $function(name: &'static str, default: &'static str) -> ConfigKey {
-            key(name, ConfigType::$kind, default)
+            config_key(name, ConfigType::$kind, default)
         }
     )* };
 }
 
-written_as!(boolean: Boolean, string: String, short: Short, int: Int, long: Long, double: Double, list: List,
-    class: Class);
+written_as!(boolean_key: Boolean, string_key: String, short_key: Short, int_key: Int, long_key: Long, double_key: Double, list_key: List,
+    class_key: Class);
 
 const fn password_key(name: &'static str) -> ConfigKey {
     key_without_default(ConfigType::Password, name)
 }
 
-const fn synonym(name: &'static str) -> ConfigSynonym {
+const fn plain_synonym(name: &'static str) -> ConfigSynonym {
     ConfigSynonym { name, factor: 1 }
 }
 
@@ -343,7 +350,7 @@ impl ConfigKey {
     const fn with_synonyms(self, synonyms: &'static [ConfigSynonym]) -> Self {
         Self { behind: synonyms, ..self }
     }
-    const fn mark_internal(self) -> Self {
+    const fn as_internal(self) -> Self {
         Self { internal: true, ..self }
     }
     const fn updatable_per_broker(self) -> Self {

@@ -146,17 +146,17 @@ impl<'a> ConfigLayers<'a> {
     /// `min.insync.replicas` of a topic. A value that is not a number counts as the default, because dynamic
     /// broker configurations are stored unchecked.
     pub fn min_insync_replicas(&self, overrides: &Overrides<'a>) -> i32 {
-        let text = self.topic_text(MIN_INSYNC_REPLICAS, overrides);
+        let text = self.topic_value(MIN_INSYNC_REPLICAS, overrides);
         text.and_then(|text| text.trim().parse().ok()).unwrap_or(1)
     }
 
     /// `unclean.leader.election.enable` of a topic.
     pub fn unclean_leader_election_enable(&self, overrides: &Overrides<'a>) -> bool {
-        let text = self.topic_text(UNCLEAN_LEADER_ELECTION_ENABLE, overrides);
+        let text = self.topic_value(UNCLEAN_LEADER_ELECTION_ENABLE, overrides);
         text.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
     }
 
-    fn topic_text(&self, name: &str, overrides: &Overrides<'a>) -> Option<Cow<'a, str>> {
+    fn topic_value(&self, name: &str, overrides: &Overrides<'a>) -> Option<Cow<'a, str>> {
         self.topic(config_keys::find(TOPIC, name)?, overrides).value
     }
 }

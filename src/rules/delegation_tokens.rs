@@ -48,11 +48,11 @@ pub fn secret_key<'a>(view: &ReadContext<'a>) -> Result<&'a Secret, Refusal> {
 
 /// The HMAC of a token: HMAC-SHA-512 of its id.
 pub fn hmac(secret_key: &Secret, token_id: &str) -> Vec<u8> {
-    let mac = new_mac(secret_key).chain_update(token_id);
+    let mac = new_hmac(secret_key).chain_update(token_id);
     mac.finalize().into_bytes().to_vec()
 }
 
-fn new_mac(secret_key: &Secret) -> Hmac<Sha512> {
+fn new_hmac(secret_key: &Secret) -> Hmac<Sha512> {
     Hmac::new_from_slice(&secret_key.0).expect("HMAC takes keys of any length")
 }
 
@@ -63,7 +63,7 @@ pub fn find<'a>(
     hmac: &[u8],
 ) -> Result<&'a DelegationTokenRecord, Refusal> {
     let image = ctx.view.image;
-    let mac = new_mac(secret_key);
+    let mac = new_hmac(secret_key);
     let matches_hmac = |id: &str| mac.clone().chain_update(id).verify_slice(hmac).is_ok();
     let token = image.delegation_tokens().find(|token| matches_hmac(&token.token_id));
     token.map(|token| &token.value).ok_or_else(|| {

@@ -20,7 +20,7 @@ use crate::rules::moves::summary::OperationKind;
 use crate::rules::policy::{TopicPolicy, outdated_voters};
 
 pub use evaluation::{
-    ClusterCondition, DISK_LOW_BYTES, NodeCondition, evaluate, items_to_read, low_disk_bytes,
+    ClusterCondition, DISK_LOW_BYTES, NodeCondition, evaluate, low_disk_bytes, max_items_evaluated,
 };
 pub use partition_problems::FailedLogDirs;
 use partition_problems::failed_dirs_hint;

@@ -17,14 +17,14 @@ use crate::records::PartitionChangeRecord;
 pub struct LeaderEligibility<'a> {
     ctx: &'a DecisionContext<'a>,
     metadata_version: i16,
-    elr: bool,
+    is_elr_enabled: bool,
     demotions: Demotions<'a>,
     leaving_broker: Option<BrokerId>,
     unfencing_broker: Option<BrokerId>,
     /// Whether brokers and directories that wait for their removal from ISRs can still lead.
-    ignores_plans: bool,
+    should_ignore_plans: bool,
     /// The configuration layers below the topics, read when a first partition needs them.
-    layers: OnceCell<ConfigLayers<'a>>,
+    config_layers: OnceCell<ConfigLayers<'a>>,
     /// The last topic, because consecutive partitions often belong to the same one.
     last_topic: Cell<Option<(TopicId, TopicElectionConfig)>>,
 }
@@ -45,12 +45,12 @@ impl<'a> LeaderEligibility<'a> {
         Self {
             ctx,
             metadata_version: metadata_version(ctx.image),
-            elr: features.elr_enabled(),
+            is_elr_enabled: features.elr_enabled(),
             demotions: Demotions::of(ctx.view.image),
             leaving_broker: None,
             unfencing_broker: None,
-            ignores_plans: false,
-            layers: OnceCell::new(),
+            should_ignore_plans: false,
+            config_layers: OnceCell::new(),
             last_topic: Cell::new(None),
         }
     }
@@ -64,7 +64,7 @@ impl<'a> LeaderEligibility<'a> {
     /// Includes brokers and directories that unfinished plans remove, for a plan that runs before all of those. They
     /// then lose their leaderships in their own turn, so the last one to fail is the last known leader.
     pub(super) fn before_other_plans(mut self) -> Self {
-        self.ignores_plans = true;
+        self.should_ignore_plans = true;
         self
     }
 
@@ -88,7 +88,7 @@ impl<'a> LeaderEligibility<'a> {
         edit(&mut change);
         change.record(&ElectionContext {
             metadata_version: self.metadata_version,
-            elr: self.elr,
+            elr: self.is_elr_enabled,
             min_isr: config.min_isr,
             acceptable: &|broker| self.can_lead(broker, partition),
             is_demoted: &|broker| self.demotions.is_demoted(broker),
@@ -119,7 +119,7 @@ impl<'a> LeaderEligibility<'a> {
         match self.last_topic.get() {
             Some((last_topic_id, config)) if last_topic_id == id => config,
             _ => {
-                let layers = self.layers.get_or_init(|| ConfigLayers::of(&self.ctx.view));
+                let layers = self.config_layers.get_or_init(|| ConfigLayers::of(&self.ctx.view));
                 let config = TopicElectionConfig::from_topic(topic, self.ctx.image, layers);
                 self.last_topic.set(Some((id, config)));
                 config
@@ -135,9 +135,9 @@ impl<'a> LeaderEligibility<'a> {
             return false;
         };
         let soft_state = self.ctx.soft_state;
-        let is_failing = |id| !self.ignores_plans && soft_state.is_failing(broker, id);
+        let is_failing = |id| !self.should_ignore_plans && soft_state.is_failing(broker, id);
         let is_online = |id| is_online(registration, id) && !is_failing(id);
-        let is_active = if self.ignores_plans {
+        let is_active = if self.should_ignore_plans {
             registration.is_active()
         } else {
             is_registration_active(self.ctx, registration)

@@ -35,7 +35,7 @@ const SENTINEL_OFFSET_MIN: Offset = 1 << 50;
 pub struct LeaderSoftState {
     brokers: BTreeMap<BrokerId, BrokerSession>,
     /// Every broker with a session, the longest silent first. Times are as in [`BrokerSession::contact`].
-    contacts: BTreeSet<(Ticks, BrokerId)>,
+    contact_times: BTreeSet<(Ticks, BrokerId)>,
     /// Brokers whose processes have ended, each with the end offset of the log at that time.
     crash_offsets: BTreeMap<BrokerId, Offset>,
     /// Total time in microseconds for which the controller was paused. Heartbeat times use a clock that
@@ -44,8 +44,8 @@ pub struct LeaderSoftState {
     /// Brokers with an unfinished plan, with or without a session, and the failed directories if the plan is
     /// about those.
     plans: BTreeMap<BrokerId, (PlanKind, Vec<Uuid>)>,
-    producer_ids: Option<ProducerIdBlock>,
-    mutations: QuotaBuckets,
+    producer_id_block: Option<ProducerIdBlock>,
+    mutation_buckets: QuotaBuckets,
     /// The log positions of brokers.
     pub broker_logs: BrokerLogPositions,
     /// The configurations of a topic without own settings, for CreateTopics responses.
@@ -53,7 +53,7 @@ pub struct LeaderSoftState {
     /// The brokers that can get new replicas.
     pub(crate) racks: CachedValue<RacksMark, Racks>,
     /// The compiled rules for topics.
-    pub(crate) policy: PolicyCache,
+    pub(crate) policy_cache: PolicyCache,
 }
 
 /// The session of one broker.
@@ -61,15 +61,15 @@ pub struct LeaderSoftState {
 struct BrokerSession {
     epoch: BrokerEpoch,
     /// Its newest heartbeat, on the clock that excludes pauses of the controller.
-    contact: Option<Ticks>,
+    session_contact_at: Option<Ticks>,
     /// The same, also after the session is over.
-    last_contact: Ticks,
+    last_contact_at: Ticks,
     metadata_offset: Offset,
     /// The offset of its newest Fetch that was reported. Fetches are reported only after a crash.
     fetch_offset: Offset,
     shutdown_offset: Option<Offset>,
     /// Since its newest heartbeat this leader has allowed the broker to end its process.
-    may_stop: bool,
+    is_shutdown_allowed: bool,
     /// It has closed its connections after it was allowed to stop. It may still be writing to its disks.
     is_stopping: bool,
     /// Its process has ended since its newest heartbeat, without a controlled shutdown.
@@ -100,8 +100,8 @@ impl LeaderSoftState {
         for (broker, session) in &self.brokers {
             let new_session =
                 state.brokers.get(broker).filter(|new_session| new_session.epoch == session.epoch);
-            if new_session.is_some_and(|new_session| new_session.contact.is_some()) {
-                state.set_contact(*broker, Some(session.last_contact));
+            if new_session.is_some_and(|new_session| new_session.session_contact_at.is_some()) {
+                state.set_last_contact(*broker, Some(session.last_contact_at));
                 state.update_session(*broker, |new_session| {
                     new_session.has_crashed = session.has_crashed
                 });
@@ -126,9 +126,9 @@ impl LeaderSoftState {
                 self.update_session(broker, |session| session.metadata_offset = metadata_offset);
                 self.touch(broker, epoch, received_at);
             }
-            SoftStateChange::SessionOver { broker } => self.set_contact(broker, None),
+            SoftStateChange::SessionOver { broker } => self.set_last_contact(broker, None),
             SoftStateChange::MayStop { broker } => {
-                self.update_session(broker, |session| session.may_stop = true)
+                self.update_session(broker, |session| session.is_shutdown_allowed = true)
             }
             SoftStateChange::Fenced { broker } => {
                 self.update_session(broker, |session| session.shutdown_offset = None);
@@ -149,9 +149,11 @@ impl LeaderSoftState {
                     .diverged
                     .retain(|diverged_broker| diverged_broker.broker != broker);
             }
-            SoftStateChange::ProducerIds(block) => self.producer_ids = Some(block),
+            SoftStateChange::ProducerIds(block) => self.producer_id_block = Some(block),
             SoftStateChange::PolicyViolated(_) => {}
-            SoftStateChange::Mutations { owner, bucket } => self.mutations.put(owner, bucket),
+            SoftStateChange::Mutations { owner, bucket } => {
+                self.mutation_buckets.put(owner, bucket)
+            }
         }
     }
 
@@ -162,10 +164,11 @@ impl LeaderSoftState {
             return;
         };
         let time = Ticks(time.0.saturating_sub(self.paused_us));
-        if session.epoch == epoch && session.contact.is_none_or(|contact| contact < time) {
-            self.set_contact(broker, Some(time));
+        if session.epoch == epoch && session.session_contact_at.is_none_or(|contact| contact < time)
+        {
+            self.set_last_contact(broker, Some(time));
             self.update_session(broker, |session| {
-                session.may_stop = false;
+                session.is_shutdown_allowed = false;
                 session.is_stopping = false;
                 session.has_crashed = false;
             });
@@ -178,11 +181,11 @@ impl LeaderSoftState {
         let time = Ticks(disconnected_broker.at.0.saturating_sub(self.paused_us));
         let session = self.brokers.get_mut(&disconnected_broker.broker).filter(|session| {
             session.epoch == disconnected_broker.epoch
-                && session.contact.is_some_and(|contact| contact <= time)
+                && session.session_contact_at.is_some_and(|contact| contact <= time)
         });
         if let Some(session) = session {
-            session.is_stopping = session.may_stop;
-            session.has_crashed |= disconnected_broker.refuses && !session.may_stop;
+            session.is_stopping = session.is_shutdown_allowed;
+            session.has_crashed |= disconnected_broker.refuses && !session.is_shutdown_allowed;
         }
     }
 
@@ -235,7 +238,7 @@ impl LeaderSoftState {
     /// When the next session expires. Brokers with an unfinished plan are excluded, because they cannot be
     /// fenced now.
     pub fn next_expiry(&self, timeout_ms: i64) -> Option<Ticks> {
-        let (contact, _) = self.contacts.iter().find(|(_, broker)| !self.is_busy(*broker))?;
+        let (contact, _) = self.contact_times.iter().find(|(_, broker)| !self.is_busy(*broker))?;
         // A session includes its last microsecond.
         Some(Ticks(contact.plus_ms(timeout_ms).0.saturating_add(self.paused_us).saturating_add(1)))
     }
@@ -245,7 +248,7 @@ impl LeaderSoftState {
         if self.next_expiry(timeout_ms)? > now {
             return None;
         }
-        let (_, broker) = self.contacts.iter().find(|(_, broker)| !self.is_busy(*broker))?;
+        let (_, broker) = self.contact_times.iter().find(|(_, broker)| !self.is_busy(*broker))?;
         let session = self.brokers.get(broker)?;
         Some((*broker, session.epoch))
     }
@@ -259,7 +262,7 @@ impl LeaderSoftState {
         timeout_ms: i64,
     ) -> bool {
         let session = self.brokers.get(&broker).filter(|session| session.epoch == epoch);
-        session.and_then(|session| session.contact).is_some_and(|contact| {
+        session.and_then(|session| session.session_contact_at).is_some_and(|contact| {
             contact.plus_ms(timeout_ms).0.saturating_add(self.paused_us) >= now.0
         })
     }
@@ -337,40 +340,40 @@ impl LeaderSoftState {
 
     /// The remaining producer ids of this node.
     pub fn producer_ids(&self) -> Option<ProducerIdBlock> {
-        self.producer_ids
+        self.producer_id_block
     }
 
     /// The remaining controller mutation quotas of users and clients.
     pub fn mutations(&self) -> &QuotaBuckets {
-        &self.mutations
+        &self.mutation_buckets
     }
 
     fn register_broker(&mut self, broker: BrokerId, epoch: BrokerEpoch) {
         let same_epoch = self.brokers.get(&broker).is_some_and(|session| session.epoch == epoch);
-        let contact = self.brokers.get(&broker).and_then(|session| session.contact);
+        let contact = self.brokers.get(&broker).and_then(|session| session.session_contact_at);
         self.remove_session(broker);
         self.brokers.insert(broker, BrokerSession::new(epoch));
         if same_epoch {
-            self.set_contact(broker, contact);
+            self.set_last_contact(broker, contact);
         }
     }
 
     fn remove_session(&mut self, broker: BrokerId) {
-        self.set_contact(broker, None);
+        self.set_last_contact(broker, None);
         self.brokers.remove(&broker);
     }
 
-    fn set_contact(&mut self, broker: BrokerId, contact: Option<Ticks>) {
+    fn set_last_contact(&mut self, broker: BrokerId, contact: Option<Ticks>) {
         let Some(session) = self.brokers.get_mut(&broker) else {
             return;
         };
-        if let Some(old_contact) = std::mem::replace(&mut session.contact, contact) {
-            self.contacts.remove(&(old_contact, broker));
+        if let Some(old_contact) = std::mem::replace(&mut session.session_contact_at, contact) {
+            self.contact_times.remove(&(old_contact, broker));
         }
         self.crash_offsets.remove(&broker);
         if let Some(new_contact) = contact {
-            session.last_contact = new_contact;
-            self.contacts.insert((new_contact, broker));
+            session.last_contact_at = new_contact;
+            self.contact_times.insert((new_contact, broker));
         }
     }
 
@@ -385,12 +388,12 @@ impl BrokerSession {
     fn new(epoch: BrokerEpoch) -> Self {
         Self {
             epoch,
-            contact: None,
-            last_contact: NO_CONTACT,
+            session_contact_at: None,
+            last_contact_at: NO_CONTACT,
             metadata_offset: -1,
             fetch_offset: 0,
             shutdown_offset: None,
-            may_stop: false,
+            is_shutdown_allowed: false,
             is_stopping: false,
             has_crashed: false,
         }
@@ -410,7 +413,7 @@ mod tests {
     }
 
     /// Brokers 1 and 2 in epochs 10 and 20. Both sent a heartbeat at 0.
-    fn two_brokers() -> LeaderSoftState {
+    fn two_broker_state() -> LeaderSoftState {
         let mut state = LeaderSoftState::default();
         state.apply(SoftStateChange::Registered { broker: A, epoch: 10 });
         state.apply(SoftStateChange::Registered { broker: B, epoch: 20 });
@@ -421,7 +424,7 @@ mod tests {
 
     #[test]
     fn session_expires_just_after_timeout() {
-        let mut state = two_brokers();
+        let mut state = two_broker_state();
         state.touch(B, 20, ticks_from_ms(500));
         let expiry = Ticks(ticks_from_ms(9_000).0 + 1);
         assert_eq!(state.next_expiry(TIMEOUT_MS), Some(expiry));
@@ -436,7 +439,7 @@ mod tests {
 
     #[test]
     fn only_newest_heartbeat_in_current_epoch_counts() {
-        let mut state = two_brokers();
+        let mut state = two_broker_state();
         state.touch(A, 11, ticks_from_ms(8_000));
         state.touch(BrokerId(9), 1, ticks_from_ms(8_000));
         assert_eq!(state.expired(ticks_from_ms(9_001), TIMEOUT_MS), Some((A, 10)));
@@ -454,7 +457,7 @@ mod tests {
             at: ticks_from_ms(time_ms),
             refuses,
         };
-        let mut state = two_brokers();
+        let mut state = two_broker_state();
         state.disconnect(&disconnected_broker(1_000, false));
         state.disconnect(&DisconnectedBroker { epoch: 9, ..disconnected_broker(1_000, true) });
         assert!(!state.is_crashed_or_stopping(A), "its listener may accept connections");
@@ -484,7 +487,7 @@ mod tests {
     fn stopping_broker_keeps_session_after_disconnect() {
         let disconnected_broker =
             DisconnectedBroker { broker: A, epoch: 10, at: ticks_from_ms(1_000), refuses: false };
-        let mut state = two_brokers();
+        let mut state = two_broker_state();
         state.apply(SoftStateChange::MayStop { broker: A });
         assert!(!state.is_crashed_or_stopping(A));
         state.disconnect(&disconnected_broker);
@@ -495,7 +498,7 @@ mod tests {
 
     #[test]
     fn controller_pause_extends_all_sessions() {
-        let mut state = two_brokers();
+        let mut state = two_broker_state();
         state.extend_sessions(5_000);
         assert_eq!(state.expired(ticks_from_ms(14_000), TIMEOUT_MS), None);
         state.touch(B, 20, ticks_from_ms(6_000));
@@ -506,7 +509,7 @@ mod tests {
 
     #[test]
     fn reregistration_keeps_session_only_in_same_epoch() {
-        let mut state = two_brokers();
+        let mut state = two_broker_state();
         state.apply(SoftStateChange::Registered { broker: A, epoch: 10 });
         state.apply(SoftStateChange::Registered { broker: B, epoch: 21 });
         assert!(state.has_session(A, 10, ticks_from_ms(1), TIMEOUT_MS));
@@ -517,7 +520,7 @@ mod tests {
 
     #[test]
     fn session_does_not_expire_during_plan() {
-        let mut state = two_brokers();
+        let mut state = two_broker_state();
         state.touch(B, 20, ticks_from_ms(1_000));
         state.apply(SoftStateChange::PlanBegun {
             broker: A,
@@ -538,7 +541,7 @@ mod tests {
 
     #[test]
     fn lowest_active_offset_tracks_slowest_broker() {
-        let mut state = two_brokers();
+        let mut state = two_broker_state();
         let heartbeat = |broker: BrokerId, metadata_offset| SoftStateChange::Heartbeat {
             broker,
             epoch: i64::from(broker.0) * 10,

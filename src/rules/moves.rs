@@ -82,7 +82,7 @@ pub struct MoveContext<'a> {
 impl MoveContext<'_> {
     /// Whether moves no longer wait for this broker: it is unregistered, sessionless, or has been down for
     /// `yakt.moves.broker.timeout.ms`. The time is that of its last record, so it survives a change of leader.
-    fn is_lost(&self, broker: BrokerId) -> bool {
+    fn is_broker_lost(&self, broker: BrokerId) -> bool {
         let timeout_ms = self.view.settings.yakt_moves_broker_timeout_ms;
         let registration = self.view.image.broker(broker);
         self.view.image.is_sessionless(broker)
@@ -111,7 +111,7 @@ fn cancellation_records(image: &Image) -> Vec<Record> {
         lists.release(topic, index);
     }
     let mut records = lists.records();
-    records.extend(throttles::restore_rates(image));
+    records.extend(throttles::restore_rate_records(image));
     records.extend(MoveIntent::default().records(image));
     records
 }

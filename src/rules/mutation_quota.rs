@@ -65,7 +65,7 @@ impl QuotaBucket {
     /// The bucket at a later time, with a quota that may have changed.
     fn after_refill(self, rate: f64, capacity: f64, now: Ticks) -> Self {
         let seconds = now.ms_since(self.updated_at).max(0) as f64 / 1000.0;
-        let recent_mutations = self.recent_mutations * (-seconds / self.window_s()).exp();
+        let recent_mutations = self.recent_mutations * (-seconds / self.refill_seconds()).exp();
         Self {
             tokens: (self.tokens + rate * seconds).min(capacity),
             updated_at: now,
@@ -81,12 +81,12 @@ impl QuotaBucket {
     }
 
     /// The seconds that it takes to fill.
-    fn window_s(&self) -> f64 {
+    fn refill_seconds(&self) -> f64 {
         if self.rate > 0.0 { self.capacity / self.rate } else { 1.0 }
     }
 
     /// Milliseconds until the balance is no longer below zero; 0 if it is not.
-    fn wait_ms(&self) -> i32 {
+    fn throttle_time_ms(&self) -> i32 {
         // The cast saturates, and converts NaN to 0.
         (-self.tokens / self.rate * 1000.0).round().max(0.0) as i32
     }
@@ -105,8 +105,8 @@ impl QuotaBuckets {
                 user: owner.user.clone(),
                 client_id: owner.client_id.clone(),
                 tokens: bucket.tokens,
-                wait_ms: bucket.wait_ms(),
-                mutations_per_s: bucket.recent_mutations / bucket.window_s(),
+                wait_ms: bucket.throttle_time_ms(),
+                mutations_per_s: bucket.recent_mutations / bucket.refill_seconds(),
             }
         });
         balances.collect()
@@ -133,10 +133,10 @@ impl QuotaBuckets {
 
 /// The caller's quota during one decision.
 pub struct MutationQuota {
-    strict: bool,
+    is_strict: bool,
     bucket: Option<(QuotaOwner, QuotaBucket)>,
     has_changed: bool,
-    wait_ms: i32,
+    throttle_time_ms: i32,
 }
 
 impl MutationQuota {
@@ -153,7 +153,12 @@ impl MutationQuota {
             };
             (owner, bucket)
         });
-        Self { strict: ctx.version >= strict_since, bucket, has_changed: false, wait_ms: 0 }
+        Self {
+            is_strict: ctx.version >= strict_since,
+            bucket,
+            has_changed: false,
+            throttle_time_ms: 0,
+        }
     }
 
     /// Takes tokens for this number of partitions, or returns THROTTLING_QUOTA_EXCEEDED.
@@ -161,25 +166,25 @@ impl MutationQuota {
         let Some((_, bucket)) = &mut self.bucket else {
             return Ok(());
         };
-        if self.strict && bucket.tokens < 0.0 {
-            self.wait_ms = bucket.wait_ms();
+        if self.is_strict && bucket.tokens < 0.0 {
+            self.throttle_time_ms = bucket.throttle_time_ms();
             let text = format!(
                 "The quota of partitions to create and delete is used up; try again in {} ms.",
-                self.wait_ms
+                self.throttle_time_ms
             );
             return Err(Refusal::new(ResponseError::ThrottlingQuotaExceeded, text));
         }
         bucket.take_tokens(partitions);
         self.has_changed = true;
-        if !self.strict {
-            self.wait_ms = bucket.wait_ms();
+        if !self.is_strict {
+            self.throttle_time_ms = bucket.throttle_time_ms();
         }
         Ok(())
     }
 
     /// The throttle time for the client; 0 if there is none.
     pub fn throttle_time_ms(&self) -> i32 {
-        self.wait_ms
+        self.throttle_time_ms
     }
 
     /// Adds the used tokens to the decision.
@@ -276,9 +281,9 @@ mod tests {
         assert_eq!(request_partitions(&mut fixture, 6, 22), (0, 0));
         assert_eq!(request_partitions(&mut fixture, 6, 100), (0, 0));
         assert_eq!(request_partitions(&mut fixture, 6, 1), (89, 50_000));
-        fixture.advance_ms(49_500);
+        fixture.advance_clocks(49_500);
         assert_eq!(request_partitions(&mut fixture, 6, 1), (89, 500));
-        fixture.advance_ms(500);
+        fixture.advance_clocks(500);
         assert_eq!(request_partitions(&mut fixture, 6, 1), (0, 0));
         assert_eq!(request_partitions(&mut fixture, 6, 1), (89, 500));
     }
@@ -293,9 +298,9 @@ mod tests {
         let balance = current_balance(&fixture);
         assert_eq!((balance.user.as_deref(), balance.client_id), (Some("ANONYMOUS"), None));
         assert_eq!((balance.tokens, balance.wait_ms, balance.mutations_per_s), (-11.0, 5_500, 3.0));
-        fixture.advance_ms(5_500);
+        fixture.advance_clocks(5_500);
         assert_eq!((current_balance(&fixture).tokens, current_balance(&fixture).wait_ms), (0.0, 0));
-        fixture.advance_ms(60_000);
+        fixture.advance_clocks(60_000);
         assert_eq!(current_balance(&fixture).tokens, 22.0);
         assert!(current_balance(&fixture).mutations_per_s < 0.01);
     }

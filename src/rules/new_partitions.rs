@@ -23,7 +23,7 @@ pub struct RacksMark {
     registrations: Registrations,
     /// Leaving brokers.
     leaving_ids: BTreeSet<BrokerId>,
-    decommissions: [String; 2],
+    decommission_configs: [String; 2],
 }
 
 /// The brokers that can get new replicas: all registered ones, including fenced ones, except those that are
@@ -35,7 +35,7 @@ pub fn racks(ctx: &DecisionContext<'_>) -> Arc<Racks> {
     let cache_key = RacksMark {
         registrations: ctx.image.registrations(),
         leaving_ids: leaving_ids.clone(),
-        decommissions: [stored_decommissions(ctx.image), stored_epochs(ctx.image)]
+        decommission_configs: [stored_decommissions(ctx.image), stored_epochs(ctx.image)]
             .map(str::to_owned),
     };
     ctx.soft_state

@@ -117,7 +117,7 @@ impl<'a> PartitionChange<'a> {
                 elr = list_difference(&elr, isr_of_one);
                 self.isr = Cow::Owned(isr_of_one.to_vec());
             }
-            record.leader = leader_code(election_result.leader);
+            record.leader = raw_leader_id(election_result.leader);
             if election_result.is_unclean {
                 record.isr = Some(isr_of_one.to_vec());
                 if !current_partition.recovering {
@@ -129,7 +129,7 @@ impl<'a> PartitionChange<'a> {
         if record.leader == NO_LEADER_CHANGE
             && !contains_all(&self.replicas, &current_partition.replicas)
         {
-            record.leader = leader_code(current_partition.leader);
+            record.leader = raw_leader_id(current_partition.leader);
         }
         let is_unclean = record.isr.is_some();
         if is_unclean || !ctx.elr {
@@ -147,7 +147,7 @@ impl<'a> PartitionChange<'a> {
             && record.leader == NO_LEADER_CHANGE
             && record.isr.as_ref().is_some_and(|isr| !contains_all(isr, &current_partition.isr))
         {
-            record.leader = leader_code(current_partition.leader);
+            record.leader = raw_leader_id(current_partition.leader);
         }
         if ctx.elr {
             self.update_last_known_elr(&mut record);
@@ -302,7 +302,7 @@ struct ElectionResult {
     is_unclean: bool,
 }
 
-fn leader_code(leader: Option<BrokerId>) -> i32 {
+fn raw_leader_id(leader: Option<BrokerId>) -> i32 {
     leader.unwrap_or(NO_BROKER).0
 }
 

@@ -206,15 +206,15 @@ mod tests {
             .with_brokers(3)
             .with_topic("a", &[&[1, 2, 3], &[2, 1]])
             .clear_records();
-        fixture.advance_ms(1);
+        fixture.advance_clocks(1);
         fixture.receive_heartbeat(1);
-        fixture.advance_ms(8_999);
+        fixture.advance_clocks(8_999);
         fixture.receive_heartbeat(3);
         assert!(
             fence_silent(&fixture.decision_context(0)).is_none(),
             "a session lasts nine seconds"
         );
-        fixture.advance_ms(10);
+        fixture.advance_clocks(10);
         let decision = fence_silent(&fixture.decision_context(0)).expect("broker 2 is silent");
         fixture.apply_decision(decision);
         let expected = ["a-0 isr=[1, 3]", "a-1 isr=[1] leader=1", "broker 2 fenced=1"];
@@ -231,7 +231,7 @@ mod tests {
     fn fenced_broker_session_expires_without_records() {
         let mut fixture =
             TestCluster::new().with_brokers(2).with_fenced_brokers(&[1]).clear_records();
-        fixture.advance_ms(9_001);
+        fixture.advance_clocks(9_001);
         let decision = fence_silent(&fixture.decision_context(0)).expect("its session is over");
         fixture.apply_decision(decision);
         assert_eq!(fixture.take_records(), [""; 0]);
@@ -253,7 +253,7 @@ mod tests {
             .with_fenced_brokers(&[1])
             .clear_records();
         fixture.soft_state = crate::rules::LeaderSoftState::begin(&fixture.image, fixture.ticks);
-        fixture.advance_ms(9_001);
+        fixture.advance_clocks(9_001);
         let decision = fence_silent(&fixture.decision_context(0)).expect("its session is over");
         fixture.apply_decision(decision);
         assert_eq!(fixture.take_records(), ["a-0 isr=[2] leader=2 elr=[1]", "broker 1 fenced=1"]);

@@ -64,7 +64,7 @@ pub struct UsableBroker<'a> {
 pub struct Racks {
     /// Ordered by name. The one for brokers without a rack is first.
     racks: Vec<Rack>,
-    brokers: usize,
+    broker_count: usize,
     unfenced_count: usize,
 }
 
@@ -77,16 +77,16 @@ impl Racks {
             candidates.retain(|broker| !broker.sessionless);
         }
         candidates.sort_unstable_by_key(|broker| (broker.rack, broker.id));
-        let brokers = candidates.len();
+        let broker_count = candidates.len();
         let unfenced_count = candidates.iter().filter(|broker| !broker.fenced).count();
         let same_rack = |a: &UsableBroker<'a>, b: &UsableBroker<'a>| a.rack == b.rack;
         let racks = candidates.chunk_by(same_rack).map(Rack::new).collect();
-        Self { racks, brokers, unfenced_count }
+        Self { racks, broker_count, unfenced_count }
     }
 
     /// The number of brokers, including fenced ones.
     pub(super) fn broker_count(&self) -> usize {
-        self.brokers
+        self.broker_count
     }
 
     /// The number of brokers that can lead.
@@ -116,10 +116,10 @@ impl Racks {
                 "All brokers are currently fenced, or have all their log directories cordoned."
                     .to_owned()
             }
-            Ok(replica_count) if replica_count > self.brokers => format!(
+            Ok(replica_count) if replica_count > self.broker_count => format!(
                 "The target replication factor of {replica_count} cannot be reached because only {} \
                  broker(s) are registered or some brokers have all their log directories cordoned.",
-                self.brokers
+                self.broker_count
             ),
             Ok(replica_count) => return Ok(replica_count),
         };
@@ -139,7 +139,7 @@ impl Rack {
             let matching_brokers = candidates.iter().filter(|broker| broker.fenced == is_fenced);
             Ring {
                 brokers: matching_brokers.map(|broker| broker.id).collect(),
-                start: 0,
+                start_index: 0,
                 used_count: 0,
                 round: 0,
             }
@@ -157,7 +157,7 @@ impl Rack {
 #[derive(Clone, Debug)]
 struct Ring {
     brokers: Vec<BrokerId>,
-    start: usize,
+    start_index: usize,
     used_count: usize,
     round: usize,
 }
@@ -170,12 +170,12 @@ impl Ring {
         if self.round != round {
             self.round = round;
             self.used_count = 0;
-            self.start = (self.start + 1) % self.brokers.len();
+            self.start_index = (self.start_index + 1) % self.brokers.len();
         }
         if self.used_count == self.brokers.len() {
             return None;
         }
-        let broker = self.brokers[(self.start + self.used_count) % self.brokers.len()];
+        let broker = self.brokers[(self.start_index + self.used_count) % self.brokers.len()];
         self.used_count += 1;
         Some(broker)
     }
@@ -188,7 +188,7 @@ struct StripedPlacer {
     /// The number of partitions since the last shuffle.
     round: usize,
     /// The rack at which the next partition starts.
-    start: usize,
+    start_rack_index: usize,
 }
 
 impl StripedPlacer {
@@ -196,11 +196,11 @@ impl StripedPlacer {
         let unfenced_count = racks.unfenced_count;
         let mut racks = racks.racks.clone();
         for rack in &mut racks {
-            rack.fenced_ring.start = random.below(rack.fenced_ring.brokers.len());
-            rack.unfenced_ring.start = random.below(rack.unfenced_ring.brokers.len());
+            rack.fenced_ring.start_index = random.below(rack.fenced_ring.brokers.len());
+            rack.unfenced_ring.start_index = random.below(rack.unfenced_ring.brokers.len());
         }
-        let start = random.below(racks.len());
-        Self { racks, unfenced_count, round: 0, start }
+        let start_rack_index = random.below(racks.len());
+        Self { racks, unfenced_count, round: 0, start_rack_index }
     }
 
     /// The replicas of the next partition. The caller has checked that there are enough brokers and an
@@ -212,11 +212,11 @@ impl StripedPlacer {
             self.shuffle_brokers(random);
             self.round = 0;
         }
-        if self.start == self.racks.len() {
-            self.start = 0;
+        if self.start_rack_index == self.racks.len() {
+            self.start_rack_index = 0;
         }
         let mut placed_replicas = Vec::with_capacity(replicas);
-        let mut leaders_rack = self.start;
+        let mut leaders_rack = self.start_rack_index;
         loop {
             if let Some(leader) = self.racks[leaders_rack].unfenced_ring.next_broker(self.round) {
                 placed_replicas.push(leader);
@@ -225,7 +225,7 @@ impl StripedPlacer {
             leaders_rack = (leaders_rack + 1) % self.racks.len();
         }
         let mut skip_rack = Some(leaders_rack);
-        let mut rack = self.start;
+        let mut rack = self.start_rack_index;
         while placed_replicas.len() < replicas {
             if skip_rack == Some(rack) {
                 skip_rack = None;
@@ -235,7 +235,7 @@ impl StripedPlacer {
             rack = (rack + 1) % self.racks.len();
         }
         self.round += 1;
-        self.start += 1;
+        self.start_rack_index += 1;
         placed_replicas
     }
 

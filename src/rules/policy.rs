@@ -109,7 +109,7 @@ impl TopicPolicy {
     pub fn protecting_rules<'a>(&'a self, topic: &str) -> impl Iterator<Item = &'a str> + use<'a> {
         let matches = self.patterns.matches(topic.as_bytes());
         let enforced_rules =
-            self.rules.iter().filter(|rule| rule.protects && rule.mode == PolicyMode::Enforce);
+            self.rules.iter().filter(|rule| rule.is_protecting && rule.mode == PolicyMode::Enforce);
         enforced_rules.filter(move |rule| rule.applies_to_topic(&matches)).map(|rule| &*rule.name)
     }
 
@@ -117,7 +117,7 @@ impl TopicPolicy {
     fn warns_of_deletion(&self, topic: &str) -> bool {
         let matches = self.patterns.matches(topic.as_bytes());
         self.rules.iter().any(|rule| {
-            rule.protects && rule.mode == PolicyMode::Warn && rule.applies_to_topic(&matches)
+            rule.is_protecting && rule.mode == PolicyMode::Warn && rule.applies_to_topic(&matches)
         })
     }
 
@@ -130,7 +130,7 @@ impl TopicPolicy {
 }
 
 /// Whether the image has a rule or a protected topic.
-pub fn is_in_use(image: &Image) -> bool {
+pub fn has_policy(image: &Image) -> bool {
     image.config(&ConfigResource::cluster()).is_some_and(has_policy_keys)
 }
 

@@ -123,7 +123,7 @@ mod tests {
     #[test]
     fn start_matches_kafka_replica_lists() {
         #[track_caller]
-        fn assert_start(
+        fn assert_reassignment_start(
             (current, adding): (&[i32], &[i32]),
             target: &[i32],
             replicas: &[i32],
@@ -141,15 +141,39 @@ mod tests {
             );
         }
         let idle_partition: (&[i32], &[i32]) = (&[14, 12], &[]);
-        assert_start(idle_partition, &[13, 11], &[13, 11, 12, 14], &[11, 13], &[12, 14]);
-        assert_start(idle_partition, &[12, 14], &[12, 14], &[], &[]);
+        assert_reassignment_start(
+            idle_partition,
+            &[13, 11],
+            &[13, 11, 12, 14],
+            &[11, 13],
+            &[12, 14],
+        );
+        assert_reassignment_start(idle_partition, &[12, 14], &[12, 14], &[], &[]);
         // Replacing an unfinished reassignment from [24, 22]: to one old and one new replica, to the same
         // target again, back, and to other replicas.
         let moving_partition: (&[i32], &[i32]) = (&[23, 21, 22, 24], &[21, 23]);
-        assert_start(moving_partition, &[21, 24], &[21, 24, 22, 23], &[21, 23], &[22, 23]);
-        assert_start(moving_partition, &[23, 21], &[23, 21, 22, 24], &[21, 23], &[22, 24]);
-        assert_start(moving_partition, &[24, 22], &[24, 22, 21, 23], &[21, 23], &[21, 23]);
-        assert_start(
+        assert_reassignment_start(
+            moving_partition,
+            &[21, 24],
+            &[21, 24, 22, 23],
+            &[21, 23],
+            &[22, 23],
+        );
+        assert_reassignment_start(
+            moving_partition,
+            &[23, 21],
+            &[23, 21, 22, 24],
+            &[21, 23],
+            &[22, 24],
+        );
+        assert_reassignment_start(
+            moving_partition,
+            &[24, 22],
+            &[24, 22, 21, 23],
+            &[21, 23],
+            &[21, 23],
+        );
+        assert_reassignment_start(
             moving_partition,
             &[25, 26],
             &[25, 26, 21, 22, 23, 24],

@@ -217,7 +217,7 @@ impl TestCluster {
     }
 
     /// Advances both clocks.
-    pub(crate) fn advance_ms(&mut self, ms: i64) {
+    pub(crate) fn advance_clocks(&mut self, ms: i64) {
         self.now += ms;
         self.ticks = self.ticks.plus_ms(ms);
     }

@@ -50,14 +50,14 @@ pub fn has_collision_chars(name: &str) -> bool {
 /// Whether both names are the same in metrics.
 pub fn collide(name: &str, other_name: &str) -> bool {
     name.len() == other_name.len()
-        && name.bytes().zip(other_name.bytes()).all(|(a, b)| is_same_in_metrics(a, b))
+        && name.bytes().zip(other_name.bytes()).all(|(a, b)| is_same_metric_char(a, b))
 }
 
 fn is_ambiguous_byte(byte: u8) -> bool {
     matches!(byte, b'.' | b'_')
 }
 
-fn is_same_in_metrics(left_byte: u8, right_byte: u8) -> bool {
+fn is_same_metric_char(left_byte: u8, right_byte: u8) -> bool {
     left_byte == right_byte || is_ambiguous_byte(left_byte) && is_ambiguous_byte(right_byte)
 }
 
@@ -91,7 +91,7 @@ fn skip_to_next_spelling(spelling: &mut [u8], existing_name: &[u8]) -> bool {
     let prefix_len = spelling
         .iter()
         .zip(existing_name)
-        .take_while(|(byte, existing_byte)| is_same_in_metrics(**byte, **existing_byte))
+        .take_while(|(byte, existing_byte)| is_same_metric_char(**byte, **existing_byte))
         .count();
     spelling[..prefix_len].copy_from_slice(&existing_name[..prefix_len]);
     // At the first difference a greater character is sufficient. Otherwise some `.` before it must become

@@ -74,7 +74,7 @@ pub fn verify_token(
     keys: &SigningKeys,
     now: Millis,
 ) -> Result<(String, Millis), TokenRejection> {
-    let claims = Claims::from_claims(&verify_signature(token, keys)?, config, now)
+    let claims = Claims::from_json(&verify_signature(token, keys)?, config, now)
         .map_err(TokenRejection::For)?;
     Ok((claims.user, claims.expiry_ms))
 }
@@ -88,10 +88,10 @@ pub(super) fn verify_message(
 ) -> Result<VerifiedProof, LoginRejection> {
     let message = OauthBearerMessage::parse(message).ok_or_else(|| {
         let reason = "its OAUTHBEARER message is invalid".to_owned();
-        LoginRejection::without_text(reason).with_reason(LoginFailure::Malformed)
+        LoginRejection::without_client_message(reason).with_reason(LoginFailure::Malformed)
     })?;
     let (Some(oauth), Some(signing_keys)) = (oauth, signing_keys) else {
-        return Err(LoginRejection::with_text(
+        return Err(LoginRejection::with_client_message(
             INVALID_TOKEN_RESPONSE,
             "the keys to check its token are not loaded yet".to_owned(),
         ));
@@ -99,7 +99,7 @@ pub(super) fn verify_message(
     let (user, expiry_ms) =
         verify_token(message.token, oauth, signing_keys, now.wall).map_err(|rejection| {
             let is_unknown_key = rejection == TokenRejection::UnknownKey;
-            let login_rejection = LoginRejection::with_text(
+            let login_rejection = LoginRejection::with_client_message(
                 INVALID_TOKEN_RESPONSE,
                 format!("its token {}", rejection.reason()),
             );
@@ -109,7 +109,7 @@ pub(super) fn verify_message(
         return Err(LoginRejection::authzid_mismatch(&user));
     }
     let is_same_user = signing_keys
-        .own_token()
+        .login_token()
         .is_some_and(|own_token| token_has_user(&own_token, &user, oauth, signing_keys));
     let role = if is_same_user { LoginRole::SameUser } else { LoginRole::User };
     Ok(VerifiedProof { expiry_ms: Some(expiry_ms), ..VerifiedProof::for_user(&user, role) })
@@ -158,7 +158,7 @@ struct Claims {
 }
 
 impl Claims {
-    fn from_claims(
+    fn from_json(
         claims: &Map<String, Value>,
         config: &OauthKeys,
         now: Millis,

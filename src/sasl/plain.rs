@@ -19,7 +19,7 @@ pub(super) fn verify_message(
     let parts: Vec<&[u8]> = token.split(|byte| *byte == 0).collect();
     let [authzid, user, password] = parts[..] else {
         let text = "Authentication failed: a PLAIN token has three parts";
-        return Err(LoginRejection::with_text(
+        return Err(LoginRejection::with_client_message(
             text,
             "its PLAIN message does not have three parts".to_owned(),
         )
@@ -27,7 +27,7 @@ pub(super) fn verify_message(
     };
     let missing_field_error = |field: &str| {
         let text = format!("Authentication failed: {field} not specified");
-        LoginRejection::with_text(text, format!("it sent no {field}"))
+        LoginRejection::with_client_message(text, format!("it sent no {field}"))
     };
     if user.is_empty() {
         return Err(missing_field_error("username"));
@@ -57,7 +57,7 @@ pub(super) fn verify_message(
             None => format!("the JAAS entry of PLAIN has no user {}", name_for_log(&user)),
         };
         let text = "Authentication failed: Invalid username or password";
-        return Err(LoginRejection::with_text(text, reason));
+        return Err(LoginRejection::with_client_message(text, reason));
     };
     if !authzid.is_empty() && authzid != user.as_bytes() {
         return Err(LoginRejection::authzid_mismatch(&user));

@@ -127,14 +127,14 @@ impl SaslClient {
                 self.check_handshake_response(frame)?;
                 let (token, state) = self.first_message();
                 self.state = state;
-                Ok(SaslClientStep::Send(self.authenticate_request(token)))
+                Ok(SaslClientStep::Send(self.encode_authenticate_request(token)))
             }
             SaslClientState::AwaitingResult => match self.decode_response(frame)? {
                 (token, next_step) if token.is_empty() => Ok(next_step),
                 // The server refuses with a text, waits for one byte, and logs the reason.
                 _ => {
                     self.state = SaslClientState::AwaitingError;
-                    Ok(SaslClientStep::Send(self.authenticate_request(vec![1])))
+                    Ok(SaslClientStep::Send(self.encode_authenticate_request(vec![1])))
                 }
             },
             SaslClientState::AwaitingError => {
@@ -146,7 +146,7 @@ impl SaslClient {
                 let (token, _) = self.decode_response(frame)?;
                 let (token, expected) = client_first.final_message(&self.login, &token)?;
                 self.state = SaslClientState::AwaitingServerFinal(expected);
-                Ok(SaslClientStep::Send(self.authenticate_request(token)))
+                Ok(SaslClientStep::Send(self.encode_authenticate_request(token)))
             }
             SaslClientState::AwaitingServerFinal(expected) => {
                 let (token, next_step) = self.decode_response(frame)?;
@@ -193,7 +193,7 @@ impl SaslClient {
         (client_first.first_message(), SaslClientState::AwaitingServerFirst(client_first))
     }
 
-    fn authenticate_request(&mut self, token: Vec<u8>) -> Bytes {
+    fn encode_authenticate_request(&mut self, token: Vec<u8>) -> Bytes {
         self.correlation = self.correlation.wrapping_add(1);
         let body = SaslAuthenticateRequest::default().with_auth_bytes(token.into());
         let correlation_id = self.correlation;

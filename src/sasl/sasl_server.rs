@@ -46,7 +46,7 @@ pub enum ExpectedFrame {
 
 /// The login of one connection, with its re-authentications.
 pub struct SaslServer {
-    keys: Arc<SaslKeys>,
+    sasl_config: Arc<SaslKeys>,
     shared_state: Arc<SaslSharedState>,
     signing_keys: Option<Arc<SigningKeys>>,
     state: SaslServerState,
@@ -54,7 +54,7 @@ pub struct SaslServer {
     /// The client id is that of a YAKt controller.
     is_controller_client: bool,
     /// When the last re-authentication began.
-    last_reauth: Option<Ticks>,
+    last_reauth_at: Option<Ticks>,
 }
 
 enum SaslServerState {
@@ -82,16 +82,16 @@ enum TokenOutcome {
 
 impl SaslServer {
     /// For a new connection.
-    pub fn new(keys: Arc<SaslKeys>, shared_state: Arc<SaslSharedState>) -> Self {
+    pub fn new(sasl_config: Arc<SaslKeys>, shared_state: Arc<SaslSharedState>) -> Self {
         let state = SaslServerState::New;
         Self {
-            keys,
+            sasl_config,
             shared_state,
             signing_keys: None,
             state,
             identity: None,
             is_controller_client: false,
-            last_reauth: None,
+            last_reauth_at: None,
         }
     }
 
@@ -114,7 +114,7 @@ impl SaslServer {
             return ExpectedFrame::Request;
         }
         let is_early = self
-            .last_reauth
+            .last_reauth_at
             .is_some_and(|last_reauth| now.ms_since(last_reauth) < REAUTH_INTERVAL_MS_MIN);
         if key == ApiKey::SaslHandshake as i16 && !is_early {
             ExpectedFrame::Login
@@ -128,7 +128,7 @@ impl SaslServer {
     /// Maximum length of the next frame; `None` once the client is authenticated.
     pub fn frame_bytes_max(&self) -> Option<usize> {
         (!matches!(self.state, SaslServerState::Authenticated))
-            .then_some(self.keys.sasl_server_max_receive_size)
+            .then_some(self.sasl_config.sasl_server_max_receive_size)
     }
 
     /// Handles a frame for which [`ExpectedFrame::Login`] was returned.
@@ -138,7 +138,7 @@ impl SaslServer {
         users: &dyn CredentialStore,
         now: ClockReading,
     ) -> SaslServerStep {
-        if frame.len() > self.keys.sasl_server_max_receive_size
+        if frame.len() > self.sasl_config.sasl_server_max_receive_size
             && !matches!(self.state, SaslServerState::Authenticated)
         {
             self.state = SaslServerState::Closed;
@@ -239,8 +239,11 @@ impl SaslServer {
         let Some(request) = request.flatten() else {
             return close_immediately(LoginFailure::Malformed, "its SaslHandshake is invalid");
         };
-        let names =
-            self.keys.enabled.iter().map(|enabled_mechanism| enabled_mechanism.mechanism.name());
+        let names = self
+            .sasl_config
+            .enabled
+            .iter()
+            .map(|enabled_mechanism| enabled_mechanism.mechanism.name());
         let encode = |code: i16| {
             let response = SaslHandshakeResponse::default()
                 .with_error_code(code)
@@ -249,7 +252,7 @@ impl SaslServer {
         };
         let requested_mechanism = Mechanism::of_name(&request.mechanism);
         let Some(mechanism) = requested_mechanism
-            .filter(|requested_mechanism| self.keys.of(*requested_mechanism).is_some())
+            .filter(|requested_mechanism| self.sasl_config.of(*requested_mechanism).is_some())
         else {
             let detail = format!(
                 "it requested the mechanism {}, which is not enabled",
@@ -266,7 +269,7 @@ impl SaslServer {
         };
         self.is_controller_client = header.client_id.as_deref() == Some(CONTROLLER_CLIENT_ID);
         if self.identity.is_some() {
-            self.last_reauth = Some(now.ticks);
+            self.last_reauth_at = Some(now.ticks);
         }
         self.state = match &self.identity {
             Some(identity) if identity.mechanism != mechanism => SaslServerState::MechanismMismatch,
@@ -315,7 +318,9 @@ impl SaslServer {
                 (token, Some((identity, lifetime)))
             }
             Err(rejection) => {
-                let text = rejection.text.unwrap_or_else(|| self.generic_error_message(mechanism));
+                let text = rejection
+                    .client_message
+                    .unwrap_or_else(|| self.generic_error_message(mechanism));
                 let response = SaslAuthenticateResponse::default()
                     .with_error_code(ResponseError::SaslAuthenticationFailed.code())
                     .with_error_message(Some(text.into()));
@@ -370,19 +375,19 @@ impl SaslServer {
         &self,
         exchange: MechanismExchange,
         token: &[u8],
-        users: &dyn CredentialStore,
+        credential_store: &dyn CredentialStore,
         now: ClockReading,
     ) -> Result<TokenOutcome, LoginRejection> {
-        let keys = &self.keys;
+        let sasl_config = &self.sasl_config;
         let shared_state = &self.shared_state;
         let signing_keys = self.signing_keys.as_deref();
         let mechanism = exchange.mechanism;
         let is_controller_client = self.is_controller_client;
         let verification = VerificationContext {
-            keys,
+            sasl_config,
             shared_state,
             signing_keys,
-            users,
+            credential_store,
             now,
             is_controller_client,
         };
@@ -413,19 +418,20 @@ impl SaslServer {
             let (previous_name, current_name) =
                 (name_for_log(&previous_identity.principal), name_for_log(&proof.principal));
             let detail = format!("{previous_name} re-authenticated as {current_name}");
-            return Err(LoginRejection::with_text(text, detail).with_reason(LoginFailure::Changed));
+            return Err(LoginRejection::with_client_message(text, detail)
+                .with_reason(LoginFailure::Changed));
         }
         let credential_lifetime =
             proof.expiry_ms.map(|expiry_ms| expiry_ms.saturating_sub(now.wall).max(0));
         let reauth_ms = self
-            .keys
+            .sasl_config
             .of(mechanism)
             .map(|enabled_mechanism| enabled_mechanism.connections_max_reauth_ms);
         let limits = credential_lifetime.into_iter().chain(reauth_ms.filter(|ms| *ms > 0));
         let lifetime = limits.min();
         let identity = AuthenticatedPrincipal {
             principal: proof.principal,
-            token_authenticated: proof.token_authenticated,
+            token_authenticated: proof.is_token_authenticated,
             mechanism,
             session_ends: lifetime.map(|ms| now.ticks.plus_ms(ms)),
             role: proof.role,
@@ -482,7 +488,7 @@ impl SaslServer {
         reason: LoginFailure,
         detail: String,
     ) -> SaslServerStep {
-        let delay_ms = self.keys.connection_failed_authentication_delay_ms;
+        let delay_ms = self.sasl_config.connection_failed_authentication_delay_ms;
         SaslServerStep::Close(DelayedAuthFailure {
             after_ms: delay_ms,
             answer: response,

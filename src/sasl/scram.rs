@@ -20,9 +20,9 @@ pub(super) struct ClientFirst<'a> {
     pub(super) authzid: Option<String>,
     pub(super) user: String,
     pub(super) nonce: &'a str,
-    pub(super) is_token: bool,
+    pub(super) is_token_auth: bool,
     /// The part that is signed.
-    pub(super) bare: &'a str,
+    pub(super) bare_message: &'a str,
 }
 
 impl<'a> ClientFirst<'a> {
@@ -41,7 +41,7 @@ impl<'a> ClientFirst<'a> {
             let (name, value) = parse_extension(field)?;
             is_token |= name == TOKEN_AUTH && value.eq_ignore_ascii_case("true");
         }
-        Some(Self { authzid, user, nonce, is_token, bare })
+        Some(Self { authzid, user, nonce, is_token_auth: is_token, bare_message: bare })
     }
 }
 
@@ -71,9 +71,9 @@ impl<'a> ServerFirst<'a> {
 #[derive(Debug, PartialEq)]
 pub(super) struct ClientFinal<'a> {
     pub(super) nonce: &'a str,
-    pub(super) proof: Vec<u8>,
+    pub(super) client_proof: Vec<u8>,
     /// The part that is signed.
-    pub(super) without_proof: &'a str,
+    pub(super) message_without_proof: &'a str,
 }
 
 impl<'a> ClientFinal<'a> {
@@ -84,9 +84,9 @@ impl<'a> ClientFinal<'a> {
         // Kafka ignores the channel binding, too.
         STANDARD.decode(fields.next()?.strip_prefix("c=")?).ok()?;
         let nonce = fields.next()?.strip_prefix("r=").filter(|nonce| is_printable(nonce))?;
-        let proof = STANDARD.decode(proof).ok()?;
+        let client_proof = STANDARD.decode(proof).ok()?;
         let is_valid = fields.all(|field| parse_extension(field).is_some());
-        is_valid.then_some(Self { nonce, proof, without_proof })
+        is_valid.then_some(Self { nonce, client_proof, message_without_proof: without_proof })
     }
 }
 

@@ -113,7 +113,7 @@ impl SigningKeys {
     }
 
     /// The token with which this node logs in.
-    pub(super) fn own_token(&self) -> Option<Secret> {
+    pub(super) fn login_token(&self) -> Option<Secret> {
         lock(&self.own_token).clone()
     }
 

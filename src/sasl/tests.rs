@@ -98,8 +98,8 @@ pub(super) struct TestConnection {
     credentials: TestCredentials,
     now_ms: i64,
     /// The last token that the server sent.
-    pub(super) token: Bytes,
-    pub(super) lifetime: i64,
+    pub(super) last_server_token: Bytes,
+    pub(super) session_lifetime_ms: i64,
 }
 
 impl TestConnection {
@@ -108,8 +108,8 @@ impl TestConnection {
             server,
             credentials: TestCredentials::default(),
             now_ms: 0,
-            token: Bytes::new(),
-            lifetime: 0,
+            last_server_token: Bytes::new(),
+            session_lifetime_ms: 0,
         }
     }
 
@@ -177,7 +177,7 @@ impl TestConnection {
         }
         let mut describe_response = |bytes: Bytes| {
             let Some((api, version)) = request else {
-                self.token = bytes;
+                self.last_server_token = bytes;
                 return "raw".to_owned();
             };
             assert_eq!(bytes[..4], [0, 0, 0, 9]);
@@ -187,8 +187,8 @@ impl TestConnection {
                 let response = SaslAuthenticateResponse::decode(&mut body, version).unwrap();
                 let has_message = response.error_message.is_some_and(|text| !text.is_empty());
                 assert_eq!(response.error_code != 0, has_message);
-                self.token = response.auth_bytes;
-                self.lifetime = response.session_lifetime_ms;
+                self.last_server_token = response.auth_bytes;
+                self.session_lifetime_ms = response.session_lifetime_ms;
             }
             code.to_string()
         };

@@ -14,7 +14,7 @@ pub(super) struct VerifiedProof {
     /// `User:alice`.
     pub(super) principal: String,
     /// The client used a delegation token.
-    pub(super) token_authenticated: bool,
+    pub(super) is_token_authenticated: bool,
     /// When the login expires.
     pub(super) expiry_ms: Option<Millis>,
     /// Whether the client is a controller.
@@ -24,14 +24,14 @@ pub(super) struct VerifiedProof {
 impl VerifiedProof {
     pub(super) fn for_user(name: &str, role: LoginRole) -> Self {
         let principal = format!("User:{name}");
-        Self { principal, token_authenticated: false, expiry_ms: None, role }
+        Self { principal, is_token_authenticated: false, expiry_ms: None, role }
     }
 }
 
 /// A failed login.
 pub(super) struct LoginRejection {
     /// The error text for the client, if it may get a reason.
-    pub(super) text: Option<String>,
+    pub(super) client_message: Option<String>,
     pub(super) detail: String,
     pub(super) reason: LoginFailure,
     /// The token is signed with an unknown key.
@@ -39,12 +39,17 @@ pub(super) struct LoginRejection {
 }
 
 impl LoginRejection {
-    pub(super) fn without_text(detail: String) -> Self {
-        Self { text: None, detail, reason: LoginFailure::Credentials, is_unknown_key: false }
+    pub(super) fn without_client_message(detail: String) -> Self {
+        Self {
+            client_message: None,
+            detail,
+            reason: LoginFailure::Credentials,
+            is_unknown_key: false,
+        }
     }
 
-    pub(super) fn with_text(text: impl Into<String>, detail: String) -> Self {
-        Self { text: Some(text.into()), ..Self::without_text(detail) }
+    pub(super) fn with_client_message(text: impl Into<String>, detail: String) -> Self {
+        Self { client_message: Some(text.into()), ..Self::without_client_message(detail) }
     }
 
     pub(super) fn with_reason(self, reason: LoginFailure) -> Self {
@@ -54,7 +59,7 @@ impl LoginRejection {
     /// The client authenticates as one user and requests another authorization id.
     pub(super) fn authzid_mismatch(user: &str) -> Self {
         let text = "Authentication failed: Client requested an authorization id that is different from username";
-        Self::with_text(
+        Self::with_client_message(
             text,
             format!("user {} requested another authorization id", name_for_log(user)),
         )
@@ -90,10 +95,10 @@ pub(super) enum MechanismStep {
 
 /// Everything that is needed to check a message.
 pub(super) struct VerificationContext<'a> {
-    pub(super) keys: &'a SaslKeys,
+    pub(super) sasl_config: &'a SaslKeys,
     pub(super) shared_state: &'a SaslSharedState,
     pub(super) signing_keys: Option<&'a SigningKeys>,
-    pub(super) users: &'a dyn CredentialStore,
+    pub(super) credential_store: &'a dyn CredentialStore,
     pub(super) now: ClockReading,
     /// The client id is that of a YAKt controller. That proves nothing. Others get Kafka's error if only a
     /// controller could be accepted.
@@ -112,9 +117,10 @@ impl MechanismExchange {
         verification: &VerificationContext<'_>,
     ) -> Result<MechanismStep, LoginRejection> {
         let mechanism = self.mechanism;
-        let enabled_mechanism = verification.keys.of(mechanism);
-        let enabled_mechanism = enabled_mechanism
-            .ok_or_else(|| LoginRejection::without_text("it is not enabled".to_owned()))?;
+        let enabled_mechanism = verification.sasl_config.of(mechanism);
+        let enabled_mechanism = enabled_mechanism.ok_or_else(|| {
+            LoginRejection::without_client_message("it is not enabled".to_owned())
+        })?;
         let next_step =
             |response, state| Ok(MechanismStep::Challenge(response, Self { mechanism, state }));
         let challenge = |hash| {
@@ -147,7 +153,8 @@ impl MechanismExchange {
                         Ok(MechanismStep::Retry(Self { mechanism, state: MechanismState::Retry }))
                     }
                     Err(rejection)
-                        if rejection.text.as_deref() == Some(oauth::INVALID_TOKEN_RESPONSE) =>
+                        if rejection.client_message.as_deref()
+                            == Some(oauth::INVALID_TOKEN_RESPONSE) =>
                     {
                         next_step(
                             oauth::INVALID_TOKEN_RESPONSE.as_bytes().to_vec(),

@@ -23,7 +23,7 @@ const BACKOFF_MIN: Duration = Duration::from_millis(100);
 
 /// This node's token and its source.
 pub struct LoginTokenSource {
-    keys: OauthClientKeys,
+    oauth_config: OauthClientKeys,
     provider: IdentityProviderClient,
     /// The signing keys of the same listener, which recognise tokens for the same user.
     signing_keys: Option<Arc<SigningKeys>>,
@@ -56,7 +56,7 @@ impl LoginTokenSource {
         let provider = IdentityProviderClient::load(keys.tls.as_ref())?;
         let current_token = Mutex::default();
         let attempts = tokio::sync::Mutex::default();
-        Ok(Self { keys, provider, signing_keys, current_token, attempts })
+        Ok(Self { oauth_config: keys, provider, signing_keys, current_token, attempts })
     }
 
     /// A valid token.
@@ -87,7 +87,7 @@ impl LoginTokenSource {
         {
             return Ok(current_token.token.clone());
         }
-        let endpoint = &self.keys.token_endpoint_url;
+        let endpoint = &self.oauth_config.token_endpoint_url;
         if let Some((retry_at, reason)) =
             attempts.last_failure.as_ref().filter(|(retry_at, _)| now < *retry_at)
         {
@@ -98,8 +98,8 @@ impl LoginTokenSource {
             Ok(token) => token,
             Err(error) => {
                 let millis = |ms: i64| Duration::from_millis(ms.unsigned_abs()).max(BACKOFF_MIN);
-                let initial_backoff = millis(self.keys.sasl_login_retry_backoff_ms);
-                let max_backoff = millis(self.keys.sasl_login_retry_backoff_max_ms);
+                let initial_backoff = millis(self.oauth_config.sasl_login_retry_backoff_ms);
+                let max_backoff = millis(self.oauth_config.sasl_login_retry_backoff_max_ms);
                 attempts.backoff = attempts
                     .backoff
                     .saturating_mul(2)
@@ -115,7 +115,7 @@ impl LoginTokenSource {
         }
         let lifetime = Duration::from_millis(u64::try_from(lasts_ms).unwrap_or_default());
         // A file may contain a token of any age, so it is read each time.
-        let lifetime = if matches!(self.keys.proof, OauthClientAuth::None) {
+        let lifetime = if matches!(self.oauth_config.proof, OauthClientAuth::None) {
             Duration::ZERO
         } else {
             lifetime
@@ -128,7 +128,7 @@ impl LoginTokenSource {
     }
 
     async fn fetch_token(&self) -> Result<OwnToken> {
-        let OauthClientKeys { token_endpoint_url: endpoint, proof: auth, .. } = &self.keys;
+        let OauthClientKeys { token_endpoint_url: endpoint, proof: auth, .. } = &self.oauth_config;
         let assertion = match auth {
             OauthClientAuth::Assertion { file, .. } | OauthClientAuth::Exchange(file) => {
                 String::from_utf8(identity_provider::read_document_file(file).await?)
@@ -140,7 +140,7 @@ impl LoginTokenSource {
                 return OwnToken::read(&token).map_err(anyhow::Error::msg);
             }
         };
-        let request = TokenRequest::new(&self.keys, assertion.trim());
+        let request = TokenRequest::new(&self.oauth_config, assertion.trim());
         let response = self.provider.fetch(endpoint, Some(&request)).await?;
         OwnToken::of_answer(&response).map_err(anyhow::Error::msg)
     }

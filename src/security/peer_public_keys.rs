@@ -51,9 +51,9 @@ type Address = (String, u16);
 /// The last known public keys of servers, by address.
 #[derive(Default)]
 pub(super) struct PeerKeyCache {
-    by_address: watch::Sender<BTreeMap<Address, Vec<u8>>>,
+    keys_by_address: watch::Sender<BTreeMap<Address, Vec<u8>>>,
     /// Held by the task that asks all controllers.
-    rounds: Mutex<ProbeRounds>,
+    probe_rounds: Mutex<ProbeRounds>,
 }
 
 /// The last time that all controllers were asked.
@@ -78,7 +78,7 @@ impl PeerKeyCache {
         else {
             return;
         };
-        self.by_address.send_if_modified(|keys| {
+        self.keys_by_address.send_if_modified(|keys| {
             let address = endpoint_address(endpoint);
             if keys.get(&address) == Some(&key) {
                 return false;
@@ -110,13 +110,13 @@ impl ConnectionSecurity {
         key: &ClientKey,
         controllers: &'a [Vec<Endpoint>],
     ) -> Option<&'a Endpoint> {
-        find_key_holder(&self.0.peer_keys.by_address.borrow(), &key.0, controllers)
+        find_key_holder(&self.0.peer_keys.keys_by_address.borrow(), &key.0, controllers)
     }
 
     /// Connects to these controllers to find the one with this key. Ends as soon as it is found, when all
     /// have other keys, or after some seconds.
     pub async fn look_for_holder(self, key: ClientKey, controllers: Vec<Vec<Endpoint>>) {
-        let mut keys = self.0.peer_keys.by_address.subscribe();
+        let mut keys = self.0.peer_keys.keys_by_address.subscribe();
         let key_found = async {
             let key_found =
                 keys.wait_for(|keys| find_key_holder(keys, &key.0, &controllers).is_some());
@@ -142,7 +142,7 @@ impl ConnectionSecurity {
         earliest_start: Instant,
         controllers: &[Vec<Endpoint>],
     ) -> bool {
-        let mut rounds = self.0.peer_keys.rounds.lock().await;
+        let mut rounds = self.0.peer_keys.probe_rounds.lock().await;
         if let Some((_, have_all_responded)) =
             rounds.last_finished_round.filter(|(started_at, _)| *started_at >= earliest_start)
         {

@@ -98,7 +98,7 @@ impl JaasEntry {
 /// Reads a JAAS file: the login modules of each section, by its name. The error shows no value.
 pub fn sections(text: &str) -> Result<BTreeMap<String, Vec<JaasEntry>>, String> {
     let mut tokens = JaasTokenizer::new(text);
-    tokens.allows_asterisk = true;
+    tokens.is_asterisk_allowed = true;
     let mut sections = BTreeMap::new();
     while let Some(token) = tokens.next_token()? {
         let JaasToken::Word(name) = token else {
@@ -148,12 +148,12 @@ struct JaasTokenizer<'a> {
     /// Whether a comment was skipped; it may be part of an unquoted password.
     has_comment: bool,
     /// Whether `*` is part of a word, which is the case only in a JAAS file.
-    allows_asterisk: bool,
+    is_asterisk_allowed: bool,
 }
 
 impl<'a> JaasTokenizer<'a> {
     fn new(text: &'a str) -> Self {
-        Self { chars: text.chars().peekable(), has_comment: false, allows_asterisk: false }
+        Self { chars: text.chars().peekable(), has_comment: false, is_asterisk_allowed: false }
     }
 
     fn next_token(&mut self) -> Result<Option<JaasToken>, String> {
@@ -164,11 +164,11 @@ impl<'a> JaasTokenizer<'a> {
                 '"' | '\'' => {
                     return self.read_quoted_string(ch).map(|word| Some(JaasToken::Word(word)));
                 }
-                ch if begins_word(ch) || self.allows_asterisk && ch == '*' => {
+                ch if is_word_start(ch) || self.is_asterisk_allowed && ch == '*' => {
                     let mut word = ch.to_string();
-                    let allows_asterisk = self.allows_asterisk;
+                    let allows_asterisk = self.is_asterisk_allowed;
                     let is_word_char =
-                        |ch: &char| continues_word(*ch) || allows_asterisk && *ch == '*';
+                        |ch: &char| is_word_part(*ch) || allows_asterisk && *ch == '*';
                     while let Some(ch) = self.chars.next_if(is_word_char) {
                         word.push(ch);
                     }
@@ -250,12 +250,12 @@ fn invalid_option_error(position: usize) -> String {
     )
 }
 
-fn begins_word(ch: char) -> bool {
+fn is_word_start(ch: char) -> bool {
     ch.is_ascii_alphabetic() || matches!(ch, '_' | '$' | '\u{a0}'..)
 }
 
-fn continues_word(ch: char) -> bool {
-    begins_word(ch) || ch.is_ascii_digit() || matches!(ch, '.' | '-')
+fn is_word_part(ch: char) -> bool {
+    is_word_start(ch) || ch.is_ascii_digit() || matches!(ch, '.' | '-')
 }
 
 #[cfg(test)]

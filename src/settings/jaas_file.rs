@@ -30,7 +30,7 @@ pub fn resolve(properties: &mut Properties, environment: &Properties) -> Result<
     let text = std::fs::read_to_string(path);
     let text = text.map_err(|error| file_error(format!("the file cannot be read: {error}")))?;
     let sections = jaas::sections(&text).map_err(file_error)?;
-    for MissingLogin { key, sections: names, mechanism } in needed_logins {
+    for MissingLogin { config_key: key, sections: names, mechanism } in needed_logins {
         let Some(entries) = names.iter().find_map(|name| sections.get(name)) else {
             return Err(file_error(format!("the file must have a section {}", names.join(" or "))));
         };
@@ -43,7 +43,7 @@ pub fn resolve(properties: &mut Properties, environment: &Properties) -> Result<
 /// A login that no key has.
 struct MissingLogin {
     /// The key that would have it.
-    key: String,
+    config_key: String,
     /// The sections of a JAAS file that may contain it; the first existing one applies.
     sections: Vec<String>,
     mechanism: Mechanism,
@@ -60,7 +60,7 @@ fn missing_logins(properties: &Properties) -> Vec<MissingLogin> {
         let sections = vec!["KafkaClient".to_owned()];
         let missing_mechanism = mechanism.filter(|_| needs_login);
         let missing_login = missing_mechanism.map(|mechanism| MissingLogin {
-            key: JAAS.to_owned(),
+            config_key: JAAS.to_owned(),
             sections,
             mechanism,
         });
@@ -84,7 +84,7 @@ fn missing_logins(properties: &Properties) -> Vec<MissingLogin> {
         let used_mechanisms =
             used_mechanisms.filter(|mechanism| listener_keys.of(mechanism.name(), JAAS).is_none());
         let listener_logins = used_mechanisms.map(|mechanism| MissingLogin {
-            key: listener_keys.name_of(mechanism.name(), JAAS),
+            config_key: listener_keys.name_of(mechanism.name(), JAAS),
             sections: vec![
                 format!("{}.KafkaServer", name.to_lowercase()),
                 "KafkaServer".to_owned(),

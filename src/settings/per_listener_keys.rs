@@ -19,17 +19,17 @@ impl<'a> PerListenerKeys<'a> {
 
     /// The value of this key for the listener, trimmed. An empty value counts as set.
     pub fn get(&self, key: &str) -> Option<&'a str> {
-        self.alone(key).or_else(|| self.get_exact(key))
+        self.alone(key).or_else(|| self.value_by_full_name(key))
     }
 
     /// The value that is set only for this listener.
     pub fn alone(&self, key: &str) -> Option<&'a str> {
-        self.get_exact(&self.name(key))
+        self.value_by_full_name(&self.name(key))
     }
 
     /// The value that is set only for this mechanism of the listener.
     pub fn of(&self, mechanism: &str, key: &str) -> Option<&'a str> {
-        self.get_exact(&self.name_of(mechanism, key))
+        self.value_by_full_name(&self.name_of(mechanism, key))
     }
 
     /// The full name of the key for this listener, for messages.
@@ -52,7 +52,7 @@ impl<'a> PerListenerKeys<'a> {
         self.properties.keys().map(String::as_str)
     }
 
-    fn get_exact(&self, name: &str) -> Option<&'a str> {
+    fn value_by_full_name(&self, name: &str) -> Option<&'a str> {
         self.properties.get(name).map(|value| value.trim())
     }
 }

@@ -89,7 +89,7 @@ impl Settings {
         if let Err(error) = settings.check_consistency(needs_security) {
             return Err(missing_keys.map_or(error, anyhow::Error::msg));
         }
-        settings.keep_directory_with_a_comma();
+        settings.keep_comma_in_directory();
         if file.is_some() && file_properties.is_empty() {
             settings.formation_errors.push(format!("{source} has no keys"));
         }
@@ -102,7 +102,7 @@ impl Settings {
 
     /// Earlier versions treated a comma in `log.dir` as part of the name. Such an existing directory remains
     /// in use.
-    fn keep_directory_with_a_comma(&mut self) {
+    fn keep_comma_in_directory(&mut self) {
         let Some(name) = self.given.get("log.dir").map(|name| Path::new(name.trim())) else {
             return;
         };

@@ -6,7 +6,7 @@ use super::supported_keys;
 /// between the words.
 pub fn closest_name<'a>(input: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let input = normalize_name(input);
-    names.into_iter().find(|name| differ_in_one_typo(&input, &normalize_name(name)))
+    names.into_iter().find(|name| differ_by_one_typo(&input, &normalize_name(name)))
 }
 
 /// The letters of a name, equal for `KAFKA_NODE_ID`, `Node-Id` and `node.id`.
@@ -18,7 +18,7 @@ fn normalize_name(name: &str) -> Vec<u8> {
 }
 
 /// Whether one letter is added, missing or different, or two are swapped.
-fn differ_in_one_typo(left_name: &[u8], right_name: &[u8]) -> bool {
+fn differ_by_one_typo(left_name: &[u8], right_name: &[u8]) -> bool {
     let prefix_len = left_name.iter().zip(right_name).take_while(|(a, b)| a == b).count();
     let (left_suffix, right_suffix) = (&left_name[prefix_len..], &right_name[prefix_len..]);
     let suffix_len =

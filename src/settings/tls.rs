@@ -131,7 +131,7 @@ impl TlsKeys {
 struct TlsKeyReader<'a>(&'a PerListenerKeys<'a>);
 
 impl TlsKeyReader<'_> {
-    fn get(&self, key: &str) -> Option<&str> {
+    fn non_empty_value(&self, key: &str) -> Option<&str> {
         self.0.get(key).filter(|value| !value.is_empty())
     }
 
@@ -145,7 +145,7 @@ impl TlsKeyReader<'_> {
     }
 
     fn read_flag(&self, key: &str) -> Result<bool, String> {
-        match self.get(key).map(str::to_ascii_lowercase).as_deref() {
+        match self.non_empty_value(key).map(str::to_ascii_lowercase).as_deref() {
             None | Some("false") => Ok(false),
             Some("true") => Ok(true),
             Some(_) => Err(self.invalid_value_error(key, "it must be true or false")),
@@ -153,7 +153,7 @@ impl TlsKeyReader<'_> {
     }
 
     fn reject_custom_classes(&self) -> Result<(), String> {
-        if self.get("ssl.engine.factory.class").is_some() {
+        if self.non_empty_value("ssl.engine.factory.class").is_some() {
             let reason = "it must be empty, since YAKt cannot run Java classes";
             return Err(self.invalid_value_error("ssl.engine.factory.class", reason));
         }
@@ -161,14 +161,15 @@ impl TlsKeyReader<'_> {
     }
 
     fn startup_notes(&self, is_sasl: bool) -> Vec<String> {
-        let set_keys = JAVA_ONLY_KEYS.iter().filter(|key| self.get(key).is_some());
+        let set_keys = JAVA_ONLY_KEYS.iter().filter(|key| self.non_empty_value(key).is_some());
         let java_keys: Vec<String> = set_keys.map(|key| self.0.found_as(key)).collect();
         let mut notes = Vec::new();
         if !java_keys.is_empty() {
             notes.push(format!("{} has an effect only in Java", java_keys.join(", ")));
         }
-        let ignored_value =
-            self.get("ssl.client.auth").filter(|value| !value.eq_ignore_ascii_case("none"));
+        let ignored_value = self
+            .non_empty_value("ssl.client.auth")
+            .filter(|value| !value.eq_ignore_ascii_case("none"));
         if let Some(value) =
             ignored_value.filter(|_| is_sasl && self.0.alone("ssl.client.auth").is_none())
         {
@@ -183,7 +184,7 @@ impl TlsKeyReader<'_> {
     fn key_store(&self) -> Result<Option<StoreKeys>, String> {
         let key = "ssl.keystore.key";
         let chain = "ssl.keystore.certificate.chain";
-        let text = match (self.get(key), self.get(chain)) {
+        let text = match (self.non_empty_value(key), self.non_empty_value(chain)) {
             (Some(key), Some(chain)) => Some(format!("{key}\n{chain}")),
             (None, None) => None,
             (Some(_), None) => return Err(self.missing_counterpart_error(key, chain)),
@@ -197,7 +198,7 @@ impl TlsKeyReader<'_> {
 
     fn trust_store(&self) -> Result<Option<StoreKeys>, String> {
         let key = "ssl.truststore.certificates";
-        self.read_store_keys("ssl.truststore", key, self.get(key).map(str::to_owned))
+        self.read_store_keys("ssl.truststore", key, self.non_empty_value(key).map(str::to_owned))
     }
 
     fn missing_counterpart_error(&self, key: &str, other_key: &str) -> String {
@@ -212,7 +213,7 @@ impl TlsKeyReader<'_> {
         text: Option<String>,
     ) -> Result<Option<StoreKeys>, String> {
         let location = format!("{prefix}.location");
-        let (key, content) = match (self.get(&location), text) {
+        let (key, content) = match (self.non_empty_value(&location), text) {
             (None, None) => return Ok(None),
             (Some(file), None) => (location, StoreLocation::File(PathBuf::from(file))),
             (None, Some(text)) => {
@@ -226,7 +227,7 @@ impl TlsKeyReader<'_> {
         };
         let type_key = format!("{prefix}.type");
         if self
-            .get(&type_key)
+            .non_empty_value(&type_key)
             .is_some_and(|store_type| !STORE_TYPES.contains(&store_type.to_uppercase().as_str()))
         {
             let reason = "it must be PEM, PKCS12 or JKS; convert other stores with keytool \
@@ -268,7 +269,7 @@ impl TlsKeyReader<'_> {
 
     fn read_protocols(&self, notes: &mut Vec<String>) -> Result<(bool, bool), String> {
         let key = "ssl.enabled.protocols";
-        let Some(value) = self.get(key) else {
+        let Some(value) = self.non_empty_value(key) else {
             return Ok((true, true));
         };
         let is_listed = |name: &str| list(value).any(|protocol| protocol == name);
@@ -301,7 +302,7 @@ impl TlsKeyReader<'_> {
         let supported_suites =
             SUITES.iter().filter(|(_, is_tls_13)| if *is_tls_13 { tls_13 } else { tls_12 });
         let supported_suites: Vec<&str> = supported_suites.map(|(name, _)| *name).collect();
-        let Some(value) = self.get(key) else {
+        let Some(value) = self.non_empty_value(key) else {
             return Ok(supported_suites);
         };
         let selected_suites: Vec<&str> = supported_suites

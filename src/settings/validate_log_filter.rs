@@ -9,7 +9,7 @@ pub(super) fn check_log_filter(filter: &str) -> Result<(), String> {
         return Ok(());
     }
     let parts = filter.split(',').map(str::trim).filter(|part| !part.is_empty());
-    match parts.into_iter().find(|part| !is_directive(part)) {
+    match parts.into_iter().find(|part| !is_log_directive(part)) {
         None => Ok(()),
         Some(invalid_directive) => Err(format!(
             "it must be one of {}, or a module and its level like yakt::wire=debug,...; {invalid_directive} is neither",
@@ -18,7 +18,7 @@ pub(super) fn check_log_filter(filter: &str) -> Result<(), String> {
     }
 }
 
-fn is_directive(part: &str) -> bool {
+fn is_log_directive(part: &str) -> bool {
     let is_level = |text: &str| {
         LEVELS.iter().any(|level| text.eq_ignore_ascii_case(level))
             || matches!(text, "0" | "1" | "2" | "3" | "4" | "5")

@@ -14,11 +14,11 @@ use crate::settings::tls::{ClientAuth, TlsKeys};
 /// Everything that connections need.
 #[derive(Debug)]
 pub(super) struct ActiveTlsConfig {
-    pub(super) keys: TlsKeys,
+    pub(super) tls_settings: TlsKeys,
     pub(super) key_store: Option<Arc<KeyStore>>,
     pub(super) trust_store: Option<Arc<TrustStore>>,
-    pub(super) server: Arc<ServerConfig>,
-    pub(super) client: Arc<ClientConfig>,
+    pub(super) server_config: Arc<ServerConfig>,
+    pub(super) client_config: Arc<ClientConfig>,
 }
 
 impl ActiveTlsConfig {
@@ -42,10 +42,11 @@ impl ActiveTlsConfig {
         let can_verify_clients = keys.client_auth == ClientAuth::None || trust.is_some();
         let server = match &trust {
             Some(trust) if keys.client_auth != ClientAuth::None => {
-                let is_required = keys.client_auth == ClientAuth::Required;
-                let trust = Arc::clone(trust);
+                let is_certificate_required = keys.client_auth == ClientAuth::Required;
+                let trust_store = Arc::clone(trust);
                 let provider = Arc::clone(&provider);
-                let client_verifier = ClientVerifier { trust, is_required, provider };
+                let client_verifier =
+                    ClientVerifier { trust_store, is_certificate_required, provider };
                 server.with_client_cert_verifier(Arc::new(client_verifier))
             }
             _ => server.with_no_client_auth(),
@@ -58,8 +59,8 @@ impl ActiveTlsConfig {
         let client = ClientConfig::builder_with_provider(Arc::clone(&provider));
         let client = client.with_protocol_versions(&versions).map_err(text)?;
         let server_verifier = ServerVerifier {
-            trust: trust.clone().unwrap_or_default(),
-            checks_host_name: keys.checks_host_name,
+            trust_store: trust.clone().unwrap_or_default(),
+            should_verify_host: keys.checks_host_name,
             provider,
         };
         let client = client.dangerous().with_custom_certificate_verifier(Arc::new(server_verifier));
@@ -68,11 +69,11 @@ impl ActiveTlsConfig {
             None => client.with_no_client_auth(),
         };
         Ok(Self {
-            keys: keys.clone(),
+            tls_settings: keys.clone(),
             key_store,
             trust_store: trust,
-            server: Arc::new(server),
-            client: Arc::new(client),
+            server_config: Arc::new(server),
+            client_config: Arc::new(client),
         })
     }
 }

@@ -28,7 +28,7 @@ pub(super) struct KeyStore {
     /// The public keys as DER structures.
     pub(super) public_keys: Vec<Vec<u8>>,
     /// The host names and addresses in the certificate.
-    pub(super) names: BTreeSet<String>,
+    pub(super) host_names: BTreeSet<String>,
     /// When the certificate becomes valid.
     pub(super) valid_from: Millis,
     /// When the first certificate of the chain expires.
@@ -131,7 +131,7 @@ impl KeyStore {
             ));
         }
         let lost_names: Vec<&str> =
-            old_store.names.difference(&self.names).map(String::as_str).collect();
+            old_store.host_names.difference(&self.host_names).map(String::as_str).collect();
         if !lost_names.is_empty() && !keys.allows_san_changes {
             return Err(format!(
                 "its new certificate lacks the host names {} of the old one; restart the node, or \
@@ -144,12 +144,12 @@ impl KeyStore {
 }
 
 impl ReloadableStore for KeyStore {
-    fn is_same(&self, other_store: &Self) -> bool {
+    fn is_equivalent(&self, other_store: &Self) -> bool {
         self.chain.first() == other_store.chain.first()
             && self.public_keys == other_store.public_keys
     }
 
-    fn load_message(&self) -> String {
+    fn loaded_message(&self) -> String {
         let Self { subject, expiry_text, .. } = self;
         format!(
             "loaded the certificate of {subject}, valid until {expiry_text}{}",
@@ -186,7 +186,7 @@ fn load_entry(
     Ok(KeyStore {
         subject: certificate.subject.clone(),
         public_keys: vec![certificate.public_key.clone()],
-        names: certificate.names.iter().cloned().collect(),
+        host_names: certificate.names.iter().cloned().collect(),
         selection_note: String::new(),
         chain: chain.clone(),
         expiry_text: certificate.ends.clone(),

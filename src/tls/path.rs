@@ -123,7 +123,8 @@ pub(super) fn check_chain(
     chain.extend(intermediates.iter().filter_map(|der| parse_certificate(der).ok()));
     let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
     check_certificate(&chain[0], now)?;
-    let mut search = PathSearch { chain: &chain, signers, now, signatures_left: SIGNATURES_MAX };
+    let mut search =
+        PathSearch { chain: &chain, signers, now_seconds: now, signatures_left: SIGNATURES_MAX };
     let path = search.extend_path(&mut vec![0])?;
     check_purpose(&chain[0], purpose)?;
     Ok(path)
@@ -132,7 +133,7 @@ pub(super) fn check_chain(
 struct PathSearch<'a> {
     chain: &'a [X509Certificate<'a>],
     signers: &'a [Signer],
-    now: i64,
+    now_seconds: i64,
     signatures_left: usize,
 }
 
@@ -189,7 +190,7 @@ impl PathSearch<'_> {
         certificate: &X509Certificate<'_>,
         issued_path: &[usize],
     ) -> Result<(), Error> {
-        check_certificate(certificate, self.now)?;
+        check_certificate(certificate, self.now_seconds)?;
         if certificate.version() != X509Version::V3 {
             return Err(certificate_error(
                 "its issuer has an X.509 version 1 certificate and is not in the trust store",

@@ -20,7 +20,7 @@ pub(super) fn read_store(
 ) -> Result<(Vec<Pkcs12Entry>, Vec<CertificateDer<'static>>), &'static str> {
     let archive = open_archive(bytes, password)?;
     let keys: Vec<Pkcs12Entry> =
-        archive.keys.iter().map(|key| key_entry(key, &archive.certs)).collect();
+        archive.keys.iter().map(|key| build_key_entry(key, &archive.certs)).collect();
     // As in Java: marked certificates and this node's own one are trusted. Only Java's tools mark
     // certificates.
     let marked_certificates = archive.certs.iter().filter(|bag| bag.trusted).map(certificate_der);
@@ -52,7 +52,7 @@ fn certificate_der(bag: &CertificateBag) -> CertificateDer<'static> {
 }
 
 /// The key, its certificate, and the chain of issuers.
-fn key_entry(key: &PrivateKeyBag, bags: &[CertificateBag]) -> Pkcs12Entry {
+fn build_key_entry(key: &PrivateKeyBag, bags: &[CertificateBag]) -> Pkcs12Entry {
     let matches_key = |bag: &&CertificateBag| {
         let id = key.local_key_id.as_ref().map(AsRef::as_ref);
         id.is_some() && id == bag.local_key_id.as_deref()

@@ -11,13 +11,13 @@ use crate::settings::tls::{StoreKeys, StoreLocation};
 #[derive(Debug)]
 pub(super) struct StoreWatch {
     pub(super) key_store: WatchedStore,
-    pub(super) trust: WatchedStore,
+    pub(super) trust_store: WatchedStore,
 }
 
 impl StoreWatch {
     /// The events since the last call.
     pub(super) fn take_events(&mut self) -> Vec<StoreEvent> {
-        [&mut self.trust, &mut self.key_store]
+        [&mut self.trust_store, &mut self.key_store]
             .into_iter()
             .flat_map(|store| std::mem::take(&mut store.events))
             .collect()
@@ -27,9 +27,9 @@ impl StoreWatch {
 /// What is built from a store and can be rebuilt.
 pub(super) trait ReloadableStore {
     /// Whether both have the same effect.
-    fn is_same(&self, other_store: &Self) -> bool;
+    fn is_equivalent(&self, other_store: &Self) -> bool;
     /// The message when it comes into use.
-    fn load_message(&self) -> String;
+    fn loaded_message(&self) -> String;
 }
 
 /// The event if the new content differs.
@@ -38,9 +38,10 @@ pub(super) fn reload_event<T: ReloadableStore>(
     old_store: Option<&Arc<T>>,
     new_store: Option<&Arc<T>>,
 ) -> Option<StoreEvent> {
-    let new_store = new_store
-        .filter(|new_store| !old_store.is_some_and(|old_store| old_store.is_same(new_store)))?;
-    Some(StoreEvent::Loaded(store_reader::store_error(store?, &new_store.load_message())))
+    let new_store = new_store.filter(|new_store| {
+        !old_store.is_some_and(|old_store| old_store.is_equivalent(new_store))
+    })?;
+    Some(StoreEvent::Loaded(store_reader::store_error(store?, &new_store.loaded_message())))
 }
 
 /// The last known state of one store.
@@ -56,7 +57,7 @@ pub(super) struct WatchedStore {
 struct FileStamp {
     device: u64,
     inode: u64,
-    bytes: u64,
+    size_bytes: u64,
     modified_at: (i64, i64),
 }
 
@@ -67,7 +68,7 @@ impl FileStamp {
         };
         let stat = metadata(path).ok()?;
         let modified_at = (stat.mtime(), stat.mtime_nsec());
-        Some(Self { device: stat.dev(), inode: stat.ino(), bytes: stat.size(), modified_at })
+        Some(Self { device: stat.dev(), inode: stat.ino(), size_bytes: stat.size(), modified_at })
     }
 }
 

@@ -27,11 +27,11 @@ const NAMES_MAX: usize = 5;
 /// The certificates of a trust store.
 #[derive(Debug)]
 pub(super) struct TrustStore {
-    members: Vec<CertificateDer<'static>>,
+    certificates: Vec<CertificateDer<'static>>,
     /// The same certificates as possible issuers.
     signers: Vec<Signer>,
     /// The authorities that the server names, so that clients can choose a certificate.
-    hints: Vec<DistinguishedName>,
+    issuer_hints: Vec<DistinguishedName>,
 }
 
 impl Default for TrustStore {
@@ -45,7 +45,7 @@ impl TrustStore {
     /// Reads a trust store. The error names the configuration key and the file.
     pub(super) fn load(store: &StoreKeys) -> Result<Self, String> {
         let trust = Self::new(store_reader::read_store(store)?.trusted_certificates);
-        if trust.hints.is_empty() {
+        if trust.issuer_hints.is_empty() {
             return Err(store_reader::store_error(store, "it has no trusted certificate"));
         }
         Ok(trust)
@@ -53,14 +53,14 @@ impl TrustStore {
 
     /// A trust store with these certificates. One that belongs to no authority is accepted only itself.
     pub(super) fn new(members: Vec<CertificateDer<'static>>) -> Self {
-        let hints = trust_anchors(members.iter()).subjects();
+        let issuer_hints = trust_anchors(members.iter()).subjects();
         let signers = members.iter().filter_map(Signer::new).collect();
-        Self { members, signers, hints }
+        Self { certificates: members, signers, issuer_hints }
     }
 
     /// Whether the store contains this certificate.
     pub(super) fn contains(&self, certificate: &CertificateDer<'_>) -> bool {
-        self.members.iter().any(|member| member == certificate)
+        self.certificates.iter().any(|member| member == certificate)
     }
 
     /// Checks a certificate for this purpose, with the others that the peer sent. A certificate in the store
@@ -112,13 +112,16 @@ fn trust_anchors<'a>(members: impl Iterator<Item = &'a CertificateDer<'static>>)
 }
 
 impl ReloadableStore for TrustStore {
-    fn is_same(&self, other_store: &Self) -> bool {
-        self.members == other_store.members
+    fn is_equivalent(&self, other_store: &Self) -> bool {
+        self.certificates == other_store.certificates
     }
 
-    fn load_message(&self) -> String {
-        let names =
-            self.members.iter().filter_map(|der| CertificateInfo::read(der)).map(|der| der.subject);
+    fn loaded_message(&self) -> String {
+        let names = self
+            .certificates
+            .iter()
+            .filter_map(|der| CertificateInfo::read(der))
+            .map(|der| der.subject);
         let mut names: Vec<String> = names.take(NAMES_MAX + 1).collect();
         if names.len() > NAMES_MAX {
             names[NAMES_MAX] = "others".to_owned();
@@ -159,8 +162,8 @@ macro_rules! signatures_by_provider {
 /// Checks the certificate of a server.
 #[derive(Debug)]
 pub(super) struct ServerVerifier {
-    pub(super) trust: Arc<TrustStore>,
-    pub(super) checks_host_name: bool,
+    pub(super) trust_store: Arc<TrustStore>,
+    pub(super) should_verify_host: bool,
     pub(super) provider: Arc<CryptoProvider>,
 }
 
@@ -173,9 +176,9 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let Self { trust, provider, .. } = self;
+        let Self { trust_store: trust, provider, .. } = self;
         trust.check_certificate(certificate, intermediates, Purpose::Server, now, provider)?;
-        if self.checks_host_name {
+        if self.should_verify_host {
             check_host_name(certificate, server_name)?;
         }
         Ok(ServerCertVerified::assertion())
@@ -238,19 +241,19 @@ fn matches_host(name: &str, host: &str) -> bool {
 /// Checks client certificates.
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
-    pub(super) trust: Arc<TrustStore>,
+    pub(super) trust_store: Arc<TrustStore>,
     /// Clients must have a certificate.
-    pub(super) is_required: bool,
+    pub(super) is_certificate_required: bool,
     pub(super) provider: Arc<CryptoProvider>,
 }
 
 impl ClientCertVerifier for ClientVerifier {
     fn client_auth_mandatory(&self) -> bool {
-        self.is_required
+        self.is_certificate_required
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &self.trust.hints
+        &self.trust_store.issuer_hints
     }
 
     fn verify_client_cert(
@@ -259,7 +262,7 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let Self { trust, provider, .. } = self;
+        let Self { trust_store: trust, provider, .. } = self;
         trust.check_certificate(certificate, intermediates, Purpose::Client, now, provider)?;
         Ok(ClientCertVerified::assertion())
     }

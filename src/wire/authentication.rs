@@ -24,12 +24,12 @@ use super::session::ClientSession;
 /// The authentication of one connection.
 pub(super) struct ConnectionAuthenticator {
     security: ListenerSecurity,
-    login: Option<Box<SaslServer>>,
+    sasl_server: Option<Box<SaslServer>>,
     /// A frame of the login that is to be taken once more.
     retry_frame: Option<Bytes>,
     is_authenticated: bool,
     /// Of a client that showed a certificate and is no controller so far.
-    controller: Option<ControllerCheck>,
+    controller_check: Option<ControllerCheck>,
 }
 
 /// Maximum wait until an identity provider's new keys are fetched.
@@ -49,13 +49,13 @@ pub(super) enum AuthStep {
 
 impl ConnectionAuthenticator {
     pub(super) fn new(security: ListenerSecurity, logins: &Arc<SaslSharedState>) -> Self {
-        let login = security.sasl.clone().map(|keys| {
+        let sasl_server = security.sasl.clone().map(|keys| {
             let login = SaslServer::new(keys, Arc::clone(logins));
             Box::new(login.with_signing_keys(security.signing_keys.clone()))
         });
         // Without authentication, every client is anonymous from the start.
         let is_authenticated = !security.authenticates;
-        Self { security, login, retry_frame: None, is_authenticated, controller: None }
+        Self { security, sasl_server, retry_frame: None, is_authenticated, controller_check: None }
     }
 
     /// Whether the client is authenticated, or no authentication is required.
@@ -65,7 +65,7 @@ impl ConnectionAuthenticator {
 
     /// Whether requests come without any question.
     pub(super) fn requires_no_authentication(&self) -> bool {
-        self.is_authenticated && self.login.is_none()
+        self.is_authenticated && self.sasl_server.is_none()
     }
 
     /// Passes received bytes to the login, and appends its responses to `out`. `is_idle`: all earlier
@@ -79,14 +79,14 @@ impl ConnectionAuthenticator {
         dispatcher: &Dispatcher,
         is_idle: bool,
     ) -> Result<AuthStep, CloseReason> {
-        if self.login.is_none() && !self.is_authenticated {
+        if self.sasl_server.is_none() && !self.is_authenticated {
             if stream.is_handshaking() {
                 return Ok(AuthStep::Nothing);
             }
             self.authenticate_by_certificate(stream, session, dispatcher)?;
         }
-        let Some(login) = &mut self.login else {
-            let check = self.controller.as_mut();
+        let Some(login) = &mut self.sasl_server else {
+            let check = self.controller_check.as_mut();
             let key_lookup = check.and_then(|check| {
                 check.identify_before_request(&self.security, inbox.key(), session, dispatcher)
             });
@@ -166,11 +166,11 @@ impl ConnectionAuthenticator {
         })?;
         self.is_authenticated = true;
         let Some(leaf) = certificates.and_then(<[_]>::first) else {
-            session.set_anonymous();
+            session.mark_anonymous();
             return Ok(());
         };
         session.set_principal(&principal, false);
-        self.controller = ControllerCheck::new(&self.security, leaf, session, dispatcher);
+        self.controller_check = ControllerCheck::new(&self.security, leaf, session, dispatcher);
         dispatcher.rejections.clear_failed_authentication(session);
         Ok(())
     }

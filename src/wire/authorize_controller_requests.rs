@@ -56,7 +56,7 @@ pub struct ControllerAccess(Arc<Mutex<VoterAddresses>>);
 /// The addresses of the other voters' hosts, as far as they were resolved.
 #[derive(Default)]
 struct VoterAddresses {
-    by_host: BTreeMap<String, Vec<IpAddr>>,
+    addresses_by_host: BTreeMap<String, Vec<IpAddr>>,
     resolved_at: Option<Ticks>,
     is_resolving: bool,
 }
@@ -136,7 +136,7 @@ impl ControllerAccess {
             None => !session.identity().authenticated && !settings.authenticates(),
         };
         let admission = if is_identified_by_host {
-            self.admission_by_host(context, session)
+            self.decide_host_admission(context, session)
         } else {
             Admission::NeedsAcl
         };
@@ -147,7 +147,7 @@ impl ControllerAccess {
     }
 
     /// [`Admission::Granted`] if the client is on the host of another voter.
-    fn admission_by_host(&self, context: &WireContext, session: &ClientSession) -> Admission {
+    fn decide_host_admission(&self, context: &WireContext, session: &ClientSession) -> Admission {
         let Ok(address) = session.identity().host.parse::<IpAddr>() else {
             return Admission::NeedsAcl;
         };
@@ -159,7 +159,7 @@ impl ControllerAccess {
         let now = context.clock.ticks();
         let mut cache = lock(&self.0);
         let has_address = |host: &str| {
-            cache.by_host.get(host).is_some_and(|addresses| addresses.contains(&address))
+            cache.addresses_by_host.get(host).is_some_and(|addresses| addresses.contains(&address))
         };
         if voters.hosts().any(has_address) {
             return Admission::Granted;
@@ -191,7 +191,7 @@ impl ControllerAccess {
             by_host.extend(addresses.map(|addresses| (host, addresses)));
         }
         let mut cache = lock(&self.0);
-        cache.by_host.extend(by_host);
+        cache.addresses_by_host.extend(by_host);
         cache.resolved_at = Some(clock.ticks());
         cache.is_resolving = false;
     }

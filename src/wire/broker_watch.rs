@@ -60,7 +60,7 @@ pub struct HeartbeatConnection {
     watch: Arc<BrokerWatch>,
     broker: BrokerId,
     epoch: BrokerEpoch,
-    closed_by_broker: bool,
+    is_closed_by_broker: bool,
 }
 
 impl BrokerWatch {
@@ -96,7 +96,7 @@ impl BrokerWatch {
             lock(&self.connections).open(broker, epoch);
             let watch = Arc::clone(self);
             *connection =
-                Some(HeartbeatConnection { watch, broker, epoch, closed_by_broker: false });
+                Some(HeartbeatConnection { watch, broker, epoch, is_closed_by_broker: false });
         }
         let now = self.context.clock.ticks();
         lock(&self.connections).note_heartbeat(broker, epoch, from, now);
@@ -188,13 +188,13 @@ impl BrokerWatch {
 impl HeartbeatConnection {
     /// Notes why the connection closes.
     pub fn set_close_reason(&mut self, reason: CloseReason) {
-        self.closed_by_broker = reason == CloseReason::ByClient;
+        self.is_closed_by_broker = reason == CloseReason::ByClient;
     }
 }
 
 impl Drop for HeartbeatConnection {
     fn drop(&mut self) {
-        let Self { watch, broker, epoch, closed_by_broker } = self;
+        let Self { watch, broker, epoch, is_closed_by_broker: closed_by_broker } = self;
         let now = watch.context.clock.ticks();
         if lock(&watch.connections).close(*broker, *epoch, *closed_by_broker, now) {
             tokio::spawn(Arc::clone(watch).probe_after_disconnect(*broker, *epoch, now));

@@ -28,7 +28,7 @@ const COMMAND_DECODED_FACTOR: usize = 32;
 
 /// A parsed frame.
 pub(super) struct ParsedRequest {
-    pub(super) format: ResponseFormat,
+    pub(super) response_format: ResponseFormat,
     pub(super) target: RequestTarget,
     /// The memory that the decoded request can need, beyond the frame.
     pub(super) decoded_size: usize,
@@ -37,7 +37,7 @@ pub(super) struct ParsedRequest {
 /// What to do with a request.
 pub(super) enum RequestTarget {
     /// Pass it to the handler of this row.
-    Row { row: &'static SupportedApi, call: KafkaRequest },
+    Row { supported_api: &'static SupportedApi, request: KafkaRequest },
     /// Pass it to the handler for other YAKt nodes.
     Peer(PeerRequest),
     /// Decide the request of a command for this caller.
@@ -70,7 +70,10 @@ pub(super) fn parse_frame(
     if (header.key, header.version) == (CHANGE_KEY, COMMAND_VERSION) {
         let caller = access.command_caller(context, rejection_logger, session)?;
         return Ok(ParsedRequest {
-            format: ResponseFormat::without_wrapper(peer_response_header(header), header.version),
+            response_format: ResponseFormat::without_wrapper(
+                peer_response_header(header),
+                header.version,
+            ),
             decoded_size: body.len().saturating_mul(COMMAND_DECODED_FACTOR),
             target: RequestTarget::Command { body, caller },
         });
@@ -99,11 +102,11 @@ fn parse_forwarded_request(
         ..ResponseFormat::without_wrapper(peer_response_header(header), version)
     };
     let parse_result = call.and_then(|call| {
-        let (row, decoded_size) = api::check_request(call.api, call.version, &call.body)?;
+        let (supported_api, decoded_size) = api::check_request(call.api, call.version, &call.body)?;
         session.permit.raise_class(ConnectionClass::Controller);
         Ok(ParsedRequest {
-            format: format(call.version),
-            target: RequestTarget::Row { row, call },
+            response_format: format(call.version),
+            target: RequestTarget::Row { supported_api, request: call },
             decoded_size,
         })
     });
@@ -112,7 +115,7 @@ fn parse_forwarded_request(
         // because it also carries other requests.
         Err(reason @ (CloseReason::UnknownApi | CloseReason::UnsupportedVersion)) => {
             Ok(ParsedRequest {
-                format: format(0),
+                response_format: format(0),
                 target: RequestTarget::Completed(RequestOutcome::Close(reason)),
                 decoded_size: 0,
             })
@@ -157,11 +160,11 @@ fn parse_request(
         }));
     }
     Ok(ParsedRequest {
-        format: ResponseFormat {
+        response_format: ResponseFormat {
             removed_version,
             ..ResponseFormat::without_wrapper(response_header, version)
         },
-        target: RequestTarget::Row { row, call },
+        target: RequestTarget::Row { supported_api: row, request: call },
         decoded_size,
     })
 }
@@ -202,20 +205,25 @@ fn parse_envelope(
             unreadable_inner_request(format!("{api:?} of version {version} ends too early"))
         })?;
     let row = api::find(api as i16).filter(|row| row.versions.contains(&version));
-    let row =
+    let supported_api =
         row.ok_or_else(|| unreadable_inner_request(format!("{api:?} has no version {version}")))?;
     let decoded_size = message_schemas::check_body(api, version, &body);
     let decoded_size = decoded_size.map_err(|reason| {
         unreadable_inner_request(format!("{api:?} of version {version}, {reason}"))
     })?;
-    let format = ResponseFormat {
+    let response_format = ResponseFormat {
         header: response_header,
         version,
         removed_version,
         wrapper: ResponseWrapper::Envelope(inner_response_header),
     };
-    let target = RequestTarget::Row { row, call: KafkaRequest { version, body, ..call } };
-    Ok(ParsedRequest { format, target, decoded_size: decoded_size.saturating_add(envelope_size) })
+    let target =
+        RequestTarget::Row { supported_api, request: KafkaRequest { version, body, ..call } };
+    Ok(ParsedRequest {
+        response_format,
+        target,
+        decoded_size: decoded_size.saturating_add(envelope_size),
+    })
 }
 
 fn parse_peer_request(
@@ -225,8 +233,9 @@ fn parse_peer_request(
 ) -> ParsedRequest {
     session.permit.raise_class(ConnectionClass::Controller);
     let call = PeerRequest { key: header.key, version: header.version, body };
-    let format = ResponseFormat::without_wrapper(peer_response_header(header), header.version);
-    ParsedRequest { format, target: RequestTarget::Peer(call), decoded_size: 0 }
+    let response_format =
+        ResponseFormat::without_wrapper(peer_response_header(header), header.version);
+    ParsedRequest { response_format, target: RequestTarget::Peer(call), decoded_size: 0 }
 }
 
 fn peer_response_header(header: &RequestFrameHeader) -> ResponseFrameHeader {
@@ -239,7 +248,7 @@ fn completed_request(
     outcome: RequestOutcome,
 ) -> ParsedRequest {
     ParsedRequest {
-        format: ResponseFormat::without_wrapper(response_header, 0),
+        response_format: ResponseFormat::without_wrapper(response_header, 0),
         target: RequestTarget::Completed(outcome),
         decoded_size: 0,
     }

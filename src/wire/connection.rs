@@ -70,11 +70,11 @@ pub struct ConnectionTask {
     authenticator: Option<ConnectionAuthenticator>,
     session: ClientSession,
     dispatcher: Arc<Dispatcher>,
-    inbox: FrameBuffer,
+    read_buffer: FrameBuffer,
     in_flight: VecDeque<PendingRequest>,
-    /// The bytes to send before `out`: earlier output that ends with a header, and the large body of that response.
+    /// The bytes to send before `write_buffer`: earlier output that ends with a header, and the large body of that response.
     large_response: Option<Chain<Bytes, Bytes>>,
-    out: BytesMut,
+    write_buffer: BytesMut,
     /// Whether TLS has buffered bytes that the socket has not taken yet.
     has_unflushed_bytes: bool,
     /// Bytes of the memory budget for unsent responses.
@@ -99,10 +99,10 @@ impl ConnectionTask {
             authenticator: (!authenticator.requires_no_authentication()).then_some(authenticator),
             session,
             dispatcher,
-            inbox: FrameBuffer::default(),
+            read_buffer: FrameBuffer::default(),
             in_flight: VecDeque::new(),
             large_response: None,
-            out: BytesMut::new(),
+            write_buffer: BytesMut::new(),
             has_unflushed_bytes: false,
             charged_bytes: 0,
             mute_future: None,
@@ -144,7 +144,10 @@ impl ConnectionTask {
     }
 
     fn unsent_bytes(&self) -> usize {
-        self.large_response.as_ref().map_or(0, Buf::remaining).saturating_add(self.out.len())
+        self.large_response
+            .as_ref()
+            .map_or(0, Buf::remaining)
+            .saturating_add(self.write_buffer.len())
     }
 
     /// Follows the command of the connection registry.
@@ -166,10 +169,18 @@ impl ConnectionTask {
         if let Some(final_response) = self.final_response.take() {
             final_response
                 .iter()
-                .for_each(|frame| authentication::append_frame(frame, &mut self.out));
+                .for_each(|frame| authentication::append_frame(frame, &mut self.write_buffer));
             return Err(CloseReason::Login);
         }
-        let Self { stream, inbox, out, session, dispatcher, in_flight, .. } = self;
+        let Self {
+            stream,
+            read_buffer: inbox,
+            write_buffer: out,
+            session,
+            dispatcher,
+            in_flight,
+            ..
+        } = self;
         let next_step = authenticator.process_input(
             stream,
             inbox,
@@ -215,16 +226,17 @@ impl ConnectionTask {
                     break;
                 }
             }
-            let buffered_bytes = self.inbox.len();
-            let result = self.inbox.next_frame(self.dispatcher.frame_bytes_max).and_then(|frame| {
-                let Some(frame) = frame else { return Ok(None) };
-                let Self { session, dispatcher, inbox, .. } = self;
-                session.memory.release_bytes(buffered_bytes.saturating_sub(inbox.len()));
-                session.permit.note_request(dispatcher.context.clock.ticks());
-                catch_unwind(AssertUnwindSafe(|| dispatcher.begin(session, frame)))
-                    .unwrap_or(Err(CloseReason::Failed))
-                    .map(Some)
-            });
+            let buffered_bytes = self.read_buffer.len();
+            let result =
+                self.read_buffer.next_frame(self.dispatcher.frame_bytes_max).and_then(|frame| {
+                    let Some(frame) = frame else { return Ok(None) };
+                    let Self { session, dispatcher, read_buffer: inbox, .. } = self;
+                    session.memory.release_bytes(buffered_bytes.saturating_sub(inbox.len()));
+                    session.permit.note_request(dispatcher.context.clock.ticks());
+                    catch_unwind(AssertUnwindSafe(|| dispatcher.begin(session, frame)))
+                        .unwrap_or(Err(CloseReason::Failed))
+                        .map(Some)
+                });
             match result {
                 Ok(Some(request)) => self.in_flight.push_back(request),
                 Ok(None) => break,
@@ -235,7 +247,7 @@ impl ConnectionTask {
 
     /// Reads nothing more because of what has arrived.
     fn stop_reading_with_error(&mut self, reason: CloseReason) {
-        if reason == CloseReason::FrameLength && self.inbox.is_tls() {
+        if reason == CloseReason::FrameLength && self.read_buffer.is_tls() {
             self.dispatcher.rejections.log_failed_authentication(
                 &self.session,
                 "it uses TLS, and this listener does not: its security.protocol, or \
@@ -249,7 +261,7 @@ impl ConnectionTask {
     fn finish_requests(&mut self, cx: &mut Context<'_>) -> bool {
         let mut has_responded = false;
         while self.large_response.is_none()
-            && self.out.len() < OUT_BYTES_MAX
+            && self.write_buffer.len() < OUT_BYTES_MAX
             && let Some(first_request) = self.in_flight.front_mut()
         {
             let dispatcher = &self.dispatcher;
@@ -263,17 +275,18 @@ impl ConnectionTask {
             let Some(request) = self.in_flight.pop_front() else {
                 break;
             };
-            if self.out.capacity() == 0 {
-                self.out = SPARE_BUFFER.take();
+            if self.write_buffer.capacity() == 0 {
+                self.write_buffer = SPARE_BUFFER.take();
             }
-            self.session.memory.release_bytes(request.memory);
+            self.session.memory.release_bytes(request.memory_bytes);
             let caller = self.session.identity();
             self.dispatcher.rejections.log_refusal(&request, &outcome, caller);
             let WireContext { metrics, clock, .. } = &self.dispatcher.context;
-            let response_start = self.out.len();
-            let requester = RequesterKind::from_api_key(request.api);
+            let response_start = self.write_buffer.len();
+            let requester = RequesterKind::from_api_key(request.api_key);
             let large_body = request.take_large_body(&mut outcome, OUT_BYTES_MAX);
-            let finish_result = request.finish(&outcome, metrics, clock.ticks(), &mut self.out);
+            let finish_result =
+                request.finish(&outcome, metrics, clock.ticks(), &mut self.write_buffer);
             let queue_result = finish_result.and_then(|throttle_time| {
                 self.charge_response_memory(
                     response_start,
@@ -281,8 +294,8 @@ impl ConnectionTask {
                     requester,
                 )?;
                 if let Some(body) = large_body {
-                    set_frame_length(&mut self.out, response_start, body.len());
-                    self.large_response = Some(self.out.split().freeze().chain(body));
+                    set_frame_length(&mut self.write_buffer, response_start, body.len());
+                    self.large_response = Some(self.write_buffer.split().freeze().chain(body));
                 }
                 Ok(throttle_time)
             });
@@ -295,7 +308,7 @@ impl ConnectionTask {
                 }
             }
         }
-        if self.large_response.is_some() || self.out.len() >= OUT_BYTES_MAX {
+        if self.large_response.is_some() || self.write_buffer.len() >= OUT_BYTES_MAX {
             // A request may have its turn in a queue of large reads. Other clients wait until it is polled.
             self.in_flight.iter_mut().for_each(|request| request.poll_ahead(cx));
         }
@@ -317,12 +330,13 @@ impl ConnectionTask {
         if requester == RequesterKind::Node {
             return Ok(());
         }
-        let excess = self.out.len().saturating_add(large_body_bytes).saturating_sub(OUT_BYTES_MAX);
+        let excess =
+            self.write_buffer.len().saturating_add(large_body_bytes).saturating_sub(OUT_BYTES_MAX);
         let additional = excess.saturating_sub(self.charged_bytes);
         if additional > 0 && !self.session.memory.take(additional, requester) {
-            self.out.truncate(response_start);
+            self.write_buffer.truncate(response_start);
             // Releases the large buffer, because the client may never read the rest.
-            self.out = BytesMut::from(&*self.out);
+            self.write_buffer = BytesMut::from(&*self.write_buffer);
             return Err(CloseReason::Memory);
         }
         self.charged_bytes = self.charged_bytes.saturating_add(additional);
@@ -353,13 +367,13 @@ impl ConnectionTask {
             let bytes = match self.large_response.as_ref().map(Buf::chunk) {
                 Some(_) if written_bytes >= BYTES_PER_POLL_MAX => return Ok(written_bytes),
                 Some(chunk) => chunk.get(..BYTES_PER_POLL_MAX).unwrap_or(chunk),
-                None => &self.out,
+                None => &self.write_buffer,
             };
             match pin!(&mut self.stream).poll_write(cx, bytes) {
                 Poll::Ready(Ok(sent_bytes)) if sent_bytes > 0 => {
                     match &mut self.large_response {
                         Some(response) => response.advance(sent_bytes),
-                        None => self.out.advance(sent_bytes),
+                        None => self.write_buffer.advance(sent_bytes),
                     }
                     self.large_response.take_if(|response| !response.has_remaining());
                     written_bytes = sent_bytes.saturating_add(written_bytes);
@@ -381,7 +395,7 @@ impl ConnectionTask {
         if written_bytes > 0 {
             let now = self.dispatcher.context.clock.ticks();
             self.session.permit.note_request(now);
-            recycle_buffer(std::mem::take(&mut self.out));
+            recycle_buffer(std::mem::take(&mut self.write_buffer));
             self.session.memory.release_bytes(std::mem::take(&mut self.charged_bytes));
         }
         Ok(written_bytes)
@@ -403,13 +417,13 @@ impl ConnectionTask {
                     Err(CloseReason::ByClient)
                 }
                 Poll::Ready(Ok(())) => {
-                    self.inbox.extend(received_bytes.filled());
+                    self.read_buffer.extend(received_bytes.filled());
                     // An unauthenticated client could claim to be a broker.
                     let is_authenticated = self
                         .authenticator
                         .as_ref()
                         .is_none_or(ConnectionAuthenticator::is_authenticated);
-                    let key = self.inbox.key().filter(|_| is_authenticated);
+                    let key = self.read_buffer.key().filter(|_| is_authenticated);
                     let requester = key.map_or(RequesterKind::Client, RequesterKind::from_api_key);
                     let fits = self.session.memory.take(received_bytes.filled().len(), requester);
                     fits.then_some(true).ok_or(CloseReason::Memory)
@@ -457,7 +471,7 @@ impl Future for ConnectionTask {
             // Sends TLS's close_notify if the socket takes it now.
             let _ = pin!(stream).poll_shutdown(cx);
         }
-        if let Some(heartbeats) = &mut connection.session.heartbeats {
+        if let Some(heartbeats) = &mut connection.session.heartbeat_connection {
             heartbeats.set_close_reason(reason);
         }
         Poll::Ready(reason)

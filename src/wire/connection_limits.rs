@@ -97,7 +97,7 @@ pub struct ConnectionRegistry {
 #[derive(Default)]
 struct ConnectionTable {
     entries: BTreeMap<u64, Arc<ConnectionEntry>>,
-    count: [usize; 3],
+    counts_by_class: [usize; 3],
     next_id: u64,
     is_stopping: bool,
 }
@@ -293,7 +293,7 @@ impl ConnectionRegistry {
 impl ConnectionTable {
     fn evict_if_full(&mut self, class: ConnectionClass, class_limits: &ConnectionLimits) {
         if self
-            .count
+            .counts_by_class
             .get(class as usize)
             .is_some_and(|count| *count >= class_limits.class_limit(class))
         {
@@ -318,8 +318,10 @@ impl ConnectionTable {
             .values()
             .filter(|entry| is_same_class(entry) && !is_authenticated(entry))
             .count();
-        let is_mostly_unauthenticated =
-            self.count.get(class as usize).is_some_and(|total| unauthenticated_count > total / 2);
+        let is_mostly_unauthenticated = self
+            .counts_by_class
+            .get(class as usize)
+            .is_some_and(|total| unauthenticated_count > total / 2);
         let eviction_order = |entry: &&Arc<ConnectionEntry>| {
             (
                 is_mostly_unauthenticated && is_authenticated(entry),
@@ -339,7 +341,7 @@ impl ConnectionTable {
     }
 
     fn adjust_count(&mut self, class: ConnectionClass, delta: isize) {
-        if let Some(count) = self.count.get_mut(class as usize) {
+        if let Some(count) = self.counts_by_class.get_mut(class as usize) {
             *count = count.saturating_add_signed(delta);
         }
     }
@@ -448,7 +450,7 @@ mod tests {
         assert_eq!(pending_commands(&permits)[2], EVICTED);
         permits.truncate(0);
         assert!(registry.is_empty());
-        assert_eq!(registry.lock_table().count, [0; 3]);
+        assert_eq!(registry.lock_table().counts_by_class, [0; 3]);
     }
 
     #[test]

@@ -38,16 +38,16 @@ const OVERRIDES: &str = "max.connections.per.ip.overrides";
 #[derive(Debug, Default)]
 pub(super) struct ConnectionQuotas {
     /// A dynamic `max.connections`. That of the file is divided among the classes at the start.
-    clients: Option<usize>,
-    per_address: Option<usize>,
-    overrides: BTreeMap<IpAddr, usize>,
+    max_connections: Option<usize>,
+    max_per_address: Option<usize>,
+    address_overrides: BTreeMap<IpAddr, usize>,
     listeners: BTreeMap<String, ListenerQuotas>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct ListenerQuotas {
-    clients: Option<usize>,
-    creation_rate: Option<usize>,
+    max_connections: Option<usize>,
+    max_creation_rate: Option<usize>,
 }
 
 impl ConnectionQuotas {
@@ -59,19 +59,22 @@ impl ConnectionQuotas {
         let listener_quotas = |name: &str| {
             let listener_limit =
                 |key| limit(&format!("listener.name.{}.{key}", name.to_lowercase()));
-            let creation_rate =
+            let max_creation_rate =
                 limit(CREATION_RATE).into_iter().chain(listener_limit(CREATION_RATE)).min();
             (
                 name.to_owned(),
-                ListenerQuotas { clients: listener_limit(MAX_CONNECTIONS), creation_rate },
+                ListenerQuotas {
+                    max_connections: listener_limit(MAX_CONNECTIONS),
+                    max_creation_rate,
+                },
             )
         };
         let dynamic =
             layers.node.get(MAX_CONNECTIONS).or_else(|| layers.cluster.get(MAX_CONNECTIONS));
         Self {
-            clients: dynamic.and_then(|text| parse(text)),
-            per_address: limit(PER_ADDRESS),
-            overrides: BTreeMap::new(),
+            max_connections: dynamic.and_then(|text| parse(text)),
+            max_per_address: limit(PER_ADDRESS),
+            address_overrides: BTreeMap::new(),
             listeners: listeners.map(listener_quotas).collect(),
         }
     }
@@ -82,7 +85,8 @@ impl ConnectionQuotas {
         origin: &ConnectionOrigin,
         registry: &ConnectionRegistry,
     ) -> bool {
-        let per_address = self.overrides.get(&origin.address).copied().or(self.per_address);
+        let per_address =
+            self.address_overrides.get(&origin.address).copied().or(self.max_per_address);
         if per_address.is_some_and(|limit| {
             registry.count_clients(|other_origin| other_origin.address == origin.address) >= limit
         }) {
@@ -94,16 +98,16 @@ impl ConnectionQuotas {
                     registry.evict_client(is_counted);
                 }
             };
-        evict_if_full(self.listener_quotas(&origin.listener).clients, &|other| {
+        evict_if_full(self.listener_quotas(&origin.listener).max_connections, &|other| {
             other.listener == origin.listener
         });
-        evict_if_full(self.clients, &|_| true);
+        evict_if_full(self.max_connections, &|_| true);
         true
     }
 
     /// New connections per second on this listener.
     pub(super) fn creation_rate(&self, listener: &str) -> Option<usize> {
-        self.listener_quotas(listener).creation_rate
+        self.listener_quotas(listener).max_creation_rate
     }
 
     fn listener_quotas(&self, name: &str) -> ListenerQuotas {
@@ -155,7 +159,10 @@ pub(super) async fn refresh_quotas(context: WireContext, sender: watch::Sender<C
             let addresses = resolve_overrides(&overrides).await;
             resolved_overrides = (overrides, addresses);
         }
-        sender.send_replace(ConnectionQuotas { overrides: resolved_overrides.1.clone(), ..quotas });
+        sender.send_replace(ConnectionQuotas {
+            address_overrides: resolved_overrides.1.clone(),
+            ..quotas
+        });
         if ignored_key_list != logged_keys && !ignored_key_list.is_empty() {
             tracing::warn!(
                 "dynamic configuration that has no effect on this controller: {ignored_key_list}"
@@ -221,18 +228,19 @@ mod tests {
             ..ConfigLayers::default()
         };
         let quotas = ConnectionQuotas::new(&layers, ["CONTROLLER", "ADMIN"].into_iter());
-        assert_eq!((quotas.clients, quotas.per_address), (Some(40), Some(3)));
+        assert_eq!((quotas.max_connections, quotas.max_per_address), (Some(40), Some(3)));
         assert_eq!(
             ["CONTROLLER", "ADMIN"].map(|listener| quotas.creation_rate(listener)),
             [Some(9), Some(5)]
         );
         assert_eq!(
-            ["CONTROLLER", "ADMIN"].map(|listener| quotas.listener_quotas(listener).clients),
+            ["CONTROLLER", "ADMIN"]
+                .map(|listener| quotas.listener_quotas(listener).max_connections),
             [None, Some(7)]
         );
         let defaults = ConnectionQuotas::new(&ConfigLayers::default(), ["ADMIN"].into_iter());
         assert_eq!(
-            (defaults.clients, defaults.per_address, defaults.creation_rate("ADMIN")),
+            (defaults.max_connections, defaults.max_per_address, defaults.creation_rate("ADMIN")),
             (None, None, None)
         );
     }

@@ -102,9 +102,9 @@ impl Dispatcher {
             &header,
             frame,
         )?;
-        let ParsedRequest { format, target, decoded_size } = parsed_request;
+        let ParsedRequest { response_format: format, target, decoded_size } = parsed_request;
         let memory = size.saturating_add(decoded_size);
-        let (memory, start_result) =
+        let (memory_bytes, start_result) =
             if session.memory.take(memory, RequesterKind::from_api_key(header.key)) {
                 (memory, self.start_request(target, &format, session))
             } else {
@@ -117,15 +117,15 @@ impl Dispatcher {
             }
             stage => stage?,
         };
-        let api = header.key;
+        let api_key = header.key;
         Ok(PendingRequest {
-            api,
-            format,
+            api_key,
+            response_format: format,
             stage,
             received_at,
-            offset: 0,
+            result_end_offset: 0,
             timing: RequestTiming::Working,
-            memory,
+            memory_bytes,
         })
     }
 
@@ -137,15 +137,15 @@ impl Dispatcher {
         session: &mut ClientSession,
     ) -> Result<RequestStage, CloseReason> {
         let (row, call) = match target {
-            RequestTarget::Row { row, call } => (row, call),
+            RequestTarget::Row { supported_api: row, request: call } => (row, call),
             RequestTarget::Peer(call) => {
-                return Ok(private_request(self.context.peers.answer(call)));
+                return Ok(private_request_stage(self.context.peers.answer(call)));
             }
             RequestTarget::Command { body, caller } => {
                 let leader = self.context.leader.clone();
                 let response =
                     async move { leader.decide_encoded_request(&body, Some(caller)).await };
-                return Ok(private_request(Box::pin(response)));
+                return Ok(private_request_stage(Box::pin(response)));
             }
             RequestTarget::Completed(outcome) => return Ok(RequestStage::Done(outcome)),
         };
@@ -154,7 +154,10 @@ impl Dispatcher {
         Ok(match row.kind {
             ApiHandler::Read(decode) => {
                 let request = decode(call.body.clone(), call.version);
-                RequestStage::Read { request: request.map_err(|_| CloseReason::Malformed)?, call }
+                RequestStage::Read {
+                    request: request.map_err(|_| CloseReason::Malformed)?,
+                    kafka_request: call,
+                }
             }
             ApiHandler::Write(write) => {
                 self.submit_write(row, write, call, may_forward, session)?
@@ -163,9 +166,9 @@ impl Dispatcher {
                 let is_watched =
                     self.broker_watch.is_some() && may_forward && call.api == ApiKey::Fetch;
                 let first_fetch_at = is_watched.then(|| {
-                    *session.first_fetch.get_or_insert_with(|| self.context.clock.ticks())
+                    *session.first_fetch_at.get_or_insert_with(|| self.context.clock.ticks())
                 });
-                RequestStage::Fetch(QueuedFetch { call, first_fetch_at })
+                RequestStage::Fetch(QueuedFetch { kafka_request: call, first_fetch_at })
             }
             ApiHandler::Quorum if may_forward && self.context.leader.is_leader_remote() => {
                 let response = self.context.leader.ask_leader(call).map(RequestOutcome::from);
@@ -174,9 +177,10 @@ impl Dispatcher {
                     on_shutdown: ShutdownPolicy::WaitFor,
                 }
             }
-            ApiHandler::Quorum => {
-                RequestStage::Serve { handler: Arc::clone(&self.context.leader.quorum), call }
-            }
+            ApiHandler::Quorum => RequestStage::Serve {
+                handler: Arc::clone(&self.context.leader.quorum),
+                kafka_request: call,
+            },
             // Envelope is the only such API, and it was unwrapped before.
             ApiHandler::Session => return Err(CloseReason::UnsupportedVersion),
         })
@@ -188,7 +192,7 @@ impl Dispatcher {
         session: &ClientSession,
         queued_fetch: QueuedFetch,
     ) -> RequestStage {
-        let QueuedFetch { call, first_fetch_at } = queued_fetch;
+        let QueuedFetch { kafka_request: call, first_fetch_at } = queued_fetch;
         if let Some(outcome) =
             authorization::authorize_request(&self.context, &call).rejection_outcome()
         {
@@ -196,7 +200,7 @@ impl Dispatcher {
         }
         session.permit.raise_class(ConnectionClass::Broker);
         if let (Some(watch), Some(first_fetch_at)) = (&self.broker_watch, first_fetch_at) {
-            watch.report_fetch(first_fetch_at, session.address, &call);
+            watch.report_fetch(first_fetch_at, session.peer_address, &call);
         }
         RequestStage::from_handler(&*self.context.feed, call)
     }
@@ -232,7 +236,12 @@ impl Dispatcher {
         if may_forward
             && let (Some(watch), Some((broker, epoch))) = (&self.broker_watch, write.heartbeat())
         {
-            watch.note_heartbeat(&mut session.heartbeats, session.address, broker, epoch);
+            watch.note_heartbeat(
+                &mut session.heartbeat_connection,
+                session.peer_address,
+                broker,
+                epoch,
+            );
         }
         Ok(leader.write_here(call, write).into())
     }
@@ -248,7 +257,7 @@ impl Dispatcher {
 }
 
 /// A request of one of YAKt's private APIs. Without a response body the connection closes.
-fn private_request(response: BoxedFuture<Option<Bytes>>) -> RequestStage {
+fn private_request_stage(response: BoxedFuture<Option<Bytes>>) -> RequestStage {
     let outcome = |body: Option<Bytes>| {
         body.map_or(RequestOutcome::Close(CloseReason::Peer), RequestOutcome::Body)
     };

@@ -139,7 +139,7 @@ pub fn put(
     version: i16,
     out: &mut BytesMut,
 ) -> anyhow::Result<()> {
-    encode_in_format(
+    encode_versioned_response(
         inner_header,
         outcome,
         &ResponseFormat::without_wrapper(inner_header, version),
@@ -148,7 +148,7 @@ pub fn put(
 }
 
 /// The same, also for a version that Kafka 4.0 has removed.
-pub(super) fn encode_in_format(
+pub(super) fn encode_versioned_response(
     inner_header: ResponseFrameHeader,
     outcome: &RequestOutcome,
     format: &ResponseFormat,

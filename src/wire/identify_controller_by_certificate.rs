@@ -87,7 +87,7 @@ impl ControllerCheck {
         let inviter = dispatcher.security.holder_of(&self.key, &voters.bootstrap_servers);
         session.set_can_add_voter(inviter.is_some());
         let Some(key_holder) = key_holder else { return false };
-        session.set_controller();
+        session.mark_controller();
         dispatcher.rejections.log_accepted_controller(
             session,
             &key_holder,

@@ -43,7 +43,7 @@ impl RequesterKind {
 pub struct MemoryBudget {
     available_bytes: AtomicUsize,
     /// With at most this much left, clients get nothing.
-    reserved_for_nodes: usize,
+    node_reserve_bytes: usize,
 }
 
 impl MemoryBudget {
@@ -51,7 +51,7 @@ impl MemoryBudget {
     pub fn of(bytes: usize) -> Arc<Self> {
         Arc::new(Self {
             available_bytes: AtomicUsize::new(bytes),
-            reserved_for_nodes: bytes / NODE_RESERVE_DIVISOR,
+            node_reserve_bytes: bytes / NODE_RESERVE_DIVISOR,
         })
     }
 }
@@ -79,7 +79,7 @@ impl MemoryReservation {
         if used_bytes > SMALL_BYTES_MAX {
             let additional = used_bytes.saturating_sub(self.charged_bytes);
             let reserved_bytes =
-                if requester == RequesterKind::Client { self.budget.reserved_for_nodes } else { 0 };
+                if requester == RequesterKind::Client { self.budget.node_reserve_bytes } else { 0 };
             let take = |available_bytes: usize| {
                 available_bytes
                     .checked_sub(additional)

@@ -26,14 +26,14 @@ async fn serve_fetch(server: &FetchServer, call: &KafkaRequest) -> Option<ApiRes
     Some(match call.api {
         ApiKey::Fetch => {
             let request: FetchRequest = call.request()?;
-            let (response, error) = server.fetch_with_error(&request, version, listener).await?;
+            let (response, error) = server.handle_fetch(&request, version, listener).await?;
             let replica_id = fetch::replica(&request, version).0;
             to_api_result(server, replica_id, request.cluster_id.as_ref(), error, response)
         }
         ApiKey::FetchSnapshot => {
             let request: FetchSnapshotRequest = call.request()?;
             let (response, error) =
-                server.fetch_snapshot_with_error(&request, version, listener).await?;
+                server.handle_fetch_snapshot(&request, version, listener).await?;
             to_api_result(server, request.replica_id, request.cluster_id.as_ref(), error, response)
         }
         _ => return None,

@@ -29,19 +29,19 @@ use super::outcome::RequestOutcome;
 /// A request in flight.
 pub struct PendingRequest {
     /// The API key.
-    pub(super) api: i16,
+    pub(super) api_key: i16,
     /// The format of the response.
-    pub(super) format: ResponseFormat,
+    pub(super) response_format: ResponseFormat,
     /// The progress of the request.
     pub(super) stage: RequestStage,
     /// When its frame was complete.
     pub(super) received_at: Ticks,
     /// The end offset from which an image holds the result of a write; 0 for other requests.
-    pub(super) offset: Offset,
+    pub(super) result_end_offset: Offset,
     /// Durations for the metrics.
     pub(super) timing: RequestTiming,
     /// Bytes that it takes of its connection's memory.
-    pub(super) memory: usize,
+    pub(super) memory_bytes: usize,
 }
 
 /// How the time of a request is attributed in the metrics.
@@ -57,11 +57,11 @@ pub(super) enum RequestTiming {
 /// The progress of a request.
 pub(super) enum RequestStage {
     /// To be answered from the published state when the earlier requests are answered.
-    Read { request: Box<dyn AnyReadRequest>, call: KafkaRequest },
+    Read { request: Box<dyn AnyReadRequest>, kafka_request: KafkaRequest },
     /// A Fetch or FetchSnapshot, to be authorized and served when the earlier requests are answered.
     Fetch(QueuedFetch),
     /// To be passed to its handler when the earlier requests are answered.
-    Serve { handler: Arc<dyn AsyncApiHandler>, call: KafkaRequest },
+    Serve { handler: Arc<dyn AsyncApiHandler>, kafka_request: KafkaRequest },
     /// Waits for the controller.
     Write(oneshot::Receiver<RequestResult>),
     /// Runs asynchronously.
@@ -74,7 +74,7 @@ pub(super) enum RequestStage {
 
 /// A Fetch or FetchSnapshot that is not authorized yet.
 pub(super) struct QueuedFetch {
-    pub(super) call: KafkaRequest,
+    pub(super) kafka_request: KafkaRequest,
     /// When the first Fetch arrived on the connection; `None` if the crash detection ignores this request.
     pub(super) first_fetch_at: Option<Ticks>,
 }
@@ -119,14 +119,16 @@ impl PendingRequest {
     ) -> Poll<RequestOutcome> {
         loop {
             match std::mem::replace(&mut self.stage, RequestStage::Taken) {
-                RequestStage::Read { request, call } => self.stage = begin_read(request, call),
+                RequestStage::Read { request, kafka_request: call } => {
+                    self.stage = begin_read(request, call)
+                }
                 RequestStage::Fetch(queued_fetch) => self.stage = fetch(queued_fetch),
-                RequestStage::Serve { handler, call } => {
+                RequestStage::Serve { handler, kafka_request: call } => {
                     self.stage = RequestStage::from_handler(&*handler, call)
                 }
                 RequestStage::Write(mut reply) => match reply.poll_unpin(cx) {
                     Poll::Ready(Ok(RequestResult { result, offset, times })) => {
-                        self.offset = offset;
+                        self.result_end_offset = offset;
                         self.timing = RequestTiming::InController(times);
                         return Poll::Ready(RequestOutcome::from(result));
                     }
@@ -180,8 +182,8 @@ impl PendingRequest {
 
     /// A refusal to log: the request came from a broker, or claimed to, and no broker of this cluster sends
     /// such a request. The controller logs refusals of its own decisions.
-    pub(super) fn error_reason(&self, outcome: &RequestOutcome) -> Option<Refusal> {
-        match (&self.format.wrapper, outcome) {
+    pub(super) fn refusal_to_log(&self, outcome: &RequestOutcome) -> Option<Refusal> {
+        match (&self.response_format.wrapper, outcome) {
             (ResponseWrapper::Plain, RequestOutcome::Refused(refusal, _)) => Some(refusal.clone()),
             (ResponseWrapper::Envelope(_), outcome) => envelope::error_reason(outcome),
             _ => None,
@@ -195,7 +197,7 @@ impl PendingRequest {
         outcome: &mut RequestOutcome,
         bytes_max: usize,
     ) -> Option<Bytes> {
-        match (&self.format, outcome) {
+        match (&self.response_format, outcome) {
             (
                 ResponseFormat { wrapper: ResponseWrapper::Plain, removed_version: None, .. },
                 RequestOutcome::Body(body),
@@ -214,11 +216,11 @@ impl PendingRequest {
         out: &mut BytesMut,
     ) -> Result<Duration, CloseReason> {
         if let RequestOutcome::Close(reason) = outcome
-            && matches!(self.format.wrapper, ResponseWrapper::Plain)
+            && matches!(self.response_format.wrapper, ResponseWrapper::Plain)
         {
             return Err(*reason);
         }
-        let api_metrics = metrics.api(self.api);
+        let api_metrics = metrics.api(self.api_key);
         api_metrics.requests.inc();
         let total_us = now.0.saturating_sub(self.received_at.0);
         let times = match self.timing {
@@ -244,7 +246,7 @@ impl PendingRequest {
             return Err(*reason);
         }
         let error = write_result.ok().and_then(Result::err);
-        tracing::error!(api = self.api, ?error, "an answer could not be encoded");
+        tracing::error!(api = self.api_key, ?error, "an answer could not be encoded");
         Err(CloseReason::Failed)
     }
 
@@ -252,17 +254,17 @@ impl PendingRequest {
     /// the broker throttles its client (`RequestHandlerHelper.sendResponseMaybeThrottleWithControllerQuota`,
     /// 4.3.1).
     fn throttle_time(&self, outcome: &RequestOutcome, frame: &[u8]) -> Duration {
-        let is_direct = matches!(self.format.wrapper, ResponseWrapper::Plain);
-        if !is_direct || !api::find(self.api).is_some_and(|row| row.is(ApiFlag::Throttled)) {
+        let is_direct = matches!(self.response_format.wrapper, ResponseWrapper::Plain);
+        if !is_direct || !api::find(self.api_key).is_some_and(|row| row.is(ApiFlag::Throttled)) {
             return Duration::ZERO;
         }
-        let wait_ms = match self.format.removed_version {
-            None => self.format.header.body_of(frame).try_get_i32().ok(),
+        let wait_ms = match self.response_format.removed_version {
+            None => self.response_format.header.body_of(frame).try_get_i32().ok(),
             // The removed versions have no such field, but their clients are throttled as well.
             Some(_) => {
                 let mut body = BytesMut::new();
                 outcome
-                    .encode_body(self.format.version, &mut body)
+                    .encode_body(self.response_format.version, &mut body)
                     .ok()
                     .and_then(|()| body.try_get_i32().ok())
             }
@@ -271,16 +273,19 @@ impl PendingRequest {
     }
 
     fn encode_response(&self, outcome: &RequestOutcome, out: &mut BytesMut) -> anyhow::Result<()> {
-        let ResponseFormat { header, version, wrapper, .. } = &self.format;
+        let ResponseFormat { header, version, wrapper, .. } = &self.response_format;
         put_frame(out, |out| {
             header.put(out);
             match wrapper {
-                ResponseWrapper::Plain => self.format.encode_body(outcome, out),
-                ResponseWrapper::Envelope(inner_header) => {
-                    envelope::encode_in_format(*inner_header, outcome, &self.format, out)
-                }
+                ResponseWrapper::Plain => self.response_format.encode_body(outcome, out),
+                ResponseWrapper::Envelope(inner_header) => envelope::encode_versioned_response(
+                    *inner_header,
+                    outcome,
+                    &self.response_format,
+                    out,
+                ),
                 ResponseWrapper::Forwarded => {
-                    out.put_i64(self.offset);
+                    out.put_i64(self.result_end_offset);
                     match outcome {
                         // The connection belongs to the other node and also carries requests of other
                         // clients, so it stays open.

@@ -103,7 +103,7 @@ impl ReadHandler {
                 creation.await;
             }
             if is_large {
-                read_in_queue(large_reads, context, state_before_creation, request, call).await
+                read_via_queue(large_reads, context, state_before_creation, request, call).await
             } else {
                 read_immediately(&context, state_before_creation, &*request, &call)
             }
@@ -126,7 +126,7 @@ fn is_initialized(published_state: &PublishedState) -> bool {
 }
 
 /// Creates and encodes the response on the thread of this queue.
-async fn read_in_queue(
+async fn read_via_queue(
     queue: LargeReadQueue,
     context: WireContext,
     state: Option<Arc<PublishedState>>,

@@ -26,11 +26,11 @@ const LOGGED_CONTROLLERS_MAX: usize = 1_000;
 #[derive(Default)]
 pub struct RejectionLog {
     /// Refused requests, by host and client id, or by host and principal for a controller.
-    refusals: Mutex<RefusalLog<(String, String)>>,
+    refused_requests: Mutex<RefusalLog<(String, String)>>,
     /// Failed authentications, by host.
-    clients: Mutex<RefusalLog<String>>,
+    failed_authentications: Mutex<RefusalLog<String>>,
     /// Principals that were accepted as controllers.
-    controllers: Mutex<BTreeSet<String>>,
+    controller_principals: Mutex<BTreeSet<String>>,
 }
 
 impl RejectionLog {
@@ -41,11 +41,11 @@ impl RejectionLog {
         outcome: &RequestOutcome,
         caller: &Caller,
     ) {
-        if !api::find(request.api).is_some_and(|row| row.is(ApiFlag::LogsDenials)) {
+        if !api::find(request.api_key).is_some_and(|row| row.is(ApiFlag::LogsDenials)) {
             return;
         }
-        let mut refusals = lock(&self.refusals);
-        let error_reason = request.error_reason(outcome);
+        let mut refusals = lock(&self.refused_requests);
+        let error_reason = request.refusal_to_log(outcome);
         if error_reason.is_none() && refusals.is_empty() {
             return;
         }
@@ -55,9 +55,9 @@ impl RejectionLog {
         match error_reason {
             Some(refusal) => {
                 let description = format_args!("client {client:?} at {}", caller.host);
-                refusals.note(key, request.api, description, &refusal);
+                refusals.note(key, request.api_key, description, &refusal);
             }
-            None => refusals.forget(key, request.api),
+            None => refusals.forget(key, request.api_key),
         }
     }
 
@@ -67,7 +67,7 @@ impl RejectionLog {
         let refusal = Refusal::new(ResponseError::SaslAuthenticationFailed, reason.to_owned());
         let description = format_args!("a client at {host} by listener {listener}");
         let api = ApiKey::SaslAuthenticate as i16;
-        lock(&self.clients).note(host.clone(), api, description, &refusal);
+        lock(&self.failed_authentications).note(host.clone(), api, description, &refusal);
     }
 
     /// Logs once that a client sends requests of a controller without permission.
@@ -75,12 +75,12 @@ impl RejectionLog {
         let Caller { host, listener, principal, .. } = session.identity();
         let key = (host.clone(), principal.to_string());
         let description = format_args!("a controller at {host} by listener {listener}");
-        lock(&self.refusals).note(key, ApiKey::Envelope as i16, description, refusal);
+        lock(&self.refused_requests).note(key, ApiKey::Envelope as i16, description, refusal);
     }
 
     /// Forgets the failures from this host after a successful authentication.
     pub(super) fn clear_failed_authentication(&self, session: &ClientSession) {
-        let mut clients = lock(&self.clients);
+        let mut clients = lock(&self.failed_authentications);
         if !clients.is_empty() {
             clients.forget(session.identity().host.clone(), ApiKey::SaslAuthenticate as i16);
         }
@@ -98,7 +98,7 @@ impl RejectionLog {
         if settings.super_users.contains(&**principal) {
             return;
         }
-        let mut logged_principals = lock(&self.controllers);
+        let mut logged_principals = lock(&self.controller_principals);
         if logged_principals.len() < LOGGED_CONTROLLERS_MAX
             && logged_principals.insert(principal.to_string())
         {
@@ -123,6 +123,6 @@ impl RejectionLog {
         );
         let description = format_args!("a controller at {host}");
         let key = (host.clone(), String::new());
-        lock(&self.refusals).note(key, ApiKey::Vote as i16, description, &refusal);
+        lock(&self.refused_requests).note(key, ApiKey::Vote as i16, description, &refusal);
     }
 }

@@ -21,11 +21,11 @@ pub struct ClientSession {
     /// counts until it is sent.
     pub memory: MemoryReservation,
     /// Set once a broker has sent a heartbeat on it.
-    pub(super) heartbeats: Option<HeartbeatConnection>,
+    pub(super) heartbeat_connection: Option<HeartbeatConnection>,
     /// When the first Fetch arrived on it.
-    pub(super) first_fetch: Option<Ticks>,
+    pub(super) first_fetch_at: Option<Ticks>,
     /// The address of the other side.
-    pub(super) address: IpAddr,
+    pub(super) peer_address: IpAddr,
     caller: Arc<Caller>,
     /// Whether its login is that of a controller; `None` without a login.
     role: Option<LoginRole>,
@@ -33,7 +33,7 @@ pub struct ClientSession {
     has_controller_certificate: bool,
     /// Its connection comes from the host of another voter, and its login leaves it at that.
     has_voter_address: bool,
-    may_invite: bool,
+    can_add_voter: bool,
 }
 
 impl ClientSession {
@@ -54,14 +54,14 @@ impl ClientSession {
         Self {
             permit,
             memory,
-            heartbeats: None,
-            first_fetch: None,
-            address,
+            heartbeat_connection: None,
+            first_fetch_at: None,
+            peer_address: address,
             caller,
             role: None,
             has_controller_certificate: false,
             has_voter_address: false,
-            may_invite: false,
+            can_add_voter: false,
         }
     }
 
@@ -82,7 +82,7 @@ impl ClientSession {
     }
 
     /// The client's certificate is a controller's.
-    pub(super) fn set_controller(&mut self) {
+    pub(super) fn mark_controller(&mut self) {
         self.has_controller_certificate = true;
     }
 
@@ -93,16 +93,16 @@ impl ClientSession {
 
     /// Whether the client may add this node, which knows no voter yet, to the quorum that it was configured to join.
     pub(super) fn set_can_add_voter(&mut self, may_invite: bool) {
-        self.may_invite = may_invite;
+        self.can_add_voter = may_invite;
     }
 
     /// The last value of [`Self::set_can_add_voter`].
     pub(super) fn can_add_voter(&self) -> bool {
-        self.may_invite
+        self.can_add_voter
     }
 
     /// Accepts the client without an identity, since it did not authenticate.
-    pub(super) fn set_anonymous(&self) {
+    pub(super) fn mark_anonymous(&self) {
         self.permit.set_authenticated();
     }
 

@@ -35,16 +35,16 @@ pub(crate) struct Log {
     /// By base offset.
     batches: BTreeMap<i64, BatchSummary>,
     /// Who led each term.
-    leaders: BTreeMap<i32, i32>,
+    leaders_by_term: BTreeMap<i32, i32>,
     /// Every leader of this term has ended: another election must have another term.
     ended_term: Option<i32>,
-    pub(crate) compared_batches: u64,
+    pub(crate) compared_batch_count: u64,
 }
 
 impl Log {
     /// No node is running.
     pub(crate) fn mark_all_stopped(&mut self) {
-        self.ended_term = self.leaders.keys().next_back().copied();
+        self.ended_term = self.leaders_by_term.keys().next_back().copied();
     }
 
     /// Reads on from the leader at this address, beginning a little before the end of what is known.
@@ -92,7 +92,7 @@ impl Log {
         match self.batches.insert(base, current_summary) {
             None => {}
             Some(previous_summary) if previous_summary == current_summary => {
-                self.compared_batches += 1
+                self.compared_batch_count += 1
             }
             Some(previous_summary) => findings.push(format!(
                 "another batch at offset {base}: once of term {}, now of term {}",
@@ -114,12 +114,12 @@ impl Log {
             if self.ended_term.is_some_and(|ended_term| term <= ended_term) {
                 findings.push(format!("a vote was forgotten: term {term} is led again"));
             }
-            let known_leader = *self.leaders.entry(term).or_insert(leader);
+            let known_leader = *self.leaders_by_term.entry(term).or_insert(leader);
             if known_leader != leader {
                 findings.push(format!("term {term} was led by {known_leader}, and by {leader}"));
             }
             if let Some(newest_term) =
-                self.leaders.keys().next_back().filter(|newest_term| **newest_term > term)
+                self.leaders_by_term.keys().next_back().filter(|newest_term| **newest_term > term)
             {
                 findings.push(format!("term {newest_term} was led, and now term {term} is"));
             }

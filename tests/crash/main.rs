@@ -72,13 +72,13 @@ fn execute_plan(plan: &Plan) -> Result<Stats> {
         total.add(stats);
     }
     let faults: Vec<_> =
-        total.faults.iter().map(|(fault, count)| format!("{count} {fault:?}")).collect();
+        total.fault_counts.iter().map(|(fault, count)| format!("{count} {fault:?}")).collect();
     println!(
         "{rounds} rounds in {} s: {}; {} acknowledged, {} batches compared, {} findings",
         start.elapsed().as_secs(),
         faults.join(", "),
-        total.acknowledged_writes,
-        total.compared_batches,
+        total.acknowledged_write_count,
+        total.compared_batch_count,
         total.findings.len()
     );
     Ok(total)

@@ -25,20 +25,22 @@ const SNAPSHOT_BYTES: u64 = 16 * 1024;
 /// Addresses and ids of a quorum's nodes.
 pub(crate) struct QuorumConfig {
     pub(crate) cluster_id: String,
-    pub(crate) kafka: Vec<String>,
-    pub(crate) http: Vec<String>,
+    pub(crate) kafka_addresses: Vec<String>,
+    pub(crate) http_addresses: Vec<String>,
 }
 
 impl QuorumConfig {
     pub(crate) fn new(count: usize) -> Self {
         let addresses = || (0..count).map(|_| ports::free_address()).collect();
         let cluster_id = "crash-test-of-YAKt-000".to_owned();
-        Self { cluster_id, kafka: addresses(), http: addresses() }
+        Self { cluster_id, kafka_addresses: addresses(), http_addresses: addresses() }
     }
 
     fn node_properties(&self, index: usize, data: &Path) -> String {
-        let voters: Vec<_> =
-            (1..).zip(&self.kafka).map(|(id, address)| format!("{id}@{address}")).collect();
+        let voters: Vec<_> = (1..)
+            .zip(&self.kafka_addresses)
+            .map(|(id, address)| format!("{id}@{address}"))
+            .collect();
         format!(
             "process.roles=controller\n\
              node.id={}\n\
@@ -51,8 +53,8 @@ impl QuorumConfig {
              yakt.history.retention.ms=0\n",
             index + 1,
             voters.join(","),
-            self.kafka[index],
-            self.http[index],
+            self.kafka_addresses[index],
+            self.http_addresses[index],
             data.display(),
         )
     }
@@ -93,7 +95,7 @@ impl Node {
         fs::create_dir_all(&mount_point).with_context(|| directory.display().to_string())?;
         let properties = quorum.node_properties(index, &mount_point.join("data"));
         fs::write(directory.join("properties"), properties)?;
-        let lossy = env.lossy.as_ref();
+        let lossy = env.lossy_fs_binary.as_ref();
         Ok(Self {
             index,
             directory,

@@ -45,10 +45,10 @@ impl Plan {
 
 /// Where the program is, and where the data goes.
 pub(crate) struct Environment {
-    pub(crate) yakt: PathBuf,
+    pub(crate) yakt_binary: PathBuf,
     pub(crate) work_dir: PathBuf,
     /// The program that mounts lossy disks; `None` where mounting is not possible.
-    pub(crate) lossy: Option<PathBuf>,
+    pub(crate) lossy_fs_binary: Option<PathBuf>,
 }
 
 impl Environment {
@@ -59,7 +59,7 @@ impl Environment {
         let work_dir = package.join("target/crash");
         std::fs::create_dir_all(&work_dir).with_context(|| work_dir.display().to_string())?;
         let lossy = package.join("target/lossy/debug/examples/lossy");
-        let lossy = match try_mount(&lossy, &work_dir) {
+        let lossy_fs_binary = match try_mount(&lossy, &work_dir) {
             Ok(()) => Some(lossy),
             Err(error) => {
                 println!(
@@ -70,9 +70,9 @@ impl Environment {
             }
         };
         Ok(Self {
-            yakt: plan.yakt.clone().or_else(from_env).unwrap_or_else(from_cargo),
+            yakt_binary: plan.yakt.clone().or_else(from_env).unwrap_or_else(from_cargo),
             work_dir,
-            lossy,
+            lossy_fs_binary,
         })
     }
 }

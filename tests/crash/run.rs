@@ -28,19 +28,19 @@ const DOWNTIME_MS_MAX: u64 = 600;
 /// What was done and seen.
 #[derive(Debug, Default)]
 pub(crate) struct Stats {
-    pub(crate) faults: BTreeMap<Fault, u64>,
-    pub(crate) acknowledged_writes: u64,
-    pub(crate) compared_batches: u64,
+    pub(crate) fault_counts: BTreeMap<Fault, u64>,
+    pub(crate) acknowledged_write_count: u64,
+    pub(crate) compared_batch_count: u64,
     pub(crate) findings: Vec<String>,
 }
 
 impl Stats {
     pub(crate) fn add(&mut self, other_stats: Self) {
-        for (fault, count) in other_stats.faults {
-            *self.faults.entry(fault).or_default() += count;
+        for (fault, count) in other_stats.fault_counts {
+            *self.fault_counts.entry(fault).or_default() += count;
         }
-        self.acknowledged_writes += other_stats.acknowledged_writes;
-        self.compared_batches += other_stats.compared_batches;
+        self.acknowledged_write_count += other_stats.acknowledged_write_count;
+        self.compared_batch_count += other_stats.compared_batch_count;
         self.findings.extend(other_stats.findings);
     }
 }
@@ -66,8 +66,8 @@ pub(crate) async fn run_cluster(env: &Environment, nodes: usize, seed: u64, roun
                     break;
                 }
             }
-            stats.acknowledged_writes = lock_mutex(&cluster.clients.writes).acknowledged_count;
-            stats.compared_batches = cluster.log.compared_batches;
+            stats.acknowledged_write_count = lock_mutex(&cluster.clients.writes).acknowledged_count;
+            stats.compared_batch_count = cluster.log.compared_batch_count;
         }
         Err(error) => stats.findings.push(format!("{error:#}")),
     }
@@ -78,7 +78,7 @@ pub(crate) async fn run_cluster(env: &Environment, nodes: usize, seed: u64, roun
 }
 
 struct Cluster<'a> {
-    yakt: &'a Path,
+    yakt_binary: &'a Path,
     quorum: Arc<QuorumConfig>,
     nodes: Vec<Node>,
     clients: Clients,
@@ -95,7 +95,7 @@ impl<'a> Cluster<'a> {
         let nodes = (0..count).map(|index| Node::new(env, work_dir, index, &quorum));
         let nodes = nodes.collect::<Result<Vec<_>>>()?;
         Ok(Self {
-            yakt: &env.yakt,
+            yakt_binary: &env.yakt_binary,
             clients: Clients::start(&quorum, seed),
             quorum,
             nodes,
@@ -118,7 +118,7 @@ impl<'a> Cluster<'a> {
         let faults = self.choose_faults();
         for (index, fault) in &faults {
             self.nodes[*index].inject_fault(*fault, &mut self.random).await?;
-            *stats.faults.entry(*fault).or_default() += 1;
+            *stats.fault_counts.entry(*fault).or_default() += 1;
         }
         if faults.len() == self.nodes.len() {
             self.log.mark_all_stopped();
@@ -146,7 +146,7 @@ impl<'a> Cluster<'a> {
 
     fn start_all_nodes(&mut self) -> Result<()> {
         for node in self.nodes.iter_mut().filter(|node| !node.is_running()) {
-            node.start(self.yakt, &self.quorum)?;
+            node.start(self.yakt_binary, &self.quorum)?;
         }
         Ok(())
     }
@@ -162,7 +162,7 @@ impl<'a> Cluster<'a> {
         while start.elapsed() < LEADER_TIMEOUT {
             for index in 0..self.nodes.len() {
                 self.nodes[index].ensure_alive()?;
-                let address = &self.quorum.kafka[index];
+                let address = &self.quorum.kafka_addresses[index];
                 if quorum_state(address)
                     .await
                     .is_ok_and(|state| state.leader_id.0 as usize == index + 1)

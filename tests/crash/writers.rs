@@ -53,9 +53,9 @@ pub(crate) struct AcknowledgedWrites {
     /// Topics that were written since [`Self::take_recent_topics`] was asked last.
     recent_topics: Vec<String>,
     /// First ids of blocks of producer ids.
-    blocks: BTreeSet<i64>,
+    producer_id_blocks: BTreeSet<i64>,
     /// Epochs of registrations, which are offsets.
-    epochs: BTreeSet<i64>,
+    broker_epochs: BTreeSet<i64>,
     /// Invariant violations that were observed.
     pub(crate) findings: Vec<String>,
     pub(crate) acknowledged_count: u64,
@@ -74,7 +74,7 @@ impl AcknowledgedWrites {
 
     fn acknowledge_block(&mut self, first_producer_id: i64) {
         self.acknowledged_count += 1;
-        if !self.blocks.insert(first_producer_id) {
+        if !self.producer_id_blocks.insert(first_producer_id) {
             let finding = format!("the producer ids from {first_producer_id} on were given twice");
             self.findings.push(finding);
         }
@@ -82,7 +82,7 @@ impl AcknowledgedWrites {
 
     fn acknowledge_epoch(&mut self, epoch: i64) {
         self.acknowledged_count += 1;
-        if !self.epochs.insert(epoch) {
+        if !self.broker_epochs.insert(epoch) {
             let finding = format!("offset {epoch} was given to two registrations");
             self.findings.push(finding);
         }
@@ -120,7 +120,7 @@ impl Clients {
                 writes: Arc::clone(&writes),
                 is_paused: Arc::clone(&is_paused),
                 random: SmallRng::seed_from_u64(seed ^ (id as u64) << 32),
-                count: 0,
+                topic_name_count: 0,
                 broker_epoch: None,
                 created_topics: Vec::new(),
             };
@@ -148,7 +148,7 @@ struct Worker {
     writes: Arc<Mutex<AcknowledgedWrites>>,
     is_paused: Arc<AtomicBool>,
     random: SmallRng,
-    count: u64,
+    topic_name_count: u64,
     /// Epoch of this client's registration.
     broker_epoch: Option<i64>,
     /// Topics of its own that are there.
@@ -158,7 +158,7 @@ struct Worker {
 impl Worker {
     async fn run(mut self) {
         loop {
-            let index = self.random.random_range(0..self.quorum.kafka.len());
+            let index = self.random.random_range(0..self.quorum.kafka_addresses.len());
             // Whatever goes wrong: what was asked has no answer, and another node is asked next.
             drop(self.write_to_node(index).await);
             tokio::time::sleep(RETRY_DELAY).await;
@@ -166,7 +166,7 @@ impl Worker {
     }
 
     async fn write_to_node(&mut self, index: usize) -> Result<()> {
-        let address = self.quorum.kafka[index].clone();
+        let address = self.quorum.kafka_addresses[index].clone();
         let mut client = timeout(REQUEST_TIMEOUT, Client::connect(&address)).await??;
         loop {
             while self.is_paused.load(Ordering::Acquire) {
@@ -179,18 +179,18 @@ impl Worker {
                 17..19 => self.register_broker(&mut client).await?,
                 _ => {
                     // Refused where one is being taken, or by a node that follows.
-                    http_post(&self.quorum.http[index], "/v1/snapshots", "").await?;
+                    http_post(&self.quorum.http_addresses[index], "/v1/snapshots", "").await?;
                 }
             }
         }
     }
 
     async fn create_topic(&mut self, index: usize) -> Result<()> {
-        self.count += 1;
-        let name = format!("topic-{}-{}", self.id, self.count);
+        self.topic_name_count += 1;
+        let name = format!("topic-{}-{}", self.id, self.topic_name_count);
         lock_mutex(&self.writes).mark_pending(&name);
         let body = format!(r#"{{"name": "TopicRecord", "fields": {{"name": "{name}"}}}}"#);
-        let status = http_post(&self.quorum.http[index], "/create_topic", &body).await?;
+        let status = http_post(&self.quorum.http_addresses[index], "/create_topic", &body).await?;
         ensure!(status == 200, "status {status}");
         lock_mutex(&self.writes).acknowledge_topic(&name, TopicState::Created);
         self.created_topics.push(name);

@@ -17,7 +17,7 @@ type Codes = BTreeSet<i16>;
 
 /// Pairs of API and error code.
 pub(crate) struct Coverage {
-    expected: BTreeMap<&'static str, Codes>,
+    expected_codes: BTreeMap<&'static str, Codes>,
     exemptions: Vec<Exemption>,
     seen_codes: BTreeMap<String, Codes>,
 }
@@ -50,7 +50,7 @@ impl Default for Coverage {
                 expected.insert(head, parse_codes(line_tail));
             }
         }
-        Self { expected, exemptions, seen_codes: BTreeMap::new() }
+        Self { expected_codes: expected, exemptions, seen_codes: BTreeMap::new() }
     }
 }
 
@@ -82,20 +82,23 @@ impl Coverage {
             ];
             let parts = parts.iter().filter(|(_, codes)| !codes.is_empty());
             let parts: Vec<String> = parts
-                .map(|(label, codes)| format!("{label} {}", join_codes(codes, error_number)))
+                .map(|(label, codes)| format!("{label} {}", join_codes(codes, format_error_code)))
                 .collect();
             println!("  {api}: {}", parts.join("; "));
             if with_reasons {
-                self.api_exemptions(api)
-                    .for_each(|exemption| println!("    {}", exemption.describe(error_number)));
+                self.api_exemptions(api).for_each(|exemption| {
+                    println!("    {}", exemption.describe(format_error_code))
+                });
             }
         }
     }
 
     /// What is not as `coverage.txt` says, a sentence each.
     pub(crate) fn gap_messages(&self) -> Vec<String> {
-        let missing_by_api =
-            self.expected.iter().map(|(api, expected)| (api, expected - &self.seen_codes(api)));
+        let missing_by_api = self
+            .expected_codes
+            .iter()
+            .map(|(api, expected)| (api, expected - &self.seen_codes(api)));
         let missing_by_api = missing_by_api.filter(|(_, codes)| !codes.is_empty());
         let missing_messages = missing_by_api.map(|(api, codes)| {
             format!("{api} was not seen to answer {}", join_codes(&codes, error_name))
@@ -129,7 +132,7 @@ impl Coverage {
 
     /// Whatever a line of `coverage.txt` begins with. "every other" comes last by itself.
     fn listed_apis(&self) -> BTreeSet<&'static str> {
-        self.expected
+        self.expected_codes
             .keys()
             .copied()
             .chain(self.exemptions.iter().map(|exemption| exemption.api))
@@ -137,7 +140,7 @@ impl Coverage {
     }
 
     fn expected_codes(&self, api: &str) -> Codes {
-        self.expected.get(api).cloned().unwrap_or_default()
+        self.expected_codes.get(api).cloned().unwrap_or_default()
     }
 
     fn seen_codes(&self, api: &str) -> Codes {
@@ -168,7 +171,7 @@ fn join_codes(codes: &Codes, format_code: fn(i16) -> String) -> String {
 }
 
 /// As `coverage.txt` writes it: short.
-fn error_number(code: i16) -> String {
+fn format_error_code(code: i16) -> String {
     code.to_string()
 }
 

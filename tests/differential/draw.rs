@@ -36,46 +36,46 @@ pub(crate) type Draw = fn(&mut Generator<'_>) -> Result<EncodedRequest>;
 
 /// All of them, each with how often it comes among the table's sum.
 const DRAWS: &[(u32, ApiKey, Draw)] = &[
-    (14, ApiKey::CreateTopics, topics::create_topics),
-    (6, ApiKey::DeleteTopics, topics::delete_topics),
-    (8, ApiKey::CreatePartitions, topics::create_partitions),
-    (14, ApiKey::AlterPartition, partitions::alter_partition),
-    (6, ApiKey::ElectLeaders, partitions::elect_leaders),
-    (4, ApiKey::AssignReplicasToDirs, partitions::assign_directories),
-    (10, ApiKey::AlterPartitionReassignments, partitions::reassign_partitions),
-    (2, ApiKey::ListPartitionReassignments, partitions::list_reassignments),
+    (14, ApiKey::CreateTopics, topics::draw_create_topics),
+    (6, ApiKey::DeleteTopics, topics::draw_delete_topics),
+    (8, ApiKey::CreatePartitions, topics::draw_create_partitions),
+    (14, ApiKey::AlterPartition, partitions::draw_alter_partition),
+    (6, ApiKey::ElectLeaders, partitions::draw_elect_leaders),
+    (4, ApiKey::AssignReplicasToDirs, partitions::draw_assign_directories),
+    (10, ApiKey::AlterPartitionReassignments, partitions::draw_reassign_partitions),
+    (2, ApiKey::ListPartitionReassignments, partitions::draw_list_reassignments),
     (12, ApiKey::IncrementalAlterConfigs, configs::incremental_alter_configs),
-    (6, ApiKey::AlterConfigs, configs::alter_configs),
-    (6, ApiKey::DescribeConfigs, configs::describe_configs),
+    (6, ApiKey::AlterConfigs, configs::draw_alter_configs),
+    (6, ApiKey::DescribeConfigs, configs::draw_describe_configs),
     (8, ApiKey::BrokerRegistration, brokers::draw_registration),
     (18, ApiKey::BrokerHeartbeat, brokers::draw_heartbeat),
-    (2, ApiKey::UnregisterBroker, brokers::unregister_broker),
+    (2, ApiKey::UnregisterBroker, brokers::draw_unregistration),
     (3, ApiKey::AllocateProducerIds, brokers::allocate_producer_ids),
-    (2, ApiKey::DescribeCluster, cluster::describe_cluster),
-    (1, ApiKey::DescribeQuorum, cluster::describe_quorum),
-    (1, ApiKey::ControllerRegistration, cluster::register_controller),
-    (2, ApiKey::UnregisterController, cluster::unregister_controller),
+    (2, ApiKey::DescribeCluster, cluster::draw_describe_cluster),
+    (1, ApiKey::DescribeQuorum, cluster::draw_describe_quorum),
+    (1, ApiKey::ControllerRegistration, cluster::draw_register_controller),
+    (2, ApiKey::UnregisterController, cluster::draw_unregister_controller),
     (8, ApiKey::AlterClientQuotas, quotas::alter_client_quotas),
-    (4, ApiKey::UpdateFeatures, features::update_features),
-    (6, ApiKey::CreateAcls, security::create_acls),
-    (4, ApiKey::DeleteAcls, security::delete_acls),
-    (3, ApiKey::DescribeAcls, security::describe_acls),
-    (6, ApiKey::AlterUserScramCredentials, security::alter_scram),
-    (4, ApiKey::CreateDelegationToken, security::create_token),
-    (3, ApiKey::RenewDelegationToken, security::renew_token),
-    (4, ApiKey::ExpireDelegationToken, security::expire_token),
-    (2, ApiKey::AddRaftVoter, voters::add_voter),
-    (2, ApiKey::RemoveRaftVoter, voters::remove_voter),
-    (3, ApiKey::UpdateRaftVoter, voters::update_voter),
+    (4, ApiKey::UpdateFeatures, features::draw_update_features),
+    (6, ApiKey::CreateAcls, security::draw_create_acls),
+    (4, ApiKey::DeleteAcls, security::draw_delete_acls),
+    (3, ApiKey::DescribeAcls, security::draw_describe_acls),
+    (6, ApiKey::AlterUserScramCredentials, security::draw_alter_scram),
+    (4, ApiKey::CreateDelegationToken, security::draw_create_token),
+    (3, ApiKey::RenewDelegationToken, security::draw_renew_token),
+    (4, ApiKey::ExpireDelegationToken, security::draw_expire_token),
+    (2, ApiKey::AddRaftVoter, voters::draw_add_voter),
+    (2, ApiKey::RemoveRaftVoter, voters::draw_remove_voter),
+    (3, ApiKey::UpdateRaftVoter, voters::draw_update_voter),
     (2, ApiKey::Fetch, fetches::draw_fetch),
-    (2, ApiKey::FetchSnapshot, fetches::fetch_snapshot),
-    (3, ApiKey::Envelope, connections::invalid_envelope),
-    (2, ApiKey::ApiVersions, connections::api_versions),
-    (1, ApiKey::SaslHandshake, connections::sasl_handshake),
-    (1, ApiKey::SaslAuthenticate, connections::sasl_authenticate),
-    (1, ApiKey::DescribeDelegationToken, connections::describe_tokens),
-    (1, ApiKey::DescribeUserScramCredentials, connections::describe_scram),
-    (1, ApiKey::CreateAcls, limits::large_request),
+    (2, ApiKey::FetchSnapshot, fetches::draw_fetch_snapshot),
+    (3, ApiKey::Envelope, connections::draw_invalid_envelope),
+    (2, ApiKey::ApiVersions, connections::draw_api_versions),
+    (1, ApiKey::SaslHandshake, connections::draw_sasl_handshake),
+    (1, ApiKey::SaslAuthenticate, connections::draw_sasl_authenticate),
+    (1, ApiKey::DescribeDelegationToken, connections::draw_describe_tokens),
+    (1, ApiKey::DescribeUserScramCredentials, connections::draw_describe_scram),
+    (1, ApiKey::CreateAcls, limits::draw_large_request),
 ];
 
 /// Whose changes of topics a quota holds up: so slow a one that all after the first are too many,
@@ -121,7 +121,7 @@ pub(crate) struct Generator<'a> {
     pub(crate) image: &'a Image,
     pub(crate) cluster_id: &'a str,
     /// The oldest and the newest version of an API that both subjects serve.
-    pub(crate) range: &'a dyn Fn(i16) -> Option<(i16, i16)>,
+    pub(crate) version_range: &'a dyn Fn(i16) -> Option<(i16, i16)>,
 }
 
 /// The random number generator of one step: its output does not depend on earlier steps.
@@ -131,7 +131,8 @@ pub(crate) fn step_rng(seed: u64, step: u64) -> SmallRng {
 
 /// Draws the next request, of an API that both subjects serve.
 pub(crate) fn draw_request(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let served_draws = DRAWS.iter().filter(|(_, api, _)| (generator.range)(*api as i16).is_some());
+    let served_draws =
+        DRAWS.iter().filter(|(_, api, _)| (generator.version_range)(*api as i16).is_some());
     let served_draws: Vec<_> = served_draws.collect();
     let total = served_draws.iter().map(|(weight, _, _)| weight).sum();
     let mut roll = generator.random.random_range(0..total);
@@ -165,7 +166,7 @@ fn maybe_forward(generator: &mut Generator<'_>, encoded_request: EncodedRequest)
 /// Kafka takes topics to delete from a hash map: which of them uses the quota up is chance.
 fn deletes_several_topics(encoded_request: &EncodedRequest) -> bool {
     let mut has_several = false;
-    encoded_request.tree.clone().walk(&mut |_, field, node| {
+    encoded_request.field_tree.clone().walk(&mut |_, field, node| {
         has_several |=
             field.starts_with("topic") && matches!(node, Node::List(items) if items.len() > 1);
     });
@@ -187,7 +188,7 @@ impl<'a> Generator<'a> {
     }
 
     /// Mostly one, sometimes several, seldom none; now and then the same one twice.
-    pub(crate) fn draw_several<T: Clone>(
+    pub(crate) fn pick_several<T: Clone>(
         &mut self,
         mut draw: impl FnMut(&mut Self) -> T,
     ) -> Vec<T> {
@@ -201,7 +202,7 @@ impl<'a> Generator<'a> {
 
     /// A version of this API.
     pub(crate) fn random_version<R: Request>(&mut self) -> i16 {
-        let (oldest_version, newest_version) = (self.range)(R::KEY).unwrap_or((0, 0));
+        let (oldest_version, newest_version) = (self.version_range)(R::KEY).unwrap_or((0, 0));
         if self.percent_chance(50) {
             newest_version
         } else {

@@ -22,7 +22,7 @@ pub(crate) struct EncodedRequest {
     pub(crate) api: ApiKey,
     pub(crate) version: i16,
     /// What it asks.
-    pub(crate) tree: Node,
+    pub(crate) field_tree: Node,
     /// Replicas are placed by chance: what comes out is compared by its shape, and these topics are
     /// deleted again.
     pub(crate) randomly_placed_topics: Vec<String>,
@@ -35,7 +35,7 @@ pub(crate) struct EncodedRequest {
     response_version: i16,
     header_version: i16,
     body: Bytes,
-    decode: fn(Bytes, i16) -> Result<Node>,
+    response_decoder: fn(Bytes, i16) -> Result<Node>,
 }
 
 /// What came back.
@@ -70,13 +70,13 @@ impl EncodedRequest {
             version,
             scenario: format!("{api:?}"),
             response_version: version,
-            tree: Node::from_debug(request)?,
+            field_tree: Node::from_debug(request)?,
             randomly_placed_topics: Vec::new(),
             preceding_requests: Vec::new(),
             forwarded_principal: None,
             header_version: R::header_version(version),
             body,
-            decode: decode_response::<R>,
+            response_decoder: decode_response::<R>,
         })
     }
 
@@ -130,7 +130,7 @@ impl EncodedRequest {
             Ok(node) => Ok(Reply::Response(node)),
             Err(error) if error.to_string().contains("connection was closed") => Ok(Reply::Closed),
             Err(error) if error.downcast_ref::<std::io::Error>().is_some() => Ok(Reply::Closed),
-            Err(error) => Err(error.context(format!("{:?} {}", self.api, self.tree))),
+            Err(error) => Err(error.context(format!("{:?} {}", self.api, self.field_tree))),
         }
     }
 
@@ -141,7 +141,7 @@ impl EncodedRequest {
             self.header_version,
             &self.body,
         );
-        (self.decode)(frame.await?, self.response_version)
+        (self.response_decoder)(frame.await?, self.response_version)
     }
 
     async fn send_forwarded(&self, client: &mut Client, principal: &str) -> Result<Node> {
@@ -157,7 +157,7 @@ impl EncodedRequest {
         let response = EnvelopeResponse::decode(&mut frame, 0)?;
         match response.response_data {
             Some(inner_response) if response.error_code == 0 => {
-                (self.decode)(inner_response, self.response_version)
+                (self.response_decoder)(inner_response, self.response_version)
             }
             _ => Node::from_debug(&response),
         }

@@ -16,9 +16,9 @@ pub(crate) struct KnownDifferences {
 struct KnownDifference {
     is_random: bool,
     api: &'static str,
-    path: &'static str,
-    yakt: &'static str,
-    kafka: &'static str,
+    field_path: &'static str,
+    yakt_value: &'static str,
+    kafka_value: &'static str,
     reason: &'static str,
     hit_count: u64,
 }
@@ -57,7 +57,16 @@ impl KnownDifferences {
         let mut table =
             "| request | where | YAKt | Kafka | why |\n| --- | --- | --- | --- | --- |\n"
                 .to_owned();
-        for KnownDifference { is_random, api, path, yakt, kafka, reason, .. } in &self.lines {
+        for KnownDifference {
+            is_random,
+            api,
+            field_path: path,
+            yakt_value: yakt,
+            kafka_value: kafka,
+            reason,
+            ..
+        } in &self.lines
+        {
             let is_random = if *is_random { " (by chance)" } else { "" };
             table +=
                 &format!("| {api} | `{path}` | `{yakt}` | `{kafka}` | {reason}{is_random} |\n");
@@ -68,25 +77,25 @@ impl KnownDifferences {
 
 impl fmt::Display for KnownDifference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { api, path, reason, .. } = self;
+        let Self { api, field_path: path, reason, .. } = self;
         write!(f, "{api} {path}: {reason}")
     }
 }
 impl KnownDifference {
     fn parse(line: &'static str) -> Self {
         let columns: Vec<&str> = line.split('|').map(str::trim).collect();
-        let [api, path, yakt, kafka, reason] = columns[..] else {
+        let [api, field_path, yakt_value, kafka_value, reason] = columns[..] else {
             panic!("known.txt: not five columns: {line}");
         };
         let is_random = api.starts_with('?');
         let api = api.trim_start_matches(['?', ' ']);
-        Self { is_random, api, path, yakt, kafka, reason, hit_count: 0 }
+        Self { is_random, api, field_path, yakt_value, kafka_value, reason, hit_count: 0 }
     }
 
     fn matches(&self, mismatch: &Mismatch) -> bool {
-        matches_glob(self.path, &mismatch.path)
-            && matches_glob(self.yakt, &mismatch.yakt)
-            && matches_glob(self.kafka, &mismatch.kafka)
+        matches_glob(self.field_path, &mismatch.field_path)
+            && matches_glob(self.yakt_value, &mismatch.yakt_value)
+            && matches_glob(self.kafka_value, &mismatch.kafka_value)
     }
 }
 

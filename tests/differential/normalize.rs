@@ -16,9 +16,9 @@ pub(crate) struct ValueMapping {
 #[derive(Clone, Debug)]
 pub(crate) struct Mismatch {
     /// Fields on the way, without indexes: `answer.responses[].error_code`.
-    pub(crate) path: String,
-    pub(crate) yakt: String,
-    pub(crate) kafka: String,
+    pub(crate) field_path: String,
+    pub(crate) yakt_value: String,
+    pub(crate) kafka_value: String,
 }
 
 /// Fields whose numbers each cluster counts by itself.
@@ -214,9 +214,9 @@ impl ValueMapping {
             (Node::Leaf(yakt_part), Node::Leaf(kafka_part))
                 if self.is_equivalent(field, yakt_part, kafka_part) => {}
             _ => mismatches.push(Mismatch {
-                path: path.to_owned(),
-                yakt: yakt.to_string(),
-                kafka: kafka.to_string(),
+                field_path: path.to_owned(),
+                yakt_value: yakt.to_string(),
+                kafka_value: kafka.to_string(),
             }),
         }
     }
@@ -272,9 +272,9 @@ pub(crate) fn symmetric_difference(path: &str, yakt: &Node, kafka: &Node) -> Vec
     let mut mismatches = Vec::new();
     let mut push = |yakt: &Node, kafka: &Node| {
         mismatches.push(Mismatch {
-            path: path.to_owned(),
-            yakt: yakt.to_string(),
-            kafka: kafka.to_string(),
+            field_path: path.to_owned(),
+            yakt_value: yakt.to_string(),
+            kafka_value: kafka.to_string(),
         });
     };
     for item in yakt_items {

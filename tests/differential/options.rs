@@ -59,9 +59,9 @@ const ALL_SEEDS: u64 = 10;
 pub(crate) struct Findings {
     pub(crate) known_differences: KnownDifferences,
     pub(crate) coverage: Coverage,
-    pub(crate) requests: u64,
+    pub(crate) request_count: u64,
     /// Differences that no line of `known.txt` explains.
-    pub(crate) differences: u64,
+    pub(crate) unexplained_difference_count: u64,
 }
 
 impl Plan {
@@ -113,7 +113,8 @@ impl Plan {
             println!("Listed and not seen, or seen and not listed:");
             gaps.iter().for_each(|gap| println!("  {gap}"));
         }
-        let (requests, differences) = (findings.requests, findings.differences);
+        let (requests, differences) =
+            (findings.request_count, findings.unexplained_difference_count);
         println!("{requests} requests, {differences} unlisted differences, {} gaps", gaps.len());
         differences == 0 && (gaps.is_empty() || !self.all)
     }

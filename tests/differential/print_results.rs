@@ -21,7 +21,7 @@ pub(crate) fn response_tree(reply: &Reply) -> Node {
 pub(crate) fn print_request(encoded_request: &EncodedRequest) {
     println!(
         "{:?} v{}\n  request: {}",
-        encoded_request.api, encoded_request.version, encoded_request.tree
+        encoded_request.api, encoded_request.version, encoded_request.field_tree
     );
 }
 
@@ -42,9 +42,12 @@ pub(crate) fn print_outcome(subject: &str, outcome: &Outcome) {
 
 /// Where two answers or two lists of records differ.
 pub(crate) fn print_mismatches(mismatches: &[Mismatch]) {
-    print_truncated(mismatches, |Mismatch { path, yakt, kafka }| {
-        println!("  differs in {path}: yakt {yakt}, kafka {kafka}");
-    });
+    print_truncated(
+        mismatches,
+        |Mismatch { field_path: path, yakt_value: yakt, kafka_value: kafka }| {
+            println!("  differs in {path}: yakt {yakt}, kafka {kafka}");
+        },
+    );
 }
 
 fn print_truncated<T>(items: &[T], print: impl Fn(&T)) {

@@ -92,9 +92,9 @@ const SETTLE_DELAY: Duration = Duration::from_millis(500);
 struct ClusterPair<'a> {
     plan: &'a Plan,
     seed: u64,
-    yakt: Side<'a>,
-    kafka: Option<Side<'a>>,
-    mapping: ValueMapping,
+    yakt_side: Side<'a>,
+    kafka_side: Option<Side<'a>>,
+    value_mapping: ValueMapping,
 }
 
 /// Runs one seed.
@@ -108,7 +108,7 @@ pub(crate) async fn run_seed(
     for step in 0..plan.requests {
         let draw = if plan.rights { draw::rights::draw_user_request } else { draw::draw_request };
         let same_history = clusters.run_step(step, draw, findings).await?;
-        findings.requests += 1;
+        findings.request_count += 1;
         if !same_history {
             println!("the clusters have parted: new ones\n");
             clusters = ClusterPair::start(plan, env, seed, findings).await?;
@@ -166,13 +166,14 @@ impl<'a> ClusterPair<'a> {
     ) -> Result<Self> {
         let format = FORMATS[(seed as usize).wrapping_sub(1) % FORMATS.len()];
         let properties = format!("{PROPERTIES}{extra_properties}");
-        let yakt = Side::start(env, Subject::Yakt, format, &properties).await?;
-        let kafka = if plan.subject_only {
+        let yakt_side = Side::start(env, Subject::Yakt, format, &properties).await?;
+        let kafka_side = if plan.subject_only {
             None
         } else {
             Some(Side::start(env, Subject::Apache, format, &properties).await?)
         };
-        let mut clusters = Self { plan, seed, yakt, kafka, mapping: ValueMapping::default() };
+        let mut clusters =
+            Self { plan, seed, yakt_side, kafka_side, value_mapping: ValueMapping::default() };
         clusters.compare_initial_records(findings).await?;
         for (index, draw) in setup_requests().into_iter().enumerate() {
             clusters.run_step(SETUP_STEP + index as u64, draw, findings).await?;
@@ -190,8 +191,8 @@ impl<'a> ClusterPair<'a> {
 
     /// Compares what formatting and the first start brought into the logs.
     async fn compare_initial_records(&mut self, findings: &mut Findings) -> Result<()> {
-        let yakt = wait_for_registration(&mut self.yakt).await?;
-        let Some(kafka) = &mut self.kafka else {
+        let yakt = wait_for_registration(&mut self.yakt_side).await?;
+        let Some(kafka) = &mut self.kafka_side else {
             return Ok(());
         };
         let kafka = wait_for_registration(kafka).await?;
@@ -201,7 +202,7 @@ impl<'a> ClusterPair<'a> {
         mismatches
             .retain(|mismatch| !findings.known_differences.explains_mismatch("format", mismatch));
         if !mismatches.is_empty() {
-            findings.differences += 1;
+            findings.unexplained_difference_count += 1;
             println!("the first records differ:");
             print_results::print_mismatches(&mismatches);
         }
@@ -210,8 +211,8 @@ impl<'a> ClusterPair<'a> {
 
     /// Draws a request for both, sends it and compares. Whether both still have the same history.
     async fn run_step(&mut self, step: u64, draw: Draw, findings: &mut Findings) -> Result<bool> {
-        let yakt_request = self.draw_request(step, draw, &self.yakt)?;
-        let kafka_request = match &self.kafka {
+        let yakt_request = self.draw_request(step, draw, &self.yakt_side)?;
+        let kafka_request = match &self.kafka_side {
             None => None,
             Some(kafka) => Some(self.draw_request(step, draw, kafka)?),
         };
@@ -227,7 +228,8 @@ impl<'a> ClusterPair<'a> {
         if !same_history || yakt_request.randomly_placed_topics.is_empty() {
             return Ok(same_history);
         }
-        let cleanup_request = draw::topics::delete_by_name(&yakt_request.randomly_placed_topics)?;
+        let cleanup_request =
+            draw::topics::delete_topics_request(&yakt_request.randomly_placed_topics)?;
         self.send_to_both(step, &cleanup_request, Some(&cleanup_request), findings).await
     }
 
@@ -237,15 +239,15 @@ impl<'a> ClusterPair<'a> {
             random: draw::step_rng(self.seed, step),
             image: &side.image,
             cluster_id: &side.cluster.id,
-            range: &range,
+            version_range: &range,
         };
         draw(&mut generator)
     }
 
     /// What both serve of an API, if both do.
     fn common_version_range(&self, api_key: i16) -> Option<(i16, i16)> {
-        let (yakt_oldest_version, yakt_newest_version) = self.yakt.version_range(api_key)?;
-        let Some(kafka) = &self.kafka else {
+        let (yakt_oldest_version, yakt_newest_version) = self.yakt_side.version_range(api_key)?;
+        let Some(kafka) = &self.kafka_side else {
             return Some((yakt_oldest_version, yakt_newest_version));
         };
         let (kafka_oldest_version, kafka_newest_version) = kafka.version_range(api_key)?;
@@ -262,14 +264,14 @@ impl<'a> ClusterPair<'a> {
         kafka_request: Option<&EncodedRequest>,
         findings: &mut Findings,
     ) -> Result<bool> {
-        let (Some(kafka), Some(kafka_request)) = (&mut self.kafka, kafka_request) else {
-            let outcome = self.yakt.send_request(yakt_request).await?;
+        let (Some(kafka), Some(kafka_request)) = (&mut self.kafka_side, kafka_request) else {
+            let outcome = self.yakt_side.send_request(yakt_request).await?;
             print_results::print_request(yakt_request);
             print_results::print_outcome("yakt", &outcome);
             return Ok(true);
         };
         let (yakt, mut kafka) = tokio::try_join!(
-            self.yakt.send_request(yakt_request),
+            self.yakt_side.send_request(yakt_request),
             kafka.send_request(kafka_request)
         )?;
         let needs_delay = match kafka.records.last() {
@@ -288,7 +290,7 @@ impl<'a> ClusterPair<'a> {
             let mut mismatches =
                 self.find_mismatches(yakt_request, kafka_request, &yakt, &kafka)?;
             let same_history =
-                !mismatches.iter().any(|mismatch| !mismatch.path.starts_with("answer"));
+                !mismatches.iter().any(|mismatch| !mismatch.field_path.starts_with("answer"));
             let fault = self.known_kafka_fault(yakt_request.api, &kafka.reply);
             let scenario =
                 fault.filter(|_| yakt_request.scenario == api).unwrap_or(&yakt_request.scenario);
@@ -298,7 +300,7 @@ impl<'a> ClusterPair<'a> {
             attempts += 1;
             let can_be_stale =
                 IMAGE_READ_APIS.contains(&yakt_request.api) && kafka.records.is_empty();
-            match &mut self.kafka {
+            match &mut self.kafka_side {
                 Some(side) if can_be_stale && !mismatches.is_empty() && attempts < ATTEMPTS_MAX => {
                     tokio::time::sleep(PUBLISH_DELAY).await;
                     kafka = side.send_request(kafka_request).await?;
@@ -315,7 +317,7 @@ impl<'a> ClusterPair<'a> {
             print_results::print_outcome("kafka", &kafka);
         }
         if !mismatches.is_empty() {
-            findings.differences += 1;
+            findings.unexplained_difference_count += 1;
             print_results::print_mismatches(&mismatches);
             println!("  replay: scripts/suites/differential {}\n", self.replay_args(step));
         }
@@ -327,7 +329,7 @@ impl<'a> ClusterPair<'a> {
         let Reply::Response(response) = reply else {
             return None;
         };
-        let mut brokers = self.kafka.as_ref()?.image.brokers();
+        let mut brokers = self.kafka_side.as_ref()?.image.brokers();
         if BROKER_CHANGE_APIS.contains(&api) && is_unknown_server_error(response) {
             Some("a failed change of a broker")
         } else if PLACEMENT_APIS.contains(&api)
@@ -355,10 +357,10 @@ impl<'a> ClusterPair<'a> {
     /// The last comparison: the snapshots. Fills the log with one and the same record until Kafka
     /// makes one.
     async fn compare_snapshots(mut self, findings: &mut Findings) -> Result<()> {
-        let Some(directory) = self.kafka.as_ref().map(Side::metadata_log_dir) else {
+        let Some(directory) = self.kafka_side.as_ref().map(Side::metadata_log_dir) else {
             return Ok(());
         };
-        let end = self.kafka.as_ref().map_or(0, |side| side.image.end_offset());
+        let end = self.kafka_side.as_ref().map_or(0, |side| side.image.end_offset());
         for step in 0..PADDING_MAX {
             self.run_step(PADDING_STEP + step, draw::configs::padding_request, findings).await?;
             if let Some(file) = snapshots::wait_for_snapshot(&directory, end + 1).await? {
@@ -373,9 +375,9 @@ impl<'a> ClusterPair<'a> {
         file: &Path,
         findings: &mut Findings,
     ) -> Result<()> {
-        let yakt = snapshots::export_from_yakt(&mut self.yakt).await?;
-        let mut yakt = Node::List(snapshots::snapshot_records(&self.yakt, &yakt)?);
-        let Some(kafka) = &self.kafka else {
+        let yakt = snapshots::export_from_yakt(&mut self.yakt_side).await?;
+        let mut yakt = Node::List(snapshots::snapshot_records(&self.yakt_side, &yakt)?);
+        let Some(kafka) = &self.kafka_side else {
             return Ok(());
         };
         let mut kafka = Node::List(snapshots::snapshot_records(kafka, file)?);
@@ -384,7 +386,7 @@ impl<'a> ClusterPair<'a> {
         mismatches
             .retain(|mismatch| !findings.known_differences.explains_mismatch("snapshot", mismatch));
         if !mismatches.is_empty() {
-            findings.differences += 1;
+            findings.unexplained_difference_count += 1;
             println!("seed {}: the snapshots differ:", self.seed);
             print_results::print_mismatches(&mismatches);
         }
@@ -398,8 +400,11 @@ impl<'a> ClusterPair<'a> {
         yakt: &Outcome,
         kafka: &Outcome,
     ) -> Result<Vec<Mismatch>> {
-        let requests =
-            self.compare_trees("request", yakt_request.tree.clone(), kafka_request.tree.clone());
+        let requests = self.compare_trees(
+            "request",
+            yakt_request.field_tree.clone(),
+            kafka_request.field_tree.clone(),
+        );
         let random_topics = &yakt_request.randomly_placed_topics;
         let records = self.compare_trees(
             "records",
@@ -416,19 +421,19 @@ impl<'a> ClusterPair<'a> {
 
     fn compare_trees(&mut self, path: &str, mut yakt: Node, mut kafka: Node) -> Vec<Mismatch> {
         self.normalize_trees(&mut yakt, &mut kafka);
-        self.mapping.compare_trees(path, &yakt, &kafka)
+        self.value_mapping.compare_trees(path, &yakt, &kafka)
     }
 
     /// Takes out what only one of both can know, and the order where there is none.
     fn normalize_trees(&self, yakt: &mut Node, kafka: &mut Node) {
         let kafka_replacements =
-            self.kafka.as_ref().map_or_else(Vec::new, Side::cluster_specific_values);
-        let mut yakt_replacements = self.yakt.cluster_specific_values();
+            self.kafka_side.as_ref().map_or_else(Vec::new, Side::cluster_specific_values);
+        let mut yakt_replacements = self.yakt_side.cluster_specific_values();
         yakt_replacements
-            .extend(self.kafka.iter().flat_map(|kafka| self.yakt.epoch_mapping(kafka)));
+            .extend(self.kafka_side.iter().flat_map(|kafka| self.yakt_side.epoch_mapping(kafka)));
         normalize::mask_cluster_values(yakt, &yakt_replacements);
         normalize::mask_cluster_values(kafka, &kafka_replacements);
-        self.mapping.translate_to_kafka(yakt);
+        self.value_mapping.translate_to_kafka(yakt);
         normalize::sort_unordered_lists(yakt);
         normalize::sort_unordered_lists(kafka);
     }
@@ -439,9 +444,9 @@ impl<'a> ClusterPair<'a> {
         records: &[Record],
         random_topics: &[String],
     ) -> Result<Node> {
-        let image = match &self.kafka {
+        let image = match &self.kafka_side {
             Some(kafka) if !is_yakt => &kafka.image,
-            _ => &self.yakt.image,
+            _ => &self.yakt_side.image,
         };
         let mut nodes = Vec::new();
         for record in records {
@@ -480,7 +485,7 @@ fn setup_requests() -> Vec<Draw> {
         |generator| draw::brokers::valid_heartbeat(generator, BrokerId(3)),
         |generator| draw::brokers::valid_heartbeat(generator, BrokerId(4)),
         draw::security::create_first_token,
-        draw::quotas::throttle_user,
+        draw::quotas::throttle_user_request,
     ]
 }
 

@@ -104,8 +104,8 @@ impl<'a> Side<'a> {
     ) -> Result<Outcome> {
         let reply = encoded_request.send(&mut self.client).await?;
         let records = self.reconnect_and_read_log(&reply).await;
-        let records =
-            records.with_context(|| format!("{} after {}", self.name, encoded_request.tree))?;
+        let records = records
+            .with_context(|| format!("{} after {}", self.name, encoded_request.field_tree))?;
         Ok(Outcome { reply, records })
     }
 
@@ -137,7 +137,7 @@ impl<'a> Side<'a> {
 
     async fn fetch_batches(&mut self) -> Result<Vec<Batch>> {
         for _ in 0..FETCH_ATTEMPTS_MAX {
-            let partition = self.fetch_in_epoch().await?;
+            let partition = self.fetch_next_records().await?;
             if LEADER_CHANGE_ERRORS.contains(&partition.error_code) {
                 tokio::time::sleep(RETRY_DELAY).await;
                 let state = quorum_state(self.address()).await;
@@ -153,7 +153,7 @@ impl<'a> Side<'a> {
         bail!("nobody leads for long")
     }
 
-    async fn fetch_in_epoch(&mut self) -> Result<PartitionData> {
+    async fn fetch_next_records(&mut self) -> Result<PartitionData> {
         let partition = FetchPartition::default()
             .with_current_leader_epoch(self.leader_epoch)
             .with_fetch_offset(self.image.end_offset())

@@ -40,7 +40,8 @@ pub(super) fn run_yakt(root: &Path, args: &[&str]) -> Output {
 }
 
 fn set_retention(node: &Node, ms: &str) {
-    let response = node.send_request(&requests::set_config(TOPIC, "orders", "retention.ms", ms), 1);
+    let response =
+        node.send_request(&requests::set_config_request(TOPIC, "orders", "retention.ms", ms), 1);
     assert_eq!(response.responses[0].error_code, 0);
 }
 
@@ -60,7 +61,7 @@ fn changes_have_old_values_in_commands_and_in_the_log() {
     let root = directory.path();
     let (node, http) = start_node_with_brokers(root, "");
     assert_eq!(
-        node.send_request(&requests::create_topic("orders", 1, 1), 7).topics[0].error_code,
+        node.send_request(&requests::create_topic_request("orders", 1, 1), 7).topics[0].error_code,
         0
     );
     let first_replica =
@@ -155,7 +156,7 @@ fn every_command_takes_every_form_of_address() {
     let root = directory.path();
     let (node, http) = start_node_with_brokers(root, "");
     assert_eq!(
-        node.send_request(&requests::create_topic("orders", 1, 1), 7).topics[0].error_code,
+        node.send_request(&requests::create_topic_request("orders", 1, 1), 7).topics[0].error_code,
         0
     );
     // The log that the controller listener provides begins here.

@@ -22,22 +22,22 @@ const AUTHORIZER_CONFIG: &str = "authorizer.class.name=org.apache.kafka.metadata
     super.users=User:ANONYMOUS";
 
 pub(super) fn create_topic(node: &Node, name: &str) {
-    let mut request = requests::create_topic(name, 2, 1);
+    let mut request = requests::create_topic_request(name, 2, 1);
     let config = CreatableTopicConfig::default().with_name("retention.ms".into());
     request.topics[0].configs = vec![config.with_value(Some("5".into()))];
     assert_eq!(node.send_request(&request, 7).topics[0].error_code, 0);
 }
 
 /// Sets a topic's retention, a quota, a password and an entry, or takes back what can be taken back.
-fn set_metadata(node: &Node, retention: &str, rate: f64, password: &str, is_allowed: bool) {
-    let configs = requests::set_config(TOPIC, "kept", "retention.ms", retention);
+fn change_metadata(node: &Node, retention: &str, rate: f64, password: &str, is_allowed: bool) {
+    let configs = requests::set_config_request(TOPIC, "kept", "retention.ms", retention);
     assert_eq!(node.send_request(&configs, 1).responses[0].error_code, 0);
-    let quotas = requests::set_quota(Some("alice"), "producer_byte_rate", rate);
+    let quotas = requests::set_quota_request(Some("alice"), "producer_byte_rate", rate);
     assert_eq!(node.send_request(&quotas, 1).entries[0].error_code, 0);
-    let users = requests::set_password("alice", &[1; 8], password.as_bytes());
+    let users = requests::set_password_request("alice", &[1; 8], password.as_bytes());
     assert_eq!(node.send_request(&users, 0).results[0].error_code, 0);
     if is_allowed {
-        let acls = requests::create_acl((TOPIC, "kept"), "User:alice", READ, ALLOW);
+        let acls = requests::create_acl_request((TOPIC, "kept"), "User:alice", READ, ALLOW);
         assert_eq!(node.send_request(&acls, 3).results[0].error_code, 0);
     } else {
         delete_acls(node, 1);
@@ -58,7 +58,10 @@ fn delete_acls(node: &Node, count: usize) {
 }
 
 fn delete_topic(node: &Node, name: &str) {
-    assert_eq!(node.send_request(&requests::delete_topic(name), 6).responses[0].error_code, 0);
+    assert_eq!(
+        node.send_request(&requests::delete_topic_request(name), 6).responses[0].error_code,
+        0
+    );
 }
 
 /// The node's description of a topic.
@@ -89,11 +92,11 @@ fn deleted_topic_is_restored_from_older_backup() {
     let backup = ["backup", &address, "-o", "kept", "--keep", "1"];
     create_topic(&node, "orders");
     create_topic(&node, "kept");
-    set_metadata(&node, "7", 1e6, "old", true);
+    change_metadata(&node, "7", 1e6, "old", true);
     successful_stdout(run_yakt(&backup));
     let first_backups = list_backups(root.path());
     delete_topic(&node, "orders");
-    set_metadata(&node, "7", 1e6, "old", false);
+    change_metadata(&node, "7", 1e6, "old", false);
     for _ in 0..3 {
         successful_stdout(run_yakt(&backup));
     }
@@ -151,12 +154,12 @@ fn topic_option_limits_restored_configs_and_acls() {
     let node = node_with_broker(root.path(), AUTHORIZER_CONFIG);
     create_topic(&node, "kept");
     create_topic(&node, "other");
-    let acl = requests::create_acl((TOPIC, "other"), "User:alice", READ, ALLOW);
+    let acl = requests::create_acl_request((TOPIC, "other"), "User:alice", READ, ALLOW);
     assert_eq!(node.send_request(&acl, 3).results[0].error_code, 0);
-    set_metadata(&node, "7", 1e6, "old", true);
+    change_metadata(&node, "7", 1e6, "old", true);
     successful_stdout(run_yakt(&["backup", node.kafka_address(), "-o", "kept"]));
     for name in ["kept", "other"] {
-        let configs = requests::set_config(TOPIC, name, "retention.ms", "9");
+        let configs = requests::set_config_request(TOPIC, name, "retention.ms", "9");
         assert_eq!(node.send_request(&configs, 1).responses[0].error_code, 0);
     }
     delete_acls(&node, 2);
@@ -228,7 +231,7 @@ fn restore_is_refused_while_broker_has_records() {
     let broker = r#"{"type":"metadata","name":"RegisterBrokerRecord",
         "fields":{"brokerId":1,"brokerHost":"127.0.0.1","brokerPort":9092}}"#;
     assert!(node.http_request("POST", "/register_broker", broker).starts_with("HTTP/1.1 200"));
-    let delay = requests::set_config(4, "", "log.segment.delete.delay.ms", "37800000");
+    let delay = requests::set_config_request(4, "", "log.segment.delete.delay.ms", "37800000");
     assert_eq!(node.send_request(&delay, 1).responses[0].error_code, 0);
     create_topic(&node, "orders");
     delete_topic(&node, "orders");
@@ -267,12 +270,12 @@ fn running_cluster_is_backed_up_and_restored() {
     assert!(backup(&[]).ends_with(": 1 topic with 2 partitions.\n"));
     let topic_before = describe_topic(&node, "orders");
     create_topic(&node, "kept");
-    set_metadata(&node, "7", 1e6, "old", true);
+    change_metadata(&node, "7", 1e6, "old", true);
     assert!(backup(&["--keep", "1"]).ends_with(": 2 topics with 4 partitions.\n"));
     let [only_backup] = &list_backups(root.path())[..] else { panic!("one is to be kept") };
 
     delete_topic(&node, "orders");
-    set_metadata(&node, "8", 2e6, "new", false);
+    change_metadata(&node, "8", 2e6, "new", false);
     create_topic(&node, "new");
     let restore = |extra_args: &[&str]| {
         run_yakt(&[&["restore", &address, "--from", "kept"], extra_args].concat())

@@ -58,7 +58,7 @@ const REPETITIONS: usize = 3;
 struct Fixture {
     node: Node,
     /// The broker's.
-    epoch: i64,
+    broker_epoch: i64,
     leader_epoch: i32,
 }
 
@@ -73,7 +73,7 @@ impl Fixture {
         let stale_response = node.send_request(&fetch_request(0, 0), 17);
         let fixture = Self {
             node,
-            epoch: registration_response.broker_epoch,
+            broker_epoch: registration_response.broker_epoch,
             leader_epoch: stale_response.responses[0].partitions[0].current_leader.leader_epoch,
         };
         fixture.assert_healthy();
@@ -83,7 +83,7 @@ impl Fixture {
     fn heartbeat_request(&self) -> BrokerHeartbeatRequest {
         BrokerHeartbeatRequest::default()
             .with_broker_id(BrokerId(HEALTHY_BROKER))
-            .with_broker_epoch(self.epoch)
+            .with_broker_epoch(self.broker_epoch)
             .with_current_metadata_offset(i64::MAX / 2)
     }
 
@@ -144,7 +144,7 @@ fn fetch_partition_mut(request: &mut FetchRequest) -> &mut FetchPartition {
 struct BadRequest {
     name: &'static str,
     send: fn(&Fixture) -> i16,
-    code: i16,
+    error_code: i16,
     /// Words of the one line in the log; none: there is no line.
     log_fragments: &'static [&'static str],
 }
@@ -152,10 +152,10 @@ struct BadRequest {
 const fn bad_request(
     name: &'static str,
     send: fn(&Fixture) -> i16,
-    code: i16,
+    error_code: i16,
     log_fragments: &'static [&'static str],
 ) -> BadRequest {
-    BadRequest { name, send, code, log_fragments }
+    BadRequest { name, send, error_code, log_fragments }
 }
 
 const REGISTRATION_REFUSED: &str = "BrokerRegistration of broker 7 at 127.0.0.1 is refused";
@@ -256,7 +256,8 @@ const BAD_REQUESTS: &[BadRequest] = &[
     bad_request(
         "stale epoch: heartbeat",
         |fixture| {
-            let stale_heartbeat = fixture.heartbeat_request().with_broker_epoch(fixture.epoch - 1);
+            let stale_heartbeat =
+                fixture.heartbeat_request().with_broker_epoch(fixture.broker_epoch - 1);
             fixture.node.send_request(&stale_heartbeat, 1).error_code
         },
         77,
@@ -267,7 +268,7 @@ const BAD_REQUESTS: &[BadRequest] = &[
         |fixture| {
             let request = AlterPartitionRequest::default()
                 .with_broker_id(BrokerId(HEALTHY_BROKER))
-                .with_broker_epoch(fixture.epoch - 1)
+                .with_broker_epoch(fixture.broker_epoch - 1)
                 .with_topics(vec![TopicData::default()]);
             fixture.node.send_request(&request, 3).error_code
         },
@@ -279,7 +280,7 @@ const BAD_REQUESTS: &[BadRequest] = &[
         |fixture| {
             let request = AllocateProducerIdsRequest::default()
                 .with_broker_id(BrokerId(HEALTHY_BROKER))
-                .with_broker_epoch(fixture.epoch - 1);
+                .with_broker_epoch(fixture.broker_epoch - 1);
             fixture.node.send_request(&request, 0).error_code
         },
         77,
@@ -290,7 +291,7 @@ const BAD_REQUESTS: &[BadRequest] = &[
         |fixture| {
             let request = AssignReplicasToDirsRequest::default()
                 .with_broker_id(BrokerId(HEALTHY_BROKER))
-                .with_broker_epoch(fixture.epoch - 1);
+                .with_broker_epoch(fixture.broker_epoch - 1);
             fixture.node.send_request(&request, 0).error_code
         },
         77,
@@ -420,7 +421,7 @@ const BAD_REQUESTS: &[BadRequest] = &[
 fn bad_requests_get_kafka_errors_and_log_once() {
     let directory = tempfile::tempdir().unwrap();
     let fixture = Fixture::start(directory.path());
-    for BadRequest { name, send, code, .. } in BAD_REQUESTS {
+    for BadRequest { name, send, error_code: code, .. } in BAD_REQUESTS {
         for _ in 0..REPETITIONS {
             assert_eq!(send(&fixture), *code, "{name}");
         }

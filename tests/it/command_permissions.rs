@@ -57,7 +57,8 @@ fn start_controller(directory: &Path) -> (Node, String) {
         );
         std::fs::write(directory.join(user), file).unwrap();
         for operation in operations {
-            let request = requests::create_acl(CLUSTER, &format!("User:{user}"), *operation, ALLOW);
+            let request =
+                requests::create_acl_request(CLUSTER, &format!("User:{user}"), *operation, ALLOW);
             assert_eq!(node.send_request(&request, 3).results[0].error_code, 0);
         }
     }

@@ -53,7 +53,7 @@ fn served_connections(key: &str) -> [bool; 10] {
     let directory = tempfile::tempdir().unwrap();
     let node = start_standalone(directory.path(), "info", "");
     for (key, value) in [(key, "5"), ("num.io.threads", "9")] {
-        let request = requests::set_config(BROKER_RESOURCE, "3000", key, value);
+        let request = requests::set_config_request(BROKER_RESOURCE, "3000", key, value);
         assert_eq!(node.send_request(&request, 1).responses[0].error_code, 0);
     }
     node.wait_for_log("has no effect on this controller: num.io.threads\n");
@@ -82,7 +82,7 @@ fn dynamic_limit_for_the_node_closes_the_oldest_clients() {
 fn first_request_of_a_new_cluster_has_an_address_in_the_audit_trail() {
     let directory = tempfile::tempdir().unwrap();
     let node = start_standalone(directory.path(), "info", "");
-    node.send_request(&requests::set_quota(Some("alice"), "producer_byte_rate", 1.0), 1);
+    node.send_request(&requests::set_quota_request(Some("alice"), "producer_byte_rate", 1.0), 1);
     let entries = node.get_json("/v1/audit?principal=User:ANONYMOUS").to_string();
     assert!(entries.contains("alice") && !entries.contains("\"host\":null"), "{entries}");
 }

@@ -60,14 +60,15 @@ fn no_command_prints_control_characters_of_users() {
     let root = directory.path();
     let (node, _) = start_node_with_brokers(root, HOSTILE);
     assert_eq!(
-        node.send_request(&requests::create_topic("orders", 6, 2), 7).topics[0].error_code,
+        node.send_request(&requests::create_topic_request("orders", 6, 2), 7).topics[0].error_code,
         0
     );
     successful_stdout(run_yakt(root, &["backup", node.kafka_address(), "-o", "backups"]));
-    let acl = requests::create_acl((GROUP, HOSTILE), &format!("User:{HOSTILE}"), READ, ALLOW);
+    let acl =
+        requests::create_acl_request((GROUP, HOSTILE), &format!("User:{HOSTILE}"), READ, ALLOW);
     assert_eq!(node.send_request(&acl, 3).results[0].error_code, 0);
-    node.send_request(&requests::set_quota(Some(HOSTILE), "producer_byte_rate", 5.0), 1);
-    node.send_request(&requests::set_config(TOPIC, "orders", "retention.ms", "5"), 1);
+    node.send_request(&requests::set_quota_request(Some(HOSTILE), "producer_byte_rate", 5.0), 1);
+    node.send_request(&requests::set_config_request(TOPIC, "orders", "retention.ms", "5"), 1);
     let backup = fs::read_dir(root.join("backups"))
         .unwrap()
         .map(|entry| entry.unwrap().path())

@@ -28,7 +28,7 @@ const CLUSTER: &str = "CNi-Mi4bQci9gi1TsXKryQ";
 
 struct Frame {
     name: String,
-    api: i16,
+    api_key: i16,
     version: i16,
     request: Bytes,
     response: Bytes,
@@ -51,7 +51,7 @@ fn recorded_frames() -> Vec<Frame> {
         RequestHeader::decode(&mut request, key.request_header_version(version)).unwrap();
         ResponseHeader::decode(&mut response, key.response_header_version(version)).unwrap();
         let name = format!("line {}, {}", line + 1, json["scenario"]);
-        Frame { name, api, version, request, response }
+        Frame { name, api_key: api, version, request, response }
     };
     text.lines().enumerate().map(frame).collect()
 }
@@ -110,7 +110,8 @@ fn fetch_context(version: i16) -> FetchContext<'static> {
 #[test]
 fn recorded_fetches_match_kafka() {
     let mut compared_count = 0;
-    for frame in recorded_frames().into_iter().filter(|frame| frame.api == ApiKey::Fetch as i16) {
+    for frame in recorded_frames().into_iter().filter(|frame| frame.api_key == ApiKey::Fetch as i16)
+    {
         let request: FetchRequest = decode_message(frame.request.clone(), frame.version);
         let expected = drop_partial_batch(decode_message(frame.response.clone(), frame.version));
         let partition = expected.responses.first().map(|topic| topic.partitions[0].clone());
@@ -183,7 +184,7 @@ fn with_kafka_offsets(mut actual: FetchResponse, expected: &PartitionData) -> Fe
 fn recorded_snapshot_fetches_match_kafka() {
     let mut errors = Vec::new();
     for frame in
-        recorded_frames().into_iter().filter(|frame| frame.api == ApiKey::FetchSnapshot as i16)
+        recorded_frames().into_iter().filter(|frame| frame.api_key == ApiKey::FetchSnapshot as i16)
     {
         let request: FetchSnapshotRequest = decode_message(frame.request.clone(), frame.version);
         let expected: FetchSnapshotResponse = decode_message(frame.response.clone(), frame.version);

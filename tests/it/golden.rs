@@ -12,7 +12,7 @@ use yakt::records::batch::{Batch, CutTail};
 const METADATA_VERSION_4_3: i16 = 30;
 const METADATA_VERSION_4_4: i16 = 33;
 
-fn list_files(name: &str) -> Vec<PathBuf> {
+fn list_data_files(name: &str) -> Vec<PathBuf> {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/data").join(name);
     let mut files: Vec<_> =
         fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
@@ -22,10 +22,10 @@ fn list_files(name: &str) -> Vec<PathBuf> {
 
 /// Checks each file and says how many data and control records were in it.
 fn check_golden_files(name: &str, metadata_version: i16) -> Vec<(usize, usize)> {
-    list_files(name).iter().map(|file| check_file(file, metadata_version)).collect()
+    list_data_files(name).iter().map(|file| check_golden_file(file, metadata_version)).collect()
 }
 
-fn check_file(file: &PathBuf, metadata_version: i16) -> (usize, usize) {
+fn check_golden_file(file: &PathBuf, metadata_version: i16) -> (usize, usize) {
     let bytes = fs::read(file).unwrap().into();
     let mut data = 0;
     let mut control = 0;
@@ -79,6 +79,6 @@ fn recorded_snapshots_round_trip_exactly() {
 
 #[test]
 fn static_quorum_snapshot_contains_bootstrap_records() {
-    let file = list_files("formatted/static-4.4").remove(0);
-    assert_eq!(check_file(&file, METADATA_VERSION_4_4), (6, 2));
+    let file = list_data_files("formatted/static-4.4").remove(0);
+    assert_eq!(check_golden_file(&file, METADATA_VERSION_4_4), (6, 2));
 }

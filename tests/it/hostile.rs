@@ -17,7 +17,7 @@ const MUTATIONS: usize = 10_000;
 const BYTES_MAX: usize = 16 * 1024;
 
 #[track_caller]
-fn fuzz_target(name: &str) {
+fn run_fuzz_target(name: &str) {
     let target = TARGETS.iter().find(|target| target.name == name);
     let target = target.unwrap_or_else(|| panic!("no target is called {name}"));
     let run_input = |bytes: &[u8], label: &str| {
@@ -39,75 +39,75 @@ fn fuzz_target(name: &str) {
 
 #[test]
 fn fuzz_requests() {
-    fuzz_target("requests");
+    run_fuzz_target("requests");
 }
 
 #[test]
 fn fuzz_batches() {
-    fuzz_target("batches");
+    run_fuzz_target("batches");
 }
 
 #[test]
 fn fuzz_records() {
-    fuzz_target("records");
+    run_fuzz_target("records");
 }
 
 #[test]
 fn fuzz_snapshots() {
-    fuzz_target("snapshots");
+    run_fuzz_target("snapshots");
 }
 
 #[test]
 fn fuzz_peer_messages() {
-    fuzz_target("peers");
+    run_fuzz_target("peers");
 }
 
 #[test]
 fn fuzz_properties() {
-    fuzz_target("properties");
+    run_fuzz_target("properties");
 }
 
 #[test]
 fn fuzz_http_requests() {
-    fuzz_target("http");
+    run_fuzz_target("http");
 }
 
 #[test]
 fn fuzz_certificates() {
-    fuzz_target("certificates");
+    run_fuzz_target("certificates");
 }
 
 #[test]
 fn fuzz_certificate_chains() {
-    fuzz_target("certificate_chains");
+    run_fuzz_target("certificate_chains");
 }
 
 #[test]
 fn fuzz_principal_names() {
-    fuzz_target("names");
+    run_fuzz_target("names");
 }
 
 #[test]
 fn fuzz_policy_rules() {
-    fuzz_target("rules");
+    run_fuzz_target("rules");
 }
 
 #[test]
 fn fuzz_sasl_server() {
-    fuzz_target("logins");
+    run_fuzz_target("logins");
 }
 
 #[test]
 fn fuzz_sasl_client() {
-    fuzz_target("peer_logins");
+    run_fuzz_target("peer_logins");
 }
 
 #[test]
 fn fuzz_jaas_config() {
-    fuzz_target("jaas");
+    run_fuzz_target("jaas");
 }
 
 #[test]
 fn fuzz_kafka_directories() {
-    fuzz_target("apaches_directories");
+    run_fuzz_target("apaches_directories");
 }

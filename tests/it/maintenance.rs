@@ -34,7 +34,8 @@ fn populate_cluster(node: &Node) {
         let fields = json!({"topicUUID": id, "partitionId": index, "replicas": replicas});
         post("/create_partition", "PartitionRecord", fields);
     }
-    let request = requests::set_config(requests::TOPIC, "orders", "min.insync.replicas", "2");
+    let request =
+        requests::set_config_request(requests::TOPIC, "orders", "min.insync.replicas", "2");
     assert_eq!(node.send_request(&request, 1).responses[0].error_code, 0);
 }
 
@@ -97,8 +98,8 @@ fn commands_check_demote_and_cancel() {
     let entry = &node.get_json("/v1/audit?action=broker.demote")["entries"][0];
     assert_eq!(entry["changes"][0]["text"], "demoted broker 101", "{entry}");
     for key in ["yakt.demoted.101", "yakt.demoted.102"] {
-        let response =
-            node.send_request(&requests::set_config(BROKER_RESOURCE, "", key, "returning"), 1);
+        let response = node
+            .send_request(&requests::set_config_request(BROKER_RESOURCE, "", key, "returning"), 1);
         assert!(response.responses[0].error_message.as_ref().unwrap().contains("use yakt demote"));
     }
     let mut migrate_to_kafka =
@@ -169,7 +170,7 @@ fn demotion_survives_failover_and_can_stop_protects_majority() {
     nodes.remove(leader).kill();
     nodes[0].wait_for_response_text("/v1/brokers/101/demote", "\"leaders\":0");
     assert_eq!(
-        nodes[0].send_request(&requests::create_topic("new", 6, 3), 7).topics[0].error_code,
+        nodes[0].send_request(&requests::create_topic_request("new", 6, 3), 7).topics[0].error_code,
         0
     );
     assert_eq!(nodes[0].get_json("/v1/brokers/101/demote")["brokers"][0]["leaders"], 0);

@@ -20,13 +20,13 @@ use yakt::time_and_random::{RandomSource, Ticks};
 fn broker_state_changes_match_kafka() {
     let mut replay = Replay::default();
     for batch in recorded_batches("00000000000000000000.log") {
-        replay.read_batch(&batch);
+        replay.replay_batch(&batch);
     }
     let match_counts = MatchCounts {
         fenced_count: 21,
         unfenced_count: 19,
         shutdown_count: 4,
-        directories: 3,
+        failed_directory_count: 3,
         restarted_count: 21,
         unregistered_count: 4,
     };
@@ -39,7 +39,7 @@ struct MatchCounts {
     fenced_count: usize,
     unfenced_count: usize,
     shutdown_count: usize,
-    directories: usize,
+    failed_directory_count: usize,
     restarted_count: usize,
     unregistered_count: usize,
 }
@@ -51,7 +51,7 @@ struct Replay {
 }
 
 impl Replay {
-    fn read_batch(&mut self, batch: &Batch) {
+    fn replay_batch(&mut self, batch: &Batch) {
         if batch.is_control() {
             self.image.apply_batch(batch, &[]).unwrap();
             return;
@@ -111,7 +111,7 @@ impl Replay {
                 &mut self.match_counts.fenced_count
             }
             Record::BrokerRegistrationChange(change) if !change.log_dirs.is_empty() => {
-                &mut self.match_counts.directories
+                &mut self.match_counts.failed_directory_count
             }
             Record::RegisterBroker(_) => &mut self.match_counts.restarted_count,
             Record::UnregisterBroker(_) => &mut self.match_counts.unregistered_count,

@@ -46,11 +46,12 @@ fn start_node(root: &Path, extra_config: &str) -> Node {
 }
 
 fn create_topic(node: &Node, name: &str, partitions: i32, replicas: i16) -> i16 {
-    node.send_request(&requests::create_topic(name, partitions, replicas), 7).topics[0].error_code
+    node.send_request(&requests::create_topic_request(name, partitions, replicas), 7).topics[0]
+        .error_code
 }
 
 fn delete_topic(node: &Node, name: &str) -> i16 {
-    node.send_request(&requests::delete_topic(name), 6).responses[0].error_code
+    node.send_request(&requests::delete_topic_request(name), 6).responses[0].error_code
 }
 
 fn run_yakt(root: &Path, node: &Node, command: &str, args: &[&str]) -> String {
@@ -216,7 +217,8 @@ fn policy_warning_is_logged_counted_and_listed() {
         |count| format!("yakt_policy_violations_total{{rule=\"w\",mode=\"warn\"}} {count}\n");
     assert!(node.http_get("/metrics").contains(&counter(0)));
     assert_eq!(
-        node.forward_request(&requests::create_topic("t", 1, 1), 7, "alice").topics[0].error_code,
+        node.forward_request(&requests::create_topic_request("t", 1, 1), 7, "alice").topics[0]
+            .error_code,
         0
     );
     assert!(node.http_get("/metrics").contains(&counter(1)));
@@ -263,7 +265,7 @@ fn policy_change_needs_alter_and_alter_configs() {
         ("User:both", alter),
         ("User:both", alter_configs),
     ] {
-        let request = requests::create_acl(CLUSTER_RESOURCE, principal, operation, ALLOW);
+        let request = requests::create_acl_request(CLUSTER_RESOURCE, principal, operation, ALLOW);
         assert_eq!(node.send_request(&request, 3).results[0].error_code, 0);
     }
     assert_eq!(["User:a", "User:c", "User:both"].map(is_allowed), [false, false, true]);
@@ -309,7 +311,8 @@ fn rules_are_restored_from_backup() {
     run_yakt(root.path(), &node, "restore", &["--from", "kept", "--topic", "named", "--yes"]);
     run_yakt(root.path(), &node, "policy", &["--clear", "--yes"]);
     assert_eq!(
-        node.send_request(&requests::set_config(TOPIC, "named", "flush.ms", "5"), 1).responses[0]
+        node.send_request(&requests::set_config_request(TOPIC, "named", "flush.ms", "5"), 1)
+            .responses[0]
             .error_code,
         0
     );

@@ -113,7 +113,7 @@ async fn stale_batch_changes_nothing() {
     };
     assert_eq!(image.end_offset(), 1);
     decider.run += 1;
-    decider.ahead = image;
+    decider.ahead_image = image;
     node.quorum.propose(decider.topic_proposal("b"));
     assert_eq!(node.wait_for_outcomes(1).await, [(5, ProposalOutcome::Applied)]);
     assert_eq!(node.end_offset(), 2);

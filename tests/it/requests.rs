@@ -34,7 +34,11 @@ pub(crate) fn str_bytes(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-pub(crate) fn create_topic(name: &str, partitions: i32, replicas: i16) -> CreateTopicsRequest {
+pub(crate) fn create_topic_request(
+    name: &str,
+    partitions: i32,
+    replicas: i16,
+) -> CreateTopicsRequest {
     let topic = CreatableTopic::default()
         .with_name(TopicName(str_bytes(name)))
         .with_num_partitions(partitions)
@@ -42,12 +46,12 @@ pub(crate) fn create_topic(name: &str, partitions: i32, replicas: i16) -> Create
     CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS)
 }
 
-pub(crate) fn delete_topic(name: &str) -> DeleteTopicsRequest {
+pub(crate) fn delete_topic_request(name: &str) -> DeleteTopicsRequest {
     let topic = DeleteTopicState::default().with_name(Some(TopicName(str_bytes(name))));
     DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS)
 }
 
-pub(crate) fn set_config(
+pub(crate) fn set_config_request(
     kind: i8,
     name: &str,
     key: &str,
@@ -63,7 +67,11 @@ pub(crate) fn set_config(
 }
 
 /// Without a user, this sets the default quota for users that have none of their own.
-pub(crate) fn set_quota(user: Option<&str>, key: &str, value: f64) -> AlterClientQuotasRequest {
+pub(crate) fn set_quota_request(
+    user: Option<&str>,
+    key: &str,
+    value: f64,
+) -> AlterClientQuotasRequest {
     let entity =
         EntityData::default().with_entity_type("user".into()).with_entity_name(user.map(str_bytes));
     let op = OpData::default().with_key(str_bytes(key)).with_value(value);
@@ -72,7 +80,7 @@ pub(crate) fn set_quota(user: Option<&str>, key: &str, value: f64) -> AlterClien
 }
 
 /// By SCRAM-SHA-256, with 4,096 rounds.
-pub(crate) fn set_password(
+pub(crate) fn set_password_request(
     user: &str,
     salt: &[u8],
     salted_password: &[u8],
@@ -87,7 +95,7 @@ pub(crate) fn set_password(
 }
 
 /// An entry about a resource of this very name, from wherever.
-pub(crate) fn create_acl(
+pub(crate) fn create_acl_request(
     (kind, name): (i8, &str),
     principal: &str,
     operation: i8,

@@ -18,7 +18,7 @@ const FOLDER: &str = "YAKT_KAFKA_SCHEMAS";
 /// off a failed comparison.
 #[derive(Debug, PartialEq)]
 struct Struct {
-    key: Option<i64>,
+    api_key: Option<i64>,
     versions: String,
     /// In the order of the wire.
     fields: Vec<Field>,
@@ -31,8 +31,8 @@ struct Field {
     name: String,
     type_name: String,
     versions: String,
-    nullable: Option<String>,
-    default: Vec<u8>,
+    nullable_versions: Option<String>,
+    default_bytes: Vec<u8>,
 }
 
 #[test]
@@ -69,8 +69,8 @@ fn struct_from_schema(schema: &Schema) -> Struct {
         name: to_pascal_case(row.field),
         type_name: (row.type_name)(),
         versions: format!("{}+", row.since),
-        nullable: row.nullable.then(|| format!("{}+", row.since)),
-        default: (row.default)(),
+        nullable_versions: row.nullable.then(|| format!("{}+", row.since)),
+        default_bytes: (row.default)(),
     };
     let tags: Vec<_> = schema.rows.iter().filter_map(|row| row.tag).collect();
     assert!(
@@ -80,7 +80,7 @@ fn struct_from_schema(schema: &Schema) -> Struct {
     );
     let tagged_field = |row: &FieldSchema| row.tag.map(|tag| (i64::from(tag), field(row)));
     Struct {
-        key: schema.key.map(i64::from),
+        api_key: schema.key.map(i64::from),
         versions: version_range(i64::from(schema.version_max)),
         fields: schema.rows.iter().filter(|row| row.tag.is_none()).map(field).collect(),
         tagged_fields: schema.rows.iter().filter_map(tagged_field).collect(),
@@ -122,20 +122,21 @@ fn read_struct(
         Some(_) => json["name"].as_str().unwrap(),
         None => json["type"].as_str().unwrap().trim_start_matches("[]"),
     };
-    let parsed_struct = Struct { key, versions: version_range(version_max), fields, tagged_fields };
+    let parsed_struct =
+        Struct { api_key: key, versions: version_range(version_max), fields, tagged_fields };
     structs.insert(name.to_owned(), parsed_struct);
 }
 
 fn read_field(json: &Value) -> Field {
     let text = |name: &str| json[name].as_str().map(str::to_owned);
     let type_name = text("type").unwrap();
-    let default = default_bytes(&type_name, json["default"].as_str());
+    let default_bytes = default_bytes(&type_name, json["default"].as_str());
     Field {
         name: text("name").unwrap(),
         type_name,
         versions: text("versions").unwrap(),
-        nullable: text("nullableVersions"),
-        default,
+        nullable_versions: text("nullableVersions"),
+        default_bytes,
     }
 }
 

@@ -79,14 +79,15 @@ fn text_encodings(bytes: &[u8]) -> [String; 4] {
 
 /// Hands it every secret there is; gives the HMAC of a token.
 fn write_secrets(node: &Node) -> Bytes {
-    let request = requests::set_password("alice", SALT.as_bytes(), SALTED_PASSWORD.as_bytes());
+    let request =
+        requests::set_password_request("alice", SALT.as_bytes(), SALTED_PASSWORD.as_bytes());
     assert_eq!(node.send_request(&request, 0).results[0].error_code, 0);
 
     let fields =
         r#"{"type": "metadata", "name": "RegisterBrokerRecord", "fields": {"brokerId": 7}}"#;
     assert!(node.http_request("POST", "/register_broker", fields).contains("internalUUID"));
     let (kind, key) = (requests::BROKER, "ssl.keystore.password");
-    let request = requests::set_config(kind, "7", key, KEYSTORE_PASSWORD);
+    let request = requests::set_config_request(kind, "7", key, KEYSTORE_PASSWORD);
     assert_eq!(node.send_request(&request, 1).responses[0].error_code, 0);
 
     let token = node.forward_request(&CreateDelegationTokenRequest::default(), 3, "carol");

@@ -24,7 +24,7 @@ enum Certificates {
 struct Quorum {
     directory: TempDir,
     issuer: Issuer<'static, KeyPair>,
-    lines: Vec<String>,
+    node_properties: Vec<String>,
 }
 
 impl Quorum {
@@ -46,8 +46,8 @@ impl Quorum {
                 ca.display()
             )
         });
-        let lines = lines.collect();
-        let quorum = Self { directory, issuer: Issuer::new(params, key), lines };
+        let node_properties = lines.collect();
+        let quorum = Self { directory, issuer: Issuer::new(params, key), node_properties };
         let first_certificate = quorum.issue_certificate(2_100);
         for node in 0..3 {
             let certificate = if kind == Certificates::PerNode {
@@ -81,7 +81,7 @@ impl Quorum {
     }
 
     fn start_node(&self, program: &Path, node: usize) -> Node {
-        Node::spawn(program, &self.node_dir(node), "info", &self.lines[node])
+        Node::spawn(program, &self.node_dir(node), "info", &self.node_properties[node])
     }
 }
 

@@ -88,8 +88,8 @@ fn seeded_simulations_violate_no_invariant() {
     let mut counts = EventCounts::default();
     for seed in seeds {
         let simulation = run_simulation(seed, steps);
-        counts.merge(&simulation.counts);
-        counts.add_events("acknowledged writes", simulation.history.acknowledged_writes);
+        counts.merge(&simulation.event_counts);
+        counts.add_events("acknowledged writes", simulation.history.acknowledged_write_count);
     }
     println!("{counts}");
     // A simulation in which nothing happens proves nothing. Other seeds may miss something rare.
@@ -101,7 +101,7 @@ fn seeded_simulations_violate_no_invariant() {
 #[test]
 fn same_seed_gives_same_history() {
     let (first_run, second_run) = (run_simulation(7, 400), run_simulation(7, 400));
-    assert_eq!(first_run.log.digest(), second_run.log.digest());
+    assert_eq!(first_run.log.entry_contents(), second_run.log.entry_contents());
 }
 
 /// Without either half of the rule for a first start two nodes without their disks begin a second log, and that shows.

@@ -111,9 +111,9 @@ async fn propose_forever(node: &mut Node) {
     let mut end_offsets = std::collections::BTreeMap::new();
     loop {
         while end_offsets.len() < IN_FLIGHT {
-            let name = format!("topic-{}", decider.ahead.end_offset());
+            let name = format!("topic-{}", decider.ahead_image.end_offset());
             let proposal = decider.topic_proposal(&name);
-            end_offsets.insert(proposal.ticket, decider.ahead.end_offset());
+            end_offsets.insert(proposal.ticket, decider.ahead_image.end_offset());
             node.quorum.propose(proposal);
         }
         // A failed store may end the events before it reports the fault, which then ends the process.

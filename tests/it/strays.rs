@@ -25,7 +25,7 @@ fn create_stray(disk: &Path, partition: &str, digit: char, topic_id: u128) {
 }
 
 /// A controller with one registered broker, and the broker's log directory.
-fn stopped_broker(root: &Path) -> (Node, PathBuf) {
+fn controller_with_stopped_broker(root: &Path) -> (Node, PathBuf) {
     let address = ports::free_address();
     let lines = format!(
         "process.roles=controller\nnode.id=3000\nlisteners=CONTROLLER://{address}\n\
@@ -51,7 +51,7 @@ fn stopped_broker(root: &Path) -> (Node, PathBuf) {
 fn stray_replicas_are_restored_with_topic_id() {
     let root = temp_directory();
     let root = root.path();
-    let (node, disk) = stopped_broker(root);
+    let (node, disk) = controller_with_stopped_broker(root);
     let run_yakt = |args: &[&str]| successful_stdout(yakt_command(root, args).output().unwrap());
     assert_eq!(run_yakt(&STRAYS), "Broker 1 has no stray replicas.\n");
 
@@ -123,7 +123,7 @@ fn stray_replicas_are_restored_with_topic_id() {
 fn topic_option_restores_only_that_topic() {
     let root = temp_directory();
     let root = root.path();
-    let (node, disk) = stopped_broker(root);
+    let (node, disk) = controller_with_stopped_broker(root);
     let run_yakt = |extra_args: &[&str]| {
         successful_stdout(yakt_command(root, &[&STRAYS[..], extra_args].concat()).output().unwrap())
     };

@@ -377,13 +377,14 @@ fn shared_refusals_have_several_users() {
         let Some(name) = line.strip_prefix("pub fn ").and_then(first_word) else {
             continue;
         };
-        let users = other_sources.iter().filter(|code| uses_refusal(code, &name)).count();
+        let users =
+            other_sources.iter().filter(|code| uses_refusal_constructor(code, &name)).count();
         assert!(users > 1, "refusal::{name} has {users} users: what one file says stands there");
     }
 }
 
 /// Whether the code names this constructor of `refusal.rs`, in a call or an import.
-fn uses_refusal(code: &str, name: &str) -> bool {
+fn uses_refusal_constructor(code: &str, name: &str) -> bool {
     let is_separator = |c: char| !c.is_alphanumeric() && c != '_';
     let mut uses = code.lines().filter_map(|line| line.split_once("refusal::"));
     uses.any(|(_, remaining_code)| remaining_code.split(is_separator).any(|word| word == name))

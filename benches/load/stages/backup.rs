@@ -49,11 +49,11 @@ pub(super) async fn measure_backup(
     results.record(subject, "backup.cpu", process::cpu_seconds(pid) - cpu_before);
 
     let bench = Bench::new(&mut cluster, workload).await?;
-    bench.run_load(CONNECTIONS, 1, workload.warm_up, CREATE_ONE_TOPIC).await?;
-    let baseline = bench.run_load(CONNECTIONS, 1, workload.duration, CREATE_ONE_TOPIC).await?;
+    bench.run_load(CONNECTIONS, 1, workload.warm_up_duration, CREATE_ONE_TOPIC).await?;
+    let baseline = bench.run_load(CONNECTIONS, 1, workload.load_duration, CREATE_ONE_TOPIC).await?;
     let mut running_backup = backup(&work_dir.path().join("second"))?;
     let load_during_backup =
-        bench.run_load(CONNECTIONS, 1, workload.duration / 2, CREATE_ONE_TOPIC).await?;
+        bench.run_load(CONNECTIONS, 1, workload.load_duration / 2, CREATE_ONE_TOPIC).await?;
     // A command that ended early affected only part of the measured time.
     if running_backup.has_exited()? {
         results.add_remark("A backup was over before the load beside it.".to_owned());
@@ -66,10 +66,14 @@ pub(super) async fn measure_backup(
     );
 
     let requests_max = (PARTITIONS / scale::BATCH_PARTITIONS) as u64;
-    let config =
-        LoadConfig { connections: 1, depth: 1, duration: scale::CREATE_TIMEOUT, requests_max };
+    let config = LoadConfig {
+        connection_count: 1,
+        pipeline_depth: 1,
+        duration: scale::CREATE_TIMEOUT,
+        requests_max,
+    };
     let client = cluster.connect().await?;
-    let job = Delete { topics: scale::BATCH.topics };
+    let job = Delete { topic_count: scale::BATCH.topic_count };
     run_load(&address, client.versions(), config, job, &Arc::default()).await?;
     let mut command = env.yakt_command();
     command

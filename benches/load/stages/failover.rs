@@ -50,8 +50,8 @@ pub(super) async fn measure_failover(
     let (mut cluster, fake_brokers) = start_with_brokers(env, subject, NODES, "", BROKERS).await?;
     let broker = fake_brokers.broker(0);
     let (rounds, early_rounds) = match subject {
-        Subject::Yakt => (workload.failovers, 3 * workload.failovers),
-        _ => (workload.failovers.min(APACHE_FAILOVERS_MAX), 0),
+        Subject::Yakt => (workload.failover_count, 3 * workload.failover_count),
+        _ => (workload.failover_count.min(APACHE_FAILOVERS_MAX), 0),
     };
     let mut record = |name: &str, samples: &Samples| {
         results.record(subject, &format!("failover.{name}.p50"), samples.quantile_ms(0.5));
@@ -83,7 +83,7 @@ pub(super) async fn measure_lan_failover(
     let broker = fake_brokers.broker(0);
     let mut bench = Bench::new(&mut cluster, workload).await?;
     let start = Instant::now();
-    while start.elapsed() < workload.steady_duration {
+    while start.elapsed() < workload.steady_load_duration {
         // A leader that was voted out refuses. That is counted, and its successor has the load.
         if bench.run_load(64, 1, LOAD_DURATION, Allocate(broker)).await.is_err() {
             bench.reconnect_to_leader(&mut cluster).await?;
@@ -92,7 +92,7 @@ pub(super) async fn measure_lan_failover(
     let minutes = start.elapsed().as_secs_f64() / 60.0;
     results.record(subject, "failover.lan.load", minutes);
     results.record(subject, "failover.lan.elections", bench.election_count().await?);
-    let delays = vec![SETTLE_DELAY; 2 * workload.failovers];
+    let delays = vec![SETTLE_DELAY; 2 * workload.failover_count];
     let latencies = measure_leader_kills(&mut cluster, broker, &delays).await?;
     results.record(subject, "failover.lan.p50", latencies.quantile_ms(0.5));
     results.record(subject, "failover.lan.max", latencies.quantile_ms(1.0));

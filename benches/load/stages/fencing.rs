@@ -48,8 +48,8 @@ pub(super) async fn measure_fencing(
     let other_broker = fake_brokers.broker(0);
     let job = Assigned { leader: stopped_broker.id.0, follower_count: SURVIVORS };
     let config = LoadConfig {
-        connections: 1,
-        depth: 4,
+        connection_count: 1,
+        pipeline_depth: 4,
         duration: REQUEST_TIMEOUT,
         requests_max: (PARTITIONS / Assigned::PARTITIONS) as u64,
     };
@@ -83,7 +83,7 @@ async fn wait_for_fencing(
     partitions: usize,
     session_end: Instant,
 ) -> Result<Instant> {
-    let mut progress = FencingProgress { partitions: BTreeSet::new(), is_fenced: false };
+    let mut progress = FencingProgress { changed_partitions: BTreeSet::new(), is_fenced: false };
     let mut window_end = session_end + WINDOW;
     for window in 1..=WINDOWS_MAX {
         let mut received_batches = Vec::new();
@@ -96,13 +96,13 @@ async fn wait_for_fencing(
             for batch in batches {
                 progress.apply_batch(batch, stopped_broker)?;
             }
-            if progress.is_fenced && progress.partitions.len() >= partitions {
+            if progress.is_fenced && progress.changed_partitions.len() >= partitions {
                 return Ok(arrived_at);
             }
         }
         window_end = Instant::now() + WINDOW * 2_u32.pow(window);
     }
-    let moved_count = progress.partitions.len();
+    let moved_count = progress.changed_partitions.len();
     anyhow::bail!(
         "{moved_count} of {partitions} partitions have a new leader, and nothing more comes"
     )
@@ -110,7 +110,7 @@ async fn wait_for_fencing(
 
 /// The state that the stopped broker leaves behind.
 struct FencingProgress {
-    partitions: BTreeSet<(uuid::Uuid, i32)>,
+    changed_partitions: BTreeSet<(uuid::Uuid, i32)>,
     is_fenced: bool,
 }
 
@@ -124,7 +124,7 @@ impl FencingProgress {
                 match record {
                     Record::PartitionChange(change) if change.leader >= 0 => {
                         ensure!(change.leader != stopped_broker.id.0, "a dead broker is elected");
-                        self.partitions.insert((change.topic_id, change.partition_id));
+                        self.changed_partitions.insert((change.topic_id, change.partition_id));
                     }
                     Record::BrokerRegistrationChange(change)
                         if change.broker_id == BrokerId(stopped_broker.id.0)

@@ -24,7 +24,7 @@ pub(super) async fn measure_heartbeats(
     workload: &Workload,
     results: &mut Results,
 ) -> Result<()> {
-    let cost = measure_cost(subject, env, workload, "").await?;
+    let cost = measure_heartbeat_cost(subject, env, workload, "").await?;
     results.record(subject, "beats.1k.cpu", cost.cpu_percent);
     results.record(subject, "beats.1k.p99", cost.latencies.quantile_ms(0.99));
     Ok(())
@@ -39,7 +39,7 @@ pub(super) struct Cost {
 }
 
 /// Starts a controller with these further properties, and measures the heartbeats of its brokers.
-pub(super) async fn measure_cost(
+pub(super) async fn measure_heartbeat_cost(
     subject: Subject,
     env: &Environment,
     workload: &Workload,
@@ -83,7 +83,7 @@ async fn send_heartbeats(
     loop {
         interval.tick().await;
         let sent_at = Instant::now();
-        check_error_code(client.call_api(&broker.heartbeat()).await?.error_code)?;
+        check_error_code(client.call_api(&broker.heartbeat_request()).await?.error_code)?;
         lock_latencies(&latencies).push(sent_at.elapsed());
     }
 }

@@ -37,12 +37,12 @@ pub(super) async fn measure_history(
     let http_address = cluster.nodes[0].http_address().await?;
     let mut numbers = FIRST_NUMBER..;
 
-    let mut watcher = Watcher::listen(&http_address).await?;
+    let mut watcher = Watcher::connect(&http_address).await?;
     let mut watch_latencies = Samples::default();
-    for number in numbers.by_ref().take(workload.propagations) {
+    for number in numbers.by_ref().take(workload.propagation_count) {
         tokio::time::sleep(PAUSE).await;
         CREATE_ONE_TOPIC
-            .check_response(&client.call_api(&CREATE_ONE_TOPIC.request(number)).await?)?;
+            .check_response(&client.call_api(&CREATE_ONE_TOPIC.build_request(number)).await?)?;
         let committed_at = Instant::now();
         watcher.wait_for_bytes(topic_name(number, 0).as_bytes()).await?;
         watch_latencies.push(committed_at.elapsed());
@@ -51,15 +51,15 @@ pub(super) async fn measure_history(
     results.record(subject, "history.news.p99", watch_latencies.quantile_ms(0.99));
 
     // Measured just before and just after, so that the node's background work affects both.
-    let mut baseline = create_topics(&mut client, &mut numbers, workload.propagations).await?;
-    let watchers = try_join_all((0..STREAMS).map(|_| Watcher::listen(&http_address))).await?;
+    let mut baseline = create_topics(&mut client, &mut numbers, workload.propagation_count).await?;
+    let watchers = try_join_all((0..STREAMS).map(|_| Watcher::connect(&http_address))).await?;
     let tasks: Vec<_> = watchers.into_iter().map(|watcher| tokio::spawn(watcher.drain())).collect();
-    let with_streams = create_topics(&mut client, &mut numbers, workload.propagations).await?;
+    let with_streams = create_topics(&mut client, &mut numbers, workload.propagation_count).await?;
     let ended_count = tasks.iter().filter(|task| task.is_finished()).count();
     tasks.iter().for_each(|task| task.abort());
     ensure!(ended_count == 0, "{ended_count} of {STREAMS} streams ended");
     drop(join_all(tasks).await);
-    baseline.append(create_topics(&mut client, &mut numbers, workload.propagations).await?);
+    baseline.append(create_topics(&mut client, &mut numbers, workload.propagation_count).await?);
     results.record(
         subject,
         "history.streams",
@@ -79,7 +79,7 @@ async fn create_topics(
         tokio::time::sleep(PAUSE).await;
         let start = Instant::now();
         CREATE_ONE_TOPIC
-            .check_response(&client.call_api(&CREATE_ONE_TOPIC.request(number)).await?)?;
+            .check_response(&client.call_api(&CREATE_ONE_TOPIC.build_request(number)).await?)?;
         latencies.push(start.elapsed());
     }
     Ok(latencies)

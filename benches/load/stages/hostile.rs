@@ -49,7 +49,7 @@ async fn measure_large_frames(
     let mut canary = Canary::new(client, &node.address, fake_brokers.broker(0));
     canary.send_and_sample_memory(node.pid(), Duration::from_secs(1)).await;
     let resident_mb_before = process::resident_mb(node.pid());
-    let (successes, errors) = (canary.latencies.len(), canary.errors);
+    let (successes, errors) = (canary.latencies.len(), canary.error_count);
 
     let mut attackers = Vec::new();
     for _ in 0..CONNECTIONS {
@@ -58,7 +58,7 @@ async fn measure_large_frames(
     let peak_mb = canary.send_and_sample_memory(node.pid(), workload.hostile_duration).await;
     drop(attackers);
     results.record(subject, "hostile.rss", peak_mb - resident_mb_before);
-    results.record(subject, "hostile.errors", (canary.errors - errors) as f64);
+    results.record(subject, "hostile.errors", (canary.error_count - errors) as f64);
     results.record(subject, "hostile.answers", (canary.latencies.len() - successes) as f64);
     Ok(())
 }
@@ -76,7 +76,7 @@ async fn measure_many_connections(
     let (address, pid) = (&cluster.nodes[0].address, cluster.nodes[0].pid());
     let allocate = Allocate(fake_brokers.broker(0));
     // Many, for a log that is worth fetching.
-    bench.run_load(64, 1, workload.warm_up, allocate).await?;
+    bench.run_load(64, 1, workload.warm_up_duration, allocate).await?;
     let baseline =
         bench.run_load(1, 1, workload.hostile_duration, allocate).await?.result.latencies;
     let baseline_mb = process::resident_mb(pid);
@@ -94,7 +94,7 @@ async fn measure_many_connections(
     hostile.ensure_running()?;
     // At the connection limit, the connection that has been idle longest would have been closed.
     check_error_code(
-        idle_clients[0].call_api(&fake_brokers.broker(0).heartbeat()).await?.error_code,
+        idle_clients[0].call_api(&fake_brokers.broker(0).heartbeat_request()).await?.error_code,
     )?;
     results.record(subject, "crowd.p50", under_load.quantile_ms(0.5) / baseline.quantile_ms(0.5));
     results.record(subject, "crowd.p99", under_load.quantile_ms(0.99) / baseline.quantile_ms(0.99));
@@ -107,7 +107,7 @@ struct Canary {
     address: String,
     broker: Broker,
     latencies: Samples,
-    errors: usize,
+    error_count: usize,
 }
 
 impl Canary {
@@ -117,7 +117,7 @@ impl Canary {
             address: address.to_owned(),
             broker,
             latencies: Samples::default(),
-            errors: 0,
+            error_count: 0,
         }
     }
 
@@ -133,7 +133,7 @@ impl Canary {
             match tokio::time::timeout(CANARY_TIMEOUT, self.send_request()).await {
                 Ok(Ok(())) => self.latencies.push(sent_at.elapsed()),
                 _ => {
-                    self.errors += 1;
+                    self.error_count += 1;
                     self.client = None;
                 }
             }

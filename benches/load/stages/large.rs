@@ -33,11 +33,11 @@ struct LargeCluster<'a> {
     fake_brokers: FakeBrokers,
     address: String,
     http_address: String,
-    partitions: usize,
+    partition_count: usize,
     /// Whether the cluster has the second of its two sizes.
     is_large: bool,
     /// The first topic number of the last canary.
-    canary_number: u64,
+    canary_topic_number: u64,
 }
 
 impl<'a> LargeCluster<'a> {
@@ -51,15 +51,15 @@ impl<'a> LargeCluster<'a> {
             http_address: cluster.nodes[0].http_address().await?,
             cluster,
             fake_brokers,
-            partitions: 0,
+            partition_count: 0,
             is_large: false,
-            canary_number: 0,
+            canary_topic_number: 0,
         })
     }
 
     async fn grow_to_partitions(&mut self, partitions: usize) -> Result<()> {
-        scale::add_partitions(&mut self.cluster, self.partitions..partitions).await?;
-        self.partitions = partitions;
+        scale::add_partitions(&mut self.cluster, self.partition_count..partitions).await?;
+        self.partition_count = partitions;
         process::wait_until_idle(self.pid(), SETTLE_TIMEOUT).await;
         Ok(())
     }
@@ -69,13 +69,14 @@ impl<'a> LargeCluster<'a> {
     }
 
     async fn end_offset(&self) -> Result<i64> {
-        Ok(http::get(&self.http_address, "/v1/quorum").await?.metadata_offset())
+        Ok(http::http_get(&self.http_address, "/v1/quorum").await?.metadata_offset())
     }
 
-    /// Starts to create 200 topics a second, numbered from `canary_number`.
+    /// Starts to create 200 topics a second, numbered from `canary_topic_number`.
     async fn start_creating_topics(&mut self) -> Canary {
-        self.canary_number += CANARY_NUMBERS;
-        Canary::start(&self.address, CREATE_ONE_TOPIC, CHANGE_INTERVAL, self.canary_number).await
+        self.canary_topic_number += CANARY_NUMBERS;
+        Canary::start(&self.address, CREATE_ONE_TOPIC, CHANGE_INTERVAL, self.canary_topic_number)
+            .await
     }
 }
 
@@ -89,7 +90,7 @@ pub(super) async fn measure_large_cluster(
     for stage in stages {
         results.clear_stage(*stage, Subject::Yakt);
     }
-    if let Err(error) = measure_sizes(stages, env, workload, results).await {
+    if let Err(error) = measure_cluster_sizes(stages, env, workload, results).await {
         for stage in stages {
             results.enter_stage(*stage);
             results.record_failure(Subject::Yakt, format!("{error:#}"));
@@ -97,14 +98,14 @@ pub(super) async fn measure_large_cluster(
     }
 }
 
-async fn measure_sizes(
+async fn measure_cluster_sizes(
     stages: &[Stage],
     env: &Environment,
     workload: &Workload,
     results: &mut Results,
 ) -> Result<()> {
     let mut node = LargeCluster::start(env).await?;
-    for (is_large, partitions) in [false, true].into_iter().zip(workload.read_partitions) {
+    for (is_large, partitions) in [false, true].into_iter().zip(workload.read_partition_counts) {
         node.grow_to_partitions(partitions).await?;
         node.is_large = is_large;
         for stage in stages {

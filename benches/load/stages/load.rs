@@ -46,32 +46,32 @@ pub(super) async fn measure_single_node(
     let allocate = Allocate(fake_brokers.broker(0));
     let warm_up = bench.warm_up(subject, allocate).await?;
     results.record(subject, "load.warm_up", warm_up.as_secs_f64());
-    let disk = floor::measure_disk_sync(env.work_dir(), workload.syncs)?;
+    let disk = floor::measure_disk_sync(env.work_dir(), workload.disk_sync_count)?;
     results.record(subject, "floor.p50", disk.quantile_ms(0.5));
     results.record(subject, "floor.p99", disk.quantile_ms(0.99));
-    let baseline = floor::measure_round_trip(env.work_dir(), workload.syncs, 0)?;
+    let baseline = floor::measure_round_trip(env.work_dir(), workload.disk_sync_count, 0)?;
     results.record(subject, "floor.way", baseline.quantile_ms(0.5));
-    for _ in 0..workload.runs {
-        let measurement = bench.measure_creation(1, 1).await?;
+    for _ in 0..workload.run_count {
+        let measurement = bench.measure_topic_creation(1, 1).await?;
         results.record(subject, "create.1.p50", measurement.result.latencies.quantile_ms(0.5));
         results.record(subject, "create.1.p99", measurement.result.latencies.quantile_ms(0.99));
         results.record(subject, "create.1.cpu", measurement.cpu_seconds);
-        results.record(subject, "create.1.disk", measurement.disk_bytes);
-        let measurement = bench.measure_creation(64, 1).await?;
+        results.record(subject, "create.1.disk", measurement.written_disk_bytes);
+        let measurement = bench.measure_topic_creation(64, 1).await?;
         results.record(subject, "create.64", measurement.result.requests_per_second);
         results.record(subject, "create.64.p99", measurement.result.latencies.quantile_ms(0.99));
         results.record(subject, "create.64.cpu", measurement.cpu_seconds);
-        results.record(subject, "create.64.disk", measurement.disk_bytes);
+        results.record(subject, "create.64.disk", measurement.written_disk_bytes);
     }
     results.record(
         subject,
         "create.8x8",
-        bench.measure_creation(8, 8).await?.result.requests_per_second,
+        bench.measure_topic_creation(8, 8).await?.result.requests_per_second,
     );
     process::wait_until_idle(bench.pid, SETTLE_TIMEOUT).await;
-    let measurement = bench.run_load(1, 1, workload.duration, allocate).await?;
+    let measurement = bench.run_load(1, 1, workload.load_duration, allocate).await?;
     results.record(subject, "allocate.1.p50", measurement.result.latencies.quantile_ms(0.5));
-    let measurement = bench.run_load(64, 1, workload.duration, allocate).await?;
+    let measurement = bench.run_load(64, 1, workload.load_duration, allocate).await?;
     results.record(subject, "allocate.64", measurement.result.requests_per_second);
     results.record(subject, "allocate.64.p99", measurement.result.latencies.quantile_ms(0.99));
     results.record(subject, "allocate.64.cpu", measurement.cpu_seconds);
@@ -89,13 +89,13 @@ pub(super) async fn measure_three_nodes(
     let bench = Bench::new(&mut cluster, workload).await?;
     let warm_up = bench.warm_up(subject, Allocate(fake_brokers.broker(0))).await?;
     results.record(subject, "three.warm_up", warm_up.as_secs_f64());
-    let baseline = floor::measure_round_trip(env.work_dir(), workload.syncs, 2)?;
+    let baseline = floor::measure_round_trip(env.work_dir(), workload.disk_sync_count, 2)?;
     results.record(subject, "floor.way.three", baseline.quantile_ms(0.5));
-    for _ in 0..workload.runs {
-        let result = bench.measure_creation(1, 1).await?.result;
+    for _ in 0..workload.run_count {
+        let result = bench.measure_topic_creation(1, 1).await?.result;
         results.record(subject, "three.1.p50", result.latencies.quantile_ms(0.5));
         results.record(subject, "three.1.p99", result.latencies.quantile_ms(0.99));
-        let result = bench.measure_creation(64, 1).await?.result;
+        let result = bench.measure_topic_creation(64, 1).await?.result;
         results.record(subject, "three.64", result.requests_per_second);
         results.record(subject, "three.64.p99", result.latencies.quantile_ms(0.99));
     }
@@ -111,7 +111,7 @@ pub(super) struct Bench {
     epoch: i32,
     pid: u32,
     workload: Workload,
-    sequence: Arc<AtomicU64>,
+    next_sequence_number: Arc<AtomicU64>,
 }
 
 /// What a closed loop came to.
@@ -120,7 +120,7 @@ pub(super) struct Measurement {
     /// Processor time that the controller spends on ten thousand requests.
     pub(super) cpu_seconds: f64,
     /// What it writes to the disk for each.
-    pub(super) disk_bytes: f64,
+    pub(super) written_disk_bytes: f64,
 }
 
 impl Bench {
@@ -135,14 +135,18 @@ impl Bench {
             epoch: state.context("the leader has just changed")?.leader_epoch,
             pid: node.pid(),
             workload: *workload,
-            sequence: Arc::new(AtomicU64::new(FIRST_NUMBER)),
+            next_sequence_number: Arc::new(AtomicU64::new(FIRST_NUMBER)),
         })
     }
 
     /// Finds the leader again after an election.
     pub(super) async fn reconnect_to_leader(&mut self, cluster: &mut Cluster<'_>) -> Result<()> {
         let bench = Self::new(cluster, &self.workload).await?;
-        *self = Self { epoch: self.epoch, sequence: Arc::clone(&self.sequence), ..bench };
+        *self = Self {
+            epoch: self.epoch,
+            next_sequence_number: Arc::clone(&self.next_sequence_number),
+            ..bench
+        };
         Ok(())
     }
 
@@ -172,9 +176,13 @@ impl Bench {
     }
 
     /// One measured load of CreateTopics.
-    async fn measure_creation(&self, connections: usize, depth: usize) -> Result<Measurement> {
+    async fn measure_topic_creation(
+        &self,
+        connections: usize,
+        depth: usize,
+    ) -> Result<Measurement> {
         process::wait_until_idle(self.pid, SETTLE_TIMEOUT).await;
-        self.create_and_delete_topics(connections, depth, self.workload.duration).await
+        self.create_and_delete_topics(connections, depth, self.workload.load_duration).await
     }
 
     /// Measures a load of CreateTopics, and then deletes its topics.
@@ -184,9 +192,10 @@ impl Bench {
         depth: usize,
         duration: Duration,
     ) -> Result<Measurement> {
-        let first_number = self.sequence.load(Ordering::Relaxed);
+        let first_number = self.next_sequence_number.load(Ordering::Relaxed);
         let measurement = self.run_load(connections, depth, duration, CREATE_ONE_TOPIC).await?;
-        let numbers: Vec<u64> = (first_number..self.sequence.load(Ordering::Relaxed)).collect();
+        let numbers: Vec<u64> =
+            (first_number..self.next_sequence_number.load(Ordering::Relaxed)).collect();
         let mut client =
             Client::connect_with_versions(&self.address, self.client.versions()).await?;
         for batch in numbers.chunks(DELETE_BATCH) {
@@ -204,8 +213,8 @@ impl Bench {
     /// Keeps so many connections busy with so many requests each.
     pub(super) async fn run_load<J>(
         &self,
-        connections: usize,
-        depth: usize,
+        connection_count: usize,
+        pipeline_depth: usize,
         duration: Duration,
         job: J,
     ) -> Result<Measurement>
@@ -213,18 +222,23 @@ impl Bench {
         J: Job,
         <J::Request as Request>::Response: Send,
     {
-        let config =
-            LoadConfig { connections, depth, duration, requests_max: self.workload.requests_max };
+        let config = LoadConfig {
+            connection_count,
+            pipeline_depth,
+            duration,
+            requests_max: self.workload.requests_max,
+        };
         let read_usage = || (process::cpu_seconds(self.pid), process::written_bytes(self.pid));
         let usage_before = read_usage();
         let versions = self.client.versions();
-        let result = run_load(&self.address, versions, config, job, &self.sequence).await?;
+        let result =
+            run_load(&self.address, versions, config, job, &self.next_sequence_number).await?;
         let usage_after = read_usage();
         let requests = result.latencies.len() as f64;
         Ok(Measurement {
             result,
             cpu_seconds: (usage_after.0 - usage_before.0) * CPU_TIME_REQUESTS / requests,
-            disk_bytes: (usage_after.1 - usage_before.1) / requests,
+            written_disk_bytes: (usage_after.1 - usage_before.1) / requests,
         })
     }
 }

@@ -35,7 +35,8 @@ pub(super) async fn measure_maintenance_checks(
     let broker_ids = broker_ids.join(",");
     let check = async |ids: &str, can_stop: bool| {
         let start = Instant::now();
-        let response = http::get(&http_address, &format!("/v1/brokers/{ids}/can-stop")).await?;
+        let response =
+            http::http_get(&http_address, &format!("/v1/brokers/{ids}/can-stop")).await?;
         ensure!(
             response.body.contains(&format!("\"can_stop\":{can_stop},")),
             "the result is wrong"
@@ -54,8 +55,8 @@ pub(super) async fn measure_maintenance_checks(
     let load = async |duration| {
         anyhow::Ok(bench.run_load(1, 1, duration, CREATE_ONE_TOPIC).await?.result.latencies)
     };
-    load(workload.warm_up).await?;
-    let mut baseline = load(workload.duration / 2).await?;
+    load(workload.warm_up_duration).await?;
+    let mut baseline = load(workload.load_duration / 2).await?;
     let checks = async {
         loop {
             check(&broker_ids, false).await?;
@@ -63,12 +64,12 @@ pub(super) async fn measure_maintenance_checks(
         }
     };
     let with_checks = tokio::select! {
-        latencies = load(workload.duration) => latencies?,
+        latencies = load(workload.load_duration) => latencies?,
         failure = checks => return failure,
     };
     // The last check continues in the node; this one waits for it.
     check("1", true).await?;
-    baseline.append(load(workload.duration / 2).await?);
+    baseline.append(load(workload.load_duration / 2).await?);
     results.record(
         subject,
         "can_stop.create.p50",

@@ -28,9 +28,9 @@ pub(super) async fn measure_partition_moves(
     let bench = Bench::new(&mut cluster, workload).await?;
     let latencies = async || {
         let creation_latencies =
-            bench.run_load(1, 1, workload.duration, CREATE_ONE_TOPIC).await?.result.latencies;
+            bench.run_load(1, 1, workload.load_duration, CREATE_ONE_TOPIC).await?.result.latencies;
         let heartbeats = bench
-            .run_load(1, 1, workload.duration, Heartbeat(fake_brokers.broker(1)))
+            .run_load(1, 1, workload.load_duration, Heartbeat(fake_brokers.broker(1)))
             .await?
             .result
             .latencies;
@@ -41,7 +41,7 @@ pub(super) async fn measure_partition_moves(
             heartbeats.quantile_ms(0.99),
         ])
     };
-    bench.run_load(1, 1, workload.warm_up, CREATE_ONE_TOPIC).await?;
+    bench.run_load(1, 1, workload.warm_up_duration, CREATE_ONE_TOPIC).await?;
     let baseline_latencies = latencies().await?;
     let address = &cluster.nodes[0].address;
     cluster::command_output(env.yakt_command().args(["decommission", "1", address, "--yes"]))?;

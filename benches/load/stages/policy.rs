@@ -21,7 +21,7 @@ const RULES: usize = 100;
 /// So many of them apply to all topics; each of the others applies to the topics of one team.
 const GENERAL_RULES: usize = 10;
 const TOPICS: u64 = 100_000;
-const BATCH: Create = Create { topics: 1_000, partitions: 1 };
+const BATCH: Create = Create { topic_count: 1_000, partition_count: 1 };
 const CONNECTIONS: usize = 64;
 /// Loads with and without the rules alternate so many times, because the cluster grows with each.
 const ROUNDS: usize = 4;
@@ -31,11 +31,11 @@ pub(super) async fn measure_policy(
     workload: &Workload,
     results: &mut Results,
 ) -> Result<()> {
-    measure_creation(env, workload, results).await?;
-    measure_list(env, workload, results).await
+    measure_topic_creation(env, workload, results).await?;
+    measure_violation_listing(env, workload, results).await
 }
 
-async fn measure_creation(
+async fn measure_topic_creation(
     env: &Environment,
     workload: &Workload,
     results: &mut Results,
@@ -43,20 +43,20 @@ async fn measure_creation(
     let (mut cluster, _fake_brokers) =
         start_with_brokers(env, Subject::Yakt, 1, scale::LONG_SESSION_TIMEOUT, BROKERS).await?;
     let bench = Bench::new(&mut cluster, workload).await?;
-    bench.run_load(1, 1, workload.warm_up, CREATE_ONE_TOPIC).await?;
+    bench.run_load(1, 1, workload.warm_up_duration, CREATE_ONE_TOPIC).await?;
     let (mut latencies, mut rates) = (Vec::new(), Vec::new());
     for round in 0..ROUNDS {
         let (mut latency, mut rate) = ([0.0; 2], [0.0; 2]);
         for with_rules in [round % 2, 1 - round % 2] {
             set_rules(env, &cluster, (with_rules == 1).then(|| policy_rules(""))).await?;
             latency[with_rules] = bench
-                .run_load(1, 1, workload.duration / 4, CREATE_ONE_TOPIC)
+                .run_load(1, 1, workload.load_duration / 4, CREATE_ONE_TOPIC)
                 .await?
                 .result
                 .latencies
                 .quantile_ms(0.5);
             rate[with_rules] = bench
-                .run_load(CONNECTIONS, 1, workload.duration / 4, CREATE_ONE_TOPIC)
+                .run_load(CONNECTIONS, 1, workload.load_duration / 4, CREATE_ONE_TOPIC)
                 .await?
                 .result
                 .requests_per_second;
@@ -69,20 +69,28 @@ async fn measure_creation(
     Ok(())
 }
 
-async fn measure_list(env: &Environment, workload: &Workload, results: &mut Results) -> Result<()> {
+async fn measure_violation_listing(
+    env: &Environment,
+    workload: &Workload,
+    results: &mut Results,
+) -> Result<()> {
     let (mut cluster, _fake_brokers) =
         start_with_brokers(env, Subject::Yakt, 1, scale::LONG_SESSION_TIMEOUT, BROKERS).await?;
     let client = cluster.connect().await?;
-    let requests_max = TOPICS / BATCH.topics;
-    let config =
-        LoadConfig { connections: 1, depth: 1, duration: scale::CREATE_TIMEOUT, requests_max };
+    let requests_max = TOPICS / BATCH.topic_count;
+    let config = LoadConfig {
+        connection_count: 1,
+        pipeline_depth: 1,
+        duration: scale::CREATE_TIMEOUT,
+        requests_max,
+    };
     run_load(&cluster.nodes[0].address, client.versions(), config, BATCH, &Arc::default()).await?;
     // The topics above violate this rule. Those of the load have longer numbers.
     let violated_rule = "old.topics=bench-[0-9]{1,3}-.*\nold.partitions=2..\n";
     set_rules(env, &cluster, Some(policy_rules(violated_rule))).await?;
     let http_address = cluster.nodes[0].http_address().await?;
     let list = async || {
-        let response = http::get(&http_address, "/v1/policy?limit=100").await?;
+        let response = http::http_get(&http_address, "/v1/policy?limit=100").await?;
         ensure!(
             response.body.contains(&format!("\"violation_count\":{TOPICS},")),
             "violations are missing"
@@ -97,19 +105,19 @@ async fn measure_list(env: &Environment, workload: &Workload, results: &mut Resu
     let load = async |duration| {
         anyhow::Ok(bench.run_load(1, 1, duration, CREATE_ONE_TOPIC).await?.result.latencies)
     };
-    let mut baseline = load(workload.duration / 2).await?;
+    let mut baseline = load(workload.load_duration / 2).await?;
     let lists = async {
         loop {
             list().await?;
         }
     };
     let with_listing = tokio::select! {
-        latencies = load(workload.duration) => latencies?,
+        latencies = load(workload.load_duration) => latencies?,
         failure = lists => return failure,
     };
     // The last list continues in the node; this one waits for it.
     list().await?;
-    baseline.append(load(workload.duration / 2).await?);
+    baseline.append(load(workload.load_duration / 2).await?);
     results.record(
         Subject::Yakt,
         "policy.list.p50",

@@ -33,9 +33,9 @@ pub(super) async fn measure_propagation(
     let mut client = cluster.connect().await?;
     let address = &cluster.nodes[0].address;
     let warm_up = LoadConfig {
-        connections: 64,
-        depth: 1,
-        duration: workload.warm_up / 2,
+        connection_count: 64,
+        pipeline_depth: 1,
+        duration: workload.warm_up_duration / 2,
         requests_max: workload.requests_max,
     };
     run_load(address, client.versions(), warm_up, CREATE_ONE_TOPIC, &Arc::default()).await?;
@@ -43,41 +43,41 @@ pub(super) async fn measure_propagation(
     let mut latencies = PropagationLatencies::default();
     let mut observers = vec![Observer::follow_log(address, &cluster.id, 1).await?];
     let mut numbers = FIRST_NUMBER..;
-    for number in numbers.by_ref().take(workload.propagations) {
-        latencies.measure_creation(&mut client, &mut observers, number).await?;
+    for number in numbers.by_ref().take(workload.propagation_count) {
+        latencies.measure_topic_creation(&mut client, &mut observers, number).await?;
     }
-    results.record(subject, "observer.p50", latencies.from_request.quantile_ms(0.5));
-    results.record(subject, "observer.p99", latencies.from_request.quantile_ms(0.99));
+    results.record(subject, "observer.p50", latencies.since_request.quantile_ms(0.5));
+    results.record(subject, "observer.p99", latencies.since_request.quantile_ms(0.99));
 
     let mut latencies = PropagationLatencies::default();
     for replica in 1..OBSERVERS {
         let observer = Observer::follow_log(address, &cluster.id, 1 + replica as i32);
         observers.push(observer.await?);
     }
-    for number in numbers.take(workload.propagations) {
-        latencies.measure_creation(&mut client, &mut observers, number).await?;
+    for number in numbers.take(workload.propagation_count) {
+        latencies.measure_topic_creation(&mut client, &mut observers, number).await?;
     }
-    results.record(subject, "observers.p50", latencies.from_request.quantile_ms(0.5));
-    results.record(subject, "observers.p99", latencies.from_request.quantile_ms(0.99));
+    results.record(subject, "observers.p50", latencies.since_request.quantile_ms(0.5));
+    results.record(subject, "observers.p99", latencies.since_request.quantile_ms(0.99));
     Ok(())
 }
 
 /// From the request to the committed record at the last observer.
 #[derive(Default)]
 struct PropagationLatencies {
-    from_request: Samples,
+    since_request: Samples,
 }
 
 impl PropagationLatencies {
     /// Times one creation. A Fetch of each observer is under way before and after.
-    async fn measure_creation(
+    async fn measure_topic_creation(
         &mut self,
         client: &mut Client,
         observers: &mut [Observer],
         number: u64,
     ) -> Result<()> {
         tokio::time::sleep(PAUSE).await;
-        let request = CREATE_ONE_TOPIC.request(number);
+        let request = CREATE_ONE_TOPIC.build_request(number);
         let name = topic_name(number, 0);
         let start = Instant::now();
         let response = async { CREATE_ONE_TOPIC.check_response(&client.call_api(&request).await?) };
@@ -90,7 +90,7 @@ impl PropagationLatencies {
         };
         let ((), arrivals) = tokio::try_join!(response, arrivals)?;
         let last_arrival = arrivals.into_iter().max().context("there is no observer")?;
-        self.from_request.push(last_arrival.duration_since(start));
+        self.since_request.push(last_arrival.duration_since(start));
         for observer in observers {
             observer.send_fetch().await?;
         }

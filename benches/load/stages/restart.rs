@@ -30,7 +30,7 @@ pub(super) async fn measure_restart(
     results.record(subject, "start.answer", first_response.as_secs_f64() * 1e3);
     results.record(subject, "start.write", first_write.as_secs_f64() * 1e3);
     let bench = Bench::new(&mut cluster, workload).await?;
-    let cold = bench.run_load(1, 1, workload.duration, CREATE_ONE_TOPIC).await?;
+    let cold = bench.run_load(1, 1, workload.load_duration, CREATE_ONE_TOPIC).await?;
     results.record(subject, "create.1.cold", cold.result.latencies.quantile_ms(0.5));
     Ok(())
 }

@@ -11,7 +11,7 @@ use testkit::cluster::{Cluster, Environment, Subject};
 use super::BROKERS;
 use super::load::Bench;
 use super::topics::{CREATE_ONE_TOPIC, Create};
-use crate::catch_up::catch_up;
+use crate::catch_up::fetch_whole_log;
 use crate::closed_loop::{LoadConfig, run_load};
 use crate::fake_brokers::start_with_brokers;
 use crate::observer::MAX_BYTES;
@@ -20,7 +20,7 @@ use crate::process;
 use crate::results::Results;
 
 /// Ten topics of a hundred partitions.
-pub(super) const BATCH: Create = Create { topics: 10, partitions: 100 };
+pub(super) const BATCH: Create = Create { topic_count: 10, partition_count: 100 };
 pub(super) const BATCH_PARTITIONS: usize = 1_000;
 /// Requests under way.
 const DEPTH: usize = 4;
@@ -51,18 +51,18 @@ pub(super) async fn measure_scaling(
     let main_partitions = MAIN_PARTITIONS.min(workload.partitions_max);
     for (partitions, size) in SIZES {
         let runs = match subject {
-            Subject::Yakt if partitions == main_partitions => workload.runs,
-            Subject::Yakt if partitions <= workload.partitions_max => workload.minor_runs,
+            Subject::Yakt if partitions == main_partitions => workload.run_count,
+            Subject::Yakt if partitions <= workload.partitions_max => workload.minor_run_count,
             _ => u32::from(partitions == main_partitions),
         };
         for _ in 0..runs {
-            measure_size(partitions, size, subject, env, workload, results).await?;
+            measure_cluster_size(partitions, size, subject, env, workload, results).await?;
         }
     }
     Ok(())
 }
 
-async fn measure_size(
+async fn measure_cluster_size(
     partitions: usize,
     size: &str,
     subject: Subject,
@@ -93,7 +93,8 @@ async fn measure_size(
     // A JVM is cold at this point, so its rate would not be comparable.
     if subject == Subject::Yakt {
         let bench = Bench::new(&mut cluster, workload).await?;
-        let measurement = bench.run_load(64, 1, workload.duration / 2, CREATE_ONE_TOPIC).await?;
+        let measurement =
+            bench.run_load(64, 1, workload.load_duration / 2, CREATE_ONE_TOPIC).await?;
         results.record(subject, &key("create"), measurement.result.requests_per_second);
     }
     Ok(())
@@ -111,8 +112,9 @@ async fn measure_catch_up(
         _ => return Ok(()),
     };
     for (suffix, bytes_max) in [("", MAX_BYTES), (".big", BIG_BYTES)] {
-        let stats = catch_up(&cluster.nodes[0].address, &cluster.id, bytes_max).await?;
-        let transfer = if partitions == LOG_PARTITIONS { stats.log } else { stats.snapshot };
+        let stats = fetch_whole_log(&cluster.nodes[0].address, &cluster.id, bytes_max).await?;
+        let transfer =
+            if partitions == LOG_PARTITIONS { stats.log_transfer } else { stats.snapshot_transfer };
         results.record(subject, &format!("catch_up.{source}{suffix}"), transfer.mb_per_second());
     }
     Ok(())
@@ -133,8 +135,8 @@ pub(super) async fn add_partitions(
 ) -> Result<Duration> {
     let requests = partitions.len() / BATCH_PARTITIONS;
     let config = LoadConfig {
-        connections: 1,
-        depth: DEPTH,
+        connection_count: 1,
+        pipeline_depth: DEPTH,
         duration: CREATE_TIMEOUT,
         requests_max: requests as u64,
     };

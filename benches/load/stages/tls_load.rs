@@ -20,10 +20,11 @@ pub(super) async fn measure_tls_load(
     results: &mut Results,
 ) -> Result<()> {
     let secured_setup = SecuredSetup::create(env.work_dir())?;
-    let plain_rate = measure_rate(subject, env, workload, "").await?;
+    let plain_rate = measure_creation_rate(subject, env, workload, "").await?;
     set_connector(Some(secured_setup.connector));
-    let rate = measure_rate(subject, env, workload, &secured_setup.properties).await;
-    let cost = heartbeats::measure_cost(subject, env, workload, &secured_setup.properties).await;
+    let rate = measure_creation_rate(subject, env, workload, &secured_setup.properties).await;
+    let cost =
+        heartbeats::measure_heartbeat_cost(subject, env, workload, &secured_setup.properties).await;
     set_connector(None);
     let rate = rate?;
     results.record(subject, "locked.64", rate);
@@ -33,7 +34,7 @@ pub(super) async fn measure_tls_load(
 }
 
 /// Topics created in a second by 64 connections.
-async fn measure_rate(
+async fn measure_creation_rate(
     subject: Subject,
     env: &Environment,
     workload: &Workload,
@@ -42,6 +43,10 @@ async fn measure_rate(
     let (mut cluster, _fake_brokers) =
         start_with_brokers(env, subject, 1, extra_properties, BROKERS).await?;
     let bench = Bench::new(&mut cluster, workload).await?;
-    bench.run_load(64, 1, workload.warm_up, CREATE_ONE_TOPIC).await?;
-    Ok(bench.run_load(64, 1, workload.duration, CREATE_ONE_TOPIC).await?.result.requests_per_second)
+    bench.run_load(64, 1, workload.warm_up_duration, CREATE_ONE_TOPIC).await?;
+    Ok(bench
+        .run_load(64, 1, workload.load_duration, CREATE_ONE_TOPIC)
+        .await?
+        .result
+        .requests_per_second)
 }

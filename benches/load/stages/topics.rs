@@ -24,12 +24,12 @@ const CREATE_TOPICS_VERSION: i16 = 7;
 /// Creates topics: in each request so many, with so many partitions.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Create {
-    pub(super) topics: u64,
-    pub(super) partitions: i32,
+    pub(super) topic_count: u64,
+    pub(super) partition_count: i32,
 }
 
 /// One topic of one partition.
-pub(super) const CREATE_ONE_TOPIC: Create = Create { topics: 1, partitions: 1 };
+pub(super) const CREATE_ONE_TOPIC: Create = Create { topic_count: 1, partition_count: 1 };
 
 /// The text before the number in the name of a topic.
 pub(super) const NAME_PREFIX: &str = "bench-";
@@ -42,11 +42,11 @@ pub(super) fn topic_name(number: u64, topic: u64) -> String {
 impl Job for Create {
     type Request = CreateTopicsRequest;
 
-    fn request(self, number: u64) -> CreateTopicsRequest {
-        let topics = (0..self.topics).map(|topic| {
+    fn build_request(self, number: u64) -> CreateTopicsRequest {
+        let topics = (0..self.topic_count).map(|topic| {
             CreatableTopic::default()
                 .with_name(TopicName(StrBytes::from_string(topic_name(number, topic))))
-                .with_num_partitions(self.partitions)
+                .with_num_partitions(self.partition_count)
                 .with_replication_factor(REPLICAS)
         });
         CreateTopicsRequest::default().with_topics(topics.collect()).with_timeout_ms(TIMEOUT_MS)
@@ -59,7 +59,7 @@ impl Job for Create {
 
     /// Most of an answer is the configurations of the topics.
     fn check_body(self, mut body: Bytes, version: i16) -> Result<()> {
-        if self.topics == 1 && version == CREATE_TOPICS_VERSION {
+        if self.topic_count == 1 && version == CREATE_TOPICS_VERSION {
             return check_error_code(first_error_code(&body)?);
         }
         self.check_response(&CreateTopicsResponse::decode(&mut body, version)?)
@@ -78,14 +78,14 @@ fn first_error_code(body: &[u8]) -> Result<i16> {
 /// Deletes what [`Create`] has made with the same numbers.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Delete {
-    pub(super) topics: u64,
+    pub(super) topic_count: u64,
 }
 
 impl Job for Delete {
     type Request = DeleteTopicsRequest;
 
-    fn request(self, number: u64) -> DeleteTopicsRequest {
-        delete_request((0..self.topics).map(|topic| topic_name(number, topic)))
+    fn build_request(self, number: u64) -> DeleteTopicsRequest {
+        delete_request((0..self.topic_count).map(|topic| topic_name(number, topic)))
     }
 
     fn check_response(self, response: &DeleteTopicsResponse) -> Result<()> {
@@ -124,7 +124,7 @@ impl Assigned {
 impl Job for Assigned {
     type Request = CreateTopicsRequest;
 
-    fn request(self, number: u64) -> CreateTopicsRequest {
+    fn build_request(self, number: u64) -> CreateTopicsRequest {
         let topics = Self::PARTITIONS / Self::PARTITIONS_PER_TOPIC as usize;
         let topics = (0..topics as u64).map(|topic| {
             let partitions =
@@ -150,7 +150,7 @@ pub(super) struct Allocate(pub(super) Broker);
 impl Job for Allocate {
     type Request = AllocateProducerIdsRequest;
 
-    fn request(self, _: u64) -> AllocateProducerIdsRequest {
+    fn build_request(self, _: u64) -> AllocateProducerIdsRequest {
         self.0.producer_ids_request()
     }
 
@@ -166,8 +166,8 @@ pub(super) struct Heartbeat(pub(super) Broker);
 impl Job for Heartbeat {
     type Request = BrokerHeartbeatRequest;
 
-    fn request(self, _: u64) -> BrokerHeartbeatRequest {
-        self.0.heartbeat()
+    fn build_request(self, _: u64) -> BrokerHeartbeatRequest {
+        self.0.heartbeat_request()
     }
 
     fn check_response(self, response: &BrokerHeartbeatResponse) -> Result<()> {

@@ -70,7 +70,7 @@ impl Backup {
         if let Some(backup) = Self::read_manifest(directory)? {
             return Ok((vec![backup], Vec::new()));
         }
-        let Listing { mut backups, unusable, .. } = Listing::read(directory)?;
+        let Listing { mut backups, skip_reasons: unusable, .. } = Listing::read(directory)?;
         backups.reverse();
         Ok((backups, unusable))
     }
@@ -167,8 +167,12 @@ pub struct BackupDirectory {
 impl BackupDirectory {
     /// Opens a directory, and creates it if necessary. One that holds anything else is refused.
     pub fn open(directory: &Path) -> Result<Self> {
-        let Listing { backups, unfinished_dirs, mut unusable, other_names } =
-            if directory.exists() { Listing::read(directory)? } else { Listing::default() };
+        let Listing {
+            backups,
+            unfinished_dirs,
+            skip_reasons: mut unusable,
+            other_file_names: other_names,
+        } = if directory.exists() { Listing::read(directory)? } else { Listing::default() };
         ensure!(
             !backups.is_empty() || other_names.is_empty(),
             "{} holds {}, but no backup: name an empty directory",
@@ -271,9 +275,9 @@ struct Listing {
     /// Directories of interrupted backups.
     unfinished_dirs: Vec<PathBuf>,
     /// Why other backups cannot be used.
-    unusable: Vec<String>,
+    skip_reasons: Vec<String>,
     /// The names of everything else.
-    other_names: Vec<String>,
+    other_file_names: Vec<String>,
 }
 
 impl Listing {
@@ -293,8 +297,8 @@ impl Listing {
             }
             match Backup::read_manifest(&path) {
                 Ok(Some(backup)) => listing.backups.push(backup),
-                Ok(None) => listing.other_names.push(name),
-                Err(error) => listing.unusable.push(format!("skipped a backup: {error:#}")),
+                Ok(None) => listing.other_file_names.push(name),
+                Err(error) => listing.skip_reasons.push(format!("skipped a backup: {error:#}")),
             }
         }
         listing.backups.sort_by_key(|backup| backup.taken);

@@ -57,7 +57,7 @@ pub(crate) struct DeletedTopics {
     /// The last deletion of each topic id.
     topics: BTreeMap<TopicId, DeletedTopic>,
     /// Since the first deletion, in the order of the log.
-    transitions: Vec<(Stamp, BrokerId, BrokerTransition)>,
+    broker_transitions: Vec<(Stamp, BrokerId, BrokerTransition)>,
 }
 
 /// Whether these values of `--topic` name the topic or its id.
@@ -74,11 +74,12 @@ impl DeletedTopics {
         is_enough: impl Fn(&Image, &Self) -> bool,
     ) -> Result<(ClusterState, Self)> {
         let state_and_deletions =
-            Self::read_from(controllers, Some(selected_topics.clone()), ReadFrom::Newest).await?;
+            Self::read_with_deletions(controllers, Some(selected_topics.clone()), ReadFrom::Newest)
+                .await?;
         if is_enough(&state_and_deletions.0.image, &state_and_deletions.1) {
             Ok(state_and_deletions)
         } else {
-            Self::read_from(controllers, Some(selected_topics), ReadFrom::Oldest).await
+            Self::read_with_deletions(controllers, Some(selected_topics), ReadFrom::Oldest).await
         }
     }
 
@@ -87,17 +88,18 @@ impl DeletedTopics {
         controllers: &BootstrapControllers,
         backup: &ClusterState,
     ) -> Result<(ClusterState, Self)> {
-        Self::read_from(controllers, None, ReadFrom::Known(backup)).await
+        Self::read_with_deletions(controllers, None, ReadFrom::Known(backup)).await
     }
 
-    async fn read_from(
+    async fn read_with_deletions(
         BootstrapControllers { servers, security }: &BootstrapControllers,
         selected_topics: Option<BTreeSet<String>>,
         from: ReadFrom<'_>,
     ) -> Result<(ClusterState, Self)> {
         let mut deleted_topics = Self { selected_topics, ..Self::default() };
         let state =
-            ClusterState::read_from(security, servers, from, Some(&mut deleted_topics)).await;
+            ClusterState::read_with_observer(security, servers, from, Some(&mut deleted_topics))
+                .await;
         Ok((state.context("cannot read the cluster metadata")?, deleted_topics))
     }
 
@@ -125,7 +127,7 @@ impl DeletedTopics {
         start_stamp: Stamp,
     ) -> impl Iterator<Item = (Stamp, BrokerTransition)> {
         let later_transitions = self
-            .transitions
+            .broker_transitions
             .iter()
             .filter(move |transition| transition.0.offset > start_stamp.offset);
         later_transitions
@@ -184,7 +186,7 @@ impl DeletedTopics {
                 (!was_fenced && current_broker.fenced, BrokerTransition::Fenced),
             ];
             let applicable = transitions.into_iter().filter(|(applies, _)| *applies);
-            self.transitions.extend(
+            self.broker_transitions.extend(
                 applicable
                     .map(|(_, transition)| (current_broker.stamp, current_broker.id, transition)),
             );
@@ -193,7 +195,7 @@ impl DeletedTopics {
 }
 
 impl ChangeObserver for DeletedTopics {
-    fn observe(&mut self, image_before: &Image, image_after: &Image) {
+    fn on_batch(&mut self, image_before: &Image, image_after: &Image) {
         self.add_deletions(image_before, image_after);
         if !self.topics.is_empty() {
             self.add_transitions(image_before, image_after);
@@ -202,6 +204,6 @@ impl ChangeObserver for DeletedTopics {
 
     fn reset(&mut self) {
         self.topics.clear();
-        self.transitions.clear();
+        self.broker_transitions.clear();
     }
 }

@@ -53,7 +53,7 @@ pub(crate) enum ReadFrom<'a> {
 /// Receives the changes that are read.
 pub(crate) trait ChangeObserver {
     /// One batch has led from `image_before` to `image_after`.
-    fn observe(&mut self, image_before: &Image, image_after: &Image);
+    fn on_batch(&mut self, image_before: &Image, image_after: &Image);
     /// The next change does not follow the last one.
     fn reset(&mut self);
 }
@@ -67,11 +67,11 @@ impl ClusterState {
         known_state: Option<Self>,
     ) -> Result<Self> {
         let from = known_state.as_ref().map_or(ReadFrom::Newest, ReadFrom::Known);
-        Self::read_from(security, servers, from, None).await
+        Self::read_with_observer(security, servers, from, None).await
     }
 
     /// The same, with an observer of the changes.
-    pub(crate) async fn read_from(
+    pub(crate) async fn read_with_observer(
         security: &ConnectionSecurity,
         servers: &[(String, u16)],
         from: ReadFrom<'_>,
@@ -79,7 +79,7 @@ impl ClusterState {
     ) -> Result<Self> {
         let start = Instant::now();
         loop {
-            let last_error = match LeaderConnection::find(security, servers).await {
+            let last_error = match LeaderConnection::connect_to_leader(security, servers).await {
                 Ok(Some(leader)) => {
                     match ClusterStateReader::read_committed(leader, from, observer.as_deref_mut())
                         .await
@@ -112,7 +112,7 @@ struct ClusterStateReader<'a> {
     /// The first known high watermark. Reading ends there.
     target_offset: Option<Offset>,
     /// Number of responses in a row without new records.
-    empty_responses: usize,
+    empty_response_count: usize,
 }
 
 impl<'a> ClusterStateReader<'a> {
@@ -137,8 +137,12 @@ impl<'a> ClusterStateReader<'a> {
             ))
             .into());
         }
-        let mut reader =
-            Self { observer, image: Image::default(), target_offset: None, empty_responses: 0 };
+        let mut reader = Self {
+            observer,
+            image: Image::default(),
+            target_offset: None,
+            empty_response_count: 0,
+        };
         reader.continue_from_image(
             known_state.map(|known_state| known_state.image.clone()).unwrap_or_default(),
         );
@@ -187,18 +191,19 @@ impl<'a> ClusterStateReader<'a> {
             let apply_result = self.image.apply_batch(batch, &[]);
             apply_result.with_context(|| format!("the batch at {}", batch.base_offset()))?;
             if let Some((observer, image_before)) = observer_and_image {
-                observer.observe(&image_before, &self.image);
+                observer.on_batch(&image_before, &self.image);
             }
         }
         let end = self.image.end_offset();
         if high_watermark >= 0 && end >= *self.target_offset.get_or_insert(high_watermark) {
             return Ok(true);
         }
-        self.empty_responses = if end > offset_before { 0 } else { self.empty_responses + 1 };
-        if self.empty_responses >= EMPTY_RESPONSES_MAX {
+        self.empty_response_count =
+            if end > offset_before { 0 } else { self.empty_response_count + 1 };
+        if self.empty_response_count >= EMPTY_RESPONSES_MAX {
             // A new leader answers like this, and one whose log lacks the state that was read so far.
             ensure!(end > 0, "it returned no high watermark");
-            self.empty_responses = 0;
+            self.empty_response_count = 0;
             self.continue_from_image(Image::default());
         }
         Ok(false)
@@ -229,7 +234,7 @@ mod tests {
             observer: None,
             image: Image::default(),
             target_offset: None,
-            empty_responses: 0,
+            empty_response_count: 0,
         };
         let mut reader = new_reader();
         assert!(reader.apply_committed_batches(1, &[batch(0), batch(1)]).expect("valid"));

@@ -51,14 +51,14 @@ pub(crate) struct RemainingReplicas<'a> {
 /// Records of a deleted topic that only `yakt strays` can restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RecordsToSave {
-    pub(crate) name: String,
+    pub(crate) topic_name: String,
     pub(crate) topic_id: TopicId,
     /// The running brokers to take them from.
     pub(crate) running_brokers: BTreeSet<BrokerId>,
     /// The stopped brokers to take them from.
     pub(crate) stopped_brokers: BTreeSet<BrokerId>,
     /// The time until the first of the running brokers removes them; `None` if none does.
-    pub(crate) remaining_ms: Option<Millis>,
+    pub(crate) until_removal_ms: Option<Millis>,
 }
 
 /// The delay of a broker. `static_delay` is the value in a broker's properties file, which controllers do not see.
@@ -179,14 +179,14 @@ impl<'a> RemainingReplicas<'a> {
         });
         let (running_brokers, stopped_brokers) =
             chosen_brokers.iter().partition(|id| self.is_active(**id));
-        let name = self.topic.name.clone();
+        let topic_name = self.topic.name.clone();
         let topic_id = self.topic.id;
         let records = RecordsToSave {
-            name,
+            topic_name,
             topic_id,
             running_brokers,
             stopped_brokers,
-            remaining_ms: removals.min(),
+            until_removal_ms: removals.min(),
         };
         (!chosen_brokers.is_empty()).then_some(records)
     }

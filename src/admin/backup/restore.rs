@@ -78,13 +78,13 @@ pub struct RestorePlan {
     acls: Vec<AccessControlEntryRecord>,
     configs: BTreeMap<ConfigResource, BTreeMap<String, String>>,
     quotas: Vec<EntryData>,
-    users: Vec<UserScramCredentialRecord>,
+    scram_credentials: Vec<UserScramCredentialRecord>,
     /// What cannot be restored, and why.
     pub obstacles: Vec<String>,
     /// Brokers that still have records of restored topics. They lead as soon as they start.
     pub holders: BTreeMap<BrokerId, RecordHolder>,
     /// Topics that are not restored, because their records would be lost.
-    pub(crate) to_save: Vec<RecordsToSave>,
+    pub(crate) records_to_save: Vec<RecordsToSave>,
 }
 
 /// A stopped broker that still has records of restored topics.
@@ -138,7 +138,8 @@ impl RestorePlan {
                         let partitions: Vec<_> = topic.partitions.values().collect();
                         let remaining_replicas =
                             RemainingReplicas::new(topic, history, current_image, time, None);
-                        plan.to_save.extend(remaining_replicas.records_to_save(&partitions, time));
+                        plan.records_to_save
+                            .extend(remaining_replicas.records_to_save(&partitions, time));
                         let deletion_date =
                             date(topic.deletion_stamp.map_or(0, |stamp| stamp.time));
                         ids.push(format!("--topic {} (deleted {deletion_date})", base64(topic.id)));
@@ -187,15 +188,23 @@ impl RestorePlan {
             plan.add_configs(backup, &configs, current_image, selection);
         }
         if selection.users {
-            plan.add_users(backup, current_image);
+            plan.add_quotas_and_users(backup, current_image);
         }
         Ok(plan)
     }
 
     /// Whether there is nothing to do.
     pub fn is_empty(&self) -> bool {
-        let Self { topics, acls, configs, quotas, users, obstacles: _, holders: _, to_save: _ } =
-            self;
+        let Self {
+            topics,
+            acls,
+            configs,
+            quotas,
+            scram_credentials: users,
+            obstacles: _,
+            holders: _,
+            records_to_save: _,
+        } = self;
         topics.is_empty()
             && acls.is_empty()
             && configs.is_empty()
@@ -243,7 +252,8 @@ impl RestorePlan {
         };
         let is_postponed = missing_partitions.iter().copied().any(needs_strays);
         if is_postponed {
-            self.to_save.extend(remaining_replicas.records_to_save(&missing_partitions, time));
+            self.records_to_save
+                .extend(remaining_replicas.records_to_save(&missing_partitions, time));
         }
         if !exists && current_image.topic_by_name(name).is_some() {
             self.obstacles.push(format!("another topic has the name {name} now: delete it first"));
@@ -302,7 +312,7 @@ impl RestorePlan {
         }
     }
 
-    fn add_users(&mut self, backup: &Image, current_image: &Image) {
+    fn add_quotas_and_users(&mut self, backup: &Image, current_image: &Image) {
         for (entity, quotas) in backup.quotas() {
             let current_value = current_image.quota(entity);
             let differs = |key: &str, value: f64| {
@@ -327,7 +337,7 @@ impl RestorePlan {
                 .scram_credential(backup_credential.mechanism, &backup_credential.name);
             current_value.is_none_or(|current_value| current_value.value != backup_credential.value)
         });
-        self.users.extend(users.map(|credential| credential.value.clone()));
+        self.scram_credentials.extend(users.map(|credential| credential.value.clone()));
     }
 
     /// Writes everything in order. What was written before an error stays.
@@ -347,7 +357,7 @@ impl RestorePlan {
                 }
             }
         }
-        for user in self.users {
+        for user in self.scram_credentials {
             send_to_leader(
                 controllers,
                 cluster_id,

@@ -81,7 +81,7 @@ impl MetadataSource {
         if path.is_dir() {
             Self::open_directory(path).await
         } else if !ClusterAddress::is_path(location) {
-            match ClusterAddress::identify(location, command_config).await? {
+            match ClusterAddress::detect_protocol(location, command_config).await? {
                 ClusterAddress::Http(client) => Ok(Self(MetadataSourceKind::Downloaded(Box::new(
                     download_state(&client).await?,
                 )))),
@@ -120,7 +120,7 @@ impl MetadataSource {
             return Self::open(location, command_config, local_settings).await;
         };
         Self::from_controllers(
-            ClusterAddress::identify(addresses, command_config)
+            ClusterAddress::detect_protocol(addresses, command_config)
                 .await?
                 .into_controllers(command_config)
                 .await?,

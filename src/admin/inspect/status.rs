@@ -178,7 +178,7 @@ async fn fetch_status(
             status.quorum = Some(quorum);
             health
         }
-        None => describe_with_health(&mut client).await?.1,
+        None => describe_quorum_and_health(&mut client).await?.1,
     };
     let voters = status.quorum.iter().flat_map(|voter| &voter.voters).map(|voter| voter.id);
     let voters: Vec<BrokerId> = voters.collect();
@@ -200,13 +200,13 @@ async fn describe_at_leader(
     leader: &(String, u16),
     servers: &[(String, u16)],
 ) -> Result<(QuorumStatus, Option<ClusterHealth>)> {
-    if let (Some(quorum), health) = describe_with_health(client).await? {
+    if let (Some(quorum), health) = describe_quorum_and_health(client).await? {
         return Ok((quorum, health));
     }
     let mut last_error = anyhow!("no active controller among the given addresses");
     for server in [leader].into_iter().chain(servers) {
         let attempt = async {
-            describe_with_health(&mut KafkaClient::connect(security, server).await?).await
+            describe_quorum_and_health(&mut KafkaClient::connect(security, server).await?).await
         };
         match attempt.await {
             Ok((Some(quorum), health)) => return Ok((quorum, health)),
@@ -219,11 +219,11 @@ async fn describe_at_leader(
 
 /// The quorum as this node describes it; `None`: it is not the leader.
 pub(crate) async fn describe_quorum(client: &mut KafkaClient) -> Result<Option<QuorumStatus>> {
-    Ok(describe_with_health(client).await?.0)
+    Ok(describe_quorum_and_health(client).await?.0)
 }
 
 /// The same, with the health of the cluster. `None`: the node runs an older release.
-async fn describe_with_health(
+async fn describe_quorum_and_health(
     client: &mut KafkaClient,
 ) -> Result<(Option<QuorumStatus>, Option<ClusterHealth>)> {
     let request = cluster_health_monitor::describe_quorum(None);

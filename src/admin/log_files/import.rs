@@ -127,7 +127,7 @@ fn epoch_jump_batches(
 
 /// Addresses of the replaced controllers, which the node will ask whether one is active again. `known_addresses`:
 /// addresses from a log, or from the controllers themselves.
-pub(crate) fn earlier_controllers(
+pub(crate) fn replaced_controller_addresses(
     known_addresses: impl Iterator<Item = (String, u16)>,
     settings: &Settings,
 ) -> Vec<(String, u16)> {

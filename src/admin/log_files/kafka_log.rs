@@ -28,7 +28,7 @@ const READ_BYTES: usize = 256 * 1024;
 /// The log of one controller, as far back as it is needed. It is read from disk on request.
 #[derive(Debug)]
 pub struct KafkaLog {
-    folder: PathBuf,
+    directory: PathBuf,
     /// The snapshot before its first batch; `None`: it begins at offset 0.
     start_snapshot: Option<SnapshotId>,
     /// The newest complete snapshot.
@@ -36,7 +36,7 @@ pub struct KafkaLog {
     /// Sorted by the offset of their first record.
     segments: Vec<(Offset, PathBuf)>,
     /// The start of each epoch after `beginning`, once the whole log was read.
-    epochs: Vec<EpochStart>,
+    epoch_starts: Vec<EpochStart>,
 }
 
 impl KafkaLog {
@@ -67,11 +67,11 @@ impl KafkaLog {
             folder.display()
         );
         Ok(Self {
-            folder: folder.to_owned(),
+            directory: folder.to_owned(),
             start_snapshot,
             newest_snapshot,
             segments,
-            epochs: Vec::new(),
+            epoch_starts: Vec::new(),
         })
     }
 
@@ -95,25 +95,26 @@ impl KafkaLog {
             epochs.clear();
             end = newest_snapshot;
         }
-        self.epochs = epochs;
+        self.epoch_starts = epochs;
         Ok(end)
     }
 
     /// The start of each epoch, as far back as the log goes. It is empty until [`KafkaLog::end`] was called.
     pub fn epochs(&self) -> &[EpochStart] {
-        &self.epochs
+        &self.epoch_starts
     }
 
     /// The state where the log begins; `None`: it begins empty.
     pub fn first_state(&self) -> Result<Option<Image>> {
         let load =
-            |id: SnapshotId| snapshot_file::load(&self.folder.join(id.file_name()), id, None);
+            |id: SnapshotId| snapshot_file::load(&self.directory.join(id.file_name()), id, None);
         self.start_snapshot.map(load).transpose()
     }
 
     /// The batches of the snapshot with that state. They also hold the records that an image does not keep.
     pub fn first_state_batches(&self) -> Result<impl Iterator<Item = Result<Batch>>> {
-        let read_snapshot = |id: SnapshotId| snapshot_file::read(&self.folder.join(id.file_name()));
+        let read_snapshot =
+            |id: SnapshotId| snapshot_file::read(&self.directory.join(id.file_name()));
         Ok(self.start_snapshot.map(read_snapshot).transpose()?.into_iter().flatten())
     }
 

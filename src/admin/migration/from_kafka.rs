@@ -5,7 +5,9 @@ use std::fs;
 use anyhow::{Context, Result, ensure};
 
 use super::unfinished::{TAKE_OVER_MARKER, check_no_unfinished_migration};
-use crate::admin::log_files::import::{ImportedLog, earlier_controllers, write_imported_log};
+use crate::admin::log_files::import::{
+    ImportedLog, replaced_controller_addresses, write_imported_log,
+};
 use crate::admin::log_files::kafka_quorum_copies::KafkaQuorumCopies;
 use crate::files::write_durably;
 use crate::format::directory_locks::LockedDirectory;
@@ -47,7 +49,8 @@ pub async fn migrate_from_kafka(mut settings: Settings, copies: &KafkaQuorumCopi
     };
     Box::pin(write_imported_log(&mut settings, imported_log)).await?;
     let mut meta = MetaProperties::read(&directory)?.context("it was just written")?;
-    meta.earlier_controllers = earlier_controllers(copies.controllers.iter().cloned(), &settings);
+    meta.earlier_controllers =
+        replaced_controller_addresses(copies.controllers.iter().cloned(), &settings);
     meta.write(&directory, SystemClock::new().now())?;
     fs::remove_file(&marker).with_context(|| format!("cannot remove {}", marker.display()))
 }

@@ -75,15 +75,15 @@ pub async fn migrate_in_place(
     let (name, port) = migration.bind_listener().await?;
     {
         let _lock = LockedDirectory::take(&migration.directory.path)?;
-        if migration.finish()? {
+        if migration.finish_file_swap()? {
             return Ok(());
         }
         if migration.directory.stage() != MigrationStage::Stopped {
             // The seal is two files.
-            migration.directory.seal()?;
+            migration.directory.block_controller_start()?;
         } else if migration.is_converted()? {
             on_progress(&format!("This controller is migrated to {target} already."));
-            return migration.directory.discard();
+            return migration.directory.remove_leftovers();
         }
     }
     let (report, report_rx) = watch::channel(Box::pin(migration.prepare_conversion()).await?);
@@ -92,15 +92,15 @@ pub async fn migrate_in_place(
         settings: Arc::clone(&migration.settings),
         security: migration.security.at(&name),
         report: report_rx,
-        exported: migration.directory.exported_log(),
+        exported: migration.directory.exported_log_path(),
     };
     let server = tokio::spawn(server.serve(port.listen()?));
     let selection = Box::pin(migration.wait_for_selected_log(&report)).await;
     server.abort();
     selection?;
-    migration.directory.seal()?;
-    migration.directory.commit()?;
-    migration.finish().map(drop)
+    migration.directory.block_controller_start()?;
+    migration.directory.commit_file_swap()?;
+    migration.finish_file_swap().map(drop)
 }
 
 impl Migration<'_> {
@@ -159,7 +159,7 @@ impl Migration<'_> {
             _ => Ok(None),
         };
         if log.is_err() && stage == MigrationStage::Stopped {
-            self.directory.discard()?;
+            self.directory.remove_leftovers()?;
         }
         let log = log?;
         let id = self.settings.node_id.0;
@@ -218,7 +218,7 @@ impl Migration<'_> {
         if !Demotions::of(copy.image()).demoted_brokers().is_empty() {
             (self.on_progress)(&format!("Warning: {EXPORT_WARNING}."));
         }
-        if policy::is_in_use(copy.image()) {
+        if policy::has_policy(copy.image()) {
             (self.on_progress)(&format!("Warning: {}.", policy::MIGRATION_WARNING));
         }
         let epoch = copy.epoch.saturating_add(SKIPPED_EPOCHS);
@@ -254,7 +254,7 @@ impl Migration<'_> {
             let reason = match step {
                 MigrationStep::Wait(reason) => reason,
                 MigrationStep::Seal => {
-                    self.directory.seal()?;
+                    self.directory.block_controller_start()?;
                     report.send_modify(|report| report.stage = MigrationStage::Sealed);
                     (self.on_progress)(
                         "All controllers have stopped. The migration cannot be undone any more.",
@@ -262,7 +262,7 @@ impl Migration<'_> {
                     continue;
                 }
                 MigrationStep::Export => {
-                    self.directory.export()?;
+                    self.directory.mark_exported()?;
                     report.send_modify(|report| report.stage = MigrationStage::Exported);
                     (self.on_progress)(
                         "This controller has the newest log, and offers it to the others.",
@@ -325,8 +325,8 @@ impl Migration<'_> {
     }
 
     /// Replaces the files if that was decided, and returns whether it was.
-    fn finish(&self) -> Result<bool> {
-        let old_files = self.directory.finish(SystemClock::new().now())?;
+    fn finish_file_swap(&self) -> Result<bool> {
+        let old_files = self.directory.finish_file_swap(SystemClock::new().now())?;
         if let Some(old_files) = &old_files {
             (self.on_progress)(&format!(
                 "This controller is migrated to {}. Its old files are in {}.",

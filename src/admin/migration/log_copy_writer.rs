@@ -34,12 +34,12 @@ pub struct LogCopyWriter {
     _lock: LockedDirectory,
     directory: PathBuf,
     /// The epoch of the last batch, and the offset behind it.
-    end: SnapshotId,
+    log_end: SnapshotId,
     /// As of the last response.
     high_watermark: Offset,
     segment: Option<File>,
     /// The parent folder, if it was created for the copy.
-    created_parent: Option<PathBuf>,
+    created_parent_dir: Option<PathBuf>,
 }
 
 impl Drop for LogCopyWriter {
@@ -47,7 +47,7 @@ impl Drop for LogCopyWriter {
         // The copy has no further use.
         fs::remove_dir_all(&self.directory).ok();
         // This fails if the folder has other contents by now.
-        self.created_parent.as_ref().map(fs::remove_dir);
+        self.created_parent_dir.as_ref().map(fs::remove_dir);
     }
 }
 
@@ -58,10 +58,10 @@ impl LogCopyWriter {
         let writer = Self {
             _lock: LockedDirectory::take(directory)?,
             directory: directory.to_owned(),
-            end: SnapshotId::default(),
+            log_end: SnapshotId::default(),
             high_watermark: -1,
             segment: None,
-            created_parent: parent.map(Path::to_owned),
+            created_parent_dir: parent.map(Path::to_owned),
         };
         writer.clear()?;
         Ok(writer)
@@ -74,7 +74,7 @@ impl LogCopyWriter {
 
     /// The epoch of the last batch, and the offset behind it.
     pub(super) fn log_end(&self) -> SnapshotId {
-        self.end
+        self.log_end
     }
 
     /// All records before this offset were committed at the time of the last response.
@@ -84,7 +84,7 @@ impl LogCopyWriter {
 
     /// Whether the copy reaches the high watermark. A new leader does not know it yet, and sends -1.
     pub(super) fn has_committed_records(&self) -> bool {
-        (1..=self.end.end_offset).contains(&self.high_watermark)
+        (1..=self.log_end.end_offset).contains(&self.high_watermark)
     }
 
     fn log_path(&self) -> PathBuf {
@@ -120,12 +120,12 @@ impl LogCopyWriter {
     }
 
     /// Fetches what comes next from the leader of this epoch, and stores it.
-    pub(super) async fn fetch_next(
+    pub(super) async fn fetch_and_append(
         &mut self,
         leader: &mut ControllerConnection,
         epoch: Epoch,
     ) -> Result<FetchProgress> {
-        let response = log_fetcher::fetch_log(leader, epoch, self.end).await?;
+        let response = log_fetcher::fetch_log(leader, epoch, self.log_end).await?;
         self.high_watermark = response.high_watermark;
         match response.outcome {
             FetchedNext::Batches(batches) if batches.is_empty() => {
@@ -150,7 +150,7 @@ impl LogCopyWriter {
     }
 
     fn append(&mut self, batch: &Batch) -> Result<()> {
-        let path = self.log_path().join(format!("{:020}.log", self.end.end_offset));
+        let path = self.log_path().join(format!("{:020}.log", self.log_end.end_offset));
         let mut segment = match self.segment.take() {
             Some(segment) => segment,
             None => {
@@ -160,13 +160,13 @@ impl LogCopyWriter {
         let write_result = segment.write_all(&batch.0);
         write_result.with_context(|| format!("cannot write to {}", self.directory.display()))?;
         self.segment = Some(segment);
-        self.end = SnapshotId { epoch: batch.epoch(), end_offset: batch.next_offset() };
+        self.log_end = SnapshotId { epoch: batch.epoch(), end_offset: batch.next_offset() };
         Ok(())
     }
 
     /// Discards everything, and continues after this snapshot.
     fn reset_to_snapshot(&mut self, snapshot: SnapshotId) -> Result<()> {
-        (self.segment, self.end) = (None, snapshot);
+        (self.segment, self.log_end) = (None, snapshot);
         self.clear()
     }
 }

@@ -17,7 +17,9 @@ use tokio::time::{Instant, sleep, timeout};
 use super::log_copy_writer::{FetchProgress, LogCopyWriter};
 use super::supported_clusters::find_outdated_controller;
 use crate::client::log_fetcher;
-use crate::client::quorum_description::{HostAndPort, QuorumDescription, find, voter_address};
+use crate::client::quorum_description::{
+    HostAndPort, QuorumDescription, fetch_quorum_description, voter_address,
+};
 use crate::client::single_controller_connection::ControllerConnection;
 use crate::ids::{BrokerId, Voter};
 use crate::security::ConnectionSecurity;
@@ -53,7 +55,7 @@ impl<'a> LogFollower<'a> {
         writer: LogCopyWriter,
         on_progress: &'a dyn Fn(&str),
     ) -> Result<Self> {
-        let quorum = match find(security, servers).await {
+        let quorum = match fetch_quorum_description(security, servers).await {
             Ok(quorum) => quorum,
             Err(error) => {
                 return Err(find_outdated_controller(security, servers).await.unwrap_or(error));
@@ -80,7 +82,7 @@ impl<'a> LogFollower<'a> {
     /// alone would not do: a busy leader never sends one.
     pub async fn catch_up(&mut self) -> Result<()> {
         let mut leader = ControllerConnection::open(self.security, &self.leader_address()?).await?;
-        while self.writer.fetch_next(&mut leader, self.quorum.epoch).await?
+        while self.writer.fetch_and_append(&mut leader, self.quorum.epoch).await?
             != FetchProgress::CaughtUp
             && !self.writer.has_committed_records()
         {}
@@ -145,7 +147,7 @@ impl<'a> LogFollower<'a> {
                 last_message = message;
             }
             sleep(LEADER_POLL_INTERVAL).await;
-            if let Ok(quorum) = find(self.security, self.servers).await {
+            if let Ok(quorum) = fetch_quorum_description(self.security, self.servers).await {
                 self.inactive_voters.retain(|id| quorum.inactive_voters.contains(id));
                 self.quorum = quorum;
             }
@@ -159,7 +161,7 @@ impl<'a> LogFollower<'a> {
         loop {
             let may_commit = self.running_voters().await.len() > self.quorum.voters.len() / 2;
             let high_watermark = self.writer.high_watermark();
-            let progress = self.writer.fetch_next(&mut leader, self.quorum.epoch).await?;
+            let progress = self.writer.fetch_and_append(&mut leader, self.quorum.epoch).await?;
             if may_commit || self.writer.high_watermark() != high_watermark {
                 last_progress = Instant::now();
             }

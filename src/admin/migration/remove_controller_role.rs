@@ -52,7 +52,7 @@ impl RoleRemovalPlan {
     /// Reads the server's metadata directory, and compares it with the log of the running controllers. `file`: the
     /// configuration with which the broker will start. Changes nothing.
     pub async fn plan(file: &Path) -> Result<Self> {
-        let (server, folder) = stopped_server(file)?;
+        let (server, folder) = open_stopped_server(file)?;
         let id = server.owner.node_id;
         let path = folder.display();
         ensure!(!folder.join(OLD).exists(), "{path} already belongs to a broker");
@@ -63,14 +63,17 @@ impl RoleRemovalPlan {
             "{path} ends within a metadata transaction: start the combined server again, and stop it"
         );
         let bootstrap = BootstrapControllers::find(None, Some(file), None, &Settings::default())?;
-        let quorum = quorum_description::find(&bootstrap.security, &bootstrap.servers).await;
+        let quorum =
+            quorum_description::fetch_quorum_description(&bootstrap.security, &bootstrap.servers)
+                .await;
         let quorum = quorum.context("no controller leads; start YAKt first")?;
         ensure!(
             quorum.voters.iter().all(|voter| voter.id != id),
             "node {} is a voter of the running controllers: migrate them with yakt take-over first",
             id.0
         );
-        let leader = LeaderConnection::find(&bootstrap.security, &bootstrap.servers).await?;
+        let leader =
+            LeaderConnection::connect_to_leader(&bootstrap.security, &bootstrap.servers).await?;
         let mut leader = leader.context("no controller leads")?;
         let cluster_id = leader.cluster_id().await?;
         ensure!(
@@ -119,7 +122,7 @@ impl RoleRemovalPlan {
 /// Puts the old files back, so that the combined server can start again. Fails if the broker has fetched from the new
 /// controllers: then the old ones would lack records that it knows. Returns the folder of the metadata log.
 pub fn restore_controller_role(file: &Path) -> Result<PathBuf> {
-    let (server, folder) = stopped_server(file)?;
+    let (server, folder) = open_stopped_server(file)?;
     let path = folder.display();
     ensure!(folder.join(OLD).exists(), "{path} has no files of a combined server");
     for entry in fs::read_dir(&folder).with_context(|| format!("cannot list {path}"))? {
@@ -140,7 +143,7 @@ pub fn restore_controller_role(file: &Path) -> Result<PathBuf> {
 }
 
 /// The server that this configuration describes, and the folder of its metadata log. It must not run.
-fn stopped_server(file: &Path) -> Result<(BrokerLogDirs, PathBuf)> {
+fn open_stopped_server(file: &Path) -> Result<(BrokerLogDirs, PathBuf)> {
     let properties: BTreeMap<String, String> = kafka_client::read_properties(file)?;
     let path = file.display();
     let get = |key: &str| properties.get(key).map_or("", |value| value.trim());

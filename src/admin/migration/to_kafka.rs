@@ -73,7 +73,7 @@ pub(crate) async fn write_directories(
     if !Demotions::of(&cluster.published_state.image).demoted_brokers().is_empty() {
         warn(EXPORT_WARNING);
     }
-    if policy::is_in_use(&cluster.published_state.image) {
+    if policy::has_policy(&cluster.published_state.image) {
         warn(policy::MIGRATION_WARNING);
     }
     let write = |voter: &Voter| {

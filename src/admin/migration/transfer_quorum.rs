@@ -29,7 +29,7 @@ pub struct MigrationOutcome {
     /// Whether the migration ends a decommission or a rebalance.
     pub ends_moves: bool,
     /// Whether the cluster has rules for topics, or protected topics.
-    pub has_policy: bool,
+    pub has_topic_policy: bool,
     /// Whether the migration ends the demotion of a broker.
     pub ends_demotions: bool,
 }
@@ -48,14 +48,14 @@ pub async fn migrate_to_kafka(
             obstacles,
             is_done,
             ends_moves,
-            has_policy,
+            has_policy: has_topic_policy,
             ends_demotions,
         } => Ok(MigrationOutcome {
             successors,
             obstacles,
             is_done,
             ends_moves,
-            has_policy,
+            has_topic_policy,
             ends_demotions,
         }),
         other => bail!("unexpected response from the leader: {other:?}"),

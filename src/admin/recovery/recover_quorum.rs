@@ -16,7 +16,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::admin::log_files::import::{ImportedLog, earlier_controllers, write_imported_log};
+use crate::admin::log_files::import::{
+    ImportedLog, replaced_controller_addresses, write_imported_log,
+};
 use crate::admin::log_files::log_copies::{
     LogCopy, MissingTopic, UnreadableCopy, brokers_without_copy, check_same_cluster, running_voters,
 };
@@ -163,11 +165,11 @@ impl RecoveryPlan {
             fs::remove_dir_all(&new_directory).ok();
         }
         result?;
-        let archive = format!("{ARCHIVE_PREFIX}{}", self.epoch);
+        let archive_dir_name = format!("{ARCHIVE_PREFIX}{}", self.epoch);
         // This releases the lock on the old log, which the exchange of files needs.
         drop(self);
         let _lock = LockedDirectory::take(&directory)?;
-        DirectorySwap { directory, archive }.begin()
+        DirectorySwap { directory, archive_dir_name }.begin()
     }
 
     /// Writes the old voters to `meta.properties`, so that none of them can rejoin with its old directory.
@@ -187,7 +189,7 @@ impl RecoveryPlan {
         let addresses = addresses
             .into_iter()
             .chain(endpoints.map(|endpoint| (endpoint.host.clone(), endpoint.port)));
-        meta.earlier_controllers = earlier_controllers(addresses, &self.settings);
+        meta.earlier_controllers = replaced_controller_addresses(addresses, &self.settings);
         meta.write(new_directory, SystemClock::new().now())
     }
 
@@ -226,12 +228,12 @@ fn last_known_voters(copies: &[LogCopy], settings: &Settings) -> Vec<Voter> {
 struct DirectorySwap {
     directory: PathBuf,
     /// Name of the folder for the old files.
-    archive: String,
+    archive_dir_name: String,
 }
 
 impl DirectorySwap {
     fn begin(self) -> Result<Option<PathBuf>> {
-        let archive = self.directory.join(&self.archive);
+        let archive = self.directory.join(&self.archive_dir_name);
         let has_old = !self.list_log_files(&self.directory)?.is_empty();
         if has_old {
             fs::create_dir_all(&archive)
@@ -254,18 +256,18 @@ impl DirectorySwap {
         let Some((step, archive)) = text.split_once(' ') else {
             bail!("{} is invalid: {text}", marker.display());
         };
-        let swap = Self { directory: directory.to_owned(), archive: archive.to_owned() };
+        let swap = Self { directory: directory.to_owned(), archive_dir_name: archive.to_owned() };
         Ok(Some((swap, step.to_owned())))
     }
 
     fn write_marker(&self, step: &str) -> Result<()> {
-        let text = format!("{step} {}", self.archive);
+        let text = format!("{step} {}", self.archive_dir_name);
         write_durably(&self.directory.join(RECOVERY_MARKER), text.as_bytes())
     }
 
     fn move_files_from_step(&self, step: &str) -> Result<()> {
         let (old_directory, new_directory) =
-            (self.directory.join(&self.archive), self.directory.join(RECOVERED));
+            (self.directory.join(&self.archive_dir_name), self.directory.join(RECOVERED));
         if step == "aside" {
             self.move_all_files(&self.directory, &old_directory)?;
             self.write_marker("in")?;
@@ -358,8 +360,10 @@ mod tests {
                 let directory = if moved_count > index + 2 { root.path() } else { &new_directory };
                 fs::write(directory.join(name), "new").expect("written");
             }
-            let swap =
-                DirectorySwap { directory: root.path().to_owned(), archive: "before".to_owned() };
+            let swap = DirectorySwap {
+                directory: root.path().to_owned(),
+                archive_dir_name: "before".to_owned(),
+            };
             swap.write_marker(if moved_count > 2 { "in" } else { "aside" }).expect("noted");
             let error =
                 check_no_unfinished_migration(root.path()).expect_err("it is not").to_string();

@@ -38,18 +38,21 @@ pub struct StrayReplicas {
     pub found: Vec<FoundStray>,
     /// What the restored topics still lack afterwards, and how to add it.
     pub(crate) next_steps: Vec<String>,
-    history: DeletedTopics,
+    deleted_topics: DeletedTopics,
     controllers: BootstrapControllers,
     /// Prevents the start of the broker.
-    disks: BrokerLogDirs,
+    log_dirs: BrokerLogDirs,
 }
 
 impl StrayReplicas {
     /// Reads the disks of the broker with this properties file, which must be stopped, and the metadata of its
-    /// controllers. Changes nothing. With `is_separate`, replicas without a place become topics of their own.
-    pub async fn find(file: &Path, is_separate: bool) -> Result<Self> {
-        Self::find_with_options(file, &StrayOptions { is_separate, ..StrayOptions::default() })
-            .await
+    /// controllers. Changes nothing. With `should_restore_separately`, replicas without a place become topics of their own.
+    pub async fn find(file: &Path, should_restore_separately: bool) -> Result<Self> {
+        Self::find_with_options(
+            file,
+            &StrayOptions { should_restore_separately, ..StrayOptions::default() },
+        )
+        .await
     }
 
     /// The same with all options.
@@ -81,16 +84,25 @@ impl StrayReplicas {
             owner.cluster_id
         );
         let planner = StrayPlanner {
-            disks: &disks,
+            log_dirs: &disks,
             image: &state.image,
-            history: &history,
+            deleted_topics: &history,
             options,
             now: SystemClock::new().now(),
-            delay_in_file: properties.get(DELETE_DELAY).and_then(|value| value.trim().parse().ok()),
+            delete_delay_ms: properties
+                .get(DELETE_DELAY)
+                .and_then(|value| value.trim().parse().ok()),
         };
         let strays = planner.find_strays()?;
-        let next_steps = planner.next_steps(&strays);
-        Ok(Self { owner, found: strays, next_steps, history, controllers, disks })
+        let next_steps = planner.remaining_work_messages(&strays);
+        Ok(Self {
+            owner,
+            found: strays,
+            next_steps,
+            deleted_topics: history,
+            controllers,
+            log_dirs: disks,
+        })
     }
 
     /// A code for exactly this plan, with which the operator confirms it.
@@ -111,7 +123,7 @@ impl StrayReplicas {
                 other => bail!("unexpected response from the leader: {other:?}"),
             }
         };
-        Ok(execute_plan(&self.found, &self.disks, &self.history, send).await)
+        Ok(execute_plan(&self.found, &self.log_dirs, &self.deleted_topics, send).await)
     }
 }
 

@@ -6,9 +6,9 @@ use crate::rules::test_cluster::{TestCluster, broker_ids, raw_ids, topic_id};
 
 /// An ISR change from the leader, with the correct broker epochs.
 struct IsrChange {
-    fixture: TestCluster,
-    sender: i32,
-    topic: TopicId,
+    cluster: TestCluster,
+    sender_id: i32,
+    topic_id: TopicId,
     version: i16,
     requested_partition: PartitionData,
 }
@@ -31,7 +31,13 @@ impl IsrChange {
         let requested_partition = PartitionData::default()
             .with_new_isr_with_epochs(members.collect())
             .with_new_isr(broker_ids(isr));
-        Self { fixture, sender: 1, topic: topic_id("a"), version: 3, requested_partition }
+        Self {
+            cluster: fixture,
+            sender_id: 1,
+            topic_id: topic_id("a"),
+            version: 3,
+            requested_partition,
+        }
     }
 
     fn modify(mut self, change: impl FnOnce(&mut Self)) -> Self {
@@ -40,8 +46,8 @@ impl IsrChange {
     }
 
     fn request(&self) -> AlterPartitionRequest {
-        let sender = BrokerId(self.sender);
-        let epoch = self.fixture.image.broker(sender).map_or(-1, |broker| broker.epoch);
+        let sender = BrokerId(self.sender_id);
+        let epoch = self.cluster.image.broker(sender).map_or(-1, |broker| broker.epoch);
         let mut requested_partition = self.requested_partition.clone();
         if self.version < 3 {
             requested_partition.new_isr_with_epochs.clear();
@@ -49,7 +55,7 @@ impl IsrChange {
             requested_partition.new_isr.clear();
         }
         let topic = TopicData::default()
-            .with_topic_id(self.topic)
+            .with_topic_id(self.topic_id)
             .with_partitions(vec![requested_partition]);
         AlterPartitionRequest::default()
             .with_broker_id(sender)
@@ -58,7 +64,7 @@ impl IsrChange {
     }
 
     fn send(&mut self) -> alter_partition_response::PartitionData {
-        let response = self.fixture.send_request(&self.request(), self.version);
+        let response = self.cluster.send_request(&self.request(), self.version);
         assert_eq!(response.error_code, 0);
         response.topics[0].partitions[0].clone()
     }
@@ -66,7 +72,7 @@ impl IsrChange {
     #[track_caller]
     fn assert_outcome(mut self, code: i16, expected_records: &[&str]) {
         assert_eq!(self.send().error_code, code);
-        assert_eq!(self.fixture.take_records(), expected_records);
+        assert_eq!(self.cluster.take_records(), expected_records);
     }
 }
 
@@ -77,7 +83,7 @@ fn leader_can_change_isr() {
     assert_eq!(raw_ids(&response.isr), [1, 2, 3]);
     let state = (response.leader_id.0, response.leader_epoch, response.partition_epoch);
     assert_eq!(state, (1, 0, 1));
-    assert_eq!(change.fixture.take_records(), ["a-0 isr=[1, 2, 3]"]);
+    assert_eq!(change.cluster.take_records(), ["a-0 isr=[1, 2, 3]"]);
     IsrChange::new(&[1]).assert_outcome(0, &["a-0 isr=[1]"]);
     IsrChange::new(&[1, 2]).assert_outcome(0, &[]);
     IsrChange::new(&[1, 3])
@@ -89,14 +95,14 @@ fn leader_can_change_isr() {
 #[test]
 fn invalid_isr_change_gets_kafka_error_code() {
     let change = || IsrChange::new(&[1, 2, 3]);
-    change().modify(|change| change.topic = topic_id("b")).assert_outcome(100, &[]);
+    change().modify(|change| change.topic_id = topic_id("b")).assert_outcome(100, &[]);
     change().modify(|change| change.requested_partition.partition_index = 1).assert_outcome(3, &[]);
     change().modify(|change| change.requested_partition.leader_epoch = 1).assert_outcome(41, &[]);
     change()
         .modify(|change| change.requested_partition.partition_epoch = 1)
         .assert_outcome(41, &[]);
     change().modify(|change| change.requested_partition.leader_epoch = -1).assert_outcome(74, &[]);
-    change().modify(|change| change.sender = 2).assert_outcome(42, &[]);
+    change().modify(|change| change.sender_id = 2).assert_outcome(42, &[]);
     change()
         .modify(|change| change.requested_partition.partition_epoch = -1)
         .assert_outcome(95, &[]);
@@ -130,7 +136,7 @@ fn fenced_or_fencing_brokers_cannot_join_isr() {
         .modify(|change| {
             let broker = BrokerId(3);
             let kind = crate::rules::PlanKind::Fence;
-            change.fixture.soft_state.apply(crate::rules::SoftStateChange::PlanBegun {
+            change.cluster.soft_state.apply(crate::rules::SoftStateChange::PlanBegun {
                 broker,
                 kind,
                 directories: vec![],
@@ -185,7 +191,7 @@ fn changes_above_record_limit_are_rejected() {
     let mut request = change.request();
     let partitions = &mut request.topics[0].partitions;
     *partitions = vec![partitions[0].clone(); RECORDS_PER_DECISION_MAX + 1];
-    let response = change.fixture.send_request(&request, 3);
+    let response = change.cluster.send_request(&request, 3);
     let codes = response.topics[0].partitions.iter().map(|partition| partition.error_code);
     assert_eq!(codes.skip(RECORDS_PER_DECISION_MAX - 1).collect::<Vec<_>>(), [0, 44]);
 }

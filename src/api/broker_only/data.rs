@@ -79,12 +79,12 @@ not_leader!(
 impl ReadRequest for AlterReplicaLogDirsRequest {
     /// The error of a replica that is not on this node (`ReplicaManager.alterReplicaLogDirs`, 4.3.1).
     fn answer(&self, _view: &ReadContext<'_>) -> AlterReplicaLogDirsResponse {
-        refuse_directories(self, NO_REPLICA)
+        log_dirs_error_response(self, NO_REPLICA)
     }
 }
 
 /// This error for each replica.
-pub(in crate::api) fn refuse_directories(
+pub(in crate::api) fn log_dirs_error_response(
     request: &AlterReplicaLogDirsRequest,
     error: i16,
 ) -> AlterReplicaLogDirsResponse {
@@ -106,12 +106,12 @@ pub(in crate::api) fn refuse_directories(
 
 impl ReadRequest for WriteTxnMarkersRequest {
     fn answer(&self, _view: &ReadContext<'_>) -> WriteTxnMarkersResponse {
-        refuse_markers(self, NOT_LEADER)
+        txn_markers_error_response(self, NOT_LEADER)
     }
 }
 
 /// This error for each partition.
-pub(in crate::api) fn refuse_markers(
+pub(in crate::api) fn txn_markers_error_response(
     request: &WriteTxnMarkersRequest,
     error: i16,
 ) -> WriteTxnMarkersResponse {

@@ -42,7 +42,7 @@ impl ReadRequest for AddPartitionsToTxnRequest {
         let mut response = AddPartitionsToTxnResponse::default();
         if view.version < 4 {
             let error = transaction_error(&authorizer, &self.v3_and_below_transactional_id, None);
-            refuse_topics(
+            add_topic_errors(
                 &self.v3_and_below_topics,
                 &mut response.results_by_topic_v3_and_below,
                 error,
@@ -55,7 +55,7 @@ impl ReadRequest for AddPartitionsToTxnRequest {
                 &mut response.results_by_transaction,
                 |requested_transaction, row| {
                     row.transactional_id = requested_transaction.transactional_id.clone();
-                    refuse_topics(
+                    add_topic_errors(
                         &requested_transaction.topics,
                         &mut row.topic_results,
                         NOT_COORDINATOR,
@@ -67,7 +67,7 @@ impl ReadRequest for AddPartitionsToTxnRequest {
     }
 }
 
-fn refuse_topics(
+fn add_topic_errors(
     requested_topics: &[add_partitions_to_txn_request::AddPartitionsToTxnTopic],
     rows: &mut Vec<add_partitions_to_txn_response::AddPartitionsToTxnTopicResult>,
     error: i16,

@@ -17,13 +17,13 @@ use crate::rules::configs::created_topic_configs::{
 /// A response in which topics without a list of configurations have the default ones.
 pub(super) struct SharedDefaultsResponse {
     pub(super) response: CreateTopicsResponse,
-    pub(super) defaults: Option<Arc<TopicDefaults>>,
+    pub(super) default_configs: Option<Arc<TopicDefaults>>,
 }
 
 impl SharedDefaultsResponse {
     /// The response with all lists of configurations.
     pub(super) fn into_response(self) -> CreateTopicsResponse {
-        let Self { mut response, defaults } = self;
+        let Self { mut response, default_configs: defaults } = self;
         for topic in response.topics.iter_mut() {
             if let Some(defaults) = &defaults
                 && topic.configs.is_none()
@@ -41,7 +41,7 @@ impl SharedDefaultsResponse {
         version: i16,
     ) -> anyhow::Result<()> {
         topic.encode(out, version)?;
-        if let Some(defaults) = &self.defaults
+        if let Some(defaults) = &self.default_configs
             && topic.configs.is_none()
         {
             // The last two bytes are the empty list of configurations and the empty tagged section.
@@ -100,7 +100,7 @@ mod tests {
             let response = CreateTopicsResponse::default().with_throttle_time_ms(7);
             let shared_response = SharedDefaultsResponse {
                 response: response.with_topics(topics),
-                defaults: Some(Arc::new(TopicDefaults::of(&ConfigLayers::default()))),
+                default_configs: Some(Arc::new(TopicDefaults::of(&ConfigLayers::default()))),
             };
             let mut actual = BytesMut::new();
             let mut expected = BytesMut::new();

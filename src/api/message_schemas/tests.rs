@@ -56,12 +56,12 @@ include!("../../../tests/it/wire/requests.in");
 struct Writer {
     rng: SmallRng,
     version: i16,
-    flexible: bool,
+    is_flexible: bool,
     /// Minimum and maximum number of elements of a list. If the minimum is not zero, no field is null.
-    elements: RangeInclusive<usize>,
+    element_count_range: RangeInclusive<usize>,
     body: Vec<u8>,
     /// Position and size of every length.
-    lengths: Vec<(usize, usize)>,
+    length_fields: Vec<(usize, usize)>,
 }
 
 impl Writer {
@@ -69,13 +69,14 @@ impl Writer {
         schema: &MessageSchema,
         version: i16,
         seed: u64,
-        elements: RangeInclusive<usize>,
+        element_count_range: RangeInclusive<usize>,
     ) -> Self {
-        let flexible = version >= schema.flexible_since;
+        let is_flexible = version >= schema.flexible_since;
         let rng = SmallRng::seed_from_u64(seed);
         let body = Vec::new();
-        let lengths = Vec::new();
-        let mut writer = Self { rng, version, flexible, elements, body, lengths };
+        let length_fields = Vec::new();
+        let mut writer =
+            Self { rng, version, is_flexible, element_count_range, body, length_fields };
         writer.write_fields(schema.fields);
         writer
     }
@@ -87,7 +88,7 @@ impl Writer {
             .iter()
             .filter(|field| field.tag.is_none())
             .for_each(|field| self.write_field(field));
-        if !self.flexible {
+        if !self.is_flexible {
             return;
         }
         let mut tagged_fields: Vec<_> =
@@ -100,8 +101,8 @@ impl Writer {
             let mut field_writer = Self {
                 rng: SmallRng::seed_from_u64(self.rng.random()),
                 body: Vec::new(),
-                lengths: Vec::new(),
-                elements: self.elements.clone(),
+                length_fields: Vec::new(),
+                element_count_range: self.element_count_range.clone(),
                 ..*self
             };
             field_writer.write_field(field);
@@ -115,7 +116,7 @@ impl Writer {
     }
 
     fn write_field(&mut self, field: &SchemaField) {
-        let may_be_null = field.may_be_null(self.version) && *self.elements.start() == 0;
+        let may_be_null = field.may_be_null(self.version) && *self.element_count_range.start() == 0;
         let null = may_be_null && self.rng.random_ratio(1, 4);
         match field.kind {
             FieldType::Bool => self.write_fixed_width(1),
@@ -135,7 +136,7 @@ impl Writer {
             }
             FieldType::Array(_) if null => self.write_length(None, 4),
             FieldType::Array(item) => {
-                let count = self.rng.random_range(self.elements.clone());
+                let count = self.rng.random_range(self.element_count_range.clone());
                 self.write_length(Some(count), 4);
                 for _ in 0..count {
                     match item {
@@ -173,12 +174,12 @@ impl Writer {
 
     fn write_length(&mut self, length: Option<usize>, width: usize) {
         let start = self.body.len();
-        match (self.flexible, width) {
+        match (self.is_flexible, width) {
             (true, _) => self.write_varint(length.map_or(0, |length| length as u32 + 1)),
             (false, 2) => self.body.extend(length.map_or(-1, |length| length as i16).to_be_bytes()),
             (false, _) => self.body.extend(length.map_or(-1, |length| length as i32).to_be_bytes()),
         }
-        self.lengths.push((start, self.body.len() - start));
+        self.length_fields.push((start, self.body.len() - start));
     }
 
     fn write_varint(&mut self, mut value: u32) {
@@ -274,8 +275,8 @@ fn oversized_lengths_are_rejected() {
     const INT32_LENGTHS: [&[u8]; 3] = [&[0x7f, 0xff, 0xff, 0xff], &[0x80, 0, 0, 0], &[0, 1, 0, 0]];
     const INT16_LENGTHS: [&[u8]; 2] = [&[0x7f, 0xff], &[0x80, 0]];
     for_each_random_body(|schema, version, random, _| {
-        for (start, width) in &random.lengths {
-            let bad_lengths: &[&[u8]] = match (random.flexible, width) {
+        for (start, width) in &random.length_fields {
+            let bad_lengths: &[&[u8]] = match (random.is_flexible, width) {
                 (true, _) => &COMPACT_LENGTHS,
                 (false, 2) => &INT16_LENGTHS,
                 (false, _) => &INT32_LENGTHS,
@@ -382,7 +383,7 @@ fn memory_estimate_admits_large_but_not_huge_requests() {
     use alter_partition_request::{BrokerState, PartitionData, TopicData};
     use elect_leaders_request::TopicPartitions;
 
-    fn memory_bytes<R: Request>(request: &R, version: i16) -> usize {
+    fn request_memory_bytes<R: Request>(request: &R, version: i16) -> usize {
         let mut body = BytesMut::new();
         Encodable::encode(request, &mut body, version).unwrap();
         let key = ApiKey::try_from(R::KEY).unwrap();
@@ -392,12 +393,13 @@ fn memory_estimate_admits_large_but_not_huge_requests() {
         PartitionData::default().with_new_isr_with_epochs(vec![BrokerState::default(); 3]);
     let topic = TopicData::default().with_partitions(vec![partition; 500_000]);
     assert!(
-        memory_bytes(&AlterPartitionRequest::default().with_topics(vec![topic]), 3) < BIG_BYTES_MAX
+        request_memory_bytes(&AlterPartitionRequest::default().with_topics(vec![topic]), 3)
+            < BIG_BYTES_MAX
     );
     // As many partitions as fit into a frame; the response has an element for each.
     let topic = TopicPartitions::default().with_partitions(vec![0; 25_000_000]);
     let request = ElectLeadersRequest::default().with_topic_partitions(Some(vec![topic]));
-    assert!(memory_bytes(&request, 2) > BIG_BYTES_MAX);
+    assert!(request_memory_bytes(&request, 2) > BIG_BYTES_MAX);
 }
 
 #[test]

@@ -53,16 +53,16 @@ fn assert_response(fixture: &ReadFixture, request: &MetadataRequest, version: i1
 }
 
 /// Which of two brokers the random number of all tests chooses as the controller.
-fn chosen_controller() -> usize {
+fn chosen_controller_id() -> usize {
     1 + RandomSource::seeded(1).below(2)
 }
 
-/// Both brokers of [`two_brokers`], and the controller.
+/// Both brokers of [`two_broker_fixture`], and the controller.
 fn both_brokers_text() -> String {
-    format!("1@host1:9092 2@host2:9092\ncontroller {}", chosen_controller())
+    format!("1@host1:9092 2@host2:9092\ncontroller {}", chosen_controller_id())
 }
 
-fn two_brokers() -> ReadFixture {
+fn two_broker_fixture() -> ReadFixture {
     ReadFixture::from_records(vec![
         broker_record(1),
         broker_record(2),
@@ -75,7 +75,7 @@ fn two_brokers() -> ReadFixture {
 
 #[test]
 fn brokers_and_sorted_topics_are_listed() {
-    let fixture = two_brokers();
+    let fixture = two_broker_fixture();
     let topics = "__consumer_offsets!0\norders!0 0:1/1,2/1,2/!0 1:2/2,1/2,1/!0";
     let expected = format!("{}\n{topics}", both_brokers_text());
     assert_response(&fixture, &metadata_request(&["*"]), 12, &expected);
@@ -102,7 +102,7 @@ fn brokers_and_sorted_topics_are_listed() {
 
 #[test]
 fn incremental_encoding_matches_in_every_version() {
-    let fixture = two_brokers();
+    let fixture = two_broker_fixture();
     let mut named_topics = metadata_request(&["orders", "nosuch", "a/b"]);
     named_topics.include_topic_authorized_operations = true;
     for version in 0..=13 {
@@ -125,7 +125,7 @@ fn incremental_encoding_matches_in_every_version() {
 
 #[test]
 fn topics_beyond_partition_limit_get_errors() {
-    let fixture = two_brokers();
+    let fixture = two_broker_fixture();
     let request = metadata_request(&["*"]);
     let view = fixture.read_context(12);
     let summarize = |partitions_max| {
@@ -139,7 +139,7 @@ fn topics_beyond_partition_limit_get_errors() {
 
 #[test]
 fn unknown_topics_get_broker_error_codes() {
-    let fixture = two_brokers();
+    let fixture = two_broker_fixture();
     let nodes = both_brokers_text() + "\n";
     let request = metadata_request(&["nosuch", "nosuch", "bad name", "orders"]);
     let topics = "bad name!17\nnosuch!3\norders!0 0:1/1,2/1,2/!0 1:2/2,1/2,1/!0";
@@ -159,7 +159,7 @@ fn unknown_topics_get_broker_error_codes() {
 
 #[test]
 fn fenced_broker_is_unlisted_with_offline_replicas() {
-    let mut fixture = two_brokers();
+    let mut fixture = two_broker_fixture();
     fixture.apply_records(vec![fence_record(2)]);
     let nodes = "1@host1:9092\ncontroller 1\n";
     // The controller also removes the leadership when it fences a broker; until then, a broker's response
@@ -212,7 +212,7 @@ fn listener_name_is_preferred_over_protocol() {
     let unfenced_records = [matching_name, other_broker, no_endpoint]
         .map(|record| crate::records::RegisterBrokerRecord { fenced: false, ..record }.into());
     let fixture = ReadFixture::from_records(unfenced_records.to_vec());
-    let expected = format!("1@host1:9094 2@host2:9093\ncontroller {}", chosen_controller());
+    let expected = format!("1@host1:9094 2@host2:9093\ncontroller {}", chosen_controller_id());
     assert_response(&fixture, &metadata_request(&[]), 12, &expected);
 }
 
@@ -300,7 +300,7 @@ fn command_sees_brokers_of_any_security_protocol() {
 
 #[test]
 fn authorized_operations_are_reported_on_request() {
-    let fixture = two_brokers();
+    let fixture = two_broker_fixture();
     let without_operations = fixture.respond(&metadata_request(&["orders"]), 9);
     assert_eq!(without_operations.topics[0].topic_authorized_operations, i32::MIN);
     let request = metadata_request(&["orders"])
@@ -408,7 +408,7 @@ fn metadata_request_creates_missing_topics() {
         };
         missing_topics.iter().map(format_topic).collect::<Vec<_>>().join(" ")
     };
-    let mut fixture = two_brokers();
+    let mut fixture = two_broker_fixture();
     let mixed_request =
         metadata_request(&["new", "orders", "a b", "", "new", "__cluster_metadata"]);
     assert_eq!(created_topics(&fixture, &mixed_request, 12), "new:-1x-1");

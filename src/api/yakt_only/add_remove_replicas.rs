@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::YaktResponse;
-use super::change_policy::apply_policy;
+use super::change_policy::enforce_policy;
 use crate::ids::{BrokerId, PartitionIndex, TopicId};
 use crate::image::{Image, PartitionView};
 use crate::refusal::{self, Refusal};
@@ -35,9 +35,9 @@ impl ChangeReplicas {
         let records = change.into_iter().map(Into::into).collect();
         let decision = Decision::write(records, YaktResponse::Partition { index: self.index });
         let size = reassignment::target_replicas(view).len();
-        Ok(apply_policy(
+        Ok(enforce_policy(
             ctx,
-            |guard| guard.check_replicas(view.topic_name(), size, target.len()),
+            |guard| guard.check_replica_change(view.topic_name(), size, target.len()),
             decision,
         ))
     }

@@ -314,7 +314,7 @@ fn check_replication_factor(
         }
         counts
             .into_iter()
-            .try_for_each(|old_count| guard.check_replicas(name, old_count, new_count))?;
+            .try_for_each(|old_count| guard.check_replica_change(name, old_count, new_count))?;
     }
     Ok(())
 }

@@ -189,7 +189,7 @@ fn unknown_topic_error(topic: &str) -> Refusal {
 
 /// The decision of one of YAKt's own requests if the rules allow it. A refusal is a response here, not an error, so that
 /// the controller logs and counts its violations.
-pub(super) fn apply_policy<'a>(
+pub(super) fn enforce_policy<'a>(
     ctx: &DecisionContext<'a>,
     check: impl FnOnce(&mut PolicyGuard<'a>) -> Result<(), Refusal>,
     decision: Decision<YaktResponse>,

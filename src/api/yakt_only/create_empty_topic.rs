@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::YaktResponse;
-use super::change_policy::apply_policy;
+use super::change_policy::enforce_policy;
 use crate::api::create_topics;
 use crate::records::TopicRecord;
 use crate::refusal::Refusal;
@@ -34,6 +34,6 @@ impl CreateEmptyTopic {
             defaults: (false, false),
             configs: &Overrides::new(),
         };
-        Ok(apply_policy(ctx, |guard| guard.check_creation(topic), decision))
+        Ok(enforce_policy(ctx, |guard| guard.check_creation(topic), decision))
     }
 }

@@ -4,7 +4,7 @@
 use kafka_protocol::error::ResponseError;
 use serde::{Deserialize, Serialize};
 
-use super::change_policy::apply_policy;
+use super::change_policy::enforce_policy;
 use super::{YaktResponse, broker_ids};
 use crate::ids::{BrokerId, PARTITION_INDEX_MAX, PartitionIndex, TopicId};
 use crate::records::PartitionRecord;
@@ -48,9 +48,9 @@ impl CreateOnePartition {
         let record = record.ok_or_else(|| new_partitions::none_active_by_hand(index))?;
         let record = self.with_isr_and_leader(ctx, record)?;
         let decision = Decision::write(vec![record.into()], YaktResponse::Partition { index });
-        Ok(apply_policy(
+        Ok(enforce_policy(
             ctx,
-            |guard| guard.check_partitions(topic, 1, self.replicas.len()),
+            |guard| guard.check_new_partitions(topic, 1, self.replicas.len()),
             decision,
         ))
     }

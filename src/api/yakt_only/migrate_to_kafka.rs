@@ -54,7 +54,7 @@ pub struct NewController {
 
 impl MigrateToKafka {
     pub(super) fn decide(&self, ctx: &DecisionContext<'_>) -> Decision<YaktResponse> {
-        let mut obstacles = self.general_obstacles(ctx);
+        let mut obstacles = self.general_migration_blockers(ctx);
         let mut successors = Vec::new();
         let mut voters = Vec::new();
         for id in self.to.iter().copied().take(NEW_CONTROLLERS_MAX) {
@@ -77,13 +77,13 @@ impl MigrateToKafka {
             obstacles,
             is_done,
             ends_moves,
-            has_policy: policy::is_in_use(ctx.image),
+            has_policy: policy::has_policy(ctx.image),
             ends_demotions: !demotions.demoted_brokers().is_empty(),
         });
         if is_done { Decision { records, new_controllers: voters, ..decision } } else { decision }
     }
 
-    fn general_obstacles(&self, ctx: &DecisionContext<'_>) -> Vec<String> {
+    fn general_migration_blockers(&self, ctx: &DecisionContext<'_>) -> Vec<String> {
         let mut obstacles = Vec::new();
         let is_duplicate =
             |(index, id)| self.to.iter().take(index).any(|earlier_id| earlier_id == id);
@@ -108,7 +108,7 @@ impl MigrateToKafka {
 struct ControllerCandidate<'a> {
     id: BrokerId,
     registration: Option<&'a ControllerRegistration>,
-    follower: Option<&'a ReplicaState>,
+    replica_state: Option<&'a ReplicaState>,
 }
 
 impl<'a> ControllerCandidate<'a> {
@@ -116,8 +116,8 @@ impl<'a> ControllerCandidate<'a> {
         let followers =
             ctx.soft_state.broker_logs.followers.iter().filter(|replica| replica.id == id);
         // Another directory id belongs to a previous data directory of the controller.
-        let follower = followers.max_by_key(|replica| replica.last_fetch_ms);
-        Self { id, registration: ctx.image.controller(id), follower }
+        let replica_state = followers.max_by_key(|replica| replica.last_fetch_ms);
+        Self { id, registration: ctx.image.controller(id), replica_state }
     }
 
     fn endpoints(&self, ctx: &DecisionContext<'_>) -> Vec<Endpoint> {
@@ -139,7 +139,8 @@ impl<'a> ControllerCandidate<'a> {
         let endpoint = self.endpoints(ctx).into_iter().next();
         let (host, port) =
             endpoint.map_or_else(Default::default, |listener| (listener.host, listener.port));
-        let lag = self.follower.map(|replica| (ctx.image.end_offset() - replica.end_offset).max(0));
+        let lag =
+            self.replica_state.map(|replica| (ctx.image.end_offset() - replica.end_offset).max(0));
         NewController { id: self.id.0, host, port, lag }
     }
 
@@ -154,7 +155,7 @@ impl<'a> ControllerCandidate<'a> {
                 "has the id of a node of this quorum: format it with another one".to_owned()
             );
         }
-        let Some(follower) = self.follower else {
+        let Some(follower) = self.replica_state else {
             return Err("does not follow this quorum: format it with --no-initial-controllers, name this quorum in its \
                         controller.quorum.bootstrap.servers, and start it"
                 .to_owned());
@@ -280,7 +281,7 @@ mod tests {
     }
 
     #[track_caller]
-    fn assert_obstacle(to: &[i32], change: impl FnOnce(&mut TestCluster), expected: &str) {
+    fn assert_migration_blocked(to: &[i32], change: impl FnOnce(&mut TestCluster), expected: &str) {
         let mut fixture = cluster_fixture();
         change(&mut fixture);
         let (obstacles, voters) = decide(&fixture, to, true);
@@ -290,22 +291,22 @@ mod tests {
 
     #[test]
     fn obstacles_are_reported_and_block_migration() {
-        assert_obstacle(&[], |_| {}, "have to be named");
-        assert_obstacle(&[41, 41], |_| {}, "named twice");
-        assert_obstacle(&[41, 1], |_| {}, "controller 1 has the id of a broker");
-        assert_obstacle(&[NODE.0], |_| {}, "the id of a node of this quorum");
-        assert_obstacle(&[41, 44], |_| {}, "controller 44 does not follow");
-        assert_obstacle(
+        assert_migration_blocked(&[], |_| {}, "have to be named");
+        assert_migration_blocked(&[41, 41], |_| {}, "named twice");
+        assert_migration_blocked(&[41, 1], |_| {}, "controller 1 has the id of a broker");
+        assert_migration_blocked(&[NODE.0], |_| {}, "the id of a node of this quorum");
+        assert_migration_blocked(&[41, 44], |_| {}, "controller 44 does not follow");
+        assert_migration_blocked(
             &[41],
             |fixture| fixture.soft_state.broker_logs.supports_handover = false,
             "does not support the migration",
         );
-        assert_obstacle(
+        assert_migration_blocked(
             &[41],
             |fixture| fixture.now += 3_001,
             "controller 41 has not caught up yet",
         );
-        assert_obstacle(
+        assert_migration_blocked(
             &[42],
             |fixture| register_controller(fixture, 42, 29),
             "metadata.version is at level 30",
@@ -313,9 +314,9 @@ mod tests {
         let without_directory = |fixture: &mut TestCluster| {
             fixture.soft_state.broker_logs.followers[0].directory_id = Uuid::nil()
         };
-        assert_obstacle(&[41], without_directory, "Kafka 3.9");
+        assert_migration_blocked(&[41], without_directory, "Kafka 3.9");
         let use_version_3_6 =
             |fixture: &mut TestCluster| fixture.image = TestCluster::at_version(14).image;
-        assert_obstacle(&[41], use_version_3_6, "below metadata.version 3.7-IV0");
+        assert_migration_blocked(&[41], use_version_3_6, "below metadata.version 3.7-IV0");
     }
 }

@@ -52,7 +52,7 @@ impl RegisterSessionlessBroker {
             features: supported_features(),
             rack: self.rack.clone(),
             fenced: self.fenced,
-            log_dirs: log_dirs(ctx, broker_id),
+            log_dirs: choose_log_dirs(ctx, broker_id),
             ..RegisterBrokerRecord::default()
         };
         let response =
@@ -63,7 +63,7 @@ impl RegisterSessionlessBroker {
 
 /// The directory of the last sessionless broker with this id, so that the broker keeps its replicas;
 /// otherwise a new one.
-fn log_dirs(ctx: &DecisionContext<'_>, broker: BrokerId) -> Vec<Uuid> {
+fn choose_log_dirs(ctx: &DecisionContext<'_>, broker: BrokerId) -> Vec<Uuid> {
     if metadata_version(ctx.image) < gate::DIRECTORIES {
         return Vec::new();
     }

@@ -34,7 +34,7 @@ pub(super) async fn wait_for_completion(
     let mut printed_state = None;
     let mut reports = 0;
     let is_complete = loop {
-        if let Some(is_complete) = outcome.update(&report) {
+        if let Some(is_complete) = outcome.check_completion(&report) {
             break is_complete;
         }
         if is_terminal {
@@ -50,7 +50,7 @@ pub(super) async fn wait_for_completion(
     if is_terminal {
         write!(io::stderr(), "\r\x1b[K").ok();
     }
-    if outcome.is_unknown {
+    if outcome.is_outcome_unknown {
         print_to_stderr(
             "The operation has ended without a summary, because the active controller changed or runs an older release.",
         );
@@ -85,14 +85,14 @@ struct WaitOutcome {
     /// Whether the newest summary is of an operation that ended during the wait.
     has_summary: bool,
     was_cancelled: bool,
-    stalled_reports: usize,
+    stalled_report_count: usize,
     /// Whether an operation has ended without a summary.
-    is_unknown: bool,
+    is_outcome_unknown: bool,
 }
 
 impl WaitOutcome {
     /// `None` to go on; else whether the moves are complete.
-    fn update(&mut self, report: &MovesReport) -> Option<bool> {
+    fn check_completion(&mut self, report: &MovesReport) -> Option<bool> {
         let previous_report = self.previous_report.replace(report.clone());
         if let Some(last_summary) = report.last.as_ref().filter(|summary| {
             previous_report
@@ -109,13 +109,13 @@ impl WaitOutcome {
         match report.state {
             MoveState::Empty => return Some(!self.was_cancelled),
             MoveState::Idle => {
-                self.is_unknown = previous_report.is_some() && !self.has_summary;
-                return Some(!self.was_cancelled && !self.is_unknown);
+                self.is_outcome_unknown = previous_report.is_some() && !self.has_summary;
+                return Some(!self.was_cancelled && !self.is_outcome_unknown);
             }
-            MoveState::Blocked | MoveState::Paused if !is_moving => self.stalled_reports += 1,
-            _ => self.stalled_reports = 0,
+            MoveState::Blocked | MoveState::Paused if !is_moving => self.stalled_report_count += 1,
+            _ => self.stalled_report_count = 0,
         }
-        (self.stalled_reports >= STALLED_REPORTS).then_some(false)
+        (self.stalled_report_count >= STALLED_REPORTS).then_some(false)
     }
 }
 
@@ -151,7 +151,11 @@ mod tests {
             let results = reports.iter().map(|&(state, ended_ms, is_cancelled)| {
                 let last_summary =
                     Some(MoveSummary { ended_ms, is_cancelled, ..MoveSummary::default() });
-                outcome.update(&MovesReport { state, last: last_summary, ..MovesReport::default() })
+                outcome.check_completion(&MovesReport {
+                    state,
+                    last: last_summary,
+                    ..MovesReport::default()
+                })
             });
             results.last().flatten()
         };

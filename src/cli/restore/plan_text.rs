@@ -15,10 +15,15 @@ const SHOWN_MAX: usize = 50;
 /// Which brokers still have records of deleted topics, for how long, and how to save them.
 pub(super) fn format_records_to_save(topics: &[RecordsToSave]) -> Vec<String> {
     let mut topics: Vec<_> = topics.iter().collect();
-    topics.sort_by_key(|topic| topic.remaining_ms.unwrap_or(Millis::MAX));
+    topics.sort_by_key(|topic| topic.until_removal_ms.unwrap_or(Millis::MAX));
     let mut lines = Vec::new();
-    for RecordsToSave { name, topic_id, running_brokers, stopped_brokers, remaining_ms: left_ms } in
-        topics.iter().take(SHOWN_MAX)
+    for RecordsToSave {
+        topic_name: name,
+        topic_id,
+        running_brokers,
+        stopped_brokers,
+        until_removal_ms: left_ms,
+    } in topics.iter().take(SHOWN_MAX)
     {
         lines.push(match left_ms {
             Some(0) => format!("Brokers are deleting the records of {name} now. To save what is left:"),
@@ -33,7 +38,7 @@ pub(super) fn format_records_to_save(topics: &[RecordsToSave]) -> Vec<String> {
             let urgency = if left_ms.is_some() { " now" } else { "" };
             lines.push(format!("  Stop {}{urgency}.", format_brokers(running_brokers)));
         }
-        let is_unique = topics.iter().filter(|topic| topic.name == *name).count() == 1;
+        let is_unique = topics.iter().filter(|topic| topic.topic_name == *name).count() == 1;
         let topic = if is_unique { name.clone() } else { base64(*topic_id).to_string() };
         lines.push(format!(
             "  Before you start {}, run there: yakt strays -c server.properties --topic {topic}",
@@ -69,7 +74,7 @@ pub(super) fn format_plan(
     plan: &RestorePlan,
 ) -> Vec<String> {
     let mut restored_lines: Vec<_> =
-        plan.topics.iter().map(|topic| topic_text(topic, current_image)).collect();
+        plan.topics.iter().map(|topic| format_restored_topic(topic, current_image)).collect();
     let mut other_lines = Vec::new();
     let mut new_object_lines = Vec::new();
     let planned_names: BTreeSet<_> = plan.topics.iter().map(|topic| &topic.name).collect();
@@ -86,11 +91,15 @@ pub(super) fn format_plan(
             "topic.create" => other_lines.push(strip_prefix("created ")),
             "acl.add" if acls.contains(key) => restored_lines.push(text.clone()),
             "config.set" if selection.configs => {
-                restored_lines.push(values_text(change, "becomes"))
+                restored_lines.push(format_value_changes(change, "becomes"))
             }
-            "quota.set" if selection.users => restored_lines.push(values_text(change, "becomes")),
+            "quota.set" if selection.users => {
+                restored_lines.push(format_value_changes(change, "becomes"))
+            }
             "credential.set" if selection.users => restored_lines.push(text.clone()),
-            "config.set" | "quota.set" => other_lines.push(values_text(change, "in the backup")),
+            "config.set" | "quota.set" => {
+                other_lines.push(format_value_changes(change, "in the backup"))
+            }
             "topic.protect" if selection.configs && selection.includes_topic(None) => {
                 restored_lines.push(text.clone())
             }
@@ -142,7 +151,7 @@ fn empty_topics_note(selection: &RestoreSelection, plan: &RestorePlan) -> &'stat
     }
 }
 
-fn topic_text(
+fn format_restored_topic(
     RestoreTopic { name, topic_id, configs, partitions }: &RestoreTopic,
     current_image: &Image,
 ) -> String {
@@ -156,7 +165,7 @@ fn topic_text(
 }
 
 /// `orders: retention.ms now 5, becomes 7`.
-fn values_text(
+fn format_value_changes(
     ChangeDescription { text, values, before, .. }: &ChangeDescription,
     verb: &str,
 ) -> String {

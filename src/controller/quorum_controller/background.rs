@@ -35,7 +35,7 @@ impl ActiveController<'_> {
         }
         self.leader
             .soft_state
-            .set_crash_offset(disconnected_broker.broker, self.leader.ahead.end_offset());
+            .set_crash_offset(disconnected_broker.broker, self.leader.ahead_image.end_offset());
         if !self.leader.is_resyncing() {
             self.run_periodic_task(DueTask::Idle);
         }
@@ -58,7 +58,7 @@ impl ActiveController<'_> {
         let is_proposed = slice.is_some();
         if let Some(slice) = slice {
             if !slice.records.is_empty() {
-                self.leader.mark_slice();
+                self.leader.mark_proposal_as_slice();
             }
             for change in slice.live {
                 self.leader.soft_state.apply(change);
@@ -72,7 +72,7 @@ impl ActiveController<'_> {
             self.leader.tasks_paused_until = self.now.ticks.plus_ms(FAILURE_BACKOFF_MS);
             // The operation may have begun when the broker's session expired. Without a new session the
             // broker would never be fenced.
-            if let Some(broker) = self.leader.ahead.broker(operation.plan.broker) {
+            if let Some(broker) = self.leader.ahead_image.broker(operation.plan.broker) {
                 self.leader.soft_state.touch(broker.id, broker.epoch, self.now.ticks);
             }
         }
@@ -137,7 +137,7 @@ impl ActiveController<'_> {
             let is_proposed =
                 self.propose_decision(decision.map(|()| None), RecordOrigin::background_task(task));
             if is_slice && is_proposed {
-                self.leader.mark_slice();
+                self.leader.mark_proposal_as_slice();
             }
             is_proposed
         });

@@ -8,11 +8,11 @@ use crate::refusal::{self, Refusal};
 
 /// The responses that wait for one proposal.
 pub(super) struct DeferredResponses {
-    pub(super) ticket: u64,
+    pub(super) proposal_id: u64,
     pub(super) has_outcome: bool,
     pub(super) end_offset: Offset,
     /// Whether the proposal contains a slice of a multi-batch operation.
-    pub(super) has_slice: bool,
+    pub(super) has_operation_slice: bool,
     pub(super) responses: Vec<(WaitingRequest, DecisionResult)>,
 }
 
@@ -23,24 +23,24 @@ pub(in crate::controller) type DecisionResult = Result<Box<dyn AnyResponse>, Ref
 /// The callback for the response, and the request, which can create an error response.
 pub(in crate::controller) struct WaitingRequest {
     pub(in crate::controller) request: Box<dyn AnyWriteRequest>,
-    pub(in crate::controller) reply: ReplyCallback,
+    pub(in crate::controller) reply_callback: ReplyCallback,
 }
 
 impl From<QueuedRequest> for WaitingRequest {
     fn from(queued_request: QueuedRequest) -> Self {
-        Self { request: queued_request.request, reply: queued_request.reply }
+        Self { request: queued_request.request, reply_callback: queued_request.reply }
     }
 }
 
 impl WaitingRequest {
-    pub(super) fn release(
+    pub(super) fn into_reply(
         self,
         result: DecisionResult,
         offset: Offset,
     ) -> (ReplyCallback, RequestResult) {
         match result {
             Ok(response) => (
-                self.reply,
+                self.reply_callback,
                 RequestResult { result: Ok(response), offset, times: RequestTimes::default() },
             ),
             Err(refusal) => self.refuse(refusal),
@@ -50,7 +50,7 @@ impl WaitingRequest {
     pub(super) fn refuse(self, refusal: Refusal) -> (ReplyCallback, RequestResult) {
         let response = self.request.refuse(&refusal);
         (
-            self.reply,
+            self.reply_callback,
             RequestResult {
                 result: Err((refusal, response)),
                 offset: 0,
@@ -74,30 +74,30 @@ impl ActiveController<'_> {
             None => self
                 .effects
                 .replies
-                .push(waiting_request.release(result, self.leader.ahead.end_offset())),
+                .push(waiting_request.into_reply(result, self.leader.ahead_image.end_offset())),
         }
     }
 
     /// Creates the list of responses that will wait for the next proposal.
     pub(super) fn push_deferred_responses(&mut self) {
         self.leader.deferred_responses.push_back(DeferredResponses {
-            ticket: self.node.next_ticket,
+            proposal_id: self.node.next_proposal_id,
             has_outcome: false,
-            end_offset: self.leader.ahead.end_offset(),
-            has_slice: false,
+            end_offset: self.leader.ahead_image.end_offset(),
+            has_operation_slice: false,
             responses: Vec::new(),
         });
-        self.node.next_ticket += 1;
+        self.node.next_proposal_id += 1;
     }
 
-    pub(super) fn on_outcome(&mut self, ticket: u64, outcome: ProposalOutcome) {
+    pub(super) fn on_proposal_outcome(&mut self, ticket: u64, outcome: ProposalOutcome) {
         // Tickets have no gaps, so the index follows from the first one. A missing ticket is of an earlier
         // leadership of this node, whose responses are already sent.
         let first_ticket = self
             .leader
             .deferred_responses
             .front()
-            .map_or(ticket, |deferred_responses| deferred_responses.ticket);
+            .map_or(ticket, |deferred_responses| deferred_responses.proposal_id);
         let index = ticket.checked_sub(first_ticket).and_then(|index| usize::try_from(index).ok());
         let Some(deferred_responses) =
             index.and_then(|index| self.leader.deferred_responses.get_mut(index))
@@ -108,7 +108,7 @@ impl ActiveController<'_> {
         let end_offset = deferred_responses.end_offset;
         for (waiting_request, result) in std::mem::take(&mut deferred_responses.responses) {
             self.effects.replies.push(match outcome {
-                ProposalOutcome::Applied => waiting_request.release(result, end_offset),
+                ProposalOutcome::Applied => waiting_request.into_reply(result, end_offset),
                 ProposalOutcome::Void | ProposalOutcome::NotAppended => {
                     waiting_request.refuse(refusal::not_controller(None))
                 }

@@ -33,12 +33,17 @@ impl QuorumController {
         let ControllerEvent::Quorum(event) = event else { return };
         match event {
             QuorumEvent::Leading { epoch, image } => {
-                self.on_leading(*epoch, image.clone(), now, effects)
+                self.on_became_leader(*epoch, image.clone(), now, effects)
             }
-            QuorumEvent::Following { epoch, leader } => self.on_following(*epoch, *leader, effects),
+            QuorumEvent::Following { epoch, leader } => {
+                self.on_became_follower(*epoch, *leader, effects)
+            }
             QuorumEvent::Barrier { epoch, image: Some(image) }
-                if is_migrated(image)
-                    && self.leader.as_ref().is_some_and(|leader| leader.awaits_barrier(*epoch)) =>
+                if is_migrated_to_kafka(image)
+                    && self
+                        .leader
+                        .as_ref()
+                        .is_some_and(|leader| leader.is_awaiting_barrier(*epoch)) =>
             {
                 self.drop_leader_state(effects);
                 self.stop_after_migration();
@@ -50,36 +55,47 @@ impl QuorumController {
         }
     }
 
-    fn on_leading(&mut self, epoch: Epoch, image: Image, now: StepTime, effects: &mut StepEffects) {
+    fn on_became_leader(
+        &mut self,
+        epoch: Epoch,
+        image: Image,
+        now: StepTime,
+        effects: &mut StepEffects,
+    ) {
         self.drop_leader_state(effects);
-        if is_migrated(&image) {
+        if is_migrated_to_kafka(&image) {
             return self.stop_after_migration();
         }
-        operator_log::log_leading(epoch, image.last_time().saturating_sub(now.millis));
+        operator_log::log_became_leader(epoch, image.last_time().saturating_sub(now.millis));
         self.node.quorum.epoch = epoch;
         self.node.quorum.leader = Some(self.node.settings.node_id);
         self.node.quorum.active = true;
         let soft_state = LeaderSoftState::begin(&image, now.ticks);
         self.leader = Some(LeaderState {
             epoch,
-            run: 1,
-            ahead: image,
+            run_number: 1,
+            ahead_image: image,
             batch: None,
             soft_state,
             deferred_responses: VecDeque::new(),
             operations: MultiBatchOperations::default(),
             schedule: TaskSchedule::new(&self.node.settings, now.ticks),
             pending_resync: None,
-            last_step: now.ticks,
+            last_step_at: now.ticks,
             tasks_paused_until: now.ticks,
             refusal_log: RefusalLog::default(),
         });
     }
 
-    fn on_following(&mut self, epoch: Epoch, leader: Option<BrokerId>, effects: &mut StepEffects) {
+    fn on_became_follower(
+        &mut self,
+        epoch: Epoch,
+        leader: Option<BrokerId>,
+        effects: &mut StepEffects,
+    ) {
         self.drop_leader_state(effects);
         if leader != Some(self.node.settings.node_id) {
-            operator_log::log_following(epoch, leader);
+            operator_log::log_became_follower(epoch, leader);
         }
         self.node.quorum.epoch = epoch;
         self.node.quorum.leader = leader;
@@ -109,8 +125,8 @@ impl QuorumController {
 impl ActiveController<'_> {
     /// Writes the first records of a term. Repeated after a resync, for those that were not committed.
     pub(super) fn begin_term(&mut self) {
-        self.leader.schedule.restart_demotions(&self.leader.ahead, self.now.ticks);
-        if self.leader.ahead.last_epoch() == self.leader.epoch {
+        self.leader.schedule.reschedule_demotion_check(&self.leader.ahead_image, self.now.ticks);
+        if self.leader.ahead_image.last_epoch() == self.leader.epoch {
             self.write_voters();
         } else {
             self.propose_leader_change();
@@ -133,7 +149,7 @@ impl ActiveController<'_> {
 
     /// The voter records that the log lacks. Brokers find the controllers' addresses only through them.
     fn unwritten_voters(&self) -> Vec<ControlRecord> {
-        let features = self.leader.ahead.features();
+        let features = self.leader.ahead_image.features();
         let voters = &self.node.quorum.voters;
         let is_written = features.kraft_version() >= 1 && features.voters() == voters;
         if is_written || voters.is_empty() {
@@ -153,7 +169,7 @@ impl ActiveController<'_> {
         let records =
             [ControlRecord::KRaftVoters(old_voters), ControlRecord::KRaftVoters(new_controllers)];
         self.propose_control_records(&records);
-        let is_proposed = is_migrated(&self.leader.ahead);
+        let is_proposed = is_migrated_to_kafka(&self.leader.ahead_image);
         self.begin_resync();
         if is_proposed { Ok(()) } else { Err(refusal::internal()) }
     }
@@ -165,7 +181,7 @@ impl ActiveController<'_> {
             return;
         }
         match batch_accumulator::encode_control_batch(
-            &mut self.leader.ahead,
+            &mut self.leader.ahead_image,
             self.leader.epoch,
             self.now.millis,
             records,
@@ -185,7 +201,7 @@ impl ActiveController<'_> {
     /// failed leader left open (`ActivationRecordsGenerator`, 4.3.1).
     fn propose_bootstrap(&mut self) {
         let records = activation_records::activation(
-            &self.leader.ahead,
+            &self.leader.ahead_image,
             &self.node.bootstrap_records,
             &self.node.settings,
         );
@@ -211,6 +227,6 @@ impl ActiveController<'_> {
 }
 
 /// Whether Kafka's controllers have taken over in this image.
-fn is_migrated(image: &Image) -> bool {
+fn is_migrated_to_kafka(image: &Image) -> bool {
     image.features().handed_over_by().is_some()
 }

@@ -20,13 +20,15 @@ impl ActiveController<'_> {
             return Err(refusal::not_controller(None));
         }
         let mut elections = self.effects.elections;
-        records.iter().for_each(|record| elections.count_election(&self.leader.ahead, record));
+        records
+            .iter()
+            .for_each(|record| elections.count_election(&self.leader.ahead_image, record));
         let open_batch = self.leader.batch.take();
         let mut batch = open_batch.unwrap_or_else(|| {
-            BatchAccumulator::begin(&self.leader.ahead, self.leader.epoch, self.now.millis)
+            BatchAccumulator::begin(&self.leader.ahead_image, self.leader.epoch, self.now.millis)
         });
         let is_first = batch.is_empty();
-        match batch.add(records, sessionless_brokers, origin, &mut self.leader.ahead) {
+        match batch.add(records, sessionless_brokers, origin, &mut self.leader.ahead_image) {
             Ok(()) => {
                 operator_log::log_broker_changes(records, origin.source);
                 records
@@ -34,10 +36,12 @@ impl ActiveController<'_> {
                     .for_each(|record| self.effects.fences.count_fencing(record, origin.source));
                 operator_log::warn_outdated_passwords(records, &self.node.settings);
                 if records.iter().any(is_demotion_record) {
-                    self.leader.schedule.restart_demotions(&self.leader.ahead, self.now.ticks);
+                    self.leader
+                        .schedule
+                        .reschedule_demotion_check(&self.leader.ahead_image, self.now.ticks);
                 }
                 if records.iter().any(is_unfence_record) {
-                    self.leader.schedule.note_unfenced(self.now.ticks);
+                    self.leader.schedule.on_broker_unfenced(self.now.ticks);
                 }
             }
             Err(Rejected::Unencodable(error)) if is_first => {
@@ -82,16 +86,16 @@ impl ActiveController<'_> {
         let Some(deferred_responses) = self.leader.deferred_responses.back_mut() else {
             return;
         };
-        deferred_responses.end_offset = self.leader.ahead.end_offset();
-        self.leader.schedule.note_write(self.now.ticks);
+        deferred_responses.end_offset = self.leader.ahead_image.end_offset();
+        self.leader.schedule.record_write(self.now.ticks);
         self.effects.proposals.push(Proposal {
-            ticket: deferred_responses.ticket,
+            ticket: deferred_responses.proposal_id,
             epoch: self.leader.epoch,
-            run: self.leader.run,
+            run: self.leader.run_number,
             batch: accumulated_batch.batch,
             sessionless: accumulated_batch.sessionless_brokers,
             origins: accumulated_batch.origins,
-            after: self.leader.ahead.clone(),
+            after: self.leader.ahead_image.clone(),
         });
     }
 
@@ -103,7 +107,7 @@ impl ActiveController<'_> {
         if has_responses && let Some(deferred_responses) = self.leader.deferred_responses.pop_back()
         {
             // It was not proposed, so its ticket can be used again.
-            self.node.next_ticket = deferred_responses.ticket;
+            self.node.next_proposal_id = deferred_responses.proposal_id;
             for (waiting_request, _) in deferred_responses.responses {
                 self.effects.refuse_request(waiting_request, refusal::internal());
             }

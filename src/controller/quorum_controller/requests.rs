@@ -71,8 +71,10 @@ impl ActiveController<'_> {
                     host: queued_request.caller.host.as_str().into(),
                     source: queued_request.source,
                 };
-                let waiting_request =
-                    WaitingRequest { request: queued_request.request, reply: queued_request.reply };
+                let waiting_request = WaitingRequest {
+                    request: queued_request.request,
+                    reply_callback: queued_request.reply,
+                };
                 let decision = decision.map(|response| Some((waiting_request, Ok(response))));
                 self.propose_decision(decision, origin);
             }

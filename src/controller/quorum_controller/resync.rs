@@ -12,7 +12,7 @@ const BARRIER_RETRY_MS: i64 = 20;
 
 /// The state of a leader that has stopped deciding.
 pub(super) struct Resync {
-    pub(super) barrier_requested: bool,
+    pub(super) is_barrier_requested: bool,
     pub(super) retry_at: Ticks,
     pub(super) resign_at: Ticks,
     /// Whether the time limit has passed once. Leadership was offered to other voters then, and requests no
@@ -26,7 +26,7 @@ impl ActiveController<'_> {
         if !self.leader.is_resyncing() {
             let time_limit_ms = 2 * self.node.settings.raft_election_max_ms as i64;
             self.leader.pending_resync = Some(Resync {
-                barrier_requested: false,
+                is_barrier_requested: false,
                 retry_at: self.now.ticks,
                 resign_at: self.now.ticks.plus_ms(time_limit_ms),
                 has_timed_out: false,
@@ -38,23 +38,23 @@ impl ActiveController<'_> {
     pub(super) fn continue_resync(&mut self) {
         if let Some(pending_resync) = &mut self.leader.pending_resync
             && self.leader.deferred_responses.is_empty()
-            && !pending_resync.barrier_requested
+            && !pending_resync.is_barrier_requested
             && pending_resync.retry_at <= self.now.ticks
         {
-            pending_resync.barrier_requested = true;
+            pending_resync.is_barrier_requested = true;
             self.effects.barrier = Some(self.leader.epoch);
         }
     }
 
     pub(super) fn on_barrier(&mut self, epoch: Epoch, image: Option<Image>) {
-        if !self.leader.awaits_barrier(epoch) {
+        if !self.leader.is_awaiting_barrier(epoch) {
             return;
         }
         let Some(image) = image else {
             // No majority responded. Retry after a pause; after the time limit, leadership is offered to
             // other voters.
             if let Some(pending_resync) = &mut self.leader.pending_resync {
-                pending_resync.barrier_requested = false;
+                pending_resync.is_barrier_requested = false;
                 pending_resync.retry_at = self.now.ticks.plus_ms(BARRIER_RETRY_MS);
             }
             return;
@@ -64,8 +64,8 @@ impl ActiveController<'_> {
             .pending_resync
             .take()
             .is_some_and(|pending_resync| pending_resync.has_timed_out);
-        self.leader.run += 1;
-        self.leader.ahead = image;
+        self.leader.run_number += 1;
+        self.leader.ahead_image = image;
         // Multi-batch operations begin again from the committed image: the broker is still silent, or repeats
         // its request.
         for waiting_request in self.leader.operations.cancel_all(&mut self.leader.soft_state) {
@@ -75,9 +75,9 @@ impl ActiveController<'_> {
         // producer ids. Heartbeats remain valid, unless this node has sent brokers to other controllers
         // meanwhile.
         self.leader.soft_state = if had_timed_out {
-            LeaderSoftState::begin(&self.leader.ahead, self.now.ticks)
+            LeaderSoftState::begin(&self.leader.ahead_image, self.now.ticks)
         } else {
-            self.leader.soft_state.resync(&self.leader.ahead, self.now.ticks)
+            self.leader.soft_state.resync(&self.leader.ahead_image, self.now.ticks)
         };
         // The dropped operations may have left partitions without a leader.
         self.leader
@@ -85,14 +85,14 @@ impl ActiveController<'_> {
             .note_leaderless_elections(Some(PartitionCursor::default()), self.now.ticks);
         tracing::warn!(
             epoch,
-            run = self.leader.run,
+            run = self.leader.run_number,
             "resynchronized with the committed log; accepting requests again"
         );
         self.begin_term();
     }
 
     /// No majority responds, so proposals in flight may never end. The time limit of the resync ends at once.
-    pub(super) fn on_out_of_contact(&mut self, epoch: Epoch) {
+    pub(super) fn on_majority_unreachable(&mut self, epoch: Epoch) {
         if self.leader.epoch != epoch {
             return;
         }

@@ -8,7 +8,7 @@ use kafka_protocol::messages::{BrokerId, TopicName};
 
 use super::*;
 use crate::feed::metadata_log::tests::test_batch;
-use crate::feed::testing::{CLUSTER, OTHER_ID, follower_state, leader_state, with_snapshots};
+use crate::feed::testing::{CLUSTER, OTHER_ID, follower_state, leader_state, state_with_snapshots};
 use crate::ids::{METADATA_TOPIC, METADATA_TOPIC_ID};
 use crate::records::batch::{Batch, CutTail};
 use crate::time_and_random::ManualClock;
@@ -178,7 +178,7 @@ async fn diverged_broker_is_tracked_until_logs_match() {
 
 #[tokio::test]
 async fn snapshot_is_fetched_in_chunks() {
-    let node = test_node(with_snapshots(leader_state(), &[(2, 4)]));
+    let node = test_node(state_with_snapshots(leader_state(), &[(2, 4)]));
     let mut file = Vec::new();
     while file.len() < 10 {
         let id = SnapshotId::default().with_epoch(2).with_end_offset(4);

@@ -6,7 +6,7 @@ use super::*;
 use crate::feed::SuccessorQuorum;
 use crate::feed::metadata_log::tests::test_batch;
 use crate::feed::testing::{
-    CLUSTER, LOCAL_ID, OTHER_ID, fetch_context, follower_state, leader_state, with_snapshots,
+    CLUSTER, LOCAL_ID, OTHER_ID, fetch_context, follower_state, leader_state, state_with_snapshots,
 };
 use crate::ids::Voter;
 use crate::records::control::ControlRecord;
@@ -266,7 +266,7 @@ fn leader_before_barrier_returns_empty_responses() {
         empty_response,
     );
     assert_decision(&published_state, FetchParams { epoch: 6, ..AT_END }, empty_response);
-    let published_state = with_snapshots(published_state, &[(2, 4)]);
+    let published_state = state_with_snapshots(published_state, &[(2, 4)]);
     assert_decision(
         &published_state,
         FetchParams { offset: 0, last_epoch: 0, ..AT_END },
@@ -299,7 +299,7 @@ fn unadvertised_leaders(published_state: &PublishedState) -> [PublishedState; 2]
 
 #[test]
 fn removed_leader_closes_connections() {
-    let published_state = with_snapshots(leader_state(), &[(2, 4)]);
+    let published_state = state_with_snapshots(leader_state(), &[(2, 4)]);
     for published_state in unadvertised_leaders(&published_state) {
         assert_decision(&published_state, AT_END, "close");
         assert_decision(
@@ -342,13 +342,13 @@ fn empty_replica_gets_snapshot_if_available() {
         empty_log_params,
         "records from 0 up to 1048576 bytes, error 0 hw 24 leader 3000@5",
     );
-    let bootstrap = with_snapshots(leader_state(), &[(0, 0)]);
+    let bootstrap = state_with_snapshots(leader_state(), &[(0, 0)]);
     assert_decision(
         &bootstrap,
         empty_log_params,
         "records from 0 up to 1048576 bytes, error 0 hw 24 leader 3000@5",
     );
-    let published_state = with_snapshots(leader_state(), &[(2, 4), (4, 14)]);
+    let published_state = state_with_snapshots(leader_state(), &[(2, 4), (4, 14)]);
     assert_decision(
         &published_state,
         empty_log_params,
@@ -358,7 +358,7 @@ fn empty_replica_gets_snapshot_if_available() {
 
 #[test]
 fn replica_below_log_start_gets_latest_snapshot() {
-    let published_state = with_snapshots(leader_state(), &[(4, 12), (4, 16)]);
+    let published_state = state_with_snapshots(leader_state(), &[(4, 12), (4, 16)]);
     let snapshot = "answer, error 0 hw 24 snapshot 16@4 leader 3000@5";
     let params =
         |offset, last_epoch| FetchParams { offset, last_epoch, high_watermark: -1, ..AT_END };
@@ -405,7 +405,7 @@ fn diverged_broker_gets_no_records() {
         &ahead_text("24@5"),
     );
     // Loading a snapshot would also make the broker drop topics.
-    let published_state = with_snapshots(leader_state(), &[(4, 12), (4, 16)]);
+    let published_state = state_with_snapshots(leader_state(), &[(4, 12), (4, 16)]);
     assert_decision(&published_state, params(11, 2), &ahead_text("10@2"));
 
     // The broker comes back with its metadata log deleted, but still has the data of the missing topics.
@@ -553,7 +553,7 @@ fn only_consumers_read_below_log_start() {
     use crate::feed::metadata_log::MetadataLog;
     use crate::feed::metadata_log::tests::Store;
 
-    let mut published_state = with_snapshots(leader_state(), &[(5, 22)]);
+    let mut published_state = state_with_snapshots(leader_state(), &[(5, 22)]);
     let history = Store(published_state.log.slice(4, usize::MAX).unwrap());
     published_state.log =
         MetadataLog::new(24, published_state.log.epochs().clone(), std::sync::Arc::new(history));

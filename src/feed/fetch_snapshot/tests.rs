@@ -5,7 +5,9 @@ use kafka_protocol::messages::fetch_snapshot_request::{
 };
 
 use super::*;
-use crate::feed::testing::{OTHER_ID, fetch_context, follower_state, leader_state, with_snapshots};
+use crate::feed::testing::{
+    OTHER_ID, fetch_context, follower_state, leader_state, state_with_snapshots,
+};
 use crate::ids::{Epoch, Offset};
 use crate::time_and_random::Ticks;
 
@@ -57,7 +59,7 @@ fn describe_decision(decision: &FetchSnapshotDecision) -> String {
 
 #[test]
 fn checks_run_in_kafka_order() {
-    let published_state = with_snapshots(leader_state(), &[(0, 0), (2, 4)]);
+    let published_state = state_with_snapshots(leader_state(), &[(0, 0), (2, 4)]);
     let check = |request: &FetchSnapshotRequest, expected: &str| {
         assert_eq!(
             describe_decision(&decide(request, &published_state, &fetch_context())),
@@ -90,7 +92,7 @@ fn checks_run_in_kafka_order() {
 
 #[test]
 fn only_active_leader_serves_chunks() {
-    let with_snapshot = |published_state| with_snapshots(published_state, &[(2, 4)]);
+    let with_snapshot = |published_state| state_with_snapshots(published_state, &[(2, 4)]);
     let decide_at = |published_state: &PublishedState, ms| {
         let ctx = FetchContext { now: Ticks(0).plus_ms(ms), ..fetch_context() };
         describe_decision(&decide(&snapshot_request(5, (2, 4), 0), published_state, &ctx))

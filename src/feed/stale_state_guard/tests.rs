@@ -9,7 +9,7 @@ use crate::feed::PublishedState;
 use crate::feed::delayed_fetch::FetchServer;
 use crate::feed::metadata_log::MetadataLog;
 use crate::feed::metadata_log::tests::test_batch;
-use crate::feed::testing::{CLUSTER, leader_state, with_snapshots};
+use crate::feed::testing::{CLUSTER, leader_state, state_with_snapshots};
 use crate::ids::METADATA_TOPIC_ID;
 use crate::image::changes_since::TOMBSTONES_MAX;
 use crate::records::{NoOpRecord, RemoveTopicRecord, UnregisterBrokerRecord};
@@ -58,7 +58,7 @@ impl Leader {
         let state_before = PublishedState::clone(&self.published_state.borrow());
         let state = PublishedState { image: cluster.image.clone(), log, ..state_before };
         let ids: Vec<_> = snapshots.iter().map(|end| (EPOCH, *end)).collect();
-        self.published_state.send_replace(Arc::new(with_snapshots(state, &ids)));
+        self.published_state.send_replace(Arc::new(state_with_snapshots(state, &ids)));
     }
 
     /// The response to a fetch of one batch, in words.

@@ -43,10 +43,10 @@ const DUMMY_SALT: &[u8] = b"whoever has no password has this";
 /// Checks logins, remembers successful ones, and logs failures.
 pub(crate) struct HttpAuthenticator {
     token_validator: TokenValidator,
-    seed: [u8; 32],
+    hmac_key: [u8; 32],
     login_cache: Mutex<BTreeMap<String, CachedLogin>>,
     hash_permits: Arc<Semaphore>,
-    refusals: Mutex<RefusalLog<String>>,
+    refusal_log: Mutex<RefusalLog<String>>,
 }
 
 /// A successful login.
@@ -76,10 +76,10 @@ impl HttpAuthenticator {
     pub(crate) fn new(token_validator: TokenValidator) -> Self {
         Self {
             token_validator,
-            seed: secure_random_bytes(),
+            hmac_key: secure_random_bytes(),
             login_cache: Mutex::default(),
             hash_permits: Arc::new(Semaphore::new(1)),
-            refusals: Mutex::default(),
+            refusal_log: Mutex::default(),
         }
     }
 
@@ -138,7 +138,7 @@ impl HttpAuthenticator {
     fn log_failure(&self, host: &str, reason: String) {
         let refusal = Refusal::new(ResponseError::SaslAuthenticationFailed, reason);
         let description = format_args!("an HTTP client at {host}");
-        lock(&self.refusals).note(
+        lock(&self.refusal_log).note(
             host.to_owned(),
             ApiKey::SaslAuthenticate as i16,
             description,
@@ -147,7 +147,7 @@ impl HttpAuthenticator {
     }
 
     async fn verify_password(&self, context: &HttpContext, user: &str, password: &Secret) -> bool {
-        let password_hmac = ScramHash::Sha256.hmac(&self.seed, &password.0);
+        let password_hmac = ScramHash::Sha256.hmac(&self.hmac_key, &password.0);
         if self.is_cached(&context.current_state().image, user, &password_hmac) {
             return true;
         }

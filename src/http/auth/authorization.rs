@@ -54,16 +54,16 @@ pub(crate) struct ConnectionInfo {
     /// The listener that accepted it.
     pub(crate) listener: HttpListener,
     /// The client's address.
-    pub(crate) host: String,
+    pub(crate) client_host: String,
     /// The principal of the client's certificate, or why it has none.
-    pub(crate) certificate: OnceLock<Result<String, String>>,
+    pub(crate) certificate_principal: OnceLock<Result<String, String>>,
 }
 
 impl ConnectionInfo {
     /// Plain HTTP on loopback, for requests without a connection.
     fn loopback() -> Self {
         let listener = HttpListener::plain("localhost", 0);
-        Self { listener, host: String::new(), certificate: OnceLock::new() }
+        Self { listener, client_host: String::new(), certificate_principal: OnceLock::new() }
     }
 
     /// Whether callers without a login may do everything.
@@ -101,7 +101,7 @@ impl HttpCaller {
         let is_super_user =
             principal.as_ref().is_some_and(|principal| settings.super_users.contains(principal));
         let may_read_secrets = settings.authorizer_is_set || is_super_user || accepts_writes(false);
-        let host = &connection_info.host;
+        let host = &connection_info.client_host;
         let caller = match principal {
             Some(principal) => Caller { authenticated: true, ..named_caller(&principal, host) },
             None if connection_info.is_trusted() => trusted_caller(host),
@@ -111,7 +111,7 @@ impl HttpCaller {
     }
 
     /// The context in which the caller's reads are authorized.
-    pub(crate) fn read_view<'a>(
+    pub(crate) fn read_context<'a>(
         &'a self,
         state: &'a PublishedState,
         settings: &'a Settings,
@@ -120,7 +120,7 @@ impl HttpCaller {
     }
 
     /// Whether a login could give the caller more permissions.
-    fn could_log_in(&self) -> bool {
+    fn can_log_in(&self) -> bool {
         self.is_tls && !self.caller.authenticated
     }
 
@@ -142,7 +142,7 @@ impl HttpCaller {
     pub(crate) fn check_may_write(&self, message_prefix: &str) -> Result<(), HttpError> {
         if self.may_write {
             Ok(())
-        } else if self.could_log_in() && self.may_write_after_login {
+        } else if self.can_log_in() && self.may_write_after_login {
             let text = format!("{message_prefix} unless you log in.");
             Err(HttpError::new(StatusCode::UNAUTHORIZED, text))
         } else {
@@ -207,7 +207,7 @@ impl AuthLayer {
             }
             Err(error) => error.into_response(),
         };
-        if client.could_log_in() && response.extensions().get::<MissingPermission>().is_some() {
+        if client.can_log_in() && response.extensions().get::<MissingPermission>().is_some() {
             // Browsers ask for a user and a password only after this status.
             super::super::response::add_basic_challenge(&mut response);
         }
@@ -222,7 +222,7 @@ impl AuthLayer {
     ) -> Result<Option<String>, HttpError> {
         let context = &self.context;
         let is_tls = connection_info.listener.is_tls;
-        let host = &connection_info.host;
+        let host = &connection_info.client_host;
         // Without an authorizer, plain HTTP ignores logins: proxies forward credentials that are meant for
         // themselves.
         let checks_login = is_tls || context.settings.authorizer_is_set;
@@ -237,7 +237,7 @@ impl AuthLayer {
             }
             return self.authenticator.authenticate_header(context, header, host).await.map(Some);
         }
-        match connection_info.certificate.get() {
+        match connection_info.certificate_principal.get() {
             None => Ok(None),
             Some(Ok(principal)) => Ok(Some(principal.clone())),
             Some(Err(reason)) => {
@@ -254,14 +254,14 @@ impl AuthLayer {
         // As on Kafka's listeners, callers have to log in even for what the ACLs allow everyone.
         let requires_login =
             settings.authorizer_is_set && !settings.super_users.contains(ANONYMOUS);
-        if self.access != RouteAccess::OptionalLogin && requires_login && client.could_log_in() {
+        if self.access != RouteAccess::OptionalLogin && requires_login && client.can_log_in() {
             let text = "Log in with a client certificate, or with a user name and a password.";
             return Err(HttpError::new(StatusCode::UNAUTHORIZED, text));
         }
         let RouteAccess::Cluster(api, operation) = self.access else { return Ok(()) };
         let state = self.context.current_state();
         Ok(check_permission(
-            &client.read_view(&state, &self.context.settings),
+            &client.read_context(&state, &self.context.settings),
             api,
             operation,
             AclResource::Cluster,

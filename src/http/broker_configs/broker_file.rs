@@ -26,7 +26,7 @@ pub(crate) struct BrokerFile {
     /// The keys of its file; `None`: the value is secret.
     pub(crate) entries: BTreeMap<String, Option<String>>,
     /// The defaults of its release that differ from those of [`BROKER`].
-    other_defaults: BTreeMap<&'static str, String>,
+    differing_defaults: BTreeMap<&'static str, String>,
     /// The keys of [`BROKER`] that it did not report.
     unreported_keys: BTreeSet<&'static str>,
 }
@@ -42,7 +42,7 @@ impl BrokerFile {
         let request = DescribeConfigsRequest::default()
             .with_resources(vec![resource])
             .with_include_synonyms(true);
-        let mut body = client.send_for_body(VERSION, &request).await?;
+        let mut body = client.send_without_decoding(VERSION, &request).await?;
         ensure!(body.len() <= RESPONSE_BYTES_MAX, "its response is too large");
         // The decoder reserves memory for any length that a response claims.
         check_response(&CONFIGS_RESPONSE, VERSION, &body).context("its response is invalid")?;
@@ -78,7 +78,7 @@ impl BrokerFile {
                 && let Some(Some(default)) = value_from(ConfigSource::Default)
                 && key.default != Some(&default)
             {
-                file.other_defaults.insert(key.name, default);
+                file.differing_defaults.insert(key.name, default);
             }
         }
         // A YAKt node also responds for registered brokers, without their files.
@@ -92,8 +92,8 @@ impl BrokerFile {
     }
 
     /// The defaults of the broker's release that differ from those of this release.
-    pub(crate) fn other_defaults(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.other_defaults.iter().map(|(name, value)| (*name, &**value))
+    pub(crate) fn differing_defaults(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.differing_defaults.iter().map(|(name, value)| (*name, &**value))
     }
 
     /// Whether the broker's release lacks this key.

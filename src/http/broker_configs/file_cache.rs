@@ -36,7 +36,7 @@ type FileResult = Result<Arc<BrokerFile>, String>;
 /// The latest request to a broker.
 #[derive(Clone)]
 struct FileAttempt {
-    epoch: BrokerEpoch,
+    broker_epoch: BrokerEpoch,
     started_at: Instant,
     retry_delay: Duration,
     result: Shared<BoxFuture<'static, FileResult>>,
@@ -46,7 +46,7 @@ struct FileAttempt {
 #[derive(Clone)]
 pub(crate) struct BrokerFileCache {
     connector: Option<BrokerConnector>,
-    connections: Arc<Semaphore>,
+    connection_permits: Arc<Semaphore>,
     attempts: Arc<Mutex<BTreeMap<BrokerId, FileAttempt>>>,
 }
 
@@ -54,7 +54,7 @@ impl BrokerFileCache {
     pub(crate) fn new(settings: &Arc<Settings>) -> Self {
         Self {
             connector: BrokerConnector::from_settings(settings),
-            connections: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
+            connection_permits: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
             attempts: Arc::default(),
         }
     }
@@ -98,7 +98,8 @@ impl BrokerFileCache {
     ) -> Result<FileAttempt, &'static str> {
         let connector = self.connector.clone().ok_or("yakt.moves.sizes is false")?;
         let mut attempts = lock(&self.attempts);
-        let last_attempt = attempts.get(&broker.id).filter(|attempt| attempt.epoch == broker.epoch);
+        let last_attempt =
+            attempts.get(&broker.id).filter(|attempt| attempt.broker_epoch == broker.epoch);
         if let Some(last_attempt) = last_attempt {
             let has_failed = matches!(last_attempt.result.peek(), Some(Err(_)));
             if !has_failed || last_attempt.started_at.elapsed() < last_attempt.retry_delay {
@@ -119,7 +120,7 @@ impl BrokerFileCache {
             .map_or(RETRY_DELAY_MIN, |attempt| (attempt.retry_delay * 2).min(RETRY_DELAY_MAX));
         let id = broker.id;
         let listeners = current_broker.end_points.clone();
-        let connections = Arc::clone(&self.connections);
+        let connections = Arc::clone(&self.connection_permits);
         let request = async move {
             let _permit = connections.acquire().await?;
             let exchange = async {
@@ -136,8 +137,12 @@ impl BrokerFileCache {
             request.map(|result| result.map(Arc::new).map_err(|error| format!("{error:#}")));
         let result = result.boxed().shared();
         tokio::spawn(result.clone());
-        let attempt =
-            FileAttempt { epoch: broker.epoch, started_at: Instant::now(), retry_delay, result };
+        let attempt = FileAttempt {
+            broker_epoch: broker.epoch,
+            started_at: Instant::now(),
+            retry_delay,
+            result,
+        };
         attempts.insert(id, attempt.clone());
         Ok(attempt)
     }

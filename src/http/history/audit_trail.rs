@@ -70,11 +70,11 @@ pub(crate) struct AuditJson {
 
 #[derive(Clone, Copy)]
 struct AuditRange {
-    from: Offset,
-    to: Offset,
+    start_offset: Offset,
+    end_offset: Offset,
     limit: usize,
     is_ascending: bool,
-    folds: bool,
+    should_fold_entries: bool,
 }
 
 /// The queue for searches in the log, and for long pages.
@@ -90,7 +90,7 @@ impl Default for SearchQueue {
 /// `GET /v1/audit`.
 pub(crate) async fn get_audit(
     State(context): State<HttpContext>,
-    Extension(states): Extension<PastStates>,
+    Extension(past_states): Extension<PastStates>,
     Extension(index): Extension<LogIndex>,
     Extension(SearchQueue(queue)): Extension<SearchQueue>,
     csv: Option<Extension<CsvRequested>>,
@@ -135,33 +135,36 @@ pub(crate) async fn get_audit(
             Ok((from, to.map_or_else(|| Ok(log.end_offset()), |to| log.resolve_offset(to))?))
         }
     };
-    let (from, to) = read_log(resolve).await?;
+    let (start_offset, end_offset) = read_log(resolve).await?;
     let previous_values = has_before.then(|| PreviousValues {
         context,
-        states,
+        past_states,
         published_image: None,
-        built_offset: None,
-        folds,
+        last_built_offset: None,
+        should_fold_entries: folds,
     });
-    let range = AuditRange { from, to, limit, is_ascending, folds };
-    let mut pages = AuditPages { log, index, queue, filter, range, previous_values, warnings };
+    let remaining_range =
+        AuditRange { start_offset, end_offset, limit, is_ascending, should_fold_entries: folds };
+    let mut pages =
+        AuditPages { log, index, queue, filter, remaining_range, previous_values, warnings };
     let first_page = pages.next_page().await?;
     let stamp = end_stamp(&published_state.image);
     if !is_streamed {
         return Ok(JsonReply { body: first_page, stamp }.into_response());
     }
-    let later_pages = stream::try_unfold(pages, async |mut pages| match pages.records_left() {
-        0 => Ok(None),
-        remaining => {
-            let page = pages.next_page().await?;
-            // A log that cannot be read on must not cause an endless response.
-            if pages.records_left() < remaining {
-                Ok(Some((page, pages)))
-            } else {
-                Err(HttpError::from(refusal::internal()))
+    let later_pages =
+        stream::try_unfold(pages, async |mut pages| match pages.remaining_record_count() {
+            0 => Ok(None),
+            remaining => {
+                let page = pages.next_page().await?;
+                // A log that cannot be read on must not cause an endless response.
+                if pages.remaining_record_count() < remaining {
+                    Ok(Some((page, pages)))
+                } else {
+                    Err(HttpError::from(refusal::internal()))
+                }
             }
-        }
-    });
+        });
     let mut response = AUDIT.stream_pages(stream::iter([Ok(first_page)]).chain(later_pages));
     set_state_headers(response.headers_mut(), stamp);
     Ok(response)
@@ -202,21 +205,21 @@ struct AuditPages {
     queue: WorkQueue,
     filter: ChangeFilter,
     /// What is left to read.
-    range: AuditRange,
+    remaining_range: AuditRange,
     previous_values: Option<PreviousValues>,
     warnings: QueryWarnings,
 }
 
 impl AuditPages {
-    fn records_left(&self) -> Offset {
-        (self.range.to - self.range.from).max(0)
+    fn remaining_record_count(&self) -> Offset {
+        (self.remaining_range.end_offset - self.remaining_range.start_offset).max(0)
     }
 
     async fn next_page(&mut self) -> Result<AuditJson, HttpError> {
         let log = Arc::clone(&self.log);
         let index = self.index.clone();
         let filter = self.filter.clone();
-        let range = self.range;
+        let range = self.remaining_range;
         let is_small = filter == ChangeFilter::default() && range.limit <= DEFAULT_LIMIT;
         let search = move || search_log(&log, &index, range, &filter);
         let mut page = if is_small {
@@ -225,8 +228,12 @@ impl AuditPages {
             self.queue.run_without_limit(search).await
         }?;
         match page.next {
-            Some(next_offset) if range.is_ascending => self.range.from = next_offset,
-            next_offset => self.range.to = next_offset.unwrap_or(range.from),
+            Some(next_offset) if range.is_ascending => {
+                self.remaining_range.start_offset = next_offset
+            }
+            next_offset => {
+                self.remaining_range.end_offset = next_offset.unwrap_or(range.start_offset)
+            }
         }
         if let Some(previous_values) = &mut self.previous_values {
             let missing_count;
@@ -248,7 +255,13 @@ fn search_log(
     range: AuditRange,
     filter: &ChangeFilter,
 ) -> anyhow::Result<AuditJson> {
-    let AuditRange { mut from, mut to, limit, is_ascending, folds } = range;
+    let AuditRange {
+        start_offset: mut from,
+        end_offset: mut to,
+        limit,
+        is_ascending,
+        should_fold_entries: folds,
+    } = range;
     let mut entries = Vec::<EntryJson>::new();
     let oldest_offset = log.first_offset();
     let mut budget = ReadBudget::default();
@@ -258,7 +271,7 @@ fn search_log(
         let batches = if is_ascending {
             if let Some(part) = index.cached_part(log, from).filter(|part| !part.may_match(filter))
             {
-                from = part.to;
+                from = part.end_offset;
                 continue;
             }
             log.read_chunk(from, to)?
@@ -271,10 +284,10 @@ fn search_log(
             } else {
                 let part = index.part_before(log, to, &mut budget)?;
                 if !part.may_match(filter) {
-                    to = part.from;
+                    to = part.start_offset;
                     continue;
                 }
-                part.from
+                part.start_offset
             };
             log.read_batches(start.max(from), to)?.into_iter().rev().collect()
         };

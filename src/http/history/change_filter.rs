@@ -158,8 +158,8 @@ impl ChangeFilter {
     /// Whether the entry has the wanted kind of author, and contains the search text.
     pub(crate) fn matches_entry(&self, entry: &EntryJson) -> bool {
         match self.who.by.as_deref() {
-            Some("people") if is_by_cluster(entry) => return false,
-            Some("cluster") if !is_by_cluster(entry) => return false,
+            Some("people") if is_cluster_initiated(entry) => return false,
+            Some("cluster") if !is_cluster_initiated(entry) => return false,
             _ => {}
         }
         let Some(search_text) = self.what.search_text() else { return true };
@@ -177,7 +177,7 @@ impl ActionFilter {
     }
 
     /// Whether this change matches, including the search text.
-    pub(crate) fn matches_with_text(&self, change: &ChangeDescription) -> bool {
+    pub(crate) fn matches_change_and_text(&self, change: &ChangeDescription) -> bool {
         self.matches_change(change)
             && self.search_text().is_none_or(|search_text| contains_text(change, &search_text))
     }
@@ -217,7 +217,7 @@ fn is_node_api(api: Option<&str>) -> bool {
 }
 
 /// Brokers also create internal topics, with their node id as the client id.
-fn is_by_cluster(entry: &EntryJson) -> bool {
+fn is_cluster_initiated(entry: &EntryJson) -> bool {
     let is_internal = |change: &ChangeDescription| {
         change.action == "topic.create" && change.key.starts_with("__")
     };

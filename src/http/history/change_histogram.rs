@@ -74,9 +74,9 @@ impl Default for TimelineCounter {
 }
 
 struct TimelineRange {
-    from: Millis,
-    to: Millis,
-    slots: i64,
+    start_ms: Millis,
+    end_ms: Millis,
+    slot_count: i64,
 }
 
 /// `GET /v1/timeline`.
@@ -90,7 +90,7 @@ pub(crate) async fn get_timeline(
 ) -> Result<JsonReply<TimelineJson>, HttpError> {
     let TimelineQuery { from, to, slots, filter } = query;
     filter.validate()?;
-    let slots = match slots.as_deref().map(str::parse) {
+    let slot_count = match slots.as_deref().map(str::parse) {
         None => DEFAULT_SLOTS,
         Some(Ok(slots)) if (1..=SLOTS_MAX).contains(&slots) => slots,
         Some(_) => {
@@ -112,7 +112,12 @@ pub(crate) async fn get_timeline(
         };
         let to = to.map_or(Ok(now_ms), time)?;
         let from = from.map_or(Ok(to - DEFAULT_RANGE_MS), time)?;
-        count_changes(&log, &TimelineRange { from, to: to.max(from + 1), slots }, &filter, &index)
+        count_changes(
+            &log,
+            &TimelineRange { start_ms: from, end_ms: to.max(from + 1), slot_count },
+            &filter,
+            &index,
+        )
     };
     Ok(JsonReply { body: queue.run(count).await?, stamp })
 }
@@ -124,7 +129,7 @@ fn count_changes(
     filter: &ChangeFilter,
     index: &LogIndex,
 ) -> anyhow::Result<TimelineJson> {
-    let TimelineRange { from, to, slots } = *range;
+    let TimelineRange { start_ms: from, end_ms: to, slot_count: slots } = *range;
     let slot_ms = ((to - from) / slots).max(1);
     let first_offset: Offset = log.resolve_offset(OffsetOrTime::Time(from))?;
     let mut cursor = log.resolve_offset(OffsetOrTime::Time(to))?;
@@ -132,7 +137,7 @@ fn count_changes(
     let mut budget = ReadBudget::default();
     while cursor > first_offset && budget.has_budget_left() {
         let part = index.part_before(log, cursor, &mut budget)?;
-        let start = part.from.max(first_offset);
+        let start = part.start_offset.max(first_offset);
         let mut filtered_counts = ChangeCounts::default();
         let is_filtered = *filter != ChangeFilter::default();
         if is_filtered && part.may_match(filter) {
@@ -144,7 +149,7 @@ fn count_changes(
                     .for_each(|entry| filtered_counts.add(entry.time, entry.changes.iter()));
             }
         }
-        let part_counts = if is_filtered { &filtered_counts } else { &part.counts };
+        let part_counts = if is_filtered { &filtered_counts } else { &part.change_counts };
         for (time, kind, count) in part_counts.iter().filter(|(time, ..)| (from..to).contains(time))
         {
             let slot = from + (time - from) / slot_ms * slot_ms;

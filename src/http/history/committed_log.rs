@@ -26,12 +26,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The committed log of this node at the time of a request.
 pub(crate) struct CommittedLog {
     history: Arc<dyn LogHistory>,
-    pub(crate) names: ResourceNames,
+    pub(crate) resource_names: ResourceNames,
     /// The published image.
     pub(crate) image: Image,
-    epochs: Vector<EpochStart>,
+    epoch_starts: Vector<EpochStart>,
     first_offset: Offset,
-    end: Stamp,
+    end_stamp: Stamp,
 }
 
 impl CommittedLog {
@@ -44,9 +44,16 @@ impl CommittedLog {
         })?;
         let end = Stamp { offset: state.log.end(), time: state.image.last_time() };
         let first_offset = history.first_offset().min(end.offset);
-        let names = ResourceNames::new(state.image.clone());
-        let epochs = state.log.epochs().clone();
-        Ok(Self { history, names, image: state.image.clone(), epochs, first_offset, end })
+        let resource_names = ResourceNames::new(state.image.clone());
+        let epoch_starts = state.log.epochs().clone();
+        Ok(Self {
+            history,
+            resource_names,
+            image: state.image.clone(),
+            epoch_starts,
+            first_offset,
+            end_stamp: end,
+        })
     }
 
     /// The first offset that is kept.
@@ -56,7 +63,7 @@ impl CommittedLog {
 
     /// The offset behind the last record.
     pub(crate) fn end_offset(&self) -> Offset {
-        self.end.offset
+        self.end_stamp.offset
     }
 
     /// The first offset that was not in the log yet at this moment.
@@ -65,7 +72,7 @@ impl CommittedLog {
             OffsetOrTime::Offset(offset) => Some(offset),
             OffsetOrTime::Time(time) => self.history.offset_for_time(time)?,
         };
-        Ok(resolved_offset.unwrap_or(Offset::MAX).clamp(self.first_offset, self.end.offset))
+        Ok(resolved_offset.unwrap_or(Offset::MAX).clamp(self.first_offset, self.end_stamp.offset))
     }
 
     /// The beginning of a batch, about this many bytes before this offset.
@@ -89,11 +96,11 @@ impl CommittedLog {
     /// About [`READ_BYTES`] of batches, from the one that holds `from`. None of them begins at `to` or behind
     /// it.
     pub(crate) fn read_chunk(&self, from: Offset, to: Offset) -> Result<Vec<LoggedBatch>> {
-        self.read_bytes(from, to, READ_BYTES)
+        self.read_batches_with_limit(from, to, READ_BYTES)
     }
 
     /// The same with a different number of bytes.
-    pub(crate) fn read_bytes(
+    pub(crate) fn read_batches_with_limit(
         &self,
         from: Offset,
         to: Offset,
@@ -108,7 +115,7 @@ impl CommittedLog {
     pub(crate) async fn wait_until_written(&self) {
         for _ in 0..POLL_ATTEMPTS_MAX {
             let history = Arc::clone(&self.history);
-            let last_offset = self.end.offset - 1;
+            let last_offset = self.end_stamp.offset - 1;
             let is_written = move || last_offset < 0 || history.logged(last_offset, 1).is_ok();
             if tokio::task::spawn_blocking(is_written).await.unwrap_or(true) {
                 return;
@@ -119,7 +126,7 @@ impl CommittedLog {
 
     /// The end offset of the oldest state that is available.
     pub(crate) fn oldest_state_offset(&self) -> Offset {
-        self.history.oldest_state().min(self.end.offset)
+        self.history.oldest_state().min(self.end_stamp.offset)
     }
 
     /// The newest stored state with an end offset after `after_offset`, up to `last_offset`.
@@ -145,8 +152,11 @@ impl CommittedLog {
 
     /// The beginning of the batch that holds this offset; at the end of the log, the end.
     pub(crate) fn batch_start(&self, offset: Offset) -> Result<Offset> {
-        let batches =
-            if offset < self.end.offset { self.history.logged(offset, 1)? } else { Vec::new() };
+        let batches = if offset < self.end_stamp.offset {
+            self.history.logged(offset, 1)?
+        } else {
+            Vec::new()
+        };
         Ok(batches
             .first()
             .map_or(offset, |logged_batch| logged_batch.batch.base_offset().min(offset)))
@@ -154,14 +164,18 @@ impl CommittedLog {
 
     /// The log time of the batch that begins here; at the end of the log, that of the last batch.
     pub(crate) fn time_at_offset(&self, offset: Offset) -> Result<Millis> {
-        let batches =
-            if offset < self.end.offset { self.history.logged(offset, 1)? } else { Vec::new() };
-        Ok(batches.first().map_or(self.end.time, |logged_batch| logged_batch.batch.time()))
+        let batches = if offset < self.end_stamp.offset {
+            self.history.logged(offset, 1)?
+        } else {
+            Vec::new()
+        };
+        Ok(batches.first().map_or(self.end_stamp.time, |logged_batch| logged_batch.batch.time()))
     }
 
     /// Where this epoch began.
     pub(crate) fn epoch_start(&self, epoch: Epoch) -> Option<Offset> {
-        let index = self.epochs.binary_search_by_key(&epoch, |start: &EpochStart| start.epoch);
-        self.epochs.get(index.ok()?).map(|start| start.offset)
+        let index =
+            self.epoch_starts.binary_search_by_key(&epoch, |start: &EpochStart| start.epoch);
+        self.epoch_starts.get(index.ok()?).map(|start| start.offset)
     }
 }

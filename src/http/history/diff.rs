@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 use super::change_filter::ActionFilter;
 use super::committed_log::CommittedLog;
 use super::offset_or_time::{MomentJson, PositionParser, is_now};
-use super::state_at::{PastStates, state_at};
+use super::state_at::{PastStates, build_past_state};
 use super::state_builder::StateBuilder;
 use crate::describe;
 use crate::describe::ChangeDescription;
@@ -81,19 +81,20 @@ pub(crate) async fn get_diff(
     let log = CommittedLog::from_state(&context.current_state())?;
     log.wait_until_written().await;
     let compare = move |builder: &StateBuilder| {
-        let from_state = match state_at(builder, &log, from)? {
+        let from_state = match build_past_state(builder, &log, from)? {
             Ok(from_state) => from_state,
             Err(error) => return Ok(Err(error)),
         };
-        let to_state = match to.map(|to| state_at(builder, &log, to)).transpose()?.transpose() {
-            Ok(to_state) => to_state,
-            Err(error) => return Ok(Err(error)),
-        };
+        let to_state =
+            match to.map(|to| build_past_state(builder, &log, to)).transpose()?.transpose() {
+                Ok(to_state) => to_state,
+                Err(error) => return Ok(Err(error)),
+            };
         let (from, to) =
             (&from_state.image, to_state.as_ref().map_or(&log.image, |past| &past.image));
         let mut changes =
             describe::diff_states_of_one_log(from, to, &|action| filter.matches_action(action));
-        changes.retain(|change| filter.matches_with_text(change));
+        changes.retain(|change| filter.matches_change_and_text(change));
         changes.drain(..skip.min(changes.len()));
         let more = changes.len().saturating_sub(limit);
         changes.truncate(limit);
@@ -101,5 +102,5 @@ pub(crate) async fn get_diff(
             DiffJson { from: end_stamp(from).into(), to: end_stamp(to).into(), changes, more };
         Ok(Ok(JsonReply::at_image_end(to, body).into_response()))
     };
-    states.run(compare).await?
+    states.run_with_builder(compare).await?
 }

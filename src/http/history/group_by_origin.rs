@@ -24,12 +24,12 @@ impl CommittedLog {
         logged_batch: &LoggedBatch,
         filter: &ChangeFilter,
     ) -> Result<Vec<EntryJson>> {
-        entries_of_batch(logged_batch, &self.names, filter, None)
+        batch_audit_entries(logged_batch, &self.resource_names, filter, None)
     }
 }
 
 /// The same; with old values if the state before the batch is given.
-pub(super) fn entries_of_batch(
+pub(super) fn batch_audit_entries(
     logged_batch: &LoggedBatch,
     names: &ResourceNames,
     filter: &ChangeFilter,
@@ -42,7 +42,7 @@ pub(super) fn entries_of_batch(
         names,
         image_before,
         is_selected,
-        |OriginChanges { offset, count, origin, records, mut changes }| {
+        |OriginChanges { offset, record_count: count, origin, records, mut changes }| {
             changes.retain(|change| filter.matches_change(change));
             if !changes.is_empty() {
                 let effects =
@@ -66,7 +66,7 @@ pub(super) fn entries_of_batch(
 pub(super) struct OriginChanges<'a> {
     offset: Offset,
     /// Number of records, with control records.
-    count: u32,
+    record_count: u32,
     records: &'a [Record],
     pub(super) origin: &'a RecordOrigin,
     pub(super) changes: Vec<ChangeDescription>,
@@ -111,7 +111,7 @@ pub(super) fn describe_by_origin(
         if is_selected(origin) {
             visit(OriginChanges {
                 offset: first_offset,
-                count: *count,
+                record_count: *count,
                 records: origin_records,
                 origin,
                 changes,
@@ -141,7 +141,7 @@ pub(crate) fn matching_audit_entries(
     };
     let logged_batch =
         if has_origins { Cow::Borrowed(logged_batch) } else { Cow::Owned(without_origin()) };
-    let entries = entries_of_batch(&logged_batch, names, filter, image_before)?.into_iter().map(
+    let entries = batch_audit_entries(&logged_batch, names, filter, image_before)?.into_iter().map(
         |mut entry| {
             entry.because = entry.because.filter(|_| has_origins);
             Ok(serde_json::to_value(entry)?)

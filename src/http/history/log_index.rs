@@ -29,17 +29,17 @@ const ORIGINS_MAX: usize = 32;
 /// How much of the log one request has read. At the limits it ends, and says where to continue.
 #[derive(Default)]
 pub(super) struct ReadBudget {
-    indexed_parts: usize,
-    searched_parts: usize,
+    indexed_part_count: usize,
+    searched_part_count: usize,
 }
 
 impl ReadBudget {
     pub(super) fn has_budget_left(&self) -> bool {
-        self.indexed_parts < INDEXED_MAX && self.searched_parts < SEARCHED_MAX
+        self.indexed_part_count < INDEXED_MAX && self.searched_part_count < SEARCHED_MAX
     }
 
     pub(super) fn record_search(&mut self) {
-        self.searched_parts += 1;
+        self.searched_part_count += 1;
     }
 }
 
@@ -49,13 +49,13 @@ pub(crate) struct LogIndex(Arc<Mutex<BTreeMap<Offset, Arc<LogPart>>>>);
 
 /// Whole batches of the log.
 pub(super) struct LogPart {
-    pub(super) from: Offset,
-    pub(super) to: Offset,
+    pub(super) start_offset: Offset,
+    pub(super) end_offset: Offset,
     /// Its entries without a filter.
-    pub(super) counts: ChangeCounts,
+    pub(super) change_counts: ChangeCounts,
     origins: Vec<RecordOrigin>,
     /// The topics of each action. An empty name stands for changes of other resources.
-    topics: BTreeMap<&'static str, Vec<Box<str>>>,
+    topics_by_action: BTreeMap<&'static str, Vec<Box<str>>>,
     memory_bytes: usize,
 }
 
@@ -85,7 +85,8 @@ impl LogIndex {
     pub(super) fn cached_part(&self, log: &CommittedLog, offset: Offset) -> Option<Arc<LogPart>> {
         let parts = lock(&self.0);
         let (_, part) = parts.range(..=offset).next_back()?;
-        (part.from >= log.first_offset() && offset < part.to).then(|| Arc::clone(part))
+        (part.start_offset >= log.first_offset() && offset < part.end_offset)
+            .then(|| Arc::clone(part))
     }
 
     /// The part with the last record before `to`. Blocks, also while another request indexes a part: that is mostly the
@@ -99,16 +100,16 @@ impl LogIndex {
         let mut parts = lock(&self.0);
         *parts = parts.split_off(&log.first_offset());
         let previous_part = parts.range(..to).next_back().map(|(_, part)| part);
-        if let Some(part) = previous_part.filter(|part| part.to >= to) {
+        if let Some(part) = previous_part.filter(|part| part.end_offset >= to) {
             return Ok(Arc::clone(part));
         }
         let full_start = log.offset_before(to, PART_BYTES);
-        let gap_from = previous_part.map_or_else(|| log.first_offset(), |part| part.to);
+        let gap_from = previous_part.map_or_else(|| log.first_offset(), |part| part.end_offset);
         let part = Arc::new(LogPart::read(log, full_start.max(gap_from), to)?);
-        budget.indexed_parts += 1;
+        budget.indexed_part_count += 1;
         // The short end of the log is read again next time. Otherwise each request would add a part.
-        if full_start > gap_from || parts.contains_key(&part.to) {
-            parts.insert(part.from, Arc::clone(&part));
+        if full_start > gap_from || parts.contains_key(&part.end_offset) {
+            parts.insert(part.start_offset, Arc::clone(&part));
             let mut bytes: usize = parts.values().map(|part| part.memory_bytes).sum();
             while bytes > INDEX_BYTES_MAX
                 && let Some((_, oldest_part)) = parts.pop_first()
@@ -146,7 +147,7 @@ impl LogPart {
             };
             describe_by_origin(
                 logged_batch,
-                &log.names,
+                &log.resource_names,
                 None,
                 |origin| default_filter.matches_origin(origin),
                 add,
@@ -160,12 +161,12 @@ impl LogPart {
             .map(|origin| origin.principal.len() + origin.client_id.len() + origin.host.len());
         let texts: usize = names.chain(callers).map(|bytes| bytes + ITEM_BYTES).sum();
         Ok(Self {
-            from: first_batch.batch.base_offset(),
-            to: last_batch.batch.next_offset(),
+            start_offset: first_batch.batch.base_offset(),
+            end_offset: last_batch.batch.next_offset(),
             memory_bytes: size_of::<Self>() + texts + counts.0.len() * ITEM_BYTES,
-            counts,
+            change_counts: counts,
             origins,
-            topics: topics
+            topics_by_action: topics
                 .into_iter()
                 .map(|(action, names)| (action, Vec::from_iter(names)))
                 .collect(),
@@ -176,7 +177,7 @@ impl LogPart {
     pub(super) fn may_match(&self, filter: &ChangeFilter) -> bool {
         (self.origins.len() > ORIGINS_MAX
             || self.origins.iter().any(|origin| filter.matches_origin(origin)))
-            && self.topics.iter().any(|(action, topics)| filter.may_match(action, topics))
+            && self.topics_by_action.iter().any(|(action, topics)| filter.may_match(action, topics))
     }
 }
 
@@ -217,11 +218,11 @@ mod tests {
         let mut budget = ReadBudget::default();
         while to > 0 {
             let part = index.part_before(log, to, &mut budget).unwrap();
-            assert!((part.from..part.to).contains(&(to - 1)));
-            to = part.from;
+            assert!((part.start_offset..part.end_offset).contains(&(to - 1)));
+            to = part.start_offset;
             log_parts.push(part);
         }
-        (log_parts, budget.indexed_parts)
+        (log_parts, budget.indexed_part_count)
     }
 
     #[test]
@@ -231,7 +232,7 @@ mod tests {
             [(20, 20), (45, 45), (46, 46), (170, 100), (170, 170), (171, 171), (220, 220)]
         {
             let (log_parts, _) = read_parts(&index, &test_log(end), to);
-            let counts = log_parts.iter().flat_map(|part| part.counts.iter());
+            let counts = log_parts.iter().flat_map(|part| part.change_counts.iter());
             // The time of a batch is its offset.
             let sum: u32 = counts.filter(|(time, ..)| *time < to).map(|(.., count)| count).sum();
             assert_eq!(i64::from(sum), to, "up to {to} of {end}");

@@ -7,7 +7,7 @@ use anyhow::Result;
 use super::audit_entry::EntryJson;
 use super::change_filter::ChangeFilter;
 use super::committed_log::CommittedLog;
-use super::group_by_origin::entries_of_batch;
+use super::group_by_origin::batch_audit_entries;
 use super::state_at::{PastState, PastStates};
 use super::state_builder::{NoMemoryForState, REPLAYED_RECORDS_MAX, StateBuilder, replay_batches};
 use crate::api::describe_configs::effective_layers;
@@ -30,14 +30,14 @@ const FOLDED_LOOKUP_TIMEOUT_MS: i64 = 2_000;
 #[derive(Clone)]
 pub(super) struct PreviousValues {
     pub(super) context: HttpContext,
-    pub(super) states: PastStates,
+    pub(super) past_states: PastStates,
     /// An image that this node has published, or the last state that was built from one. States shortly after it are
     /// built from it, and share its memory.
     pub(super) published_image: Option<Image>,
     /// The end of the last state that was built otherwise. The next one takes its place in the cache.
-    pub(super) built_offset: Option<Offset>,
+    pub(super) last_built_offset: Option<Offset>,
     /// Whether the entries are cut for the console.
-    pub(super) folds: bool,
+    pub(super) should_fold_entries: bool,
 }
 
 impl PreviousValues {
@@ -59,7 +59,8 @@ impl PreviousValues {
             let missing_count = lookup.fill_old_values(builder, &mut entries, &log, &filter)?;
             Ok((entries, missing_count, lookup))
         };
-        let (entries, missing_count, advanced_lookup) = self.states.run_without_limit(add).await?;
+        let (entries, missing_count, advanced_lookup) =
+            self.past_states.run_without_limit(add).await?;
         *self = advanced_lookup;
         Ok((entries, missing_count))
     }
@@ -67,7 +68,9 @@ impl PreviousValues {
     fn needs_old_values(&self, entry: &EntryJson) -> bool {
         let has_old_value = |change: &ChangeDescription| match change.action {
             "config.set" | "config.unset" | "quota.set" | "quota.unset" | "partition.move" => true,
-            "topic.delete" | "feature.set" | "partition.leader" | "partition.isr" => !self.folds,
+            "topic.delete" | "feature.set" | "partition.leader" | "partition.isr" => {
+                !self.should_fold_entries
+            }
             _ => false,
         };
         entry.changes.iter().any(has_old_value)
@@ -85,7 +88,8 @@ impl PreviousValues {
             entries.iter_mut().filter(|entry| self.needs_old_values(entry)).collect();
         selected_entries.sort_by_key(|entry| entry.offset);
         let clock = Arc::clone(&self.context.clock);
-        let timeout_ms = if self.folds { FOLDED_LOOKUP_TIMEOUT_MS } else { LOOKUP_TIMEOUT_MS };
+        let timeout_ms =
+            if self.should_fold_entries { FOLDED_LOOKUP_TIMEOUT_MS } else { LOOKUP_TIMEOUT_MS };
         let mut missing_count = selected_entries.len();
         let started_at = clock.ticks();
         for batch_entries in selected_entries.chunk_by_mut(|a, b| a.batch_offset == b.batch_offset)
@@ -96,9 +100,12 @@ impl PreviousValues {
             }
             let state = self.state_at_offset(builder, log, offset)?;
             let Some(PastState { image: image_before, .. }) = &state else { continue };
-            let Some(logged_batch) = log.read_bytes(offset, offset + 1, 1)?.pop() else { continue };
+            let Some(logged_batch) = log.read_batches_with_limit(offset, offset + 1, 1)?.pop()
+            else {
+                continue;
+            };
             for described_entry in
-                entries_of_batch(&logged_batch, &log.names, filter, Some(image_before))?
+                batch_audit_entries(&logged_batch, &log.resource_names, filter, Some(image_before))?
             {
                 let Some(entry) =
                     batch_entries.iter_mut().find(|entry| entry.offset == described_entry.offset)
@@ -110,7 +117,7 @@ impl PreviousValues {
                     .changes
                     .iter_mut()
                     .for_each(|change| self.add_defaults(image_before.visible(), change));
-                if self.folds {
+                if self.should_fold_entries {
                     entry.more = 0;
                     entry.truncate_changes();
                 }
@@ -136,7 +143,7 @@ impl PreviousValues {
         } else if offset < log.oldest_state_offset() {
             None
         } else {
-            match builder.build(log, offset, self.built_offset.replace(offset)) {
+            match builder.build(log, offset, self.last_built_offset.replace(offset)) {
                 // Old values are optional: the entries themselves must not fail.
                 Err(error) if error.is::<NoMemoryForState>() => None,
                 result => result?,
@@ -150,14 +157,19 @@ impl PreviousValues {
         let Some(resource) = parse_config_key(&change.key).filter(|_| is_config) else { return };
         for name in change.values.keys() {
             if !change.before.contains_key(name) || change.action == "config.unset" {
-                let default = self.default(image_before, &resource, name);
+                let default = self.default_value(image_before, &resource, name);
                 change.defaults.extend(default.map(|default| (name.clone(), default)));
             }
         }
     }
 
     /// The value that applies where the resource sets none.
-    fn default(&self, image: &Image, resource: &ConfigResource, name: &str) -> Option<String> {
+    fn default_value(
+        &self,
+        image: &Image,
+        resource: &ConfigResource,
+        name: &str,
+    ) -> Option<String> {
         if is_secret(resource.kind, name) {
             return None;
         }

@@ -45,18 +45,18 @@ pub(crate) struct RequestedState {
     /// The newest state.
     pub(crate) latest_state: Arc<PublishedState>,
     /// The state that `at` selects; `None`: the newest.
-    past: Option<PastState>,
+    past_state: Option<PastState>,
 }
 
 impl RequestedState {
     /// The requested state.
     pub(crate) fn image(&self) -> &Image {
-        self.past.as_ref().map_or(&self.latest_state.image, |past| &past.image)
+        self.past_state.as_ref().map_or(&self.latest_state.image, |past| &past.image)
     }
 
     /// The requested state, if it is not the newest.
     pub(crate) fn past_state(&self) -> Option<&PastState> {
-        self.past.as_ref()
+        self.past_state.as_ref()
     }
 }
 
@@ -80,7 +80,9 @@ impl FromRequestParts<HttpContext> for RequestedState {
         let Query(StateAtQuery { at: at_parameter }) =
             query.map_err(|error| HttpError::bad_request(format!("{error}.")))?;
         let latest_state = context.current_state();
-        let Some(at_parameter) = at_parameter else { return Ok(Self { latest_state, past: None }) };
+        let Some(at_parameter) = at_parameter else {
+            return Ok(Self { latest_state, past_state: None });
+        };
         check_host_name(&parts.headers, &parts.extensions)?;
         let Ok(positions) = PositionParser::from_request_parts(parts, context).await;
         let position = if is_now(&at_parameter) {
@@ -91,8 +93,10 @@ impl FromRequestParts<HttpContext> for RequestedState {
         let states = parts.extensions.get::<PastStates>().ok_or_else(refusal::internal)?;
         let log = CommittedLog::from_state(&latest_state)?;
         log.wait_until_written().await;
-        let past = states.run(move |builder| state_at(builder, &log, position)).await??;
-        Ok(Self { latest_state, past: Some(past) })
+        let past = states
+            .run_with_builder(move |builder| build_past_state(builder, &log, position))
+            .await??;
+        Ok(Self { latest_state, past_state: Some(past) })
     }
 }
 
@@ -129,7 +133,7 @@ impl PastStates {
 
     /// Runs `work` after that of earlier requests. If it gets no memory for a state, it begins again when another request
     /// has ended. It holds no state meanwhile, so requests cannot wait for each other.
-    pub(super) async fn run<T: Send + 'static>(
+    pub(super) async fn run_with_builder<T: Send + 'static>(
         &self,
         mut work: impl FnMut(&StateBuilder) -> Result<T> + Send + 'static,
     ) -> Result<T, HttpError> {
@@ -206,7 +210,7 @@ impl PastStates {
 }
 
 /// The state as of this moment. Blocks.
-pub(super) fn state_at(
+pub(super) fn build_past_state(
     builder: &StateBuilder,
     log: &CommittedLog,
     position: OffsetOrTime,

@@ -149,7 +149,7 @@ pub(super) fn replay_batches(
 /// The leader at the time of this state: the first record of each epoch names it.
 fn leader_at_state(log: &CommittedLog, image: &Image) -> Option<i32> {
     let epoch_start = log.epoch_start(image.last_epoch())?;
-    let first_batches = log.read_bytes(epoch_start, epoch_start + 1, 1).ok()?;
+    let first_batches = log.read_batches_with_limit(epoch_start, epoch_start + 1, 1).ok()?;
     let records = first_batches.first()?.batch.decode_control().ok()?;
     records.iter().find_map(|record| match record {
         ControlRecord::LeaderChange { leader, .. } => Some(leader.0),

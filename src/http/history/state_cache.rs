@@ -54,7 +54,7 @@ pub(super) struct PastStateCache {
 struct CachedState {
     image: Image,
     leader: Option<i32>,
-    leases: usize,
+    lease_count: usize,
     last_used_at: Ticks,
 }
 
@@ -68,7 +68,7 @@ impl Drop for StateLease {
     fn drop(&mut self) {
         let mut states = lock(&self.cache.states);
         for state in states.iter_mut().filter(|state| state.image.end_offset() == self.end_offset) {
-            state.leases -= 1;
+            state.lease_count -= 1;
             state.last_used_at = self.cache.clock.ticks();
         }
         self.cache.publish_used_bytes(&states);
@@ -90,7 +90,7 @@ impl PastStateCache {
         let candidates =
             states.iter_mut().filter(|state| range.contains(&state.image.end_offset()));
         let state = candidates.max_by_key(|state| state.image.end_offset())?;
-        state.leases += 1;
+        state.lease_count += 1;
         let lease = StateLease { cache: Arc::clone(self), end_offset: state.image.end_offset() };
         let image = state.image.clone();
         let past = PastState { image, leader: state.leader, _lease: Some(Arc::new(lease)) };
@@ -103,10 +103,10 @@ impl PastStateCache {
         let end_offset = image.end_offset();
         self.newest_in_range(end_offset..=end_offset).unwrap_or_else(|| {
             self.evict_while(|states| {
-                states.iter().filter(|state| state.leases == 0).count() >= UNUSED_STATES_MAX
+                states.iter().filter(|state| state.lease_count == 0).count() >= UNUSED_STATES_MAX
             });
             let last_used_at = self.clock.ticks();
-            lock(&self.states).push(CachedState { image, leader, leases: 0, last_used_at });
+            lock(&self.states).push(CachedState { image, leader, lease_count: 0, last_used_at });
             self.newest_in_range(end_offset..=end_offset).expect("only this thread removes states")
         })
     }
@@ -127,7 +127,7 @@ impl PastStateCache {
     pub(super) fn remove_unused(&self, end_offset: Offset) {
         self.remove_selected_state(|states| {
             let is_match = |state: &CachedState| state.image.end_offset() == end_offset;
-            states.iter().position(|state| state.leases == 0 && is_match(state))
+            states.iter().position(|state| state.lease_count == 0 && is_match(state))
         });
     }
 
@@ -136,7 +136,7 @@ impl PastStateCache {
         let now = self.clock.ticks();
         self.evict_while(|states| {
             let is_old = |state: &CachedState| now.ms_since(state.last_used_at) >= UNUSED_MS_MAX;
-            states.iter().any(|state| state.leases == 0 && is_old(state))
+            states.iter().any(|state| state.lease_count == 0 && is_old(state))
         });
     }
 
@@ -147,7 +147,8 @@ impl PastStateCache {
     /// Removes unused states, the least recently used one first.
     fn evict_while(&self, must_evict: impl Fn(&[CachedState]) -> bool) {
         let select = |states: &[CachedState]| {
-            let unused_states = states.iter().enumerate().filter(|(_, state)| state.leases == 0);
+            let unused_states =
+                states.iter().enumerate().filter(|(_, state)| state.lease_count == 0);
             let oldest_state = unused_states.min_by_key(|(_, state)| state.last_used_at);
             oldest_state.filter(|_| must_evict(states)).map(|(index, _)| index)
         };
@@ -163,7 +164,8 @@ impl PastStateCache {
     }
 
     fn publish_used_bytes(&self, states: &[CachedState]) {
-        self.used_bytes.send_replace(total_bytes(states.iter().filter(|state| state.leases > 0)));
+        self.used_bytes
+            .send_replace(total_bytes(states.iter().filter(|state| state.lease_count > 0)));
     }
 }
 

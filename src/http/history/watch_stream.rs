@@ -62,7 +62,7 @@ query_parameters! {
 pub(crate) async fn get_watch_stream(
     State(context): State<HttpContext>,
     Extension(reader): Extension<SharedLogReader>,
-    Extension(states): Extension<PastStates>,
+    Extension(past_states): Extension<PastStates>,
     short_connection: Option<Extension<ShortConnection>>,
     shutdown: Option<Extension<ShutdownSignal>>,
     _: KnownHost,
@@ -85,7 +85,7 @@ pub(crate) async fn get_watch_stream(
         // The client may have changes from another node that this one does not have yet.
         context.wait_for_offset(after_offset, CATCH_UP_TIMEOUT).await;
     }
-    let state = context.published_for_users();
+    let state = context.user_visible_state();
     let end = state.log.end();
     let quorum = QuorumUpdate::from(&*state);
     let position = after_offset.unwrap_or(end);
@@ -94,23 +94,23 @@ pub(crate) async fn get_watch_stream(
     let updates = reader.subscribe(&context);
     // This update may be slightly older than `hello`. The next event may then repeat something, but never
     // contradicts it.
-    let quorum = updates.borrow().quorum.clone();
+    let last_quorum_update = updates.borrow().quorum.clone();
     let hello = [format!("retry: {}\n", retry.as_millis()).into(), hello];
     let watcher = short_connection.is_none().then(|| Watcher {
         updates,
         reader,
         filter: query.filter,
-        folds,
+        should_fold_entries: folds,
         previous_values: (has_before == Some(true)).then(|| PreviousValues {
             context,
-            states,
+            past_states,
             published_image: Some(state.image.clone()),
-            built_offset: None,
-            folds,
+            last_built_offset: None,
+            should_fold_entries: folds,
         }),
-        quorum,
-        min_update_end: end,
-        position,
+        last_quorum_update,
+        min_update_offset: end,
+        next_offset: position,
         heartbeat_interval: HEARTBEAT_INTERVAL,
         next_heartbeat: Instant::now() + HEARTBEAT_INTERVAL,
     });
@@ -153,15 +153,15 @@ struct Watcher {
     reader: SharedLogReader,
     updates: watch_channel::Receiver<Arc<WatchUpdate>>,
     filter: ChangeFilter,
-    folds: bool,
+    should_fold_entries: bool,
     /// `None`: the client wants no old values.
     previous_values: Option<PreviousValues>,
     /// The last state of the quorum that was sent.
-    quorum: QuorumUpdate,
+    last_quorum_update: QuorumUpdate,
     /// Updates that end before this offset are older than the client's position.
-    min_update_end: Offset,
+    min_update_offset: Offset,
     /// The client has everything below this offset.
-    position: Offset,
+    next_offset: Offset,
     /// Interval of events, or of ids without an event.
     heartbeat_interval: Duration,
     next_heartbeat: Instant,
@@ -173,30 +173,31 @@ impl Watcher {
         let next_event = loop {
             let update = self
                 .updates
-                .wait_for(|update| update.end >= self.min_update_end)
+                .wait_for(|update| update.end_offset >= self.min_update_offset)
                 .await
                 .ok()?
                 .clone();
-            if update.quorum != self.quorum {
-                self.quorum.clone_from(&update.quorum);
-                break encode_event("quorum", self.position, &self.quorum);
+            if update.quorum != self.last_quorum_update {
+                self.last_quorum_update.clone_from(&update.quorum);
+                break encode_event("quorum", self.next_offset, &self.last_quorum_update);
             }
             if let Some(log) = &update.log {
-                if !(log.first_offset()..=update.end).contains(&self.position) {
+                if !(log.first_offset()..=update.end_offset).contains(&self.next_offset) {
                     // The client's position is too old, or from another cluster.
-                    (self.position, self.min_update_end) = (update.end, update.end);
+                    (self.next_offset, self.min_update_offset) =
+                        (update.end_offset, update.end_offset);
                     break encode_event(
                         "reset",
-                        self.position,
+                        self.next_offset,
                         &Reset { oldest: log.first_offset() },
                     );
                 }
-                if self.position < update.end {
+                if self.next_offset < update.end_offset {
                     let (text, end) = match &mut self.previous_values {
                         Some(previous_values) => {
                             self.reader
                                 .render_with_old_values(
-                                    self.position,
+                                    self.next_offset,
                                     log,
                                     &self.filter,
                                     previous_values,
@@ -205,12 +206,17 @@ impl Watcher {
                         }
                         None => {
                             self.reader
-                                .render_next_part(self.position, log, &self.filter, self.folds)
+                                .render_next_part(
+                                    self.next_offset,
+                                    log,
+                                    &self.filter,
+                                    self.should_fold_entries,
+                                )
                                 .await?
                         }
                     };
                     // This part may have been read for a client with a newer state.
-                    (self.position, self.min_update_end) = (end, end);
+                    (self.next_offset, self.min_update_offset) = (end, end);
                     if !text.is_empty() {
                         break text;
                     }
@@ -218,7 +224,7 @@ impl Watcher {
                     if Instant::now() < self.next_heartbeat {
                         continue;
                     }
-                    break id_event(self.position);
+                    break id_event(self.next_offset);
                 }
             }
             if let Some(previous_values) = &mut self.previous_values {
@@ -228,7 +234,7 @@ impl Watcher {
             // A leader writes regularly, but the client does not see what the filter removes.
             match timeout_at(self.next_heartbeat, self.updates.changed()).await {
                 Ok(change_result) => change_result.ok()?,
-                Err(_) => break id_event(self.position),
+                Err(_) => break id_event(self.next_offset),
             }
         };
         self.next_heartbeat = Instant::now() + self.heartbeat_interval;
@@ -266,7 +272,7 @@ mod tests {
         updates: watch_channel::Receiver<Arc<WatchUpdate>>,
         heartbeat_interval: Duration,
     ) -> Watcher {
-        let quorum = QuorumUpdate::from(&PublishedState::default());
+        let last_quorum_update = QuorumUpdate::from(&PublishedState::default());
         let reader = SharedLogReader::default();
         let filter = ChangeFilter::default();
         let next_heartbeat = Instant::now() + heartbeat_interval;
@@ -274,11 +280,11 @@ mod tests {
             reader,
             updates,
             filter,
-            folds: false,
+            should_fold_entries: false,
             previous_values: None,
-            quorum,
-            min_update_end: 0,
-            position: 0,
+            last_quorum_update,
+            min_update_offset: 0,
+            next_offset: 0,
             heartbeat_interval,
             next_heartbeat,
         }

@@ -26,7 +26,7 @@ pub(crate) const ITEMS_PER_ELEMENT: usize = 5;
 #[derive(Clone)]
 pub(crate) struct WorkQueue {
     waiting_permits: Arc<Semaphore>,
-    reads: LargeReadQueue,
+    read_queue: LargeReadQueue,
 }
 
 /// The queue for long lists of the current state, so that they do not wait for past states.
@@ -42,7 +42,7 @@ impl Default for ListQueue {
 impl WorkQueue {
     pub(crate) fn new(thread_name: &str) -> Self {
         let waiting_permits = Arc::new(Semaphore::new(WAITING_MAX));
-        Self { waiting_permits, reads: LargeReadQueue::new(thread_name) }
+        Self { waiting_permits, read_queue: LargeReadQueue::new(thread_name) }
     }
 
     /// Runs this on the thread of the queue when all earlier work is done.
@@ -63,7 +63,7 @@ impl WorkQueue {
         &self,
         work: impl FnOnce() -> Result<T> + Send + 'static,
     ) -> Result<T, HttpError> {
-        self.reads.run(work).await?.map_err(|error| {
+        self.read_queue.run(work).await?.map_err(|error| {
             tracing::error!("a long request failed: {error:#}");
             refusal::internal().into()
         })
@@ -100,23 +100,23 @@ impl WorkQueue {
 
 /// Counts the topics, partitions and other objects that a read looks at.
 pub(crate) struct ItemBudget {
-    spent_items: Cell<usize>,
+    spent_item_count: Cell<usize>,
     items_max: usize,
 }
 
 impl ItemBudget {
     pub(crate) fn new(items_max: usize) -> Self {
-        Self { spent_items: Cell::new(0), items_max }
+        Self { spent_item_count: Cell::new(0), items_max }
     }
 
     /// Counts these items before the read looks at them. `false`: the read should end, since its result is dropped.
-    pub(crate) fn spend(&self, items: usize) -> bool {
-        self.spent_items.set(self.spent_items.get().saturating_add(items));
+    pub(crate) fn try_consume(&self, items: usize) -> bool {
+        self.spent_item_count.set(self.spent_item_count.get().saturating_add(items));
         !self.is_exceeded()
     }
 
     pub(crate) fn is_exceeded(&self) -> bool {
-        self.spent_items.get() > self.items_max
+        self.spent_item_count.get() > self.items_max
     }
 }
 
@@ -133,13 +133,13 @@ mod tests {
         let queue = WorkQueue::new("reads");
         let count = |items| {
             Box::pin(queue.respond_with_budget(move |budget| {
-                (0..items).take_while(|_| budget.spend(1)).count().to_string()
+                (0..items).take_while(|_| budget.try_consume(1)).count().to_string()
             }))
         };
         let text = async |response: Response| {
             axum::body::to_bytes(response.into_body(), usize::MAX).await.expect("it is complete")
         };
-        let permit = queue.reads.permits().acquire_owned().await;
+        let permit = queue.read_queue.permits().acquire_owned().await;
         let mut large_read = count(INLINE_ITEMS_MAX + 1);
         assert!((&mut large_read).now_or_never().is_none());
         assert_eq!(text(count(INLINE_ITEMS_MAX).await).await, INLINE_ITEMS_MAX.to_string());

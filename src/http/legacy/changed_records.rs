@@ -29,7 +29,7 @@ pub(in crate::http) async fn post_broker_mgmt(
 ) -> Result<Response, HttpError> {
     let cursor = parse_cursor(&context, &body).await?;
     let small_kinds = ObjectKinds::BROKER | ObjectKinds::PRODUCER_IDS;
-    scheduler.wait_for_turn().await;
+    scheduler.wait_until_scheduled().await;
     changed_records_by_key(
         &scheduler,
         context.current_state().image.clone(),
@@ -49,7 +49,7 @@ pub(in crate::http) async fn post_client_mgmt(
 ) -> Result<Response, HttpError> {
     let cursor = parse_cursor(&context, &body).await?;
     let for_clients = |key: &str| !key.starts_with("RegistrationChangeBrokerRecord:");
-    scheduler.wait_for_turn().await;
+    scheduler.wait_until_scheduled().await;
     changed_records_by_key(
         &scheduler,
         context.current_state().image.clone(),
@@ -82,20 +82,27 @@ pub(crate) async fn changed_records_by_key(
     is_selected: fn(&str) -> bool,
 ) -> Result<Response, HttpError> {
     let mut start_position = Since::new(&image, cursor)?;
-    if let (DeltaCursor::Time(time), false) = (cursor, start_position.full)
-        && is_too_far_behind(&image, start_position, small_kinds | large_kinds(), time, now)
+    if let (DeltaCursor::Time(time), false) = (cursor, start_position.is_full_state)
+        && is_too_far_behind(&image, start_position, small_kinds | large_object_kinds(), time, now)
     {
         start_position = Since::FULL;
     }
-    let is_short =
-        start_position.deleted_objects(&image, large_kinds()).nth(SHORT_SEARCH_MAX).is_none();
+    let is_short = start_position
+        .deleted_objects(&image, large_object_kinds())
+        .nth(SHORT_SEARCH_MAX)
+        .is_none();
     let search = move || (sorted_records(&image, start_position, small_kinds, is_selected), image);
     let (records_by_key, image) = scheduler.run_search(is_short, search).await?;
     let stamp = end_stamp(&image);
     let cache = scheduler.records_cache();
-    let write =
-        async move |body| write_map(&cache, &image, start_position, records_by_key, body).await;
-    Ok(scheduler.send_in_turns(response::stream_json(start_position.full, stamp, write)))
+    let write = async move |body| {
+        write_records_by_key(&cache, &image, start_position, records_by_key, body).await
+    };
+    Ok(scheduler.throttle_response_body(response::stream_json(
+        start_position.is_full_state,
+        stamp,
+        write,
+    )))
 }
 
 /// Whether an object of these kinds changed more than [`LAG_MAX_MS`] after the caller's time.
@@ -111,14 +118,14 @@ fn is_too_far_behind(
     if now <= latest_allowed_time {
         return false;
     }
-    let after_offset = since.after.max(image.offset_before(latest_allowed_time + 1));
-    Since { after: after_offset, ..since }
+    let after_offset = since.after_offset.max(image.offset_before(latest_allowed_time + 1));
+    Since { after_offset, ..since }
         .changes(image, kinds)
         .any(|change| change.stamp.time > latest_allowed_time)
 }
 
 /// The kinds with up to millions of objects.
-fn large_kinds() -> ObjectKinds {
+fn large_object_kinds() -> ObjectKinds {
     ObjectKinds::TOPIC | ObjectKinds::PARTITION
 }
 
@@ -132,15 +139,15 @@ fn sorted_records(
     // Of an object that was deleted several times, the last deletion counts. One that exists again is left
     // out.
     let deletions = start_position
-        .deleted_objects(image, large_kinds())
+        .deleted_objects(image, large_object_kinds())
         .filter(|change| !is_recreated(image, change));
-    let changes = image.changed_since(start_position.after, small_kinds).chain(deletions);
+    let changes = image.changed_since(start_position.after_offset, small_kinds).chain(deletions);
     let records = changes.flat_map(|change| record_json::change_records(image, &change));
     records.filter(|(key, _)| is_selected(key)).collect()
 }
 
 /// Writes the response: the sorted records, then the kinds with up to millions of objects as they are found.
-async fn write_map(
+async fn write_records_by_key(
     cache: &JsonCache,
     image: &Image,
     since: Since,
@@ -148,12 +155,15 @@ async fn write_map(
     body: BodyStream,
 ) {
     let sorted_entries = records_by_key.into_iter().map(|record| encode_entry(record).into());
-    let large_entries = image.changed_since(since.after, large_kinds()).map(|change| {
-        cache.get_or_encode(image, &change, || {
-            let records = record_json::change_records(image, &change);
-            encode_entry(records.into_iter().next().expect("a topic or a partition has one record"))
-        })
-    });
+    let large_entries =
+        image.changed_since(since.after_offset, large_object_kinds()).map(|change| {
+            cache.get_or_encode(image, &change, || {
+                let records = record_json::change_records(image, &change);
+                encode_entry(
+                    records.into_iter().next().expect("a topic or a partition has one record"),
+                )
+            })
+        });
     body.write(b"{", sorted_entries.chain(large_entries), b"}").await;
 }
 

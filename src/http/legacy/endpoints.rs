@@ -81,8 +81,8 @@ pub(crate) struct NodeInfo {
 }
 
 /// `GET get_node_info`.
-pub(crate) async fn node_info(State(context): State<HttpContext>) -> JsonReply<NodeInfo> {
-    let state = context.published_for_users();
+pub(crate) async fn get_node_info(State(context): State<HttpContext>) -> JsonReply<NodeInfo> {
+    let state = context.user_visible_state();
     let quorum = &state.quorum;
     let caller = Caller::internal().with_kind(CallerKind::KafkaClient(""));
     let view = view(&state, &context.settings, &caller, 0);
@@ -118,7 +118,7 @@ pub(crate) fn quorum_role(state: &PublishedState) -> &'static str {
 /// A write request with its caller.
 pub(crate) struct LegacyRequest {
     context: HttpContext,
-    client: Arc<HttpCaller>,
+    caller: Arc<HttpCaller>,
     scheduler: PollScheduler,
     body: LenientFields,
 }
@@ -127,9 +127,9 @@ impl FromRequest<HttpContext> for LegacyRequest {
     type Rejection = Response;
 
     async fn from_request(request: Request, context: &HttpContext) -> Result<Self, Response> {
-        let (Extension(client), Extension(scheduler), JsonObject(body)) =
+        let (Extension(caller), Extension(scheduler), JsonObject(body)) =
             <(Extension<_>, Extension<_>, JsonObject)>::from_request(request, context).await?;
-        Ok(Self { context: context.clone(), client, scheduler, body })
+        Ok(Self { context: context.clone(), caller, scheduler, body })
     }
 }
 
@@ -139,8 +139,8 @@ impl LegacyRequest {
         &self,
         change: YaktRequest,
     ) -> Result<(YaktResponse, Arc<PublishedState>), HttpError> {
-        check_may_write(&self.client)?;
-        Ok(self.context.submit_write(change, self.client.caller.clone()).await?)
+        check_may_write(&self.caller)?;
+        Ok(self.context.submit_write(change, self.caller.caller.clone()).await?)
     }
 }
 
@@ -190,7 +190,9 @@ pub(crate) struct ActiveBrokers {
 }
 
 /// `GET get_active_brokers`.
-pub(crate) async fn active_brokers(State(context): State<HttpContext>) -> JsonReply<ActiveBrokers> {
+pub(crate) async fn get_active_brokers(
+    State(context): State<HttpContext>,
+) -> JsonReply<ActiveBrokers> {
     let state = context.current_state();
     let unfenced_brokers = state.image.brokers().filter(|broker| !broker.fenced);
     let ids = unfenced_brokers.map(|broker| json_views::id(broker.incarnation_id)).collect();
@@ -198,7 +200,7 @@ pub(crate) async fn active_brokers(State(context): State<HttpContext>) -> JsonRe
 }
 
 /// `POST get_broker_by_id`.
-pub(crate) async fn broker_by_id(
+pub(crate) async fn get_broker_by_id(
     State(context): State<HttpContext>,
     JsonObject(body): JsonObject,
 ) -> Result<JsonReply<RecordJson>, HttpError> {
@@ -243,14 +245,14 @@ pub(crate) async fn create_topic(
 }
 
 /// `POST get_topic_by_name`.
-pub(crate) async fn topic_by_name(
+pub(crate) async fn get_topic_by_name(
     State(context): State<HttpContext>,
     Extension(client): Extension<Arc<HttpCaller>>,
     JsonObject(body): JsonObject,
 ) -> Result<JsonReply<RecordJson>, HttpError> {
     let name = require_field("topic_name", body.get_text("topic_name")?)?;
     let state = context.current_state();
-    let view = client.read_view(&state, &context.settings);
+    let view = client.read_context(&state, &context.settings);
     check_permission(&view, ApiKey::Metadata, AclOperation::Describe, AclResource::Topic(&name))?;
     let topic = state.image.topic_by_name(&name);
     let topic = topic.ok_or_else(|| HttpError::not_found(format!("There is no topic {name}.")))?;
@@ -315,8 +317,8 @@ async fn move_replicas(
     if request.topic_id.is_none()
         && context.current_state().image.counts().topics > CONTROLLER_SEARCH_TOPICS_MAX
     {
-        check_may_write(&http_request.client)?;
-        context.catch_up().await?;
+        check_may_write(&http_request.caller)?;
+        context.catch_up_with_leader().await?;
         let (state, unresolved_request) = (context.current_state(), request.clone());
         let search =
             move || unresolved_request.partition_by_index(&state.image).map(|view| view.topic_id());
@@ -348,7 +350,7 @@ pub(crate) struct ProducerRecorded {
 }
 
 /// `POST record_producer`.
-pub(crate) async fn record_producer(
+pub(crate) async fn allocate_producer_ids(
     http_request: LegacyRequest,
 ) -> Result<JsonReply<ProducerRecorded>, HttpError> {
     let fields = http_request.body.record_fields(&["ProducerIdsRecord", "ProducerIDsRecord"])?;

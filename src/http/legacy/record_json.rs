@@ -210,12 +210,12 @@ fn broker_records(
     )];
     if let Some(change_stamp) = incarnation.changed {
         let key = format!("RegistrationChangeBrokerRecord:{}", id(incarnation.id));
-        records.push((key, broker_change(image, registration, incarnation, change_stamp)));
+        records.push((key, broker_change_json(image, registration, incarnation, change_stamp)));
     }
     records
 }
 
-fn broker_change(
+fn broker_change_json(
     image: &Image,
     registration: &BrokerRegistration,
     incarnation: &Incarnation,

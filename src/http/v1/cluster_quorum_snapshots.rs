@@ -76,9 +76,9 @@ pub(crate) async fn get_quorum(
     State(context): State<HttpContext>,
     requested_state: RequestedState,
 ) -> JsonReply<QuorumJson> {
-    let state = context.published_for_users();
+    let state = context.user_visible_state();
     if let Some(past) = requested_state.past_state() {
-        return JsonReply::at_image_end(&past.image, past_quorum(past, quorum_role(&state)));
+        return JsonReply::at_image_end(&past.image, past_quorum_json(past, quorum_role(&state)));
     }
     let quorum = &state.quorum;
     let mut end = state.image.end_offset();
@@ -93,13 +93,13 @@ pub(crate) async fn get_quorum(
         |time: Millis| Some(time).filter(|time| *time >= 0).map(|time| (now_ms - time).max(0));
     let replica_position = |replica: &ReplicaState| ReplicaPosition {
         end_offset: replica.end_offset,
-        behind_ms: age_ms(replica.last_caught_up_ms),
-        silent_ms: age_ms(replica.last_fetch_ms),
+        lag_ms: age_ms(replica.last_caught_up_ms),
+        since_fetch_ms: age_ms(replica.last_fetch_ms),
     };
     let own_position = ReplicaPosition {
         end_offset: state.image.end_offset(),
-        behind_ms: quorum.active.then_some(0),
-        silent_ms: Some(0),
+        lag_ms: quorum.active.then_some(0),
+        since_fetch_ms: Some(0),
     };
     let voters = quorum.voters.iter().map(|voter| {
         let reported_position =
@@ -136,12 +136,12 @@ pub(crate) async fn get_quorum(
 #[derive(Clone, Copy)]
 struct ReplicaPosition {
     end_offset: Offset,
-    behind_ms: Option<Millis>,
-    silent_ms: Option<Millis>,
+    lag_ms: Option<Millis>,
+    since_fetch_ms: Option<Millis>,
 }
 
 /// A past quorum, as the log describes it. The log does not have the positions of the replicas.
-fn past_quorum(past: &PastState, role: &'static str) -> QuorumJson {
+fn past_quorum_json(past: &PastState, role: &'static str) -> QuorumJson {
     let image = &past.image;
     let voters = image.features().voters().iter().map(|voter| {
         let endpoint = voter.endpoints.first().map(EndpointJson::from);
@@ -174,8 +174,8 @@ fn replica_json(
         endpoint,
         end_offset,
         lag: end_offset.map(|offset| (end - offset).max(0)),
-        behind_ms: position.and_then(|position| position.behind_ms),
-        silent_ms: position.and_then(|position| position.silent_ms),
+        behind_ms: position.and_then(|position| position.lag_ms),
+        silent_ms: position.and_then(|position| position.since_fetch_ms),
     }
 }
 
@@ -219,7 +219,7 @@ pub(crate) async fn get_cluster(
     State(context): State<HttpContext>,
     requested_state: RequestedState,
 ) -> JsonReply<ClusterJson> {
-    let state = context.published_for_users();
+    let state = context.user_visible_state();
     let image = requested_state.past_state().map_or(&state.image, |past| &past.image);
     let controller = match requested_state.past_state() {
         Some(past) => past.leader,
@@ -290,7 +290,7 @@ pub(crate) async fn list_snapshots(State(context): State<HttpContext>) -> JsonRe
 }
 
 /// `POST /v1/snapshots`.
-pub(crate) async fn make_snapshot(
+pub(crate) async fn create_snapshot(
     State(context): State<HttpContext>,
     Extension(client): Extension<Arc<HttpCaller>>,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<DryRun>>,

@@ -85,7 +85,7 @@ pub(in crate::http) async fn cursor_from_offset(
     offset: Offset,
 ) -> Result<DeltaCursor, HttpError> {
     if context.wait_for_offset(offset, CATCH_UP_TIMEOUT).await.is_none() {
-        context.catch_up().await?;
+        context.catch_up_with_leader().await?;
     }
     Ok(DeltaCursor::Offset(offset))
 }
@@ -94,13 +94,13 @@ pub(in crate::http) async fn cursor_from_offset(
 #[derive(Clone, Copy)]
 pub(in crate::http) struct Since {
     /// The last offset that the caller has seen; -1: none.
-    pub(in crate::http) after: Offset,
-    pub(in crate::http) full: bool,
+    pub(in crate::http) after_offset: Offset,
+    pub(in crate::http) is_full_state: bool,
 }
 
 impl Since {
     /// The full state.
-    pub(in crate::http) const FULL: Self = Self { after: -1, full: true };
+    pub(in crate::http) const FULL: Self = Self { after_offset: -1, is_full_state: true };
 
     pub(in crate::http) fn new(image: &Image, cursor: DeltaCursor) -> Result<Self, HttpError> {
         let after_offset = match cursor {
@@ -114,7 +114,7 @@ impl Since {
             DeltaCursor::Time(time) => image.offset_before(time.saturating_sub(TIME_SLACK_MS)),
         };
         let is_full = after_offset < 0 || after_offset < image.complete_since();
-        Ok(if is_full { Self::FULL } else { Self { after: after_offset, full: is_full } })
+        Ok(if is_full { Self::FULL } else { Self { after_offset, is_full_state: is_full } })
     }
 
     pub(in crate::http) fn changes(
@@ -122,7 +122,7 @@ impl Since {
         image: &Image,
         kinds: ObjectKinds,
     ) -> impl Iterator<Item = ObjectChange<'_>> {
-        image.changed_since(self.after, kinds).chain(self.deleted_objects(image, kinds))
+        image.changed_since(self.after_offset, kinds).chain(self.deleted_objects(image, kinds))
     }
 
     /// Deleted objects. There are none in a full response, because it replaces what the caller had.
@@ -131,7 +131,10 @@ impl Since {
         image: &Image,
         kinds: ObjectKinds,
     ) -> impl Iterator<Item = ObjectChange<'_>> {
-        (!self.full).then(|| image.deleted_since(self.after, kinds)).into_iter().flatten()
+        (!self.is_full_state)
+            .then(|| image.deleted_since(self.after_offset, kinds))
+            .into_iter()
+            .flatten()
     }
 }
 
@@ -212,10 +215,10 @@ pub(crate) async fn get_deltas(
         )));
     }
 
-    let compute_page = |image| search_page(&scheduler, image, cursor, kinds, limit);
+    let compute_page = |image| compute_delta_page(&scheduler, image, cursor, kinds, limit);
     if let Some(past) = requested_state.past_state() {
         // A past state does not change.
-        scheduler.wait_for_turn().await;
+        scheduler.wait_until_scheduled().await;
         let (image, page) = compute_page(past.image.clone()).await?;
         return Ok(past.keep_until_sent(stream_page(&scheduler, image, page)));
     }
@@ -239,11 +242,11 @@ async fn wait_for_changes<F: Future<Output = Result<(Image, DeltaPage), HttpErro
     // `None`: the next page is the response, even if it is empty.
     let mut subscription = (!wait.is_zero()).then(|| scheduler.subscribe(published, kinds));
     loop {
-        scheduler.wait_for_turn().await;
+        scheduler.wait_until_scheduled().await;
         subscription.iter_mut().for_each(watch::Receiver::mark_unchanged);
         let image = published.borrow().image.clone();
         let (image, page) = compute_page(image).await?;
-        let is_empty = page.count == 0 && !page.start.full;
+        let is_empty = page.change_count == 0 && !page.start.is_full_state;
         let Some(changes) = subscription.as_mut().filter(|_| is_empty) else {
             return Ok((image, page));
         };
@@ -262,14 +265,14 @@ async fn wait_for_changes<F: Future<Output = Result<(Image, DeltaPage), HttpErro
 }
 
 /// [`DeltaPage::new`], on another thread if it may take long.
-async fn search_page(
+async fn compute_delta_page(
     scheduler: &PollScheduler,
     image: Image,
     cursor: DeltaCursor,
     kinds: ObjectKinds,
     limit: usize,
 ) -> Result<(Image, DeltaPage), HttpError> {
-    let after_offset = Since::new(&image, cursor)?.after;
+    let after_offset = Since::new(&image, cursor)?.after_offset;
     let is_short = image.has_few_changes_since(after_offset, kinds, SHORT_SEARCH_MAX);
     let search = move || {
         let page = DeltaPage::new(&image, cursor, kinds, limit)?;
@@ -316,9 +319,9 @@ struct DeltaPage {
     start: Since,
     kinds: ObjectKinds,
     /// Number of changes, in order.
-    count: usize,
+    change_count: usize,
     /// The state that the response covers.
-    end: Stamp,
+    end_stamp: Stamp,
 }
 
 impl DeltaPage {
@@ -331,18 +334,21 @@ impl DeltaPage {
         limit: usize,
     ) -> Result<Self, HttpError> {
         let start = Since::new(image, cursor)?;
-        let mut page = Self { start, kinds, count: 0, end: end_stamp(image) };
+        let mut page = Self { start, kinds, change_count: 0, end_stamp: end_stamp(image) };
         let (mut last_offset, mut newest_stamp) = (Offset::MAX, None);
-        for ObjectChange { stamp, .. } in page.all_changes(image) {
+        for ObjectChange { stamp, .. } in page.remaining_changes(image) {
             if let Some(Stamp { time, .. }) = newest_stamp.filter(|_| stamp.offset > last_offset) {
-                page.end = Stamp { offset: last_offset + 1, time };
+                page.end_stamp = Stamp { offset: last_offset + 1, time };
                 break;
             }
             newest_stamp = newest_stamp.max(Some(stamp));
-            page.count += 1;
-            if page.count == limit {
-                let complete_since =
-                    if start.full { stable_complete_since(image) } else { start.after };
+            page.change_count += 1;
+            if page.change_count == limit {
+                let complete_since = if start.is_full_state {
+                    stable_complete_since(image)
+                } else {
+                    start.after_offset
+                };
                 // The response also has all remaining changes up to the offset where differences begin.
                 last_offset = stamp.offset.max(complete_since);
             }
@@ -351,8 +357,9 @@ impl DeltaPage {
     }
 
     /// The changes of this page and of all later ones, in order.
-    fn all_changes(self, image: &Image) -> impl Iterator<Item = ObjectChange<'_>> {
-        let changes = image.changes_in_order(self.start.after, self.kinds, !self.start.full);
+    fn remaining_changes(self, image: &Image) -> impl Iterator<Item = ObjectChange<'_>> {
+        let changes =
+            image.changes_in_order(self.start.after_offset, self.kinds, !self.start.is_full_state);
         // The tombstone of a broker reports its end. A replaced incarnation is no change here.
         changes.filter(|change| !matches!(change.what, ChangedObject::Closed(..)))
     }
@@ -360,7 +367,7 @@ impl DeltaPage {
     /// The changes in the response. They are found while they are sent, because a slow reader would hold a
     /// list of them for long.
     fn into_changes(self, image: &Image) -> impl Iterator<Item = ObjectChange<'_>> {
-        self.all_changes(image).take(self.count)
+        self.remaining_changes(image).take(self.change_count)
     }
 }
 
@@ -378,7 +385,7 @@ fn stable_complete_since(image: &Image) -> Offset {
 
 fn stream_page(scheduler: &PollScheduler, image: Image, page: DeltaPage) -> Response {
     let cache = scheduler.deltas_cache();
-    let DeltaPage { start: Since { full, .. }, end, .. } = page;
+    let DeltaPage { start: Since { is_full_state: full, .. }, end_stamp: end, .. } = page;
     let response = response::stream_json(full, end, async move |body| {
         let empty_page = Deltas { next: end.offset, time: end.time, full, changes: Vec::new() };
         let mut prefix = to_json_bytes(&empty_page);
@@ -388,7 +395,7 @@ fn stream_page(scheduler: &PollScheduler, image: Image, page: DeltaPage) -> Resp
         });
         body.write(&prefix, changes, &suffix).await;
     });
-    scheduler.send_in_turns(response)
+    scheduler.throttle_response_body(response)
 }
 
 /// Serializes one of YAKt's own structs.

@@ -65,10 +65,12 @@ impl ListQuery {
             search_text.is_empty() || text(element).to_lowercase().contains(&search_text)
         };
         let items_per_candidate = if search_text.is_empty() { 1 } else { ITEMS_PER_ELEMENT };
-        let candidates = elements.take_while(|_| budget.spend(items_per_candidate));
+        let candidates = elements.take_while(|_| budget.try_consume(items_per_candidate));
         let mut matching_items = candidates.filter(is_match).skip(from);
-        let page =
-            matching_items.by_ref().take(limit).take_while(|_| budget.spend(ITEMS_PER_ELEMENT));
+        let page = matching_items
+            .by_ref()
+            .take(limit)
+            .take_while(|_| budget.try_consume(ITEMS_PER_ELEMENT));
         let page: Vec<T> = page.collect();
         let next_start = matching_items.next().map(|_| from.saturating_add(limit));
         Ok((page, next_start))
@@ -95,7 +97,7 @@ pub(crate) struct BrokersJson {
 }
 
 /// `GET /v1/brokers`. The search also finds racks, hosts, ids, and `fenced` brokers.
-pub(crate) async fn brokers(
+pub(crate) async fn get_brokers(
     Extension(ListQueue(queue)): Extension<ListQueue>,
     requested_state: RequestedState,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<ListQuery>>,
@@ -144,7 +146,7 @@ fn count_out_of_sync_replicas(
     let mut counts = FxHashMap::default();
     let replicas: usize = brokers.iter().map(|broker| image.replica_count(broker.id)).sum();
     let partitions = image.counts().partitions;
-    if are_all_replicas_in_sync(image) || !budget.spend(replicas.min(partitions)) {
+    if are_all_replicas_in_sync(image) || !budget.try_consume(replicas.min(partitions)) {
         return counts;
     }
     if replicas < partitions {
@@ -238,7 +240,7 @@ query_parameters! {
 }
 
 /// `GET /v1/acls`.
-pub(crate) async fn acls(
+pub(crate) async fn get_acls(
     State(context): State<HttpContext>,
     Extension(ListQueue(queue)): Extension<ListQueue>,
     requested_state: RequestedState,
@@ -271,7 +273,7 @@ fn list_acls(
         list.select_page(image.acls().map(|acl| &acl.value), ELEMENTS_MAX, text, budget)?
     } else {
         let mut matching_acls: Vec<_> = match &resource {
-            _ if !budget.spend(image.acl_count()) => Vec::new(),
+            _ if !budget.try_consume(image.acl_count()) => Vec::new(),
             Some(filter) => filter.find(image).filter(matches_principal).collect(),
             None => image
                 .acls_from(i8::MIN, "")

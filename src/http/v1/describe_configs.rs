@@ -19,7 +19,8 @@ use crate::api::yakt_only::check_permission;
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::broker_configs::{
-    Assumption, BrokerFile, BrokerFileCache, InheritedConfigs, UnknownFileJson, unknown_files,
+    Assumption, BrokerFile, BrokerFileCache, InheritedConfigs, UnknownFileJson,
+    brokers_with_unknown_file,
 };
 use crate::http::extractors::CheckedExtractor;
 use crate::http::history::state_at::RequestedState;
@@ -92,7 +93,7 @@ impl EffectiveConfigJson {
 }
 
 /// `GET /v1/topics/{name}/configs`.
-pub(crate) async fn topic_configs(
+pub(crate) async fn get_topic_configs(
     State(context): State<HttpContext>,
     Extension(http_caller): Extension<Arc<HttpCaller>>,
     Extension(files): Extension<BrokerFileCache>,
@@ -100,7 +101,7 @@ pub(crate) async fn topic_configs(
     CheckedExtractor(Path(name)): CheckedExtractor<Path<String>>,
 ) -> Result<JsonReply<EffectiveConfigsJson>, HttpError> {
     let resource = AclResource::Topic(&name);
-    let view = http_caller.read_view(&requested_state.latest_state, &context.settings);
+    let view = http_caller.read_context(&requested_state.latest_state, &context.settings);
     check_permission(&view, ApiKey::DescribeConfigs, AclOperation::DescribeConfigs, resource)?;
     if requested_state.image().topic_by_name(&name).is_none() {
         return Err(HttpError::not_found(format!("There is no topic {name}.")));
@@ -117,21 +118,22 @@ pub(crate) async fn topic_configs(
         (config.value, config.source) =
             (inherited_value.value, SOURCES[inherited_value.source as usize]);
         (config.assumed, config.by_broker) =
-            (inherited_value.assumption, inherited_value.by_broker);
+            (inherited_value.assumption, inherited_value.values_by_broker);
     }
-    let unknown_files = if may_describe_brokers { unknown_files(&files) } else { Vec::new() };
+    let unknown_files =
+        if may_describe_brokers { brokers_with_unknown_file(&files) } else { Vec::new() };
     Ok(JsonReply::at_image_end(image, EffectiveConfigsJson { configs, unknown_files }))
 }
 
 /// `GET /v1/brokers/{id}/configs`. `default` stands for the dynamic defaults of all brokers.
-pub(crate) async fn broker_configs(
+pub(crate) async fn get_broker_configs(
     State(context): State<HttpContext>,
     Extension(http_caller): Extension<Arc<HttpCaller>>,
     Extension(files): Extension<BrokerFileCache>,
     requested_state: RequestedState,
     CheckedExtractor(Path(id)): CheckedExtractor<Path<String>>,
 ) -> Result<JsonReply<EffectiveConfigsJson>, HttpError> {
-    let view = http_caller.read_view(&requested_state.latest_state, &context.settings);
+    let view = http_caller.read_context(&requested_state.latest_state, &context.settings);
     let name = if id == "default" { String::new() } else { id };
     let broker = name.parse().ok().map(BrokerId);
     let is_known = |broker_id| {
@@ -152,7 +154,7 @@ pub(crate) async fn broker_configs(
         }
         None => {}
     }
-    let unknown_files = unknown_files(&files);
+    let unknown_files = brokers_with_unknown_file(&files);
     Ok(JsonReply::at_image_end(
         requested_state.image(),
         EffectiveConfigsJson { configs, unknown_files },
@@ -164,7 +166,7 @@ fn add_file_configs(configs: &mut Vec<EffectiveConfigJson>, file: &BrokerFile) {
     configs.retain(|config| {
         !config.has_source(ConfigSource::Default) || !file.lacks_key(&config.name)
     });
-    for (name, default) in file.other_defaults() {
+    for (name, default) in file.differing_defaults() {
         let Some(config) = configs.iter_mut().find(|config| config.name == name) else { continue };
         config.default = Some(default.to_owned());
         if config.has_source(ConfigSource::Default) {

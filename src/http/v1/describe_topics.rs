@@ -49,7 +49,7 @@ pub(crate) async fn get_topic(
     CheckedExtractor(Query(query)): CheckedExtractor<Query<PartitionsQuery>>,
 ) -> Response {
     let describe = move |budget: &ItemBudget| {
-        let view = client.read_view(&requested_state.latest_state, &context.settings);
+        let view = client.read_context(&requested_state.latest_state, &context.settings);
         let image = requested_state.image();
         let resource = AclResource::Topic(&name);
         check_permission(&view, ApiKey::Metadata, AclOperation::Describe, resource)?;
@@ -59,21 +59,21 @@ pub(crate) async fn get_topic(
         let authorizer = RequestAuthorizer::of(&view, ApiKey::DescribeConfigs);
         let has_config = authorizer.may_also(AclOperation::DescribeConfigs, resource);
         let mut details = TopicDetailsJson::new(image, topic, has_config);
-        let is_listed = |_: &PartitionView<'_>| budget.spend(ITEMS_PER_ELEMENT);
-        let Some(selection) = query.parse()? else {
+        let is_listed = |_: &PartitionView<'_>| budget.try_consume(ITEMS_PER_ELEMENT);
+        let Some(selection) = query.parse_selection()? else {
             details.partitions =
                 topic.partitions().take_while(is_listed).map(PartitionJson::from).collect();
             return Ok(JsonReply::at_image_end(image, details));
         };
         let is_healthy_cluster = image.counts().leaderless == 0 && are_all_replicas_in_sync(image);
-        let unwell_count = if is_healthy_cluster || !budget.spend(topic.partition_count()) {
+        let unwell_count = if is_healthy_cluster || !budget.try_consume(topic.partition_count()) {
             0
         } else {
             topic.partitions().filter(|partition| !is_healthy_partition(*partition)).count()
         };
         if !selection.is_unhealthy_only || unwell_count > 0 {
             let mut matching_partitions =
-                topic.partitions_from(selection.from).filter(|partition| {
+                topic.partitions_from(selection.first_partition).filter(|partition| {
                     !selection.is_unhealthy_only || !is_healthy_partition(*partition)
                 });
             let page = matching_partitions.by_ref().take(selection.limit).take_while(is_listed);
@@ -90,13 +90,13 @@ pub(crate) async fn get_topic(
 /// The requested partitions.
 struct PartitionSelection {
     is_unhealthy_only: bool,
-    from: i32,
+    first_partition: i32,
     limit: usize,
 }
 
 impl PartitionsQuery {
     /// `None`: the whole topic.
-    fn parse(&self) -> Result<Option<PartitionSelection>, HttpError> {
+    fn parse_selection(&self) -> Result<Option<PartitionSelection>, HttpError> {
         let Self { unhealthy, unwell, from, limit } = self;
         let unhealthy_text = unhealthy.as_deref().or(unwell.as_deref());
         if unhealthy_text.is_none() && from.is_none() && limit.is_none() {
@@ -108,11 +108,11 @@ impl PartitionsQuery {
             Some(_) => return Err(HttpError::bad_request("unhealthy must be true or false.")),
         };
         let from = from.as_deref().map_or(Ok(0), str::parse);
-        let from =
+        let first_partition =
             from.map_err(|_| HttpError::bad_request("from must be the number of a partition."))?;
         Ok(Some(PartitionSelection {
             is_unhealthy_only,
-            from,
+            first_partition,
             limit: describe_brokers_acls_users::parse_limit(limit.as_deref(), PARTITIONS_MAX)?,
         }))
     }

@@ -75,7 +75,7 @@ pub(crate) async fn plan_request(
     JsonObject(body): JsonObject,
 ) -> Result<JsonReply<PlanJson>, HttpError> {
     check_may_write(&client)?;
-    let (schema, row) = planned_api(&body.get_text("api")?.unwrap_or_default())?;
+    let (schema, row) = find_dry_run_api(&body.get_text("api")?.unwrap_or_default())?;
     let version = *row.versions.end();
     let request = message_schemas::find(schema.key).ok_or_else(refusal::internal)?;
     let bytes = kafka_json_codec::encode_request(
@@ -113,7 +113,9 @@ pub(crate) async fn plan_request(
     Ok(JsonReply::at_image_end(&state.image, plan))
 }
 
-fn planned_api(name: &str) -> Result<(&'static MessageSchema, &'static SupportedApi), HttpError> {
+fn find_dry_run_api(
+    name: &str,
+) -> Result<(&'static MessageSchema, &'static SupportedApi), HttpError> {
     let name = name.strip_suffix("Request").unwrap_or(name);
     let has_name = |schema: &&MessageSchema| format!("{:?}", schema.key).eq_ignore_ascii_case(name);
     let matching_schema = ANSWERS.iter().find(has_name);

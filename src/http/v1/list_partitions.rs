@@ -120,7 +120,7 @@ pub(crate) async fn list_partitions(
     let settings = Arc::clone(&context.settings);
     let files = files.unfenced_files(&requested_state).await;
     let list = move |budget: &ItemBudget| {
-        let view = http_caller.read_view(&requested_state.latest_state, &settings);
+        let view = http_caller.read_context(&requested_state.latest_state, &settings);
         let image = requested_state.image();
         let authorizer = RequestAuthorizer::of(&view, ApiKey::Metadata);
         let inherited_min_isr = InheritedConfigs::new(&ReadContext { image, ..view }, &files)
@@ -133,19 +133,21 @@ pub(crate) async fn list_partitions(
             filter: &filter,
             image,
             racks: BrokerRacks::from_image(image),
-            visible_min_isr: &visible_min_isr,
-            sees_all_topics: authorizer.allows_everything(),
+            min_isr_lookup: &visible_min_isr,
+            can_describe_all: authorizer.allows_everything(),
             budget,
         };
-        let (partitions, total) = search.page();
-        let end = filter.from + partitions.len();
+        let (partitions, total) = search.find_page();
+        let end = filter.skip_count + partitions.len();
         let assumed_min_isr = inherited_min_isr.assumption.and(inherited_min_isr.value.as_deref());
         let partitions = partitions.into_iter().map(ListedPartitionJson::from).collect();
         let page = PartitionsJson {
             partitions,
             total,
             next: (end < total).then_some(end),
-            counts: filter.has_counts.then(|| search.count_conditions().counts_by_name()),
+            counts: filter
+                .should_include_counts
+                .then(|| search.count_conditions().counts_by_name()),
             assumed_min_insync_replicas: assumed_min_isr.and_then(|value| value.parse().ok()),
         };
         JsonReply::at_image_end(image, page)
@@ -184,12 +186,12 @@ impl PartitionFilter {
             condition: condition.transpose()?,
             broker: broker.transpose()?,
             topic: query.topic,
-            has_counts: query
+            should_include_counts: query
                 .counts
                 .as_deref()
                 .map_or(Ok(false), str::parse)
                 .map_err(|_| HttpError::bad_request("counts must be true or false."))?,
-            from: from.map_err(|_| {
+            skip_count: from.map_err(|_| {
                 HttpError::bad_request("from must be a number: the next of the previous answer.")
             })? as usize,
             limit: parse_limit(query.limit.as_deref(), PARTITIONS_MAX)?,

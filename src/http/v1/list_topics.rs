@@ -19,7 +19,7 @@ use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::broker_configs::{
     Assumption, BrokerFileCache, BrokerFiles, InheritedConfigs, InheritedValue, UnknownFileJson,
-    unknown_files,
+    brokers_with_unknown_file,
 };
 use crate::http::extractors::CheckedExtractor;
 use crate::http::history::state_at::RequestedState;
@@ -130,7 +130,7 @@ pub(crate) async fn list_topics(
     let settings = Arc::clone(&context.settings);
     let files = files.unfenced_files(&requested_state).await;
     let list = move |budget: &ItemBudget| {
-        let view = http_caller.read_view(&requested_state.latest_state, &settings);
+        let view = http_caller.read_context(&requested_state.latest_state, &settings);
         let image = requested_state.image();
         let policy = TopicPolicy::from_cache(&ReadContext { image, ..view }, &lock(&policies));
         JsonReply::at_image_end(image, filter.find_topics(&view, image, &files, policy, budget))
@@ -189,11 +189,11 @@ impl TopicOrder {
 struct TopicFilter {
     search_text: String,
     condition: Option<PartitionCondition>,
-    config: Option<String>,
+    config_key: Option<String>,
     order: TopicOrder,
     is_descending: bool,
-    from: String,
-    skip: usize,
+    start_name: String,
+    skip_count: usize,
     limit: usize,
 }
 
@@ -221,11 +221,11 @@ impl TopicFilter {
         Ok(Self {
             search_text: query.q.unwrap_or_default().to_lowercase(),
             condition: condition.transpose()?,
-            config: query.config.filter(|key| !key.is_empty()),
+            config_key: query.config.filter(|key| !key.is_empty()),
             order,
             is_descending,
-            from,
-            skip: skip.map_err(|_| HttpError::bad_request("skip must be a whole number."))?
+            start_name: from,
+            skip_count: skip.map_err(|_| HttpError::bad_request("skip must be a whole number."))?
                 as usize,
             limit: parse_limit(query.limit.as_deref(), TOPICS_MAX)?,
         })
@@ -257,7 +257,7 @@ impl TopicFilter {
             let name = topic.name();
             (self.search_text.is_empty() || name.to_lowercase().contains(&self.search_text))
                 && topics.may_also(AclOperation::Describe, AclResource::Topic(name))
-                && self.config.as_ref().is_none_or(|key| {
+                && self.config_key.as_ref().is_none_or(|key| {
                     let topic_config = image.config(&ConfigResource::topic(name));
                     topic_config
                         .is_some_and(|topic_config| key == "*" || topic_config.get(key).is_some())
@@ -267,18 +267,20 @@ impl TopicFilter {
         };
         let is_unfiltered = self.search_text.is_empty()
             && self.condition.is_none()
-            && self.config.is_none()
+            && self.config_key.is_none()
             && topics.allows_everything();
         let (total, matching_topics): (_, Box<dyn Iterator<Item = TopicView<'_>>>) =
             if self.condition.is_some_and(|condition| condition.is_ruled_out_by_counters(image)) {
                 (0, Box::new(std::iter::empty()))
             } else if is_unfiltered && self.order == TopicOrder::Name && !self.is_descending {
-                let candidates = image.topics_from(&self.from).take_while(|_| budget.spend(1));
-                (image.topic_count_from(&self.from), Box::new(candidates))
+                let candidates =
+                    image.topics_from(&self.start_name).take_while(|_| budget.try_consume(1));
+                (image.topic_count_from(&self.start_name), Box::new(candidates))
             } else {
                 let reads_partitions = self.condition.is_some() || self.order == TopicOrder::State;
-                let candidates = image.topics_from(&self.from).take_while(|topic| {
-                    budget.spend(1 + if reads_partitions { topic.partition_count() } else { 0 })
+                let candidates = image.topics_from(&self.start_name).take_while(|topic| {
+                    budget
+                        .try_consume(1 + if reads_partitions { topic.partition_count() } else { 0 })
                 });
                 let mut matching_topics: Vec<_> = candidates.filter(is_match).collect();
                 if !budget.is_exceeded() {
@@ -286,15 +288,17 @@ impl TopicFilter {
                 }
                 (matching_topics.len(), Box::new(matching_topics.into_iter()))
             };
-        let mut remaining_topics = matching_topics.skip(self.skip);
+        let mut remaining_topics = matching_topics.skip(self.skip_count);
         let page = remaining_topics.by_ref().take(self.limit);
-        let page = page.take_while(|topic| budget.spend(ITEMS_PER_TOPIC + topic.partition_count()));
+        let page =
+            page.take_while(|topic| budget.try_consume(ITEMS_PER_TOPIC + topic.partition_count()));
         let topics =
             page.map(|topic| lister.topic_json(topic, has_configs(topic.name()))).collect();
         let next_topic = remaining_topics.next().map(|topic| topic.name().to_owned());
         let may_describe_brokers =
             configs.may_also(AclOperation::DescribeConfigs, AclResource::Cluster);
-        let unknown_files = if may_describe_brokers { unknown_files(files) } else { Vec::new() };
+        let unknown_files =
+            if may_describe_brokers { brokers_with_unknown_file(files) } else { Vec::new() };
         TopicsJson { topics, total, next: next_topic, unknown_files }
     }
 
@@ -304,11 +308,13 @@ impl TopicFilter {
             TopicOrder::Partitions => Some(topic.partition_count() as i64),
             TopicOrder::ReplicationFactor => Some(replication_factor(*topic) as i64),
             TopicOrder::MinInsyncReplicas => {
-                parse_number(known_value(lister.min_isr_text(topic.name())))
+                parse_number(value_unless_assumed(lister.min_isr_text(topic.name())))
             }
             // No limit is the longest retention.
-            TopicOrder::Retention => parse_number(known_value(lister.retention(topic.name())))
-                .map(|ms| if ms == -1 { i64::MAX } else { ms }),
+            TopicOrder::Retention => {
+                parse_number(value_unless_assumed(lister.retention(topic.name())))
+                    .map(|ms| if ms == -1 { i64::MAX } else { ms })
+            }
             TopicOrder::Settings => Some(lister.topic_overrides(topic.name()).len() as i64),
             TopicOrder::Name | TopicOrder::State | TopicOrder::CleanupPolicy => None,
         };
@@ -323,7 +329,7 @@ impl TopicFilter {
             TopicOrder::CleanupPolicy => {
                 sort_by_key(
                     topics,
-                    |topic| known_value(lister.cleanup_policy(topic.name())),
+                    |topic| value_unless_assumed(lister.cleanup_policy(topic.name())),
                     apply_direction,
                 );
             }
@@ -335,7 +341,7 @@ impl TopicFilter {
 /// The value of a key for a topic, and why it is only assumed.
 type TopicValue<'a> = (Option<&'a str>, Option<Assumption>);
 
-fn known_value((value, assumption): TopicValue<'_>) -> Option<&str> {
+fn value_unless_assumed((value, assumption): TopicValue<'_>) -> Option<&str> {
     value.filter(|_| assumption.is_none())
 }
 

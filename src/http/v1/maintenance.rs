@@ -88,7 +88,7 @@ pub(crate) async fn change_demotion(
     // All changes need the same permissions. They are checked before the parameters, as on other routes.
     let any_change =
         YaktRequest::Maintenance(maintenance_request(Vec::new(), MaintenanceAction::Demote));
-    any_change.check(&client.read_view(&context.current_state(), &context.settings))?;
+    any_change.check(&client.read_context(&context.current_state(), &context.settings))?;
     body?;
     let to_bad_request = |rejection| HttpError::bad_request(format!("{rejection}."));
     let Query(query) = Query::<DemoteQuery>::try_from_uri(&uri).map_err(to_bad_request)?;

@@ -45,6 +45,6 @@ pub(crate) async fn get_move_plan(
     };
     let request = MovesRequest { action, throttle: None, is_dry_run: true, is_command: false };
     YaktRequest::Moves(request.clone())
-        .check(&client.read_view(&context.current_state(), &context.settings))?;
+        .check(&client.read_context(&context.current_state(), &context.settings))?;
     send_to_leader(&context, &client, request).await
 }

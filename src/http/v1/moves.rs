@@ -301,7 +301,7 @@ async fn submit_moves_action(
         is_command: false,
     };
     YaktRequest::Moves(request.clone())
-        .check(&client.read_view(&context.current_state(), &context.settings))?;
+        .check(&client.read_context(&context.current_state(), &context.settings))?;
     let to_bad_request = |rejection| HttpError::bad_request(format!("{rejection}."));
     let Query(query) = Query::<MovesQuery>::try_from_uri(uri).map_err(to_bad_request)?;
     request.is_dry_run =

@@ -17,8 +17,8 @@ pub(super) struct PartitionFilter {
     pub(super) condition: Option<PartitionCondition>,
     pub(super) broker: Option<(BrokerId, BrokerRole)>,
     pub(super) topic: Option<String>,
-    pub(super) has_counts: bool,
-    pub(super) from: usize,
+    pub(super) should_include_counts: bool,
+    pub(super) skip_count: usize,
     pub(super) limit: usize,
 }
 
@@ -35,8 +35,8 @@ pub(super) struct PartitionSearch<'a> {
     pub(super) image: &'a Image,
     pub(super) racks: BrokerRacks,
     /// `min.insync.replicas` of a topic; `None` if the caller may not describe it.
-    pub(super) visible_min_isr: &'a dyn Fn(&str) -> Option<i32>,
-    pub(super) sees_all_topics: bool,
+    pub(super) min_isr_lookup: &'a dyn Fn(&str) -> Option<i32>,
+    pub(super) can_describe_all: bool,
     pub(super) budget: &'a ItemBudget,
 }
 
@@ -45,8 +45,8 @@ type Candidate<'a> = (PartitionView<'a>, i32);
 
 impl<'a> PartitionSearch<'a> {
     /// The requested page, ordered by topic and index, and the number of matches on all pages.
-    pub(super) fn page(&self) -> (Vec<(PartitionView<'a>, PartitionConditions)>, usize) {
-        let PartitionFilter { from, limit, .. } = *self.filter;
+    pub(super) fn find_page(&self) -> (Vec<(PartitionView<'a>, PartitionConditions)>, usize) {
+        let PartitionFilter { skip_count: from, limit, .. } = *self.filter;
         let counted_total = self.total_from_counters();
         if let Some(total) = counted_total.filter(|total| *total <= from) {
             return (Vec::new(), total);
@@ -59,7 +59,7 @@ impl<'a> PartitionSearch<'a> {
             Some(index_size) if index_size < scan_size => self.page_from_index(),
             _ => self.page_from_scan(counted_total),
         };
-        let page = page.into_iter().take_while(|_| self.budget.spend(ITEMS_PER_ELEMENT));
+        let page = page.into_iter().take_while(|_| self.budget.try_consume(ITEMS_PER_ELEMENT));
         (page.map(|candidate| (candidate.0, self.conditions(candidate))).collect(), total)
     }
 
@@ -74,7 +74,7 @@ impl<'a> PartitionSearch<'a> {
         if self.index_size(None).is_some() {
             self.indexed_candidates(None).for_each(count);
         } else {
-            for (topic, min_isr) in self.topics() {
+            for (topic, min_isr) in self.visible_topics() {
                 self.topic_partitions(topic).for_each(|partition| count((partition, min_isr)));
             }
         }
@@ -89,7 +89,7 @@ impl<'a> PartitionSearch<'a> {
         match (condition, broker) {
             _ if in_condition == Some(0) => Some(0),
             (_, Some((_, BrokerRole::OutOfSync))) if are_all_replicas_in_sync(image) => Some(0),
-            _ if !self.sees_all_topics || self.filter.topic.is_some() => None,
+            _ if !self.can_describe_all || self.filter.topic.is_some() => None,
             (None, None) => Some(image.counts().partitions),
             (None, Some((id, BrokerRole::Replica))) => Some(image.replica_count(id)),
             (None, Some((id, BrokerRole::Leader))) => Some(image.leader_count(id)),
@@ -123,10 +123,10 @@ impl<'a> PartitionSearch<'a> {
         };
         // The partitions of a topic mostly follow each other.
         let mut last_topic: Option<(&str, Option<i32>)> = None;
-        partitions.take_while(|_| self.budget.spend(1)).filter_map(move |partition| {
+        partitions.take_while(|_| self.budget.try_consume(1)).filter_map(move |partition| {
             let name = partition.topic_name();
             let topic = last_topic.filter(|(last_name, _)| *last_name == name);
-            let topic = topic.unwrap_or_else(|| (name, (self.visible_min_isr)(name)));
+            let topic = topic.unwrap_or_else(|| (name, (self.min_isr_lookup)(name)));
             Some((partition, last_topic.insert(topic).1?))
         })
     }
@@ -136,14 +136,14 @@ impl<'a> PartitionSearch<'a> {
         let mut matching_partitions: Vec<_> =
             candidates.filter(|candidate| self.matches(*candidate)).collect();
         let total = matching_partitions.len();
-        if self.budget.spend(total) {
+        if self.budget.try_consume(total) {
             matching_partitions
                 .sort_by_cached_key(|(partition, _)| (partition.topic_name(), partition.index()));
         }
         (
             matching_partitions
                 .into_iter()
-                .skip(self.filter.from)
+                .skip(self.filter.skip_count)
                 .take(self.filter.limit)
                 .collect(),
             total,
@@ -152,11 +152,11 @@ impl<'a> PartitionSearch<'a> {
 
     /// Reads the topics in order: up to the end of the page if the total is known, else all of them.
     fn page_from_scan(&self, counted_total: Option<usize>) -> (Vec<Candidate<'a>>, usize) {
-        let PartitionFilter { condition, broker, from, limit, .. } = *self.filter;
+        let PartitionFilter { condition, broker, skip_count: from, limit, .. } = *self.filter;
         let end = (from + limit).min(counted_total.unwrap_or(usize::MAX));
         let mut page = Vec::new();
         let mut position = 0;
-        for (topic, min_isr) in self.topics() {
+        for (topic, min_isr) in self.visible_topics() {
             let candidates = self.topic_partitions(topic).map(|partition| (partition, min_isr));
             if condition.is_none() && broker.is_none() {
                 // All its partitions match, so those outside of the page need not be read.
@@ -184,18 +184,18 @@ impl<'a> PartitionSearch<'a> {
     }
 
     /// The requested topics that the caller may describe, with their `min.insync.replicas`.
-    fn topics(&self) -> impl Iterator<Item = (TopicView<'a>, i32)> {
+    fn visible_topics(&self) -> impl Iterator<Item = (TopicView<'a>, i32)> {
         let (single, all_topics) = match &self.filter.topic {
             Some(name) => (self.image.topic_by_name(name), None),
             None => (None, Some(self.image.topics())),
         };
         let topics = single.into_iter().chain(all_topics.into_iter().flatten());
-        let topics = topics.take_while(|_| self.budget.spend(1));
-        topics.filter_map(|topic| Some((topic, (self.visible_min_isr)(topic.name())?)))
+        let topics = topics.take_while(|_| self.budget.try_consume(1));
+        topics.filter_map(|topic| Some((topic, (self.min_isr_lookup)(topic.name())?)))
     }
 
     fn topic_partitions(&self, topic: TopicView<'a>) -> impl Iterator<Item = PartitionView<'a>> {
-        topic.partitions().take_while(|_| self.budget.spend(1))
+        topic.partitions().take_while(|_| self.budget.try_consume(1))
     }
 
     fn conditions(&self, (partition, min_isr): Candidate<'_>) -> PartitionConditions {
@@ -267,10 +267,17 @@ mod tests {
     fn partition_filter(
         condition: Option<PartitionCondition>,
         broker: Option<(i32, BrokerRole)>,
-        from: usize,
+        skip_count: usize,
     ) -> PartitionFilter {
         let broker = broker.map(|(id, role)| (BrokerId(id), role));
-        PartitionFilter { condition, broker, topic: None, has_counts: false, from, limit: 13 }
+        PartitionFilter {
+            condition,
+            broker,
+            topic: None,
+            should_include_counts: false,
+            skip_count,
+            limit: 13,
+        }
     }
 
     fn partition_search<'a>(
@@ -279,19 +286,25 @@ mod tests {
         sees_all_topics: bool,
         budget: &'a ItemBudget,
     ) -> PartitionSearch<'a> {
-        let visible_min_isr: &dyn Fn(&str) -> Option<i32> = match sees_all_topics {
+        let min_isr_lookup: &dyn Fn(&str) -> Option<i32> = match sees_all_topics {
             true => &|_| Some(2),
             false => &|topic| (!topic.ends_with('3')).then_some(2),
         };
         let racks = BrokerRacks::from_image(image);
-        PartitionSearch { filter, image, racks, visible_min_isr, sees_all_topics, budget }
+        PartitionSearch {
+            filter,
+            image,
+            racks,
+            min_isr_lookup,
+            can_describe_all: sees_all_topics,
+            budget,
+        }
     }
 
     fn assert_equals_full_scan(search: &PartitionSearch<'_>) {
-        let PartitionFilter { condition, broker, from, limit, .. } = *search.filter;
+        let PartitionFilter { condition, broker, skip_count: from, limit, .. } = *search.filter;
         let topics = search.image.topics();
-        let visible_topics =
-            topics.filter(|topic| (search.visible_min_isr)(topic.name()).is_some());
+        let visible_topics = topics.filter(|topic| (search.min_isr_lookup)(topic.name()).is_some());
         let on_broker: Vec<_> = visible_topics
             .flat_map(TopicView::partitions)
             .filter(|partition| search.is_on_broker(*partition))
@@ -301,7 +314,7 @@ mod tests {
             on_broker.iter().filter(|partition| search.matches((**partition, 2)));
         let expected: Vec<_> =
             matching_partitions.clone().skip(from).take(limit).map(key).collect();
-        let (page, total) = search.page();
+        let (page, total) = search.find_page();
         let page: Vec<_> = page.iter().map(|(partition, _)| key(partition)).collect();
         assert_eq!(
             (page, total),
@@ -347,7 +360,8 @@ mod tests {
             (&unhealthy_image, Some(UnderMinIsr), Some((1, Replica)), 2_000),
         ] {
             let budget = ItemBudget::new(items_max);
-            partition_search(image, &partition_filter(condition, broker, 0), true, &budget).page();
+            partition_search(image, &partition_filter(condition, broker, 0), true, &budget)
+                .find_page();
             assert!(!budget.is_exceeded(), "{condition:?} {broker:?}");
         }
     }

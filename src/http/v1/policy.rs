@@ -60,18 +60,18 @@ pub(crate) async fn get_policy(
         skip: skip.map_err(|_| HttpError::bad_request("skip must be a whole number."))? as usize,
         limit: parse_limit(query.limit.as_deref(), LISTED_MAX)?,
     };
-    let items = items_to_read(requested_state.image(), &listing);
+    let items = listing_item_count(requested_state.image(), &listing);
     let report = move || {
-        let view = client.read_view(&requested_state.latest_state, &context.settings);
+        let view = client.read_context(&requested_state.latest_state, &context.settings);
         let image = requested_state.image();
         JsonReply::at_image_end(image, PolicyReport::of(&view, None, image, &listing))
     };
     Ok(queue.respond(items, report).await)
 }
 
-fn items_to_read(image: &Image, listing: &PolicyListing) -> usize {
+fn listing_item_count(image: &Image, listing: &PolicyListing) -> usize {
     match &listing.topic {
-        _ if !policy::is_in_use(image) => 0,
+        _ if !policy::has_policy(image) => 0,
         Some(name) => image.topic_by_name(name).map_or(0, TopicView::partition_count),
         None => image.counts().topics * ITEMS_PER_ELEMENT + image.counts().partitions,
     }
@@ -127,7 +127,7 @@ fn check_permissions(context: &HttpContext, client: &HttpCaller) -> Result<(), H
     check_may_write(client)?;
     let request = PolicyRequest { action: PolicyAction::Clear, is_dry_run: false, listing: None };
     Ok(YaktRequest::Policy(request)
-        .check(&client.read_view(&context.current_state(), &context.settings))?)
+        .check(&client.read_context(&context.current_state(), &context.settings))?)
 }
 
 async fn submit_policy_action(
@@ -140,7 +140,7 @@ async fn submit_policy_action(
 ) -> PolicyReply {
     let request = PolicyRequest { action, is_dry_run: dry_run.is_requested()?, listing: None };
     // The report must know the topics that were just created through another node.
-    context.catch_up().await?;
+    context.catch_up_with_leader().await?;
     let state = context.current_state();
     let caller = client.caller.clone();
     let preview = {
@@ -148,7 +148,7 @@ async fn submit_policy_action(
         let state = Arc::clone(&state);
         let settings = Arc::clone(&context.settings);
         let listing = PolicyListing { topic, skip: 0, limit: LISTED_MAX };
-        move || Ok(request.preview(&client.read_view(&state, &settings), &listing))
+        move || Ok(request.preview(&client.read_context(&state, &settings), &listing))
     };
     let report = queue.run(preview).await??;
     let state = if request.is_dry_run {

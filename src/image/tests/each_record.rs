@@ -551,7 +551,7 @@ fn closed_incarnations_and_tombstones_are_bounded() {
 fn times_map_to_offsets_and_back() {
     let mut builder = image_with_topic();
     builder.apply_record(NoOpRecord {});
-    assert_eq!(builder.image.stamp_at(3).time, 1_003_000);
+    assert_eq!(builder.image.stamp_at_offset(3).time, 1_003_000);
     assert_eq!(builder.image.offset_before(1_003_000), 2);
     assert_eq!(builder.image.offset_before(5), -1);
     assert_eq!(builder.image.offset_before(9_999_999), 4);

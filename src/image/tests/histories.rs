@@ -219,7 +219,7 @@ fn next_record(image: &Image, choices: &mut Choices<'_>) -> Record {
 }
 
 /// The content of an image by key, for comparing changes with the state.
-fn record_changes<'a>(
+fn apply_changes<'a>(
     changes: impl IntoIterator<Item = ObjectChange<'a>>,
     contents: &mut BTreeMap<String, String>,
 ) {
@@ -280,7 +280,7 @@ fn record_changes<'a>(
 
 fn image_contents(image: &Image) -> BTreeMap<String, String> {
     let mut contents = BTreeMap::new();
-    record_changes(image.changed_since(-1, ObjectKinds::ALL), &mut contents);
+    apply_changes(image.changed_since(-1, ObjectKinds::ALL), &mut contents);
     contents
 }
 
@@ -318,7 +318,7 @@ proptest! {
 
         let old_image = pick.get(&older_images);
         let mut contents = image_contents(old_image);
-        record_changes(image.changes(old_image.end_offset() - 1, ObjectKinds::ALL), &mut contents);
+        apply_changes(image.changes(old_image.end_offset() - 1, ObjectKinds::ALL), &mut contents);
         prop_assert_eq!(contents, image_contents(&image));
 
         // The older image shares its indexes with the newer one.

@@ -31,8 +31,8 @@ use crate::records::batch::Batch;
 pub(crate) struct StoredLogHistory(Arc<StoredLogHistoryInner>);
 
 struct StoredLogHistoryInner {
-    entries: Keyspace,
-    states: RetainedStates,
+    log_keyspace: Keyspace,
+    retained_states: RetainedStates,
     log_end: Mutex<AppliedLogEnd>,
 }
 
@@ -42,49 +42,54 @@ const RECENT_MAX: usize = 4_096;
 /// The end of the log that was applied last.
 #[derive(Clone, Default)]
 struct AppliedLogEnd {
-    index: OffsetIndex,
+    offset_index: OffsetIndex,
     applied_index: Option<u64>,
-    end: Offset,
+    end_offset: Offset,
     /// The newest runs: index of the last entry, and the offset after it.
-    recent: Vector<(u64, Offset)>,
+    recent_end_offsets: Vector<(u64, Offset)>,
 }
 
 impl StoredLogHistory {
-    pub(crate) fn new(entries: Keyspace, states: RetainedStates) -> Self {
-        Self(Arc::new(StoredLogHistoryInner { entries, states, log_end: Mutex::default() }))
+    pub(crate) fn new(log_keyspace: Keyspace, retained_states: RetainedStates) -> Self {
+        Self(Arc::new(StoredLogHistoryInner {
+            log_keyspace,
+            retained_states,
+            log_end: Mutex::default(),
+        }))
     }
 
     /// Sets the state that was published last.
     pub(crate) fn set_applied_state(&self, state: &AppliedState) {
-        let mut log_end = self.log_end();
-        log_end.index = state.index.clone();
+        let mut log_end = self.lock_log_end();
+        log_end.offset_index = state.offset_index.clone();
         log_end.applied_index = state.last_applied_id.map(|last_id| last_id.index);
-        log_end.end = state.end_offset();
-        let log_position = (log_end.applied_index.unwrap_or_default(), log_end.end);
-        if log_end.recent.last() != Some(&log_position) {
-            log_end.recent.push_back(log_position);
+        log_end.end_offset = state.end_offset();
+        let log_position = (log_end.applied_index.unwrap_or_default(), log_end.end_offset);
+        if log_end.recent_end_offsets.last() != Some(&log_position) {
+            log_end.recent_end_offsets.push_back(log_position);
         }
-        if log_end.recent.len() > RECENT_MAX {
-            log_end.recent.pop_front();
+        if log_end.recent_end_offsets.len() > RECENT_MAX {
+            log_end.recent_end_offsets.pop_front();
         }
     }
 
     /// The offset after the last applied record.
     pub(crate) fn end_offset(&self) -> Offset {
-        self.log_end().end
+        self.lock_log_end().end_offset
     }
 
     /// The offset after the last record up to this entry: exact for the newest entries, slightly too low for
     /// older ones.
     pub(crate) fn end_offset_at(&self, index: u64) -> Offset {
-        let log_end = self.log_end();
+        let log_end = self.lock_log_end();
         if log_end.applied_index.is_none_or(|applied_index| applied_index <= index) {
-            return log_end.end;
+            return log_end.end_offset;
         }
-        let recent = log_end.recent.iter().rev().find(|(last_index, _)| *last_index <= index);
+        let recent =
+            log_end.recent_end_offsets.iter().rev().find(|(last_index, _)| *last_index <= index);
         let indexed_batch = || {
             log_end
-                .index
+                .offset_index
                 .indexed_batch_at_index(index)
                 .map_or(0, |indexed_batch| indexed_batch.offset)
         };
@@ -93,15 +98,15 @@ impl StoredLogHistory {
 
     /// The offset index as last published.
     pub(crate) fn offset_index(&self) -> OffsetIndex {
-        self.log_end().index.clone()
+        self.lock_log_end().offset_index.clone()
     }
 
     /// Removes what is known about entries below `floor`, which are about to be deleted.
     pub(crate) fn remove_index_below(&self, floor: u64) {
-        self.log_end().index.remove_below(floor);
+        self.lock_log_end().offset_index.remove_below_index(floor);
     }
 
-    fn log_end(&self) -> MutexGuard<'_, AppliedLogEnd> {
+    fn lock_log_end(&self) -> MutexGuard<'_, AppliedLogEnd> {
         lock(&self.0.log_end)
     }
 
@@ -116,12 +121,12 @@ impl StoredLogHistory {
         let Some(applied_index) = log_end.applied_index else {
             return Ok(());
         };
-        let range = store_layout::log_key(from.index)..=store_layout::log_key(applied_index);
-        for (expected, item) in (from.index..).zip(self.0.entries.range(range)) {
+        let range = store_layout::log_key(from.entry_index)..=store_layout::log_key(applied_index);
+        for (expected, item) in (from.entry_index..).zip(self.0.log_keyspace.range(range)) {
             let (key, value) = item.into_inner().context("cannot read the log")?;
             let index = store_layout::log_index(&key).context("the log has an invalid key")?;
             ensure!(index == expected, "entry {expected} is missing in the log");
-            if log_end.index.is_void(index) {
+            if log_end.offset_index.is_void_batch(index) {
                 continue;
             }
             let entry = raft_values::decode_entry(index, Bytes::copy_from_slice(&value))?;
@@ -141,9 +146,9 @@ impl StoredLogHistory {
         bytes_max: usize,
         read_entry: impl Fn(BatchEntry) -> Result<T>,
     ) -> Result<Vec<T>> {
-        let log_end = self.log_end().clone();
-        let indexed_batch = log_end.index.indexed_batch_for_offset(offset);
-        let indexed_batch = indexed_batch.filter(|_| offset < log_end.end);
+        let log_end = self.lock_log_end().clone();
+        let indexed_batch = log_end.offset_index.indexed_batch_for_offset(offset);
+        let indexed_batch = indexed_batch.filter(|_| offset < log_end.end_offset);
         let indexed_batch = indexed_batch.with_context(|| format!("offset {offset} is deleted"))?;
         let mut batches = Vec::new();
         let mut bytes = 0;
@@ -166,7 +171,7 @@ impl StoredLogHistory {
 
 impl fmt::Debug for StoredLogHistory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "History(up to {:?})", self.log_end().applied_index)
+        write!(f, "History(up to {:?})", self.lock_log_end().applied_index)
     }
 }
 
@@ -188,16 +193,16 @@ impl metadata_log::LogHistory for StoredLogHistory {
     }
 
     fn back(&self, offset: Offset, bytes: u64) -> Offset {
-        let log_end = self.log_end();
+        let log_end = self.lock_log_end();
         log_end
-            .index
+            .offset_index
             .indexed_batch_before(offset, bytes)
-            .map_or(log_end.end, |indexed_batch| indexed_batch.offset)
+            .map_or(log_end.end_offset, |indexed_batch| indexed_batch.offset)
     }
 
     fn offset_for_time(&self, time: Millis) -> Result<Option<Offset>> {
-        let log_end = self.log_end().clone();
-        let Some(indexed_batch) = log_end.index.indexed_batch_for_time(time) else {
+        let log_end = self.lock_log_end().clone();
+        let Some(indexed_batch) = log_end.offset_index.indexed_batch_for_time(time) else {
             return Ok(None);
         };
         let mut offset = None;
@@ -210,28 +215,30 @@ impl metadata_log::LogHistory for StoredLogHistory {
     }
 
     fn first_offset(&self) -> Offset {
-        let log_end = self.log_end();
+        let log_end = self.lock_log_end();
         log_end
-            .index
+            .offset_index
             .first_indexed_batch()
-            .map_or(log_end.end, |indexed_batch| indexed_batch.offset)
+            .map_or(log_end.end_offset, |indexed_batch| indexed_batch.offset)
     }
 
     fn state(&self, after_offset: Offset, last_offset: Offset) -> Result<Option<Image>> {
         // The log has a gap after an older one.
         let first_offset = self.first_offset().max(after_offset + 1);
-        let image = self.0.states.newest_state(first_offset, last_offset)?;
+        let image = self.0.retained_states.newest_state(first_offset, last_offset)?;
         Ok(image.or_else(|| (first_offset == 0).then(Image::default)))
     }
 
     fn snapshots(&self) -> Vec<Arc<Snapshot>> {
-        self.0.states.checkpoints(self.first_offset())
+        self.0.retained_states.checkpoints(self.first_offset())
     }
 
     fn oldest_state(&self) -> Offset {
         match self.first_offset() {
             0 => 0,
-            first => self.0.states.oldest_end_offset(first).unwrap_or_else(|| self.end_offset()),
+            first => {
+                self.0.retained_states.oldest_end_offset(first).unwrap_or_else(|| self.end_offset())
+            }
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::locks::lock;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ProposalPosition {
     pub(crate) epoch: Epoch,
-    pub(crate) run: u32,
+    pub(crate) run_number: u32,
     pub(crate) base_offset: Offset,
 }
 
@@ -21,15 +21,15 @@ pub(crate) struct ProposedImages(Arc<Mutex<VecDeque<ProposedImage>>>);
 
 #[derive(Debug)]
 struct ProposedImage {
-    ticket: u64,
+    proposal_id: u64,
     position: ProposalPosition,
     image: Image,
 }
 
 impl ProposedImages {
     /// Stores the image of a proposal.
-    pub(crate) fn push(&self, ticket: u64, position: ProposalPosition, image: Image) {
-        self.with_queue(|queue| queue.push_back(ProposedImage { ticket, position, image }));
+    pub(crate) fn push(&self, proposal_id: u64, position: ProposalPosition, image: Image) {
+        self.with_queue(|queue| queue.push_back(ProposedImage { proposal_id, position, image }));
     }
 
     /// The image of the batch that was decided at this position, if this node proposed it. Images of earlier
@@ -53,7 +53,7 @@ impl ProposedImages {
     pub(crate) fn discard_image(&self, ticket: u64) {
         self.with_queue(|queue| {
             if let Ok(index) =
-                queue.binary_search_by_key(&ticket, |proposed_image| proposed_image.ticket)
+                queue.binary_search_by_key(&ticket, |proposed_image| proposed_image.proposal_id)
             {
                 queue.remove(index);
             }
@@ -72,7 +72,8 @@ mod tests {
     #[test]
     fn image_is_found_by_proposal_position() {
         let pending_images = ProposedImages::default();
-        let position = |run, base_offset| ProposalPosition { epoch: 4, run, base_offset };
+        let position =
+            |run_number, base_offset| ProposalPosition { epoch: 4, run_number, base_offset };
         for (ticket, position) in
             [(1, position(1, 0)), (2, position(1, 5)), (3, position(1, 6)), (4, position(2, 5))]
         {

@@ -28,7 +28,7 @@ struct LeadershipInner {
     node_id: u64,
     clock: Arc<dyn Clock>,
     publisher: Publisher,
-    events: QuorumEventSender,
+    event_sender: QuorumEventSender,
     state: Mutex<LeadershipState>,
 }
 
@@ -58,10 +58,10 @@ impl Leadership {
         node_id: u64,
         clock: Arc<dyn Clock>,
         publisher: Publisher,
-        events: QuorumEventSender,
+        event_sender: QuorumEventSender,
     ) -> Self {
         let state = Mutex::default();
-        Self(Arc::new(LeadershipInner { node_id, clock, publisher, events, state }))
+        Self(Arc::new(LeadershipInner { node_id, clock, publisher, event_sender, state }))
     }
 
     /// Handles a change of openraft's state.
@@ -75,7 +75,7 @@ impl Leadership {
                 // A majority has just voted for this node, so the check of the quorum contact starts now.
                 leadership
                     .publisher
-                    .current()
+                    .current_state()
                     .contact
                     .note_acknowledgement(leadership.clock.ticks());
             }
@@ -158,7 +158,7 @@ impl LeadershipInner {
         }
         state.announced_term = Some(term);
         self.publish_quorum_state(state);
-        self.publisher.current().contact.note_acknowledgement(self.clock.ticks());
+        self.publisher.current_state().contact.note_acknowledgement(self.clock.ticks());
         let image = self.publisher.committed_image();
         self.send_event(QuorumEvent::Leading { epoch: term_to_epoch(term), image });
     }
@@ -172,7 +172,7 @@ impl LeadershipInner {
         } else {
             Arc::clone(&state.voters)
         };
-        self.publisher.edit(|published_state| {
+        self.publisher.edit_state(|published_state| {
             let quorum = &mut published_state.quorum;
             quorum.epoch = term_to_epoch(term);
             quorum.leader = leader.map(kafka_node_id);
@@ -186,7 +186,7 @@ impl LeadershipInner {
 
     fn send_event(&self, event: QuorumEvent) {
         // The receiver is gone only while the node stops.
-        self.events.send(event).ok();
+        self.event_sender.send(event).ok();
     }
 }
 
@@ -228,7 +228,7 @@ mod tests {
         }
         assert_eq!(actual, expected);
         let is_leader = actual.last().is_some_and(|last_event| last_event.starts_with("leading"));
-        assert_eq!(publisher.current().quorum.active, is_leader);
+        assert_eq!(publisher.current_state().quorum.active, is_leader);
         assert_eq!(leadership.leader_term().is_some(), is_leader);
     }
 

@@ -36,7 +36,7 @@ pub(crate) struct LogRetention {
     pub(crate) snapshots: SnapshotStore,
     pub(crate) history: StoredLogHistory,
     pub(crate) log: RaftLog,
-    pub(crate) entries: Keyspace,
+    pub(crate) log_keyspace: Keyspace,
 }
 
 impl LogRetention {
@@ -44,7 +44,8 @@ impl LogRetention {
     pub(crate) async fn run(self) {
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
-            if (self.snapshots.is_due(&self.settings) || self.snapshots.is_awaited())
+            if (self.snapshots.is_snapshot_due(&self.settings)
+                || self.snapshots.is_snapshot_awaited())
                 && self.raft.trigger().snapshot().await.is_err()
             {
                 return;
@@ -64,10 +65,10 @@ impl LogRetention {
         };
         let limit = (oldest_snapshot_index + 1).min(purged_id.index + 1);
         let retention = Retention {
-            ms: self.settings.yakt_history_retention_ms,
-            bytes: log_retention_bytes(
+            max_age_ms: self.settings.yakt_history_retention_ms,
+            max_bytes: log_retention_bytes(
                 self.settings.yakt_history_retention_bytes,
-                self.snapshots.base_bytes(),
+                self.snapshots.base_snapshot_bytes(),
             ),
         };
         let index = self.history.offset_index();
@@ -78,14 +79,14 @@ impl LogRetention {
             // This directory was written by a release that kept no older snapshots.
             None => index
                 .indexed_batch_at_index(retention_floor)
-                .map_or(0, |indexed_batch| indexed_batch.index),
+                .map_or(0, |indexed_batch| indexed_batch.entry_index),
         };
         if !is_worth_compacting(&index, self.snapshots.history_floor(), floor) {
             return Ok(());
         }
         self.snapshots.raise_history_floor(floor).await?;
         self.history.remove_index_below(floor);
-        let entries = self.entries.clone();
+        let entries = self.log_keyspace.clone();
         let snapshots = self.snapshots.clone();
         let drop_entries = move || {
             snapshots.delete_old_bases();
@@ -101,9 +102,10 @@ impl LogRetention {
 
 /// Whether raising the floor from `old_floor` to `floor` is worth a compaction.
 fn is_worth_compacting(index: &OffsetIndex, old_floor: u64, floor: u64) -> bool {
-    let index_entries =
-        index.indexed_batches().take_while(|indexed_batch| indexed_batch.index < floor).count()
-            as u64;
+    let index_entries = index
+        .indexed_batches()
+        .take_while(|indexed_batch| indexed_batch.entry_index < floor)
+        .count() as u64;
     floor >= old_floor + COMPACTION_ENTRIES_MIN
         || index_entries * INDEX_INTERVAL_BYTES >= COMPACTION_BYTES_MIN
 }
@@ -117,26 +119,28 @@ fn log_retention_bytes(retention_bytes: i64, base_bytes: u64) -> i64 {
 
 /// How much history is kept; -1: everything.
 struct Retention {
-    ms: i64,
-    bytes: i64,
+    max_age_ms: i64,
+    max_bytes: i64,
 }
 
 impl Retention {
     /// The first entry that has to stay, no later than `limit`.
     fn history_floor(&self, index: &OffsetIndex, now: Millis, limit: u64) -> u64 {
-        let by_time = (self.ms >= 0).then(|| {
-            let cutoff_time = now.saturating_sub(self.ms);
-            let first_retained_batch =
-                index.indexed_batches().find(|indexed_batch| indexed_batch.time >= cutoff_time);
-            first_retained_batch.map_or(limit, |indexed_batch| indexed_batch.index)
+        let by_time = (self.max_age_ms >= 0).then(|| {
+            let cutoff_time = now.saturating_sub(self.max_age_ms);
+            let first_retained_batch = index
+                .indexed_batches()
+                .find(|indexed_batch| indexed_batch.timestamp >= cutoff_time);
+            first_retained_batch.map_or(limit, |indexed_batch| indexed_batch.entry_index)
         });
-        let by_size = (self.bytes >= 0).then(|| {
+        let by_size = (self.max_bytes >= 0).then(|| {
             let index_entries = index.indexed_batches().count();
-            let retained_count = usize::try_from(self.bytes.unsigned_abs() / INDEX_INTERVAL_BYTES)
-                .unwrap_or(index_entries);
+            let retained_count =
+                usize::try_from(self.max_bytes.unsigned_abs() / INDEX_INTERVAL_BYTES)
+                    .unwrap_or(index_entries);
             let first_retained_batch =
                 index.indexed_batches().nth(index_entries.saturating_sub(retained_count));
-            first_retained_batch.map_or(limit, |indexed_batch| indexed_batch.index)
+            first_retained_batch.map_or(limit, |indexed_batch| indexed_batch.entry_index)
         });
         by_time.max(by_size).unwrap_or(0).min(limit)
     }
@@ -154,8 +158,8 @@ mod tests {
         for batch_number in 0..10 {
             let indexed_batch = IndexedBatch {
                 offset: batch_number * 10,
-                time: batch_number * 100,
-                index: batch_number as u64 * 10,
+                timestamp: batch_number * 100,
+                entry_index: batch_number as u64 * 10,
             };
             index.push(indexed_batch, 1, (index_entries * INDEX_INTERVAL_BYTES) as usize);
         }
@@ -164,8 +168,8 @@ mod tests {
 
     #[test]
     fn stricter_retention_bound_applies_up_to_limit() {
-        let floor = |ms, bytes, limit| {
-            Retention { ms, bytes }.history_floor(&sample_index(1), 1_000, limit)
+        let floor = |max_age_ms, max_bytes, limit| {
+            Retention { max_age_ms, max_bytes }.history_floor(&sample_index(1), 1_000, limit)
         };
         assert_eq!(floor(-1, -1, 95), 0);
         assert_eq!(floor(500, -1, 95), 50);
@@ -201,7 +205,7 @@ mod tests {
     #[test]
     fn large_batches_are_retained_by_size() {
         let index_entries = COMPACTION_BYTES_MIN / INDEX_INTERVAL_BYTES;
-        let retention = Retention { ms: -1, bytes: 3 * COMPACTION_BYTES_MIN as i64 };
+        let retention = Retention { max_age_ms: -1, max_bytes: 3 * COMPACTION_BYTES_MIN as i64 };
         assert_eq!(retention.history_floor(&sample_index(index_entries), 1_000, 95), 70);
         // Small entries are deleted by the thousand, large ones one by one.
         assert!(

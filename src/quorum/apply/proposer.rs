@@ -35,8 +35,8 @@ pub(crate) struct Proposer {
 /// Counts the proposals in flight and reports their outcomes.
 #[derive(Clone)]
 struct OutcomeReporter {
-    events: QuorumEventSender,
-    in_flight: Arc<AtomicUsize>,
+    event_sender: QuorumEventSender,
+    in_flight_count: Arc<AtomicUsize>,
 }
 
 impl Proposer {
@@ -44,9 +44,9 @@ impl Proposer {
         raft: Raft<TypeConfig, StateMachine>,
         proposed_images: ProposedImages,
         log_format: LogFormatVersion,
-        events: QuorumEventSender,
+        event_sender: QuorumEventSender,
     ) -> Self {
-        let reporter = OutcomeReporter { events, in_flight: Arc::default() };
+        let reporter = OutcomeReporter { event_sender, in_flight_count: Arc::default() };
         Self { raft, proposed_images, log_format, reporter, is_closed: AtomicBool::new(false) }
     }
 
@@ -76,7 +76,7 @@ impl Proposer {
             origins,
             after: image_after,
         } = proposal;
-        let is_full = self.reporter.in_flight.load(Ordering::Relaxed) >= PENDING_OUTCOMES_MAX;
+        let is_full = self.reporter.in_flight_count.load(Ordering::Relaxed) >= PENDING_OUTCOMES_MAX;
         if is_full || self.is_closed() {
             return self.reporter.report_outcome(ticket, ProposalOutcome::NotAppended);
         }
@@ -88,7 +88,8 @@ impl Proposer {
         let Ok(term) = u64::try_from(epoch) else {
             return self.reporter.report_outcome(ticket, ProposalOutcome::NotAppended);
         };
-        let position = ProposalPosition { epoch, run, base_offset: batch.base_offset() };
+        let position =
+            ProposalPosition { epoch, run_number: run, base_offset: batch.base_offset() };
         let format = self.log_format.next_entry_format();
         let change = BatchEntry {
             format,
@@ -97,7 +98,7 @@ impl Proposer {
             sessionless: raft_values::encode_sessionless_brokers(&sessionless_brokers),
             batch: batch.0,
         };
-        self.reporter.in_flight.fetch_add(1, Ordering::Relaxed);
+        self.reporter.in_flight_count.fetch_add(1, Ordering::Relaxed);
         self.proposed_images.push(ticket, position, image_after);
         let reporter = self.reporter.clone();
         let proposed_images = self.proposed_images.clone();
@@ -106,7 +107,7 @@ impl Proposer {
             if matches!(outcome, ProposalOutcome::NotAppended | ProposalOutcome::Unknown) {
                 proposed_images.discard_image(ticket);
             }
-            reporter.in_flight.fetch_sub(1, Ordering::Relaxed);
+            reporter.in_flight_count.fetch_sub(1, Ordering::Relaxed);
             reporter.report_outcome(ticket, outcome);
         });
         let leader = CommittedLeaderId::new(term);
@@ -122,7 +123,7 @@ impl Proposer {
 
 impl OutcomeReporter {
     fn report_outcome(&self, ticket: u64, outcome: ProposalOutcome) {
-        self.events.send(QuorumEvent::Outcome { ticket, outcome }).ok();
+        self.event_sender.send(QuorumEvent::Outcome { ticket, outcome }).ok();
     }
 }
 

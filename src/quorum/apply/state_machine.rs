@@ -48,13 +48,13 @@ pub(crate) struct StateMachine {
     state: AppliedState,
     log: MetadataLog,
     /// The membership that was published last.
-    published_membership: Option<LogId>,
+    published_membership_id: Option<LogId>,
     proposed_images: ProposedImages,
     publisher: Publisher,
     leadership: Leadership,
     snapshots: SnapshotStore,
     history: StoredLogHistory,
-    fault: FaultHandler,
+    fault_handler: FaultHandler,
 }
 
 impl StateMachine {
@@ -64,20 +64,20 @@ impl StateMachine {
         leadership: Leadership,
         snapshots: SnapshotStore,
         history: StoredLogHistory,
-        fault: FaultHandler,
+        fault_handler: FaultHandler,
     ) -> Self {
         let state = AppliedState::default();
         let log = new_metadata_log(&state, &history);
         Self {
             state,
             log,
-            published_membership: None,
+            published_membership_id: None,
             proposed_images,
             publisher,
             leadership,
             snapshots,
             history,
-            fault,
+            fault_handler,
         }
     }
 
@@ -90,33 +90,33 @@ impl StateMachine {
                 ApplyResult::Done
             }
             EntryPayload::Normal(change) => {
-                self.apply_change(id, &change).with_context(|| format!("entry {id}"))?
+                self.apply_batch_entry(id, &change).with_context(|| format!("entry {id}"))?
             }
         };
         self.state.last_applied_id = Some(id);
         Ok(result)
     }
 
-    fn apply_change(&mut self, id: LogId, change: &BatchEntry) -> Result<ApplyResult> {
+    fn apply_batch_entry(&mut self, id: LogId, change: &BatchEntry) -> Result<ApplyResult> {
         let batch = Batch(change.batch.clone());
         let position = ProposalPosition {
             epoch: batch.epoch(),
-            run: change.run,
+            run_number: change.run,
             base_offset: batch.base_offset(),
         };
         let proposed_image = self.proposed_images.take(position);
         let base = BatchBase {
             term: u64::try_from(position.epoch).context("a batch of a negative epoch")?,
-            run: position.run,
+            run: position.run_number,
             base_offset: position.base_offset,
         };
-        if !self.state.fence.pass(base, log_term(&id), self.state.end_offset()) {
+        if !self.state.stale_batch_fence.pass(base, log_term(&id), self.state.end_offset()) {
             tracing::warn!(
                 "entry {id}: skipped the batch at offset {} of run {}, which depends on an uncommitted one",
                 position.base_offset,
-                position.run
+                position.run_number
             );
-            self.state.index.push_void_batch(id.index);
+            self.state.offset_index.push_void_batch(id.index);
             return Ok(ApplyResult::Void);
         }
         let image_before =
@@ -133,9 +133,16 @@ impl StateMachine {
         if end != batch.next_offset() {
             bail!("the batch ends at offset {}, the image after it at {end}", batch.next_offset());
         }
-        let indexed_batch =
-            IndexedBatch { offset: position.base_offset, time: batch.time(), index: id.index };
-        self.state.index.push(indexed_batch, term_to_epoch(log_term(&id)), change.size_hint());
+        let indexed_batch = IndexedBatch {
+            offset: position.base_offset,
+            timestamp: batch.time(),
+            entry_index: id.index,
+        };
+        self.state.offset_index.push(
+            indexed_batch,
+            term_to_epoch(log_term(&id)),
+            change.size_hint(),
+        );
         self.snapshots.add_applied_bytes(batch.len() as u64);
         self.log.push(batch);
         Ok(ApplyResult::Done)
@@ -146,13 +153,13 @@ impl StateMachine {
         &mut self,
         responders: &mut Vec<(ApplyResponder<TypeConfig>, ApplyResult)>,
     ) {
-        self.state.index.remove_below(self.snapshots.history_floor());
+        self.state.offset_index.remove_below_index(self.snapshots.history_floor());
         self.history.set_applied_state(&self.state);
-        self.publisher.commit(&self.state.image, &self.log);
+        self.publisher.publish_commit(&self.state.image, &self.log);
         // Before the leader barrier, because a leader starts with the voters of its log.
         let membership = &self.state.membership;
-        if self.published_membership != *membership.log_id() {
-            self.published_membership = *membership.log_id();
+        if self.published_membership_id != *membership.log_id() {
+            self.published_membership_id = *membership.log_id();
             if let Some(voters) = uniform_voters(membership.membership()) {
                 self.leadership.on_voters_changed(voters);
             }
@@ -170,25 +177,25 @@ impl StateMachine {
         self.log = new_metadata_log(&state, &self.history);
         self.state = state;
         self.publish_applied_state(&mut Vec::new());
-        self.publisher.edit(|published_state| published_state.snapshots_loaded += 1);
+        self.publisher.edit_state(|published_state| published_state.snapshots_loaded += 1);
     }
 
     /// A snapshot of the current state. The next record after it is in the log.
     fn snapshot_builder(&mut self) -> SnapshotBuilder {
-        self.state.index.index_next_batch();
-        self.snapshots.builder(self.state.clone())
+        self.state.offset_index.index_next_batch();
+        self.snapshots.snapshot_builder(self.state.clone())
     }
 
     fn fatal_error(&self, error: &anyhow::Error) -> io::Error {
-        self.fault.raise(format!("cannot apply the log: {error:#}"));
-        self.fault.to_io_error()
+        self.fault_handler.raise_fault(format!("cannot apply the log: {error:#}"));
+        self.fault_handler.to_io_error()
     }
 }
 
 /// The metadata log for this state, without batches in memory.
 fn new_metadata_log(state: &AppliedState, history: &StoredLogHistory) -> MetadataLog {
     let history = Arc::new(history.clone());
-    MetadataLog::new(state.end_offset(), state.index.epochs(), history)
+    MetadataLog::new(state.end_offset(), state.offset_index.epochs(), history)
 }
 
 /// Applies a batch to an image, as followers and replay do.
@@ -260,10 +267,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         meta: &SnapshotMeta,
         files: SnapshotFiles,
     ) -> io::Result<()> {
-        let state = self.snapshots.install(meta, files).await;
+        let state = self.snapshots.install_snapshot(meta, files).await;
         let state = state.map_err(|error| {
-            self.fault.raise(format!("cannot install a snapshot: {error:#}"));
-            self.fault.to_io_error()
+            self.fault_handler.raise_fault(format!("cannot install a snapshot: {error:#}"));
+            self.fault_handler.to_io_error()
         })?;
         self.replace_state(state);
         Ok(())

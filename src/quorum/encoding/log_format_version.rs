@@ -139,7 +139,7 @@ pub(crate) struct NewerFormatError {
 
 impl NewerFormatError {
     /// Returns an error if the format is newer than `newest`.
-    pub(crate) fn check(
+    pub(crate) fn check_format(
         subject: impl Into<String>,
         format: u8,
         newest_format: u8,

@@ -73,9 +73,9 @@ const ENTRIES_MAX: usize = 65_536;
 /// A voter as Kafka identifies it: its node id and the id of its metadata directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ReplicaKey {
-    pub(crate) node: u64,
+    pub(crate) node_id: u64,
     /// Zero: not known.
-    pub(crate) directory: Uuid,
+    pub(crate) directory_id: Uuid,
 }
 
 /// Sender and receiver of a request.
@@ -128,12 +128,12 @@ impl PeerStatus {
 }
 
 fn write_identity(out: &mut Vec<u8>, identity: ReplicaKey) {
-    out.put_u64(identity.node);
-    out.put_u128(identity.directory.as_u128());
+    out.put_u64(identity.node_id);
+    out.put_u128(identity.directory_id.as_u128());
 }
 
 fn read_identity(input: &mut ByteReader) -> Result<ReplicaKey> {
-    Ok(ReplicaKey { node: input.read_u64()?, directory: input.read_uuid()? })
+    Ok(ReplicaKey { node_id: input.read_u64()?, directory_id: input.read_uuid()? })
 }
 
 /// Appends the header of a request.
@@ -215,7 +215,7 @@ pub(crate) fn read_append_request(
         let length = input.read_u32()? as usize;
         let entry = input.read_bytes(length)?;
         let format = entry.first().copied().unwrap_or_default();
-        NewerFormatError::check(format!("entry {index}"), format, newest_format)?;
+        NewerFormatError::check_format(format!("entry {index}"), format, newest_format)?;
         entries.push(raft_values::decode_entry(index, entry)?);
     }
     input.expect_end()?;
@@ -346,9 +346,9 @@ pub(crate) fn read_transfer_response(
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum SnapshotStep {
     /// Begins the transfer; the receiver drops an unfinished earlier one.
-    Begin { vote: Vote, meta: SnapshotMeta, lengths: [u64; 2] },
+    Begin { vote: Vote, meta: SnapshotMeta, file_sizes: [u64; 2] },
     /// The next bytes of one of the files.
-    Chunk { file: usize, position: u64, bytes: Bytes },
+    Chunk { file_index: usize, position: u64, bytes: Bytes },
     /// All bytes were sent.
     End { vote: Vote },
 }
@@ -356,14 +356,14 @@ pub(crate) enum SnapshotStep {
 /// Body of a snapshot request.
 pub(crate) fn write_snapshot_request(out: &mut Vec<u8>, step: &SnapshotStep) {
     match step {
-        SnapshotStep::Begin { vote, meta, lengths } => {
+        SnapshotStep::Begin { vote, meta, file_sizes: lengths } => {
             out.put_u8(0);
             raft_values::write_vote(out, vote);
             raft_values::write_log_id(out, meta.last_log_id.as_ref());
             raft_values::write_stored_membership(out, &meta.last_membership);
             lengths.iter().for_each(|length| out.put_u64(*length));
         }
-        SnapshotStep::Chunk { file, position, bytes } => {
+        SnapshotStep::Chunk { file_index: file, position, bytes } => {
             out.put_u8(1);
             out.put_u8(u8::from(*file != 0));
             out.put_u64(*position);
@@ -384,12 +384,12 @@ pub(crate) fn read_snapshot_request(input: &mut ByteReader) -> Result<SnapshotSt
             let last_log_id = input.read_log_id()?;
             let last_membership = input.read_stored_membership()?;
             let meta = SnapshotMeta { last_log_id, last_membership };
-            SnapshotStep::Begin { vote, meta, lengths: [input.read_u64()?, input.read_u64()?] }
+            SnapshotStep::Begin { vote, meta, file_sizes: [input.read_u64()?, input.read_u64()?] }
         }
         1 => {
-            let file = usize::from(input.read_bool()?);
+            let file_index = usize::from(input.read_bool()?);
             let position = input.read_u64()?;
-            SnapshotStep::Chunk { file, position, bytes: std::mem::take(&mut input.0) }
+            SnapshotStep::Chunk { file_index, position, bytes: std::mem::take(&mut input.0) }
         }
         2 => SnapshotStep::End { vote: input.read_vote()? },
         other => bail!("unknown snapshot step {other}"),
@@ -404,7 +404,7 @@ pub(crate) struct HelloResponse {
     /// It has neither a vote nor a log.
     pub(crate) is_empty: bool,
     /// It has the same configured voters.
-    pub(crate) same_voters: bool,
+    pub(crate) has_same_voters: bool,
     /// It is the only voter of its quorum, so its log is another one.
     pub(crate) is_only_voter: bool,
 }
@@ -412,7 +412,7 @@ pub(crate) struct HelloResponse {
 /// Body of the response to Hello.
 pub(crate) fn write_hello_response(out: &mut Vec<u8>, hello: HelloResponse) {
     out.put_u8(u8::from(hello.is_empty));
-    out.put_u8(u8::from(hello.same_voters));
+    out.put_u8(u8::from(hello.has_same_voters));
     out.put_u8(u8::from(hello.is_only_voter));
 }
 
@@ -420,7 +420,7 @@ pub(crate) fn write_hello_response(out: &mut Vec<u8>, hello: HelloResponse) {
 pub(crate) fn read_hello_response(input: &mut ByteReader) -> Result<HelloResponse> {
     let hello = HelloResponse {
         is_empty: input.read_bool()?,
-        same_voters: input.read_bool()?,
+        has_same_voters: input.read_bool()?,
         is_only_voter: input.read_bool()?,
     };
     input.expect_end()?;

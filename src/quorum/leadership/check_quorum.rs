@@ -55,12 +55,12 @@ pub(crate) struct QuorumCheck {
     pub(crate) leadership_transfer: Arc<LeadershipTransfer>,
     pub(crate) identities: PeerIdentities,
     /// The longest election timeout.
-    pub(crate) lease: Duration,
+    pub(crate) lease_timeout: Duration,
     /// `controller.quorum.fetch.timeout.ms`.
     pub(crate) fetch_timeout_ms: i64,
     pub(crate) clock: Arc<dyn Clock>,
     /// When each member last had everything.
-    pub(crate) last_caught_up: Arc<Mutex<BTreeMap<u64, Millis>>>,
+    pub(crate) caught_up_times: Arc<Mutex<BTreeMap<u64, Millis>>>,
 }
 
 impl QuorumCheck {
@@ -71,7 +71,7 @@ impl QuorumCheck {
         let mut lost_epoch = None;
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
-            let state = self.publisher.current();
+            let state = self.publisher.current_state();
             let is_active = state.quorum.active;
             // Before its first term a leader knows no voters.
             if !state.quorum.leads() || is_active && state.quorum.voters.len() <= 1 {
@@ -87,7 +87,9 @@ impl QuorumCheck {
                 contact
                     .note_acknowledgement(Ticks(self.clock.ticks().0.saturating_sub(elapsed_us)));
             }
-            if last_ack_time.is_none_or(|last_ack_time| last_ack_time.elapsed() > self.lease) {
+            if last_ack_time
+                .is_none_or(|last_ack_time| last_ack_time.elapsed() > self.lease_timeout)
+            {
                 join::send_hello_to_members(&self.identities).await;
             }
             let has_lost_quorum = !contact.is_fresh(self.clock.ticks(), self.fetch_timeout_ms);
@@ -104,7 +106,7 @@ impl QuorumCheck {
             lost_epoch = has_lost_quorum.then_some(epoch);
             let rows = self.replica_states();
             if checks % CHECKS_PER_PUBLISH == 0 {
-                self.publisher.edit(|published_state| {
+                self.publisher.edit_state(|published_state| {
                     if published_state.quorum.active {
                         published_state.quorum.replicas = Arc::new(rows);
                     }
@@ -122,7 +124,7 @@ impl QuorumCheck {
         };
         let now = self.clock.now();
         let commit_index = metrics.local_committed.map(|commit_index| commit_index.index);
-        let mut last_caught_up = lock(&self.last_caught_up);
+        let mut last_caught_up = lock(&self.caught_up_times);
         let row = |(id, member): (&u64, &super::super::openraft_types::Member)| {
             let is_local = *id == metrics.id;
             let match_index =

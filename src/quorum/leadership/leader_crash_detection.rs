@@ -46,7 +46,7 @@ pub(crate) struct LeaderWatch {
     pub(crate) raft: Raft<TypeConfig, StateMachine>,
     pub(crate) identities: PeerIdentities,
     /// The interval of the leader's heartbeats.
-    pub(crate) heartbeat: Duration,
+    pub(crate) heartbeat_interval: Duration,
 }
 
 impl LeaderWatch {
@@ -62,13 +62,19 @@ impl LeaderWatch {
                 anyhow::Ok(())
             };
             let watch_leader = async {
-                if !vote.committed || vote.leader_id.voted_for == self.identities.local_key().node {
+                if !vote.committed
+                    || vote.leader_id.voted_for == self.identities.local_key().node_id
+                {
                     return pending().await;
                 }
                 // Only a new leader ends this, since the leader may accept connections again.
                 loop {
-                    wait_for_crash(&self.identities, vote.leader_id.voted_for, self.heartbeat)
-                        .await;
+                    wait_for_crash(
+                        &self.identities,
+                        vote.leader_id.voted_for,
+                        self.heartbeat_interval,
+                    )
+                    .await;
                     self.replace_leader(vote).await?;
                 }
             };
@@ -85,7 +91,7 @@ impl LeaderWatch {
 
     /// Ends the lease of the leader with this vote, and asks for pre-votes until there is a new leader.
     async fn replace_leader(&self, vote: Vote) -> Result<()> {
-        let local_id = self.identities.local_key().node;
+        let local_id = self.identities.local_key().node_id;
         let leader = vote.leader_id.voted_for;
         tracing::info!(
             "the leader, node {leader}, has closed its connection and refuses new ones: the election \
@@ -98,7 +104,7 @@ impl LeaderWatch {
             .ok();
         let mut other_voters = self.identities.other_voters();
         other_voters.retain(|voter| *voter != leader);
-        let mut slot = self.heartbeat / SLOTS_PER_HEARTBEAT;
+        let mut slot = self.heartbeat_interval / SLOTS_PER_HEARTBEAT;
         let rank = other_voters.iter().filter(|voter| **voter < local_id).count() as u32;
         // The first candidate waits for a part of a turn, until the others have ended the lease.
         sleep(slot * rank + slot / 4).await;
@@ -135,7 +141,7 @@ async fn wait_for_crash(identities: &PeerIdentities, leader: u64, heartbeat: Dur
             sleep(pauses.pause_after_failure().min(heartbeat)).await;
             continue;
         };
-        let mut addresses = identities.addresses(leader, &member);
+        let mut addresses = identities.candidate_addresses(leader, &member);
         // An outdated address may drop packets, so the one that has accepted a connection comes first.
         addresses.sort_by_key(|address| Some(address) != accepted_address.as_ref());
         // A leader may replace its entry in the membership. The previous address then comes last.
@@ -176,7 +182,8 @@ async fn open_idle_connection(
     address: &Member,
 ) -> Result<PeerConnection> {
     let mut connection =
-        PeerConnection::open(identities.security(), address, hello::RESPONSE_TIMEOUT).await?;
+        PeerConnection::open(identities.connection_security(), address, hello::RESPONSE_TIMEOUT)
+            .await?;
     let (_, response) = hello::send_hello(identities, &mut connection, leader, member, "").await?;
     response.map(|_| connection).context("the leader does not accept this node")
 }
@@ -232,7 +239,7 @@ mod tests {
     use crate::quorum::openraft_types::Membership;
     use crate::security::ConnectionSecurity;
 
-    const LOCAL: ReplicaKey = ReplicaKey { node: 1, directory: Uuid::from_u128(1) };
+    const LOCAL: ReplicaKey = ReplicaKey { node_id: 1, directory_id: Uuid::from_u128(1) };
     const LEADER: u64 = 2;
     const HEARTBEAT: Duration = Duration::from_millis(60);
     const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -271,8 +278,8 @@ mod tests {
     fn set_members(identities: &PeerIdentities, directory_id: Uuid, registered_member: &Member) {
         let local_member = Member { directory_id, endpoints: Vec::new() };
         let members =
-            BTreeMap::from([(LOCAL.node, local_member), (LEADER, registered_member.clone())]);
-        let voters = vec![BTreeSet::from([LOCAL.node, LEADER])];
+            BTreeMap::from([(LOCAL.node_id, local_member), (LEADER, registered_member.clone())]);
+        let voters = vec![BTreeSet::from([LOCAL.node_id, LEADER])];
         identities.set_membership(&Membership::new(voters, members).unwrap());
     }
 
@@ -282,8 +289,8 @@ mod tests {
         let mut frame = vec![0; stream.read_i32().await.unwrap() as usize];
         stream.read_exact(&mut frame).await.unwrap();
         let status = if node == LEADER { PeerStatus::Accepted } else { PeerStatus::OtherIdentity };
-        let hello = HelloResponse { is_empty: false, same_voters: false, is_only_voter: false };
-        let identity = ReplicaKey { node, directory: Uuid::from_u128(9) };
+        let hello = HelloResponse { is_empty: false, has_same_voters: false, is_only_voter: false };
+        let identity = ReplicaKey { node_id: node, directory_id: Uuid::from_u128(9) };
         let body = peer_messages::encode_response(status, identity, |out| {
             peer_messages::write_hello_response(out, hello);
         });
@@ -317,13 +324,13 @@ mod tests {
         });
         let (listener, address) = listen_as_member().await;
         assert_crash_is_detected(
-            &follower_identities(LOCAL.directory, &address, &outdated_member),
+            &follower_identities(LOCAL.directory_id, &address, &outdated_member),
             listener,
         )
         .await;
         let (listener, address) = listen_as_member().await;
         assert_crash_is_detected(
-            &follower_identities(LOCAL.directory, &outdated_member, &address),
+            &follower_identities(LOCAL.directory_id, &outdated_member, &address),
             listener,
         )
         .await;
@@ -336,9 +343,9 @@ mod tests {
             let (other_listener, outdated_member) = listen_as_member().await;
             let (listener, address) = listen_as_member().await;
             let identities = if is_registered {
-                follower_identities(LOCAL.directory, &address, &outdated_member)
+                follower_identities(LOCAL.directory_id, &address, &outdated_member)
             } else {
-                follower_identities(LOCAL.directory, &outdated_member, &address)
+                follower_identities(LOCAL.directory_id, &outdated_member, &address)
             };
             let has_crashed = Cell::new(false);
             let leader = async {
@@ -366,10 +373,10 @@ mod tests {
         let (listener, address) = listen_as_member().await;
         let (_socket, new_address) = refusing_address();
         let (_other_socket, configured_member) = refusing_address();
-        let identities = &follower_identities(LOCAL.directory, &address, &configured_member);
+        let identities = &follower_identities(LOCAL.directory_id, &address, &configured_member);
         let leader = async move {
             let _stream = accept_hello(&listener, LEADER).await;
-            set_members(identities, LOCAL.directory, &new_address);
+            set_members(identities, LOCAL.directory_id, &new_address);
         };
         let detection =
             async { tokio::join!(leader, wait_for_crash(identities, LEADER, HEARTBEAT)) };
@@ -387,7 +394,7 @@ mod tests {
                 (&outdated_member, &address)
             };
             let identities =
-                follower_identities(LOCAL.directory, registered_member, configured_member);
+                follower_identities(LOCAL.directory_id, registered_member, configured_member);
             // After the first connection a firewall ends each one before its Hello has a response.
             let leader = async {
                 accept_hello(&listener, LEADER).await;

@@ -36,7 +36,7 @@ pub(crate) async fn watch_raft_role(
         voter_change_log_lines::describe_voter_changes(&previous_voters, &voters)
             .iter()
             .for_each(|line| tracing::info!("{line}"));
-        let local_id = kafka_node_id(identities.local_key().node);
+        let local_id = kafka_node_id(identities.local_key().node_id);
         if let Some(advice) =
             voter_change_log_lines::advice_after_move(local_id, &previous_voters, &voters)
         {
@@ -92,5 +92,5 @@ pub(crate) async fn watch_raft_role(
             () = tokio::time::sleep(CHECK_INTERVAL) => {}
         }
     }
-    fault.raise("raft has stopped".to_owned());
+    fault.raise_fault("raft has stopped".to_owned());
 }

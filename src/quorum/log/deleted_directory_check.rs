@@ -29,7 +29,7 @@ pub(crate) async fn watch_directory(directory: PathBuf, fault: FaultHandler) {
             Err(_) => return,
         };
         if is_deleted {
-            fault.raise(fault_message(&directory));
+            fault.raise_fault(fault_message(&directory));
             return;
         }
     }

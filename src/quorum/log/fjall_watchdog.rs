@@ -24,11 +24,11 @@ pub(crate) fn watch_database(
             Ok(()) => return,
             Err(RecvTimeoutError::Disconnected) => {
                 return fault
-                    .raise(format!("writing the log in {path} panicked; see the log above"));
+                    .raise_fault(format!("writing the log in {path} panicked; see the log above"));
             }
             // Not at once, because the writer may know more about the failure and report it first.
             Err(RecvTimeoutError::Timeout) if has_failed => {
-                return fault.raise(format!(
+                return fault.raise_fault(format!(
                     "cannot write the log in {path}: a thread of the store panicked; see the log above"
                 ));
             }

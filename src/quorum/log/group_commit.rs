@@ -18,7 +18,7 @@ pub(crate) enum StoreOperation {
     /// Appends entries with consecutive indexes.
     Append {
         /// Counts appends, see [`super::writer::WriterProgress::written_sequence`].
-        sequence: u64,
+        append_sequence: u64,
         /// Index and encoded entry.
         entries: Vec<(u64, Vec<u8>)>,
         /// The last committed entry when they were sent; never a later one than these.
@@ -26,18 +26,18 @@ pub(crate) enum StoreOperation {
         /// Called when they are durable.
         callback: IOFlushed<TypeConfig>,
     },
-    /// A vote; `done` is called when it is durable, here and in `quorum-state`.
-    Vote { vote: Vote, done: oneshot::Sender<io::Result<()>> },
+    /// A vote; `done_sender` is called when it is durable, here and in `quorum-state`.
+    Vote { vote: Vote, done_sender: oneshot::Sender<io::Result<()>> },
     /// Removes the entries `first..=last`.
-    Truncate { first: u64, last: u64 },
+    Truncate { first_index: u64, last_index: u64 },
     /// Raft needs no entry up to this one.
-    Purge { upto: LogId },
-    /// History begins at `floor`.
-    HistoryFloor { floor: u64, done: oneshot::Sender<io::Result<()>> },
+    Purge { purged_id: LogId },
+    /// History begins at `floor_index`.
+    HistoryFloor { floor_index: u64, done_sender: oneshot::Sender<io::Result<()>> },
     /// Notes that entries of this new format follow, so that older releases refuse the store.
-    Format { format: u8 },
-    /// Writes nothing; `done` is called when all earlier operations are durable.
-    Sync { done: oneshot::Sender<io::Result<()>> },
+    Format { format_version: u8 },
+    /// Writes nothing; `done_sender` is called when all earlier operations are durable.
+    Sync { done_sender: oneshot::Sender<io::Result<()>> },
     /// The last operation: syncs all earlier ones and ends the thread.
     Stop,
 }
@@ -48,14 +48,14 @@ pub(crate) struct WriteGroup {
     /// By index; `None` removes the entry. Only the last operation for a key is kept, here and below, because
     /// the result for a key that occurs twice in a fjall batch is undefined.
     pub(crate) entries: BTreeMap<u64, Option<Vec<u8>>>,
-    pub(crate) bytes: usize,
-    pub(crate) stop: bool,
+    pub(crate) size_bytes: usize,
+    pub(crate) should_stop: bool,
     pub(crate) callbacks: Vec<Callback>,
     pub(crate) vote: Option<Vote>,
     pub(crate) purged_id: Option<LogId>,
-    pub(crate) floor: Option<u64>,
-    pub(crate) format: Option<u8>,
-    pub(crate) sequence: Option<u64>,
+    pub(crate) history_floor: Option<u64>,
+    pub(crate) format_version: Option<u8>,
+    pub(crate) append_sequence: Option<u64>,
     pub(crate) committed_id: Option<LogId>,
 }
 
@@ -69,7 +69,7 @@ impl WriteGroup {
         let mut next_operation = first_operation;
         while let Some(op) = next_operation {
             group.add(*op);
-            let has_capacity = group.bytes < GROUP_BYTES_MAX && !group.stop;
+            let has_capacity = group.size_bytes < GROUP_BYTES_MAX && !group.should_stop;
             next_operation = if has_capacity { queue.try_recv().ok() } else { None };
         }
         group
@@ -77,27 +77,34 @@ impl WriteGroup {
 
     pub(crate) fn add(&mut self, op: StoreOperation) {
         match op {
-            StoreOperation::Append { sequence, entries, committed_id, callback: done } => {
-                self.bytes += entries.iter().map(|(_, entry)| entry.len()).sum::<usize>();
+            StoreOperation::Append {
+                append_sequence: sequence,
+                entries,
+                committed_id,
+                callback: done,
+            } => {
+                self.size_bytes += entries.iter().map(|(_, entry)| entry.len()).sum::<usize>();
                 self.entries.extend(entries.into_iter().map(|(index, entry)| (index, Some(entry))));
                 self.callbacks.push(Callback::Append(done));
-                (self.sequence, self.committed_id) = (Some(sequence), committed_id);
+                (self.append_sequence, self.committed_id) = (Some(sequence), committed_id);
             }
-            StoreOperation::Vote { vote, done } => {
+            StoreOperation::Vote { vote, done_sender: done } => {
                 self.callbacks.push(Callback::Other(done));
                 self.vote = Some(vote);
             }
-            StoreOperation::Truncate { first, last } => {
+            StoreOperation::Truncate { first_index: first, last_index: last } => {
                 self.entries.extend((first..=last).map(|index| (index, None)));
             }
-            StoreOperation::Purge { upto } => self.purged_id = Some(upto),
-            StoreOperation::HistoryFloor { floor, done } => {
+            StoreOperation::Purge { purged_id: upto } => self.purged_id = Some(upto),
+            StoreOperation::HistoryFloor { floor_index: floor, done_sender: done } => {
                 self.callbacks.push(Callback::Other(done));
-                self.floor = Some(floor);
+                self.history_floor = Some(floor);
             }
-            StoreOperation::Format { format } => self.format = Some(format),
-            StoreOperation::Sync { done } => self.callbacks.push(Callback::Other(done)),
-            StoreOperation::Stop => self.stop = true,
+            StoreOperation::Format { format_version: format } => self.format_version = Some(format),
+            StoreOperation::Sync { done_sender: done } => {
+                self.callbacks.push(Callback::Other(done))
+            }
+            StoreOperation::Stop => self.should_stop = true,
         }
     }
 }
@@ -124,9 +131,9 @@ pub(crate) fn fail_operation(op: StoreOperation, fault: &FaultHandler) {
         StoreOperation::Append { callback: done, .. } => {
             Callback::Append(done).complete(Err(fault.to_io_error()))
         }
-        StoreOperation::Vote { done, .. }
-        | StoreOperation::HistoryFloor { done, .. }
-        | StoreOperation::Sync { done } => {
+        StoreOperation::Vote { done_sender: done, .. }
+        | StoreOperation::HistoryFloor { done_sender: done, .. }
+        | StoreOperation::Sync { done_sender: done } => {
             Callback::Other(done).complete(Err(fault.to_io_error()));
         }
         StoreOperation::Truncate { .. }

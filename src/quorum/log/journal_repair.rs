@@ -94,7 +94,7 @@ fn complete_batch_len(bytes: &[u8]) -> Option<usize> {
     remaining_bytes.try_get_u64_le().ok()?;
     let begin = remaining_bytes;
     for _ in 0..items {
-        remaining_bytes = skip_item(remaining_bytes)?;
+        remaining_bytes = skip_journal_item(remaining_bytes)?;
     }
     let items = &begin[..begin.len() - remaining_bytes.len()];
     let is_end = remaining_bytes.try_get_u8().ok()? == END
@@ -103,7 +103,7 @@ fn complete_batch_len(bytes: &[u8]) -> Option<usize> {
     is_end.then(|| bytes.len() - remaining_bytes.len() + TRAILER.len())
 }
 
-fn skip_item(mut remaining_bytes: &[u8]) -> Option<&[u8]> {
+fn skip_journal_item(mut remaining_bytes: &[u8]) -> Option<&[u8]> {
     match remaining_bytes.try_get_u8().ok()? {
         ITEM => {
             remaining_bytes = remaining_bytes.get(2 + 8..)?;

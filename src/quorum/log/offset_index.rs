@@ -25,16 +25,16 @@ pub(crate) struct IndexedBatch {
     /// Offset of its first record.
     pub(crate) offset: Offset,
     /// Its time.
-    pub(crate) time: Millis,
+    pub(crate) timestamp: Millis,
     /// Index of its entry.
-    pub(crate) index: u64,
+    pub(crate) entry_index: u64,
 }
 
 /// The index. A clone is O(1).
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct OffsetIndex {
     index_entries: Vector<IndexedBatch>,
-    voids: OrdSet<u64>,
+    void_entry_indexes: OrdSet<u64>,
     epochs: Vector<EpochStart>,
     bytes_since_indexed: u64,
 }
@@ -53,12 +53,12 @@ impl OffsetIndex {
 
     /// Adds the entry of a void batch.
     pub(crate) fn push_void_batch(&mut self, index: u64) {
-        self.voids.insert(index);
+        self.void_entry_indexes.insert(index);
     }
 
     /// Whether the batch of this entry was void.
-    pub(crate) fn is_void(&self, index: u64) -> bool {
-        self.voids.contains(&index)
+    pub(crate) fn is_void_batch(&self, index: u64) -> bool {
+        self.void_entry_indexes.contains(&index)
     }
 
     /// The last position at or before this offset.
@@ -72,7 +72,7 @@ impl OffsetIndex {
     /// first position if none is before.
     pub(crate) fn indexed_batch_for_time(&self, time: Millis) -> Option<IndexedBatch> {
         let next_position =
-            partition_point(&self.index_entries, |indexed_batch| indexed_batch.time < time);
+            partition_point(&self.index_entries, |indexed_batch| indexed_batch.timestamp < time);
         self.index_entries.get(next_position.saturating_sub(1)).copied()
     }
 
@@ -91,8 +91,9 @@ impl OffsetIndex {
 
     /// The last position at or before this entry.
     pub(crate) fn indexed_batch_at_index(&self, index: u64) -> Option<IndexedBatch> {
-        let next_position =
-            partition_point(&self.index_entries, |indexed_batch| indexed_batch.index <= index);
+        let next_position = partition_point(&self.index_entries, |indexed_batch| {
+            indexed_batch.entry_index <= index
+        });
         self.index_entries.get(next_position.checked_sub(1)?).copied()
     }
 
@@ -103,7 +104,8 @@ impl OffsetIndex {
 
     /// The approximate size of all entries before this one, in bytes.
     pub(crate) fn bytes_before(&self, index: u64) -> u64 {
-        partition_point(&self.index_entries, |indexed_batch| indexed_batch.index < index) as u64
+        partition_point(&self.index_entries, |indexed_batch| indexed_batch.entry_index < index)
+            as u64
             * INDEX_INTERVAL_BYTES
     }
 
@@ -117,7 +119,9 @@ impl OffsetIndex {
     pub(crate) fn floor_for_reader(&self, index: u64, offset: Offset) -> u64 {
         match self.indexed_batch_for_offset(offset) {
             Some(indexed_batch) if indexed_batch.offset == offset => index,
-            _ => self.indexed_batch_at_index(index).map_or(0, |indexed_batch| indexed_batch.index),
+            _ => self
+                .indexed_batch_at_index(index)
+                .map_or(0, |indexed_batch| indexed_batch.entry_index),
         }
     }
 
@@ -127,14 +131,18 @@ impl OffsetIndex {
     }
 
     /// Removes positions below this entry; the epochs stay.
-    pub(crate) fn remove_below(&mut self, index: u64) {
+    pub(crate) fn remove_below_index(&mut self, index: u64) {
         // The last position before the new floor is removed as well, since a reader must not begin below the
         // floor.
-        while self.index_entries.front().is_some_and(|indexed_batch| indexed_batch.index < index) {
+        while self
+            .index_entries
+            .front()
+            .is_some_and(|indexed_batch| indexed_batch.entry_index < index)
+        {
             self.index_entries.pop_front();
         }
-        while self.voids.get_min().is_some_and(|void| *void < index) {
-            self.voids = self.voids.without_min().1;
+        while self.void_entry_indexes.get_min().is_some_and(|void| *void < index) {
+            self.void_entry_indexes = self.void_entry_indexes.without_min().1;
         }
     }
 
@@ -153,11 +161,11 @@ impl OffsetIndex {
         out.put_u32(self.index_entries.len() as u32);
         for indexed_batch in &self.index_entries {
             out.put_i64(indexed_batch.offset);
-            out.put_i64(indexed_batch.time);
-            out.put_u64(indexed_batch.index);
+            out.put_i64(indexed_batch.timestamp);
+            out.put_u64(indexed_batch.entry_index);
         }
-        out.put_u32(self.voids.len() as u32);
-        for index in &self.voids {
+        out.put_u32(self.void_entry_indexes.len() as u32);
+        for index in &self.void_entry_indexes {
             out.put_u64(*index);
         }
         out.put_u32(self.epochs.len() as u32);
@@ -174,12 +182,12 @@ impl OffsetIndex {
         for _ in 0..input.read_u32()? {
             index.index_entries.push_back(IndexedBatch {
                 offset: input.read_i64()?,
-                time: input.read_i64()?,
-                index: input.read_u64()?,
+                timestamp: input.read_i64()?,
+                entry_index: input.read_u64()?,
             });
         }
         for _ in 0..input.read_u32()? {
-            index.voids.insert(input.read_u64()?);
+            index.void_entry_indexes.insert(input.read_u64()?);
         }
         for _ in 0..input.read_u32()? {
             let start = EpochStart { epoch: input.read_u32()? as Epoch, offset: input.read_i64()? };
@@ -208,8 +216,11 @@ mod tests {
     fn sample_index() -> OffsetIndex {
         let mut index = OffsetIndex::default();
         for batch in 0..10 {
-            let indexed_batch =
-                IndexedBatch { offset: batch * 3, time: 100 + batch / 2, index: 5 + batch as u64 };
+            let indexed_batch = IndexedBatch {
+                offset: batch * 3,
+                timestamp: 100 + batch / 2,
+                entry_index: 5 + batch as u64,
+            };
             index.push(
                 indexed_batch,
                 if batch < 4 { 1 } else { 7 },
@@ -249,7 +260,7 @@ mod tests {
             ],
             [Some(24), Some(18), Some(12), Some(0), Some(0)]
         );
-        assert!(index.is_void(9) && !index.is_void(8));
+        assert!(index.is_void_batch(9) && !index.is_void_batch(8));
         let epochs: Vec<_> = index.epochs().map(|start| (start.epoch, start.offset)).collect();
         assert_eq!(epochs, [(1, 0), (7, 12)]);
     }
@@ -260,10 +271,14 @@ mod tests {
         for (i, index_entries) in [(0, 5), (1, 0), (2, 2), (3, 0)] {
             let bytes =
                 index_entries * INDEX_INTERVAL_BYTES as usize + INDEX_INTERVAL_BYTES as usize / 2;
-            index.push(IndexedBatch { offset: i * 10, time: i, index: i as u64 }, 1, bytes);
+            index.push(
+                IndexedBatch { offset: i * 10, timestamp: i, entry_index: i as u64 },
+                1,
+                bytes,
+            );
         }
         let indexes: Vec<_> =
-            index.indexed_batches().map(|indexed_batch| indexed_batch.index).collect();
+            index.indexed_batches().map(|indexed_batch| indexed_batch.entry_index).collect();
         assert_eq!(indexes, [0, 1, 1, 1, 1, 1, 2, 3, 3]);
         // Equal positions are found like any others.
         let results = [
@@ -271,28 +286,29 @@ mod tests {
             index.indexed_batch_for_time(2),
             index.indexed_batch_at_index(1),
         ];
-        assert_eq!(results.map(|indexed_batch| indexed_batch.unwrap().index), [1; 3]);
-        index.remove_below(2);
-        assert_eq!(index.first_indexed_batch().unwrap().index, 2);
+        assert_eq!(results.map(|indexed_batch| indexed_batch.unwrap().entry_index), [1; 3]);
+        index.remove_below_index(2);
+        assert_eq!(index.first_indexed_batch().unwrap().entry_index, 2);
     }
 
     #[test]
     fn removal_below_floor_keeps_epochs() {
         let mut index = sample_index();
-        index.remove_below(10);
+        index.remove_below_index(10);
         assert_eq!(
-            index.indexed_batch_for_offset(999).map(|indexed_batch| indexed_batch.index),
+            index.indexed_batch_for_offset(999).map(|indexed_batch| indexed_batch.entry_index),
             Some(13)
         );
         assert_eq!(index.indexed_batch_for_offset(17), None);
-        assert!(!index.is_void(9));
+        assert!(!index.is_void_batch(9));
         assert_eq!(index.epochs().count(), 2);
     }
 
     #[test]
     fn forced_index_entry_allows_exact_floor() {
         let mut index = OffsetIndex::default();
-        let indexed_batch = |i: i64| IndexedBatch { offset: i * 10, time: i, index: i as u64 * 2 };
+        let indexed_batch =
+            |i: i64| IndexedBatch { offset: i * 10, timestamp: i, entry_index: i as u64 * 2 };
         (0..3).for_each(|i| index.push(indexed_batch(i), 1, 5));
         assert_eq!(index.floor_for_reader(5, 30), 0, "it is read from the spot before it");
         index.index_next_batch();
@@ -301,7 +317,7 @@ mod tests {
             (index.floor_for_reader(5, 30), index.bytes_before(6)),
             (5, INDEX_INTERVAL_BYTES)
         );
-        index.remove_below(5);
+        index.remove_below_index(5);
         assert_eq!(index.first_indexed_batch(), Some(indexed_batch(3)));
     }
 

@@ -32,8 +32,8 @@ const WORKER_THREADS: usize = 3;
 /// The content of a store. It is consistent, but not yet compared with the hard state.
 pub(crate) struct LogStoreContents {
     pub(crate) database: Database,
-    pub(crate) entries: Keyspace,
-    pub(crate) meta: Keyspace,
+    pub(crate) entries_keyspace: Keyspace,
+    pub(crate) meta_keyspace: Keyspace,
     pub(crate) log_state: StoredLogState,
     /// History begins at this entry, according to the store.
     history_floor: u64,
@@ -51,18 +51,25 @@ impl LogStoreContents {
     ) -> Result<Self> {
         let path = directory.join(store_layout::STORE_DIR);
         let (database, entries, meta) = open_database(&path, newest_format)?;
-        let history_floor = read_floor(&meta)?;
+        let history_floor = read_history_floor(&meta)?;
         let mut log_state = read_state(&entries, &meta)?;
         let membership = extend_log_into_history(&mut log_state, snapshot, history_floor)
             .and_then(|()| verify_entries(&entries, &log_state, snapshot))
             .with_context(|| path.display().to_string())?;
-        Ok(Self { database, entries, meta, log_state, history_floor, membership })
+        Ok(Self {
+            database,
+            entries_keyspace: entries,
+            meta_keyspace: meta,
+            log_state,
+            history_floor,
+            membership,
+        })
     }
 
     /// Writes the vote of a node that is not running.
     pub(crate) fn save_vote(&self, vote: Vote) -> Result<()> {
         let mut batch = self.database.batch();
-        batch.insert(&self.meta, store_layout::META_VOTE, raft_values::encode_vote(&vote));
+        batch.insert(&self.meta_keyspace, store_layout::META_VOTE, raft_values::encode_vote(&vote));
         commit_batch(batch).context("cannot write to the store")
     }
 
@@ -72,7 +79,7 @@ impl LogStoreContents {
         let Some(last_id) = snapshot.filter(|last_id| self.history_floor <= last_id.index) else {
             return Ok(self.history_floor);
         };
-        let has_entry = self.entries.contains_key(store_layout::log_key(last_id.index));
+        let has_entry = self.entries_keyspace.contains_key(store_layout::log_key(last_id.index));
         let has_entry = has_entry.context("cannot read the log")?;
         Ok(if has_entry { self.history_floor } else { last_id.index + 1 })
     }
@@ -83,7 +90,7 @@ impl LogStoreContents {
             tracing::warn!("entries before {floor} are missing in the log: history begins there");
             let mut batch = self.database.batch();
             batch.insert(
-                &self.meta,
+                &self.meta_keyspace,
                 store_layout::META_HISTORY_FLOOR,
                 store_layout::log_key(floor),
             );
@@ -96,9 +103,9 @@ impl LogStoreContents {
 /// The open store. No other process can open it until [`LogStore::close`].
 pub(crate) struct LogStore {
     pub(crate) log: RaftLog,
-    pub(crate) entries: Keyspace,
+    pub(crate) entries_keyspace: Keyspace,
     pub(crate) history_floor: u64,
-    writer: JoinHandle<()>,
+    writer_thread: JoinHandle<()>,
 }
 
 impl LogStore {
@@ -134,7 +141,8 @@ impl LogStore {
         .with_context(|| path.display().to_string())?;
         let history_floor = contents.history_floor(snapshot)?;
         contents.raise_history_floor(history_floor)?;
-        let LogStoreContents { database, entries, meta, .. } = contents;
+        let LogStoreContents { database, entries_keyspace: entries, meta_keyspace: meta, .. } =
+            contents;
         let (writer, thread) = LogWriter::start(
             database,
             entries.clone(),
@@ -143,15 +151,15 @@ impl LogStore {
             log_state.committed_id,
             fault,
         )?;
-        let log_format = LogFormatVersion::new(newest_format, log_state.format);
+        let log_format = LogFormatVersion::new(newest_format, log_state.format_version);
         let log = RaftLog::new(entries.clone(), writer, log_state, log_format, cache_bytes_max);
-        Ok(Self { log, entries, history_floor, writer: thread })
+        Ok(Self { log, entries_keyspace: entries, history_floor, writer_thread: thread })
     }
 
     /// Syncs everything and ends the thread. Blocks.
     pub(crate) fn close(self) {
         self.log.writer().send(StoreOperation::Stop);
-        if self.writer.join().is_err() {
+        if self.writer_thread.join().is_err() {
             tracing::error!("the thread that writes the log panicked");
         }
     }
@@ -213,7 +221,7 @@ fn open_database(path: &Path, newest_format: u8) -> Result<(Database, Keyspace, 
     let format = meta.get(store_layout::META_FORMAT).context("cannot read the store")?;
     match format.as_deref() {
         Some([format @ log_format_version::OLDEST..=u8::MAX]) => {
-            NewerFormatError::check(
+            NewerFormatError::check_format(
                 format!("the store {}", path.display()),
                 *format,
                 newest_format,
@@ -257,9 +265,9 @@ fn read_state(entries: &Keyspace, meta: &Keyspace) -> Result<StoredLogState> {
     // Below the purge mark there may be a tail that was never committed.
     let last_id = last_stored_id
         .filter(|last_id| purged_id.is_none_or(|purged_id| last_id.index > purged_id.index));
-    let format = format.unwrap_or_default();
+    let format_version = format.unwrap_or_default();
     let last_id = last_id.or(purged_id);
-    Ok(StoredLogState { vote, committed_id, purged_id, last_id, format })
+    Ok(StoredLogState { vote, committed_id, purged_id, last_id, format_version })
 }
 
 /// Raft's purge mark is below the newest snapshot. If that snapshot is damaged or missing, raft starts from
@@ -286,7 +294,7 @@ fn extend_log_into_history(
     Ok(())
 }
 
-fn read_floor(meta: &Keyspace) -> Result<u64> {
+fn read_history_floor(meta: &Keyspace) -> Result<u64> {
     let floor = meta.get(store_layout::META_HISTORY_FLOOR).context("cannot read the store")?;
     match floor {
         None => Ok(0),

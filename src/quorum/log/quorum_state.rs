@@ -42,7 +42,7 @@ pub(crate) struct HardState {
     /// The last vote of the node.
     pub(crate) vote: Option<Vote>,
     /// The last entry that was durable and known to be committed.
-    pub(crate) watermark: Option<LogId>,
+    pub(crate) committed_id: Option<LogId>,
 }
 
 impl HardState {
@@ -51,7 +51,7 @@ impl HardState {
         if let Some(vote) = other_state.vote.filter(|vote| is_vote_behind(self.vote, vote)) {
             self.vote = Some(vote);
         }
-        self.watermark = self.watermark.max(other_state.watermark);
+        self.committed_id = self.committed_id.max(other_state.committed_id);
     }
 
     /// Appends it to a message or a slot.
@@ -60,13 +60,13 @@ impl HardState {
         if let Some(vote) = &self.vote {
             raft_values::write_vote(out, vote);
         }
-        raft_values::write_log_id(out, self.watermark.as_ref());
+        raft_values::write_log_id(out, self.committed_id.as_ref());
     }
 
     /// The inverse of [`HardState::encode`].
     pub(crate) fn decode(input: &mut ByteReader) -> Result<Self> {
         let vote = if input.read_bool()? { Some(input.read_vote()?) } else { None };
-        Ok(Self { vote, watermark: input.read_log_id()? })
+        Ok(Self { vote, committed_id: input.read_log_id()? })
     }
 }
 
@@ -144,12 +144,12 @@ impl QuorumState {
     pub(crate) fn raise_watermark(&mut self, to: LogId) -> Result<()> {
         if self
             .hard_state
-            .watermark
+            .committed_id
             .is_some_and(|current_watermark| current_watermark.index >= to.index)
         {
             return Ok(());
         }
-        self.write(HardState { watermark: Some(to), ..self.hard_state })
+        self.write(HardState { committed_id: Some(to), ..self.hard_state })
     }
 
     /// Syncs the file.
@@ -191,7 +191,7 @@ pub(crate) fn check_store_is_current(
         );
     }
     // Terms never decrease along a log, so a last entry with a lower term is an old tail, whatever its index.
-    if let Some(watermark) = hard_state.watermark
+    if let Some(watermark) = hard_state.committed_id
         && last_id.is_none_or(|last_id| last_id.index < watermark.index || last_id < watermark)
     {
         let end =
@@ -270,7 +270,7 @@ mod tests {
         state.raise_watermark(log_id(2, 9)).unwrap();
         drop(state);
         let state = QuorumState::open(directory.path()).unwrap();
-        let expected = HardState { vote: Some(Vote::new(3, 1)), watermark: Some(log_id(2, 10)) };
+        let expected = HardState { vote: Some(Vote::new(3, 1)), committed_id: Some(log_id(2, 10)) };
         assert_eq!(state.hard_state(), expected);
     }
 
@@ -284,7 +284,7 @@ mod tests {
         state.file.write_all_at(&[0xff; 30], newest_position).unwrap();
         drop(state);
         let state = QuorumState::open(directory.path()).unwrap();
-        assert_eq!(state.hard_state().watermark, Some(log_id(1, 1)));
+        assert_eq!(state.hard_state().committed_id, Some(log_id(1, 1)));
         state.file.write_all_at(&[0xff; 30], SLOT_POSITIONS[0]).unwrap();
         state.file.write_all_at(&[0xff; 30], SLOT_POSITIONS[1]).unwrap();
         let error = QuorumState::open(directory.path()).unwrap_err().to_string();
@@ -293,7 +293,8 @@ mod tests {
 
     #[test]
     fn store_behind_hard_state_is_rejected() {
-        let hard_state = HardState { vote: Some(Vote::new(4, 2)), watermark: Some(log_id(3, 100)) };
+        let hard_state =
+            HardState { vote: Some(Vote::new(4, 2)), committed_id: Some(log_id(3, 100)) };
         let valid_states = [(4, 100), (5, 100), (4, 101)];
         for (term, index) in valid_states {
             check_store_is_current(&hard_state, Some(Vote::new(term, 2)), Some(log_id(3, index)))

@@ -46,8 +46,8 @@ struct RaftLogInner {
     writer: LogWriter,
     log_format: LogFormatVersion,
     cache_bytes_max: usize,
-    memory: Mutex<RaftLogCache>,
-    slow_votes: OnceLock<SlowVotes>,
+    cache: Mutex<RaftLogCache>,
+    slow_vote_threshold: OnceLock<SlowVotes>,
 }
 
 /// Logs votes that take too long to become durable: voters have little time to answer.
@@ -65,23 +65,23 @@ pub(crate) struct StoredLogState {
     /// The last entry, or `purged` if there is none after it.
     pub(crate) last_id: Option<LogId>,
     /// The newest format of its entries.
-    pub(crate) format: u8,
+    pub(crate) format_version: u8,
 }
 
 struct RaftLogCache {
     log_state: StoredLogState,
     /// Index of the first entry; 0 unless the log begins later on purpose.
     first_index: u64,
-    sequence: u64,
-    truncations: u64,
-    cache: VecDeque<CachedEntry>,
-    bytes: usize,
+    append_sequence: u64,
+    truncation_count: u64,
+    cached_entries: VecDeque<CachedEntry>,
+    cached_bytes: usize,
 }
 
 struct CachedEntry {
     entry: LogEntry,
-    sequence: u64,
-    size: usize,
+    append_sequence: u64,
+    size_bytes: usize,
 }
 
 impl RaftLog {
@@ -95,24 +95,24 @@ impl RaftLog {
         let memory = RaftLogCache {
             log_state,
             first_index: 0,
-            sequence: 0,
-            truncations: 0,
-            cache: VecDeque::new(),
-            bytes: 0,
+            append_sequence: 0,
+            truncation_count: 0,
+            cached_entries: VecDeque::new(),
+            cached_bytes: 0,
         };
         Self(Arc::new(RaftLogInner {
             keyspace,
             writer,
             log_format,
             cache_bytes_max,
-            memory: Mutex::new(memory),
-            slow_votes: OnceLock::new(),
+            cache: Mutex::new(memory),
+            slow_vote_threshold: OnceLock::new(),
         }))
     }
 
     /// Sets the time after which a slow vote is logged.
     pub(crate) fn set_slow_vote_limit(&self, clock: Arc<dyn Clock>, limit_ms: i64) {
-        self.0.slow_votes.get_or_init(|| SlowVotes { clock, limit_ms });
+        self.0.slow_vote_threshold.get_or_init(|| SlowVotes { clock, limit_ms });
     }
 
     /// The thread that writes the log.
@@ -149,7 +149,7 @@ impl RaftLog {
     /// before all that raft still has.
     pub(crate) fn contains_committed(&self, id: &LogId) -> Option<bool> {
         let watermark =
-            self.hard_state().watermark.filter(|watermark| id.index <= watermark.index)?;
+            self.hard_state().committed_id.filter(|watermark| id.index <= watermark.index)?;
         if id.index == watermark.index {
             return Some(*id == watermark);
         }
@@ -169,12 +169,12 @@ impl RaftLog {
                 return (index == purged_id.index).then(|| log_term(&purged_id));
             }
             let first_index =
-                memory.cache.front().map(|cached_entry| cached_entry.entry.log_id.index);
+                memory.cached_entries.front().map(|cached_entry| cached_entry.entry.log_id.index);
             if let Some(position) =
                 first_index.and_then(|first_index| index.checked_sub(first_index))
             {
                 return memory
-                    .cache
+                    .cached_entries
                     .get(position as usize)
                     .map(|cached_entry| log_term(&cached_entry.entry.log_id));
             }
@@ -187,7 +187,7 @@ impl RaftLog {
     /// within one history, and raft does not check it, since it takes entries with the same id for the same.
     /// An earlier leader is refused by its vote.
     pub(crate) fn contradicts_committed(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
-        let Some(watermark) = self.hard_state().watermark else { return false };
+        let Some(watermark) = self.hard_state().committed_id else { return false };
         let is_stale =
             |local_vote: Vote| request.vote.partial_cmp(&local_vote).is_none_or(Ordering::is_lt);
         // The first entry of a request is enough, because it implies all before it.
@@ -205,16 +205,16 @@ impl RaftLog {
     }
 
     fn lock_cache(&self) -> MutexGuard<'_, RaftLogCache> {
-        lock(&self.0.memory)
+        lock(&self.0.cache)
     }
 
     /// The entries `start..end` that raft still needs, up to `bytes_max` (at least one).
     fn read_entries(&self, start: u64, end: u64, bytes_max: usize) -> Result<Vec<LogEntry>> {
         loop {
-            let truncations = self.lock_cache().truncations;
+            let truncations = self.lock_cache().truncation_count;
             let entries = self.try_read_entries(start, end, bytes_max);
             // A new leader may have truncated the log while a reader still used it.
-            if entries.is_ok() || self.lock_cache().truncations == truncations {
+            if entries.is_ok() || self.lock_cache().truncation_count == truncations {
                 return entries;
             }
         }
@@ -272,19 +272,20 @@ impl RaftLog {
 
 impl RaftLogCache {
     fn entries_in_cache(&self, start: u64, end: u64, bytes_max: usize) -> Vec<LogEntry> {
-        let Some(front) = self.cache.front().map(|cached_entry| cached_entry.entry.log_id.index)
+        let Some(front) =
+            self.cached_entries.front().map(|cached_entry| cached_entry.entry.log_id.index)
         else {
             return Vec::new();
         };
         let skip = start.max(front) - front;
         let mut entries = Vec::new();
         let mut bytes = 0;
-        let newer_entries = self.cache.iter().skip(skip as usize);
+        let newer_entries = self.cached_entries.iter().skip(skip as usize);
         for cached_entry in
             newer_entries.take_while(|cached_entry| cached_entry.entry.log_id.index < end)
         {
             entries.push(cached_entry.entry.clone());
-            bytes += cached_entry.size;
+            bytes += cached_entry.size_bytes;
             if bytes >= bytes_max {
                 break;
             }
@@ -294,19 +295,19 @@ impl RaftLogCache {
 
     /// Removes the oldest entries that fjall has until the rest fits.
     fn shrink(&mut self, bytes_max: usize, written_sequence: u64) {
-        while self.bytes > bytes_max
+        while self.cached_bytes > bytes_max
             && self
-                .cache
+                .cached_entries
                 .front()
-                .is_some_and(|cached_entry| cached_entry.sequence <= written_sequence)
+                .is_some_and(|cached_entry| cached_entry.append_sequence <= written_sequence)
         {
             self.pop_front();
         }
     }
 
     fn pop_front(&mut self) {
-        if let Some(cached_entry) = self.cache.pop_front() {
-            self.bytes -= cached_entry.size;
+        if let Some(cached_entry) = self.cached_entries.pop_front() {
+            self.cached_bytes -= cached_entry.size_bytes;
         }
     }
 }
@@ -389,11 +390,11 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         self.lock_cache().log_state.vote = Some(*vote);
-        let slow_votes = self.0.slow_votes.get();
+        let slow_votes = self.0.slow_vote_threshold.get();
         let started_at = slow_votes.map(|slow_vote_check| slow_vote_check.clock.ticks());
         self.0
             .writer
-            .send_and_sync(|callback| StoreOperation::Vote { vote: *vote, done: callback })
+            .send_and_sync(|callback| StoreOperation::Vote { vote: *vote, done_sender: callback })
             .await?;
         if let (Some(slow_vote_check), Some(started_at)) = (slow_votes, started_at) {
             let took_ms = slow_vote_check.clock.ticks().ms_since(started_at);
@@ -410,7 +411,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
     async fn save_committed(&mut self, committed_id: Option<LogId>) -> io::Result<()> {
         let mut memory = self.lock_cache();
         memory.log_state.committed_id = committed_id;
-        let last_sequence = memory.sequence;
+        let last_sequence = memory.append_sequence;
         drop(memory);
         self.0.writer.with_progress(|progress| {
             (progress.committed_id, progress.commit_sequence) = (committed_id, last_sequence)
@@ -429,14 +430,14 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
     {
         let written_sequence = self.0.writer.with_progress(|progress| progress.written_sequence);
         let mut memory = self.lock_cache();
-        let sequence = memory.sequence + 1;
+        let sequence = memory.append_sequence + 1;
         let mut entries = Vec::new();
         for entry in new_entries {
-            memory.sequence = sequence;
+            memory.append_sequence = sequence;
             let format = raft_values::entry_format(&entry);
             if self.0.log_format.record_appended_format(format) {
                 tracing::info!("entry {} is the first with log format {format}", entry.index());
-                self.0.writer.send(StoreOperation::Format { format });
+                self.0.writer.send(StoreOperation::Format { format_version: format });
             }
             entries.push((entry.index(), raft_values::encode_entry(&entry)));
             let size = entry_size(&entry);
@@ -444,8 +445,12 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
                 memory.first_index = entry.log_id.index;
             }
             memory.log_state.last_id = Some(entry.log_id);
-            memory.bytes += size;
-            memory.cache.push_back(CachedEntry { entry, sequence, size });
+            memory.cached_bytes += size;
+            memory.cached_entries.push_back(CachedEntry {
+                entry,
+                append_sequence: sequence,
+                size_bytes: size,
+            });
         }
         memory.shrink(self.0.cache_bytes_max, written_sequence);
         let committed_id = memory.log_state.committed_id;
@@ -454,7 +459,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
             callback.io_completed(Ok(()));
         } else {
             self.0.writer.send(StoreOperation::Append {
-                sequence,
+                append_sequence: sequence,
                 entries,
                 committed_id,
                 callback,
@@ -471,25 +476,25 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
             return Ok(());
         };
         while memory
-            .cache
+            .cached_entries
             .back()
             .is_some_and(|cached_entry| cached_entry.entry.log_id.index >= first_index)
         {
-            if let Some(cached_entry) = memory.cache.pop_back() {
-                memory.bytes -= cached_entry.size;
+            if let Some(cached_entry) = memory.cached_entries.pop_back() {
+                memory.cached_bytes -= cached_entry.size_bytes;
             }
         }
         memory.log_state.last_id = last_kept_id;
-        memory.truncations += 1;
+        memory.truncation_count += 1;
         drop(memory);
-        self.0.writer.send(StoreOperation::Truncate { first: first_index, last: last_id.index });
+        self.0.writer.send(StoreOperation::Truncate { first_index, last_index: last_id.index });
         Ok(())
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         let mut memory = self.lock_cache();
         while memory
-            .cache
+            .cached_entries
             .front()
             .is_some_and(|cached_entry| cached_entry.entry.log_id.index <= upto.index)
         {
@@ -498,7 +503,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         memory.log_state.purged_id = memory.log_state.purged_id.max(Some(upto));
         memory.log_state.last_id = memory.log_state.last_id.max(Some(upto));
         drop(memory);
-        self.0.writer.send(StoreOperation::Purge { upto });
+        self.0.writer.send(StoreOperation::Purge { purged_id: upto });
         Ok(())
     }
 }

@@ -71,15 +71,15 @@ pub(crate) struct LogWriter {
     /// Boxed, because the channel allocates its full capacity at the start.
     queue: SyncSender<Box<StoreOperation>>,
     progress: Arc<Mutex<WriterProgress>>,
-    fault: FaultHandler,
+    fault_handler: FaultHandler,
 }
 
 impl LogWriter {
     /// Starts the thread. `committed_id` is the value in the store.
     pub(crate) fn start(
         database: Database,
-        log: Keyspace,
-        meta: Keyspace,
+        entries_keyspace: Keyspace,
+        meta_keyspace: Keyspace,
         state: QuorumState,
         committed_id: Option<LogId>,
         fault: FaultHandler,
@@ -93,12 +93,12 @@ impl LogWriter {
         }));
         let thread = WriterThread {
             database,
-            log,
-            meta,
-            state,
+            entries_keyspace,
+            meta_keyspace,
+            quorum_state: state,
             committed_on_disk: committed_id,
             progress: Arc::clone(&progress),
-            fault: fault.clone(),
+            fault_handler: fault.clone(),
         };
         let (done_sender, done_receiver) = channel();
         let watched_db = thread.database.clone();
@@ -119,7 +119,7 @@ impl LogWriter {
                 watchdog.join().ok();
             })
             .context("cannot start the thread that writes the log")?;
-        Ok((Self { queue, progress, fault }, handle))
+        Ok((Self { queue, progress, fault_handler: fault }, handle))
     }
 
     /// Queues an operation. If the thread has ended, the operation's callback gets the error.
@@ -133,7 +133,7 @@ impl LogWriter {
             },
             Err(TrySendError::Disconnected(op)) => op,
         };
-        fail_operation(*rejected_op, &self.fault);
+        fail_operation(*rejected_op, &self.fault_handler);
     }
 
     /// Queues an operation and waits until it is durable. An error means that the thread has ended; if the
@@ -149,8 +149,8 @@ impl LogWriter {
     }
 
     /// The fault handler of this node.
-    pub(crate) fn fault(&self) -> &FaultHandler {
-        &self.fault
+    pub(crate) fn fault_handler(&self) -> &FaultHandler {
+        &self.fault_handler
     }
 
     /// Gives access to the shared progress.
@@ -161,24 +161,24 @@ impl LogWriter {
 
 struct WriterThread {
     database: Database,
-    log: Keyspace,
-    meta: Keyspace,
-    state: QuorumState,
+    entries_keyspace: Keyspace,
+    meta_keyspace: Keyspace,
+    quorum_state: QuorumState,
     committed_on_disk: Option<LogId>,
     progress: Arc<Mutex<WriterProgress>>,
-    fault: FaultHandler,
+    fault_handler: FaultHandler,
 }
 
 impl WriterThread {
     fn run(mut self, operations: &Receiver<Box<StoreOperation>>) {
         loop {
-            let is_full = self.log.tree.active_memtable().size() >= FLUSH_BYTES_MIN
-                && self.log.sealed_memtable_count() == 0;
+            let is_full = self.entries_keyspace.tree.active_memtable().size() >= FLUSH_BYTES_MIN
+                && self.entries_keyspace.sealed_memtable_count() == 0;
             let first_operation =
                 match operations.recv_timeout(if is_full { FLUSH_DELAY } else { IDLE_TIMEOUT }) {
                     Ok(op) => Some(op),
                     Err(RecvTimeoutError::Timeout) if is_full => {
-                        if let Err(error) = self.log.rotate_memtable() {
+                        if let Err(error) = self.entries_keyspace.rotate_memtable() {
                             return self.fail_all_operations(
                                 &error.into(),
                                 Vec::new(),
@@ -192,7 +192,7 @@ impl WriterThread {
                 };
             let mut group = WriteGroup::collect_operations(first_operation, operations);
             let callbacks = std::mem::take(&mut group.callbacks);
-            let stop = group.stop;
+            let stop = group.should_stop;
             match self.write_group(group) {
                 Ok(()) => {
                     callbacks.into_iter().for_each(|callback| callback.complete(Ok(())));
@@ -219,7 +219,7 @@ impl WriterThread {
         }
         // A regular end: the marks that the last group left out are written, too.
         let result = self.write_group(WriteGroup::default()).and_then(|()| self.raise_watermark());
-        if let Err(error) = result.and_then(|()| self.state.sync()) {
+        if let Err(error) = result.and_then(|()| self.quorum_state.sync()) {
             self.fail_all_operations(&error, Vec::new(), None);
         }
         tracing::debug!("the log is closed");
@@ -230,31 +230,37 @@ impl WriterThread {
         let mut batch = self.database.batch();
         for (index, entry) in group.entries {
             match entry {
-                Some(entry) => batch.insert(&self.log, store_layout::log_key(index), entry),
-                None => batch.remove(&self.log, store_layout::log_key(index)),
+                Some(entry) => {
+                    batch.insert(&self.entries_keyspace, store_layout::log_key(index), entry)
+                }
+                None => batch.remove(&self.entries_keyspace, store_layout::log_key(index)),
             }
         }
         if let Some(vote) = &group.vote {
-            batch.insert(&self.meta, store_layout::META_VOTE, raft_values::encode_vote(vote));
+            batch.insert(
+                &self.meta_keyspace,
+                store_layout::META_VOTE,
+                raft_values::encode_vote(vote),
+            );
         }
         if let Some(upto) = &group.purged_id {
             let value = raft_values::encode_log_id(Some(upto));
-            batch.insert(&self.meta, store_layout::META_PURGED, value);
+            batch.insert(&self.meta_keyspace, store_layout::META_PURGED, value);
         }
-        if let Some(floor) = group.floor {
+        if let Some(floor) = group.history_floor {
             let value = floor.to_be_bytes();
-            batch.insert(&self.meta, store_layout::META_HISTORY_FLOOR, value);
+            batch.insert(&self.meta_keyspace, store_layout::META_HISTORY_FLOOR, value);
         }
-        if let Some(format) = group.format {
-            batch.insert(&self.meta, store_layout::META_FORMAT, [format]);
+        if let Some(format) = group.format_version {
+            batch.insert(&self.meta_keyspace, store_layout::META_FORMAT, [format]);
         }
         if committed_id != self.committed_on_disk {
             let value = raft_values::encode_log_id(committed_id.as_ref());
-            batch.insert(&self.meta, store_layout::META_COMMITTED, value);
+            batch.insert(&self.meta_keyspace, store_layout::META_COMMITTED, value);
         }
         commit_batch(batch)?;
         self.committed_on_disk = committed_id;
-        if let Some(sequence) = group.sequence {
+        if let Some(sequence) = group.append_sequence {
             lock(&self.progress).written_sequence = sequence;
         }
         let Some(vote) = group.vote else {
@@ -262,13 +268,13 @@ impl WriterThread {
         };
         // The watermark first, so that the sync of the vote covers it.
         self.raise_watermark()?;
-        self.state.save_vote(vote)
+        self.quorum_state.save_vote(vote)
     }
 
     /// The newest committed log id whose entry is on the disk after this group.
     fn committed_after_group(&self, group: &WriteGroup) -> Option<LogId> {
         let progress = lock(&self.progress);
-        if progress.commit_sequence <= group.sequence.unwrap_or(progress.written_sequence) {
+        if progress.commit_sequence <= group.append_sequence.unwrap_or(progress.written_sequence) {
             progress.committed_id
         } else {
             group.committed_id.or(self.committed_on_disk)
@@ -278,9 +284,9 @@ impl WriterThread {
     /// Writes the last durable and committed entry to `quorum-state`, too.
     fn raise_watermark(&mut self) -> Result<()> {
         if let Some(committed_id) = self.committed_on_disk {
-            self.state.raise_watermark(committed_id)?;
+            self.quorum_state.raise_watermark(committed_id)?;
         }
-        lock(&self.progress).hard_state = self.state.hard_state();
+        lock(&self.progress).hard_state = self.quorum_state.hard_state();
         Ok(())
     }
 
@@ -292,24 +298,24 @@ impl WriterThread {
         callbacks: Vec<Callback>,
         remaining_operations: Option<&Receiver<Box<StoreOperation>>>,
     ) {
-        self.fault.raise(format!(
+        self.fault_handler.raise_fault(format!(
             "cannot write the log in {}: {error:#}",
             self.database_path().display()
         ));
         for callback in callbacks {
-            callback.complete(Err(self.fault.to_io_error()));
+            callback.complete(Err(self.fault_handler.to_io_error()));
         }
         for op in remaining_operations.into_iter().flatten() {
             if matches!(*op, StoreOperation::Stop) {
                 return;
             }
-            fail_operation(*op, &self.fault);
+            fail_operation(*op, &self.fault_handler);
         }
     }
 
     fn database_path(&self) -> &std::path::Path {
         // `<directory>/raft/keyspaces/<id>`; operators know the directory.
-        let path = self.log.path();
+        let path = self.entries_keyspace.path();
         path.ancestors().nth(2).unwrap_or(path)
     }
 }
@@ -355,13 +361,17 @@ mod tests {
     fn writer_thread(directory: &Path) -> WriterThread {
         let database = Database::builder(directory.join(store_layout::STORE_DIR)).open().unwrap();
         WriterThread {
-            log: database.keyspace(store_layout::LOG, store_layout::log_options).unwrap(),
-            meta: database.keyspace(store_layout::META, store_layout::meta_options).unwrap(),
+            entries_keyspace: database
+                .keyspace(store_layout::LOG, store_layout::log_options)
+                .unwrap(),
+            meta_keyspace: database
+                .keyspace(store_layout::META, store_layout::meta_options)
+                .unwrap(),
             database,
-            state: QuorumState::open(directory).unwrap(),
+            quorum_state: QuorumState::open(directory).unwrap(),
             committed_on_disk: None,
             progress: Arc::default(),
-            fault: FaultHandler::new(),
+            fault_handler: FaultHandler::new(),
         }
     }
 
@@ -374,15 +384,16 @@ mod tests {
             let entries = entries.iter().map(|(index, byte)| (*index, vec![*byte; 2_000]));
             let entries = entries.collect();
             let callback = IOFlushed::noop();
-            StoreOperation::Append { sequence: 1, entries, committed_id: None, callback }
+            StoreOperation::Append { append_sequence: 1, entries, committed_id: None, callback }
         };
         let mut group = WriteGroup::default();
         group.add(append(&[(1, 0xa1), (2, 0xa2), (3, 0xa3)]));
-        group.add(StoreOperation::Truncate { first: 2, last: 3 });
+        group.add(StoreOperation::Truncate { first_index: 2, last_index: 3 });
         group.add(append(&[(2, 0xb2)]));
         thread.write_group(group).unwrap();
-        let stored_byte =
-            |index| thread.log.get(store_layout::log_key(index)).unwrap().map(|entry| entry[0]);
+        let stored_byte = |index| {
+            thread.entries_keyspace.get(store_layout::log_key(index)).unwrap().map(|entry| entry[0])
+        };
         assert_eq!([1, 2, 3].map(stored_byte), [Some(0xa1), Some(0xb2), None]);
         drop(thread);
 
@@ -400,15 +411,16 @@ mod tests {
     fn commit_index_is_not_persisted_before_entry() {
         let directory = tempfile::tempdir().unwrap();
         let mut thread = writer_thread(directory.path());
-        let meta = thread.meta.clone();
+        let meta = thread.meta_keyspace.clone();
         let progress = Arc::clone(&thread.progress);
         let mut on_disk_after = |appended_entry: Option<(u64, u64, Option<u64>)>| {
             let mut group = WriteGroup::default();
-            if let Some((sequence, last_index, committed_id)) = appended_entry {
+            if let Some((append_sequence, last_index, committed_id)) = appended_entry {
                 let entries = vec![(last_index, vec![0])];
                 let committed_id = committed_id.map(|index| log_id(1, index));
                 let callback = IOFlushed::noop();
-                let op = StoreOperation::Append { sequence, entries, committed_id, callback };
+                let op =
+                    StoreOperation::Append { append_sequence, entries, committed_id, callback };
                 group.add(op);
             }
             thread.write_group(group).unwrap();
@@ -437,14 +449,18 @@ mod tests {
         const POLL_INTERVAL: Duration = Duration::from_millis(10);
         let directory = tempfile::tempdir().unwrap();
         let thread = writer_thread(directory.path());
-        let log = thread.log.clone();
+        let log = thread.entries_keyspace.clone();
         let (operations, queue) = sync_channel(QUEUE_MAX);
         let handle = std::thread::spawn(move || thread.run(&queue));
         let append = |index, bytes| {
             let entries = vec![(index, vec![0; bytes])];
             let callback = IOFlushed::noop();
-            let op =
-                StoreOperation::Append { sequence: index, entries, committed_id: None, callback };
+            let op = StoreOperation::Append {
+                append_sequence: index,
+                entries,
+                committed_id: None,
+                callback,
+            };
             operations.send(Box::new(op)).unwrap();
         };
         append(1, FLUSH_BYTES_MIN as usize);
@@ -467,7 +483,13 @@ mod tests {
     #[tokio::test]
     async fn store_worker_panic_raises_fault() {
         let directory = tempfile::tempdir().unwrap();
-        let WriterThread { database, log, meta, state, .. } = writer_thread(directory.path());
+        let WriterThread {
+            database,
+            entries_keyspace: log,
+            meta_keyspace: meta,
+            quorum_state: state,
+            ..
+        } = writer_thread(directory.path());
         // The directory for new tables is replaced by a file.
         let tables = log.path().join("tables");
         std::fs::remove_dir(&tables).unwrap();
@@ -477,7 +499,7 @@ mod tests {
             LogWriter::start(database, log, meta, state, None, fault.clone()).unwrap();
         let entries = vec![(1, vec![0; FLUSH_BYTES_MIN as usize])];
         writer.send(StoreOperation::Append {
-            sequence: 1,
+            append_sequence: 1,
             entries,
             committed_id: None,
             callback: IOFlushed::noop(),
@@ -494,7 +516,7 @@ mod tests {
         assert_stops_after_fault(None, |writer| {
             for _ in 0..2 {
                 let (done_sender, receiver) = oneshot::channel();
-                writer.send(StoreOperation::Vote { vote: Vote::new(1, 1), done: done_sender });
+                writer.send(StoreOperation::Vote { vote: Vote::new(1, 1), done_sender });
                 receiver.blocking_recv().unwrap().unwrap_err();
             }
         });

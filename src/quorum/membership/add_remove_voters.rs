@@ -60,7 +60,7 @@ impl VoterManager {
         let time_limit = settings.controller_quorum_request_timeout_ms.unsigned_abs();
         let changes = MembershipChanges::new(
             raft,
-            identities.local_key().node,
+            identities.local_key().node_id,
             Duration::from_millis(time_limit),
         );
         Self { changes, identities, log, settings, unresponsive_members: Arc::default() }
@@ -69,7 +69,7 @@ impl VoterManager {
     /// AddRaftVoter: the checks that need raft, then both steps of the change. A change that takes longer
     /// than `controller.quorum.request.timeout.ms` continues, but the request fails with REQUEST_TIMED_OUT.
     pub(crate) async fn add_voter(&self, voter: Voter) -> Result<(), Refusal> {
-        let guard = self.changes.begin().await?;
+        let guard = self.changes.begin_change().await?;
         let id = raft_node_id(voter.id);
         let effective = self.changes.effective_membership();
         let membership = effective.membership();
@@ -91,7 +91,7 @@ impl VoterManager {
         let manager = self.clone();
         let change = async move {
             let connect_attempt = PeerConnection::open(
-                manager.identities.security(),
+                manager.identities.connection_security(),
                 &member,
                 manager.changes.time_limit,
             );
@@ -108,7 +108,7 @@ impl VoterManager {
     fn is_replaceable(&self, id: u64) -> bool {
         let mut unresponsive_members = lock(&self.unresponsive_members);
         // This node is running, whatever raft records about its own heartbeats.
-        if id == self.identities.local_key().node || self.changes.is_responsive(id) {
+        if id == self.identities.local_key().node_id || self.changes.is_responsive(id) {
             unresponsive_members.remove(&id);
             return false;
         }
@@ -129,7 +129,7 @@ impl VoterManager {
         id: BrokerId,
         directory_id: Uuid,
     ) -> Result<(), Refusal> {
-        let guard = self.changes.begin().await?;
+        let guard = self.changes.begin_change().await?;
         let effective = self.changes.effective_membership();
         let node = raft_node_id(id);
         let membership = effective.membership();
@@ -146,7 +146,7 @@ impl VoterManager {
 
     /// UpdateRaftVoter: new endpoints for the same node id and directory id.
     pub(crate) async fn update_voter(&self, voter: Voter) -> Result<(), Refusal> {
-        let guard = self.changes.begin().await?;
+        let guard = self.changes.begin_change().await?;
         let effective = self.changes.effective_membership();
         let id = raft_node_id(voter.id);
         let membership = effective.membership();
@@ -169,7 +169,7 @@ impl VoterManager {
         member: &Member,
         connect_attempt: impl Future<Output = Result<PeerConnection>>,
     ) -> Result<()> {
-        let identity = ReplicaKey { node: id, directory: member.directory_id };
+        let identity = ReplicaKey { node_id: id, directory_id: member.directory_id };
         if let Some(owner) =
             self.identities.directory_owner(member.directory_id).filter(|owner| *owner != id)
         {
@@ -186,7 +186,7 @@ impl VoterManager {
             hello::send_hello(&self.identities, &mut connection, id, member, "").await?;
         ensure!(peer_reply.status == PeerStatus::Accepted, "its status is {:?}", peer_reply.status);
         ensure!(
-            peer_reply.identity.directory == member.directory_id,
+            peer_reply.identity.directory_id == member.directory_id,
             "it has a different directory id"
         );
         ensure!(
@@ -265,12 +265,14 @@ impl VoterManager {
     /// The member with the identity of its last answer; `None` if it did not answer, or another node answers
     /// there.
     fn member_as_reported(&self, id: u64, member: &Member) -> Option<(Member, PeerStatus)> {
-        if id == self.identities.local_key().node {
+        if id == self.identities.local_key().node_id {
             return Some((local_member(&self.settings, Some(member))?, PeerStatus::Accepted));
         }
-        let peer_reply =
-            self.identities.last_reply(id).filter(|peer_reply| peer_reply.identity.node == id)?;
-        let directory_id = peer_reply.identity.directory;
+        let peer_reply = self
+            .identities
+            .last_reply(id)
+            .filter(|peer_reply| peer_reply.identity.node_id == id)?;
+        let directory_id = peer_reply.identity.directory_id;
         let is_new = !directory_id.is_nil() && directory_id != member.directory_id;
         let reported_member = Member { directory_id, endpoints: member.endpoints.clone() };
         match peer_reply.status {
@@ -330,20 +332,20 @@ impl VoterManager {
         from: ReplicaKey,
         endpoints: Vec<Endpoint>,
     ) -> PeerStatus {
-        let Ok(guard) = self.changes.begin().await else {
+        let Ok(guard) = self.changes.begin_change().await else {
             return PeerStatus::Refused;
         };
         let effective = self.changes.effective_membership();
         let membership = effective.membership();
         let existing_member = membership
-            .get_node(&from.node)
-            .filter(|member| member.matches_directory(from.directory));
+            .get_node(&from.node_id)
+            .filter(|member| member.matches_directory(from.directory_id));
         let is_updated = match existing_member {
             Some(existing_member) if existing_member.endpoints == endpoints => true,
             Some(_) => {
-                let member = Member { directory_id: from.directory, endpoints };
+                let member = Member { directory_id: from.directory_id, endpoints };
                 let changes = self.changes.clone();
-                let change = async move { changes.make_voter(from.node, member).await };
+                let change = async move { changes.make_voter(from.node_id, member).await };
                 self.changes.run_with_timeout(guard, change).await.is_ok()
             }
             None => {

@@ -42,7 +42,7 @@ pub(crate) async fn query_voters(
     voters_text: &str,
     log: Option<&RaftLog>,
 ) -> HelloResponses {
-    let other_voters = voters.iter().filter(|(id, _)| **id != identities.local_key().node);
+    let other_voters = voters.iter().filter(|(id, _)| **id != identities.local_key().node_id);
     let requests = other_voters.map(|(id, member)| async move {
         let response = query_voter(identities, *id, member, voters_text, log).await;
         (*id, response.map_err(|error| format!("{error:#}")))
@@ -58,7 +58,7 @@ pub async fn voters_with_log(
     voters: &[Voter],
 ) -> BTreeSet<BrokerId> {
     let local_key =
-        ReplicaKey { node: raft_node_id(settings.node_id), directory: settings.directory_id };
+        ReplicaKey { node_id: raft_node_id(settings.node_id), directory_id: settings.directory_id };
     let identities =
         PeerIdentities::new(settings.cluster_id.clone(), local_key, security, BTreeMap::new());
     let known_members =
@@ -89,14 +89,14 @@ async fn query_voter(
     log: Option<&RaftLog>,
 ) -> Result<VoterResponse> {
     let mut connection =
-        PeerConnection::open(identities.security(), member, RESPONSE_TIMEOUT).await?;
+        PeerConnection::open(identities.connection_security(), member, RESPONSE_TIMEOUT).await?;
     let exchange = async {
         let (peer_reply, hello) =
             send_hello(identities, &mut connection, id, member, voters_text).await?;
-        if peer_reply.status == PeerStatus::OtherIdentity && peer_reply.identity.node == id {
+        if peer_reply.status == PeerStatus::OtherIdentity && peer_reply.identity.node_id == id {
             // It has another directory than the initial voters name. That one may hold the log.
             let reported_member =
-                Member { directory_id: peer_reply.identity.directory, ..member.clone() };
+                Member { directory_id: peer_reply.identity.directory_id, ..member.clone() };
             let (_, hello) =
                 send_hello(identities, &mut connection, id, &reported_member, voters_text).await?;
             return Ok(VoterResponse { peer_reply, hello, is_formatted: false });
@@ -137,7 +137,7 @@ pub(crate) fn check_can_bootstrap(
         states.push(match (peer_reply.status, hello) {
             (
                 PeerStatus::Accepted,
-                Some(HelloResponse { is_empty: true, same_voters: true, .. }),
+                Some(HelloResponse { is_empty: true, has_same_voters: true, .. }),
             ) => {
                 lowest_id = lowest_id.min(*id);
                 VoterState::Empty { is_formatted: *is_formatted }
@@ -182,7 +182,7 @@ pub(crate) fn check_can_bootstrap(
              formatted it"
         ),
     };
-    Err(WaitMessage { key: format!("{states:?}"), text })
+    Err(WaitMessage { reason_key: format!("{states:?}"), text })
 }
 
 /// What an operator can expect if one of this number of voters has a log.
@@ -201,22 +201,22 @@ fn recovery_advice(voters: usize) -> &'static str {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct WaitMessage {
     /// Identifies the reason. It stays the same if only the network's error text changes.
-    pub(crate) key: String,
+    pub(crate) reason_key: String,
     /// The text for the log.
     pub(crate) text: String,
 }
 
 impl From<String> for WaitMessage {
     fn from(text: String) -> Self {
-        Self { key: text.clone(), text }
+        Self { reason_key: text.clone(), text }
     }
 }
 
 /// Logs what this node waits for, once, if it lasts.
 pub(crate) struct WaitReason {
-    key: String,
+    reason_key: String,
     /// Since when it waits for this.
-    reason_start: Instant,
+    reason_started_at: Instant,
     /// Since when it waits for anything without a log line.
     started_at: Option<Instant>,
     is_logged: bool,
@@ -225,22 +225,28 @@ pub(crate) struct WaitReason {
 impl WaitReason {
     pub(crate) fn new() -> Self {
         let now = Instant::now();
-        Self { key: String::new(), reason_start: now, started_at: Some(now), is_logged: false }
+        Self {
+            reason_key: String::new(),
+            reason_started_at: now,
+            started_at: Some(now),
+            is_logged: false,
+        }
     }
 
     /// Sets what the node waits for now.
     pub(crate) fn log_reason(&mut self, reason: WaitMessage) {
-        if self.is_due(&reason.key, Instant::now()) {
+        if self.is_log_due(&reason.reason_key, Instant::now()) {
             tracing::info!("{}", reason.text);
         }
     }
 
-    fn is_due(&mut self, key: &str, now: Instant) -> bool {
-        if self.key != key {
-            (self.key, self.reason_start, self.is_logged) = (key.to_owned(), now, false);
+    fn is_log_due(&mut self, key: &str, now: Instant) -> bool {
+        if self.reason_key != key {
+            (self.reason_key, self.reason_started_at, self.is_logged) =
+                (key.to_owned(), now, false);
         }
         // The first message does not wait for a stable reason.
-        let wait_start = self.started_at.unwrap_or(self.reason_start);
+        let wait_start = self.started_at.unwrap_or(self.reason_started_at);
         let is_due = !self.is_logged && now.duration_since(wait_start) >= LOG_DELAY;
         if is_due {
             (self.is_logged, self.started_at) = (true, None);
@@ -278,15 +284,15 @@ mod tests {
         is_formatted: bool,
         responses: Vec<VoterBehavior>,
     ) -> Result<bool, String> {
-        let make_reply = |node, status| PeerReply {
-            identity: ReplicaKey { node, directory: Uuid::from_u128(9) },
+        let make_reply = |node_id, status| PeerReply {
+            identity: ReplicaKey { node_id, directory_id: Uuid::from_u128(9) },
             status,
         };
         let other_voters = (1..).filter(|id| *id != local_id);
         let responses = other_voters.zip(responses).map(|(id, behavior)| {
-            let empty_response = |is_formatted, same_voters| {
+            let empty_response = |is_formatted, has_same_voters| {
                 let hello =
-                    Some(HelloResponse { is_empty: true, same_voters, is_only_voter: false });
+                    Some(HelloResponse { is_empty: true, has_same_voters, is_only_voter: false });
                 Ok(VoterResponse {
                     peer_reply: make_reply(id, PeerStatus::Accepted),
                     hello,
@@ -300,7 +306,7 @@ mod tests {
                 HasLog => {
                     let hello = Some(HelloResponse {
                         is_empty: false,
-                        same_voters: true,
+                        has_same_voters: true,
                         is_only_voter: false,
                     });
                     let peer_reply = make_reply(id, PeerStatus::Accepted);
@@ -309,7 +315,7 @@ mod tests {
                 OtherDirectory(has_log) => {
                     let hello = Some(HelloResponse {
                         is_empty: !has_log,
-                        same_voters: false,
+                        has_same_voters: false,
                         is_only_voter: false,
                     });
                     Ok(VoterResponse {
@@ -335,16 +341,16 @@ mod tests {
         let reason_key = |error: &str| {
             let responses =
                 BTreeMap::from([(2, Err(error.to_owned())), (3, Err(error.to_owned()))]);
-            check_can_bootstrap(1, false, &responses).unwrap_err().key
+            check_can_bootstrap(1, false, &responses).unwrap_err().reason_key
         };
         let error_at =
             |tenth| if tenth % 3 == 0 { "timed out" } else { "Name or service not known" };
         // The tenth of a second, within ten seconds, in which the message is logged.
         let log_times = |key: &dyn Fn(u32) -> String| {
             let mut wait_reason = WaitReason::new();
-            let started_at = wait_reason.reason_start;
+            let started_at = wait_reason.reason_started_at;
             let is_due = |tenth: &u32| {
-                wait_reason.is_due(&key(*tenth), started_at + LOG_DELAY / 10 * *tenth)
+                wait_reason.is_log_due(&key(*tenth), started_at + LOG_DELAY / 10 * *tenth)
             };
             (0..100).filter(is_due).collect::<Vec<_>>()
         };

@@ -87,7 +87,7 @@ fn is_majority_lost(other_voters: &[VoterShutdownState]) -> bool {
 
 /// Reports the shutdown of this node to another one. Returns whether that one is shutting down, too.
 async fn announce_shutdown(identities: &PeerIdentities, id: u64) -> Result<bool> {
-    let request = connect::request_once(
+    let request = connect::exchange_request(
         identities,
         id,
         RESPONSE_TIMEOUT,

@@ -100,7 +100,7 @@ async fn request_join(identities: &PeerIdentities, settings: &Settings) -> Optio
         let failure = failure.get_or_insert_default();
         // The server's error code identifies the reason, not the text of a connection error.
         let code = reason.downcast_ref::<JoinRefused>().map_or(0, |refusal| refusal.code);
-        failure.key += &format!("{host}:{port} {code}; ");
+        failure.reason_key += &format!("{host}:{port} {code}; ");
         let separator = if failure.text.is_empty() { "" } else { "; " };
         failure.text += &format!("{separator}{host}:{port}: {reason:#}");
     }
@@ -114,8 +114,12 @@ async fn request_join_at_host(
     server: Member,
 ) -> Result<()> {
     let mut last_error = anyhow!("no other node answers");
-    for address in
-        PeerConnection::resolve_addresses(identities.security(), &server, RESPONSE_TIMEOUT).await?
+    for address in PeerConnection::resolve_addresses(
+        identities.connection_security(),
+        &server,
+        RESPONSE_TIMEOUT,
+    )
+    .await?
     {
         match send_add_voter(identities, settings, &server, address).await {
             Ok(true) => return Ok(()),
@@ -143,8 +147,12 @@ async fn send_add_voter(
     server: &Member,
     address: SocketAddr,
 ) -> Result<bool> {
-    let connect_attempt =
-        PeerConnection::open_at_address(identities.security(), server, address, RESPONSE_TIMEOUT);
+    let connect_attempt = PeerConnection::open_at_address(
+        identities.connection_security(),
+        server,
+        address,
+        RESPONSE_TIMEOUT,
+    );
     let mut connection = connect_attempt.await?;
     let (peer_reply, _) = hello::identify_peer(identities, &mut connection, server).await?;
     if peer_reply.identity == identities.local_key() {
@@ -153,7 +161,7 @@ async fn send_add_voter(
     let own_member = local_member(settings, None).context("this node has no advertised address")?;
     let mut body = BytesMut::new();
     add_voter_request(settings, &own_member).encode(&mut body, VERSION)?;
-    let response = connection.request(ApiKey::AddRaftVoter as i16, |out| {
+    let response = connection.exchange_request(ApiKey::AddRaftVoter as i16, |out| {
         out.push(0); // no tagged fields in the header
         out.extend_from_slice(&body);
     });
@@ -200,7 +208,7 @@ async fn describe_wait(identities: &PeerIdentities, settings: &Settings) -> Wait
     );
     let outcomes = probes.iter().map(|probe| if probe.is_ok() { 'y' } else { 'n' });
     WaitMessage {
-        key: format!("{} {}", identities.is_excluded(), outcomes.collect::<String>()),
+        reason_key: format!("{} {}", identities.is_excluded(), outcomes.collect::<String>()),
         text,
     }
 }
@@ -212,7 +220,7 @@ async fn announce_address(
     identities: &PeerIdentities,
     settings: &Settings,
 ) {
-    let Some(registered_member) = identities.member(identities.local_key().node) else {
+    let Some(registered_member) = identities.member(identities.local_key().node_id) else {
         return;
     };
     let own_member = local_member(settings, Some(&registered_member))
@@ -229,7 +237,7 @@ async fn announce_address(
     let leader = raft.current_leader().await.filter(|_| has_contact);
     for id in leader.map_or_else(|| identities.other_members(), |leader| vec![leader]) {
         let write_body = |out: &mut Vec<u8>| raft_values::write_member(out, &own_member);
-        match connect::request_once(
+        match connect::exchange_request(
             identities,
             id,
             RESPONSE_TIMEOUT,
@@ -240,7 +248,7 @@ async fn announce_address(
         {
             Ok((PeerStatus::Accepted, _)) => break,
             Ok((PeerStatus::UnknownSender, _)) => {
-                identities.set_removed();
+                identities.mark_removed();
                 break;
             }
             Ok(_) => {}

@@ -56,7 +56,7 @@ impl MembershipChanges {
 
     /// Begins a change by this leader, unless another one is in progress. It waits for periodic checks, which
     /// are short.
-    pub(crate) async fn begin(&self) -> Result<MembershipChangeLock, Refusal> {
+    pub(crate) async fn begin_change(&self) -> Result<MembershipChangeLock, Refusal> {
         let guard = Arc::clone(&self.change_lock).lock_owned();
         let guard = time::timeout(LOCK_TIMEOUT, guard).await;
         // Checked last, because the previous change may have removed this leader.

@@ -109,7 +109,7 @@ pub(crate) async fn negotiate_formats<F: Future<Output = ()>>(
                 continue;
             }
             let problem = describe_incompatibility(
-                (identities.local_key().node, log_format.supported_formats()),
+                (identities.local_key().node_id, log_format.supported_formats()),
                 (id, peer_formats),
             );
             log_format.log_incompatibility(id, problem.as_deref());
@@ -206,10 +206,10 @@ async fn open_connection(
     connection.time_limit = REQUEST_TIMEOUT;
     let hello_result = hello::send_hello(identities, &mut connection, id, member, "").await;
     let (hello_response, _) = hello_result.context(NoConnection)?;
-    if hello_response.status == PeerStatus::OtherIdentity && hello_response.identity.node == id {
+    if hello_response.status == PeerStatus::OtherIdentity && hello_response.identity.node_id == id {
         // It has a new directory and possibly another log; both must be checked.
         let current_member =
-            Member { directory_id: hello_response.identity.directory, ..member.clone() };
+            Member { directory_id: hello_response.identity.directory_id, ..member.clone() };
         request_formats(identities, log, &mut connection, id, &current_member).await?;
         bail!("it has a new directory");
     }
@@ -246,7 +246,7 @@ pub(crate) async fn request_formats(
     // If the other log ends before this one, the other node cannot compare them. A second request gives it
     // the result.
     for _ in 0..2 {
-        let response = connection.request(peer_messages::FORMATS, |out| {
+        let response = connection.exchange_request(peer_messages::FORMATS, |out| {
             peer_messages::write_request_header(out, &header);
             peer_messages::write_formats(out, log.log_format().supported_formats());
             identities.hard_states().message_for_peer(log, header.to).encode(out);
@@ -289,7 +289,7 @@ pub(crate) async fn check_can_follow(
         "its metadata log has diverged from that of this quorum"
     );
     match describe_incompatibility(
-        (identities.local_key().node, log.log_format().supported_formats()),
+        (identities.local_key().node_id, log.log_format().supported_formats()),
         (id, peer_formats),
     ) {
         None => Ok(()),
@@ -322,7 +322,7 @@ pub(crate) async fn check_own_hard_state(identities: PeerIdentities, log: RaftLo
     }
     let reason = identities.hard_states().wait_until_outdated().await;
     query_members(&identities, &log, identities.other_members()).await;
-    log.writer().fault().raise(reason);
+    log.writer().fault_handler().raise_fault(reason);
 }
 
 /// Asks these members once, and returns those that do not answer.
@@ -357,8 +357,8 @@ pub(crate) fn on_peer_hard_state(
     )
     .is_ok();
     if !is_up_to_date && has_majority_without_self(identities) {
-        let local_id = identities.local_key().node;
-        let peer_id = from.node;
+        let local_id = identities.local_key().node_id;
+        let peer_id = from.node_id;
         identities.hard_states().mark_outdated(format!(
             "this directory is an older copy: node {peer_id} has received votes or acknowledgements \
              of node {local_id} that are missing here. If node {local_id} runs elsewhere, do not start the \

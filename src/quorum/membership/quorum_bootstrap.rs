@@ -102,7 +102,7 @@ pub(crate) async fn bootstrap_quorum(
     log: RaftLog,
     now: impl Fn() -> Millis,
 ) -> Result<()> {
-    let local_id = identities.local_key().node;
+    let local_id = identities.local_key().node_id;
     let started_at = Instant::now();
     let text = voters_text(&members);
     let is_formatted = settings.is_formatted_by_administrator;
@@ -131,7 +131,7 @@ pub(crate) async fn bootstrap_quorum(
                     if let (Some(member), Ok(response)) = (members.get_mut(id), result)
                         && response.peer_reply.status == PeerStatus::Accepted
                     {
-                        member.directory_id = response.peer_reply.identity.directory;
+                        member.directory_id = response.peer_reply.identity.directory_id;
                     }
                 }
                 // A node that was initialized meanwhile refuses a second time. Both calls are made at once,

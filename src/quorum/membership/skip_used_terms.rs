@@ -94,7 +94,7 @@ pub(crate) async fn raise_peer_term(identities: &PeerIdentities, id: u64, term: 
     for step in (STEP_OF_FIRST_RELEASE..term).step_by(STEP_OF_FIRST_RELEASE as usize) {
         let mut request = VoteRequest::new(Vote::new(step, UNUSED_NODE_ID), Some(max_log_id()));
         request.leadership_transfer = true;
-        let response = connection.request(peer_messages::VOTE, |out| {
+        let response = connection.exchange_request(peer_messages::VOTE, |out| {
             peer_messages::write_request_header(out, &header);
             peer_messages::write_vote_request(out, &request);
         });
@@ -124,7 +124,7 @@ mod tests {
 
     /// A node that accepts terms as the first release does, from 0 on. Returns its last term.
     async fn run_first_release_node(listener: TcpListener, target_term: u64) -> u64 {
-        let local_id = ReplicaKey { node: 2, directory: Uuid::from_u128(2) };
+        let local_id = ReplicaKey { node_id: 2, directory_id: Uuid::from_u128(2) };
         let (mut stream, _) = listener.accept().await.unwrap();
         let mut current_term = 0;
         while current_term < target_term {
@@ -151,7 +151,7 @@ mod tests {
         let port = listener.local_addr().unwrap().port();
         let endpoint = Endpoint { name: "C".to_owned(), host: "127.0.0.1".to_owned(), port };
         let member = Member { directory_id: Uuid::from_u128(2), endpoints: vec![endpoint] };
-        let local_id = ReplicaKey { node: 1, directory: Uuid::from_u128(1) };
+        let local_id = ReplicaKey { node_id: 1, directory_id: Uuid::from_u128(1) };
         let identities = PeerIdentities::new(
             "c".to_owned(),
             local_id,

@@ -50,7 +50,8 @@ impl OfflineStore {
         let leadership = Leadership::new(node_id, Arc::clone(&clock), publisher.clone(), events);
         let (store, snapshots) = open_store(settings, &clock, &publisher, &fault).await?;
         let newest_snapshot = snapshots.open_newest()?;
-        let history = StoredLogHistory::new(store.entries.clone(), snapshots.retained_states());
+        let history =
+            StoredLogHistory::new(store.entries_keyspace.clone(), snapshots.retained_states());
         let proposed_images = ProposedImages::default();
         let mut state_machine = StateMachine::new(
             proposed_images,
@@ -67,7 +68,7 @@ impl OfflineStore {
         }
         let committed_id = store.log.clone().read_committed().await?;
         apply_entries(&mut state_machine, &store, next_index, committed_id).await?;
-        Ok(Self { published_state: publisher.current(), state_machine, store })
+        Ok(Self { published_state: publisher.current_state(), state_machine, store })
     }
 
     /// Takes a snapshot, so that the next start has no entries to apply; not while a metadata transaction is
@@ -116,7 +117,7 @@ pub fn accept_loss(settings: &Settings) -> Result<String> {
     if let Some(vote) = vote {
         contents.save_vote(vote)?;
     }
-    QuorumState::create(directory, HardState { vote, watermark: None })?;
+    QuorumState::create(directory, HardState { vote, committed_id: None })?;
     let end = contents.log_state.last_id.map_or(0, |last_id| last_id.index);
     Ok(format!(
         "Node {node} continues with its log, which ends at entry {end}. Start the node. Brokers \

@@ -90,27 +90,27 @@ pub fn import_log<L: Into<LoggedBatch>>(
 
     let vote = Vote::new(term, local_id);
     let mut batch = contents.database.batch();
-    batch.insert(&contents.meta, store_layout::META_FORMAT, [newest_format]);
-    batch.insert(&contents.meta, store_layout::META_VOTE, raft_values::encode_vote(&vote));
+    batch.insert(&contents.meta_keyspace, store_layout::META_FORMAT, [newest_format]);
+    batch.insert(&contents.meta_keyspace, store_layout::META_VOTE, raft_values::encode_vote(&vote));
     batch.insert(
-        &contents.meta,
+        &contents.meta_keyspace,
         store_layout::META_COMMITTED,
         raft_values::encode_log_id(Some(&last_id)),
     );
     if snapshot.is_some() {
         batch.insert(
-            &contents.meta,
+            &contents.meta_keyspace,
             store_layout::META_PURGED,
             raft_values::encode_log_id(snapshot.as_ref()),
         );
         batch.insert(
-            &contents.meta,
+            &contents.meta_keyspace,
             store_layout::META_HISTORY_FLOOR,
             store_layout::log_key(first_id.index),
         );
     }
     commit_batch(batch).context("cannot write to the store")?;
-    QuorumState::create(directory, HardState { vote: Some(vote), watermark: Some(last_id) })
+    QuorumState::create(directory, HardState { vote: Some(vote), committed_id: Some(last_id) })
         .map(drop)
 }
 
@@ -139,7 +139,11 @@ fn write_entries(
         let entry = entry?;
         let encoded_entry = raft_values::encode_entry(&entry);
         (bytes, last_id) = (bytes + encoded_entry.len(), entry.log_id);
-        group.insert(&contents.entries, store_layout::log_key(last_id.index), encoded_entry);
+        group.insert(
+            &contents.entries_keyspace,
+            store_layout::log_key(last_id.index),
+            encoded_entry,
+        );
         if bytes >= GROUP_BYTES_MAX {
             commit_batch(group).context("cannot write to the store")?;
             (group, bytes) = (contents.database.batch(), 0);

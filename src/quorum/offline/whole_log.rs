@@ -70,7 +70,7 @@ impl OfflineLog {
 
     /// The state before the log's first record; `None` if the log begins at offset 0. Blocks.
     pub fn first_state(&self) -> Result<Option<Image>> {
-        self.snapshots.first_state()
+        self.snapshots.oldest_image()
     }
 
     /// The batches from this offset on, with their origins. Blocks.
@@ -109,7 +109,8 @@ async fn read_offline_log(
     let publisher = Publisher::new(PublishedState::default());
     let (events, _receiver) = mpsc::unbounded_channel();
     let leadership = Leadership::new(0, clock, publisher.clone(), events);
-    let history = StoredLogHistory::new(contents.entries.clone(), snapshots.retained_states());
+    let history =
+        StoredLogHistory::new(contents.entries_keyspace.clone(), snapshots.retained_states());
     let mut state_machine = StateMachine::new(
         ProposedImages::default(),
         publisher.clone(),
@@ -123,11 +124,12 @@ async fn read_offline_log(
         next_index = newest_snapshot.meta.last_log_id.map_or(0, |last_id| last_id.index + 1);
         state_machine.install_snapshot(&newest_snapshot.meta, newest_snapshot.snapshot).await?;
     }
-    let mut entries = contents.entries.range(store_layout::log_key(next_index)..).map(|item| {
-        let (key, value) = item.into_inner().context("cannot read the log")?;
-        let index = store_layout::log_index(&key).context("the log has an invalid key")?;
-        raft_values::decode_entry(index, Bytes::copy_from_slice(&value))
-    });
+    let mut entries =
+        contents.entries_keyspace.range(store_layout::log_key(next_index)..).map(|item| {
+            let (key, value) = item.into_inner().context("cannot read the log")?;
+            let index = store_layout::log_index(&key).context("the log has an invalid key")?;
+            raft_values::decode_entry(index, Bytes::copy_from_slice(&value))
+        });
     loop {
         let group = entries.by_ref().take(ENTRIES_MAX).collect::<Result<Vec<_>>>()?;
         if group.is_empty() {
@@ -148,7 +150,7 @@ async fn read_offline_log(
                 .map(|error| message_without_advice(&error))
         }
     };
-    let published_state = publisher.current();
+    let published_state = publisher.current_state();
     let image = publisher.committed_image();
     let end_offset = image.end_offset();
     let end = SnapshotId {

@@ -28,7 +28,7 @@ pub(super) fn coalesce_commit_requests<S>(requests: S) -> BoxStream<'static, App
 where
     S: Stream<Item = AppendRequest> + Send + Unpin + 'static,
 {
-    CommitLinger { requests: requests.fuse(), linger: LINGER, deadline: None, quick_writes: 0 }
+    CommitLinger { requests: requests.fuse(), linger: LINGER, deadline: None, quick_write_count: 0 }
         .into_stream()
 }
 
@@ -38,7 +38,7 @@ struct CommitLinger<S> {
     /// The end of the linger of the first commit since the last entries.
     deadline: Option<Instant>,
     /// How many times in a row entries have come before the deadline.
-    quick_writes: u32,
+    quick_write_count: u32,
 }
 
 impl<S: Stream<Item = AppendRequest> + Send + Unpin + 'static> CommitLinger<S> {
@@ -50,18 +50,19 @@ impl<S: Stream<Item = AppendRequest> + Send + Unpin + 'static> CommitLinger<S> {
         let mut request = self.requests.next().await?;
         while request.entries.is_empty() {
             let deadline = *self.deadline.get_or_insert_with(|| Instant::now() + self.linger);
-            if self.quick_writes < BURST_WRITES_MIN {
+            if self.quick_write_count < BURST_WRITES_MIN {
                 return Some(request);
             }
             let Ok(Some(next_request)) = timeout_at(deadline, self.requests.next()).await else {
-                (self.quick_writes, self.deadline) = (0, None);
+                (self.quick_write_count, self.deadline) = (0, None);
                 return Some(request);
             };
             request = next_request;
         }
         if let Some(deadline) = self.deadline.take() {
-            let is_quick = self.quick_writes >= BURST_WRITES_MIN || Instant::now() <= deadline;
-            self.quick_writes = if is_quick { self.quick_writes.saturating_add(1) } else { 0 };
+            let is_quick = self.quick_write_count >= BURST_WRITES_MIN || Instant::now() <= deadline;
+            self.quick_write_count =
+                if is_quick { self.quick_write_count.saturating_add(1) } else { 0 };
         }
         Some(request)
     }
@@ -103,11 +104,11 @@ mod tests {
     /// The sender of requests, and a stream that has seen so many quick writes.
     fn stream_after_writes(
         linger: Duration,
-        quick_writes: u32,
+        quick_write_count: u32,
     ) -> (UnboundedSender<AppendRequest>, BoxStream<'static, (usize, u64)>) {
         let (sender, mut receiver) = unbounded_channel();
         let requests = stream::poll_fn(move |context| receiver.poll_recv(context));
-        let state = CommitLinger { requests, linger, deadline: None, quick_writes };
+        let state = CommitLinger { requests, linger, deadline: None, quick_write_count };
         (sender, state.into_stream().map(request_summary).boxed())
     }
 

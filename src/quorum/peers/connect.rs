@@ -28,20 +28,25 @@ pub(crate) async fn connect_to_member(
     member: Member,
     time_limit: Duration,
 ) -> Result<PeerConnection> {
-    let addresses = identities.addresses(id, &member);
+    let addresses = identities.candidate_addresses(id, &member);
     let limit = time_limit.max(CONNECT_TIMEOUT);
     let member = &member;
     let has_one_address = addresses.len() == 1;
     let attempts = addresses.into_iter().map(|candidate| async move {
         if has_one_address {
-            return PeerConnection::open(identities.security(), &candidate, limit).await;
+            return PeerConnection::open(identities.connection_security(), &candidate, limit).await;
         }
         let mut last_error = anyhow!("the peer has no address");
         for address in
-            PeerConnection::resolve_addresses(identities.security(), &candidate, limit).await?
+            PeerConnection::resolve_addresses(identities.connection_security(), &candidate, limit)
+                .await?
         {
-            let attempt =
-                PeerConnection::open_at_address(identities.security(), &candidate, address, limit);
+            let attempt = PeerConnection::open_at_address(
+                identities.connection_security(),
+                &candidate,
+                address,
+                limit,
+            );
             match connect_and_check_id(identities, attempt, limit, id, member).await {
                 Ok(connection) => return Ok(connection),
                 Err(error) => last_error = error,
@@ -53,7 +58,7 @@ pub(crate) async fn connect_to_member(
 }
 
 /// Sends one request to a member, wherever it is. Returns its status and the rest of the response.
-pub(crate) async fn request_once(
+pub(crate) async fn exchange_request(
     identities: &PeerIdentities,
     id: u64,
     time_limit: Duration,
@@ -64,7 +69,7 @@ pub(crate) async fn request_once(
     let header = identities.request_header(id, member.directory_id);
     let mut connection = connect_to_member(identities, id, member, time_limit).await?;
     connection.time_limit = time_limit;
-    let response = connection.request(key, |out| {
+    let response = connection.exchange_request(key, |out| {
         peer_messages::write_request_header(out, &header);
         write_body(out);
     });
@@ -85,7 +90,7 @@ async fn connect_and_check_id(
     let result =
         timeout(time_limit, hello::send_hello(identities, &mut connection, id, member, "")).await;
     let (peer_reply, _) = result.context("the peer does not identify itself")??;
-    let responder_id = peer_reply.identity.node;
+    let responder_id = peer_reply.identity.node_id;
     ensure!(
         responder_id == id && peer_reply.status != PeerStatus::OtherCluster,
         "node {responder_id} answers instead"
@@ -127,7 +132,7 @@ mod tests {
     use crate::quorum::peers::identity_check::PeerReply;
     use crate::security::ConnectionSecurity;
 
-    const LOCAL: ReplicaKey = ReplicaKey { node: 1, directory: Uuid::from_u128(1) };
+    const LOCAL: ReplicaKey = ReplicaKey { node_id: 1, directory_id: Uuid::from_u128(1) };
     const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
     const NEVER: Duration = Duration::from_secs(3600);
 
@@ -137,10 +142,10 @@ mod tests {
     }
 
     /// A server that answers every request with its identity. Returns its address.
-    async fn spawn_peer(node: u64, status: PeerStatus) -> Member {
+    async fn spawn_peer(node_id: u64, status: PeerStatus) -> Member {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let member = member_at_port(listener.local_addr().unwrap().port());
-        let identity = ReplicaKey { node, directory: Uuid::from_u128(9) };
+        let identity = ReplicaKey { node_id, directory_id: Uuid::from_u128(9) };
         tokio::spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
                 let length = stream.read_i32().await.unwrap();
@@ -165,7 +170,7 @@ mod tests {
             configured_members,
         );
         // At the last contact another node answered at its address.
-        let other_replica = ReplicaKey { node: 3, directory: Uuid::from_u128(3) };
+        let other_replica = ReplicaKey { node_id: 3, directory_id: Uuid::from_u128(3) };
         identities.set_last_reply(
             2,
             PeerReply { identity: other_replica, status: PeerStatus::OtherIdentity },
@@ -185,7 +190,7 @@ mod tests {
         }
     }
 
-    async fn first_success(
+    async fn run_attempts(
         attempts: Vec<BoxFuture<'_, Result<u8>>>,
         time_limit: Duration,
     ) -> Result<u8> {
@@ -200,19 +205,19 @@ mod tests {
 
     #[tokio::test]
     async fn next_address_is_tried_immediately_after_failure() {
-        let result = first_success(vec![failing_attempt(), Box::pin(ready(Ok(2)))], NEVER).await;
+        let result = run_attempts(vec![failing_attempt(), Box::pin(ready(Ok(2)))], NEVER).await;
         assert_eq!(result.unwrap(), 2);
         let error =
-            first_success(vec![failing_attempt(), failing_attempt()], NEVER).await.unwrap_err();
+            run_attempts(vec![failing_attempt(), failing_attempt()], NEVER).await.unwrap_err();
         assert_eq!(error.to_string(), "refused");
         assert!(
-            first_success(Vec::new(), NEVER).await.unwrap_err().to_string().contains("no address")
+            run_attempts(Vec::new(), NEVER).await.unwrap_err().to_string().contains("no address")
         );
     }
 
     #[tokio::test]
     async fn next_address_is_tried_after_timeout() {
         let silent_first = vec![Box::pin(pending()) as BoxFuture<'_, _>, Box::pin(ready(Ok(2)))];
-        assert_eq!(first_success(silent_first, Duration::from_millis(1)).await.unwrap(), 2);
+        assert_eq!(run_attempts(silent_first, Duration::from_millis(1)).await.unwrap(), 2);
     }
 }

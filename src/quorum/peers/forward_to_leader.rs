@@ -33,7 +33,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 type ResponseSender = oneshot::Sender<Result<Bytes>>;
 
 struct Request {
-    key: i16,
+    api_key: i16,
     body: Bytes,
     response_sender: ResponseSender,
 }
@@ -68,20 +68,21 @@ impl Forwarder {
     ) -> (Self, JoinHandle<()>) {
         let (queue, requests) = mpsc::channel(QUEUE_MAX);
         let forwarder = Self::new(queue, publisher.clone(), security.clone());
-        let task = ForwarderTask { publisher, security, time_limit, requests, link: None };
+        let task =
+            ForwarderTask { publisher, security, time_limit, requests, leader_connection: None };
         (forwarder, fault.spawn_vital("the forwarder", task.run()))
     }
 
     /// Queues a request at once, so that requests arrive in the order of the calls. An error that is a
     /// [`Refusal`] means that nothing was sent; after any other error it is unknown whether the request
     /// arrived.
-    pub(crate) fn send(
+    pub(crate) fn queue_request(
         &self,
-        key: i16,
+        api_key: i16,
         body: Bytes,
     ) -> impl Future<Output = Result<Bytes>> + Send + use<> {
         let (response_sender, receiver) = oneshot::channel();
-        let enqueue_result = self.queue.try_send(Request { key, body, response_sender });
+        let enqueue_result = self.queue.try_send(Request { api_key, body, response_sender });
         async move {
             enqueue_result.map_err(|_| refusal::overloaded())?;
             receiver.await.context("the node is stopping")?
@@ -89,7 +90,7 @@ impl Forwarder {
     }
 
     /// Sends a request on a connection of its own. Errors are as with [`Self::send`].
-    pub(crate) fn send_dedicated(
+    pub(crate) fn send_unshared(
         &self,
         key: i16,
         body: Bytes,
@@ -105,7 +106,7 @@ impl Forwarder {
             };
             let mut connection =
                 connection_attempt.await.map_err(|error| not_sent_refusal(&error))?;
-            connection.request(key, |out| out.extend_from_slice(&body)).await
+            connection.exchange_request(key, |out| out.extend_from_slice(&body)).await
         }
     }
 }
@@ -128,7 +129,7 @@ async fn connect_to_leader(
 }
 
 fn current_leader(publisher: &Publisher) -> Result<Voter> {
-    let published_state = publisher.current();
+    let published_state = publisher.current_state();
     let quorum = &published_state.quorum;
     let leader = quorum.leader_voter().context("the leader is unknown")?;
     anyhow::ensure!(leader.id.0 != quorum.node_id, "this node leads");
@@ -144,7 +145,7 @@ struct ForwarderTask {
     security: ConnectionSecurity,
     time_limit: Duration,
     requests: mpsc::Receiver<Request>,
-    link: Option<ForwardConnection>,
+    leader_connection: Option<ForwardConnection>,
 }
 
 /// The connection to one leader, and its outstanding requests.
@@ -155,7 +156,7 @@ struct ForwardConnection {
 }
 
 struct SentRequest {
-    correlation: i32,
+    correlation_id: i32,
     response_sender: ResponseSender,
 }
 
@@ -168,11 +169,11 @@ impl ForwarderTask {
     async fn run(mut self) {
         loop {
             match self.next_step().await {
-                ForwarderStep::Send(Some(request)) => self.send(request).await,
+                ForwarderStep::Send(Some(request)) => self.forward_request(request).await,
                 ForwarderStep::Send(None) => return,
                 ForwarderStep::Response(Ok(body)) => {
                     let oldest_request =
-                        self.link.as_mut().and_then(|link| link.in_flight.pop_front());
+                        self.leader_connection.as_mut().and_then(|link| link.in_flight.pop_front());
                     if let Some(oldest_request) = oldest_request {
                         oldest_request.response_sender.send(Ok(body)).ok();
                     }
@@ -183,7 +184,8 @@ impl ForwarderTask {
     }
 
     async fn next_step(&mut self) -> ForwarderStep {
-        let Some(ForwardConnection { connection, in_flight, .. }) = &mut self.link else {
+        let Some(ForwardConnection { connection, in_flight, .. }) = &mut self.leader_connection
+        else {
             return ForwarderStep::Send(self.requests.recv().await);
         };
         let Some(oldest_request) = in_flight.front() else {
@@ -196,23 +198,26 @@ impl ForwarderTask {
             };
         };
         let request = (in_flight.len() < IN_FLIGHT_MAX).then(|| self.requests.recv());
-        match connection.receive_unless_interrupted(oldest_request.correlation, request).await {
+        match connection.receive_unless_interrupted(oldest_request.correlation_id, request).await {
             Either::Left(request) => ForwarderStep::Send(request),
             Either::Right(response) => ForwarderStep::Response(response),
         }
     }
 
-    async fn send(&mut self, Request { key, body, response_sender: reply }: Request) {
+    async fn forward_request(
+        &mut self,
+        Request { api_key: key, body, response_sender: reply }: Request,
+    ) {
         // The client has disconnected, and does not expect the request to be executed now.
         if reply.is_closed() {
             return;
         }
         let error = match self.leader_connection().await {
             Ok(ForwardConnection { connection, in_flight, .. }) => {
-                match connection.send(key, |out| out.extend_from_slice(&body)).await {
-                    Ok(correlation) => {
+                match connection.send_request(key, |out| out.extend_from_slice(&body)).await {
+                    Ok(correlation_id) => {
                         return in_flight
-                            .push_back(SentRequest { correlation, response_sender: reply });
+                            .push_back(SentRequest { correlation_id, response_sender: reply });
                     }
                     Err(error) => error,
                 }
@@ -238,14 +243,14 @@ impl ForwarderTask {
     /// The connection to the current leader.
     async fn leader_connection(&mut self) -> Result<&mut ForwardConnection> {
         let mut leader = current_leader(&self.publisher)?;
-        if self.link.as_ref().is_some_and(|link| link.leader != leader.id) {
+        if self.leader_connection.as_ref().is_some_and(|link| link.leader != leader.id) {
             self.drop_connection(&anyhow!("the leader changed"));
         }
-        while self.link.is_none() {
+        while self.leader_connection.is_none() {
             match connect_to_leader(&self.security, &leader, self.time_limit).await {
                 Ok(connection) => {
                     let in_flight = VecDeque::new();
-                    self.link =
+                    self.leader_connection =
                         Some(ForwardConnection { leader: leader.id, connection, in_flight });
                 }
                 Err(error) => {
@@ -255,11 +260,11 @@ impl ForwarderTask {
                 }
             }
         }
-        self.link.as_mut().context("there is no connection")
+        self.leader_connection.as_mut().context("there is no connection")
     }
 
     fn drop_connection(&mut self, error: &anyhow::Error) {
-        let Some(link) = self.link.take() else { return };
+        let Some(link) = self.leader_connection.take() else { return };
         for request in link.in_flight {
             request.response_sender.send(Err(anyhow!("{error:#}"))).ok();
         }
@@ -294,7 +299,7 @@ mod tests {
             security: security.clone(),
             time_limit,
             requests,
-            link: None,
+            leader_connection: None,
         };
         (Forwarder::new(queue, publisher, security), task)
     }
@@ -305,9 +310,9 @@ mod tests {
     }
 
     /// Sends a request to a leader at this port, which is the first step of a task.
-    async fn send_error(port: u16) -> anyhow::Error {
+    async fn forwarding_error(port: u16) -> anyhow::Error {
         let (forwarder, task) = unstarted_forwarder(publisher_with_leader(port));
-        let response = forwarder.send(0, Bytes::new());
+        let response = forwarder.queue_request(0, Bytes::new());
         drop(forwarder);
         let ((), response) = tokio::join!(task.run(), response);
         response.expect_err("nobody answers")
@@ -318,18 +323,22 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         let closing_peer = std::thread::spawn(move || drop(listener.accept()));
-        let error = send_error(port).await;
+        let error = forwarding_error(port).await;
         assert!(!error.is::<Refusal>(), "{error:#}");
         closing_peer.join().unwrap();
-        let refusal = send_error(port).await;
+        let refusal = forwarding_error(port).await;
         assert!(refusal.is::<Refusal>(), "the port is closed: {refusal:#}");
 
         let (queue, _requests) = mpsc::channel(1);
         let full_forwarder =
             Forwarder::new(queue, publisher_with_leader(port), ConnectionSecurity::none());
-        let _first = full_forwarder.send(0, Bytes::new());
+        let _first = full_forwarder.queue_request(0, Bytes::new());
         assert!(
-            full_forwarder.send(0, Bytes::new()).await.expect_err("it is full").is::<Refusal>()
+            full_forwarder
+                .queue_request(0, Bytes::new())
+                .await
+                .expect_err("it is full")
+                .is::<Refusal>()
         );
     }
 
@@ -348,9 +357,9 @@ mod tests {
     #[tokio::test]
     async fn unreachable_leader_fails_all_queued_requests() {
         let (forwarder, mut task) = unstarted_forwarder(publisher_with_leader(closed_port()));
-        let responses = [(); 2].map(|()| forwarder.send(0, Bytes::new()));
+        let responses = [(); 2].map(|()| forwarder.queue_request(0, Bytes::new()));
         let first_request = task.requests.recv().await.unwrap();
-        task.send(first_request).await;
+        task.forward_request(first_request).await;
         assert!(task.requests.is_empty(), "the second one waits for another attempt");
         for response in responses {
             assert!(response.await.expect_err("nobody answers").is::<Refusal>());
@@ -360,10 +369,12 @@ mod tests {
     #[tokio::test]
     async fn connect_switches_to_newly_elected_leader() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let next_state = publisher_with_leader(listener.local_addr().unwrap().port()).current();
+        let next_state =
+            publisher_with_leader(listener.local_addr().unwrap().port()).current_state();
         let publisher = publisher_with_leader(closed_port());
         let (_forwarder, mut task) = unstarted_forwarder(publisher.clone());
-        let elect = async { publisher.edit(|state| state.quorum = next_state.quorum.clone()) };
+        let elect =
+            async { publisher.edit_state(|state| state.quorum = next_state.quorum.clone()) };
         let (result, ()) = tokio::join!(task.leader_connection(), elect);
         assert!(result.is_ok());
     }
@@ -373,10 +384,10 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let (forwarder, mut task) =
             unstarted_forwarder(publisher_with_leader(listener.local_addr().unwrap().port()));
-        drop(forwarder.send(0, Bytes::new()));
+        drop(forwarder.queue_request(0, Bytes::new()));
         let abandoned_request = task.requests.recv().await.unwrap();
-        task.send(abandoned_request).await;
-        assert!(task.link.is_none());
+        task.forward_request(abandoned_request).await;
+        assert!(task.leader_connection.is_none());
     }
 
     #[tokio::test]
@@ -384,7 +395,7 @@ mod tests {
         let unresponsive_listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let publisher = publisher_with_leader(unresponsive_listener.local_addr().unwrap().port());
         let forwarder = Forwarder::new(mpsc::channel(1).0, publisher, ConnectionSecurity::none());
-        let send = || forwarder.send_dedicated(0, Bytes::new(), Duration::from_millis(1));
+        let send = || forwarder.send_unshared(0, Bytes::new(), Duration::from_millis(1));
         let in_flight: Vec<_> = (0..DEDICATED_MAX).map(|_| send()).collect();
         assert!(send().await.expect_err("there is no place").is::<Refusal>());
         drop(in_flight);
@@ -403,11 +414,11 @@ mod tests {
             time_limit,
             &FaultHandler::new(),
         );
-        let mut first_request = std::pin::pin!(forwarder.send(1, Bytes::new()));
+        let mut first_request = std::pin::pin!(forwarder.queue_request(1, Bytes::new()));
         let mut other_requests = Vec::new();
         // Each one comes long before the time limit of the previous one.
         while tokio::time::timeout(time_limit / 10, &mut first_request).await.is_err() {
-            other_requests.push(forwarder.send(1, Bytes::new()));
+            other_requests.push(forwarder.queue_request(1, Bytes::new()));
             assert!(other_requests.len() < IN_FLIGHT_MAX / 2, "the first one waits for ever");
         }
     }

@@ -44,7 +44,7 @@ pub(crate) struct HardStateMessage {
 impl HardStateMessage {
     /// The last entry of its log that is committed and on its disk.
     pub(crate) fn watermark(&self) -> Option<LogId> {
-        self.hard_state.watermark
+        self.hard_state.committed_id
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
@@ -86,9 +86,9 @@ struct PeerHardState {
 
 impl PeerHardStates {
     /// Notes that a voter gave this vote, or has this entry on its disk.
-    pub(crate) fn record(&self, from: ReplicaKey, hard_state: HardState) {
+    pub(crate) fn record_hard_state(&self, from: ReplicaKey, hard_state: HardState) {
         let mut peers = lock(&self.0.peers);
-        let key = (from.node, from.directory.as_u128());
+        let key = (from.node_id, from.directory_id.as_u128());
         if peers.len() < PEERS_MAX || peers.contains_key(&key) {
             peers.entry(key).or_default().hard_state.merge_later(hard_state);
         }
@@ -97,8 +97,8 @@ impl PeerHardStates {
     /// All remembered hard states.
     pub(crate) fn all_hard_states(&self) -> Vec<(ReplicaKey, HardState)> {
         let peers = lock(&self.0.peers);
-        let peers = peers.iter().map(|(&(node, directory), peer)| {
-            (ReplicaKey { node, directory: Uuid::from_u128(directory) }, peer.hard_state)
+        let peers = peers.iter().map(|(&(node_id, directory), peer)| {
+            (ReplicaKey { node_id, directory_id: Uuid::from_u128(directory) }, peer.hard_state)
         });
         peers.collect()
     }
@@ -106,7 +106,7 @@ impl PeerHardStates {
     /// The message of this node, which has this log, to another one.
     pub(crate) fn message_for_peer(&self, log: &RaftLog, to: ReplicaKey) -> HardStateMessage {
         let peers = lock(&self.0.peers);
-        let receiver_state = peers.get(&(to.node, to.directory.as_u128()));
+        let receiver_state = peers.get(&(to.node_id, to.directory_id.as_u128()));
         let receiver_state = receiver_state.map(|peer| peer.hard_state).unwrap_or_default();
         HardStateMessage {
             hard_state: log.hard_state(),
@@ -118,16 +118,16 @@ impl PeerHardStates {
     /// Handles the message of a voter. If its directory is an older copy, it is logged once. Only the voter
     /// itself can tell, since messages may arrive here in another order.
     pub(crate) fn on_message(&self, from: ReplicaKey, message: &HardStateMessage) {
-        self.record(from, message.hard_state);
+        self.record_hard_state(from, message.hard_state);
         let mut peers = lock(&self.0.peers);
-        if let Some(peer) = peers.get_mut(&(from.node, from.directory.as_u128()))
+        if let Some(peer) = peers.get_mut(&(from.node_id, from.directory_id.as_u128()))
             && message.is_outdated
             && !std::mem::replace(&mut peer.is_logged, true)
         {
             tracing::error!(
                 "controller {} runs on an older copy of its data directory and is excluded: votes \
                  and acknowledged entries are missing",
-                from.node
+                from.node_id
             );
         }
     }
@@ -171,8 +171,8 @@ mod tests {
 
     #[test]
     fn message_encoding_is_stable_and_optional() {
-        let hard_state = HardState { vote: Some(Vote::new_committed(7, 3)), watermark: None };
-        let receiver_state = HardState { vote: None, watermark: Some(log_id(6, 8)) };
+        let hard_state = HardState { vote: Some(Vote::new_committed(7, 3)), committed_id: None };
+        let receiver_state = HardState { vote: None, committed_id: Some(log_id(6, 8)) };
         let message = HardStateMessage { hard_state, receiver_state, is_outdated: true };
         let mut bytes = Vec::new();
         message.encode(&mut bytes);
@@ -197,12 +197,12 @@ mod tests {
     #[test]
     fn recorded_hard_state_never_decreases() {
         let peer_hard_states = PeerHardStates::default();
-        let from = ReplicaKey { node: 2, directory: Uuid::from_u128(2) };
+        let from = ReplicaKey { node_id: 2, directory_id: Uuid::from_u128(2) };
         let message = |term, index| {
             let vote = Some(Vote::new(term, 2));
-            let watermark = Some(log_id(term, index));
+            let committed_id = Some(log_id(term, index));
             HardStateMessage {
-                hard_state: HardState { vote, watermark },
+                hard_state: HardState { vote, committed_id },
                 ..HardStateMessage::default()
             }
         };

@@ -46,7 +46,7 @@ impl PeerHardStatesFile {
             None => {}
             Some(Ok(states)) => {
                 states.into_iter().for_each(|(replica, hard_state)| {
-                    identities.hard_states().record(replica, hard_state)
+                    identities.hard_states().record_hard_state(replica, hard_state)
                 });
             }
             Some(Err(error)) => tracing::warn!("ignored {}: {error:#}", path.display()),
@@ -71,7 +71,8 @@ impl PeerHardStatesFile {
             let mut states = states_file.identities.hard_states().all_hard_states();
             // Deleted directories would otherwise accumulate.
             states.retain(|(replica, _)| {
-                states_file.identities.member_directory(replica.node) == Some(replica.directory)
+                states_file.identities.member_directory(replica.node_id)
+                    == Some(replica.directory_id)
             });
             if states.is_empty() {
                 return Ok(());
@@ -87,8 +88,8 @@ impl PeerHardStatesFile {
 fn encode_hard_states(states: &[(ReplicaKey, HardState)]) -> Vec<u8> {
     let mut out = MAGIC.to_vec();
     for (replica, hard_state) in states {
-        out.put_u64(replica.node);
-        out.put_u128(replica.directory.as_u128());
+        out.put_u64(replica.node_id);
+        out.put_u128(replica.directory_id.as_u128());
         hard_state.encode(&mut out);
     }
     let crc = crc32c::crc32c(&out);
@@ -103,7 +104,7 @@ fn decode_hard_states(bytes: &[u8]) -> Result<Vec<(ReplicaKey, HardState)>> {
     ensure!(*input.read_bytes(MAGIC.len())? == MAGIC[..], "its format is unknown");
     let mut states = Vec::new();
     while !input.0.is_empty() {
-        let replica = ReplicaKey { node: input.read_u64()?, directory: input.read_uuid()? };
+        let replica = ReplicaKey { node_id: input.read_u64()?, directory_id: input.read_uuid()? };
         states.push((replica, HardState::decode(&mut input)?));
     }
     Ok(states)
@@ -117,9 +118,10 @@ mod tests {
 
     #[test]
     fn file_round_trips_and_detects_damage() {
-        let replica = |node| ReplicaKey { node, directory: Uuid::from_u128(node.into()) };
-        let with_vote = HardState { vote: Some(Vote::new(3, 2)), watermark: None };
-        let with_watermark = HardState { vote: None, watermark: Some(log_id(3, 9)) };
+        let replica =
+            |node| ReplicaKey { node_id: node, directory_id: Uuid::from_u128(node.into()) };
+        let with_vote = HardState { vote: Some(Vote::new(3, 2)), committed_id: None };
+        let with_watermark = HardState { vote: None, committed_id: Some(log_id(3, 9)) };
         let states = [(replica(2), with_vote), (replica(3), with_watermark)];
         let bytes = encode_hard_states(&states);
         assert_eq!(decode_hard_states(&bytes).unwrap(), states);

@@ -28,7 +28,7 @@ pub(crate) async fn send_hello(
     member: &Member,
     voters_text: &str,
 ) -> Result<(PeerReply, Option<HelloResponse>)> {
-    let response = connection.request(peer_messages::HELLO, |out| {
+    let response = connection.exchange_request(peer_messages::HELLO, |out| {
         peer_messages::write_request_header(
             out,
             &identities.request_header(id, member.directory_id),
@@ -41,7 +41,11 @@ pub(crate) async fn send_hello(
     if status != PeerStatus::Accepted {
         return Ok((peer_reply, None));
     }
-    ensure!(identity.node == id, "node {} answers at the address of node {id}", identity.node);
+    ensure!(
+        identity.node_id == id,
+        "node {} answers at the address of node {id}",
+        identity.node_id
+    );
     Ok((peer_reply, Some(peer_messages::read_hello_response(&mut input)?)))
 }
 
@@ -54,7 +58,7 @@ pub(crate) async fn probe_bootstrap_servers(
     let servers = settings.controller_quorum_bootstrap_servers.iter();
     let probes = servers.map(|server| async move {
         let result =
-            tokio::time::timeout(2 * RESPONSE_TIMEOUT, contact_server(identities, server)).await;
+            tokio::time::timeout(2 * RESPONSE_TIMEOUT, probe_server(identities, server)).await;
         let (host, port) = server;
         let result = result.context("it accepts connections but does not answer").flatten();
         result.map_err(|error| format!("{host}:{port}: {error:#}"))
@@ -62,29 +66,37 @@ pub(crate) async fn probe_bootstrap_servers(
     join_all(probes).await
 }
 
-async fn contact_server(identities: &PeerIdentities, (host, port): &(String, u16)) -> Result<()> {
+async fn probe_server(identities: &PeerIdentities, (host, port): &(String, u16)) -> Result<()> {
     let server = Member::from_address(host, *port);
-    let addresses =
-        PeerConnection::resolve_addresses(identities.security(), &server, RESPONSE_TIMEOUT).await?;
-    let probes = addresses.into_iter().map(|address| contact_address(identities, &server, address));
+    let addresses = PeerConnection::resolve_addresses(
+        identities.connection_security(),
+        &server,
+        RESPONSE_TIMEOUT,
+    )
+    .await?;
+    let probes = addresses.into_iter().map(|address| probe_address(identities, &server, address));
     let (successes, failures): (Vec<_>, Vec<_>) =
         join_all(probes).await.into_iter().partition(Result::is_ok);
     failures.into_iter().next().filter(|_| successes.is_empty()).unwrap_or(Ok(()))
 }
 
-async fn contact_address(
+async fn probe_address(
     identities: &PeerIdentities,
     server: &Member,
     address: SocketAddr,
 ) -> Result<()> {
-    let connect_attempt =
-        PeerConnection::open_at_address(identities.security(), server, address, RESPONSE_TIMEOUT);
+    let connect_attempt = PeerConnection::open_at_address(
+        identities.connection_security(),
+        server,
+        address,
+        RESPONSE_TIMEOUT,
+    );
     let (peer_reply, hello) =
         identify_peer(identities, &mut connect_attempt.await?, server).await?;
     let hello = hello.context("it was formatted with another cluster id")?;
-    identities.add_address(peer_reply.identity.node, server.clone());
+    identities.add_address(peer_reply.identity.node_id, server.clone());
     if !hello.is_empty && peer_reply.identity != identities.local_key() {
-        identities.set_excluded();
+        identities.mark_excluded();
     }
     Ok(())
 }
@@ -96,5 +108,5 @@ pub(crate) async fn identify_peer(
     server: &Member,
 ) -> Result<(PeerReply, Option<HelloResponse>)> {
     let (peer_reply, _) = send_hello(identities, connection, UNKNOWN_NODE, server, "").await?;
-    send_hello(identities, connection, peer_reply.identity.node, server, "").await
+    send_hello(identities, connection, peer_reply.identity.node_id, server, "").await
 }

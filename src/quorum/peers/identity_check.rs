@@ -88,7 +88,7 @@ pub(crate) struct PeerReply {
 impl PeerReply {
     /// Why a node that was addressed with this id does not take part, for messages.
     pub(crate) fn error_reason(&self, node: u64) -> String {
-        let responder_id = self.identity.node;
+        let responder_id = self.identity.node_id;
         match self.status {
             PeerStatus::Accepted => format!("node {node} answers"),
             PeerStatus::OtherCluster => {
@@ -145,7 +145,10 @@ impl PeerIdentities {
     }
 
     /// Whether this directory is excluded. It is logged once.
-    pub(crate) fn is_directory_excluded(&self, ReplicaKey { node, directory }: ReplicaKey) -> bool {
+    pub(crate) fn is_directory_excluded(
+        &self,
+        ReplicaKey { node_id: node, directory_id: directory }: ReplicaKey,
+    ) -> bool {
         let mut excluded_directories = lock(&self.0.excluded_directories);
         let Some(is_logged) = excluded_directories.get_mut(&(node, directory)) else {
             return false;
@@ -171,7 +174,7 @@ impl PeerIdentities {
     }
 
     /// The keys for connections to others.
-    pub(crate) fn security(&self) -> &ConnectionSecurity {
+    pub(crate) fn connection_security(&self) -> &ConnectionSecurity {
         &self.0.security
     }
 
@@ -181,11 +184,11 @@ impl PeerIdentities {
     }
 
     /// The header of a request from this node.
-    pub(crate) fn request_header(&self, node: u64, directory: Uuid) -> PeerRequestHeader {
+    pub(crate) fn request_header(&self, node_id: u64, directory_id: Uuid) -> PeerRequestHeader {
         PeerRequestHeader {
             cluster_id: Arc::clone(&self.0.cluster_id),
             from: self.0.local_key,
-            to: ReplicaKey { node, directory },
+            to: ReplicaKey { node_id, directory_id },
         }
     }
 
@@ -221,17 +224,17 @@ impl PeerIdentities {
 
     /// All members except this node.
     pub(crate) fn other_members(&self) -> Vec<u64> {
-        lock(&self.0.members).keys().copied().filter(|id| *id != self.0.local_key.node).collect()
+        lock(&self.0.members).keys().copied().filter(|id| *id != self.0.local_key.node_id).collect()
     }
 
     /// All voters except this node.
     pub(crate) fn other_voters(&self) -> Vec<u64> {
-        lock(&self.0.voters).iter().copied().filter(|id| *id != self.0.local_key.node).collect()
+        lock(&self.0.voters).iter().copied().filter(|id| *id != self.0.local_key.node_id).collect()
     }
 
     /// The possible addresses of a node, the likeliest first: `member_entry`, the configured one, and the one where
     /// it was found. They differ if nodes moved while there was no leader.
-    pub(crate) fn addresses(&self, node: u64, member_entry: &Member) -> Vec<Member> {
+    pub(crate) fn candidate_addresses(&self, node: u64, member_entry: &Member) -> Vec<Member> {
         let member_address = |member: &Member| {
             member.endpoints.first().map(|member| (member.host.clone(), member.port))
         };
@@ -264,7 +267,7 @@ impl PeerIdentities {
     }
 
     /// Notes that this node is no longer a member, according to the leader.
-    pub(crate) fn set_removed(&self) {
+    pub(crate) fn mark_removed(&self) {
         self.0.is_removed.send_if_modified(|is_removed| !std::mem::replace(is_removed, true));
     }
 
@@ -280,17 +283,17 @@ impl PeerIdentities {
 
     /// Whether this node is a member, as far as it knows.
     pub(crate) fn is_member(&self) -> bool {
-        self.member_directory(self.0.local_key.node) == Some(self.0.local_key.directory)
+        self.member_directory(self.0.local_key.node_id) == Some(self.0.local_key.directory_id)
             && !self.is_removed()
     }
 
     /// Whether this node is a voter, as far as it knows.
     pub(crate) fn is_voter(&self) -> bool {
-        self.is_member() && lock(&self.0.voters).contains(&self.0.local_key.node)
+        self.is_member() && lock(&self.0.voters).contains(&self.0.local_key.node_id)
     }
 
     /// Notes that other nodes of this cluster have a quorum without this one.
-    pub(crate) fn set_excluded(&self) {
+    pub(crate) fn mark_excluded(&self) {
         *lock(&self.0.excluded_at) = Some(Instant::now());
     }
 
@@ -307,7 +310,7 @@ impl PeerIdentities {
     /// Whether the membership lists this node, with its directory id or without one. A voter that was absent when the
     /// quorum was created has none until a leader adds it, and takes part in elections all the same.
     pub(crate) fn is_listed_in_membership(&self) -> bool {
-        self.member_directory(self.0.local_key.node).is_some() && self.can_campaign()
+        self.member_directory(self.0.local_key.node_id).is_some() && self.can_campaign()
     }
 
     /// Whether this node may begin an election now.
@@ -326,11 +329,11 @@ impl PeerIdentities {
             PeerStatus::OtherCluster
         } else if self.is_directory_excluded(*from) {
             PeerStatus::UnknownSender
-        } else if to.node != self.0.local_key.node {
+        } else if to.node_id != self.0.local_key.node_id {
             PeerStatus::OtherIdentity
-        } else if !to.directory.is_nil() && to.directory != self.0.local_key.directory {
+        } else if !to.directory_id.is_nil() && to.directory_id != self.0.local_key.directory_id {
             // They have a quorum with the directory that this node lost.
-            self.set_excluded();
+            self.mark_excluded();
             PeerStatus::OtherIdentity
         } else {
             PeerStatus::Accepted
@@ -381,10 +384,10 @@ impl PeerIdentities {
     /// Whether the membership has this directory id for the node, or none.
     fn matches_membership(&self, identity: ReplicaKey) -> bool {
         let members = lock(&self.0.members);
-        let stored_member = members.get(&identity.node);
+        let stored_member = members.get(&identity.node_id);
         let stored_directory = stored_member.map(|member| member.directory_id);
         stored_directory.is_none_or(|stored_directory| {
-            stored_directory.is_nil() || stored_directory == identity.directory
+            stored_directory.is_nil() || stored_directory == identity.directory_id
         })
     }
 }
@@ -407,7 +410,7 @@ mod tests {
     ) -> PeerIdentities {
         let identities = PeerIdentities::new(
             "c".into(),
-            ReplicaKey { node: 1, directory: local_directory },
+            ReplicaKey { node_id: 1, directory_id: local_directory },
             ConnectionSecurity::none(),
             BTreeMap::new(),
         );
@@ -417,11 +420,11 @@ mod tests {
         identities
     }
 
-    fn header_from_node_2(directory: Uuid, to: Uuid) -> PeerRequestHeader {
+    fn header_from_node_2(directory_id: Uuid, to: Uuid) -> PeerRequestHeader {
         PeerRequestHeader {
             cluster_id: "c".into(),
-            from: ReplicaKey { node: 2, directory },
-            to: ReplicaKey { node: 1, directory: to },
+            from: ReplicaKey { node_id: 2, directory_id },
+            to: ReplicaKey { node_id: 1, directory_id: to },
         }
     }
 
@@ -438,7 +441,7 @@ mod tests {
             PeerStatus::OtherIdentity
         );
         let mut foreign_header = header_from_node_2(OLD, NEW);
-        foreign_header.to.node = 3;
+        foreign_header.to.node_id = 3;
         assert_eq!(identities.admit_request(&foreign_header), PeerStatus::OtherIdentity);
         foreign_header.cluster_id = "d".into();
         assert_eq!(identities.admit_request(&foreign_header), PeerStatus::OtherCluster);

@@ -40,11 +40,11 @@ pub(crate) struct PeerConnection {
     metrics: Arc<RaftChannelMetrics>,
     read_buffer: BytesMut,
     /// Correlation id of the last request.
-    correlation: i32,
+    last_request_id: i32,
     /// Correlation id of the last response.
     last_response_id: i32,
     /// Since when a caller has waited without any data from the peer.
-    wait_start: Option<Instant>,
+    wait_started_at: Option<Instant>,
     /// How long the peer may accept no data, or send none while a caller waits.
     pub(crate) time_limit: Duration,
 }
@@ -90,31 +90,35 @@ impl PeerConnection {
             stream,
             metrics: Arc::clone(security.channel()),
             read_buffer: BytesMut::new(),
-            correlation: 0,
+            last_request_id: 0,
             last_response_id: 0,
-            wait_start: None,
+            wait_started_at: None,
             time_limit: RESPONSE_TIMEOUT,
         }
     }
 
     /// Sends a request and returns the correlation id of its response.
-    pub(crate) async fn send(&mut self, key: i16, body: impl FnOnce(&mut Vec<u8>)) -> Result<i32> {
-        self.send_version(key, peer_messages::request_version(key), body).await
+    pub(crate) async fn send_request(
+        &mut self,
+        key: i16,
+        body: impl FnOnce(&mut Vec<u8>),
+    ) -> Result<i32> {
+        self.send_versioned_request(key, peer_messages::request_version(key), body).await
     }
 
     /// The same in another version than controllers use.
-    pub(crate) async fn send_version(
+    pub(crate) async fn send_versioned_request(
         &mut self,
         key: i16,
         version: i16,
         body: impl FnOnce(&mut Vec<u8>),
     ) -> Result<i32> {
-        self.correlation = self.correlation.wrapping_add(1);
-        let frame = peer_messages::encode_request(key, version, self.correlation, body);
+        self.last_request_id = self.last_request_id.wrapping_add(1);
+        let frame = peer_messages::encode_request(key, version, self.last_request_id, body);
         self.write_frame(&frame).await?;
         self.metrics.requests.inc();
         self.metrics.outgoing_bytes.add(frame.len() as u64);
-        Ok(self.correlation)
+        Ok(self.last_request_id)
     }
 
     /// Sends the whole frame, and reads responses meanwhile: a peer with many responses to send accepts no
@@ -146,7 +150,7 @@ impl PeerConnection {
                     biased;
                     sent = send => sent.context("cannot send to the peer"),
                     read = reader.read_buf(&mut self.read_buffer), if self.read_buffer.len() < READ_BUFFER_BYTES_MAX => {
-                        self.wait_start = None;
+                        self.wait_started_at = None;
                         read.context("cannot read from the peer")
                     }
                 }
@@ -160,7 +164,7 @@ impl PeerConnection {
 
     /// The body of the response to this request. It can be dropped and called again without losing data.
     /// Earlier responses belong to callers that did not wait.
-    pub(crate) async fn receive(&mut self, correlation: i32) -> Result<Bytes> {
+    pub(crate) async fn receive_response(&mut self, correlation: i32) -> Result<Bytes> {
         loop {
             while let Some(mut frame) = self.next_frame()? {
                 self.last_response_id = self.last_response_id.wrapping_add(1);
@@ -173,14 +177,14 @@ impl PeerConnection {
                 }
             }
             // A repeated call does not extend the time limit; arriving data does.
-            let wait_start = *self.wait_start.get_or_insert_with(Instant::now);
+            let wait_start = *self.wait_started_at.get_or_insert_with(Instant::now);
             let read_future = self.stream.read_buf(&mut self.read_buffer);
             let read_result = timeout_at(wait_start + self.time_limit, read_future).await;
             let bytes_read = read_result
                 .context("the peer does not answer")?
                 .context("cannot read from the peer")?;
             ensure!(bytes_read > 0, "the peer closed the connection");
-            self.wait_start = None;
+            self.wait_started_at = None;
         }
     }
 
@@ -191,7 +195,7 @@ impl PeerConnection {
         correlation: i32,
         interrupt: Option<impl Future<Output = M>>,
     ) -> Either<M, Result<Bytes>> {
-        let receive = pin!(self.receive(correlation));
+        let receive = pin!(self.receive_response(correlation));
         let Some(interrupt) = interrupt else {
             return Either::Right(receive.await);
         };
@@ -203,12 +207,12 @@ impl PeerConnection {
 
     /// Whether there was no data for longer than this while a caller waited.
     pub(crate) fn is_stalled(&self, time_limit: Duration) -> bool {
-        self.wait_start.is_some_and(|wait_start| wait_start.elapsed() > time_limit)
+        self.wait_started_at.is_some_and(|wait_start| wait_start.elapsed() > time_limit)
     }
 
     /// Whether every request has a response.
     pub(crate) fn is_idle(&self) -> bool {
-        self.last_response_id == self.correlation
+        self.last_response_id == self.last_request_id
     }
 
     /// Whether the peer has neither closed the connection nor sent unexpected data.
@@ -226,13 +230,13 @@ impl PeerConnection {
     }
 
     /// Sends one request and returns its response.
-    pub(crate) async fn request(
+    pub(crate) async fn exchange_request(
         &mut self,
         key: i16,
         body: impl FnOnce(&mut Vec<u8>),
     ) -> Result<Bytes> {
-        let correlation = self.send(key, body).await?;
-        self.receive(correlation).await
+        let correlation = self.send_request(key, body).await?;
+        self.receive_response(correlation).await
     }
 
     fn next_frame(&mut self) -> Result<Option<Bytes>> {
@@ -282,7 +286,7 @@ mod tests {
     #[tokio::test]
     async fn large_response_during_send_does_not_deadlock() {
         let (mut connection, mut peer) = connection_pair().await;
-        let first_correlation = connection.send(0, |_| {}).await.unwrap();
+        let first_correlation = connection.send_request(0, |_| {}).await.unwrap();
         let respond = async {
             peer.write_all(&response_frame(first_correlation, LARGE_BYTES)).await.unwrap();
             for _ in 0..2 {
@@ -291,30 +295,33 @@ mod tests {
                 tokio::io::copy(&mut request, &mut tokio::io::sink()).await.unwrap();
             }
         };
-        let next_send = connection.send(0, |out| out.resize(LARGE_BYTES, 0));
+        let next_send = connection.send_request(0, |out| out.resize(LARGE_BYTES, 0));
         let (next_correlation, ()) = tokio::join!(next_send, respond);
         assert_eq!(next_correlation.unwrap(), first_correlation + 1);
-        assert_eq!(connection.receive(first_correlation).await.unwrap().len(), LARGE_BYTES);
+        assert_eq!(
+            connection.receive_response(first_correlation).await.unwrap().len(),
+            LARGE_BYTES
+        );
     }
 
     #[tokio::test]
     async fn incoming_data_resets_response_timeout() {
         let (mut connection, mut peer) = connection_pair().await;
-        let correlation = connection.send(0, |_| {}).await.unwrap();
+        let correlation = connection.send_request(0, |_| {}).await.unwrap();
         let response = response_frame(correlation, 10);
         let (half, second_half) = response.split_at(9);
         peer.write_all(half).await.unwrap();
         let ConnectionStream::Plain(socket) = &connection.stream else { panic!("it has no TLS") };
         socket.readable().await.unwrap();
         let expired_start = Instant::now().checked_sub(connection.time_limit);
-        connection.wait_start = expired_start;
-        let receive = connection.receive(correlation);
+        connection.wait_started_at = expired_start;
+        let receive = connection.receive_response(correlation);
         let (receive_result, write_result) = tokio::join!(receive, peer.write_all(second_half));
         write_result.unwrap();
         assert_eq!(receive_result.unwrap().len(), 10);
 
-        connection.wait_start = expired_start;
-        let error = connection.receive(correlation + 1).await.unwrap_err();
+        connection.wait_started_at = expired_start;
+        let error = connection.receive_response(correlation + 1).await.unwrap_err();
         assert!(error.to_string().contains("does not answer"), "{error:#}");
     }
 }

@@ -75,7 +75,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         let write_body = |out: &mut Vec<u8>| peer_messages::write_append_request(out, &request);
         let take = |input: &mut ByteReader| read_checked_response(input, &request.vote);
-        self.request(peer_messages::APPEND, option.soft_ttl(), write_body, take)
+        self.exchange_request(peer_messages::APPEND, option.soft_ttl(), write_body, take)
             .await
             .map_err(|error| self.unreachable_error(&error).into())
     }
@@ -97,12 +97,12 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         let time_limit = option.soft_ttl();
         let heartbeat = option.hard_ttl();
         self.connection.take_if(|connection| connection.is_stalled(heartbeat * STALLED_HEARTBEATS));
-        if self.missed_responses == MISSED_RESPONSES_BEFORE_LOG {
+        if self.missed_response_count == MISSED_RESPONSES_BEFORE_LOG {
             let error = anyhow!(
                 "no response within {heartbeat:?}. Set controller.quorum.election.timeout.ms to at \
                  least ten round trips"
             );
-            self.reachability.note_failure(self.target, &error);
+            self.reachability.note_failure(self.target_id, &error);
         }
         let session =
             AppendStream::new(self, commit_linger::coalesce_commit_requests(input), time_limit);
@@ -146,7 +146,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         let write_body = |out: &mut Vec<u8>| peer_messages::write_transfer_request(out, &request);
-        self.request(
+        self.exchange_request(
             peer_messages::TRANSFER_LEADER,
             option.soft_ttl(),
             write_body,
@@ -206,10 +206,10 @@ impl PeerClient {
             check_vote(&response.vote, &request.vote)?;
             Ok(response)
         };
-        let result = self.request(key, option.soft_ttl(), write_body, take).await;
+        let result = self.exchange_request(key, option.soft_ttl(), write_body, take).await;
         if key == peer_messages::VOTE && result.as_ref().is_ok_and(|response| response.vote_granted)
         {
-            self.record_hard_state(HardState { vote: Some(request.vote), watermark: None });
+            self.record_hard_state(HardState { vote: Some(request.vote), committed_id: None });
         }
         result.map_err(|error| self.unreachable_error(&error).into())
     }
@@ -243,7 +243,7 @@ impl PeerClient {
             input.expect_end()?;
             Ok(vote)
         };
-        self.request(peer_messages::SNAPSHOT, CONNECT_TIMEOUT, write_body, take).await
+        self.exchange_request(peer_messages::SNAPSHOT, CONNECT_TIMEOUT, write_body, take).await
     }
 }
 
@@ -251,13 +251,13 @@ impl PeerClient {
 struct AppendStream<'s, S> {
     client: &'s mut PeerClient,
     requests: S,
-    has_more: bool,
+    has_more_requests: bool,
     in_flight: VecDeque<InFlight>,
     time_limit: Duration,
 }
 
 struct InFlight {
-    correlation: i32,
+    correlation_id: i32,
     vote: Vote,
     prev_log_id: Option<LogId>,
     last_log_id: Option<LogId>,
@@ -266,7 +266,7 @@ struct InFlight {
 
 impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'s, S> {
     fn new(client: &'s mut PeerClient, requests: S, time_limit: Duration) -> Self {
-        Self { client, requests, has_more: true, in_flight: VecDeque::new(), time_limit }
+        Self { client, requests, has_more_requests: true, in_flight: VecDeque::new(), time_limit }
     }
 
     /// Closes the connection after an error, because responses may be outstanding.
@@ -280,43 +280,44 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStrea
         loop {
             let Some(oldest_request) = self.in_flight.front() else {
                 // A stream must not be polled after its end.
-                let request = if self.has_more { self.requests.next().await } else { None };
-                self.has_more = request.is_some();
+                let request =
+                    if self.has_more_requests { self.requests.next().await } else { None };
+                self.has_more_requests = request.is_some();
                 match request {
-                    Some(request) => self.send(&request).await?,
+                    Some(request) => self.send_request(&request).await?,
                     None => return Ok(None),
                 }
                 continue;
             };
-            let correlation = oldest_request.correlation;
+            let correlation = oldest_request.correlation_id;
             let connection = self.client.connection.as_mut().context("not connected")?;
-            let may_send = self.has_more && self.in_flight.len() < IN_FLIGHT_MAX;
+            let may_send = self.has_more_requests && self.in_flight.len() < IN_FLIGHT_MAX;
             let request = may_send.then(|| self.requests.next());
             match connection.receive_unless_interrupted(correlation, request).await {
-                Either::Left(Some(request)) => self.send(&request).await?,
-                Either::Left(None) => self.has_more = false,
+                Either::Left(Some(request)) => self.send_request(&request).await?,
+                Either::Left(None) => self.has_more_requests = false,
                 Either::Right(body) => return self.handle_response(body?).map(Some),
             }
         }
     }
 
-    async fn send(&mut self, request: &AppendEntriesRequest<TypeConfig>) -> Result<()> {
+    async fn send_request(&mut self, request: &AppendEntriesRequest<TypeConfig>) -> Result<()> {
         // A partial request makes the connection unusable, so it is dropped with a caller that is dropped
         // while it sends.
         let mut connection = self.client.connect(self.time_limit).await?;
         let client = &*self.client;
-        let correlation = connection.send(peer_messages::APPEND, |out| {
+        let correlation = connection.send_request(peer_messages::APPEND, |out| {
             client.write_header(out);
             peer_messages::write_append_request(out, request);
         });
-        let correlation = correlation.await?;
+        let correlation_id = correlation.await?;
         self.client.connection = Some(connection);
         if self.in_flight.is_empty() {
-            self.client.missed_responses = self.client.missed_responses.saturating_add(1);
+            self.client.missed_response_count = self.client.missed_response_count.saturating_add(1);
         }
         let last_log_id = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
         self.in_flight.push_back(InFlight {
-            correlation,
+            correlation_id,
             vote: request.vote,
             prev_log_id: request.prev_log_id,
             last_log_id,
@@ -326,7 +327,7 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStrea
     }
 
     fn handle_response(&mut self, body: Bytes) -> Result<StreamAppendResult<TypeConfig>> {
-        self.client.missed_responses = 0;
+        self.client.missed_response_count = 0;
         let request = self.in_flight.pop_front().context("not asked")?;
         let InFlight { prev_log_id, last_log_id, .. } = request;
         let response =
@@ -338,7 +339,7 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStrea
             // Entries that are not committed may be removed later.
             let hard_state = HardState {
                 vote: Some(request.vote),
-                watermark: last_log_id.min(request.leader_commit),
+                committed_id: last_log_id.min(request.leader_commit),
             };
             self.client.record_hard_state(hard_state);
         }
@@ -359,18 +360,18 @@ mod tests {
     use crate::quorum::encoding::peer_messages::{PeerStatus, ReplicaKey};
     use crate::security::ConnectionSecurity;
 
-    const LOCAL: ReplicaKey = ReplicaKey { node: 1, directory: Uuid::from_u128(1) };
-    const PEER: ReplicaKey = ReplicaKey { node: 2, directory: Uuid::from_u128(2) };
+    const LOCAL: ReplicaKey = ReplicaKey { node_id: 1, directory_id: Uuid::from_u128(1) };
+    const PEER: ReplicaKey = ReplicaKey { node_id: 2, directory_id: Uuid::from_u128(2) };
 
     async fn client_for_port(port: u16) -> PeerClient {
         let endpoint = Endpoint { name: "C".to_owned(), host: "127.0.0.1".to_owned(), port };
-        let member = Member { directory_id: PEER.directory, endpoints: vec![endpoint] };
+        let member = Member { directory_id: PEER.directory_id, endpoints: vec![endpoint] };
         let mut network = PeerNetwork(
             PeerIdentities::new("c".to_owned(), LOCAL, ConnectionSecurity::none(), BTreeMap::new()),
             PeerReachability::default(),
             ConnectionPool::default(),
         );
-        network.new_client(PEER.node, &member).await
+        network.new_client(PEER.node_id, &member).await
     }
 
     /// One heartbeat as openraft sends it: after the time limit its whole state is dropped.
@@ -379,7 +380,7 @@ mod tests {
         heartbeat: Duration,
     ) -> Option<StreamAppendResult<TypeConfig>> {
         let request = AppendEntriesRequest {
-            vote: Vote::new_committed(1, LOCAL.node),
+            vote: Vote::new_committed(1, LOCAL.node_id),
             prev_log_id: None,
             entries: Vec::new(),
             leader_commit: None,
@@ -428,7 +429,8 @@ mod tests {
                 let mut first_correlation = read_correlation_id(&mut stream).await;
                 while let Some(next_correlation) = read_correlation_id(&mut stream).await {
                     if let Some(first_correlation) = first_correlation.take() {
-                        let rejection = AppendEntriesResponse::HigherVote(Vote::new(2, PEER.node));
+                        let rejection =
+                            AppendEntriesResponse::HigherVote(Vote::new(2, PEER.node_id));
                         send_response(&mut stream, first_correlation, rejection).await;
                     }
                     send_response(&mut stream, next_correlation, AppendEntriesResponse::Success)

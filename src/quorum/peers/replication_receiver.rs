@@ -27,24 +27,31 @@ pub(crate) struct ReplicationReceiver {
     /// Appends share this lock; a snapshot holds it alone until raft has accepted it.
     append_lock: RwLock<()>,
     /// Where snapshots are received.
-    directory: PathBuf,
+    snapshot_directory: PathBuf,
     /// The snapshot that is being received, and its sender.
     incoming_snapshot: Mutex<Option<(u64, IncomingSnapshot)>>,
     /// Number of transfers that have begun.
-    transfers: AtomicU64,
+    transfer_count: AtomicU64,
     divergence: Divergence,
 }
 
 impl ReplicationReceiver {
     pub(crate) fn new(
         raft: Raft<TypeConfig, StateMachine>,
-        directory: PathBuf,
+        snapshot_directory: PathBuf,
         divergence: Divergence,
     ) -> Self {
         let append_lock = RwLock::default();
         let incoming_snapshot = Mutex::default();
-        let transfers = AtomicU64::new(0);
-        Self { raft, append_lock, directory, incoming_snapshot, transfers, divergence }
+        let transfer_count = AtomicU64::new(0);
+        Self {
+            raft,
+            append_lock,
+            snapshot_directory,
+            incoming_snapshot,
+            transfer_count,
+            divergence,
+        }
     }
 
     /// The newest vote of this node.
@@ -59,7 +66,7 @@ impl ReplicationReceiver {
         step: SnapshotStep,
     ) -> Result<Vote> {
         let mut incoming_snapshot = self.incoming_snapshot.lock().await;
-        let result = self.handle_step(from, step, &mut incoming_snapshot).await;
+        let result = self.handle_snapshot_step(from, step, &mut incoming_snapshot).await;
         if result.is_err() {
             // A late step of an earlier leader must not end this transfer.
             incoming_snapshot.take_if(|(sender_id, _)| *sender_id == from);
@@ -67,32 +74,36 @@ impl ReplicationReceiver {
         result
     }
 
-    async fn handle_step(
+    async fn handle_snapshot_step(
         &self,
         from: u64,
         step: SnapshotStep,
         incoming_snapshot: &mut Option<(u64, IncomingSnapshot)>,
     ) -> Result<Vote> {
         match step {
-            SnapshotStep::Begin { vote, meta, lengths } => {
+            SnapshotStep::Begin { vote, meta, file_sizes: lengths } => {
                 if self.vote() > vote {
                     return Ok(self.vote());
                 }
                 // The files of the previous transfer are deleted first, since there may not be enough disk
                 // space for both.
                 *incoming_snapshot = None;
-                let transfer = self.transfers.fetch_add(1, Ordering::Relaxed);
-                let transfer_state =
-                    IncomingSnapshot::begin(&self.directory, transfer, (vote, meta), lengths)?;
+                let transfer = self.transfer_count.fetch_add(1, Ordering::Relaxed);
+                let transfer_state = IncomingSnapshot::begin(
+                    &self.snapshot_directory,
+                    transfer,
+                    (vote, meta),
+                    lengths,
+                )?;
                 *incoming_snapshot = Some((from, transfer_state));
                 Ok(vote)
             }
-            SnapshotStep::Chunk { file, position, bytes } => {
+            SnapshotStep::Chunk { file_index: file, position, bytes } => {
                 let current_transfer =
                     incoming_snapshot.as_mut().filter(|(sender, _)| *sender == from);
                 let (_, current_transfer) =
                     current_transfer.context("a chunk without a transfer")?;
-                current_transfer.write(file, position, bytes).await?;
+                current_transfer.write_chunk(file, position, bytes).await?;
                 Ok(current_transfer.vote)
             }
             SnapshotStep::End { vote } => {
@@ -110,7 +121,7 @@ impl ReplicationReceiver {
     }
 
     /// Appends entries, or handles a heartbeat. An error means that raft has stopped.
-    pub(crate) async fn append(
+    pub(crate) async fn append_entries(
         &self,
         request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendEntriesResponse<TypeConfig>> {
@@ -126,7 +137,7 @@ impl ReplicationReceiver {
         let guard = self.append_lock.write().await;
         let last_id = snapshot.meta.last_log_id;
         // If the log has all its entries, they only need to be applied.
-        match self.append_empty(vote, last_id).await? {
+        match self.append_heartbeat(vote, last_id).await? {
             AppendEntriesResponse::Conflict => {}
             AppendEntriesResponse::HigherVote(higher_vote) => return Ok(higher_vote),
             _ => return Ok(vote),
@@ -157,11 +168,11 @@ impl ReplicationReceiver {
     /// Waits until raft has finished all earlier operations, because only then it responds to an append, even
     /// to an empty one.
     async fn wait_for_raft(&self, vote: Vote) -> Result<()> {
-        self.append_empty(vote, None).await.map(drop)
+        self.append_heartbeat(vote, None).await.map(drop)
     }
 
     /// Appends no entries, but reports that all up to this one is committed.
-    async fn append_empty(
+    async fn append_heartbeat(
         &self,
         vote: Vote,
         last_id: Option<LogId>,
@@ -215,7 +226,7 @@ mod tests {
     }
 
     /// A new node that receives two snapshots. At the end it must have the whole state of the second one.
-    async fn with_follower(
+    async fn run_with_follower(
         last_ids: [LogId; 2],
         scenario: impl AsyncFnOnce(&ReplicationReceiver, [RaftSnapshot; 2]),
     ) {
@@ -242,7 +253,7 @@ mod tests {
             let image = TestCluster::new().with_brokers(brokers).image;
             let state =
                 AppliedState { last_applied_id: Some(last), image, ..AppliedState::default() };
-            snapshots.builder(state).build_snapshot().await.unwrap()
+            snapshots.snapshot_builder(state).build_snapshot().await.unwrap()
         };
         let built_snapshots = [snapshot(1, last_ids[0]).await, snapshot(2, last_ids[1]).await];
         Box::pin(scenario(&log_receiver, built_snapshots)).await;
@@ -259,7 +270,7 @@ mod tests {
     #[tokio::test]
     async fn snapshot_install_waits_for_earlier_appends() {
         let last_ids = [log_id(2, 20), log_id(3, 40)];
-        with_follower(last_ids, async |log_receiver, [first, second]| {
+        run_with_follower(last_ids, async |log_receiver, [first, second]| {
             let install = pin!(log_receiver.install_snapshot(leader_vote(2), first));
             let wait_for_receipt = pin!(log_receiver.wait_until_received(Some(last_ids[0])));
             let Either::Right(((), install)) = select(install, wait_for_receipt).await else {
@@ -274,9 +285,9 @@ mod tests {
             };
             let (first_install, new_append, first_retry, second_retry, second_install) = join!(
                 install,
-                log_receiver.append(append_request(2, 2, 21..31)),
-                log_receiver.append(append_request(3, 2, 21..25)),
-                log_receiver.append(append_request(3, 2, 25..31)),
+                log_receiver.append_entries(append_request(2, 2, 21..31)),
+                log_receiver.append_entries(append_request(3, 2, 21..25)),
+                log_receiver.append_entries(append_request(3, 2, 25..31)),
                 delayed_install,
             );
             assert!(
@@ -292,8 +303,8 @@ mod tests {
     /// The leader does not know that this node has caught up.
     #[tokio::test]
     async fn snapshot_covered_by_log_is_not_installed() {
-        with_follower([log_id(1, 3), log_id(1, 5)], async |log_receiver, snapshots| {
-            log_receiver.append(append_request(1, 1, 0..11)).await.unwrap();
+        run_with_follower([log_id(1, 3), log_id(1, 5)], async |log_receiver, snapshots| {
+            log_receiver.append_entries(append_request(1, 1, 0..11)).await.unwrap();
             for snapshot in snapshots {
                 assert_eq!(
                     log_receiver.install_snapshot(leader_vote(1), snapshot).await.unwrap(),

@@ -40,7 +40,7 @@ impl SnapshotFilePair {
 
     /// Size of both files.
     pub(super) fn size_bytes(&self) -> u64 {
-        self.summary.checkpoint.bytes + self.raft_state_bytes
+        self.summary.checkpoint_checksum.bytes + self.raft_state_bytes
     }
 
     /// Index of the first entry after it.
@@ -57,8 +57,8 @@ impl SnapshotFilePair {
         let image = &state.image;
         let id = SnapshotId { epoch: image.last_epoch(), end_offset: image.end_offset() };
         let same_id = existing_pairs.iter().find(|pair| pair.summary.id == id);
-        let checkpoint = match same_id {
-            Some(same_id) => same_id.summary.checkpoint,
+        let checkpoint_checksum = match same_id {
+            Some(same_id) => same_id.summary.checkpoint_checksum,
             None => {
                 let path = directory.join(id.file_name());
                 let temporary = temp_path(&path);
@@ -73,12 +73,12 @@ impl SnapshotFilePair {
             membership: state.membership.clone(),
             id,
             time: image.last_time(),
-            checkpoint,
+            checkpoint_checksum,
         };
-        let fence = state.fence;
-        let index = state.index.clone();
+        let fence = state.stale_batch_fence;
+        let offset_index = state.offset_index.clone();
         let raft_state =
-            RaftStateFile { summary, fence, index, extra_state: image.side_bytes().into() };
+            RaftStateFile { summary, fence, offset_index, extra_state: image.side_bytes().into() };
         Self::commit(directory, raft_state, same_id)
     }
 
@@ -91,12 +91,12 @@ impl SnapshotFilePair {
     ) -> Result<Self> {
         let path = directory.join(raft_state.summary.id.file_name());
         let same_id = existing_pairs.iter().find(|pair| pair.summary.id == raft_state.summary.id);
-        match (same_id.map(|same_id| same_id.summary.checkpoint), files.checkpoint()) {
+        match (same_id.map(|same_id| same_id.summary.checkpoint_checksum), files.checkpoint()) {
             (Some(local_checksum), _) => {
                 // The bytes of a checkpoint never change, since brokers may be reading them.
-                if local_checksum != raft_state.summary.checkpoint {
+                if local_checksum != raft_state.summary.checkpoint_checksum {
                     tracing::error!("{} differs from the snapshot of the leader", path.display());
-                    raft_state.summary.checkpoint = local_checksum;
+                    raft_state.summary.checkpoint_checksum = local_checksum;
                 }
             }
             (None, (_, received_path)) if files.is_received() => rename_file(received_path, &path)?,
@@ -145,8 +145,8 @@ pub(super) fn load_state(
         last_applied_id: raft_state.summary.last_id,
         membership: raft_state.summary.membership.clone(),
         image: image.with_context(|| format!("cannot load {}", path.display()))?,
-        fence: raft_state.fence,
-        index: raft_state.index.clone(),
+        stale_batch_fence: raft_state.fence,
+        offset_index: raft_state.offset_index.clone(),
     })
 }
 

@@ -36,11 +36,11 @@ pub(super) struct SnapshotSummary {
     pub(super) membership: StoredMembership,
     pub(super) id: SnapshotId,
     pub(super) time: Millis,
-    pub(super) checkpoint: FileChecksum,
+    pub(super) checkpoint_checksum: FileChecksum,
 }
 
 impl SnapshotSummary {
-    pub(super) fn meta(&self) -> SnapshotMeta {
+    pub(super) fn snapshot_meta(&self) -> SnapshotMeta {
         SnapshotMeta { last_log_id: self.last_id, last_membership: self.membership.clone() }
     }
 
@@ -62,7 +62,7 @@ fn raft_state_file_name(index: u64) -> String {
 pub(crate) struct RaftStateFile {
     pub(super) summary: SnapshotSummary,
     pub(super) fence: StaleBatchFence,
-    pub(super) index: OffsetIndex,
+    pub(super) offset_index: OffsetIndex,
     /// The extra state (`image/extra_state_file.rs`).
     pub(super) extra_state: Bytes,
 }
@@ -82,9 +82,9 @@ impl RaftStateFile {
         out.put_i32(summary.id.epoch);
         out.put_i64(summary.time);
         self.fence.encode(&mut out);
-        self.index.encode(&mut out);
-        out.put_u64(summary.checkpoint.bytes);
-        out.put_u32(summary.checkpoint.crc);
+        self.offset_index.encode(&mut out);
+        out.put_u64(summary.checkpoint_checksum.bytes);
+        out.put_u32(summary.checkpoint_checksum.crc);
         out.put_u32(length);
         out.put_slice(&self.extra_state);
         let crc = crc32c::crc32c(&out);
@@ -99,20 +99,20 @@ impl RaftStateFile {
         let mut input = ByteReader(bytes);
         ensure!(*input.read_bytes(4)? == *MAGIC, "not a Raft state file");
         let format = input.read_u8()?;
-        NewerFormatError::check("a Raft state file", format, FORMAT)?;
+        NewerFormatError::check_format("a Raft state file", format, FORMAT)?;
         ensure!(format == FORMAT, "a Raft state file without a format");
         let last_id = input.read_log_id()?;
         let membership = input.read_stored_membership()?;
         let id = SnapshotId { end_offset: input.read_i64()?, epoch: input.read_u32()? as i32 };
         let time = input.read_i64()?;
         let fence = StaleBatchFence::decode(&mut input)?;
-        let index = OffsetIndex::decode(&mut input)?;
-        let checkpoint = FileChecksum { bytes: input.read_u64()?, crc: input.read_u32()? };
+        let offset_index = OffsetIndex::decode(&mut input)?;
+        let checkpoint_checksum = FileChecksum { bytes: input.read_u64()?, crc: input.read_u32()? };
         let extra_state = input.read_u32()? as usize;
         let extra_state = input.read_bytes(extra_state)?;
         input.expect_end()?;
-        let summary = SnapshotSummary { last_id, membership, id, time, checkpoint };
-        Ok(Self { summary, fence, index, extra_state })
+        let summary = SnapshotSummary { last_id, membership, id, time, checkpoint_checksum };
+        Ok(Self { summary, fence, offset_index, extra_state })
     }
 }
 
@@ -140,16 +140,21 @@ mod tests {
         let mut fence = StaleBatchFence::default();
         fence.pass(BatchBase { term: 5, run: 2, base_offset: 0 }, 5, 0);
         let mut index = OffsetIndex::default();
-        index.push(IndexedBatch { offset: 0, time: 1_000, index: 3 }, 5, 70);
+        index.push(IndexedBatch { offset: 0, timestamp: 1_000, entry_index: 3 }, 5, 70);
         index.push_void_batch(4);
         let summary = SnapshotSummary {
             last_id: Some(log_id(5, 9)),
             membership: StoredMembership::default(),
             id: SnapshotId { epoch: 5, end_offset: 7 },
             time: 1_000,
-            checkpoint: FileChecksum { bytes: 100, crc: 0xabcd },
+            checkpoint_checksum: FileChecksum { bytes: 100, crc: 0xabcd },
         };
-        RaftStateFile { summary, fence, index, extra_state: Bytes::from_static(b"side") }
+        RaftStateFile {
+            summary,
+            fence,
+            offset_index: index,
+            extra_state: Bytes::from_static(b"side"),
+        }
     }
 
     #[test]

@@ -27,7 +27,7 @@ const DISTANCE_BYTES: u64 = 4 * 1024 * 1024;
 /// All kept snapshots, oldest first.
 pub(super) struct RetainedSnapshots {
     /// Only for requests about the past; brokers do not get them.
-    pub(super) bases: Vec<SnapshotFilePair>,
+    pub(super) history_snapshots: Vec<SnapshotFilePair>,
     /// For raft's start and for downloads by brokers.
     pub(super) newest_snapshots: Vec<SnapshotFilePair>,
 }
@@ -35,7 +35,7 @@ pub(super) struct RetainedSnapshots {
 impl RetainedSnapshots {
     /// All snapshots, oldest first.
     pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = &SnapshotFilePair> {
-        self.bases.iter().chain(&self.newest_snapshots)
+        self.history_snapshots.iter().chain(&self.newest_snapshots)
     }
 
     /// Removes base snapshots that are not worth their disk space.
@@ -43,23 +43,28 @@ impl RetainedSnapshots {
         let mut removed_bases = Vec::new();
         loop {
             let position = |pair: &SnapshotFilePair| SnapshotPosition {
-                log_bytes: index.bytes_before(pair.next_index()),
-                bytes: pair.size_bytes(),
+                preceding_log_bytes: index.bytes_before(pair.next_index()),
+                snapshot_bytes: pair.size_bytes(),
             };
-            let positions: Vec<_> =
-                self.bases.iter().chain(self.newest_snapshots.first()).map(position).collect();
-            let Some(unneeded_index) = unneeded_base(&positions, index.starts_at_zero()) else {
+            let positions: Vec<_> = self
+                .history_snapshots
+                .iter()
+                .chain(self.newest_snapshots.first())
+                .map(position)
+                .collect();
+            let Some(unneeded_index) = find_unneeded_snapshot(&positions, index.starts_at_zero())
+            else {
                 return removed_bases;
             };
-            removed_bases.push(self.bases.remove(unneeded_index));
+            removed_bases.push(self.history_snapshots.remove(unneeded_index));
         }
     }
 
     /// Removes base snapshots that no entry from `floor` on needs, because there is a later one.
     pub(super) fn remove_bases_below(&mut self, floor: u64) -> Vec<SnapshotFilePair> {
         let covered_count = self.iter().take_while(|pair| pair.next_index() <= floor).count();
-        let unneeded_count = covered_count.saturating_sub(1).min(self.bases.len());
-        self.bases.drain(..unneeded_count).collect()
+        let unneeded_count = covered_count.saturating_sub(1).min(self.history_snapshots.len());
+        self.history_snapshots.drain(..unneeded_count).collect()
     }
 }
 
@@ -110,26 +115,26 @@ impl RetainedStates {
 
 /// The position of a snapshot in the log, and its size.
 struct SnapshotPosition {
-    log_bytes: u64,
-    bytes: u64,
+    preceding_log_bytes: u64,
+    snapshot_bytes: u64,
 }
 
 /// The index of a base snapshot that is not needed. The last one always is. `starts_at_zero`: the log begins at
 /// offset 0, which counts as a base, too.
-fn unneeded_base(positions: &[SnapshotPosition], starts_at_zero: bool) -> Option<usize> {
+fn find_unneeded_snapshot(positions: &[SnapshotPosition], starts_at_zero: bool) -> Option<usize> {
     let bases = positions.len().saturating_sub(1);
     let replay = |index: usize| {
         let previous_bytes = match index.checked_sub(1) {
-            Some(previous_index) => positions.get(previous_index)?.log_bytes,
+            Some(previous_index) => positions.get(previous_index)?.preceding_log_bytes,
             None if starts_at_zero => 0,
             None => return None,
         };
-        Some((positions.get(index + 1)?.log_bytes.saturating_sub(previous_bytes), index))
+        Some((positions.get(index + 1)?.preceding_log_bytes.saturating_sub(previous_bytes), index))
     };
     let is_too_close = |(replay, index): &(u64, usize)| {
         positions
             .get(*index)
-            .is_some_and(|position| *replay <= (2 * position.bytes).max(DISTANCE_BYTES))
+            .is_some_and(|position| *replay <= (2 * position.snapshot_bytes).max(DISTANCE_BYTES))
     };
     let replays = (0..bases).filter_map(replay);
     let too_close_base = replays.clone().find(is_too_close);
@@ -149,17 +154,17 @@ mod tests {
     /// What remains of snapshots that were taken one after another at these positions.
     fn retained_positions(
         log_positions: impl Iterator<Item = u64>,
-        bytes: u64,
+        snapshot_bytes: u64,
         starts_at_zero: bool,
     ) -> Vec<u64> {
         let mut positions: Vec<SnapshotPosition> = Vec::new();
-        for log_bytes in log_positions {
-            positions.push(SnapshotPosition { log_bytes, bytes });
-            while let Some(unneeded_index) = unneeded_base(&positions, starts_at_zero) {
+        for preceding_log_bytes in log_positions {
+            positions.push(SnapshotPosition { preceding_log_bytes, snapshot_bytes });
+            while let Some(unneeded_index) = find_unneeded_snapshot(&positions, starts_at_zero) {
                 positions.remove(unneeded_index);
             }
         }
-        positions.iter().map(|position| position.log_bytes / MIB).collect()
+        positions.iter().map(|position| position.preceding_log_bytes / MIB).collect()
     }
 
     #[test]

@@ -68,7 +68,7 @@ fn check_snapshot(
     let path = directory.join(summary.id.file_name());
     let length =
         fs::metadata(&path).with_context(|| format!("cannot read {}", path.display()))?.len();
-    let expected = summary.checkpoint.bytes;
+    let expected = summary.checkpoint_checksum.bytes;
     if length != expected {
         bail!(
             "{} has {length} bytes instead of {expected}; the difference begins at byte {}",
@@ -79,7 +79,7 @@ fn check_snapshot(
     let checksum = || File::open(&path).and_then(|file| file_crc(&file));
     if verify_checksum
         && checksum().with_context(|| format!("cannot read {}", path.display()))?
-            != summary.checkpoint.crc
+            != summary.checkpoint_checksum.crc
     {
         // This error names the position, if one of its batches is damaged.
         snapshot_file::check(&path)?;

@@ -87,8 +87,9 @@ impl SnapshotFiles {
     pub(in crate::quorum) fn log_outline(&self) -> Result<LogOutline> {
         let raft_state = self.read_raft_state()?;
         let SnapshotId { end_offset, epoch } = raft_state.summary.id;
-        let epochs = MetadataLog::without_records(end_offset, raft_state.index.epochs());
-        Ok(LogOutline { position: LogPosition { end_offset, epoch }, epochs })
+        let metadata_log =
+            MetadataLog::without_records(end_offset, raft_state.offset_index.epochs());
+        Ok(LogOutline { position: LogPosition { end_offset, epoch }, metadata_log })
     }
 
     /// The checkpoint and its path.
@@ -116,7 +117,7 @@ impl SnapshotFiles {
             })
         });
         let chunks = stream::iter(chunks).then(move |chunk| self.clone().read_chunk(chunk));
-        let begin = stream::iter([Ok(SnapshotStep::Begin { vote, meta, lengths })]);
+        let begin = stream::iter([Ok(SnapshotStep::Begin { vote, meta, file_sizes: lengths })]);
         Ok(begin.chain(chunks).chain(stream::iter([Ok(SnapshotStep::End { vote })])))
     }
 
@@ -127,12 +128,16 @@ impl SnapshotFiles {
             file.read_exact_at(&mut chunk, position).context("cannot read the snapshot")?;
             Ok(chunk.freeze())
         };
-        Ok(SnapshotStep::Chunk { file, position, bytes: spawn_blocking(read_bytes).await?? })
+        Ok(SnapshotStep::Chunk {
+            file_index: file,
+            position,
+            bytes: spawn_blocking(read_bytes).await??,
+        })
     }
 
     /// Checks both files against the length and the checksum. Blocks.
     fn verify(&self) -> Result<()> {
-        let expected = self.read_raft_state()?.summary.checkpoint;
+        let expected = self.read_raft_state()?.summary.checkpoint_checksum;
         let (checkpoint, _) = self.checkpoint();
         let length = checkpoint.metadata().context("cannot read the checkpoint")?.len();
         ensure!(length == expected.bytes, "{length} bytes instead of {}", expected.bytes);
@@ -148,7 +153,7 @@ pub(crate) struct IncomingSnapshot {
     pub(crate) vote: Vote,
     meta: SnapshotMeta,
     files: SnapshotFiles,
-    expected: [u64; 2],
+    expected_bytes: [u64; 2],
     written_bytes: [u64; 2],
 }
 
@@ -157,18 +162,23 @@ impl IncomingSnapshot {
         directory: &Path,
         transfer: u64,
         (vote, meta): (Vote, SnapshotMeta),
-        expected: [u64; 2],
+        expected_bytes: [u64; 2],
     ) -> Result<Self> {
         let files = SnapshotFiles::create(directory, transfer)?;
-        Ok(Self { vote, meta, files, expected, written_bytes: [0; 2] })
+        Ok(Self { vote, meta, files, expected_bytes, written_bytes: [0; 2] })
     }
 
     /// Writes a chunk and syncs it. One sync at the end would delay the syncs of the log.
-    pub(crate) async fn write(&mut self, file: usize, position: u64, bytes: Bytes) -> Result<()> {
+    pub(crate) async fn write_chunk(
+        &mut self,
+        file: usize,
+        position: u64,
+        bytes: Bytes,
+    ) -> Result<()> {
         let (written_bytes, expected) = self
             .written_bytes
             .get_mut(file)
-            .zip(self.expected.get(file))
+            .zip(self.expected_bytes.get(file))
             .context("no such file")?;
         ensure!(
             position == *written_bytes,
@@ -187,7 +197,7 @@ impl IncomingSnapshot {
 
     /// Checks the received files.
     pub(crate) async fn finish(self) -> Result<RaftSnapshot> {
-        ensure!(self.written_bytes == self.expected, "the snapshot is incomplete");
+        ensure!(self.written_bytes == self.expected_bytes, "the snapshot is incomplete");
         let Self { meta, files, .. } = self;
         let received_files = files.clone();
         spawn_blocking(move || received_files.verify()).await??;
@@ -208,9 +218,9 @@ mod tests {
             IncomingSnapshot::begin(directory.path(), transfer, header, [3, 0]).unwrap()
         };
         let mut first_transfer = begin(0);
-        first_transfer.write(0, 0, Bytes::from_static(b"one")).await.unwrap();
+        first_transfer.write_chunk(0, 0, Bytes::from_static(b"one")).await.unwrap();
         let mut second_transfer = begin(1);
-        second_transfer.write(0, 0, Bytes::from_static(b"two")).await.unwrap();
+        second_transfer.write_chunk(0, 0, Bytes::from_static(b"two")).await.unwrap();
         drop(second_transfer);
         assert_eq!(fs::read(&first_transfer.files.0.paths[0]).unwrap(), b"one");
     }

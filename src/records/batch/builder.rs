@@ -14,8 +14,8 @@ use crate::records::field_codec::{self, DecodeError, EncodeError, RecordReader};
 /// A position in a growing batch, to which [`BatchBuilder::undo`] can return.
 #[derive(Clone, Copy, Debug)]
 pub struct BatchMark {
-    size: usize,
-    count: i32,
+    size_bytes: usize,
+    record_count: i32,
 }
 
 /// A batch that grows record by record; the header is written at the end.
@@ -24,16 +24,16 @@ pub struct BatchBuilder {
     bytes: BytesMut,
     base_offset: Offset,
     epoch: Epoch,
-    time: Millis,
+    timestamp: Millis,
     attributes: i16,
-    count: i32,
+    record_count: i32,
 }
 
 impl BatchBuilder {
     /// An empty data batch.
-    pub fn new(base_offset: Offset, epoch: Epoch, time: Millis) -> Self {
+    pub fn new(base_offset: Offset, epoch: Epoch, timestamp: Millis) -> Self {
         let bytes = BytesMut::zeroed(HEADER_BYTES);
-        Self { bytes, base_offset, epoch, time, attributes: 0, count: 0 }
+        Self { bytes, base_offset, epoch, timestamp, attributes: 0, record_count: 0 }
     }
 
     /// An empty control batch.
@@ -45,7 +45,7 @@ impl BatchBuilder {
     /// [`BATCH_BYTES_MAX`]) the batch stays unchanged.
     pub fn push(&mut self, record: &Record, metadata_version: i16) -> Result<(), EncodeError> {
         let version = record.version_at(metadata_version)?;
-        record.check(version)?;
+        record.check_encodable(version)?;
         let value_size = record.value_size(version);
         self.begin_record(None, value_size)?;
         record.write_value(version, &mut self.bytes);
@@ -55,22 +55,22 @@ impl BatchBuilder {
 
     /// The current position.
     pub fn mark(&self) -> BatchMark {
-        BatchMark { size: self.bytes.len(), count: self.count }
+        BatchMark { size_bytes: self.bytes.len(), record_count: self.record_count }
     }
 
     /// Removes everything after the mark.
     pub fn undo(&mut self, mark: BatchMark) {
-        self.bytes.truncate(mark.size);
-        self.count = mark.count;
+        self.bytes.truncate(mark.size_bytes);
+        self.record_count = mark.record_count;
     }
 
     /// The data records after the mark, decoded from the written bytes.
     pub fn read_since(&self, mark: BatchMark) -> impl Iterator<Item = Result<Record, DecodeError>> {
         let raw_records = RawRecords {
-            input: RecordReader::new(self.bytes.get(mark.size..).unwrap_or_default()),
-            offset: self.base_offset + i64::from(mark.count),
-            remaining_count: self.count - mark.count,
-            control: false,
+            input: RecordReader::new(self.bytes.get(mark.size_bytes..).unwrap_or_default()),
+            offset: self.base_offset + i64::from(mark.record_count),
+            remaining_count: self.record_count - mark.record_count,
+            is_control: false,
         };
         raw_records.decoded()
     }
@@ -82,12 +82,12 @@ impl BatchBuilder {
 
     /// Log time of all its records.
     pub fn time(&self) -> Millis {
-        self.time
+        self.timestamp
     }
 
     /// How many records are in it.
     pub fn record_count(&self) -> usize {
-        self.count as usize
+        self.record_count as usize
     }
 
     /// Size in bytes so far, header included.
@@ -97,7 +97,7 @@ impl BatchBuilder {
 
     /// Whether it has no records.
     pub fn is_empty(&self) -> bool {
-        self.count == 0
+        self.record_count == 0
     }
 
     /// The finished batch. An error if it has no records: Kafka's metadata log has no empty batches.
@@ -112,13 +112,13 @@ impl BatchBuilder {
         header.put_u8(MAGIC);
         header.put_u32(0);
         header.put_i16(self.attributes);
-        header.put_i32(self.count - 1);
-        header.put_i64(self.time);
-        header.put_i64(self.time);
+        header.put_i32(self.record_count - 1);
+        header.put_i64(self.timestamp);
+        header.put_i64(self.timestamp);
         header.put_i64(-1);
         header.put_i16(-1);
         header.put_i32(-1);
-        header.put_i32(self.count);
+        header.put_i32(self.record_count);
         for (to, from) in self.bytes.iter_mut().zip(&header) {
             *to = *from;
         }
@@ -150,7 +150,7 @@ impl BatchBuilder {
         let key_size = key.map_or(1, |_| 1 + KEY_BYTES);
         // Attributes, time delta and header count take one byte each: all three are zero.
         let size = 3
-            + field_codec::zigzag_size(self.count)
+            + field_codec::zigzag_size(self.record_count)
             + key_size
             + field_codec::zigzag_size(value_length)
             + value_size;
@@ -159,23 +159,23 @@ impl BatchBuilder {
             return Err(too_large_error());
         }
         self.bytes.reserve(total_size);
-        field_codec::put_zigzag(&mut self.bytes, size as i32);
+        field_codec::write_zigzag(&mut self.bytes, size as i32);
         self.bytes.put_u8(0);
-        field_codec::put_zigzag(&mut self.bytes, 0);
-        field_codec::put_zigzag(&mut self.bytes, self.count);
+        field_codec::write_zigzag(&mut self.bytes, 0);
+        field_codec::write_zigzag(&mut self.bytes, self.record_count);
         match key {
             Some(record) => {
-                field_codec::put_zigzag(&mut self.bytes, KEY_BYTES as i32);
-                record.put_key(&mut self.bytes);
+                field_codec::write_zigzag(&mut self.bytes, KEY_BYTES as i32);
+                record.write_key(&mut self.bytes);
             }
-            None => field_codec::put_zigzag(&mut self.bytes, -1),
+            None => field_codec::write_zigzag(&mut self.bytes, -1),
         }
-        field_codec::put_zigzag(&mut self.bytes, value_length);
+        field_codec::write_zigzag(&mut self.bytes, value_length);
         Ok(())
     }
 
     fn end_record(&mut self) {
-        field_codec::put_zigzag(&mut self.bytes, 0);
-        self.count += 1;
+        field_codec::write_zigzag(&mut self.bytes, 0);
+        self.record_count += 1;
     }
 }

@@ -25,7 +25,7 @@ pub(super) fn check_host(host: &str, metadata_version: i16) -> Result<(), Refusa
     let is_range = if address.contains(':') {
         is_ipv6(address) && prefix_length(length).is_some_and(|length| length <= 128)
     } else {
-        is_ipv4(address) && is_number(length, 2, 32)
+        is_ipv4(address) && is_bounded_number(length, 2, 32)
     };
     if is_range {
         return Ok(());
@@ -100,7 +100,7 @@ fn prefix_length(text: &str) -> Option<u32> {
 }
 
 /// An address in Java's format, which tools that read Kafka's log expect (`InetAddress.getHostAddress`).
-pub(in crate::rules) fn java_address(address: IpAddr) -> String {
+pub(in crate::rules) fn format_java_address(address: IpAddr) -> String {
     match address {
         IpAddr::V4(address) => address.to_string(),
         IpAddr::V6(address) => address.segments().map(|segment| format!("{segment:x}")).join(":"),
@@ -109,7 +109,8 @@ pub(in crate::rules) fn java_address(address: IpAddr) -> String {
 
 /// Octets may have leading zeros, which Rust's own parser refuses.
 fn is_ipv4(address: &str) -> bool {
-    address.split('.').count() == 4 && address.split('.').all(|octet| is_number(octet, 3, 255))
+    address.split('.').count() == 4
+        && address.split('.').all(|octet| is_bounded_number(octet, 3, 255))
 }
 
 /// Java converts an IPv4-mapped IPv6 address to IPv4, and then refuses it as an IPv6 address.
@@ -118,7 +119,7 @@ fn is_ipv6(address: &str) -> bool {
 }
 
 /// Whether the text is a number with a limited number of digits, up to `max_value`.
-fn is_number(text: &str, digits_max: usize, max_value: u32) -> bool {
+fn is_bounded_number(text: &str, digits_max: usize, max_value: u32) -> bool {
     (1..=digits_max).contains(&text.len())
         && text.bytes().all(|byte| byte.is_ascii_digit())
         && text.parse::<u32>().is_ok_and(|number| number <= max_value)
@@ -156,7 +157,7 @@ mod tests {
         for host in ["", "some.host", "some.host/8", "1.2.3", "1.2.3.4/33", "::/129", "1.2.3.4/x"] {
             check(host, "1.2.3.4", false);
         }
-        assert_eq!(java_address("::1".parse().unwrap()), "0:0:0:0:0:0:0:1");
+        assert_eq!(format_java_address("::1".parse().unwrap()), "0:0:0:0:0:0:0:1");
     }
 
     #[test]

@@ -20,13 +20,13 @@ pub(super) struct AuthorizationCounts {
     pub(super) allowed_count: Cell<u64>,
     pub(super) denied_count: Cell<u64>,
     /// By level: info, debug, trace.
-    lines: [Cell<u32>; 3],
+    line_counts: [Cell<u32>; 3],
 }
 
 impl AuthorizationCounts {
     /// Whether another line may be written at this level.
     fn try_count_line(&self, level: usize) -> bool {
-        let lines = &self.lines[level];
+        let lines = &self.line_counts[level];
         lines.set(lines.get().saturating_add(1));
         lines.get() <= LINES_MAX
     }
@@ -76,7 +76,7 @@ impl RequestAuthorizer<'_> {
     pub(super) fn log_omitted_count(&self) {
         macro_rules! say {
             ($level:ident, $number:literal) => {
-                let more = self.counts.lines[$number].get().saturating_sub(LINES_MAX);
+                let more = self.counts.line_counts[$number].get().saturating_sub(LINES_MAX);
                 if more > 0 {
                     let who = OneLine(&self.caller.principal);
                     let api = self.api;
@@ -106,8 +106,9 @@ impl fmt::Display for AuthorizerLogLine<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { authorizer, operation, resource, rule } = self;
         let result = if rule.is_allowed() { "Allowed" } else { "Denied" };
-        let host =
-            authorizer.address.map_or_else(|| authorizer.caller.host.clone(), host::java_address);
+        let host = authorizer
+            .address
+            .map_or_else(|| authorizer.caller.host.clone(), host::format_java_address);
         let kind = match resource {
             AclResource::Topic(_) => "Topic",
             AclResource::Group(_) => "Group",

@@ -3,7 +3,8 @@
 use std::sync::LazyLock;
 
 use super::{
-    ConfigKey, ConfigValidator, LONG_MAX, TOPIC, boolean, int, list, long, string, synonym,
+    ConfigKey, ConfigValidator, LONG_MAX, TOPIC, boolean_key, int_key, list_key, long_key,
+    plain_synonym, string_key,
 };
 use crate::features::METADATA_VERSIONS;
 use crate::features::gate::KAFKA_3_9;
@@ -29,21 +30,23 @@ const ADDED_LATER: &[&str] = &[
 
 /// Keys that later releases have removed or changed.
 const CHANGED_KEYS: &[ConfigKey] = &[
-    list("cleanup.policy", "delete")
+    list_key("cleanup.policy", "delete")
         .with_validator(ConfigValidator::AnyOf(&["compact", "delete"]))
-        .with_synonyms(&[synonym("log.cleanup.policy")]),
-    boolean("message.downconversion.enable", "true")
-        .with_synonyms(&[synonym("log.message.downconversion.enable")]),
-    string("message.format.version", "3.0-IV1")
+        .with_synonyms(&[plain_synonym("log.cleanup.policy")]),
+    boolean_key("message.downconversion.enable", "true")
+        .with_synonyms(&[plain_synonym("log.message.downconversion.enable")]),
+    string_key("message.format.version", "3.0-IV1")
         .with_validator(ConfigValidator::MessageFormat)
-        .with_synonyms(&[synonym("log.message.format.version")]),
-    long("message.timestamp.after.max.ms", LONG_MAX)
+        .with_synonyms(&[plain_synonym("log.message.format.version")]),
+    long_key("message.timestamp.after.max.ms", LONG_MAX)
         .at_least(0)
-        .with_synonyms(&[synonym("log.message.timestamp.after.max.ms")]),
-    long("message.timestamp.difference.max.ms", LONG_MAX)
+        .with_synonyms(&[plain_synonym("log.message.timestamp.after.max.ms")]),
+    long_key("message.timestamp.difference.max.ms", LONG_MAX)
         .at_least(0)
-        .with_synonyms(&[synonym("log.message.timestamp.difference.max.ms")]),
-    int("segment.bytes", "1073741824").at_least(14).with_synonyms(&[synonym("log.segment.bytes")]),
+        .with_synonyms(&[plain_synonym("log.message.timestamp.difference.max.ms")]),
+    int_key("segment.bytes", "1073741824")
+        .at_least(14)
+        .with_synonyms(&[plain_synonym("log.segment.bytes")]),
 ];
 
 /// The releases up to the first supported `metadata.version`, each with its number of `-IVn` versions.

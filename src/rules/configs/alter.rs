@@ -177,7 +177,7 @@ fn check_resource_exists(
             ResponseError::UnknownTopicOrPartition,
             format!("The topic '{name}' does not exist."),
         )),
-        ConfigKind::Broker if !name.is_empty() && !is_node(ctx, name) => Err(Refusal::new(
+        ConfigKind::Broker if !name.is_empty() && !is_known_node(ctx, name) => Err(Refusal::new(
             ResponseError::BrokerIdNotRegistered,
             format!("No node with id {name} found."),
         )),
@@ -185,7 +185,7 @@ fn check_resource_exists(
     }
 }
 
-fn is_node(ctx: &DecisionContext<'_>, name: &str) -> bool {
+fn is_known_node(ctx: &DecisionContext<'_>, name: &str) -> bool {
     name.parse().map(BrokerId).is_ok_and(|id| {
         ctx.image.broker(id).is_some()
             || ctx.quorum.is_voter(id)

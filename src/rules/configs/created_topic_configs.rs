@@ -67,8 +67,8 @@ fn config_entry(key: &ConfigKey, resolved_config: ResolvedConfig<'_>) -> Creatab
 /// The last changes of the dynamic configuration layers, and the release of the brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LayerMarks {
-    node: Option<Stamp>,
-    cluster: Option<Stamp>,
+    node_stamp: Option<Stamp>,
+    cluster_stamp: Option<Stamp>,
     is_kafka_3_9: bool,
 }
 
@@ -77,8 +77,8 @@ impl LayerMarks {
     pub fn of(view: &ReadContext<'_>) -> Self {
         let last_change = |resource| Some(view.image.config(&resource)?.stamp());
         Self {
-            node: last_change(ConfigResource::broker(view.settings.node_id)),
-            cluster: last_change(ConfigResource::cluster()),
+            node_stamp: last_change(ConfigResource::broker(view.settings.node_id)),
+            cluster_stamp: last_change(ConfigResource::cluster()),
             is_kafka_3_9: kafka_3_9::has_only_3_9_brokers(view.image),
         }
     }

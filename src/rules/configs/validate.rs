@@ -77,7 +77,7 @@ fn resolve_number(
         .unwrap_or_default()
 }
 
-fn broker_number(name: &str, layers: &ConfigLayers<'_>) -> i64 {
+fn numeric_broker_config(name: &str, layers: &ConfigLayers<'_>) -> i64 {
     let Some(key) = find(BROKER, name) else {
         return 0;
     };

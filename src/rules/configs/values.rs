@@ -22,7 +22,7 @@ pub enum ConfigValue {
 
 /// Parses `text` as a value of `key`. The error is a sentence that names both.
 pub fn parse(key: &ConfigKey, text: &str) -> Result<ConfigValue, String> {
-    let value = parse_type(key.kind, java_trim(text)).ok_or_else(|| match key.kind {
+    let value = parse_typed_value(key.kind, java_trim(text)).ok_or_else(|| match key.kind {
         ConfigType::Boolean => {
             invalid_value_message(key, text, "Expected value to be either true or false")
         }
@@ -36,13 +36,13 @@ pub fn parse(key: &ConfigKey, text: &str) -> Result<ConfigValue, String> {
 
 /// The value as Kafka prints it after parsing; unchanged if it cannot be parsed.
 pub fn canonical(key: &ConfigKey, text: &str) -> String {
-    match parse_type(key.kind, java_trim(text)) {
+    match parse_typed_value(key.kind, java_trim(text)) {
         Some(value) => value.to_string(),
         None => text.to_owned(),
     }
 }
 
-fn parse_type(kind: ConfigType, text: &str) -> Option<ConfigValue> {
+fn parse_typed_value(kind: ConfigType, text: &str) -> Option<ConfigValue> {
     match kind {
         ConfigType::Boolean if text.eq_ignore_ascii_case("true") => {
             Some(ConfigValue::Boolean(true))
@@ -296,7 +296,7 @@ impl std::fmt::Display for ConfigValue {
         match self {
             Self::Boolean(value) => write!(f, "{value}"),
             Self::Number(value) => write!(f, "{value}"),
-            Self::Double(value) => f.write_str(&java_double(*value)),
+            Self::Double(value) => f.write_str(&format_java_double(*value)),
             Self::Text(value) => f.write_str(value),
             Self::List(elements) => f.write_str(&elements.join(",")),
         }
@@ -304,7 +304,7 @@ impl std::fmt::Display for ConfigValue {
 }
 
 /// A double as Java prints it: `0.5`, `1.0`, `1.7976931348623157E308`.
-fn java_double(value: f64) -> String {
+fn format_java_double(value: f64) -> String {
     if value == 0.0 || (1e-3..1e7).contains(&value.abs()) || !value.is_finite() {
         return format!("{value:?}");
     }

@@ -72,7 +72,7 @@ pub fn evaluate(cluster: &ClusterCondition<'_>) -> ClusterHealth {
 }
 
 /// Most partitions and configurations that [`evaluate`] looks at.
-pub fn items_to_read(image: &Image) -> usize {
+pub fn max_items_evaluated(image: &Image) -> usize {
     let counts = image.counts();
     let partitions =
         if PartitionProblems::may_exist_in_image(image) { counts.partitions } else { 0 };
@@ -106,10 +106,10 @@ fn find_problems(
             [],
         ),
         HealthProblem::from_nodes("diverged_brokers", diverged_broker),
-        cluster.refused_brokers(),
+        cluster.refused_brokers_problem(),
         HealthProblem::from_nodes("brokers_without_metadata", cluster.brokers_without_metadata()),
         partitions.offline_partitions.into_problem("offline_partitions"),
-        partitions.under_min_isr.into_problem("under_min_isr_partitions"),
+        partitions.under_min_isr_partitions.into_problem("under_min_isr_partitions"),
         HealthProblem::from_nodes("failed_log_dirs", partitions.failed_dirs.keys().copied()),
         partitions.under_replicated_partitions.into_problem("under_replicated_partitions").map(
             |mut problem| {
@@ -144,7 +144,7 @@ fn find_problems(
 impl ClusterCondition<'_> {
     /// The brokers that cannot register, with the reason of the first one as the hint. Diverged brokers have a problem
     /// of their own.
-    fn refused_brokers(&self) -> Option<HealthProblem> {
+    fn refused_brokers_problem(&self) -> Option<HealthProblem> {
         let is_diverged =
             |id| self.diverged_brokers.iter().any(|diverged_broker| diverged_broker.broker == id);
         let mut refusals =

@@ -21,7 +21,7 @@ pub(super) struct PartitionProblems {
     /// They have no leader.
     pub(super) offline_partitions: NamedPartitions,
     /// They have a leader, but fewer replicas in sync than `min.insync.replicas`.
-    pub(super) under_min_isr: NamedPartitions,
+    pub(super) under_min_isr_partitions: NamedPartitions,
     /// Some replicas are out of sync.
     pub(super) under_replicated_partitions: NamedPartitions,
     pub(super) failed_dirs: FailedLogDirs,
@@ -68,7 +68,7 @@ impl PartitionProblems {
                 if partition.leader().is_some()
                     && is_under_min_isr(partition, min_isr(partition.topic_name()))
                 {
-                    problems.under_min_isr.add(partition);
+                    problems.under_min_isr_partitions.add(partition);
                 }
             }
         }

@@ -31,9 +31,9 @@ struct KnownState {
     replicas: Vec<ReplicaState>,
     diverged_brokers: Vec<DivergedBroker>,
     refused_brokers: Vec<(BrokerId, String)>,
-    divergence: Option<&'static str>,
+    divergence_reason: Option<&'static str>,
     nodes: Vec<NodeCondition>,
-    leading_ms: Millis,
+    leadership_duration_ms: Millis,
 }
 
 /// The problems of this cluster, in which all voters have just fetched everything, after an edit.
@@ -51,8 +51,8 @@ fn problems_after_edit(
             .collect(),
         diverged_brokers: Vec::new(),
         refused_brokers: Vec::new(),
-        leading_ms: 0,
-        divergence: None,
+        leadership_duration_ms: 0,
+        divergence_reason: None,
         nodes: vec![NodeCondition { node_id: 3000, ..NodeCondition::default() }],
     };
     edit(&mut state);
@@ -61,8 +61,8 @@ fn problems_after_edit(
         replicas: &state.replicas,
         diverged_brokers: &state.diverged_brokers,
         refused_brokers: &state.refused_brokers,
-        leading_ms: state.leading_ms,
-        divergence: state.divergence,
+        leading_ms: state.leadership_duration_ms,
+        divergence: state.divergence_reason,
         nodes: &state.nodes,
         now,
     })
@@ -195,7 +195,7 @@ fn refused_and_non_fetching_brokers_are_reported() {
     };
     let problems = problems_after_edit(&cluster, |state| {
         state.replicas.extend([row(1, now), row(2, now - MINUTE_MS)]);
-        state.leading_ms = MINUTE_MS;
+        state.leadership_duration_ms = MINUTE_MS;
         state.refused_brokers.push((BrokerId(4), "It needs metadata.version 30.".to_owned()));
     });
     assert_eq!(
@@ -203,8 +203,9 @@ fn refused_and_non_fetching_brokers_are_reported() {
         ["refused_brokers 1: 4", "brokers_without_metadata 2: 2 3"]
     );
     assert_eq!(problems[0].hint, "Broker 4: It needs metadata.version 30.");
-    let new_leader =
-        problems_after_edit(&cluster, |state| state.leading_ms = BROKER_FETCH_TIMEOUT_MS);
+    let new_leader = problems_after_edit(&cluster, |state| {
+        state.leadership_duration_ms = BROKER_FETCH_TIMEOUT_MS
+    });
     assert_eq!(new_leader, [], "brokers look for a new leader first");
 }
 
@@ -220,7 +221,7 @@ fn offline_and_lagging_controllers_are_reported() {
     ];
     let problems = problems_after_edit(&cluster, |state| {
         state.replicas = rows.to_vec();
-        state.leading_ms = VOTER_FETCH_TIMEOUT_MS + 1;
+        state.leadership_duration_ms = VOTER_FETCH_TIMEOUT_MS + 1;
     });
     assert_eq!(
         format_problems(&problems),
@@ -230,7 +231,7 @@ fn offline_and_lagging_controllers_are_reported() {
     assert_eq!(new_leader, [], "a new leader has not heard from all");
     let timed_out_problems = problems_after_edit(&cluster, |state| {
         state.replicas = rows[..1].to_vec();
-        state.leading_ms = VOTER_FETCH_TIMEOUT_MS + 1;
+        state.leadership_duration_ms = VOTER_FETCH_TIMEOUT_MS + 1;
     });
     assert_eq!(format_problems(&timed_out_problems), ["offline_controllers 2: 3001 3002"]);
 
@@ -306,7 +307,7 @@ fn diverged_logs_are_reported() {
     };
     let problems = problems_after_edit(&healthy_cluster(), |state| {
         state.diverged_brokers.push(diverged_broker);
-        state.divergence = Some("Controller 3002 has another metadata log");
+        state.divergence_reason = Some("Controller 3002 has another metadata log");
     });
     assert_eq!(format_problems(&problems), ["diverged_controllers 1: ", "diverged_brokers 1: 2"]);
     assert_eq!(problems[0].summary, "Controller 3002 has another metadata log");

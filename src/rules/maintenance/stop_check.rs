@@ -88,7 +88,7 @@ pub struct StopCheck<'a> {
 #[derive(Default)]
 struct StopImpact {
     blocking_partitions: AffectedPartitions,
-    unavoidable: AffectedPartitions,
+    unavoidable_partitions: AffectedPartitions,
     /// The brokers that count as stopped and are in the ISR of a blocking partition.
     assumed_stopped_brokers: BTreeSet<BrokerId>,
 }
@@ -96,7 +96,7 @@ struct StopImpact {
 #[derive(Default)]
 struct AffectedPartitions {
     offline_count: usize,
-    under_min_isr: usize,
+    under_min_isr_count: usize,
     listed_partitions: Vec<AffectedPartition>,
 }
 
@@ -105,13 +105,17 @@ impl StopCheck<'_> {
     pub fn report(&self, view: &ReadContext<'_>) -> StopReport {
         let nodes = self.nodes.iter().copied();
         let brokers: Vec<_> = nodes.clone().filter(|id| is_broker(view.image, *id)).collect();
-        let StopImpact { blocking_partitions, unavoidable, assumed_stopped_brokers } =
-            self.stop_impact(view, &brokers);
+        let StopImpact {
+            blocking_partitions,
+            unavoidable_partitions: unavoidable,
+            assumed_stopped_brokers,
+        } = self.stop_impact(view, &brokers);
         let mut report = StopReport {
             brokers: raw_ids(&brokers),
             controllers: nodes.filter(|id| is_controller(view, *id)).map(|id| id.0).collect(),
-            blocking_count: blocking_partitions.offline_count + blocking_partitions.under_min_isr,
-            unavoidable_count: unavoidable.offline_count + unavoidable.under_min_isr,
+            blocking_count: blocking_partitions.offline_count
+                + blocking_partitions.under_min_isr_count,
+            unavoidable_count: unavoidable.offline_count + unavoidable.under_min_isr_count,
             ..StopReport::default()
         };
         for id in self.demoted_brokers.iter().filter(|id| self.nodes.contains(*id)) {
@@ -120,7 +124,7 @@ impl StopCheck<'_> {
                 id.0
             ));
         }
-        report.reasons.extend(blocking_partitions.messages("", ""));
+        report.reasons.extend(blocking_partitions.impact_messages("", ""));
         let (demoted_brokers, unresponsive_brokers): (Vec<_>, Vec<_>) =
             assumed_stopped_brokers.into_iter().partition(|id| self.demoted_brokers.contains(id));
         for (ids, cause) in
@@ -129,8 +133,8 @@ impl StopCheck<'_> {
             let text = format!("Counted as stopped ({cause}): {}", nodes_text("broker", &ids));
             report.reasons.extend((!ids.is_empty()).then_some(text));
         }
-        report.warnings =
-            unavoidable.messages(": only one replica", ": no more replicas than the minimum");
+        report.warnings = unavoidable
+            .impact_messages(": only one replica", ": no more replicas than the minimum");
         self.check_voters(view.quorum, &mut report);
         report.can_stop = report.reasons.is_empty();
         for mut partitions in [blocking_partitions.listed_partitions, unavoidable.listed_partitions]
@@ -213,11 +217,14 @@ impl StopCheck<'_> {
             impact
                 .assumed_stopped_brokers
                 .extend(isr.iter().filter(|id| !remains(id) && !is_requested(id)));
-            let affected_partitions =
-                if is_blocking { &mut impact.blocking_partitions } else { &mut impact.unavoidable };
+            let affected_partitions = if is_blocking {
+                &mut impact.blocking_partitions
+            } else {
+                &mut impact.unavoidable_partitions
+            };
             let (effect, count) = match remaining_count {
                 0 => (StopEffect::Offline, &mut affected_partitions.offline_count),
-                _ => (StopEffect::UnderMinIsr, &mut affected_partitions.under_min_isr),
+                _ => (StopEffect::UnderMinIsr, &mut affected_partitions.under_min_isr_count),
             };
             *count += 1;
             let may_describe =
@@ -242,10 +249,10 @@ impl StopCheck<'_> {
 }
 
 impl AffectedPartitions {
-    fn messages(&self, offline_cause: &str, under_min_isr_cause: &str) -> Vec<String> {
+    fn impact_messages(&self, offline_cause: &str, under_min_isr_cause: &str) -> Vec<String> {
         let kinds = [
             (self.offline_count, "offline", offline_cause),
-            (self.under_min_isr, "below min.insync.replicas", under_min_isr_cause),
+            (self.under_min_isr_count, "below min.insync.replicas", under_min_isr_cause),
         ];
         let message = |(count, effect, cause)| {
             let plural = if count == 1 { "" } else { "s" };

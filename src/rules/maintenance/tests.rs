@@ -26,7 +26,7 @@ use crate::rules::{
 
 const NONE: [&str; 0] = [];
 
-fn three_brokers() -> TestCluster {
+fn three_broker_cluster() -> TestCluster {
     let cluster =
         TestCluster::new().with_brokers(3).with_topic("a", &[&[1, 2, 3], &[2, 3, 1], &[1, 3, 2]]);
     cluster.with_config(ConfigResource::cluster(), MIN_INSYNC_REPLICAS, "2").clear_records()
@@ -102,7 +102,7 @@ fn demote_if_can_stop(cluster: &mut TestCluster, broker: i32, request_id: u128) 
 
 #[test]
 fn demotion_moves_leaders_only_within_isr() {
-    let cluster = three_brokers().with_topic("b", &[&[1], &[1, 2]]).with_partition_state(
+    let cluster = three_broker_cluster().with_topic("b", &[&[1], &[1, 2]]).with_partition_state(
         "b",
         1,
         &[1],
@@ -123,15 +123,15 @@ fn demotion_moves_leaders_only_within_isr() {
 
 #[test]
 fn leadership_does_not_move_between_demoted_brokers() {
-    let mut cluster = demote_brokers(three_brokers().with_topic("b", &[&[1, 2]]), &[1, 2]);
+    let mut cluster = demote_brokers(three_broker_cluster().with_topic("b", &[&[1, 2]]), &[1, 2]);
     assert_eq!(run_leader_transfer(&mut cluster), ["a-0 leader=3", "a-2 leader=3", "a-1 leader=3"]);
     assert_eq!(run_leader_transfer(&mut cluster), NONE);
 }
 
 #[test]
 fn leadership_skips_unresponsive_and_crashed_brokers() {
-    let mut cluster = demote_brokers(three_brokers(), &[1]);
-    cluster.advance_ms(4_501);
+    let mut cluster = demote_brokers(three_broker_cluster(), &[1]);
+    cluster.advance_clocks(4_501);
     cluster.receive_heartbeat(1);
     assert_eq!(run_leader_transfer(&mut cluster), NONE, "both are silent, and not fenced yet");
     cluster.receive_heartbeat(2);
@@ -144,7 +144,7 @@ fn leadership_skips_unresponsive_and_crashed_brokers() {
 
 #[test]
 fn new_controller_resumes_transfer_after_heartbeats() {
-    let mut cluster = demote_brokers(three_brokers(), &[1]);
+    let mut cluster = demote_brokers(three_broker_cluster(), &[1]);
     cluster.soft_state = LeaderSoftState::begin(&cluster.image, cluster.ticks);
     assert_eq!(run_leader_transfer(&mut cluster), NONE);
     assert!(!stop_report(&mut cluster, &[1]).can_stop);
@@ -156,7 +156,7 @@ fn new_controller_resumes_transfer_after_heartbeats() {
 /// After a recovery from a backup, the stored ISR may name replicas that lack records.
 #[test]
 fn diverged_broker_log_blocks_leader_transfer() {
-    let mut cluster = demote_brokers(three_brokers(), &[1]);
+    let mut cluster = demote_brokers(three_broker_cluster(), &[1]);
     cluster.soft_state.broker_logs.diverged.push(DivergedBroker {
         broker: BrokerId(1),
         directory_id: Uuid::from_u128(1),
@@ -176,7 +176,7 @@ fn demoted_broker_is_last_isr_candidate() {
         assert_eq!(run_plan(&mut cluster, 1, fence)[0], "a-0 isr=[2, 3] leader=3");
         assert_eq!(run_plan(&mut cluster, 3, fence)[0], "a-0 isr=[2] leader=2");
     }
-    let cluster = three_brokers()
+    let cluster = three_broker_cluster()
         .with_partition_state("a", 0, &[2, 1], 2, &[])
         .with_partition_state("a", 2, &[1], 1, &[3]);
     let mut cluster = demote_brokers(cluster, &[1]);
@@ -187,8 +187,10 @@ fn demoted_broker_is_last_isr_candidate() {
 
 #[test]
 fn preferred_elections_do_not_elect_a_demoted_broker() {
-    let mut cluster =
-        demote_brokers(three_brokers().with_partition_state("a", 1, &[2, 3, 1], 3, &[]), &[1]);
+    let mut cluster = demote_brokers(
+        three_broker_cluster().with_partition_state("a", 1, &[2, 3, 1], 3, &[]),
+        &[1],
+    );
     run_leader_transfer(&mut cluster);
     let response =
         cluster.send_request(&ElectLeadersRequest::default().with_topic_partitions(None), 2);
@@ -204,7 +206,7 @@ fn preferred_elections_do_not_elect_a_demoted_broker() {
 
 #[test]
 fn new_partition_avoids_demoted_leader() {
-    let cluster = demote_brokers(three_brokers(), &[1]).with_fenced_brokers(&[3]);
+    let cluster = demote_brokers(three_broker_cluster(), &[1]).with_fenced_brokers(&[3]);
     let leader = |replicas: &[i32]| {
         let record = new_partitions::record(
             &cluster.decision_context(0),
@@ -221,7 +223,7 @@ fn new_partition_avoids_demoted_leader() {
 
 #[test]
 fn completed_reassignment_does_not_elect_demoted_broker() {
-    let mut cluster = demote_brokers(three_brokers(), &[3]);
+    let mut cluster = demote_brokers(three_broker_cluster(), &[3]);
     let ctx = cluster.decision_context(0);
     let view = cluster.image.partition(topic_id("a"), 0).unwrap();
     let record =
@@ -242,7 +244,7 @@ fn rebalance_gives_demoted_broker_no_leadership() {
     cluster.apply_decision(decision);
     let mut scheduler = MoveScheduler::default();
     for _ in 0..20 {
-        cluster.advance_ms(100);
+        cluster.advance_clocks(100);
         let view = cluster.decision_context(0).view;
         let intent = MoveIntent::of(&cluster.image);
         let ctx =
@@ -257,7 +259,7 @@ fn rebalance_gives_demoted_broker_no_leadership() {
 
 #[test]
 fn leadership_returns_after_heartbeat_and_isr_rejoin() {
-    let mut cluster = demote_brokers(three_brokers(), &[1]);
+    let mut cluster = demote_brokers(three_broker_cluster(), &[1]);
     run_leader_transfer(&mut cluster);
     let mut cluster = cluster.with_partition_state("a", 2, &[3, 2], 3, &[]);
     send_request(&mut cluster, &[1], MaintenanceAction::Cancel).unwrap();
@@ -293,7 +295,7 @@ fn many_leaders_move_and_return_in_several_runs() {
 
 #[test]
 fn unregistration_removes_demotion() {
-    let mut cluster = demote_brokers(three_brokers(), &[1, 2]);
+    let mut cluster = demote_brokers(three_broker_cluster(), &[1, 2]);
     run_plan(&mut cluster, 1, BrokerChangePlan::unregister);
     assert_eq!(Demotions::of(&cluster.image).brokers(), [BrokerId(2)]);
     // An older release leaves the key.
@@ -304,7 +306,7 @@ fn unregistration_removes_demotion() {
 
 #[test]
 fn out_of_sync_replica_blocks_broker_stop() {
-    let mut cluster = three_brokers();
+    let mut cluster = three_broker_cluster();
     assert!(stop_report(&mut cluster, &[1]).can_stop);
     let both_report = stop_report(&mut cluster, &[1, 2]);
     assert_eq!(both_report.reasons, ["3 partitions would be below min.insync.replicas"]);
@@ -323,8 +325,8 @@ fn out_of_sync_replica_blocks_broker_stop() {
 
 #[test]
 fn unresponsive_broker_counts_as_stopped() {
-    let mut cluster = three_brokers();
-    cluster.advance_ms(4_501);
+    let mut cluster = three_broker_cluster();
+    cluster.advance_clocks(4_501);
     (1..=2).for_each(|id| cluster.receive_heartbeat(id));
     let reasons = stop_report(&mut cluster, &[1]).reasons;
     assert_eq!(reasons[1], "Counted as stopped (no recent heartbeat): broker 3");
@@ -333,7 +335,8 @@ fn unresponsive_broker_counts_as_stopped() {
 
 #[test]
 fn unavoidable_impact_is_only_a_warning() {
-    let mut cluster = three_brokers().with_topic("one", &[&[1]]).with_topic("two", &[&[1, 2]]);
+    let mut cluster =
+        three_broker_cluster().with_topic("one", &[&[1]]).with_topic("two", &[&[1, 2]]);
     let report = stop_report(&mut cluster, &[1]);
     let warnings = [
         "1 partition would be offline: only one replica",
@@ -358,7 +361,7 @@ fn partitions_count_once_and_list_is_capped() {
 
 #[test]
 fn unauthorized_topics_are_counted_but_not_named() {
-    let mut cluster = demote_brokers(three_brokers().with_topic("one", &[&[1]]), &[1]);
+    let mut cluster = demote_brokers(three_broker_cluster().with_topic("one", &[&[1]]), &[1]);
     cluster.settings.authorizer_is_set = true;
     let report = stop_report(&mut cluster, &[1, 2]);
     assert_eq!((report.blocking_count, report.partitions.len()), (3, 0));
@@ -377,7 +380,7 @@ fn unauthorized_topics_are_counted_but_not_named() {
 
 #[test]
 fn conditional_demotion_is_exclusive_and_idempotent() {
-    let mut cluster = three_brokers();
+    let mut cluster = three_broker_cluster();
     assert_eq!(demote_if_can_stop(&mut cluster, 1, 7), NONE);
     assert_eq!(demote_if_can_stop(&mut cluster, 2, 8)[1], "Counted as stopped (demoted): broker 1");
     assert!(demote_if_can_stop(&mut cluster, 1, 8)[0].starts_with("Broker 1 is demoted already"));
@@ -388,7 +391,7 @@ fn conditional_demotion_is_exclusive_and_idempotent() {
 
 #[test]
 fn controller_stop_requires_caught_up_majority() {
-    let mut cluster = three_brokers();
+    let mut cluster = three_broker_cluster();
     let report = stop_report(&mut cluster, &[NODE.0]);
     assert!(report.can_stop && report.warnings[0].contains("0 of 1 voters"), "{report:?}");
     let voter = |id| Voter { id: BrokerId(id), directory_id: Uuid::nil(), endpoints: Vec::new() };
@@ -418,7 +421,7 @@ fn controller_stop_requires_caught_up_majority() {
 
 #[test]
 fn unknown_node_id_is_rejected() {
-    let mut cluster = three_brokers();
+    let mut cluster = three_broker_cluster();
     for (nodes, action, expected) in [
         (&[1, 9][..], MaintenanceAction::Demote, "Broker 9 is not registered."),
         (&[9], MaintenanceAction::Cancel, "Broker 9 is not registered."),

@@ -39,7 +39,7 @@ impl LoadBand {
     pub(super) fn new(model: &ClusterModel<'_>, measure: Measure) -> Self {
         let sum = model
             .destinations()
-            .map(|broker| model.load(broker, measure))
+            .map(|broker| model.broker_load(broker, measure))
             .fold(0, u64::saturating_add);
         let count = model.destinations().count().max(1) as u64;
         let tolerance_min = if measure == Measure::Bytes { TOLERANCE_BYTES_MIN } else { 0 };
@@ -73,7 +73,7 @@ impl LoadBand {
 pub(super) fn balance_cluster(model: &mut ClusterModel<'_>) {
     spread_over_racks(model);
     // A full broker keeps the lowest load, and would be tried for every replica.
-    let space_min = model.mean_bytes().max(1);
+    let space_min = model.mean_partition_bytes().max(1);
     for _ in 0..PASSES_MAX {
         let has_balanced_topics = balance_topics(model);
         // Replicas first: taken from all topics, they bring most of the bytes along. Brokers below the band come
@@ -104,13 +104,15 @@ fn spread_over_racks(model: &mut ClusterModel<'_>) {
 }
 
 fn find_rack_move(model: &ClusterModel<'_>, partition: u32) -> Option<(u32, u32)> {
-    let same_rack_count =
-        |broker: u32| model.count_other_rack_replicas(partition, broker, model.broker(broker).rack);
+    let same_rack_count = |broker: u32| {
+        model.count_other_rack_replicas(partition, broker, model.broker(broker).rack_index)
+    };
     let with_rack =
         model.replicas(partition).iter().copied().filter(|broker| model.broker(*broker).has_rack);
     let sharing_rack = with_rack.filter(|broker| same_rack_count(*broker) > 0);
-    let from = sharing_rack
-        .max_by_key(|broker| (same_rack_count(*broker), model.load(*broker, Measure::Replicas)))?;
+    let from = sharing_rack.max_by_key(|broker| {
+        (same_rack_count(*broker), model.broker_load(*broker, Measure::Replicas))
+    })?;
     let mut levels =
         0..if model.partition(partition).is_movable { same_rack_count(from) } else { 0 };
     let to = levels.find_map(|level| {
@@ -136,17 +138,21 @@ fn balance_replicas(
     model.rank_destinations(measure, space_min);
     let mut has_moved = false;
     for_each_candidate(model, measure, band, |model, partition, from| {
-        let bytes = model.partition(partition).bytes;
-        let topic = model.partition(partition).topic;
+        let bytes = model.partition(partition).size_bytes;
+        let topic = model.partition(partition).topic_index;
         let weight = if measure == Measure::Bytes { bytes } else { 1 };
-        let limit =
-            if weight == 0 { 0 } else { band.destination_limit(model.load(from, measure), weight) };
+        let limit = if weight == 0 {
+            0
+        } else {
+            band.destination_limit(model.broker_load(from, measure), weight)
+        };
         let source_count = OnceCell::new();
         let is_allowed = |to| {
-            let load = |broker| model.load(broker, Measure::Bytes);
-            let source_count = || *source_count.get_or_init(|| model.topic_replicas(topic, from));
+            let load = |broker| model.broker_load(broker, Measure::Bytes);
+            let source_count =
+                || *source_count.get_or_init(|| model.topic_replica_count(topic, from));
             (measure == Measure::Bytes || bytes_band.allows_move(load(from), load(to), bytes))
-                && model.topic_replicas(topic, to) < source_count()
+                && model.topic_replica_count(topic, to) < source_count()
         };
         let keeps_spread = |rack| model.keeps_rack_spread(partition, from, rack);
         let target = match model.least_loaded_broker(
@@ -157,7 +163,7 @@ fn balance_replicas(
             is_allowed,
         ) {
             Some(to) => Some((to, None)),
-            None if measure == Measure::Bytes => find_exchange(model, band, partition, from)
+            None if measure == Measure::Bytes => find_replica_swap(model, band, partition, from)
                 .map(|(to, other_partition)| (to, Some(other_partition))),
             None => None,
         };
@@ -171,44 +177,45 @@ fn balance_replicas(
 }
 
 /// A broker with fewer bytes that takes this replica, and the smaller partition of the same topic that it gives back.
-fn find_exchange(
+fn find_replica_swap(
     model: &ClusterModel<'_>,
     band: LoadBand,
     partition: u32,
     from: u32,
 ) -> Option<(u32, u32)> {
-    let bytes = model.partition(partition).bytes;
-    let load = model.load(from, Measure::Bytes);
-    let topic = &model.topics[model.partition(partition).topic as usize];
+    let bytes = model.partition(partition).size_bytes;
+    let load = model.broker_load(from, Measure::Bytes);
+    let topic = &model.topics[model.partition(partition).topic_index as usize];
     // Two copies must be worth more than a small difference of sizes.
     let max_exchange_bytes = bytes - bytes / 4;
-    if topic.bytes_min >= max_exchange_bytes {
+    if topic.partition_bytes_min >= max_exchange_bytes {
         return None;
     }
     let can_take = |partition, from, to| {
         !model.replicas(partition).contains(&to)
             && model.has_space(partition, to)
-            && model.keeps_rack_spread(partition, from, model.broker(to).rack)
+            && model.keeps_rack_spread(partition, from, model.broker(to).rack_index)
     };
     // The candidates are spread over the topic, and differ for each partition.
-    let step = topic.partitions.len().div_ceil(EXCHANGES_MAX);
-    let other_partitions = topic.partitions.clone().skip(partition as usize % step).step_by(step);
+    let step = topic.partition_range.len().div_ceil(EXCHANGES_MAX);
+    let other_partitions =
+        topic.partition_range.clone().skip(partition as usize % step).step_by(step);
     let is_smaller = |other_partition: &u32| {
         model.partition(*other_partition).is_movable
-            && model.partition(*other_partition).bytes < max_exchange_bytes
+            && model.partition(*other_partition).size_bytes < max_exchange_bytes
     };
     let replicas = other_partitions.filter(is_smaller).flat_map(|other_partition| {
         model.replicas(other_partition).iter().map(move |to| (*to, other_partition))
     });
     let improves = |(to, other_partition): &(u32, u32)| {
-        model.broker(*to).accepts_replicas
-            && model.load(*to, Measure::Bytes)
-                < band.destination_limit(load, bytes - model.partition(*other_partition).bytes)
+        model.broker(*to).can_accept_replicas
+            && model.broker_load(*to, Measure::Bytes)
+                < band.destination_limit(load, bytes - model.partition(*other_partition).size_bytes)
             && can_take(partition, from, *to)
             && can_take(*other_partition, *to, from)
     };
     replicas.filter(improves).min_by_key(|(to, other_partition)| {
-        (model.load(*to, Measure::Bytes), model.partition(*other_partition).bytes)
+        (model.broker_load(*to, Measure::Bytes), model.partition(*other_partition).size_bytes)
     })
 }
 
@@ -220,8 +227,10 @@ pub(super) fn for_each_candidate(
     band: LoadBand,
     mut try_move: impl FnMut(&mut ClusterModel<'_>, u32, u32) -> bool,
 ) {
-    let mut sources: BinaryHeap<(u64, u32, usize)> =
-        model.destinations().map(|broker| (model.load(broker, measure), broker, 0)).collect();
+    let mut sources: BinaryHeap<(u64, u32, usize)> = model
+        .destinations()
+        .map(|broker| (model.broker_load(broker, measure), broker, 0))
+        .collect();
     while let Some((load, from, mut next_index)) = sources.pop() {
         let has_no_destination = |lowest_load: Option<u64>| {
             lowest_load.is_none_or(|lowest_load| lowest_load >= band.destination_limit(load, 1))
@@ -241,7 +250,7 @@ pub(super) fn for_each_candidate(
                 && model.replicas(partition).contains(&from)
                 && try_move(model, partition, from)
             {
-                sources.push((model.load(from, measure), from, next_index));
+                sources.push((model.broker_load(from, measure), from, next_index));
                 break;
             }
         }
@@ -251,12 +260,12 @@ pub(super) fn for_each_candidate(
 /// Orders the partitions of a broker so that each part of the list has an equal share of every topic.
 fn interleave_topics(model: &mut ClusterModel<'_>, broker: u32) {
     let mut partitions = std::mem::take(&mut model.brokers[broker as usize].partitions);
-    partitions.sort_unstable_by_key(|partition| candidate_order(broker, *partition));
+    partitions.sort_unstable_by_key(|partition| candidate_sort_key(broker, *partition));
     model.brokers[broker as usize].partitions = partitions;
 }
 
 /// The key by which a broker offers its partitions. It separates consecutive ones, and each broker begins elsewhere.
-pub(super) fn candidate_order(broker: u32, partition: u32) -> u32 {
+pub(super) fn candidate_sort_key(broker: u32, partition: u32) -> u32 {
     partition
         .wrapping_mul(GOLDEN_RATIO)
         .wrapping_add(broker.wrapping_mul(GOLDEN_RATIO).rotate_left(16))

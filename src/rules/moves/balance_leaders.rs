@@ -26,13 +26,13 @@ pub(super) fn balance_leaders(model: &mut ClusterModel<'_>) {
 }
 
 fn balance_topic_leaders(model: &mut ClusterModel<'_>, counts: &mut TopicSpread, topic: u32) {
-    let partitions = model.topics[topic as usize].partitions.clone();
+    let partitions = model.topics[topic as usize].partition_range.clone();
     if !partitions.clone().any(|partition| model.partition(partition).is_movable) {
         return;
     }
     let mut has_changed = true;
     for _ in 0..PASSES_MAX {
-        counts.count_topic(model, topic, Measure::Leaders);
+        counts.recount_topic(model, topic, Measure::Leaders);
         let overloaded_brokers = counts.overloaded_brokers(model);
         if overloaded_brokers.is_empty() {
             return;
@@ -40,18 +40,18 @@ fn balance_topic_leaders(model: &mut ClusterModel<'_>, counts: &mut TopicSpread,
         if !std::mem::take(&mut has_changed) {
             return shift_along_chains(model, counts, topic, overloaded_brokers);
         }
-        let gap_max = counts.gap_max();
+        let gap_max = counts.max_allowed_gap();
         for partition in partitions.clone() {
             let Some(&from) = model.replicas(partition).first() else { continue };
-            let limit = counts.get(from).saturating_sub(gap_max);
+            let limit = counts.count_on_broker(from).saturating_sub(gap_max);
             if limit == 0 {
                 continue;
             }
             let candidates = eligible_followers(model, partition, from)
-                .filter(|broker| counts.get(*broker) < limit);
-            if let Some(to) = candidates
-                .min_by_key(|broker| (counts.get(*broker), model.load(*broker, Measure::Leaders)))
-            {
+                .filter(|broker| counts.count_on_broker(*broker) < limit);
+            if let Some(to) = candidates.min_by_key(|broker| {
+                (counts.count_on_broker(*broker), model.broker_load(*broker, Measure::Leaders))
+            }) {
                 move_leader(model, counts, partition, to);
                 has_changed = true;
             }
@@ -67,7 +67,7 @@ fn shift_along_chains(
     topic: u32,
     overloaded_brokers: Vec<u32>,
 ) {
-    let partitions = model.topics[topic as usize].partitions.clone();
+    let partitions = model.topics[topic as usize].partition_range.clone();
     let mut steps_left = partitions.len() * CHAIN_STEPS_MAX;
     let leader_and_partition =
         |partition: u32| Some((*model.replicas(partition).first()?, partition));
@@ -77,10 +77,10 @@ fn shift_along_chains(
     let mut exhausted_brokers = BTreeSet::new();
     let mut sources: BTreeSet<_> = overloaded_brokers
         .into_iter()
-        .map(|broker| (Reverse(counts.get(broker)), broker))
+        .map(|broker| (Reverse(counts.count_on_broker(broker)), broker))
         .collect();
     while let Some((_, from)) = sources.pop_first().filter(|_| steps_left > 0) {
-        let limit = counts.get(from).saturating_sub(counts.gap_max());
+        let limit = counts.count_on_broker(from).saturating_sub(counts.max_allowed_gap());
         // Each broker that the search has reached, with the partition that it would take.
         let mut visited_brokers = BTreeMap::<u32, u32>::new();
         let mut queue = VecDeque::from([from]);
@@ -95,8 +95,9 @@ fn shift_along_chains(
                     {
                         visited_brokers.insert(next_broker, *partition);
                         queue.push_back(next_broker);
-                        end = end
-                            .or_else(|| (counts.get(next_broker) < limit).then_some(next_broker));
+                        end = end.or_else(|| {
+                            (counts.count_on_broker(next_broker) < limit).then_some(next_broker)
+                        });
                     }
                 }
                 if end.is_some() {
@@ -115,13 +116,13 @@ fn shift_along_chains(
             leaderships.insert((to, partition));
             to = leader;
         }
-        sources.insert((Reverse(counts.get(from)), from));
+        sources.insert((Reverse(counts.count_on_broker(from)), from));
     }
 }
 
 fn move_leader(model: &mut ClusterModel<'_>, counts: &mut TopicSpread, partition: u32, to: u32) {
-    counts.remove(model, model.replicas(partition)[0]);
-    counts.add(to);
+    counts.decrement_count(model, model.replicas(partition)[0]);
+    counts.increment_count(to);
     model.set_preferred_leader(partition, to);
 }
 
@@ -131,9 +132,9 @@ fn balance_total_leaders(model: &mut ClusterModel<'_>, band: LoadBand, allow_rel
     let mut has_changed = false;
     let mut cannot_relay = BTreeSet::new();
     for_each_candidate(model, Measure::Leaders, band, |model, partition, from| {
-        let limit = band.destination_limit(model.load(from, Measure::Leaders), 1);
+        let limit = band.destination_limit(model.broker_load(from, Measure::Leaders), 1);
         let mut step = find_new_leader(model, partition, from, from, limit).map(|to| (to, None));
-        let topic = model.partition(partition).topic;
+        let topic = model.partition(partition).topic_index;
         for to in eligible_followers(model, partition, from).filter(|_| allow_relay) {
             if step.is_some() {
                 break;
@@ -142,18 +143,19 @@ fn balance_total_leaders(model: &mut ClusterModel<'_>, band: LoadBand, allow_rel
                 continue;
             }
             // A follower that has enough of this topic must pass on a partition of the same topic.
-            let only_topic = (model.topic_leaders(topic, to) >= model.topic_leaders(topic, from))
-                .then_some(topic);
+            let only_topic = (model.topic_leader_count(topic, to)
+                >= model.topic_leader_count(topic, from))
+            .then_some(topic);
             if cannot_relay.contains(&(to, only_topic)) {
                 continue;
             }
             let relay = |other_partition: u32| {
                 let source =
-                    if model.partition(other_partition).topic == topic { from } else { to };
+                    if model.partition(other_partition).topic_index == topic { from } else { to };
                 Some((other_partition, find_new_leader(model, other_partition, to, source, limit)?))
             };
             let relay_move = match only_topic {
-                Some(topic) => model.topics[topic as usize].partitions.clone().find_map(relay),
+                Some(topic) => model.topics[topic as usize].partition_range.clone().find_map(relay),
                 None => model.broker(to).partitions.iter().copied().find_map(relay),
             };
             match relay_move {
@@ -180,8 +182,9 @@ fn find_new_leader(
     source: u32,
     limit: u64,
 ) -> Option<u32> {
-    let sum = |broker: &u32| model.load(*broker, Measure::Leaders);
-    let topic_leaders = |broker| model.topic_leaders(model.partition(partition).topic, broker);
+    let sum = |broker: &u32| model.broker_load(*broker, Measure::Leaders);
+    let topic_leaders =
+        |broker| model.topic_leader_count(model.partition(partition).topic_index, broker);
     let candidates =
         eligible_followers(model, partition, leader).filter(|broker| sum(broker) < limit);
     candidates.filter(|broker| topic_leaders(*broker) < topic_leaders(source)).min_by_key(sum)
@@ -197,12 +200,12 @@ fn eligible_followers<'a>(
         [first, others @ ..]
             if *first == leader
                 && model.partition(partition).is_movable
-                && model.broker(leader).accepts_replicas =>
+                && model.broker(leader).can_accept_replicas =>
         {
             others
         }
         _ => &[],
     };
     let brokers = &model.brokers;
-    followers.iter().copied().filter(move |broker| brokers[*broker as usize].accepts_replicas)
+    followers.iter().copied().filter(move |broker| brokers[*broker as usize].can_accept_replicas)
 }

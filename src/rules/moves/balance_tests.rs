@@ -23,13 +23,13 @@ const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
 /// Brokers 1 and up with their racks, and topics with the replicas and the size of each partition.
 #[derive(Clone, Debug)]
 struct TopicLayouts {
-    racks: Vec<&'static str>,
+    broker_racks: Vec<&'static str>,
     topics: Vec<Vec<(Vec<i32>, u64)>>,
 }
 
 impl TopicLayouts {
     fn apply_plan(&self, intent: &MoveIntent) -> (Self, MovePlan) {
-        let mut cluster = TestCluster::new().with_racks(&self.racks);
+        let mut cluster = TestCluster::new().with_racks(&self.broker_racks);
         for (name, partitions) in NAMES.iter().zip(&self.topics) {
             cluster = cluster.with_topic(
                 name,
@@ -61,7 +61,7 @@ impl TopicLayouts {
             .iter()
             .flatten()
             .flat_map(|(replicas, _)| replicas.iter().take(depth));
-        (1..=self.racks.len() as i32)
+        (1..=self.broker_racks.len() as i32)
             .map(|id| replicas.clone().filter(|replica| **replica == id).count())
             .collect()
     }
@@ -79,7 +79,7 @@ impl TopicLayouts {
     }
 }
 
-fn count_range(counts: &[usize]) -> usize {
+fn max_difference(counts: &[usize]) -> usize {
     counts.iter().max().unwrap() - counts.iter().min().unwrap()
 }
 
@@ -94,7 +94,7 @@ fn any_layouts(
         prop::collection::vec((replicas, (0..40u64).prop_map(|size| size * size * MB)), 1..25)
     });
     prop::collection::vec(topic, 1..=NAMES.len())
-        .prop_map(|topics| TopicLayouts { racks: racks.to_vec(), topics })
+        .prop_map(|topics| TopicLayouts { broker_racks: racks.to_vec(), topics })
 }
 
 /// An assignment that is as even as Kafka's own.
@@ -130,11 +130,11 @@ proptest! {
     fn rebalance_evens_replicas_and_leaders_per_topic(layout in any_layouts(4, &["a"; 6])) {
         let (layout_after, plan) = layout.apply_plan(&rebalance_intent(false, &[]));
         for topic in 0..layout.topics.len() {
-            prop_assert!(count_range(&layout_after.topic_replica_counts(topic)) <= 1, "{:?}", layout_after.topic_replica_counts(topic));
-            prop_assert!(count_range(&layout_after.topic_leader_counts(topic)) <= 1, "{:?}", layout_after.topic_leader_counts(topic));
+            prop_assert!(max_difference(&layout_after.topic_replica_counts(topic)) <= 1, "{:?}", layout_after.topic_replica_counts(topic));
+            prop_assert!(max_difference(&layout_after.topic_leader_counts(topic)) <= 1, "{:?}", layout_after.topic_leader_counts(topic));
         }
-        prop_assert!(count_range(&layout_after.total_leader_counts()) <= 1 || has_note(&plan, "Leaders stay uneven"), "{:?}", layout_after.total_leader_counts());
-        prop_assert!(count_range(&layout_after.total_leader_counts()) <= 3, "{:?}", layout_after.total_leader_counts());
+        prop_assert!(max_difference(&layout_after.total_leader_counts()) <= 1 || has_note(&plan, "Leaders stay uneven"), "{:?}", layout_after.total_leader_counts());
+        prop_assert!(max_difference(&layout_after.total_leader_counts()) <= 3, "{:?}", layout_after.total_leader_counts());
         prop_assert_eq!(layout_after.apply_plan(&rebalance_intent(false, &[])).1.moves, vec![]);
     }
 
@@ -142,16 +142,16 @@ proptest! {
     fn rebalance_never_makes_topic_less_even(layout in any_layouts(5, &["a", "b", "c", "a", "a", "b"])) {
         // Racks come before topics, so the rebalance starts from partitions that are spread.
         let (mut spread, _) = layout.apply_plan(&rebalance_intent(false, &[]));
-        spread.racks.push("c");
+        spread.broker_racks.push("c");
         let sizes = spread.topics.iter_mut().flatten().map(|(_, bytes)| bytes);
         sizes.enumerate().for_each(|(index, bytes)| *bytes *= index as u64 % 5);
         let (layout_after, plan) = spread.apply_plan(&rebalance_intent(false, &[]));
         let squares = |counts: Vec<usize>| counts.iter().map(|count| count * count).sum::<usize>();
         for topic in 0..layout.topics.len() {
             prop_assert!(squares(layout_after.topic_replica_counts(topic)) <= squares(spread.topic_replica_counts(topic)));
-            prop_assert!(count_range(&layout_after.topic_replica_counts(topic)) <= count_range(&spread.topic_replica_counts(topic)));
-            prop_assert!(count_range(&layout_after.topic_leader_counts(topic)) <= count_range(&spread.topic_leader_counts(topic)).max(1));
-            prop_assert!(count_range(&layout_after.topic_replica_counts(topic)) <= 1 || has_note(&plan, "Replicas of"), "{:?}", plan.notes);
+            prop_assert!(max_difference(&layout_after.topic_replica_counts(topic)) <= max_difference(&spread.topic_replica_counts(topic)));
+            prop_assert!(max_difference(&layout_after.topic_leader_counts(topic)) <= max_difference(&spread.topic_leader_counts(topic)).max(1));
+            prop_assert!(max_difference(&layout_after.topic_replica_counts(topic)) <= 1 || has_note(&plan, "Replicas of"), "{:?}", plan.notes);
         }
     }
 
@@ -162,8 +162,8 @@ proptest! {
         prop_assert_eq!(&layout_after.topics[0], &layout.topics[0]);
         prop_assert_eq!(&layout.apply_plan(&rebalance_intent(false, &["a"])).0.topics[0], &layout.topics[0]);
         for topic in 1..layout.topics.len() {
-            prop_assert!(count_range(&layout_after.topic_leader_counts(topic)) <= count_range(&layout.topic_leader_counts(topic)));
-            prop_assert!(count_range(&layout_after.topic_leader_counts(topic)) <= 1 || has_note(&plan, "Leaders of"));
+            prop_assert!(max_difference(&layout_after.topic_leader_counts(topic)) <= max_difference(&layout.topic_leader_counts(topic)));
+            prop_assert!(max_difference(&layout_after.topic_leader_counts(topic)) <= 1 || has_note(&plan, "Leaders of"));
         }
     }
 
@@ -173,12 +173,12 @@ proptest! {
         topics in prop::collection::vec((1..5i32, 2..=3i32, 1..50u64), 1..5),
     ) {
         let topic = |(rounds, factor, size)| striped_assignment(brokers, rounds * brokers, factor, size * MB);
-        let layout = TopicLayouts { racks: vec!["a"; brokers as usize], topics: topics.into_iter().map(topic).collect() };
+        let layout = TopicLayouts { broker_racks: vec!["a"; brokers as usize], topics: topics.into_iter().map(topic).collect() };
         let decommissions = [(BrokerId(1), Decommission::default())].into();
         let (layout_after, plan) = layout.apply_plan(&MoveIntent { decommissions, ..MoveIntent::default() });
         prop_assert!(plan.moves.iter().all(|planned_move| planned_move.from.contains(&BrokerId(1))));
         let leaders = layout_after.total_leader_counts().split_off(1);
-        prop_assert!(count_range(&leaders) <= 2, "{leaders:?}");
+        prop_assert!(max_difference(&leaders) <= 2, "{leaders:?}");
     }
 }
 
@@ -189,8 +189,8 @@ fn new_broker_gets_share_of_each_topic() {
         striped_assignment(3, 12, 2, 16_000 * MB),
         striped_assignment(3, 3, 1, MB),
     ];
-    let (layout_after, plan) =
-        TopicLayouts { racks: vec!["a"; 4], topics }.apply_plan(&rebalance_intent(false, &[]));
+    let (layout_after, plan) = TopicLayouts { broker_racks: vec!["a"; 4], topics }
+        .apply_plan(&rebalance_intent(false, &[]));
     assert_eq!(
         (layout_after.topic_replica_counts(0), layout_after.topic_leader_counts(0)),
         (vec![9; 4], vec![3; 4])
@@ -199,7 +199,7 @@ fn new_broker_gets_share_of_each_topic() {
         (layout_after.topic_replica_counts(1), layout_after.topic_leader_counts(1)),
         (vec![6; 4], vec![3; 4])
     );
-    assert_eq!((count_range(&layout_after.topic_replica_counts(2)), plan.notes), (1, vec![]));
+    assert_eq!((max_difference(&layout_after.topic_replica_counts(2)), plan.notes), (1, vec![]));
 }
 
 #[test]
@@ -207,14 +207,14 @@ fn topic_leaders_are_balanced_despite_even_totals() {
     let topics = [[1, 2, 3], [2, 3, 1], [3, 1, 2]]
         .map(|replicas| vec![(replicas.to_vec(), MB); 50])
         .to_vec();
-    let (layout_after, _) =
-        TopicLayouts { racks: vec!["a"; 3], topics }.apply_plan(&rebalance_intent(false, &[]));
+    let (layout_after, _) = TopicLayouts { broker_racks: vec!["a"; 3], topics }
+        .apply_plan(&rebalance_intent(false, &[]));
     assert_eq!(
-        [0, 1, 2].map(|topic| count_range(&layout_after.topic_leader_counts(topic))),
+        [0, 1, 2].map(|topic| max_difference(&layout_after.topic_leader_counts(topic))),
         [1; 3]
     );
     assert!(
-        count_range(&layout_after.total_leader_counts()) <= 2,
+        max_difference(&layout_after.total_leader_counts()) <= 2,
         "{:?}",
         layout_after.total_leader_counts()
     );
@@ -223,7 +223,7 @@ fn topic_leaders_are_balanced_despite_even_totals() {
 #[test]
 fn plan_reports_remaining_imbalance() {
     let notes = |racks: &[&'static str], partitions| {
-        TopicLayouts { racks: racks.to_vec(), topics: vec![partitions] }
+        TopicLayouts { broker_racks: racks.to_vec(), topics: vec![partitions] }
             .apply_plan(&rebalance_intent(false, &[]))
             .1
             .notes
@@ -353,17 +353,17 @@ fn second_plan_includes_running_moves() {
 #[test]
 fn no_time_estimate_without_copy_progress() {
     let mut op = Operation::start_decommission(1);
-    op.volumes = Some(|_| vec![10_000 * MB]);
+    op.broker_volumes = Some(|_| vec![10_000 * MB]);
     op.run_round();
     assert_eq!(op.run_round().seconds_left, Some(2));
-    op.cluster.advance_ms(10_000);
+    op.cluster.advance_clocks(10_000);
     assert_eq!(op.run_round().seconds_left, None);
 }
 
 #[test]
 fn summary_survives_failover_but_not_kafka_migration() {
     let mut op = Operation::new(TestCluster::new().with_brokers(2).with_topic("a", &[&[1][..]; 4]));
-    op.volumes = Some(|_| vec![10_000 * MB]);
+    op.broker_volumes = Some(|_| vec![10_000 * MB]);
     op.run_round();
     op.send_request(MovesAction::Rebalance(Vec::new()), None);
     let last_summary = op.run_until_done().last.unwrap();

@@ -5,7 +5,7 @@
 
 use std::collections::BinaryHeap;
 
-use super::balance::candidate_order;
+use super::balance::candidate_sort_key;
 use super::model::{ClusterModel, Measure};
 
 /// From this number on, one replica or leader is so small a part of its topic that a difference of two is accepted.
@@ -17,77 +17,91 @@ const GAP_DIVISOR: u32 = 10;
 /// only, not for all brokers.
 pub(super) struct TopicSpread {
     /// By broker.
-    counts: Vec<u32>,
+    broker_counts: Vec<u32>,
     /// The brokers whose count is or was above zero.
-    brokers: Vec<u32>,
+    counted_brokers: Vec<u32>,
     /// By rack: no ranked destination there has a lower count.
-    floors: Vec<u32>,
+    rack_min_counts: Vec<u32>,
     /// The racks whose floor is or was above zero.
-    raised_floors: Vec<usize>,
-    sum: u32,
-    destinations: u32,
+    nonzero_min_racks: Vec<usize>,
+    total_count: u32,
+    destination_count: u32,
 }
 
 impl TopicSpread {
     pub(super) fn new(model: &ClusterModel<'_>) -> Self {
         Self {
-            counts: vec![0; model.brokers.len()],
-            brokers: Vec::new(),
-            floors: vec![0; model.brokers.len()],
-            raised_floors: Vec::new(),
-            sum: 0,
-            destinations: model.destinations().count() as u32,
+            broker_counts: vec![0; model.brokers.len()],
+            counted_brokers: Vec::new(),
+            rack_min_counts: vec![0; model.brokers.len()],
+            nonzero_min_racks: Vec::new(),
+            total_count: 0,
+            destination_count: model.destinations().count() as u32,
         }
     }
 
     /// Begins again with this topic.
-    pub(super) fn count_topic(&mut self, model: &ClusterModel<'_>, topic: u32, measure: Measure) {
-        self.brokers.drain(..).for_each(|broker| self.counts[broker as usize] = 0);
-        self.raised_floors.drain(..).for_each(|rack| self.floors[rack] = 0);
-        self.sum = 0;
+    pub(super) fn recount_topic(&mut self, model: &ClusterModel<'_>, topic: u32, measure: Measure) {
+        self.counted_brokers.drain(..).for_each(|broker| self.broker_counts[broker as usize] = 0);
+        self.nonzero_min_racks.drain(..).for_each(|rack| self.rack_min_counts[rack] = 0);
+        self.total_count = 0;
         let depth = if measure == Measure::Leaders { 1 } else { usize::MAX };
-        for partition in model.topics[topic as usize].partitions.clone() {
-            model.replicas(partition).iter().take(depth).for_each(|broker| self.add(*broker));
+        for partition in model.topics[topic as usize].partition_range.clone() {
+            model
+                .replicas(partition)
+                .iter()
+                .take(depth)
+                .for_each(|broker| self.increment_count(*broker));
         }
     }
 
-    pub(super) fn get(&self, broker: u32) -> u32 {
-        self.counts[broker as usize]
+    pub(super) fn count_on_broker(&self, broker: u32) -> u32 {
+        self.broker_counts[broker as usize]
     }
 
-    pub(super) fn add(&mut self, broker: u32) {
-        if self.get(broker) == 0 {
-            self.brokers.push(broker);
+    pub(super) fn increment_count(&mut self, broker: u32) {
+        if self.count_on_broker(broker) == 0 {
+            self.counted_brokers.push(broker);
         }
-        self.counts[broker as usize] += 1;
-        self.sum += 1;
+        self.broker_counts[broker as usize] += 1;
+        self.total_count += 1;
     }
 
-    pub(super) fn remove(&mut self, model: &ClusterModel<'_>, broker: u32) {
-        self.counts[broker as usize] -= 1;
-        self.sum -= 1;
-        let floor = &mut self.floors[model.broker(broker).rack];
-        *floor = self.counts[broker as usize].min(*floor);
+    pub(super) fn decrement_count(&mut self, model: &ClusterModel<'_>, broker: u32) {
+        self.broker_counts[broker as usize] -= 1;
+        self.total_count -= 1;
+        let floor = &mut self.rack_min_counts[model.broker(broker).rack_index];
+        *floor = self.broker_counts[broker as usize].min(*floor);
     }
 
     /// The largest difference between two brokers at which the topic counts as even.
-    pub(super) fn gap_max(&self) -> u32 {
-        (1 + u32::from(self.sum >= LARGE_TOPIC_MIN))
-            .max(self.sum / self.destinations.max(1) / GAP_DIVISOR)
+    pub(super) fn max_allowed_gap(&self) -> u32 {
+        (1 + u32::from(self.total_count >= LARGE_TOPIC_MIN))
+            .max(self.total_count / self.destination_count.max(1) / GAP_DIVISOR)
     }
 
-    /// The destinations that have too many, compared with the one that has the fewest. Call it right after [`Self::count_topic`].
+    /// The destinations that have too many, compared with the one that has the fewest. Call it right after [`Self::recount_topic`].
     pub(super) fn overloaded_brokers(&self, model: &ClusterModel<'_>) -> Vec<u32> {
-        let brokers =
-            || self.brokers.iter().copied().filter(|broker| model.broker(*broker).accepts_replicas);
-        let is_on_all = self.brokers.len() >= self.destinations as usize
-            && brokers().count() == self.destinations as usize;
-        let min_count =
-            if is_on_all { brokers().map(|broker| self.get(broker)).min().unwrap_or(0) } else { 0 };
-        let count_max = min_count + self.gap_max();
-        let overloaded_brokers =
-            self.brokers.iter().copied().filter(|broker| self.get(*broker) > count_max);
-        overloaded_brokers.filter(|broker| model.broker(*broker).accepts_replicas).collect()
+        let brokers = || {
+            self.counted_brokers
+                .iter()
+                .copied()
+                .filter(|broker| model.broker(*broker).can_accept_replicas)
+        };
+        let is_on_all = self.counted_brokers.len() >= self.destination_count as usize
+            && brokers().count() == self.destination_count as usize;
+        let min_count = if is_on_all {
+            brokers().map(|broker| self.count_on_broker(broker)).min().unwrap_or(0)
+        } else {
+            0
+        };
+        let count_max = min_count + self.max_allowed_gap();
+        let overloaded_brokers = self
+            .counted_brokers
+            .iter()
+            .copied()
+            .filter(|broker| self.count_on_broker(*broker) > count_max);
+        overloaded_brokers.filter(|broker| model.broker(*broker).can_accept_replicas).collect()
     }
 
     /// The ranked destination with the lowest count below `limit` that is not among the `replicas`, and has the space
@@ -103,7 +117,7 @@ impl TopicSpread {
         let mut best_score = (limit, 0);
         let mut destination = None;
         for (rack, members) in model.ranked_racks() {
-            let floor = self.floors[rack];
+            let floor = self.rack_min_counts[rack];
             let head = members.first().map_or(0, |(load, _)| *load);
             if (0, head) >= best_score {
                 break;
@@ -117,7 +131,7 @@ impl TopicSpread {
                     min_count = floor;
                     break;
                 }
-                let count = self.get(*broker);
+                let count = self.count_on_broker(*broker);
                 min_count = min_count.min(count);
                 if (count, *load) < best_score
                     && !replicas.contains(broker)
@@ -127,9 +141,9 @@ impl TopicSpread {
                 }
             }
             if floor == 0 && min_count > 0 {
-                self.raised_floors.push(rack);
+                self.nonzero_min_racks.push(rack);
             }
-            self.floors[rack] = min_count;
+            self.rack_min_counts[rack] = min_count;
         }
         destination
     }
@@ -145,29 +159,34 @@ pub(super) fn balance_topics(model: &mut ClusterModel<'_>) -> bool {
 
 /// Each replica of a crowded broker is offered once.
 fn balance_topic(model: &mut ClusterModel<'_>, counts: &mut TopicSpread, topic: u32) -> bool {
-    counts.count_topic(model, topic, Measure::Replicas);
+    counts.recount_topic(model, topic, Measure::Replicas);
     let overloaded_brokers = counts.overloaded_brokers(model);
-    let gap_max = counts.gap_max();
+    let gap_max = counts.max_allowed_gap();
     let Some(min_overloaded_count) =
-        overloaded_brokers.iter().map(|broker| counts.get(*broker)).min()
+        overloaded_brokers.iter().map(|broker| counts.count_on_broker(*broker)).min()
     else {
         return false;
     };
     let mut candidates = Vec::new();
-    let partitions = model.topics[topic as usize].partitions.clone();
+    let partitions = model.topics[topic as usize].partition_range.clone();
     for partition in partitions.filter(|partition| model.partition(*partition).is_movable) {
         let brokers = model
             .replicas(partition)
             .iter()
-            .filter(|broker| counts.get(**broker) >= min_overloaded_count);
+            .filter(|broker| counts.count_on_broker(**broker) >= min_overloaded_count);
         candidates.extend(
-            brokers.map(|broker| (*broker, candidate_order(*broker, partition), partition)),
+            brokers.map(|broker| (*broker, candidate_sort_key(*broker, partition), partition)),
         );
     }
     candidates.sort_unstable();
     let source = |broker: u32| {
         let first_index = candidates.partition_point(|(other_broker, ..)| *other_broker < broker);
-        (counts.get(broker), model.load(broker, Measure::Replicas), broker, first_index)
+        (
+            counts.count_on_broker(broker),
+            model.broker_load(broker, Measure::Replicas),
+            broker,
+            first_index,
+        )
     };
     let mut sources: BinaryHeap<_> = overloaded_brokers.into_iter().map(source).collect();
     let mut has_moved = false;
@@ -186,9 +205,14 @@ fn balance_topic(model: &mut ClusterModel<'_>, counts: &mut TopicSpread, topic: 
                 keeps_spread,
             ) {
                 model.move_replica(partition, from, to);
-                counts.remove(model, from);
-                counts.add(to);
-                sources.push((count - 1, model.load(from, Measure::Replicas), from, next_index));
+                counts.decrement_count(model, from);
+                counts.increment_count(to);
+                sources.push((
+                    count - 1,
+                    model.broker_load(from, Measure::Replicas),
+                    from,
+                    next_index,
+                ));
                 has_moved = true;
                 break;
             }

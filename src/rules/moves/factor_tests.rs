@@ -104,7 +104,7 @@ proptest! {
 fn raising_and_lowering_factor_keeps_topic_balanced() {
     let partitions: Vec<&[i32]> = [&[1][..], &[2], &[3], &[4]].repeat(3);
     let mut op = Operation::with_racks(&["a"; 4], &partitions).request_factor(3);
-    op.volumes = Some(|_| vec![100_000 * MB]);
+    op.broker_volumes = Some(|_| vec![100_000 * MB]);
     let counts =
         |op: &Operation| [1, 2, 3, 4].map(|id| op.cluster.image.replica_count(BrokerId(id)));
     let report = op.run_round();
@@ -169,7 +169,7 @@ fn removal_requires_recent_heartbeat_of_remaining_replica() {
     let mut op = Operation::with_racks(&["a"; 2], &[&[1, 2]]).request_factor(1);
     // The leader has read the request. Then its host fails, and its session has not ended.
     op.cluster.receive_heartbeat(1);
-    op.cluster.advance_ms(op.cluster.settings.broker_session_timeout_ms / 2 + 1);
+    op.cluster.advance_clocks(op.cluster.settings.broker_session_timeout_ms / 2 + 1);
     op.cluster.receive_heartbeat(2);
     op.run_until_done();
     assert_eq!(op.replicas(0), [1, 2]);
@@ -184,7 +184,7 @@ fn last_replica_in_rack_is_awaited_until_timeout() {
         op.run_heartbeat_rounds().reasons,
         ["a-0 waits until its replica on broker 3 is in sync"]
     );
-    op.cluster.advance_ms(600_000);
+    op.cluster.advance_clocks(600_000);
     assert_eq!((op.run_heartbeat_rounds().state, op.replicas(0)), (MoveState::Idle, vec![1, 2]));
 }
 
@@ -258,7 +258,7 @@ fn only_out_of_sync_copies_are_abandoned() {
     op.run_round();
     op.stop_broker(2);
     assert_eq!(op.run_to_completion().state, MoveState::Waiting);
-    op.cluster.advance_ms(600_000);
+    op.cluster.advance_clocks(600_000);
     assert_eq!((op.run_to_completion().state, op.replicas(0)), (MoveState::Idle, vec![1, 3]));
 }
 

@@ -104,7 +104,7 @@ fn restarted_empty_broker_gets_no_replicas() {
     op.stop_broker(4);
     op.run_round();
     assert!(!op.is_registered(4));
-    op.cluster.advance_ms(10 * TIMEOUT_MS);
+    op.cluster.advance_clocks(10 * TIMEOUT_MS);
     op.run_round();
     op.scheduler = MoveScheduler::default();
     op.start_broker(4, None);
@@ -124,7 +124,7 @@ fn reregistered_broker_stays_decommissioned_until_cancelled() {
         op.start_broker(1, None);
         op.send_request(MovesAction::Rebalance(Vec::new()), None);
         op.run_until_done();
-        op.cluster.advance_ms(10 * TIMEOUT_MS);
+        op.cluster.advance_clocks(10 * TIMEOUT_MS);
         assert_eq!(
             (op.run_until_done().state, op.replica_count(1), op.usable_broker_count()),
             (MoveState::Empty, 0, 3)
@@ -151,11 +151,11 @@ fn manually_unregistered_broker_stays_decommissioned() {
 #[test]
 fn broker_id_is_freed_by_timeout_or_cancellation() {
     let mut op = operation_after_unregistration();
-    op.cluster.advance_ms(TIMEOUT_MS);
+    op.cluster.advance_clocks(TIMEOUT_MS);
     op.scheduler = MoveScheduler::default();
     op.run_until_done();
     assert_eq!(stored_epochs(&op.cluster.image), "1:-1", "there may have been no leader");
-    op.cluster.advance_ms(TIMEOUT_MS);
+    op.cluster.advance_clocks(TIMEOUT_MS);
     assert!(op.run_until_done().notes.is_empty());
     op.start_broker(1, None);
     assert_eq!((op.usable_broker_count(), op.run_until_done().state), (4, MoveState::Idle));
@@ -242,7 +242,7 @@ fn plan_waits_for_only_same_rack_destination() {
     let mut op = operation_with_racks(&["a", "a", "b", "b", "b", "a"], &[1, 2, 3, 4]);
     op.stop_broker(6);
     let mut op = op.decommission(&[1]);
-    op.cluster.advance_ms(TIMEOUT_MS);
+    op.cluster.advance_clocks(TIMEOUT_MS);
     assert!(op.run_until_done().reasons[0].contains("Start broker 6 of that rack"));
     op.start_broker(6, Some("a"));
     assert_eq!((op.run_until_done().state, op.replicas(0)), (MoveState::Empty, vec![6, 2, 3, 4]));
@@ -254,7 +254,7 @@ fn dead_destination_is_not_replaced_across_racks() {
         operation_with_racks(&["a", "a", "b", "b", "b", "a"], &[1, 2, 3, 4]).decommission(&[1]);
     op.run_round();
     op.stop_broker(6);
-    op.cluster.advance_ms(TIMEOUT_MS);
+    op.cluster.advance_clocks(TIMEOUT_MS);
     assert_eq!((op.run_until_done().state, op.replicas(0)), (MoveState::Blocked, vec![1, 2, 3, 4]));
 }
 
@@ -316,7 +316,7 @@ fn partly_abandoned_move_keeps_same_rack_replica() {
         op.run_round();
         assert_eq!(op.replicas(0), [4, 5, 3, 1, 2]);
         op.stop_broker(dead_broker);
-        op.cluster.advance_ms(TIMEOUT_MS);
+        op.cluster.advance_clocks(TIMEOUT_MS);
         assert_eq!(
             (op.run_until_done().state, op.replicas(0)),
             (MoveState::Blocked, expected.to_vec())
@@ -331,7 +331,7 @@ fn partly_abandoned_move_waits_for_restarting_replica() {
             operation_with_racks(&["a", "b", "c", "a", "b"], &[1, 2, 3]).decommission(&[1, 2]);
         op.run_round();
         op.stop_broker(4);
-        op.cluster.advance_ms(TIMEOUT_MS);
+        op.cluster.advance_clocks(TIMEOUT_MS);
         op.stop_broker(1);
         assert_eq!(
             (op.run_until_done().state, op.replicas(0)),
@@ -339,7 +339,7 @@ fn partly_abandoned_move_waits_for_restarting_replica() {
         );
         match restarts {
             true => op.change_broker(1, BrokerChangePlan::unfence),
-            false => op.cluster.advance_ms(TIMEOUT_MS),
+            false => op.cluster.advance_clocks(TIMEOUT_MS),
         }
         op.run_until_done();
         assert_eq!(op.replicas(0), expected);
@@ -355,7 +355,7 @@ fn copy_is_not_abandoned_without_leader() {
     op.run_round();
     op.stop_broker(2);
     op.stop_broker(1);
-    op.cluster.advance_ms(TIMEOUT_MS);
+    op.cluster.advance_clocks(TIMEOUT_MS);
     assert_eq!((op.run_until_done().state, op.replicas(0)), (MoveState::Blocked, vec![2, 1]));
     op.send_request(MovesAction::CancelDecommission(vec![1]), None);
     assert_eq!((op.run_until_done().state, op.replicas(0)), (MoveState::Blocked, vec![2, 1]));
@@ -373,7 +373,7 @@ fn new_replica_in_elr_is_not_abandoned() {
     fixture.stop_broker(2);
     fixture.stop_broker(3);
     fixture.stop_broker(4);
-    fixture.cluster.advance_ms(TIMEOUT_MS);
+    fixture.cluster.advance_clocks(TIMEOUT_MS);
     fixture.run_until_done();
     // The disk of the leader is lost.
     fixture.stop_broker(1);

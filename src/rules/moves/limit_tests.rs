@@ -20,7 +20,8 @@ use crate::rules::test_cluster::{TestCluster, directory_id};
 #[test]
 fn equal_empty_disks_count_separately() {
     let mut op = Operation::start_decommission(5);
-    op.volumes = Some(|broker| if broker == 4 { vec![300 * MB; 4] } else { vec![10_000 * MB] });
+    op.broker_volumes =
+        Some(|broker| if broker == 4 { vec![300 * MB; 4] } else { vec![10_000 * MB] });
     let report = op.run_round();
     assert_eq!((report.state, report.partitions_left), (MoveState::Moving, 5));
     assert_eq!((op.scheduler.obstacles().len(), op.moving_count()), (0, 2));
@@ -34,12 +35,12 @@ fn stalled_copies_give_their_slots_to_other_topics_first() {
         .with_topic("b", &[&[1][..]; 3]);
     let mut op = Operation::new(cluster).decommission(&[1]);
     op.cluster.settings.yakt_moves_max = 10;
-    op.volumes = Some(|_| vec![100_000 * MB]);
+    op.broker_volumes = Some(|_| vec![100_000 * MB]);
     let moving_by_round = [(); 4].map(|()| {
         op.run_round();
         op.run_round();
         op.run_round();
-        op.cluster.advance_ms(STALL_TIMEOUT_MS);
+        op.cluster.advance_clocks(STALL_TIMEOUT_MS);
         let topic_b =
             op.cluster.image.reassigning().filter(|partition| partition.topic_name() == "b");
         (op.moving_count(), topic_b.count())
@@ -57,7 +58,7 @@ fn throttled_copy_is_stalled_until_it_progresses() {
     let mut op = Operation::start_decommission(1);
     op.run_round();
     let mut reasons_after_copy = |copied_bytes: u64| {
-        op.cluster.advance_ms(STALL_TIMEOUT_MS);
+        op.cluster.advance_clocks(STALL_TIMEOUT_MS);
         let (cluster, intent) = (&op.cluster, MoveIntent::of(&op.cluster.image));
         let mut sizes = reported_sizes(cluster, |_, _| 100 * MB, |_| vec![10_000 * MB]);
         let replica = DescribeLogDirsPartition::default().with_partition_size(copied_bytes as i64);
@@ -142,7 +143,7 @@ fn estimate_uses_per_broker_throttle_rate() {
         (ConfigResource::broker(BrokerId(4)), "follower.replication.throttled.rate");
     let mut fixture = Operation::start_decommission(1)
         .edit_cluster(|fixture| fixture.with_config(broker, key, "100000"));
-    fixture.volumes = Some(|_| vec![10_000 * MB]);
+    fixture.broker_volumes = Some(|_| vec![10_000 * MB]);
     let report = fixture.run_round();
     assert_eq!(report.seconds_left, Some(1_000));
     assert!(report.notes[0].ends_with("the lowest being 100.0 kB/s: 4"), "{report:?}");

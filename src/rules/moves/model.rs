@@ -37,12 +37,12 @@ pub(super) enum Measure {
 
 pub(super) struct ModelBroker {
     pub(super) id: BrokerId,
-    pub(super) rack: usize,
+    pub(super) rack_index: usize,
     pub(super) has_rack: bool,
     /// Whether it can get replicas.
-    pub(super) accepts_replicas: bool,
+    pub(super) can_accept_replicas: bool,
     /// What is left after all planned copies. Replicas that leave free nothing, because brokers delete them later.
-    pub(super) space: FreeSpace,
+    pub(super) free_space: FreeSpace,
     /// Whether each of its partitions has one replica in every rack, so that none can move to another rack.
     is_rack_bound: bool,
     loads: [u64; 3],
@@ -51,26 +51,26 @@ pub(super) struct ModelBroker {
 }
 
 pub(super) struct ModelPartition {
-    pub(super) bytes: u64,
-    pub(super) topic: u32,
+    pub(super) size_bytes: u64,
+    pub(super) topic_index: u32,
     pub(super) index: PartitionIndex,
     /// The position of its first replica.
-    first_replica: u32,
-    count: u16,
+    first_replica_index: u32,
+    replica_count: u16,
     /// Whether the plan may change it.
     pub(super) is_movable: bool,
     is_changed: bool,
 }
 
 pub(super) struct ModelTopic<'a> {
-    pub(super) view: TopicView<'a>,
-    pub(super) partitions: Range<u32>,
+    pub(super) topic_view: TopicView<'a>,
+    pub(super) partition_range: Range<u32>,
     /// The size of its smallest partition.
-    pub(super) bytes_min: u64,
+    pub(super) partition_bytes_min: u64,
     /// The places of its replicas.
-    slots: Range<usize>,
+    replica_range: Range<usize>,
     /// The replicas and preferred leaders of each broker; empty for a small topic.
-    counts: Vec<[u32; 2]>,
+    broker_counts: Vec<[u32; 2]>,
 }
 
 pub(super) struct ClusterModel<'a> {
@@ -80,7 +80,7 @@ pub(super) struct ClusterModel<'a> {
     /// By broker.
     locations: Vec<ReplicaLocation<'a>>,
     replicas: Vec<u32>,
-    positions: HashMap<BrokerId, u32, FxBuildHasher>,
+    broker_indexes: HashMap<BrokerId, u32, FxBuildHasher>,
     /// The number of racks with a destination.
     pub(super) rack_count: usize,
     ranking: Ranking,
@@ -93,7 +93,7 @@ impl<'a> ClusterModel<'a> {
         topics: impl Iterator<Item = TopicView<'a>>,
         mut is_movable: impl FnMut(PartitionView<'a>) -> bool,
     ) -> Self {
-        let mut model = Self::from_brokers(ctx);
+        let mut model = Self::without_topics(ctx);
         topics.for_each(|topic| model.add_topic(ctx, topic, &mut is_movable));
         for partition in ctx.view.image.reassigning() {
             for broker in partition.adding() {
@@ -107,7 +107,7 @@ impl<'a> ClusterModel<'a> {
         model
     }
 
-    fn from_brokers(ctx: &MoveContext<'a>) -> Self {
+    fn without_topics(ctx: &MoveContext<'a>) -> Self {
         let image = ctx.view.image;
         let mut model = Self {
             brokers: Vec::new(),
@@ -117,7 +117,7 @@ impl<'a> ClusterModel<'a> {
             replicas: Vec::with_capacity(
                 image.brokers().map(|broker| image.replica_count(broker.id)).sum(),
             ),
-            positions: HashMap::default(),
+            broker_indexes: HashMap::default(),
             rack_count: 0,
             ranking: Ranking::default(),
         };
@@ -129,17 +129,17 @@ impl<'a> ClusterModel<'a> {
             model.locations[position] = ReplicaLocation::new(image, id);
             let broker = &mut model.brokers[position];
             // Brokers without a rack share one, as in Kafka's placement.
-            broker.rack = *racks.entry(registration.rack.as_deref()).or_insert(position);
+            broker.rack_index = *racks.entry(registration.rack.as_deref()).or_insert(position);
             broker.has_rack = registration.rack.is_some();
-            broker.accepts_replicas = registration.is_active()
+            broker.can_accept_replicas = registration.is_active()
                 && has_uncordoned_dirs(registration)
                 && !image.is_sessionless(id)
                 && !ctx.intent.is_leaving(id);
-            broker.space = ctx.sizes.free_space(id, percent).unwrap_or(broker.space);
+            broker.free_space = ctx.sizes.free_space(id, percent).unwrap_or(broker.free_space);
             broker.partitions.reserve(image.replica_count(id));
         }
         let racks: BTreeSet<_> =
-            model.destinations().map(|broker| model.broker(broker).rack).collect();
+            model.destinations().map(|broker| model.broker(broker).rack_index).collect();
         model.rack_count = racks.len();
         model
     }
@@ -169,13 +169,13 @@ impl<'a> ClusterModel<'a> {
         let partitions = first_partition..self.partitions.len() as u32;
         let slots = first_slot..self.replicas.len();
         let has_table = slots.len() >= TABLE_REPLICAS_MIN * self.brokers.len();
-        let counts = vec![[0; 2]; if has_table { self.brokers.len() } else { 0 }];
+        let broker_counts = vec![[0; 2]; if has_table { self.brokers.len() } else { 0 }];
         self.topics.push(ModelTopic {
-            view,
-            partitions: partitions.clone(),
-            bytes_min,
-            slots,
-            counts,
+            topic_view: view,
+            partition_range: partitions.clone(),
+            partition_bytes_min: bytes_min,
+            replica_range: slots,
+            broker_counts,
         });
         partitions
             .filter(|_| has_table)
@@ -193,26 +193,26 @@ impl<'a> ClusterModel<'a> {
             self.replicas.push(position);
         }
         self.partitions.push(ModelPartition {
-            bytes,
-            topic: self.topics.len() as u32,
+            size_bytes: bytes,
+            topic_index: self.topics.len() as u32,
             index: view.index(),
-            first_replica: first_replica as u32,
-            count: (self.replicas.len() - first_replica) as u16,
+            first_replica_index: first_replica as u32,
+            replica_count: (self.replicas.len() - first_replica) as u16,
             is_movable,
             is_changed: false,
         });
-        if !self.is_once_in_every_rack(partition) {
+        if !self.has_one_replica_per_rack(partition) {
             for broker in &self.replicas[first_replica..] {
                 self.brokers[*broker as usize].is_rack_bound = false;
             }
         }
     }
 
-    fn is_once_in_every_rack(&self, partition: u32) -> bool {
+    fn has_one_replica_per_rack(&self, partition: u32) -> bool {
         let is_only_in_rack = |replica: &u32| {
             let broker = self.broker(*replica);
-            broker.accepts_replicas
-                && self.count_other_rack_replicas(partition, *replica, broker.rack) == 0
+            broker.can_accept_replicas
+                && self.count_other_rack_replicas(partition, *replica, broker.rack_index) == 0
         };
         let replicas = self.replicas(partition);
         replicas.len() == self.rack_count && replicas.iter().all(is_only_in_rack)
@@ -249,16 +249,16 @@ impl<'a> ClusterModel<'a> {
 
     /// The position of a broker. One that is not registered is added, in a rack of its own.
     pub(super) fn broker_position(&mut self, id: BrokerId) -> u32 {
-        *self.positions.entry(id).or_insert_with(|| {
+        *self.broker_indexes.entry(id).or_insert_with(|| {
             let unregistered_location =
                 ReplicaLocation { rack: None, is_registered: false, is_active: false };
             self.locations.push(unregistered_location);
             self.brokers.push(ModelBroker {
                 id,
-                rack: self.brokers.len(),
+                rack_index: self.brokers.len(),
                 has_rack: false,
-                accepts_replicas: false,
-                space: FreeSpace { at_once: u64::MAX, in_all: u64::MAX },
+                can_accept_replicas: false,
+                free_space: FreeSpace { at_once: u64::MAX, in_all: u64::MAX },
                 is_rack_bound: true,
                 loads: [0; 3],
                 partitions: Vec::new(),
@@ -276,57 +276,60 @@ impl<'a> ClusterModel<'a> {
     }
 
     pub(super) fn partition_view(&self, partition: u32) -> PartitionView<'a> {
-        let ModelPartition { topic, index, .. } = *self.partition(partition);
+        let ModelPartition { topic_index: topic, index, .. } = *self.partition(partition);
         self.topics[topic as usize]
-            .view
+            .topic_view
             .partition(index)
             .expect("the model is made from this topic")
     }
 
-    pub(super) fn key(&self, partition: u32) -> PartitionKey {
-        let ModelPartition { topic, index, .. } = *self.partition(partition);
-        (self.topics[topic as usize].view.id(), index)
+    pub(super) fn partition_key(&self, partition: u32) -> PartitionKey {
+        let ModelPartition { topic_index: topic, index, .. } = *self.partition(partition);
+        (self.topics[topic as usize].topic_view.id(), index)
     }
 
     /// The replicas, the preferred leader first.
     pub(super) fn replicas(&self, partition: u32) -> &[u32] {
-        let ModelPartition { first_replica, count, .. } = *self.partition(partition);
+        let ModelPartition { first_replica_index: first_replica, replica_count: count, .. } =
+            *self.partition(partition);
         &self.replicas[first_replica as usize..][..usize::from(count)]
     }
 
-    pub(super) fn load(&self, broker: u32, measure: Measure) -> u64 {
+    pub(super) fn broker_load(&self, broker: u32, measure: Measure) -> u64 {
         self.broker(broker).loads[measure as usize]
     }
 
     /// The replicas that a broker has of a topic.
-    pub(super) fn topic_replicas(&self, topic: u32, broker: u32) -> u32 {
+    pub(super) fn topic_replica_count(&self, topic: u32, broker: u32) -> u32 {
         let topic = &self.topics[topic as usize];
         let count = || {
-            self.replicas[topic.slots.clone()]
+            self.replicas[topic.replica_range.clone()]
                 .iter()
                 .map(|replica| u32::from(*replica == broker))
                 .sum()
         };
-        topic.counts.get(broker as usize).map_or_else(count, |counts| counts[0])
+        topic.broker_counts.get(broker as usize).map_or_else(count, |counts| counts[0])
     }
 
     /// The partitions of a topic that prefer a broker as their leader.
-    pub(super) fn topic_leaders(&self, topic: u32, broker: u32) -> u32 {
+    pub(super) fn topic_leader_count(&self, topic: u32, broker: u32) -> u32 {
         let topic = &self.topics[topic as usize];
         let leads = |partition: &u32| self.replicas(*partition).first() == Some(&broker);
-        let count = || topic.partitions.clone().filter(leads).count() as u32;
-        topic.counts.get(broker as usize).map_or_else(count, |counts| counts[1])
+        let count = || topic.partition_range.clone().filter(leads).count() as u32;
+        topic.broker_counts.get(broker as usize).map_or_else(count, |counts| counts[1])
     }
 
     /// The brokers that can get replicas.
     pub(super) fn destinations(&self) -> impl Iterator<Item = u32> + '_ {
-        (0..self.brokers.len() as u32).filter(|broker| self.broker(*broker).accepts_replicas)
+        (0..self.brokers.len() as u32).filter(|broker| self.broker(*broker).can_accept_replicas)
     }
 
     /// The mean size of a partition.
-    pub(super) fn mean_bytes(&self) -> u64 {
-        let sum =
-            self.partitions.iter().fold(0u64, |sum, partition| sum.saturating_add(partition.bytes));
+    pub(super) fn mean_partition_bytes(&self) -> u64 {
+        let sum = self
+            .partitions
+            .iter()
+            .fold(0u64, |sum, partition| sum.saturating_add(partition.size_bytes));
         sum / self.partitions.len().max(1) as u64
     }
 
@@ -343,7 +346,7 @@ impl<'a> ClusterModel<'a> {
         rack: usize,
     ) -> usize {
         let other_replicas = self.replicas(partition).iter().filter(|replica| **replica != except);
-        other_replicas.filter(|replica| self.broker(**replica).rack == rack).count()
+        other_replicas.filter(|replica| self.broker(**replica).rack_index == rack).count()
     }
 
     /// What the partition loses if its replica on `from` moves to an active broker of this rack.
@@ -359,18 +362,18 @@ impl<'a> ClusterModel<'a> {
 
     /// Whether this broker has the space for the partition.
     pub(super) fn has_space(&self, partition: u32, broker: u32) -> bool {
-        let FreeSpace { at_once, in_all } = self.broker(broker).space;
-        in_all > 0 && self.partition(partition).bytes <= at_once.min(in_all)
+        let FreeSpace { at_once, in_all } = self.broker(broker).free_space;
+        in_all > 0 && self.partition(partition).size_bytes <= at_once.min(in_all)
     }
 
     /// Whether a replica may go from this broker to this rack without making the spread of its partition worse.
     pub(super) fn keeps_rack_spread(&self, partition: u32, from: u32, rack: usize) -> bool {
         let source = self.broker(from);
         // A broker without a rack may be in any rack.
-        rack == source.rack
+        rack == source.rack_index
             || ((self.brokers[rack].has_rack || !source.has_rack)
                 && self.count_other_rack_replicas(partition, from, rack)
-                    <= self.count_other_rack_replicas(partition, from, source.rack))
+                    <= self.count_other_rack_replicas(partition, from, source.rack_index))
     }
 
     /// Moves a replica. The new one takes the place of the old one in the list.
@@ -378,8 +381,8 @@ impl<'a> ClusterModel<'a> {
         let Some(slot) = self.replica_slot(partition, from) else { return };
         let entry = &mut self.partitions[partition as usize];
         entry.is_changed = true;
-        let bytes = entry.bytes;
-        let is_first = slot == entry.first_replica as usize;
+        let bytes = entry.size_bytes;
+        let is_first = slot == entry.first_replica_index as usize;
         self.update_topic_counts(partition, -1);
         self.replicas[slot] = to;
         self.update_topic_counts(partition, 1);
@@ -395,7 +398,7 @@ impl<'a> ClusterModel<'a> {
         let Some(slot) = self.replica_slot(partition, broker) else { return };
         let entry = &mut self.partitions[partition as usize];
         entry.is_changed = true;
-        let first_replica = entry.first_replica as usize;
+        let first_replica = entry.first_replica_index as usize;
         self.update_topic_counts(partition, -1);
         self.replicas.swap(first_replica, slot);
         self.update_topic_counts(partition, 1);
@@ -405,11 +408,11 @@ impl<'a> ClusterModel<'a> {
     /// Gives a partition other replicas: fewer, or at most as many as the requested replication factor of its topic.
     pub(super) fn set_replicas(&mut self, partition: u32, replicas: &[u32]) {
         let old_replicas = self.replicas(partition).to_vec();
-        let bytes = self.partition(partition).bytes;
+        let bytes = self.partition(partition).size_bytes;
         self.update_topic_counts(partition, -1);
         let entry = &mut self.partitions[partition as usize];
-        (entry.is_changed, entry.count) = (true, replicas.len() as u16);
-        let slots = &mut self.replicas[entry.first_replica as usize..];
+        (entry.is_changed, entry.replica_count) = (true, replicas.len() as u16);
+        let slots = &mut self.replicas[entry.first_replica_index as usize..];
         slots[..old_replicas.len()].fill(FREE_SLOT);
         slots[..replicas.len()].copy_from_slice(replicas);
         self.update_topic_counts(partition, 1);
@@ -426,10 +429,17 @@ impl<'a> ClusterModel<'a> {
 
     /// Adds the replicas of a partition to the table of its topic, or with -1 subtracts them.
     fn update_topic_counts(&mut self, partition: u32, sign: i32) {
-        let ModelPartition { topic, first_replica, count, .. } = *self.partition(partition);
+        let ModelPartition {
+            topic_index: topic,
+            first_replica_index: first_replica,
+            replica_count: count,
+            ..
+        } = *self.partition(partition);
         let replicas = &self.replicas[first_replica as usize..][..usize::from(count)];
         for (slot, broker) in replicas.iter().enumerate() {
-            if let Some(counts) = self.topics[topic as usize].counts.get_mut(*broker as usize) {
+            if let Some(counts) =
+                self.topics[topic as usize].broker_counts.get_mut(*broker as usize)
+            {
                 let changed_counts = &mut counts[..if slot == 0 { 2 } else { 1 }];
                 changed_counts
                     .iter_mut()
@@ -440,11 +450,11 @@ impl<'a> ClusterModel<'a> {
 
     fn replica_slot(&self, partition: u32, broker: u32) -> Option<usize> {
         let index = self.replicas(partition).iter().position(|replica| *replica == broker)?;
-        Some(self.partition(partition).first_replica as usize + index)
+        Some(self.partition(partition).first_replica_index as usize + index)
     }
 
     fn reserve_space(&mut self, broker: u32, bytes: u64) {
-        let space = &mut self.brokers[broker as usize].space;
+        let space = &mut self.brokers[broker as usize].free_space;
         space.in_all = space.in_all.saturating_sub(bytes);
     }
 

@@ -13,7 +13,7 @@ const LISTED_BROKERS_MAX: usize = 10;
 const NAMES_MAX: usize = 3;
 
 /// The notes of a report in this state.
-pub(super) fn report_notes(ctx: &MoveContext<'_>, state: MoveState) -> Vec<String> {
+pub(super) fn build_report_notes(ctx: &MoveContext<'_>, state: MoveState) -> Vec<String> {
     let image = ctx.view.image;
     let mut notes = Vec::new();
     if !ctx.intent.removed_brokers.is_empty() {
@@ -48,7 +48,7 @@ pub(super) fn report_notes(ctx: &MoveContext<'_>, state: MoveState) -> Vec<Strin
     let broker_rate = |id| {
         [true, false]
             .into_iter()
-            .filter_map(|receives| throttles::broker_rate(image, id, receives))
+            .filter_map(|receives| throttles::broker_throttle_rate(image, id, receives))
             .min()
     };
     let overridden: Vec<_> =
@@ -60,7 +60,7 @@ pub(super) fn report_notes(ctx: &MoveContext<'_>, state: MoveState) -> Vec<Strin
             format_brokers(overridden.iter().map(|(id, _)| *id))
         ));
     }
-    notes.extend(unusable_brokers(ctx));
+    notes.extend(unusable_broker_notes(ctx));
     if ctx.intent.rebalance.is_some() && ctx.intent.is_emptying(image) {
         notes.push("The rebalance begins when the decommissioned brokers are empty".to_owned());
     } else if ctx.intent.rebalance.is_some() && !ctx.intent.factors.is_empty() {
@@ -70,7 +70,7 @@ pub(super) fn report_notes(ctx: &MoveContext<'_>, state: MoveState) -> Vec<Strin
 }
 
 /// The brokers that a plan leaves out, although they are not decommissioned.
-pub(super) fn unusable_brokers(ctx: &MoveContext<'_>) -> Vec<String> {
+pub(super) fn unusable_broker_notes(ctx: &MoveContext<'_>) -> Vec<String> {
     let image = ctx.view.image;
     let mut notes = Vec::new();
     let stays = |id: &BrokerId| !ctx.intent.is_leaving(*id);

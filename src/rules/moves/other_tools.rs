@@ -16,7 +16,7 @@ use crate::rules::reassignment::target_replicas;
 pub struct MoveConflicts<'a> {
     image: &'a Image,
     intent: MoveIntent,
-    lists: ThrottleLists<'a>,
+    throttle_lists: ThrottleLists<'a>,
     reason: Option<String>,
 }
 
@@ -26,7 +26,7 @@ impl<'a> MoveConflicts<'a> {
         Self {
             image,
             intent: MoveIntent::of(image),
-            lists: ThrottleLists::new(image),
+            throttle_lists: ThrottleLists::new(image),
             reason: None,
         }
     }
@@ -38,7 +38,7 @@ impl<'a> MoveConflicts<'a> {
         if !has_moves || target.is_some_and(|replicas| *replicas == *target_replicas(partition)) {
             return;
         }
-        let mark = self.lists.has_mark(partition);
+        let mark = self.throttle_lists.has_mark(partition);
         let is_leaving = |broker: &&BrokerId| self.intent.is_leaving(**broker);
         let is_controller_move = partition.is_reassigning() && mark != Some(false);
         let replicas = partition.replicas();
@@ -46,7 +46,7 @@ impl<'a> MoveConflicts<'a> {
         let returning_broker =
             target.unwrap_or_else(|| partition.removing()).iter().filter(is_added).find(is_leaving);
         if mark == Some(true) {
-            self.lists.release(partition.topic_name(), partition.index());
+            self.throttle_lists.release(partition.topic_name(), partition.index());
         }
         let name = partition_name(partition);
         let factor = self.intent.requested_factor(partition.topic());
@@ -71,7 +71,7 @@ impl<'a> MoveConflicts<'a> {
 
     /// The records that pause the controller's moves, and remove the throttles of those that the request has ended.
     pub fn records(mut self) -> Vec<Record> {
-        let mut records = self.lists.records();
+        let mut records = self.throttle_lists.records();
         if self.reason.is_some() && self.intent.paused.is_none() {
             self.intent.paused = self.reason;
             records.extend(self.intent.records(self.image));

@@ -33,7 +33,7 @@ impl PlannedMove {
     }
 
     /// The bytes of all its copies.
-    pub(super) fn copy_bytes(&self, sizes: &ReplicaSizes) -> u64 {
+    pub(super) fn bytes_to_copy(&self, sizes: &ReplicaSizes) -> u64 {
         sizes.bytes(self.partition).saturating_mul(self.adding().count() as u64)
     }
 

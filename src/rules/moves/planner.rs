@@ -128,7 +128,7 @@ fn plan_rebalance(
         .map(|(partition, id)| (partition, model.broker_position(id)))
         .collect();
     for (_, broker) in &replicas_to_replace {
-        model.brokers[*broker as usize].accepts_replicas = false;
+        model.brokers[*broker as usize].can_accept_replicas = false;
     }
     if may_copy {
         replace_offline_replicas(&mut model, &replicas_to_replace);
@@ -212,13 +212,13 @@ fn drain_brokers(ctx: &MoveContext<'_>, model: &mut ClusterModel<'_>) -> Vec<Mov
     }
     // A partition with more replicas has fewer possible destinations.
     replicas.sort_by_key(|(partition, _)| {
-        Reverse((model.replicas(*partition).len(), model.partition(*partition).bytes))
+        Reverse((model.replicas(*partition).len(), model.partition(*partition).size_bytes))
     });
-    let small_partition_bytes = model.mean_bytes() / SMALL_PARTITION_DIVISOR;
+    let small_partition_bytes = model.mean_partition_bytes() / SMALL_PARTITION_DIVISOR;
     let mut ranking_measure = None;
     let mut blocked_partitions = BTreeMap::<_, Vec<u32>>::new();
     for (partition, from) in replicas {
-        let measure = if model.partition(partition).bytes > small_partition_bytes {
+        let measure = if model.partition(partition).size_bytes > small_partition_bytes {
             Measure::Bytes
         } else {
             Measure::Replicas
@@ -253,8 +253,8 @@ fn find_destination(
     if let Some(to) = replacement.filter(|to| !replicas.contains(to)) {
         let broker = model.broker(to);
         return match (
-            broker.accepts_replicas,
-            forbidden_loss(broker.rack),
+            broker.can_accept_replicas,
+            forbidden_loss(broker.rack_index),
             model.has_space(partition, to),
         ) {
             (false, _, _) => Err(ObstacleCause::ReplacementUnavailable),
@@ -274,7 +274,7 @@ fn find_destination(
     };
     let target = find_least_loaded(false)
         .or_else(|| options.allows_fewer_racks.then(|| find_least_loaded(true))?);
-    target.ok_or_else(|| match model.free_racks(partition).map(forbidden_loss).min() {
+    target.ok_or_else(|| match model.racks_without_replica(partition).map(forbidden_loss).min() {
         None => ObstacleCause::TooFewBrokers,
         Some(None) => ObstacleCause::NoSpace,
         Some(Some(loss)) => ObstacleCause::Racks(loss),
@@ -306,7 +306,7 @@ fn describe_obstacle(
         ObstacleCause::NoSpace => {
             let bytes = partitions
                 .iter()
-                .map(|partition| model.partition(*partition).bytes)
+                .map(|partition| model.partition(*partition).size_bytes)
                 .fold(0, u64::saturating_add);
             format!(
                 "no suitable broker has space for {} within yakt.moves.disk.max.percent={}. Add disk space or a \
@@ -394,9 +394,10 @@ fn collect_moves(mut model: ClusterModel<'_>, with_elections: bool) -> Vec<Plann
             model.replicas(partition).iter().map(|replica| model.broker(*replica).id).collect();
         if from != to || (with_elections && needs_election(view)) {
             let is_internal = view.topic_name().starts_with("__");
-            let bytes = model.partition(partition).bytes;
+            let bytes = model.partition(partition).size_bytes;
             let order = (!view.is_under_replicated(), is_internal, Reverse(bytes), partition);
-            moves.push((order, PlannedMove { partition: model.key(partition), from, to }));
+            moves
+                .push((order, PlannedMove { partition: model.partition_key(partition), from, to }));
         }
     }
     moves.sort_unstable_by_key(|(order, _)| *order);

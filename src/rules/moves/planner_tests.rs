@@ -15,10 +15,10 @@ use crate::rules::test_cluster::{TestCluster, raw_ids};
 /// Brokers 1 and up with their racks, and the partitions of one topic with their sizes.
 #[derive(Clone, Debug)]
 struct Layout {
-    racks: Vec<&'static str>,
+    broker_racks: Vec<&'static str>,
     partitions: Vec<(Vec<i32>, u64)>,
     /// The size of each broker's disk; `None`: sizes are unknown.
-    disk: Option<u64>,
+    disk_bytes: Option<u64>,
 }
 
 const LARGE_DISK: Option<u64> = Some(1 << 50);
@@ -27,10 +27,10 @@ impl Layout {
     fn plan(&self, intent: &MoveIntent) -> MovePlan {
         let replicas: Vec<&[i32]> =
             self.partitions.iter().map(|(replicas, _)| &replicas[..]).collect();
-        let cluster = TestCluster::new().with_racks(&self.racks).with_topic("a", &replicas);
+        let cluster = TestCluster::new().with_racks(&self.broker_racks).with_topic("a", &replicas);
         let size = |_: &str, index: i32| self.partitions[index as usize].1;
         let sizes = self
-            .disk
+            .disk_bytes
             .map(|disk| reported_sizes(&cluster, size, |_| vec![disk]))
             .unwrap_or_default();
         let ctx = MoveContext {
@@ -66,27 +66,27 @@ impl Layout {
                 .adding()
                 .for_each(|broker| *incoming_bytes.entry(broker.0).or_default() += *bytes);
         }
-        for (broker, bytes) in incoming_bytes.into_iter().filter(|_| self.disk.is_some()) {
+        for (broker, bytes) in incoming_bytes.into_iter().filter(|_| self.disk_bytes.is_some()) {
             let (used_bytes, disk) =
-                (self.loads(|bytes| bytes)[broker as usize - 1], self.disk.unwrap());
+                (self.loads(|bytes| bytes)[broker as usize - 1], self.disk_bytes.unwrap());
             assert!(used_bytes + bytes <= disk - disk / 100 * 20, "broker {broker} is too full");
         }
         (layout_after, plan)
     }
 
     fn rack_count(&self, replicas: &[i32]) -> usize {
-        replicas.iter().map(|id| self.racks[*id as usize - 1]).collect::<BTreeSet<_>>().len()
+        replicas.iter().map(|id| self.broker_racks[*id as usize - 1]).collect::<BTreeSet<_>>().len()
     }
 
     fn max_replicas_per_rack(&self, replicas: &[i32]) -> usize {
-        let rack = |broker: &i32| self.racks[*broker as usize - 1];
+        let rack = |broker: &i32| self.broker_racks[*broker as usize - 1];
         let in_rack =
             |id| replicas.iter().filter(|other_replica| rack(other_replica) == rack(id)).count();
         replicas.iter().map(in_rack).max().unwrap()
     }
 
     fn loads(&self, weight: fn(u64) -> u64) -> Vec<u64> {
-        let mut loads = vec![0; self.racks.len()];
+        let mut loads = vec![0; self.broker_racks.len()];
         for (replicas, bytes) in &self.partitions {
             replicas.iter().for_each(|id| loads[*id as usize - 1] += weight(*bytes));
         }
@@ -103,8 +103,8 @@ impl Layout {
         else {
             return self.max_load(weight);
         };
-        let free_brokers =
-            (2..=self.racks.len() as i32).filter(|id| !self.partitions[index].0.contains(id));
+        let free_brokers = (2..=self.broker_racks.len() as i32)
+            .filter(|id| !self.partitions[index].0.contains(id));
         let best_load = |to| {
             let mut next_layout = self.clone();
             next_layout.partitions[index]
@@ -135,10 +135,10 @@ fn any_layouts(
         prop::sample::select(&["a", "b", "c"][..racks]),
         used_brokers + empty_brokers,
     );
-    (racks, partitions).prop_map(|(racks, partitions)| Layout {
-        racks,
+    (racks, partitions).prop_map(|(broker_racks, partitions)| Layout {
+        broker_racks,
         partitions,
-        disk: LARGE_DISK,
+        disk_bytes: LARGE_DISK,
     })
 }
 
@@ -162,9 +162,9 @@ proptest! {
     #[test]
     fn decommission_moves_only_its_brokers_replicas(
         layout in any_layouts(6, 0, 3, 40),
-        disk in prop::option::of(20_000 * MB..200_000 * MB),
+        disk_bytes in prop::option::of(20_000 * MB..200_000 * MB),
     ) {
-        let (layout, intent) = (Layout { disk, ..layout }, decommission_intent(&[1, 2]));
+        let (layout, intent) = (Layout { disk_bytes, ..layout }, decommission_intent(&[1, 2]));
         let (layout_after, plan) = layout.apply_plan(&intent);
         let leaving_replica_count = |layout: &Layout| layout.loads(|_| 1)[..2].iter().sum::<u64>();
         prop_assert_eq!(copy_count(&plan), leaving_replica_count(&layout) - leaving_replica_count(&layout_after));
@@ -173,11 +173,11 @@ proptest! {
 
     #[test]
     fn decommission_never_worsens_rack_spread(
-        racks in prop::collection::vec(prop::sample::select(&["a", "b", "c"][..]), 8),
+        broker_racks in prop::collection::vec(prop::sample::select(&["a", "b", "c"][..]), 8),
         replicas in prop::collection::vec(prop::sample::subsequence((1..=8).collect::<Vec<i32>>(), 4..=6), 1..10),
     ) {
         let partitions = replicas.into_iter().map(|replicas| (replicas, 0)).collect();
-        let (layout_after, plan) = Layout { racks, partitions, disk: None }.apply_plan(&decommission_intent(&[1, 2]));
+        let (layout_after, plan) = Layout { broker_racks, partitions, disk_bytes: None }.apply_plan(&decommission_intent(&[1, 2]));
         prop_assert_eq!(plan.obstacles.is_empty(), layout_after.loads(|_| 1)[..2] == [0, 0]);
     }
 
@@ -188,13 +188,13 @@ proptest! {
         let moved_partitions = layout.partitions.iter().filter(|(replicas, _)| replicas.contains(&1));
         let largest_bytes = moved_partitions.map(|(_, bytes)| *bytes).max().unwrap_or(0);
         prop_assert!(layout_after.max_load(|bytes| bytes) <= best_load + best_load / 5 + largest_bytes, "{layout_after:?} against {best_load}");
-        let (by_count, _) = Layout { disk: None, ..layout.clone() }.apply_plan(&decommission_intent(&[1]));
+        let (by_count, _) = Layout { disk_bytes: None, ..layout.clone() }.apply_plan(&decommission_intent(&[1]));
         prop_assert!(by_count.max_load(|_| 1) <= layout.optimal_max_load(|_| 1) + 1);
     }
 
     #[test]
     fn rebalance_by_count_uses_fewest_copies(layout in any_layouts(4, 2, 1, 120)) {
-        let layout = Layout { disk: None, ..layout };
+        let layout = Layout { disk_bytes: None, ..layout };
         let (layout_after, plan) = layout.apply_plan(&rebalance_intent());
         let sum: u64 = layout.loads(|_| 1).iter().sum();
         let (min_load, max_load) = (sum / 6 - sum / 6 / 20, sum.div_ceil(6) + sum / 6 / 20);
@@ -220,7 +220,7 @@ proptest! {
         layout in any_layouts(4, 2, 1, 60),
         disk in 20_000 * MB..200_000 * MB,
     ) {
-        let (layout_after, _) = Layout { disk: Some(disk), ..layout.clone() }.apply_plan(&rebalance_intent());
+        let (layout_after, _) = Layout { disk_bytes: Some(disk), ..layout.clone() }.apply_plan(&rebalance_intent());
         let mean = layout.loads(|bytes| bytes).iter().sum::<u64>() / 6;
         prop_assert!(layout_after.max_load(|bytes| bytes) <= layout.max_load(|bytes| bytes).max(mean + mean / 20 + MB + 1));
     }
@@ -233,9 +233,9 @@ fn new_broker_gets_even_share_of_load() {
         (replicas, if index < 100 { 900 * MB } else { (index as u64 % 7) * MB })
     };
     let layout = Layout {
-        racks: vec!["a"; 5],
+        broker_racks: vec!["a"; 5],
         partitions: (0..400).map(partition).collect(),
-        disk: LARGE_DISK,
+        disk_bytes: LARGE_DISK,
     };
     let (layout_after, plan) = layout.apply_plan(&rebalance_intent());
     let leaders = (1..=5).map(|id| {
@@ -251,10 +251,10 @@ fn new_broker_gets_even_share_of_load() {
 
 #[test]
 fn obstacle_messages_include_counts() {
-    let layout = |racks: &[&'static str], replicas: &[i32], disk| Layout {
-        racks: racks.to_vec(),
+    let layout = |racks: &[&'static str], replicas: &[i32], disk_bytes| Layout {
+        broker_racks: racks.to_vec(),
         partitions: vec![(replicas.to_vec(), 900 * MB); 4],
-        disk,
+        disk_bytes,
     };
     let text = |layout: Layout| layout.plan(&decommission_intent(&[1])).obstacles.remove(0).text;
     let prefix = "4 replicas of broker 1 cannot move (a-0, a-1, a-2, …): ";
@@ -288,7 +288,7 @@ fn replacement_broker_gets_all_missing_replicas() {
         .decommissions
         .insert(BrokerId(1), Decommission { to: Some(BrokerId(4)), allows_fewer_racks: false });
     let (layout_after, _) =
-        Layout { racks: vec!["a"; 4], partitions, disk: None }.apply_plan(&intent);
+        Layout { broker_racks: vec!["a"; 4], partitions, disk_bytes: None }.apply_plan(&intent);
     let replicas: Vec<_> =
         layout_after.partitions.into_iter().map(|(replicas, _)| replicas).collect();
     assert_eq!(replicas, [[4, 2], [2, 4], [3, 4], [4, 2]]);

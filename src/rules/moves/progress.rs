@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::notes::report_notes;
+use super::notes::build_report_notes;
 use super::planned_move::PlannedMove;
 use super::planner::MovePlan;
 use super::report::{BrokerMoves, MoveState, MovesReport, PartitionMove, size_text};
@@ -30,7 +30,7 @@ pub(super) struct RoundState<'a> {
     pub(super) stalled_copies: &'a StalledCopies,
     /// By position in the plan.
     pub(super) delays: &'a BTreeMap<usize, MoveDelay>,
-    pub(super) operations: &'a OperationLog,
+    pub(super) operation_log: &'a OperationLog,
     /// The broker that the rebalance waits for.
     pub(super) down_broker: Option<BrokerId>,
 }
@@ -40,7 +40,7 @@ pub(super) struct RoundState<'a> {
 pub(super) struct MoveProgress {
     /// Times of measurements, each with the bytes that were copied and that were left then.
     samples: VecDeque<(Millis, u64, u64)>,
-    block_start: Option<Millis>,
+    blocked_since: Option<Millis>,
     /// Whether the last report had a planned move that only the limits held back.
     has_ready_moves: bool,
 }
@@ -51,7 +51,7 @@ struct ReportBuilder<'a> {
     report: MovesReport,
     brokers: BTreeMap<BrokerId, BrokerMoves>,
     /// The bytes that each broker still has to receive (true) and to send (false).
-    traffic: BTreeMap<(BrokerId, bool), u64>,
+    remaining_traffic_bytes: BTreeMap<(BrokerId, bool), u64>,
     bytes_copied: u64,
     bytes_left: u64,
     /// The first reason of each kind, with its state and the number of its partitions.
@@ -86,9 +86,9 @@ impl MoveProgress {
     ) -> MovesReport {
         let image = ctx.view.image;
         let throttle = throttles::rate(image, ctx.intent);
-        let last_summary = state.operations.last_summary(image);
+        let last_summary = state.operation_log.last_summary(image);
         if ctx.intent.is_idle() && state.running_moves.is_empty() {
-            let notes = report_notes(ctx, MoveState::Idle);
+            let notes = build_report_notes(ctx, MoveState::Idle);
             return MovesReport { throttle, notes, last: last_summary, ..MovesReport::default() };
         }
         let mut builder = ReportBuilder::new(ctx, throttle);
@@ -99,7 +99,7 @@ impl MoveProgress {
                 partition,
                 running_move,
                 true,
-                running_reason(ctx, state.stalled_copies, partition),
+                running_wait_reason(ctx, state.stalled_copies, partition),
             );
         }
         for (position, planned_move) in state.plan.moves.iter().enumerate() {
@@ -110,8 +110,8 @@ impl MoveProgress {
         }
         self.has_ready_moves = state.delays.len() < state.plan.moves.len();
         builder.add_obstacles(state);
-        let (partitions_done, bytes_completed) = state.operations.completed_totals();
-        self.add_rate(&mut builder, bytes_completed);
+        let (partitions_done, bytes_completed) = state.operation_log.completed_totals();
+        self.update_copy_rate(&mut builder, bytes_completed);
         let mut report = MovesReport {
             partitions_done,
             last: last_summary,
@@ -119,13 +119,13 @@ impl MoveProgress {
         };
         report.notes.extend(state.plan.notes.iter().cloned());
         let is_blocked = report.state == MoveState::Blocked;
-        self.block_start = is_blocked.then(|| self.block_start.unwrap_or(ctx.now));
-        let blocked_ms = self.block_start.map_or(0, |block_start| ctx.now - block_start);
+        self.blocked_since = is_blocked.then(|| self.blocked_since.unwrap_or(ctx.now));
+        let blocked_ms = self.blocked_since.map_or(0, |block_start| ctx.now - block_start);
         report.seconds_blocked = u64::try_from(blocked_ms / 1000).unwrap_or(0);
         report
     }
 
-    fn add_rate(&mut self, builder: &mut ReportBuilder<'_>, bytes_completed: u64) {
+    fn update_copy_rate(&mut self, builder: &mut ReportBuilder<'_>, bytes_completed: u64) {
         let sizes = builder.ctx.sizes;
         let report = &mut builder.report;
         if !sizes.is_known() {
@@ -154,10 +154,11 @@ impl MoveProgress {
                 / (last_sample.0 - first_sample.0).unsigned_abs()
         });
         let seconds = |((broker, receives), bytes): (&(BrokerId, bool), &u64)| {
-            let broker_rate = throttles::broker_rate(builder.ctx.view.image, *broker, *receives);
+            let broker_rate =
+                throttles::broker_throttle_rate(builder.ctx.view.image, *broker, *receives);
             bytes.div_ceil(broker_rate.unwrap_or(report.throttle).max(1))
         };
-        let at_throttle = builder.traffic.iter().map(seconds).max().unwrap_or(0);
+        let at_throttle = builder.remaining_traffic_bytes.iter().map(seconds).max().unwrap_or(0);
         let measured_seconds =
             rate.filter(|rate| *rate > 0).map(|rate| builder.bytes_left.div_ceil(rate));
         report.bytes_per_second = rate.filter(|_| report.partitions_moving > 0);
@@ -171,7 +172,7 @@ impl MoveProgress {
     }
 }
 
-fn running_reason(
+fn running_wait_reason(
     ctx: &MoveContext<'_>,
     stalled_copies: &StalledCopies,
     partition: PartitionView<'_>,
@@ -225,7 +226,7 @@ impl<'a> ReportBuilder<'a> {
                 ..Default::default()
             },
             brokers: ids.map(|id| (id, broker(id))).collect(),
-            traffic: BTreeMap::new(),
+            remaining_traffic_bytes: BTreeMap::new(),
             bytes_copied: 0,
             bytes_left: 0,
             reasons: BTreeMap::new(),
@@ -250,7 +251,7 @@ impl<'a> ReportBuilder<'a> {
             (bytes, remaining_bytes) = (bytes + size, remaining_bytes + missing_bytes);
             for end in [(broker, true)].into_iter().chain(partition.leader().map(|id| (id, false)))
             {
-                let traffic = self.traffic.entry(end).or_default();
+                let traffic = self.remaining_traffic_bytes.entry(end).or_default();
                 *traffic = traffic.saturating_add(missing_bytes);
             }
             self.update_broker(broker, |row| {
@@ -325,7 +326,7 @@ impl<'a> ReportBuilder<'a> {
 
     fn reason_text(&self, kind: ReasonKind, partition: PartitionView<'_>) -> String {
         match kind {
-            ReasonKind::Delay(delay) => delay.text(partition),
+            ReasonKind::Delay(delay) => delay.reason_text(partition),
             ReasonKind::Stalled(broker) => format!(
                 "{} has not come closer to its leader on broker {} for {} minutes: the throttle of {}/s is below \
                  what producers write, or that broker cannot fetch. Raise it with `yakt moves --throttle`",
@@ -447,7 +448,7 @@ impl<'a> ReportBuilder<'a> {
         emptied_brokers.for_each(|row| row.bytes_after = row.bytes_after.map(|_| 0));
         MovesReport {
             brokers: brokers.into_values().collect(),
-            notes: report_notes(ctx, report.state),
+            notes: build_report_notes(ctx, report.state),
             ..report
         }
     }

@@ -46,7 +46,7 @@ impl<'a> ReplicaLocation<'a> {
 }
 
 /// The loss of a move, unless the operator has allowed it for one of the brokers that lose their replica.
-pub(super) fn forbidden_loss(
+pub(super) fn forbidden_rack_loss(
     image: &Image,
     intent: &MoveIntent,
     planned_move: &PlannedMove,

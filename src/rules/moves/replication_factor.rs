@@ -39,12 +39,12 @@ pub(super) fn plan_factor_changes(
     let racks = permanent_brokers(ctx, model);
     model.rank_destinations(Measure::Replicas, 0);
     for topic in 0..model.topics.len() as u32 {
-        let view = model.topics[topic as usize].view;
+        let view = model.topics[topic as usize].topic_view;
         let Some(change) = ctx.intent.requested_factor(view) else { continue };
         let min_isr = wait_reasons::min_isr(image, &layers, view.name());
-        counts.count_topic(model, topic, Measure::Replicas);
+        counts.recount_topic(model, topic, Measure::Replicas);
         let mut blocked_partitions = BTreeMap::<_, Vec<u32>>::new();
-        for partition in model.topics[topic as usize].partitions.clone() {
+        for partition in model.topics[topic as usize].partition_range.clone() {
             let count = model.replicas(partition).len();
             if count == change.factor || !model.partition(partition).is_movable {
                 continue;
@@ -61,11 +61,11 @@ pub(super) fn plan_factor_changes(
             };
             match replicas {
                 Ok(replicas) => {
-                    replicas.iter().for_each(|broker| counts.add(*broker));
+                    replicas.iter().for_each(|broker| counts.increment_count(*broker));
                     model
                         .replicas(partition)
                         .iter()
-                        .for_each(|broker| counts.remove(model, *broker));
+                        .for_each(|broker| counts.decrement_count(model, *broker));
                     model.set_replicas(partition, &replicas);
                     model.partitions[partition as usize].is_movable = false;
                 }
@@ -94,7 +94,7 @@ fn permanent_brokers(ctx: &MoveContext<'_>, model: &ClusterModel<'_>) -> BTreeMa
             && !ctx.intent.is_leaving(broker.id)
             && !ctx.view.image.is_sessionless(broker.id)
         {
-            racks.entry(broker.rack).or_default().push(position);
+            racks.entry(broker.rack_index).or_default().push(position);
         }
     }
     racks
@@ -111,7 +111,7 @@ fn add_replicas(
     let mut replicas = model.replicas(partition).to_vec();
     while replicas.len() < change.factor {
         let in_rack = |rack: usize| {
-            replicas.iter().filter(|broker| model.broker(**broker).rack == rack).count()
+            replicas.iter().filter(|broker| model.broker(**broker).rack_index == rack).count()
         };
         let is_free = |broker: &u32| !replicas.contains(broker);
         let mut find_destination = |level: Option<usize>| {
@@ -161,10 +161,12 @@ fn remove_replicas(
             let is_lagging = !view.is_in_sync(broker.id);
             let is_offline =
                 || offline_replicas(ctx.view.image, view).any(|(id, _)| id == broker.id);
-            let is_lost = is_lagging && (ctx.is_lost(broker.id) || is_offline());
+            let is_lost = is_lagging && (ctx.is_broker_lost(broker.id) || is_offline());
             let in_rack = replicas
                 .iter()
-                .filter(|other_replica| model.broker(**other_replica).rack == broker.rack)
+                .filter(|other_replica| {
+                    model.broker(**other_replica).rack_index == broker.rack_index
+                })
                 .count();
             (
                 (is_lost, in_rack > 1 && factor > 1, ctx.intent.is_leaving(broker.id), is_lagging),
@@ -174,7 +176,7 @@ fn remove_replicas(
                     in_rack,
                     !broker.has_rack,
                 ),
-                (counts.get(position), model.load(position, Measure::Replicas)),
+                (counts.count_on_broker(position), model.broker_load(position, Measure::Replicas)),
             )
         };
         let Some(index) = (0..replicas.len()).max_by_key(removal_priority) else { break };
@@ -205,8 +207,10 @@ fn describe_obstacle(
         ),
         FactorObstacle::RackUnavailable => {
             let stays = |id| ctx.view.image.broker(id).is_some() && !ctx.intent.is_leaving(id);
-            let unusable =
-                model.brokers.iter().filter(|broker| !broker.accepts_replicas && stays(broker.id));
+            let unusable = model
+                .brokers
+                .iter()
+                .filter(|broker| !broker.can_accept_replicas && stays(broker.id));
             let names = Some(format_brokers(unusable.map(|broker| broker.id)))
                 .filter(|broker| !broker.is_empty());
             format!(

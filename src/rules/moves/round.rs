@@ -43,11 +43,11 @@ pub struct MoveRound {
     /// Whether the rebalance is complete.
     pub ends_rebalance: bool,
     /// Whether all partitions have their requested replication factors.
-    pub ends_factor_change: bool,
+    pub should_end_factor_change: bool,
     /// The result of an operation that this round ends, or that has ended.
     pub summary: Option<MoveSummary>,
     /// Whether the decommissioned brokers have been gone for so long that their ids are free for ordinary brokers.
-    pub frees_broker_ids: bool,
+    pub should_free_broker_ids: bool,
 }
 
 /// A running move.
@@ -67,7 +67,7 @@ pub struct RunningTarget {
 /// count, nor do moves without a leader or without progress, so that one that is stuck does not stop a decommission.
 #[derive(Default)]
 pub(super) struct MoveSlots {
-    total: usize,
+    move_count: usize,
     incoming_counts: BTreeMap<BrokerId, usize>,
     outgoing_counts: BTreeMap<BrokerId, usize>,
 }
@@ -80,7 +80,7 @@ impl MoveSlots {
         adding: impl Iterator<Item = BrokerId>,
     ) {
         let Some(leader) = leader else { return };
-        self.total += 1;
+        self.move_count += 1;
         *self.outgoing_counts.entry(leader).or_default() += 1;
         adding.for_each(|id| *self.incoming_counts.entry(id).or_default() += 1);
     }
@@ -95,7 +95,7 @@ impl MoveSlots {
         let has_slot = |counts: &BTreeMap<BrokerId, usize>, broker| {
             counts.get(&broker).is_none_or(|count| *count < settings.yakt_moves_max_per_broker)
         };
-        self.total < settings.yakt_moves_max
+        self.move_count < settings.yakt_moves_max
             && leader.is_some_and(|leader| has_slot(&self.outgoing_counts, leader))
             && planned_move.adding().all(|broker| has_slot(&self.incoming_counts, broker))
     }
@@ -144,7 +144,7 @@ impl MoveRound {
                 changes.extend(abandon_copies(image, &eligibility, partition, running_move));
             }
         }
-        let mut slots = running_slots(ctx, &self.stalled_partitions, &mut lists);
+        let mut slots = occupied_slots(ctx, &self.stalled_partitions, &mut lists);
         if is_current && intent.paused.is_none() {
             let layers = ConfigLayers::of(ctx);
             for planned_move in &self.start {
@@ -159,10 +159,10 @@ impl MoveRound {
                 ));
             }
         }
-        let mut records = match slots.total + self.running.len() {
-            0 if self.is_quiet => throttles::restore_rates(image),
+        let mut records = match slots.move_count + self.running.len() {
+            0 if self.is_quiet => throttles::restore_rate_records(image),
             0 => Vec::new(),
-            _ => throttles::ensure_rates(image, &intent),
+            _ => throttles::missing_rate_records(image, &intent),
         };
         records.extend(lists.records());
         records.extend(changes.into_iter().map(Record::from));
@@ -173,14 +173,14 @@ impl MoveRound {
             intent.rebalance = None;
         }
         // A partition may have been added since.
-        let ends_factor_change = self.ends_factor_change && intent.are_factors_reached(image);
+        let ends_factor_change = self.should_end_factor_change && intent.are_factors_reached(image);
         if ends_factor_change {
             intent.factors.clear();
         }
         let summary =
-            self.summary.as_ref().filter(|_| ends_factor_change == self.ends_factor_change);
+            self.summary.as_ref().filter(|_| ends_factor_change == self.should_end_factor_change);
         records.extend(summary.and_then(|summary| summary.to_record(image)));
-        if self.frees_broker_ids {
+        if self.should_free_broker_ids {
             intent.removed_brokers.clear();
         }
         let leaving_brokers = self.intent.decommissions.keys();
@@ -200,7 +200,7 @@ impl MoveRound {
     }
 }
 
-fn running_slots<'a>(
+fn occupied_slots<'a>(
     ctx: &DecisionContext<'a>,
     stalled_partitions: &BTreeSet<PartitionKey>,
     lists: &mut ThrottleLists<'a>,

@@ -41,30 +41,30 @@ pub struct MoveScheduler {
     /// The moves that have not started.
     plan: MovePlan,
     /// What the plan was made for, and when.
-    basis: Option<(PlanBasis, Millis)>,
+    plan_basis: Option<(PlanBasis, Millis)>,
     /// Whether a move of the plan has become impossible.
-    is_outdated: bool,
+    is_plan_outdated: bool,
     /// Whether the plan was made while a rebalance waited for a broker. It shows what happens without that broker.
-    is_provisional: bool,
+    is_plan_provisional: bool,
     /// Whether the copies of the rebalance are done.
-    only_leaders: bool,
+    is_leaders_only: bool,
     /// The controller's running moves.
     running_moves: BTreeMap<PartitionKey, PlannedMove>,
     stalled_copies: StalledCopies,
     /// Copies of any tool that the newest sizes may not include yet, and when they were seen last.
-    copies: BTreeMap<(PartitionKey, BrokerId), Millis>,
+    copy_seen_times: BTreeMap<(PartitionKey, BrokerId), Millis>,
     /// Partitions that other tools have moved during the operation.
     pinned_partitions: BTreeSet<PartitionKey>,
     /// Once brokers have reported their free space, no copy starts without it.
     had_sizes: bool,
     /// The first round in which a broker had failed to report.
-    first_failure: Option<Millis>,
+    first_failure_at: Option<Millis>,
     /// Whether the last round found nothing that belongs to the controller.
     is_clean: bool,
     /// Since when this leader has seen that all decommissioned brokers are gone.
-    removal_time: Option<Millis>,
+    brokers_removed_at: Option<Millis>,
     progress: MoveProgress,
-    operations: OperationLog,
+    operation_log: OperationLog,
 }
 
 /// What a plan depends on, apart from its partitions.
@@ -98,7 +98,7 @@ impl MoveScheduler {
 
     /// Discards the plan, so that the next round makes a new one.
     pub fn discard_plan(&mut self) {
-        self.basis = None;
+        self.plan_basis = None;
     }
 
     /// The next round, and the state before it. It takes seconds if it plans for millions of partitions.
@@ -106,27 +106,27 @@ impl MoveScheduler {
         let image = ctx.view.image;
         let intent = ctx.intent;
         self.had_sizes |= ctx.sizes.is_known();
-        self.first_failure =
-            self.first_failure.or_else(|| ctx.sizes.failures().next().map(|_| ctx.now));
+        self.first_failure_at =
+            self.first_failure_at.or_else(|| ctx.sizes.failures().next().map(|_| ctx.now));
         self.remove_started_moves(ctx);
         let ended_moves = self.update_running_moves(ctx);
-        self.operations.update(ctx, &self.plan.notes);
+        self.operation_log.update(ctx, &self.plan.notes);
         let running_targets: Vec<_> = self
             .running_moves
             .values()
-            .filter_map(|planned_move| running_target(ctx, planned_move))
+            .filter_map(|planned_move| check_running_move(ctx, planned_move))
             .collect();
-        self.is_outdated |= running_targets.iter().any(|target| !target.abandoned.is_empty());
+        self.is_plan_outdated |= running_targets.iter().any(|target| !target.abandoned.is_empty());
         let views =
             self.running_moves.keys().filter_map(|(topic, index)| image.partition(*topic, *index));
         self.stalled_copies.update(ctx, views);
         let stalled_partitions = self.stalled_copies.moves_without_slot(ctx);
         let down_broker = awaited_broker(ctx);
-        if down_broker.is_none() && std::mem::take(&mut self.is_provisional) {
+        if down_broker.is_none() && std::mem::take(&mut self.is_plan_provisional) {
             self.discard_plan();
         }
-        let may_plan = down_broker.is_none() || self.basis.is_none();
-        self.is_provisional |= down_broker.is_some() && may_plan;
+        let may_plan = down_broker.is_none() || self.plan_basis.is_none();
+        self.is_plan_provisional |= down_broker.is_some() && may_plan;
         let ends_rebalance = may_plan && self.update_plan(ctx);
         let ends_factor_change = intent.are_factors_reached(image);
         let ending_operation = if ends_factor_change {
@@ -134,7 +134,7 @@ impl MoveScheduler {
         } else {
             ends_rebalance.then_some(OperationKind::Rebalance)
         };
-        let summary = self.operations.next_summary(ctx, ending_operation, &self.plan.notes);
+        let summary = self.operation_log.next_summary(ctx, ending_operation, &self.plan.notes);
         let may_start = down_broker.is_none() && intent.paused.is_none();
         let (start, delays) = self.select_moves(ctx, may_start, &stalled_partitions);
         let state = RoundState {
@@ -142,19 +142,20 @@ impl MoveScheduler {
             running_moves: &self.running_moves,
             stalled_copies: &self.stalled_copies,
             delays: &delays,
-            operations: &self.operations,
+            operation_log: &self.operation_log,
             down_broker,
         };
         let report = self.progress.build_report(ctx, &state);
         let is_quiet = self.plan.moves.iter().enumerate().all(|(position, planned_move)| {
             !planned_move.copies() || delays.get(&position).is_some_and(|delay| delay.is_blocking())
         }) || intent.paused.is_some();
-        let frees_broker_ids = self.has_removal_timeout_elapsed(ctx);
+        let should_free_broker_ids = self.has_removal_timeout_elapsed(ctx);
         if intent.is_idle() && running_targets.is_empty() {
-            let removal_time = self.removal_time;
-            let operations = std::mem::take(&mut self.operations);
+            let brokers_removed_at = self.brokers_removed_at;
+            let operations = std::mem::take(&mut self.operation_log);
             let is_clean = ended_moves.is_empty() && operations.is_settled();
-            *self = Self { is_clean, removal_time, operations, ..Self::default() };
+            *self =
+                Self { is_clean, brokers_removed_at, operation_log: operations, ..Self::default() };
         } else {
             self.is_clean = false;
         }
@@ -167,9 +168,9 @@ impl MoveScheduler {
             ended: ended_moves,
             is_quiet,
             ends_rebalance,
-            ends_factor_change,
+            should_end_factor_change: ends_factor_change,
             summary,
-            frees_broker_ids,
+            should_free_broker_ids,
         };
         (round, report)
     }
@@ -179,14 +180,22 @@ impl MoveScheduler {
     fn has_removal_timeout_elapsed(&mut self, ctx: &MoveContext<'_>) -> bool {
         let are_brokers_removed =
             ctx.intent.decommissions.is_empty() && !ctx.intent.removed_brokers.is_empty();
-        self.removal_time = are_brokers_removed.then(|| self.removal_time.unwrap_or(ctx.now));
+        self.brokers_removed_at =
+            are_brokers_removed.then(|| self.brokers_removed_at.unwrap_or(ctx.now));
         let timeout_ms = ctx.view.settings.yakt_moves_broker_timeout_ms;
-        self.removal_time.is_some_and(|removal_time| ctx.now - removal_time >= timeout_ms)
+        self.brokers_removed_at.is_some_and(|removal_time| ctx.now - removal_time >= timeout_ms)
     }
 
     /// Removes the moves from the plan that have started, or whose partition has changed otherwise.
     fn remove_started_moves(&mut self, ctx: &MoveContext<'_>) {
-        let Self { plan, running_moves, copies, is_outdated, operations, .. } = self;
+        let Self {
+            plan,
+            running_moves,
+            copy_seen_times: copies,
+            is_plan_outdated: is_outdated,
+            operation_log: operations,
+            ..
+        } = self;
         plan.moves.retain(|planned_move| {
             let (topic, index) = planned_move.partition;
             let Some(partition) = ctx.view.image.partition(topic, index) else { return false };
@@ -228,10 +237,10 @@ impl MoveScheduler {
             if !partition.is_reassigning() {
                 ended_moves.insert(*key);
                 if is_same && running_move.copies() {
-                    self.operations.count_move(ctx, running_move);
+                    self.operation_log.count_move(ctx, running_move);
                 }
             }
-            self.is_outdated |= !is_same;
+            self.is_plan_outdated |= !is_same;
             is_same && partition.is_reassigning()
         });
         let marked_partitions = throttles::marked_partitions(image).into_iter();
@@ -246,12 +255,13 @@ impl MoveScheduler {
                 ended_moves.insert(partition_key(partition));
             }
         }
-        self.copies.retain(|_, last_seen_at| {
+        self.copy_seen_times.retain(|_, last_seen_at| {
             *last_seen_at + ROUND_MS_MAX >= ctx.sizes.measured_at && ctx.sizes.is_known()
         });
         for partition in image.reassigning() {
             let key = partition_key(partition);
-            self.copies.extend(partition.adding().iter().map(|broker| ((key, *broker), ctx.now)));
+            self.copy_seen_times
+                .extend(partition.adding().iter().map(|broker| ((key, *broker), ctx.now)));
             if !self.running_moves.contains_key(&key) {
                 self.pinned_partitions.insert(key);
             }
@@ -263,26 +273,30 @@ impl MoveScheduler {
     fn update_plan(&mut self, ctx: &MoveContext<'_>) -> bool {
         let basis = PlanBasis::from_context(ctx);
         let is_rebalancing = ctx.intent.is_rebalance_due(ctx.view.image);
-        let planned_at =
-            self.basis.as_ref().filter(|(old_basis, _)| *old_basis == basis).map(|(_, time)| *time);
+        let planned_at = self
+            .plan_basis
+            .as_ref()
+            .filter(|(old_basis, _)| *old_basis == basis)
+            .map(|(_, time)| *time);
         let is_done = self.plan.moves.is_empty() && self.running_moves.is_empty();
         match planned_at {
             None => {
-                self.only_leaders = false;
+                self.is_leaders_only = false;
                 self.progress.reset_rate();
             }
-            Some(_) if is_rebalancing && is_done && !self.is_outdated => {
+            Some(_) if is_rebalancing && is_done && !self.is_plan_outdated => {
                 // Sizes change all the time, so a new plan of copies would never be empty.
-                if std::mem::replace(&mut self.only_leaders, true) {
+                if std::mem::replace(&mut self.is_leaders_only, true) {
                     return true;
                 }
             }
             Some(time) => {
                 let is_copying = self
-                    .running_views(ctx.view.image)
+                    .moving_partitions(ctx.view.image)
                     .any(|partition| partition.leader().is_some());
                 let is_stuck = !is_copying && self.progress.is_delayed_or_done();
-                let is_possibly_stale = is_stuck || self.is_outdated || self.plan.has_obstacles();
+                let is_possibly_stale =
+                    is_stuck || self.is_plan_outdated || self.plan.has_obstacles();
                 let partitions = ctx.view.image.counts().partitions;
                 let is_due = (ctx.now - time).abs()
                     >= REPLAN_INTERVAL_MS + (partitions / PARTITIONS_PER_MS) as Millis;
@@ -293,13 +307,13 @@ impl MoveScheduler {
         }
         // The old plan is freed first.
         let notes = std::mem::take(&mut self.plan).notes;
-        let plan = if self.only_leaders { planner::plan_leaders } else { planner::plan };
+        let plan = if self.is_leaders_only { planner::plan_leaders } else { planner::plan };
         self.plan = plan(ctx, &self.pinned_partitions);
-        if self.only_leaders {
+        if self.is_leaders_only {
             // The plan of the copies knew why it left something as it is.
             self.plan.notes = notes;
         }
-        (self.basis, self.is_outdated) = (Some((basis, ctx.now)), false);
+        (self.plan_basis, self.is_plan_outdated) = (Some((basis, ctx.now)), false);
         false
     }
 
@@ -313,13 +327,13 @@ impl MoveScheduler {
         let image = ctx.view.image;
         let settings = ctx.view.settings;
         let mut slots = MoveSlots::default();
-        self.running_views(image)
+        self.moving_partitions(image)
             .filter(|partition| !stalled_partitions.contains(&partition_key(*partition)))
             .for_each(|partition| {
                 slots.acquire(partition.leader(), partition.adding().iter().copied())
             });
         let mut reserved_bytes = BTreeMap::<BrokerId, u64>::new();
-        for (key, broker) in self.copies.keys() {
+        for (key, broker) in self.copy_seen_times.keys() {
             *reserved_bytes.entry(*broker).or_default() += ctx.sizes.bytes_to_copy(*key, *broker);
         }
         let mut start = Vec::new();
@@ -371,7 +385,7 @@ impl MoveScheduler {
         let bytes = ctx.sizes.bytes(planned_move.partition);
         let mut outcome = Ok(());
         let is_awaiting_sizes =
-            self.first_failure.is_some_and(|time| (ctx.now - time).abs() < SIZES_TIMEOUT_MS);
+            self.first_failure_at.is_some_and(|time| (ctx.now - time).abs() < SIZES_TIMEOUT_MS);
         for broker in planned_move.adding().filter(|_| self.had_sizes || is_awaiting_sizes) {
             ctx.sizes.broker_bytes(broker).ok_or(MoveDelay::SizesUnknown(broker))?;
             let percent = ctx.view.settings.yakt_moves_disk_max_percent;
@@ -398,7 +412,7 @@ impl MoveScheduler {
         }
     }
 
-    fn running_views<'a>(&self, image: &'a Image) -> impl Iterator<Item = PartitionView<'a>> {
+    fn moving_partitions<'a>(&self, image: &'a Image) -> impl Iterator<Item = PartitionView<'a>> {
         self.running_moves.keys().filter_map(|(topic, index)| image.partition(*topic, *index))
     }
 }
@@ -406,8 +420,9 @@ impl MoveScheduler {
 impl PlanBasis {
     fn from_context(ctx: &MoveContext<'_>) -> Self {
         let image = ctx.view.image;
-        let brokers =
-            image.brokers().filter(|broker| has_uncordoned_dirs(broker) && !ctx.is_lost(broker.id));
+        let brokers = image
+            .brokers()
+            .filter(|broker| has_uncordoned_dirs(broker) && !ctx.is_broker_lost(broker.id));
         Self {
             intent: MoveIntent {
                 throttle: None,
@@ -423,7 +438,7 @@ impl PlanBasis {
 
 /// A running move with the new replicas that should be given up: all if its operation was cancelled, or if a broker has
 /// restarted in a rack that makes the move harmful.
-fn running_target(ctx: &MoveContext<'_>, running_move: &PlannedMove) -> Option<RunningTarget> {
+fn check_running_move(ctx: &MoveContext<'_>, running_move: &PlannedMove) -> Option<RunningTarget> {
     let intent = ctx.intent;
     let partition = ctx.view.image.partition(running_move.partition.0, running_move.partition.1)?;
     let is_requested = if running_move.changes_factor() {
@@ -435,13 +450,13 @@ fn running_target(ctx: &MoveContext<'_>, running_move: &PlannedMove) -> Option<R
             intent.rebalances(partition.topic_name()) && !intent.rebalance_limits.is_leaders_only;
         copies || partition.removing().iter().any(|id| intent.is_leaving(*id))
     };
-    let loss = rack_spread::forbidden_loss(ctx.view.image, intent, running_move);
+    let loss = rack_spread::forbidden_rack_loss(ctx.view.image, intent, running_move);
     // A broker that is down is no reason to discard a copy, or none would outlast a rolling restart.
     let should_continue =
         is_requested && loss.is_none_or(|loss| loss == RackLoss::WhileBrokerIsDown);
     let new_replicas = partition.adding().iter().copied().filter(|id| !partition.is_in_sync(*id));
-    let abandoned_replicas =
-        new_replicas.filter(|id| !should_continue || intent.is_leaving(*id) || ctx.is_lost(*id));
+    let abandoned_replicas = new_replicas
+        .filter(|id| !should_continue || intent.is_leaving(*id) || ctx.is_broker_lost(*id));
     let mut abandoned_replicas: Vec<_> = abandoned_replicas.collect();
     // If some new replicas stay, some old ones leave, first those that are out of sync. One that is only restarting may be
     // the last of its rack.
@@ -470,7 +485,7 @@ fn is_old_replica_returning(ctx: &MoveContext<'_>, partition: PartitionView<'_>)
             .broker(*id)
             .zip(owned_partition.directory(*id))
             .is_some_and(|(broker, dir)| is_online(broker, dir));
-        !owned_partition.isr.contains(id) && has_disk && !ctx.is_lost(*id)
+        !owned_partition.isr.contains(id) && has_disk && !ctx.is_broker_lost(*id)
     })
 }
 
@@ -482,5 +497,5 @@ fn awaited_broker(ctx: &MoveContext<'_>) -> Option<BrokerId> {
     }
     let mut down_brokers =
         image.brokers().filter(|broker| !broker.is_active()).map(|broker| broker.id);
-    down_brokers.find(|id| !ctx.is_lost(*id) && !ctx.intent.is_leaving(*id))
+    down_brokers.find(|id| !ctx.is_broker_lost(*id) && !ctx.intent.is_leaving(*id))
 }

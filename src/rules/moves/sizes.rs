@@ -19,20 +19,20 @@ pub struct ReplicaSizes {
     /// When the first request was sent.
     pub measured_at: Millis,
     /// The largest replica of each partition.
-    partitions: BTreeMap<TopicId, BTreeMap<PartitionIndex, u64>>,
+    partition_bytes: BTreeMap<TopicId, BTreeMap<PartitionIndex, u64>>,
     /// The replicas that reassignments are adding.
-    copies: BTreeMap<(PartitionKey, BrokerId), u64>,
-    brokers: BTreeMap<BrokerId, BrokerDisks>,
+    adding_replica_bytes: BTreeMap<(PartitionKey, BrokerId), u64>,
+    broker_disks: BTreeMap<BrokerId, BrokerDisks>,
     /// The paths of the log directories that have failed.
     failed_dirs: BTreeMap<BrokerId, Vec<String>>,
     /// Why a broker has not reported.
-    failures: BTreeMap<BrokerId, String>,
+    report_failures: BTreeMap<BrokerId, String>,
 }
 
 #[derive(Clone, Debug, Default)]
 struct BrokerDisks {
     /// The sum of its replicas.
-    bytes: u64,
+    replica_bytes: u64,
     /// Total and usable bytes of the volumes that take new replicas, one for each directory. A response does not say which
     /// directories share a volume, and the new disks of a broker report equal figures.
     volumes: Vec<(u64, u64)>,
@@ -69,7 +69,7 @@ impl ReplicaSizes {
             disks.volumes.extend(volume.filter(|_| !is_cordoned));
             for reported_topic in &dir.topics {
                 let Some(topic) = image.topic_by_name(&reported_topic.name) else { continue };
-                let largest_sizes = self.partitions.entry(topic.id()).or_default();
+                let largest_sizes = self.partition_bytes.entry(topic.id()).or_default();
                 for replica in
                     reported_topic.partitions.iter().filter(|replica| !replica.is_future_key)
                 {
@@ -77,21 +77,21 @@ impl ReplicaSizes {
                     let Some(partition) = topic.partition(index) else { continue };
                     let bytes =
                         u64::try_from(replica.partition_size).unwrap_or(0).min(REPLICA_BYTES_MAX);
-                    disks.bytes = disks.bytes.saturating_add(bytes);
+                    disks.replica_bytes = disks.replica_bytes.saturating_add(bytes);
                     let size = largest_sizes.entry(index).or_default();
                     *size = bytes.max(*size);
                     if partition.adding().contains(&broker) {
-                        self.copies.insert(((topic.id(), index), broker), bytes);
+                        self.adding_replica_bytes.insert(((topic.id(), index), broker), bytes);
                     }
                 }
             }
         }
-        self.brokers.insert(broker, disks);
+        self.broker_disks.insert(broker, disks);
     }
 
     /// Notes why a broker has not reported.
     pub fn add_failure(&mut self, broker: BrokerId, reason: String) {
-        self.failures.insert(broker, reason);
+        self.report_failures.insert(broker, reason);
     }
 
     /// The paths of the log directories that have failed, by broker.
@@ -101,7 +101,7 @@ impl ReplicaSizes {
 
     /// Whether any broker has reported.
     pub fn is_known(&self) -> bool {
-        !self.brokers.is_empty()
+        !self.broker_disks.is_empty()
     }
 
     /// The size of a partition; 0 if it is unknown.
@@ -111,24 +111,25 @@ impl ReplicaSizes {
 
     /// The same for the partitions of one topic.
     pub fn of_topic(&self, topic: TopicId) -> impl Fn(PartitionIndex) -> u64 {
-        let sizes = self.partitions.get(&topic);
+        let sizes = self.partition_bytes.get(&topic);
         move |index| sizes.and_then(|sizes| sizes.get(&index)).copied().unwrap_or(0)
     }
 
     /// The bytes that a new replica on this broker still lacks.
     pub fn bytes_to_copy(&self, partition: PartitionKey, broker: BrokerId) -> u64 {
-        let copied_bytes = self.copies.get(&(partition, broker)).copied().unwrap_or(0);
+        let copied_bytes =
+            self.adding_replica_bytes.get(&(partition, broker)).copied().unwrap_or(0);
         self.bytes(partition).saturating_sub(copied_bytes)
     }
 
     /// The sum of a broker's replicas, if it has reported.
     pub fn broker_bytes(&self, broker: BrokerId) -> Option<u64> {
-        self.brokers.get(&broker).map(|disks| disks.bytes)
+        self.broker_disks.get(&broker).map(|disks| disks.replica_bytes)
     }
 
     /// The space that is left on a broker whose disks may be filled to `percent`; `None` if it is unknown.
     pub fn free_space(&self, broker: BrokerId, percent: u64) -> Option<FreeSpace> {
-        let volumes = &self.brokers.get(&broker)?.volumes;
+        let volumes = &self.broker_disks.get(&broker)?.volumes;
         let free_bytes =
             |(total, usable): &(u64, u64)| usable.saturating_sub(total / 100 * (100 - percent));
         let per_volume = volumes.iter().map(free_bytes).min()?;
@@ -140,6 +141,6 @@ impl ReplicaSizes {
 
     /// The brokers that have not reported, each with the reason.
     pub fn failures(&self) -> impl Iterator<Item = (BrokerId, &str)> {
-        self.failures.iter().map(|(broker, reason)| (*broker, reason.as_str()))
+        self.report_failures.iter().map(|(broker, reason)| (*broker, reason.as_str()))
     }
 }

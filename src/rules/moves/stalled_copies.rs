@@ -15,7 +15,7 @@ pub(super) const STALL_TIMEOUT_MS: Millis = 120_000;
 #[derive(Clone, Default)]
 pub(super) struct StalledCopies {
     /// The throttle under which they ran.
-    throttle: u64,
+    throttle_rate: u64,
     /// The copies that are not stalled, by destination.
     backlogs: BTreeMap<BrokerId, CopyBacklog>,
     /// The stalled copies, each with the bytes that it lacked then.
@@ -26,7 +26,7 @@ pub(super) struct StalledCopies {
 #[derive(Clone)]
 struct CopyBacklog {
     partitions: Vec<PartitionKey>,
-    bytes: u64,
+    remaining_bytes: u64,
     last_progress_at: Millis,
 }
 
@@ -38,9 +38,10 @@ impl StalledCopies {
         running_moves: impl Iterator<Item = PartitionView<'a>>,
     ) {
         let throttle = throttles::rate(ctx.view.image, ctx.intent);
-        let previous_state = std::mem::replace(self, Self { throttle, ..Self::default() });
         let previous_state =
-            if previous_state.throttle == throttle { previous_state } else { Self::default() };
+            std::mem::replace(self, Self { throttle_rate: throttle, ..Self::default() });
+        let previous_state =
+            if previous_state.throttle_rate == throttle { previous_state } else { Self::default() };
         let is_measured = |id: &&BrokerId| ctx.sizes.broker_bytes(**id).is_some();
         for partition in running_moves.filter(|partition| partition.leader().is_some()) {
             let key = partition_key(partition);
@@ -54,21 +55,24 @@ impl StalledCopies {
                     self.missing_bytes_by_copy.insert((key, *broker), *missing_bytes);
                     continue;
                 }
-                let empty_backlog =
-                    || CopyBacklog { partitions: Vec::new(), bytes: 0, last_progress_at: ctx.now };
+                let empty_backlog = || CopyBacklog {
+                    partitions: Vec::new(),
+                    remaining_bytes: 0,
+                    last_progress_at: ctx.now,
+                };
                 let backlog = self.backlogs.entry(*broker).or_insert_with(empty_backlog);
                 backlog.partitions.push(key);
-                backlog.bytes += bytes;
+                backlog.remaining_bytes += bytes;
             }
         }
         for (broker, new_backlog) in &mut self.backlogs {
             let has_no_progress = |old_backlog: &&CopyBacklog| {
                 old_backlog.partitions == new_backlog.partitions
-                    && old_backlog.bytes <= new_backlog.bytes
+                    && old_backlog.remaining_bytes <= new_backlog.remaining_bytes
             };
             if let Some(old_backlog) = previous_state.backlogs.get(broker).filter(has_no_progress) {
-                (new_backlog.bytes, new_backlog.last_progress_at) =
-                    (old_backlog.bytes, old_backlog.last_progress_at);
+                (new_backlog.remaining_bytes, new_backlog.last_progress_at) =
+                    (old_backlog.remaining_bytes, old_backlog.last_progress_at);
             }
             if ctx.sizes.measured_at - new_backlog.last_progress_at >= STALL_TIMEOUT_MS {
                 let with_missing_bytes =

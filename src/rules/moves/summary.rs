@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::intent::{LAST_OPERATION, MoveIntent};
-use super::notes::{format_brokers, format_names, unusable_brokers};
+use super::notes::{format_brokers, format_names, unusable_broker_notes};
 use super::planned_move::PlannedMove;
 use super::{MoveContext, config_change};
 use crate::ids::{ConfigResource, Millis};
@@ -173,7 +173,7 @@ impl OperationLog {
                 summary
                     .bytes_copied
                     .unwrap_or(0)
-                    .saturating_add(completed_move.copy_bytes(ctx.sizes)),
+                    .saturating_add(completed_move.bytes_to_copy(ctx.sizes)),
             );
         }
     }
@@ -198,7 +198,7 @@ impl OperationLog {
                 && brokers.all(|id| image.replica_count(*id) == 0);
             // The round that ends an operation stores its summary too.
             if ending_operation != Some(kind) {
-                self.unsaved_summary = self.summary(ctx, kind, !is_emptied, notes);
+                self.unsaved_summary = self.build_summary(ctx, kind, !is_emptied, notes);
             }
             self.open_operations.remove(&kind);
         }
@@ -225,7 +225,7 @@ impl OperationLog {
         self.ending_operation = ending_operation;
         let Some(kind) = ending_operation else { return self.unsaved_summary.clone() };
         self.unsaved_summary = None;
-        self.summary(ctx, kind, false, notes)
+        self.build_summary(ctx, kind, false, notes)
     }
 
     /// The newest result.
@@ -248,7 +248,7 @@ impl OperationLog {
         })
     }
 
-    fn summary(
+    fn build_summary(
         &self,
         ctx: &MoveContext<'_>,
         kind: OperationKind,
@@ -260,7 +260,7 @@ impl OperationLog {
             _ if is_cancelled => Vec::new(),
             OperationKind::ReplicationFactor => Vec::new(),
             OperationKind::Decommission => notes.to_vec(),
-            OperationKind::Rebalance => [&unusable_brokers(ctx), notes].concat(),
+            OperationKind::Rebalance => [&unusable_broker_notes(ctx), notes].concat(),
         };
         let seconds = u64::try_from((ctx.now - start_ms) / 1_000).unwrap_or(0);
         Some(MoveSummary { is_cancelled, ended_ms: ctx.now, seconds, notes, ..summary.clone() })

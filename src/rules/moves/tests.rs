@@ -70,12 +70,12 @@ pub(super) struct Operation {
     pub(super) cluster: TestCluster,
     pub(super) scheduler: MoveScheduler,
     /// The volumes of each broker; `None`: brokers report nothing. Every partition has 100 MB.
-    pub(super) volumes: Option<fn(i32) -> Vec<u64>>,
+    pub(super) broker_volumes: Option<fn(i32) -> Vec<u64>>,
 }
 
 impl Operation {
     pub(super) fn new(cluster: TestCluster) -> Self {
-        Self { cluster, scheduler: MoveScheduler::default(), volumes: None }
+        Self { cluster, scheduler: MoveScheduler::default(), broker_volumes: None }
     }
 
     /// Four brokers; broker 1 has `count` partitions with brokers 2 and 3.
@@ -116,7 +116,7 @@ impl Operation {
     pub(super) fn next_round(&mut self) -> (MoveRound, MovesReport) {
         let cluster = &self.cluster;
         let sizes = self
-            .volumes
+            .broker_volumes
             .map(|volumes| reported_sizes(cluster, |_, _| 100 * MB, volumes))
             .unwrap_or_default();
         let (view, intent) = (cluster.decision_context(0).view, MoveIntent::of(&cluster.image));
@@ -134,7 +134,7 @@ impl Operation {
     }
 
     pub(super) fn run_round(&mut self) -> MovesReport {
-        self.cluster.advance_ms(500);
+        self.cluster.advance_clocks(500);
         let (round, report) = self.next_round();
         self.decide(&round);
         report
@@ -245,7 +245,7 @@ fn decommission_drains_then_unregisters_stopped_broker() {
     op.stop_broker(1);
     assert_eq!(op.run_until_done().state, MoveState::Idle);
     assert!(op.cluster.image.broker(BrokerId(1)).is_none() && op.move_configs().is_empty());
-    op.cluster.advance_ms(600_000);
+    op.cluster.advance_clocks(600_000);
     op.run_until_done();
     assert!(op.scheduler.is_idle(&op.cluster.image));
 }
@@ -365,7 +365,7 @@ fn dead_destination_is_replaced_after_timeout() {
     let report = op.run_until_done();
     assert_eq!((report.state, op.replicas(0)), (MoveState::Waiting, vec![3, 2, 1]));
     assert_eq!(report.reasons, ["a-0 waits for broker 3, which is down or cordoned"]);
-    op.cluster.advance_ms(600_000);
+    op.cluster.advance_clocks(600_000);
     assert_eq!((op.run_until_done().state, op.replicas(0)), (MoveState::Empty, vec![4, 2]));
 }
 
@@ -505,7 +505,7 @@ fn copy_requires_source_and_destination_sizes() {
 #[test]
 fn running_copies_fit_on_the_fullest_volume() {
     let mut op = Operation::start_decommission(4);
-    op.volumes =
+    op.broker_volumes =
         Some(|broker| if broker == 4 { vec![10_000 * MB, 300 * MB] } else { vec![10_000 * MB] });
     let report = op.run_round();
     assert_eq!(
@@ -518,13 +518,13 @@ fn running_copies_fit_on_the_fullest_volume() {
         (Some(0), Some(400 * MB))
     );
     op.catch_up();
-    op.volumes = Some(|_| vec![10_000 * MB, 100 * MB]);
+    op.broker_volumes = Some(|_| vec![10_000 * MB, 100 * MB]);
     let report = op.run_round();
     assert_eq!(
         (report.state, report.bytes_done, op.moving_count()),
         (MoveState::Blocked, Some(200 * MB), 0)
     );
-    op.volumes = None;
+    op.broker_volumes = None;
     assert_eq!(
         (op.run_until_done().state, op.moving_count()),
         (MoveState::Waiting, 0),
@@ -549,10 +549,10 @@ fn copies_start_unsized_after_repeated_report_failures() {
 #[test]
 fn stalled_copy_is_blocked_until_throttle_changes() {
     let mut op = Operation::start_decommission(1);
-    op.volumes = Some(|_| vec![10_000 * MB]);
+    op.broker_volumes = Some(|_| vec![10_000 * MB]);
     op.run_round();
     assert_eq!(op.run_round().state, MoveState::Moving);
-    op.cluster.advance_ms(STALL_TIMEOUT_MS);
+    op.cluster.advance_clocks(STALL_TIMEOUT_MS);
     let report = op.run_round();
     assert_eq!(report.state, MoveState::Blocked);
     assert!(report.reasons[0].contains("a-0 has no data on broker 4 after 2 minutes"));

@@ -203,7 +203,7 @@ pub fn rate(image: &Image, intent: &MoveIntent) -> u64 {
 }
 
 /// The rate that is set for this broker alone, for what it receives or for what it sends. It wins over [`rate`].
-pub(super) fn broker_rate(image: &Image, broker: BrokerId, receives: bool) -> Option<u64> {
+pub(super) fn broker_throttle_rate(image: &Image, broker: BrokerId, receives: bool) -> Option<u64> {
     let key = RATES[usize::from(receives)];
     image.config_value(&ConfigResource::broker(broker), key)?.trim().parse().ok()
 }
@@ -219,7 +219,7 @@ pub fn set_rates(image: &Image, rate: u64) -> Vec<Record> {
 }
 
 /// The records that make sure that there are rates. They change none that is in effect.
-pub(super) fn ensure_rates(image: &Image, intent: &MoveIntent) -> Vec<Record> {
+pub(super) fn missing_rate_records(image: &Image, intent: &MoveIntent) -> Vec<Record> {
     let is_set = |key: &&str| image.config_value(&ConfigResource::cluster(), key).is_some();
     if has_rates(image) && RATES.iter().all(is_set) {
         Vec::new()
@@ -229,7 +229,7 @@ pub(super) fn ensure_rates(image: &Image, intent: &MoveIntent) -> Vec<Record> {
 }
 
 /// The records that bring back the rates from before the operation.
-pub(super) fn restore_rates(image: &Image) -> Vec<Record> {
+pub(super) fn restore_rate_records(image: &Image) -> Vec<Record> {
     let cluster = ConfigResource::cluster();
     let Some(saved_rates) = image.config_value(&cluster, SAVED_RATES) else { return Vec::new() };
     let (leader, follower) = saved_rates.split_once('/').unwrap_or_default();

@@ -52,30 +52,30 @@ pub(super) fn rebalance_notes(
     }));
     if !ctx.intent.rebalance_limits.is_leaders_only {
         let replicas =
-            uneven_totals(model, Measure::Replicas).map(|(text, least_loaded_broker)| {
-                let cause = placement_limit(model, least_loaded_broker);
+            uneven_totals_note(model, Measure::Replicas).map(|(text, least_loaded_broker)| {
+                let cause = placement_obstacle(model, least_loaded_broker);
                 format!(
                     "{text}: {}",
                     cause.unwrap_or("further moves would make bytes or topics less even")
                 )
             });
-        let bytes = uneven_totals(model, Measure::Bytes).map(|(text, least_loaded_broker)| {
-            let cause = placement_limit(model, least_loaded_broker);
+        let bytes = uneven_totals_note(model, Measure::Bytes).map(|(text, least_loaded_broker)| {
+            let cause = placement_obstacle(model, least_loaded_broker);
             format!(
                 "{text}: {}",
                 cause.unwrap_or("partitions are too large to be divided more evenly")
             )
         });
-        let topics = uneven_topics(ctx, model, Measure::Replicas).map(|text| {
+        let topics = uneven_topics_note(ctx, model, Measure::Replicas).map(|text| {
             let fullest =
-                model.destinations().min_by_key(|broker| model.broker(*broker).space.in_all);
-            let cause = fullest.and_then(|broker| placement_limit(model, broker));
+                model.destinations().min_by_key(|broker| model.broker(*broker).free_space.in_all);
+            let cause = fullest.and_then(|broker| placement_obstacle(model, broker));
             format!("{text}: {}", cause.unwrap_or("racks and free space allow no further move"))
         });
         notes.extend([replicas, bytes, topics].into_iter().flatten());
     }
-    let leaders = uneven_totals(model, Measure::Leaders).map(|(text, _)| text);
-    let leaders = leaders.into_iter().chain(uneven_topics(ctx, model, Measure::Leaders));
+    let leaders = uneven_totals_note(model, Measure::Leaders).map(|(text, _)| text);
+    let leaders = leaders.into_iter().chain(uneven_topics_note(ctx, model, Measure::Leaders));
     let cause = if model.partitions.iter().all(|partition| partition.is_movable) {
         "a broker can lead only partitions of which it has a replica"
     } else {
@@ -87,7 +87,7 @@ pub(super) fn rebalance_notes(
 
 /// The note on the model after a decommission.
 pub(super) fn decommission_note(model: &ClusterModel<'_>) -> Option<String> {
-    let (text, _) = uneven_totals(model, Measure::Leaders)?;
+    let (text, _) = uneven_totals_note(model, Measure::Leaders)?;
     Some(format!(
         "{text}: a decommission changes only the partitions of its brokers. `yakt rebalance` changes the others too"
     ))
@@ -122,9 +122,9 @@ fn failed_directory_notes(
 }
 
 /// The statement that a sum is outside its band, and the broker with the lowest one.
-fn uneven_totals(model: &ClusterModel<'_>, measure: Measure) -> Option<(String, u32)> {
+fn uneven_totals_note(model: &ClusterModel<'_>, measure: Measure) -> Option<(String, u32)> {
     let band = LoadBand::new(model, measure);
-    let load = |broker: &u32| model.load(*broker, measure);
+    let load = |broker: &u32| model.broker_load(*broker, measure);
     let (least_loaded_broker, most_loaded_broker) =
         (model.destinations().min_by_key(load)?, model.destinations().max_by_key(load)?);
     let format_load = |broker: u32| {
@@ -138,7 +138,8 @@ fn uneven_totals(model: &ClusterModel<'_>, measure: Measure) -> Option<(String, 
     let is_even = (band.contains(load(&least_loaded_broker))
         && band.contains(load(&most_loaded_broker)))
         || (measure == Measure::Bytes
-            && load(&most_loaded_broker) - load(&least_loaded_broker) <= model.mean_bytes());
+            && load(&most_loaded_broker) - load(&least_loaded_broker)
+                <= model.mean_partition_bytes());
     (!is_even).then(|| {
         (
             format!(
@@ -152,15 +153,15 @@ fn uneven_totals(model: &ClusterModel<'_>, measure: Measure) -> Option<(String, 
     })
 }
 
-fn uneven_topics(
+fn uneven_topics_note(
     ctx: &MoveContext<'_>,
     model: &ClusterModel<'_>,
     measure: Measure,
 ) -> Option<String> {
     let mut counts = TopicSpread::new(model);
-    let name = |topic: u32| model.topics[topic as usize].view.name();
+    let name = |topic: u32| model.topics[topic as usize].topic_view.name();
     let is_uneven = |topic: &u32| {
-        counts.count_topic(model, *topic, measure);
+        counts.recount_topic(model, *topic, measure);
         !counts.overloaded_brokers(model).is_empty() && ctx.intent.rebalances(name(*topic))
     };
     let uneven: Vec<_> = (0..model.topics.len() as u32).filter(is_uneven).collect();
@@ -175,13 +176,13 @@ fn uneven_topics(
 }
 
 /// What keeps further replicas from this broker.
-fn placement_limit(model: &ClusterModel<'_>, broker: u32) -> Option<&'static str> {
+fn placement_obstacle(model: &ClusterModel<'_>, broker: u32) -> Option<&'static str> {
     let mut racks = BTreeMap::<usize, usize>::new();
     model
         .destinations()
-        .for_each(|broker| *racks.entry(model.broker(broker).rack).or_default() += 1);
-    let space = model.broker(broker).space;
-    if space.in_all.min(space.at_once) < model.mean_bytes().max(1) {
+        .for_each(|broker| *racks.entry(model.broker(broker).rack_index).or_default() += 1);
+    let space = model.broker(broker).free_space;
+    if space.in_all.min(space.at_once) < model.mean_partition_bytes().max(1) {
         Some("a broker has no more space within yakt.moves.disk.max.percent")
     } else if racks.values().min() != racks.values().max() {
         Some(

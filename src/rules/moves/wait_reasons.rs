@@ -42,7 +42,7 @@ impl MoveDelay {
     }
 
     /// The reason, for this partition.
-    pub(super) fn text(self, partition: PartitionView<'_>) -> String {
+    pub(super) fn reason_text(self, partition: PartitionView<'_>) -> String {
         let name = partition_name(partition);
         match self {
             Self::NoLeader => format!(
@@ -106,7 +106,7 @@ pub(super) fn check_move_start(
     if let Some(broker) = planned_move.adding().find(|broker| !accepts_replicas(*broker)) {
         return Err(MoveDelay::DestinationUnavailable(broker));
     }
-    if rack_spread::forbidden_loss(image, intent, planned_move).is_some() {
+    if rack_spread::forbidden_rack_loss(image, intent, planned_move).is_some() {
         return Err(MoveDelay::LosesRacks);
     }
     let min_isr = min_isr(image, layers, partition.topic_name());

@@ -7,7 +7,7 @@ fn broker_ids(list: &[i32]) -> Vec<BrokerId> {
 }
 
 /// Three replicas in one directory each (1 in directory 101 and so on).
-fn partition(isr: &[i32], leader: i32) -> Partition {
+fn sample_partition(isr: &[i32], leader: i32) -> Partition {
     Partition {
         replicas: broker_ids(&[1, 2, 3]),
         directories: (101..104).map(Uuid::from_u128).collect(),
@@ -106,10 +106,10 @@ fn shrinking_isr_moves_replicas_to_elr() {
     let isr = |list: &'static [i32]| {
         move |change: &mut PartitionChange<'_>| change.isr = Cow::Owned(broker_ids(list))
     };
-    Case::new(partition(&[1, 2, 3], 1))
+    Case::new(sample_partition(&[1, 2, 3], 1))
         .with_alive_brokers(&[1, 2])
         .assert_change(isr(&[1, 2]), "isr=[1, 2]");
-    Case::new(partition(&[1, 2], 1))
+    Case::new(sample_partition(&[1, 2], 1))
         .with_alive_brokers(&[1])
         .assert_change(isr(&[1]), "isr=[1] elr=[2]");
     let with_elr = |mut partition: Partition, elr: &[i32], last_known_elr: &[i32]| {
@@ -117,16 +117,16 @@ fn shrinking_isr_moves_replicas_to_elr() {
         partition.last_known_elr = broker_ids(last_known_elr);
         partition
     };
-    Case::new(with_elr(partition(&[1], 1), &[2], &[]))
+    Case::new(with_elr(sample_partition(&[1], 1), &[2], &[]))
         .with_alive_brokers(&[])
         .assert_change(isr(&[]), "isr=[] leader=-1 elr=[1, 2] last=[1]");
-    Case::new(with_elr(partition(&[], -1), &[1, 2], &[1]))
+    Case::new(with_elr(sample_partition(&[], -1), &[1, 2], &[1]))
         .with_alive_brokers(&[2])
         .assert_change(isr(&[]), "isr=[2] leader=2 elr=[1] last=[]");
-    Case::new(with_elr(partition(&[2], 2), &[1], &[]))
+    Case::new(with_elr(sample_partition(&[2], 2), &[1], &[]))
         .assert_change(isr(&[2, 1]), "isr=[2, 1] elr=[]");
     // All brokers returned without their data, so only the last leader can lead again.
-    let lost_partition = with_elr(partition(&[], -1), &[], &[1]);
+    let lost_partition = with_elr(sample_partition(&[], -1), &[], &[1]);
     Case::new(lost_partition.clone()).with_alive_brokers(&[2]).assert_change(isr(&[]), "nothing");
     Case::new(lost_partition)
         .with_alive_brokers(&[1, 2])
@@ -135,13 +135,13 @@ fn shrinking_isr_moves_replicas_to_elr() {
 
 #[test]
 fn unclean_shutdown_removes_replica_from_elr() {
-    let mut leaderless_partition = partition(&[], -1);
+    let mut leaderless_partition = sample_partition(&[], -1);
     leaderless_partition.elr = broker_ids(&[1, 2]);
     leaderless_partition.last_known_elr = broker_ids(&[1]);
     Case::new(leaderless_partition)
         .with_alive_brokers(&[])
         .assert_change(|change| change.unclean_shutdown = Some(BrokerId(2)), "elr=[1]");
-    Case::new(partition(&[2], 2)).with_alive_brokers(&[]).assert_change(
+    Case::new(sample_partition(&[2], 2)).with_alive_brokers(&[]).assert_change(
         |change| {
             change.isr = Cow::Borrowed(&[]);
             change.unclean_shutdown = Some(BrokerId(2));
@@ -153,11 +153,11 @@ fn unclean_shutdown_removes_replica_from_elr() {
 #[test]
 fn without_elr_the_last_replica_stays_in_sync() {
     let leave = |change: &mut PartitionChange<'_>| change.isr = Cow::Borrowed(&[]);
-    Case::new(partition(&[1], 1))
+    Case::new(sample_partition(&[1], 1))
         .without_elr()
         .with_alive_brokers(&[2])
         .assert_change(leave, "leader=-1");
-    let mut leftover = partition(&[1, 2], 1);
+    let mut leftover = sample_partition(&[1, 2], 1);
     leftover.elr = broker_ids(&[3]);
     Case::new(leftover)
         .without_elr()
@@ -168,7 +168,7 @@ fn without_elr_the_last_replica_stays_in_sync() {
 fn each_election_type_picks_expected_leader() {
     let with_election =
         |election| move |change: &mut PartitionChange<'_>| change.election = election;
-    let leader_2_case = || Case::new(partition(&[1, 2, 3], 2)).without_elr();
+    let leader_2_case = || Case::new(sample_partition(&[1, 2, 3], 2)).without_elr();
     leader_2_case().assert_change(with_election(Election::Online), "nothing");
     leader_2_case().assert_change(with_election(Election::Preferred), "leader=1");
     leader_2_case()
@@ -181,10 +181,11 @@ fn each_election_type_picks_expected_leader() {
         .with_alive_brokers(&[])
         .assert_change(with_election(Election::Preferred), "leader=-1");
     // The order of the replicas matters, not that of the ISR.
-    let out_of_order = || Case::new(partition(&[3, 1], 2)).without_elr();
+    let out_of_order = || Case::new(sample_partition(&[3, 1], 2)).without_elr();
     out_of_order().assert_change(with_election(Election::Online), "leader=1");
 
-    let lost_case = || Case::new(partition(&[1], -1)).without_elr().with_alive_brokers(&[2, 3]);
+    let lost_case =
+        || Case::new(sample_partition(&[1], -1)).without_elr().with_alive_brokers(&[2, 3]);
     lost_case().assert_change(with_election(Election::Online), "nothing");
     lost_case().assert_change(with_election(Election::Preferred), "nothing");
     lost_case().assert_change(with_election(Election::Unclean), "isr=[2] leader=2 recovery=1");
@@ -192,7 +193,7 @@ fn each_election_type_picks_expected_leader() {
 
 #[test]
 fn recovery_state_is_written_only_on_change() {
-    let mut recovering_partition = partition(&[1], 1);
+    let mut recovering_partition = sample_partition(&[1], 1);
     recovering_partition.recovering = true;
     Case::new(recovering_partition.clone())
         .with_alive_brokers(&[2])
@@ -203,7 +204,7 @@ fn recovery_state_is_written_only_on_change() {
 #[test]
 fn any_change_can_complete_reassignment() {
     let moving_partition = || {
-        let mut moving_partition = partition(&[1, 2], 1);
+        let mut moving_partition = sample_partition(&[1, 2], 1);
         moving_partition.replicas = broker_ids(&[3, 2, 1]);
         moving_partition.directories = [103, 102, 101].map(Uuid::from_u128).to_vec();
         moving_partition.adding = broker_ids(&[3]);
@@ -217,7 +218,7 @@ fn any_change_can_complete_reassignment() {
         "isr=[2, 3] leader=3 replicas=[3, 2] removing=[] adding=[] directories=[103, 102]",
     );
     // Removed replicas must learn about it, even if the leader stays.
-    let mut shrinking_partition = partition(&[1, 2, 3], 1);
+    let mut shrinking_partition = sample_partition(&[1, 2, 3], 1);
     shrinking_partition.removing = broker_ids(&[3]);
     Case::new(shrinking_partition).assert_change(
         |_| (),
@@ -231,7 +232,7 @@ fn directories_follow_the_replicas() {
         change.replicas = Cow::Owned(broker_ids(&[4, 1, 2, 3]));
         change.adding = Cow::Owned(broker_ids(&[4]));
     };
-    let case = || Case::new(partition(&[1, 2, 3], 1));
+    let case = || Case::new(sample_partition(&[1, 2, 3], 1));
     let fields = "replicas=[4, 1, 2, 3] adding=[4]";
     case().assert_change(start, &format!("{fields} directories=[104, 101, 102, 103]"));
     case().at_version(16).assert_change(start, fields);
@@ -247,7 +248,7 @@ fn directories_follow_the_replicas() {
 #[test]
 fn old_versions_bump_epoch_on_isr_shrink() {
     let shrink = |change: &mut PartitionChange<'_>| change.isr = Cow::Owned(broker_ids(&[1, 2]));
-    let case = || Case::new(partition(&[1, 2, 3], 1)).without_elr();
+    let case = || Case::new(sample_partition(&[1, 2, 3], 1)).without_elr();
     case().at_version(11).assert_change(shrink, "isr=[1, 2] leader=1");
     case().at_version(12).assert_change(shrink, "isr=[1, 2]");
 }
@@ -261,12 +262,12 @@ fn removed_replica_is_dropped_from_elr() {
         change.removing = Cow::Owned(broker_ids(&[2]));
     };
     let with_elr = |partition, elr: &[i32]| Partition { elr: broker_ids(elr), ..partition };
-    let moving_partition = with_elr(partition(&[2], 2), &[1]);
+    let moving_partition = with_elr(sample_partition(&[2], 2), &[1]);
     let expected = "isr=[3] leader=3 replicas=[1, 3] directories=[101, 103]";
     Case::new(moving_partition).with_alive_brokers(&[2, 3]).assert_change(reassign, expected);
     // A log can still contain a removed replica in the ELR. It is not eligible when it is added again.
     let reduced_partition =
-        Partition { replicas: broker_ids(&[1, 3]), ..with_elr(partition(&[3], 3), &[1, 2]) };
+        Partition { replicas: broker_ids(&[1, 3]), ..with_elr(sample_partition(&[3], 3), &[1, 2]) };
     let add_again =
         |change: &mut PartitionChange<'_>| change.replicas = Cow::Owned(broker_ids(&[2, 3, 1]));
     let record = Case::new(reduced_partition)
@@ -283,14 +284,14 @@ fn removed_last_known_leader_is_not_elected() {
         change.replicas = Cow::Owned(broker_ids(&[1]));
         change.isr = Cow::Owned(broker_ids(&[1]));
     };
-    Case::new(partition(&[2], 2))
+    Case::new(sample_partition(&[2], 2))
         .with_alive_brokers(&[2, 3])
         .assert_change(cancel, "isr=[1] leader=-1 replicas=[1] directories=[101]");
     // The partition of a log that still contains such a last leader.
     let lost_case = || {
         let replicas = broker_ids(&[1, 3]);
         let last_known_elr = broker_ids(&[2]);
-        Case::new(Partition { replicas, last_known_elr, ..partition(&[], -1) })
+        Case::new(Partition { replicas, last_known_elr, ..sample_partition(&[], -1) })
             .with_alive_brokers(&[2])
     };
     lost_case().assert_change(|_| (), "last=[]");

@@ -29,7 +29,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, String> {
 /// The entries of a valid file. The error has one line for each mistake, which begins with the number of its line.
 pub fn parse(text: &str) -> Result<PolicyEntries, String> {
     check_file_size(text.len())?;
-    let text = keep_backslashes(text);
+    let text = escape_backslashes(text);
     let mut entries = PolicyEntries::new();
     let mut line_numbers = BTreeMap::new();
     let mut errors = Vec::new();
@@ -80,7 +80,7 @@ pub fn parse(text: &str) -> Result<PolicyEntries, String> {
 }
 
 /// A file with these entries. [`parse`] returns them again.
-pub(super) fn export_entries(entries: &PolicyEntries) -> String {
+pub(super) fn format_entries(entries: &PolicyEntries) -> String {
     let line = |(key, value): (&String, &String)| format!("{key}={}\n", value.replace('\\', r"\\"));
     entries.iter().map(line).collect()
 }
@@ -101,7 +101,7 @@ fn check_file_size(bytes: usize) -> Result<(), String> {
 
 /// Doubles single backslashes. Java drops them, so that `prod\..*` would match `products` and `\d` the letter d. Escapes that
 /// Java itself writes keep their meaning.
-fn keep_backslashes(text: &str) -> String {
+fn escape_backslashes(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut chars = text.chars();
     while let Some(c) = chars.next() {

@@ -1,6 +1,6 @@
 //! Files of rules as people write and save them.
 
-use super::file::{decode, export_entries, parse};
+use super::file::{decode, format_entries, parse};
 use super::values::AllowedValues::{self, Numbers, Range, Texts};
 
 #[test]
@@ -72,7 +72,7 @@ fn every_encoding_and_line_end_gives_the_same_rules() {
         text.chars().map(|c| c as u8).collect(),
     ] {
         assert_eq!(
-            export_entries(&parse(&decode(&bytes).unwrap()).unwrap()),
+            format_entries(&parse(&decode(&bytes).unwrap()).unwrap()),
             expected,
             "{bytes:?}"
         );
@@ -84,7 +84,7 @@ fn single_and_doubled_regex_backslashes_are_kept() {
     for text in [r"a.name=prod\.\d{1,3}", r"a.name=prod\\.\\d{1,3}"] {
         let entries = parse(text).unwrap();
         assert_eq!(entries["a.name"], r"prod\.\d{1,3}");
-        assert_eq!(parse(&export_entries(&entries)).unwrap(), entries);
+        assert_eq!(parse(&format_entries(&entries)).unwrap(), entries);
     }
 }
 

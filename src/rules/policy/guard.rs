@@ -50,10 +50,10 @@ pub struct NewTopicShape<'a> {
 
 /// Checks the changes of one request. Without rules every check succeeds at once.
 pub struct PolicyGuard<'a> {
-    view: ReadContext<'a>,
+    read_context: ReadContext<'a>,
     policy: Option<Arc<TopicPolicy>>,
     /// The partitions that the request has created so far.
-    added_partitions: usize,
+    added_partition_count: usize,
     /// For a protected key, the first protected topic that gets its value from the brokers' defaults.
     inheriting_topics: BTreeMap<&'static str, Option<&'a str>>,
     violations: BTreeMap<Arc<str>, RuleViolations>,
@@ -63,9 +63,9 @@ impl<'a> PolicyGuard<'a> {
     /// The guard for one decision.
     pub fn of(ctx: &DecisionContext<'a>) -> Self {
         Self {
-            view: ctx.view,
-            policy: TopicPolicy::from_cache(&ctx.view, &ctx.soft_state.policy),
-            added_partitions: 0,
+            read_context: ctx.view,
+            policy: TopicPolicy::from_cache(&ctx.view, &ctx.soft_state.policy_cache),
+            added_partition_count: 0,
             inheriting_topics: BTreeMap::new(),
             violations: BTreeMap::new(),
         }
@@ -73,13 +73,24 @@ impl<'a> PolicyGuard<'a> {
 
     /// Checks a new topic.
     pub fn check_creation(&mut self, topic: NewTopicShape<'_>) -> Result<(), Refusal> {
-        let NewTopicShape { name, partitions, replication_factor, defaults, configs } = topic;
+        let NewTopicShape {
+            name,
+            partitions,
+            replication_factor,
+            defaults: default_flags,
+            configs,
+        } = topic;
         let total = self.total_partitions_after_adding(partitions);
         self.check_rules(|policy, report| {
             let configs = topic_values(configs, &policy.defaults);
             let partitions = Some(partitions);
             let configs = Some(&configs);
-            let shape_after = TopicShape { partitions, replication_factor, configs, defaults };
+            let shape_after = TopicShape {
+                partition_count: partitions,
+                replication_factor,
+                configs,
+                default_flags,
+            };
             policy.report_violations(name, None, Some(shape_after), report);
             if partitions > Some(0) {
                 policy.report_total_violations(name, total, report);
@@ -88,7 +99,7 @@ impl<'a> PolicyGuard<'a> {
     }
 
     /// Checks `count` more partitions with this number of replicas.
-    pub fn check_partitions(
+    pub fn check_new_partitions(
         &mut self,
         topic: TopicView<'_>,
         count: usize,
@@ -101,7 +112,7 @@ impl<'a> PolicyGuard<'a> {
                 .next()
                 .map(|partition| reassignment::target_replicas(partition).len());
             let shape = |partitions, replication_factor| TopicShape {
-                partitions: Some(partitions),
+                partition_count: Some(partitions),
                 replication_factor,
                 ..TopicShape::default()
             };
@@ -114,11 +125,11 @@ impl<'a> PolicyGuard<'a> {
 
     /// Counts partitions that have passed all checks, so that later topics of the request see them.
     pub fn add_partitions(&mut self, count: usize) {
-        self.added_partitions += count;
+        self.added_partition_count += count;
     }
 
     /// Checks a reassignment that changes the number of replicas of a partition from `replicas_before` to `replicas_after`.
-    pub fn check_replicas(
+    pub fn check_replica_change(
         &mut self,
         topic: &str,
         replicas_before: usize,
@@ -169,7 +180,7 @@ impl<'a> PolicyGuard<'a> {
                 );
             }),
             ConfigKind::Broker => {
-                let view = self.view;
+                let view = self.read_context;
                 let no_overrides = Overrides::new();
                 let cluster = cluster_defaults(view.image);
                 let defaults = |layer| {
@@ -218,7 +229,7 @@ impl<'a> PolicyGuard<'a> {
     ) -> Result<(), Refusal> {
         let (old_values, new_values) =
             (TopicValues::new([], defaults_before), TopicValues::new([], defaults_after));
-        let image = self.view.image;
+        let image = self.read_context.image;
         for key in PROTECTED_KEYS {
             let values = old_values.value_by_name(key).zip(new_values.value_by_name(key));
             if !values
@@ -267,7 +278,7 @@ impl<'a> PolicyGuard<'a> {
     }
 
     fn total_partitions_after_adding(&self, partitions: usize) -> usize {
-        self.view.image.counts().partitions + self.added_partitions + partitions
+        self.read_context.image.counts().partitions + self.added_partition_count + partitions
     }
 
     /// Runs a comparison with the rules, notes its violations, and refuses if an enforced rule is among them.

@@ -135,7 +135,8 @@ impl PolicyReport {
             });
         }
         let authorizer = RequestAuthorizer::of(view, ApiKey::DescribeConfigs);
-        let is_needed = super::is_in_use(image_after) || image_before.is_some_and(super::is_in_use);
+        let is_needed =
+            super::has_policy(image_after) || image_before.is_some_and(super::has_policy);
         let topics = image_after.topics_from(listing.topic.as_deref().unwrap_or_default());
         let is_requested = |topic: &TopicView<'_>| {
             is_needed && listing.topic.as_ref().is_none_or(|name| name == topic.name())
@@ -147,7 +148,7 @@ impl PolicyReport {
                 lists.add_topic(topic.name());
                 if is_allowed(AclOperation::DescribeConfigs) {
                     lists.add_violations(|policy, on_violation| {
-                        compare_topic(policy, image_after, topic, on_violation)
+                        check_topic_rules(policy, image_after, topic, on_violation)
                     });
                 }
             }
@@ -172,7 +173,7 @@ impl PolicyReport {
 }
 
 /// Compares an existing topic with the rules. Of partitions with different numbers of replicas, the fewest and the most count.
-fn compare_topic(
+fn check_topic_rules(
     policy: &TopicPolicy,
     image: &Image,
     topic: TopicView<'_>,
@@ -188,7 +189,7 @@ fn compare_topic(
     };
     let (min_replicas, max_replicas) = (sizes().min(), sizes().max());
     let shape = TopicShape {
-        partitions: Some(topic.partition_count()),
+        partition_count: Some(topic.partition_count()),
         replication_factor: min_replicas,
         configs: Some(&configs),
         ..TopicShape::default()
@@ -214,7 +215,7 @@ struct ReportLists<'a> {
     report: PolicyReport,
     new_violations: Vec<ViolationReport>,
     /// For each compiled rule, its topics and its violations.
-    counts: Vec<(usize, usize)>,
+    rule_counts: Vec<(usize, usize)>,
 }
 
 impl<'a> ReportLists<'a> {
@@ -223,14 +224,14 @@ impl<'a> ReportLists<'a> {
         old_policy: Option<&'a TopicPolicy>,
         listing: &'a PolicyListing,
     ) -> Self {
-        let counts = vec![(0, 0); policy.rules.len()];
+        let rule_counts = vec![(0, 0); policy.rules.len()];
         Self {
             policy,
             old_policy,
             listing,
             report: PolicyReport::default(),
             new_violations: Vec::new(),
-            counts,
+            rule_counts,
         }
     }
 
@@ -242,7 +243,7 @@ impl<'a> ReportLists<'a> {
 
     fn add_topic(&mut self, topic: &str) {
         let matches = self.policy.patterns.matches(topic.as_bytes());
-        for (rule, (topics, _)) in self.policy.rules.iter().zip(&mut self.counts) {
+        for (rule, (topics, _)) in self.policy.rules.iter().zip(&mut self.rule_counts) {
             *topics += usize::from(rule.applies_to_topic(&matches));
         }
         if self.policy.is_protected(topic) {
@@ -275,7 +276,7 @@ impl<'a> ReportLists<'a> {
             if let Ok(position) =
                 self.policy.rules.binary_search_by(|other_rule| other_rule.name.cmp(&rule))
             {
-                self.counts[position].1 += 1;
+                self.rule_counts[position].1 += 1;
             }
             let key = (rule, field);
             let is_new = self.old_policy.is_some() && !previous_violations.contains(&key);
@@ -311,12 +312,12 @@ impl<'a> ReportLists<'a> {
             });
             let position = self.policy.rules.binary_search_by(|rule| (*rule.name).cmp(name));
             let (topic_count, violation_count) =
-                position.map_or((0, 0), |index| self.counts[index]);
+                position.map_or((0, 0), |index| self.rule_counts[index]);
             let name = name.to_owned();
             let fields = fields.collect();
             self.report.rules.push(RuleReport { name, mode, fields, topic_count, violation_count });
         }
-        PolicyReport { file: file::export_entries(&entries), ..self.report }
+        PolicyReport { file: file::format_entries(&entries), ..self.report }
     }
 }
 
@@ -335,7 +336,7 @@ fn entry_changes(image_before: &Image, image_after: &Image) -> Vec<PolicyEntryCh
 }
 
 fn policy_warnings(view: &ReadContext<'_>, policy: &TopicPolicy) -> Vec<String> {
-    if !super::is_in_use(view.image) {
+    if !super::has_policy(view.image) {
         return Vec::new();
     }
     let releases = match outdated_voters(view) {

@@ -81,12 +81,12 @@ impl LimitedField {
 pub(super) struct PolicyRule {
     pub(super) name: Arc<str>,
     pub(super) mode: PolicyMode,
-    topics: Option<usize>,
-    except: Option<usize>,
+    topics_pattern_index: Option<usize>,
+    except_pattern_index: Option<usize>,
     /// The expression for the names of new topics, and its text.
     pub(super) name_pattern: Option<(usize, String)>,
     pub(super) limits: Vec<(LimitedField, AllowedValues)>,
-    pub(super) protects: bool,
+    pub(super) is_protecting: bool,
     pub(super) total_partitions_max: Option<usize>,
 }
 
@@ -139,7 +139,8 @@ pub(super) fn compile_rules(entries: &PolicyEntries) -> CompiledRules {
             let reason = "the regular expressions of all rules together are too large";
             errors.extend(patterns.into_iter().map(|(key, _)| (key, reason.to_owned())));
             rules.retain(|rule| {
-                rule.topics.or(rule.except).is_none() && rule.name_pattern.is_none()
+                rule.topics_pattern_index.or(rule.except_pattern_index).is_none()
+                    && rule.name_pattern.is_none()
             });
             CompiledRules { rules, patterns: RegexSet::empty(), errors }
         }
@@ -149,8 +150,8 @@ pub(super) fn compile_rules(entries: &PolicyEntries) -> CompiledRules {
 impl PolicyRule {
     /// Whether the rule applies to a topic whose name has these matches.
     pub(super) fn applies_to_topic(&self, matches: &SetMatches) -> bool {
-        self.topics.is_none_or(|index| matches.matched(index))
-            && self.except.is_none_or(|index| !matches.matched(index))
+        self.topics_pattern_index.is_none_or(|index| matches.matched(index))
+            && self.except_pattern_index.is_none_or(|index| !matches.matched(index))
     }
 
     /// Sets a field. `patterns` collects the distinct expressions, each with its first key.
@@ -176,13 +177,13 @@ impl PolicyRule {
             Ok::<_, String>(patterns.len() - 1)
         };
         match field {
-            TOPICS => self.topics = Some(pattern()?),
-            EXCEPT => self.except = Some(pattern()?),
+            TOPICS => self.topics_pattern_index = Some(pattern()?),
+            EXCEPT => self.except_pattern_index = Some(pattern()?),
             NAME => self.name_pattern = Some((pattern()?, value.to_owned())),
             MODE => self.mode = PolicyMode::parse(value).ok_or("it must be enforce or warn")?,
             PROTECT => {
                 let parsed_flag = value.to_ascii_lowercase().parse();
-                self.protects = parsed_flag.map_err(|_| "it must be true or false")?;
+                self.is_protecting = parsed_flag.map_err(|_| "it must be true or false")?;
             }
             TOTAL_PARTITIONS if has_scope => {
                 return Err("it counts all topics, so its rule cannot have topics or except".into());

@@ -94,7 +94,7 @@ fn create_request(topics: &[&str]) -> CreateTopicsRequest {
 }
 
 /// `KEY=VALUE` sets, `KEY` deletes.
-fn alter_resource(kind: i8, name: &str, spec: &str) -> incremental::AlterConfigsResource {
+fn alter_configs_resource(kind: i8, name: &str, spec: &str) -> incremental::AlterConfigsResource {
     let config = |word: &str| {
         let (key, value) =
             word.split_once('=').map_or((word, None), |(key, value)| (key, Some(value)));
@@ -148,12 +148,12 @@ impl Requests for TestCluster {
     }
     fn alter_configs(&mut self, kind: i8, name: &str, spec: &str) -> String {
         let request = IncrementalAlterConfigsRequest::default()
-            .with_resources(vec![alter_resource(kind, name, spec)]);
+            .with_resources(vec![alter_configs_resource(kind, name, spec)]);
         let result = self.send_request(&request, 1).responses.remove(0);
         outcome_text(result.error_code, result.error_message.as_ref())
     }
     fn replace_configs(&mut self, kind: i8, name: &str, spec: &str) -> String {
-        let configs = alter_resource(kind, name, spec).configs.into_iter();
+        let configs = alter_configs_resource(kind, name, spec).configs.into_iter();
         let configs = configs.map(|config| {
             whole::AlterableConfig::default().with_name(config.name).with_value(config.value)
         });
@@ -200,7 +200,7 @@ fn absent_or_satisfied_rules_change_no_decision() {
     assert!(
         TopicPolicy::from_cache(
             &without_policy.decision_context(0),
-            &without_policy.soft_state.policy
+            &without_policy.soft_state.policy_cache
         )
         .is_none()
     );
@@ -507,8 +507,8 @@ fn broker_defaults_cannot_lower_protected_retention() {
     );
     // Each of the two changes alone would cut nothing.
     let both_resources = vec![
-        alter_resource(TOPIC, "named", "retention.ms"),
-        alter_resource(BROKER, "", "log.retention.ms=1000"),
+        alter_configs_resource(TOPIC, "named", "retention.ms"),
+        alter_configs_resource(BROKER, "", "log.retention.ms=1000"),
     ];
     let both_request = IncrementalAlterConfigsRequest::default()
         .with_resources(both_resources)
@@ -549,7 +549,7 @@ fn protection_by_name_survives_rule_replacement() {
     assert_contains(cluster.delete_topic(deletion_by_name("named")), "is protected");
     change_policy(&mut cluster, PolicyAction::Unprotect(names("named"))).unwrap();
     assert_eq!(cluster.delete_topic(deletion_by_name("named")), OK);
-    assert!(!is_in_use(&cluster.image));
+    assert!(!has_policy(&cluster.image));
 }
 
 #[test]

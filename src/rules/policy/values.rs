@@ -188,7 +188,7 @@ impl AllowedValues {
     }
 
     /// How far the value is from what is allowed; 0 if it is allowed. For a list, the number of other elements.
-    pub(super) fn distance(&self, value: &PolicyValue) -> f64 {
+    pub(super) fn distance_to_value(&self, value: &PolicyValue) -> f64 {
         let distance_between = |a: f64, b: f64| if a == b { 0.0 } else { (a - b).abs() };
         match (self, value) {
             (Self::Range(Some(lower_bound), _), PolicyValue::Number(number))

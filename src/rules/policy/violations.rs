@@ -19,11 +19,11 @@ const REMOTE_STORAGE: &str = "remote.storage.enable";
 /// What rules see of a topic. A part that is `None` on both sides of a change is not compared.
 #[derive(Clone, Copy, Default)]
 pub(super) struct TopicShape<'a> {
-    pub(super) partitions: Option<usize>,
+    pub(super) partition_count: Option<usize>,
     pub(super) replication_factor: Option<usize>,
     pub(super) configs: Option<&'a TopicValues<'a>>,
     /// Whether the request left the partitions, and the replication factor, to their defaults.
-    pub(super) defaults: (bool, bool),
+    pub(super) default_flags: (bool, bool),
 }
 
 /// One violation. It becomes text only if it is shown.
@@ -49,7 +49,7 @@ enum ViolationCause<'a> {
         value_after: &'a PolicyValue,
     },
     TotalPartitions {
-        total: usize,
+        partition_count: usize,
         max_partitions: usize,
     },
 }
@@ -72,11 +72,11 @@ impl TopicPolicy {
                 report(Violation { rule: None, topic, cause })
             });
         }
-        let is_exempt = is_exempt(topic);
+        let is_exempt = is_exempt_topic(topic);
         for rule in self.rules.iter().filter(|rule| rule.applies_to_topic(&matches)) {
             let mut report =
                 |cause: ViolationCause<'_>| report(Violation { rule: Some(rule), topic, cause });
-            if rule.protects {
+            if rule.is_protecting {
                 check_protection(shape_before, shape_after, &mut report);
             }
             let Some(new_values) = new_values.as_ref().filter(|_| !is_exempt) else { continue };
@@ -88,9 +88,9 @@ impl TopicPolicy {
             }
             for (field, allowed_values) in &rule.limits {
                 let Some(value) = new_values.field_value(*field) else { continue };
-                let distance = allowed_values.distance(value);
+                let distance = allowed_values.distance_to_value(value);
                 let is_no_worse = |old_value: &PolicyValue| {
-                    old_value == value || distance < allowed_values.distance(old_value)
+                    old_value == value || distance < allowed_values.distance_to_value(old_value)
                 };
                 if distance > 0.0
                     && !old_values
@@ -121,9 +121,10 @@ impl TopicPolicy {
         for rule in &self.rules {
             if let Some(max_partitions) = rule
                 .total_partitions_max
-                .filter(|max_partitions| total > *max_partitions && !is_exempt(topic))
+                .filter(|max_partitions| total > *max_partitions && !is_exempt_topic(topic))
             {
-                let cause = ViolationCause::TotalPartitions { total, max_partitions };
+                let cause =
+                    ViolationCause::TotalPartitions { partition_count: total, max_partitions };
                 report(Violation { rule: Some(rule), topic, cause });
             }
         }
@@ -131,7 +132,7 @@ impl TopicPolicy {
 }
 
 /// Kafka's own topics, to which only `protect` applies.
-fn is_exempt(topic: &str) -> bool {
+fn is_exempt_topic(topic: &str) -> bool {
     topic_names::is_internal(topic) || topic == "__remote_log_metadata"
 }
 
@@ -176,7 +177,7 @@ pub(super) fn may_delete_records(
 /// A shape in the form that rules compare.
 struct ShapeValues<'a> {
     shape: TopicShape<'a>,
-    partitions: Option<PolicyValue>,
+    partition_count: Option<PolicyValue>,
     replication_factor: Option<PolicyValue>,
     has_delete_policy: bool,
 }
@@ -186,7 +187,7 @@ impl<'a> ShapeValues<'a> {
         let number = |count: usize| PolicyValue::Number(count as f64);
         Self {
             shape,
-            partitions: shape.partitions.map(number),
+            partition_count: shape.partition_count.map(number),
             replication_factor: shape.replication_factor.map(number),
             has_delete_policy: shape.configs.is_some_and(TopicValues::has_delete_policy),
         }
@@ -194,7 +195,7 @@ impl<'a> ShapeValues<'a> {
 
     fn field_value(&self, field: LimitedField) -> Option<&PolicyValue> {
         match field {
-            LimitedField::Partitions => self.partitions.as_ref(),
+            LimitedField::Partitions => self.partition_count.as_ref(),
             LimitedField::ReplicationFactor => self.replication_factor.as_ref(),
             LimitedField::Config(_, true) if !self.has_delete_policy => None,
             LimitedField::Config(key, _) => self.shape.configs?.value_at(key),
@@ -203,8 +204,8 @@ impl<'a> ShapeValues<'a> {
 
     fn is_default(&self, field: LimitedField) -> bool {
         match field {
-            LimitedField::Partitions => self.shape.defaults.0,
-            LimitedField::ReplicationFactor => self.shape.defaults.1,
+            LimitedField::Partitions => self.shape.default_flags.0,
+            LimitedField::ReplicationFactor => self.shape.default_flags.1,
             LimitedField::Config(key, _) => {
                 self.shape.configs.is_some_and(|configs| configs.is_default(key))
             }
@@ -278,13 +279,17 @@ impl fmt::Display for Violation<'_> {
                 )?;
                 self.write_remedy(f)
             }
-            ViolationCause::TotalPartitions { total, max_partitions: max } if topic.is_empty() => {
+            ViolationCause::TotalPartitions { partition_count: total, max_partitions: max }
+                if topic.is_empty() =>
+            {
                 write!(f, "total.partitions of the cluster is {total}, and must be at most {max}.")
             }
-            ViolationCause::TotalPartitions { total, max_partitions: max } => write!(
-                f,
-                "total.partitions of the cluster would be {total} with {topic}, and must be at most {max}."
-            ),
+            ViolationCause::TotalPartitions { partition_count: total, max_partitions: max } => {
+                write!(
+                    f,
+                    "total.partitions of the cluster would be {total} with {topic}, and must be at most {max}."
+                )
+            }
         }
     }
 }

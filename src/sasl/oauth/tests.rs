@@ -166,7 +166,7 @@ fn valid_token_authenticates_its_user() {
     claims["iat"] = json!(clock_at(0).wall / 1000);
     claims["exp"] = json!(clock_at(0).wall / 1000 + 60);
     let (outcome, connection) = log_in(issuer.sign_token(Some("e"), &claims), &keys);
-    assert_eq!((outcome.as_str(), connection.lifetime), ("0 in User:a", 60_000));
+    assert_eq!((outcome.as_str(), connection.session_lifetime_ms), ("0 in User:a", 60_000));
     assert!(keys.refresh_requested().now_or_never().is_none());
     let token = bearer_message(&issuer.sign_token(Some("new"), &claims));
     let mut connection =
@@ -182,7 +182,7 @@ fn valid_token_authenticates_its_user() {
     keys.refresh_done();
     assert!(refresh.now_or_never().is_some() && keys.refresh_requested().now_or_never().is_none());
     assert_eq!(connection.send_authenticate(1, &token), "0");
-    assert_eq!(&*connection.token, INVALID_TOKEN_RESPONSE.as_bytes());
+    assert_eq!(&*connection.last_server_token, INVALID_TOKEN_RESPONSE.as_bytes());
     // Whatever comes then: nobody guesses on without waiting.
     assert_eq!(connection.send_authenticate(1, b"\x01"), "58 later");
     let token = issuer.sign_token(None, &claims);

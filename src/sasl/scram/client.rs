@@ -18,7 +18,7 @@ const ITERATIONS_MAX: i32 = 1 << 16;
 pub(in crate::sasl) struct ScramClientFirst {
     mechanism: ScramHash,
     nonce: String,
-    bare: String,
+    client_first_bare: String,
 }
 
 impl ScramClientFirst {
@@ -28,13 +28,13 @@ impl ScramClientFirst {
         login: &LoginCredentials,
         nonce: String,
     ) -> Self {
-        let bare = format!("n={},r={nonce}", escape_name(&login.username));
-        Self { mechanism, nonce, bare }
+        let client_first_bare = format!("n={},r={nonce}", escape_name(&login.username));
+        Self { mechanism, nonce, client_first_bare }
     }
 
     /// The first message.
     pub(in crate::sasl) fn first_message(&self) -> Vec<u8> {
-        format!("n,,{}", self.bare).into_bytes()
+        format!("n,,{}", self.client_first_bare).into_bytes()
     }
 
     /// The second message, and the expected response of the server.
@@ -60,7 +60,7 @@ impl ScramClientFirst {
         let salted_password =
             self.mechanism.salted_password(password, &challenge.salt, challenge.iterations);
         let without_proof = format!("{NO_BINDING},r={}", challenge.nonce);
-        let signed_bytes = auth_message(&self.bare, server_first, &without_proof);
+        let signed_bytes = auth_message(&self.client_first_bare, server_first, &without_proof);
         let client_key = self.mechanism.hmac(&salted_password, b"Client Key");
         let signature = self.mechanism.hmac(&self.mechanism.hash(&client_key), &signed_bytes);
         let proof = STANDARD.encode(xor_bytes(&client_key, &signature));

@@ -25,14 +25,14 @@ pub(in crate::sasl) struct ScramChallenge {
     /// matches.
     credential: ScramCredential,
     /// Whether the metadata log has one.
-    is_stored: bool,
+    is_credential_stored: bool,
     /// The passwords of other controllers, if this is the user with which this node logs in to them.
     controller_passwords: Vec<Secret>,
-    token: Option<DelegationTokenCredential>,
-    is_token: bool,
+    token_credential: Option<DelegationTokenCredential>,
+    is_token_auth: bool,
     /// The server's part of the nonce.
     nonce: String,
-    bare: String,
+    client_first_bare: String,
     server_first: String,
 }
 
@@ -42,16 +42,16 @@ impl ScramChallenge {
         mechanism: ScramHash,
         message: &[u8],
         enabled_mechanism: &EnabledMechanism,
-        VerificationContext { users, shared_state: shared, now, .. }: &VerificationContext<'_>,
+        VerificationContext { credential_store: users, shared_state: shared, now, .. }: &VerificationContext<'_>,
     ) -> Result<(Self, Vec<u8>), LoginRejection> {
         let client_first = ClientFirst::parse(message).ok_or_else(malformed_message_rejection)?;
         let user = client_first.user;
         if client_first.authzid.is_some_and(|authzid| authzid != user) {
             return Err(LoginRejection::authzid_mismatch(&user));
         }
-        let token = client_first.is_token.then(|| users.token(&user)).flatten();
-        let token = token.filter(|token| token.ends > now.wall);
-        let stored_credential = if client_first.is_token {
+        let token = client_first.is_token_auth.then(|| users.token(&user)).flatten();
+        let token_credential = token.filter(|token_credential| token_credential.ends > now.wall);
+        let stored_credential = if client_first.is_token_auth {
             None
         } else {
             users
@@ -61,11 +61,11 @@ impl ScramChallenge {
         let node_login = enabled_mechanism
             .own
             .as_ref()
-            .filter(|node_login| !client_first.is_token && node_login.username == user);
+            .filter(|node_login| !client_first.is_token_auth && node_login.username == user);
         let controller_passwords = node_login.into_iter().flat_map(|node_login| {
             [&node_login.password].into_iter().chain(&enabled_mechanism.secondary_password).cloned()
         });
-        let is_stored = stored_credential.is_some();
+        let is_credential_stored = stored_credential.is_some();
         let credential = stored_credential.unwrap_or_else(|| ScramCredential {
             salt: shared.fake_salt(&user).into(),
             iterations: *ITERATIONS.start(),
@@ -79,12 +79,12 @@ impl ScramChallenge {
         let challenge = Self {
             mechanism,
             credential,
-            is_stored,
+            is_credential_stored,
             controller_passwords: controller_passwords.collect(),
-            token,
-            is_token: client_first.is_token,
+            token_credential,
+            is_token_auth: client_first.is_token_auth,
             nonce,
-            bare: client_first.bare.to_owned(),
+            client_first_bare: client_first.bare_message.to_owned(),
             server_first,
             user,
         };
@@ -101,16 +101,24 @@ impl ScramChallenge {
         // librdkafka up to 2.0 puts its own part before both. Kafka checks only the end as well
         // (`ScramSaslServer.evaluateResponse`, 4.3.1).
         if !client_final.nonce.ends_with(&self.nonce) {
-            return Err(LoginRejection::without_text(
+            return Err(LoginRejection::without_client_message(
                 "its nonce differs from the server's".to_owned(),
             )
             .with_reason(LoginFailure::Malformed));
         }
-        let signed_bytes = auth_message(&self.bare, &self.server_first, client_final.without_proof);
+        let signed_bytes = auth_message(
+            &self.client_first_bare,
+            &self.server_first,
+            client_final.message_without_proof,
+        );
         let verify_proof = |credential: &ScramCredential| {
             let stored_key = &credential.stored_key.0;
-            let key =
-                recover_client_key(self.mechanism, stored_key, &signed_bytes, &client_final.proof)?;
+            let key = recover_client_key(
+                self.mechanism,
+                stored_key,
+                &signed_bytes,
+                &client_final.client_proof,
+            )?;
             let is_match = constant_time_eq(&self.mechanism.hash(&key), stored_key);
             is_match.then(|| self.mechanism.hmac(&credential.server_key.0, &signed_bytes))
         };
@@ -125,11 +133,13 @@ impl ScramChallenge {
             )
         };
         let (signature, proof) =
-            if let Some(DelegationTokenCredential { owner, hmac, ends: expiry_ms }) = &self.token {
+            if let Some(DelegationTokenCredential { owner, hmac, ends: expiry_ms }) =
+                &self.token_credential
+            {
                 let password = STANDARD.encode(&hmac.0).into_bytes().into();
                 let proof = VerifiedProof {
                     principal: owner.clone(),
-                    token_authenticated: true,
+                    is_token_authenticated: true,
                     expiry_ms: Some(*expiry_ms),
                     role: LoginRole::User,
                 };
@@ -152,7 +162,9 @@ impl ScramChallenge {
                 (signature, VerifiedProof::for_user(&self.user, LoginRole::ControllerOnly))
             };
         let signature = signature.ok_or_else(|| {
-            LoginRejection::without_text(self.failure_reason(verification.is_controller_client))
+            LoginRejection::without_client_message(
+                self.failure_reason(verification.is_controller_client),
+            )
         })?;
         Ok((format!("v={}", STANDARD.encode(signature)).into_bytes(), proof))
     }
@@ -161,8 +173,8 @@ impl ScramChallenge {
     /// Kafka refuses it in the same way, because it is not in the metadata log.
     fn controller_only_rejection(&self) -> LoginRejection {
         let user = name_for_log(&self.user);
-        if self.is_stored {
-            return LoginRejection::without_text(format!(
+        if self.is_credential_stored {
+            return LoginRejection::without_client_message(format!(
                 "the password of user {user} was changed; this one is only in the sasl.jaas.config \
                  of controllers, and is valid only between them"
             ));
@@ -177,15 +189,15 @@ impl ScramChallenge {
              --entity-type users --entity-name {user} --add-config '{}=[password=...]'",
             mechanism.name()
         );
-        LoginRejection::with_text(text.clone(), text)
+        LoginRejection::with_client_message(text.clone(), text)
     }
 
     /// The reason for the log, which may reveal whether the user exists.
     fn failure_reason(&self, is_controller_client: bool) -> String {
         let user = name_for_log(&self.user);
         let is_node_user = !self.controller_passwords.is_empty();
-        match (self.is_token, self.is_stored || is_node_user) {
-            (true, _) if self.token.is_some() => {
+        match (self.is_token_auth, self.is_credential_stored || is_node_user) {
+            (true, _) if self.token_credential.is_some() => {
                 format!("the proof for delegation token {user} is wrong")
             }
             (true, _) => format!("delegation token {user} does not exist or has expired"),
@@ -201,5 +213,5 @@ impl ScramChallenge {
 
 fn malformed_message_rejection() -> LoginRejection {
     let reason = "its SCRAM message is invalid".to_owned();
-    LoginRejection::without_text(reason).with_reason(LoginFailure::Malformed)
+    LoginRejection::without_client_message(reason).with_reason(LoginFailure::Malformed)
 }

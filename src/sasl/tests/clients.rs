@@ -233,7 +233,7 @@ fn scram_login(
     if outcome != "0" {
         return outcome;
     }
-    let server_first = String::from_utf8(connection.token.to_vec()).unwrap();
+    let server_first = String::from_utf8(connection.last_server_token.to_vec()).unwrap();
     let challenge = scram::ServerFirst::parse(&server_first).expect("a challenge");
     let without_proof = change(format!("c=biws,r={}", challenge.nonce));
     let bare = client_first.splitn(3, ',').last().unwrap();
@@ -294,7 +294,7 @@ fn scram_challenge_hides_which_users_exist() {
         connection.credentials = TestCredentials::default().with_user("a", ScramHash::Sha256, "pw");
         connection.send_command("handshake 1 SCRAM-SHA-256");
         assert_eq!(connection.send_authenticate(1, format!("n,,n={user},r=x").as_bytes()), "0");
-        let text = String::from_utf8(connection.token.to_vec()).unwrap();
+        let text = String::from_utf8(connection.last_server_token.to_vec()).unwrap();
         text.split_once(",s=").expect("a salt").1.to_owned()
     };
     assert_eq!(challenge("nobody"), challenge("nobody"));
@@ -338,7 +338,7 @@ fn delegation_token_authenticates_as_its_owner() {
             "{client_first}"
         );
         if expected.starts_with("0 in") {
-            assert_eq!(connection.lifetime, 5_000);
+            assert_eq!(connection.session_lifetime_ms, 5_000);
         }
     }
 }

@@ -64,7 +64,7 @@ fn handshake_v0_uses_raw_tokens() {
         &["handshake 0 PLAIN: 0", "login 1 /c/p: later"],
     ] {
         let connection = assert_steps(&[], steps);
-        assert_eq!(connection.token, "");
+        assert_eq!(connection.last_server_token, "");
     }
 }
 
@@ -95,8 +95,8 @@ fn sessions_are_renewed() {
     let check =
         |steps: &[&str]| assert_steps(&[HOURLY_REAUTH], &[&login_steps[..], steps].concat());
     let reauth_steps = ["handshake 1 PLAIN: 0", "login 2 /b/q: 0 in User:b", "metadata: Request"];
-    assert_eq!(check(&[]).lifetime, 3_600_000);
-    assert_eq!(check(&reauth_steps).lifetime, 3_600_000);
+    assert_eq!(check(&[]).session_lifetime_ms, 3_600_000);
+    assert_eq!(check(&reauth_steps).session_lifetime_ms, 3_600_000);
     // Not twice within a second.
     check(&[&reauth_steps[..], &["after 999: ", "handshake 1 PLAIN: Request"]].concat());
     check(&[&reauth_steps[..], &["after 1000: "], &reauth_steps].concat());
@@ -134,7 +134,7 @@ fn reauth_interval_is_per_mechanism() {
     let overrides = [HOURLY_REAUTH, ("listener.name.c.plain.connections.max.reauth.ms", "0")];
     let connection =
         assert_steps(&overrides, &["handshake 1 PLAIN: 0", "login 1 /b/q: 0 in User:b"]);
-    assert_eq!(connection.lifetime, 0);
+    assert_eq!(connection.session_lifetime_ms, 0);
 }
 
 #[test]

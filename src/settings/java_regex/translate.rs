@@ -54,9 +54,9 @@ const CATEGORIES: [(char, &str); 7] = [
 /// The flags that `(?...)` has set.
 #[derive(Clone, Copy, Default)]
 struct Flags {
-    ignores_case: bool,
+    is_case_insensitive: bool,
     is_dotall: bool,
-    is_unix: bool,
+    is_unix_lines: bool,
     is_multiline: bool,
     has_comments: bool,
 }
@@ -76,15 +76,15 @@ enum Atom {
 pub(super) fn translate_java_pattern(pattern: &str) -> Result<String, String> {
     let chars = pattern.chars().collect();
     let flags = Flags::default();
-    let mut translator = Translator { chars, position: 0, out: String::new(), flags };
+    let mut translator = Translator { chars, position: 0, output: String::new(), flags };
     translator.translate_pattern()?;
-    Ok(translator.out)
+    Ok(translator.output)
 }
 
 struct Translator {
     chars: Vec<char>,
     position: usize,
-    out: String,
+    output: String,
     flags: Flags,
 }
 
@@ -140,21 +140,21 @@ impl Translator {
                 }
                 '\\' => match self.parse_escape()? {
                     Atom::Char(ch) => self.push_literal(ch),
-                    Atom::Anchor(anchor) => self.out.extend(['\\', anchor]),
+                    Atom::Anchor(anchor) => self.output.extend(['\\', anchor]),
                     set => {
-                        self.out.push('[');
+                        self.output.push('[');
                         self.push_atom(&set);
-                        self.out.push(']');
+                        self.output.push(']');
                     }
                 },
                 '[' => self.translate_class()?,
-                '.' if self.flags.is_dotall => self.out.push_str("(?s:.)"),
-                '.' if self.flags.is_unix => self.out.push_str(r"[^\n]"),
+                '.' if self.flags.is_dotall => self.output.push_str("(?s:.)"),
+                '.' if self.flags.is_unix_lines => self.output.push_str(r"[^\n]"),
                 '.' => self.push_atom(&Atom::Set(TERMINATORS, true)),
                 '^' | '$' if self.flags.is_multiline => {
-                    self.out.extend(["(?m:", ch.encode_utf8(&mut [0; 4]), ")"])
+                    self.output.extend(["(?m:", ch.encode_utf8(&mut [0; 4]), ")"])
                 }
-                '^' | '$' | '|' => self.out.push(ch),
+                '^' | '$' | '|' => self.output.push(ch),
                 '(' => {
                     let flags_before = self.flags;
                     if self.translate_group()? {
@@ -163,7 +163,7 @@ impl Translator {
                 }
                 ')' => {
                     self.flags = outer_flags.pop().ok_or("a ) closes no group")?;
-                    self.out.push(')');
+                    self.output.push(')');
                 }
                 '+' if was_quantifier => {
                     return Err("possessive quantifiers are not supported".to_owned());
@@ -176,7 +176,7 @@ impl Translator {
                         return Err(format!("its quantifier {ch} has nothing to repeat"));
                     }
                     after_quantifier = !is_lazy;
-                    self.out.push(ch);
+                    self.output.push(ch);
                 }
                 '{' => {
                     let is_repetition = |text: &String| {
@@ -186,7 +186,7 @@ impl Translator {
                     let repetition = self.take_until('}').filter(is_repetition);
                     let repetition =
                         repetition.ok_or("a { that is no quantifier needs a backslash")?;
-                    self.out.extend(["{", &repetition, "}"]);
+                    self.output.extend(["{", &repetition, "}"]);
                     after_quantifier = true;
                 }
                 other => self.push_literal(other),
@@ -198,7 +198,7 @@ impl Translator {
     /// After `(`. Returns whether a group begins there, and not only flags.
     fn translate_group(&mut self) -> Result<bool, String> {
         if !self.skip_prefix("?") {
-            self.out.push('(');
+            self.output.push('(');
             return Ok(true);
         }
         if ["=", "!", "<=", "<!"].iter().any(|prefix| self.skip_prefix(prefix)) {
@@ -211,7 +211,7 @@ impl Translator {
             let is_name = |text: &String| text.chars().all(|text| text.is_ascii_alphanumeric());
             let name = self.take_until('>').filter(is_name);
             let name = name.ok_or("the name of a group must be letters and digits")?;
-            self.out.extend(["(?<", &name, ">"]);
+            self.output.extend(["(?<", &name, ">"]);
             return Ok(true);
         }
         let mut flags = self.flags;
@@ -219,14 +219,14 @@ impl Translator {
         loop {
             match self.next_char().ok_or("unclosed group")? {
                 '-' => is_on = false,
-                'i' => flags.ignores_case = is_on,
+                'i' => flags.is_case_insensitive = is_on,
                 's' => flags.is_dotall = is_on,
-                'd' => flags.is_unix = is_on,
+                'd' => flags.is_unix_lines = is_on,
                 'm' => flags.is_multiline = is_on,
                 'x' => flags.has_comments = is_on,
                 end @ (')' | ':') => {
                     self.flags = flags;
-                    self.out.push_str(if end == ':' { "(?:" } else { "" });
+                    self.output.push_str(if end == ':' { "(?:" } else { "" });
                     return Ok(end == ':');
                 }
                 other => return Err(format!("(?{other} is not supported")),
@@ -236,9 +236,9 @@ impl Translator {
 
     /// After `[`.
     fn translate_class(&mut self) -> Result<(), String> {
-        self.out.push('[');
+        self.output.push('[');
         if self.skip_prefix("^") {
-            self.out.push('^');
+            self.output.push('^');
         }
         let mut is_first = true;
         loop {
@@ -256,7 +256,7 @@ impl Translator {
                     if is_first || self.remaining_chars().first() == Some(&']') {
                         return Err("&& needs letters on both sides".to_owned());
                     }
-                    self.out.push_str("&&");
+                    self.output.push_str("&&");
                     continue;
                 }
                 _ if self.flags.has_comments && is_space(ch) => continue,
@@ -296,7 +296,7 @@ impl Translator {
                 (atom, _) => self.push_atom(&atom),
             }
         }
-        self.out.push(']');
+        self.output.push(']');
         Ok(())
     }
 
@@ -367,12 +367,12 @@ impl Translator {
     }
 
     fn push_literal(&mut self, character: char) {
-        if self.flags.ignores_case && character.is_ascii_alphabetic() {
-            self.out.push('[');
+        if self.flags.is_case_insensitive && character.is_ascii_alphabetic() {
+            self.output.push('[');
             self.push_range((character, character));
-            self.out.push(']');
+            self.output.push(']');
         } else {
-            self.out.push_str(&regex::escape(character.encode_utf8(&mut [0; 4])))
+            self.output.push_str(&regex::escape(character.encode_utf8(&mut [0; 4])))
         }
     }
 
@@ -381,18 +381,18 @@ impl Translator {
         match atom {
             Atom::Char(ch) => self.push_range((*ch, *ch)),
             Atom::Set(ranges, is_negated) => {
-                self.out.push_str(if *is_negated { "[^" } else { "" });
+                self.output.push_str(if *is_negated { "[^" } else { "" });
                 ranges.iter().for_each(|range| self.push_range(*range));
-                self.out.push_str(if *is_negated { "]" } else { "" });
+                self.output.push_str(if *is_negated { "]" } else { "" });
             }
             Atom::Category(name, is_negated) => {
                 let kind = if *is_negated { 'P' } else { 'p' };
                 // Then Java treats letters of one case like those of the others.
                 let is_case_category =
-                    self.flags.ignores_case && ["Lu", "Ll", "Lt"].contains(&&**name);
+                    self.flags.is_case_insensitive && ["Lu", "Ll", "Lt"].contains(&&**name);
                 let names: &[&str] = if is_case_category { &["Lu", "Ll", "Lt"] } else { &[name] };
                 for name in names {
-                    write!(self.out, "\\{kind}{{{name}}}").expect("a String takes everything");
+                    write!(self.output, "\\{kind}{{{name}}}").expect("a String takes everything");
                 }
             }
             Atom::Anchor(_) => {}
@@ -402,11 +402,11 @@ impl Translator {
     /// Writes it as a part of a set, in both cases if the flag requires it.
     fn push_range(&mut self, (first, last): Range) {
         let mut push = |first_char: char, last_char: char| {
-            write!(self.out, "\\x{{{:X}}}-\\x{{{:X}}}", first_char as u32, last_char as u32)
+            write!(self.output, "\\x{{{:X}}}-\\x{{{:X}}}", first_char as u32, last_char as u32)
                 .expect("a String takes everything");
         };
         push(first, last);
-        if !self.flags.ignores_case {
+        if !self.flags.is_case_insensitive {
             return;
         }
         for (from, to, convert_case) in [

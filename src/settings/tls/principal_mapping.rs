@@ -60,7 +60,7 @@ impl PrincipalMappingRules {
                         Some(b'U') => (LetterCase::Upper, &rule[1..]),
                         _ => (LetterCase::Unchanged, rule),
                     };
-                    rules.push(PrincipalMappingRule::new_replacement(pattern, replacement, case)?);
+                    rules.push(PrincipalMappingRule::new_replace_rule(pattern, replacement, case)?);
                     rule
                 }
                 None if remaining_text.starts_with(',') => remaining_text,
@@ -86,7 +86,7 @@ impl PrincipalMappingRules {
 
     /// The name that the first fitting rule makes of this subject.
     pub fn name_of(&self, subject: &str) -> Option<String> {
-        self.0.iter().find_map(|rule| rule.apply(subject))
+        self.0.iter().find_map(|rule| rule.map_subject(subject))
     }
 }
 
@@ -109,14 +109,18 @@ fn split_at_slash(text: &str) -> Option<(&str, &str)> {
 }
 
 impl PrincipalMappingRule {
-    fn new_replacement(pattern: &str, replacement: &str, case: LetterCase) -> Result<Self, String> {
+    fn new_replace_rule(
+        pattern: &str,
+        replacement: &str,
+        case: LetterCase,
+    ) -> Result<Self, String> {
         let pattern_error = |reason| format!("its pattern {pattern} cannot be used: {reason}");
         let pattern = JavaRegex::of_java(pattern).map_err(pattern_error)?;
         let replacement = parse_replacement(replacement, &pattern.part)?;
         Ok(Self::Replace { pattern, replacement, case })
     }
 
-    fn apply(&self, subject: &str) -> Option<String> {
+    fn map_subject(&self, subject: &str) -> Option<String> {
         let Self::Replace { pattern, replacement, case } = self else {
             return Some(subject.to_owned());
         };
@@ -307,15 +311,17 @@ mod tests {
         for line in java_results.lines() {
             let [pattern, text, java] = line.split('\t').collect::<Vec<_>>().try_into().unwrap();
             let text = text.replace("\\n", "\n").replace("\\r", "\r");
-            let actual =
-                match PrincipalMappingRule::new_replacement(pattern, "<$0>", LetterCase::Unchanged)
-                {
-                    Err(_) if UNSUPPORTED_PATTERNS.contains(&pattern) => continue,
-                    Err(reason) => format!("error {reason}"),
-                    Ok(rule) => rule
-                        .apply(&text)
-                        .map_or_else(|| "no".to_owned(), |name| format!("yes {name}")),
-                };
+            let actual = match PrincipalMappingRule::new_replace_rule(
+                pattern,
+                "<$0>",
+                LetterCase::Unchanged,
+            ) {
+                Err(_) if UNSUPPORTED_PATTERNS.contains(&pattern) => continue,
+                Err(reason) => format!("error {reason}"),
+                Ok(rule) => rule
+                    .map_subject(&text)
+                    .map_or_else(|| "no".to_owned(), |name| format!("yes {name}")),
+            };
             let actual = actual.replace('\n', "\\n").replace('\r', "\\r");
             if actual != java && !(actual.starts_with("error") && java.starts_with("error")) {
                 mismatches.push(format!("{line}, ours: {actual}"));

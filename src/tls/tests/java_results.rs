@@ -24,8 +24,8 @@ fn parse_certificates(text: &str) -> Vec<CertificateDer<'static>> {
 /// A case: what it is, what Java says of a client and of a server, what is trusted, what is shown.
 struct Case {
     name: String,
-    java: [String; 2],
-    trust: TrustStore,
+    java_results: [String; 2],
+    trust_store: TrustStore,
     chain: Vec<CertificateDer<'static>>,
 }
 
@@ -39,9 +39,9 @@ fn recorded_cases() -> Vec<Case> {
         let [name, client, server] = lines.try_into().unwrap();
         let client = client.strip_prefix("client: ").unwrap().to_owned();
         let server = server.strip_prefix("server: ").unwrap().to_owned();
-        let trust = TrustStore::new(parse_certificates(trusted_pem));
+        let trust_store = TrustStore::new(parse_certificates(trusted_pem));
         let chain = parse_certificates(chain);
-        Case { name: name.to_owned(), java: [client, server], trust, chain }
+        Case { name: name.to_owned(), java_results: [client, server], trust_store, chain }
     });
     cases.collect()
 }
@@ -53,7 +53,7 @@ fn certificate_validation_matches_java() {
     let cases = recorded_cases();
     let mut mismatches = Vec::new();
     assert!(cases.len() > 60);
-    for Case { name, java, trust, chain } in cases {
+    for Case { name, java_results: java, trust_store: trust, chain } in cases {
         for (java, purpose) in java.iter().zip([Purpose::Client, Purpose::Server]) {
             let result = trust.check_certificate(&chain[0], &chain[1..], purpose, now, &provider);
             if result.is_ok() != (java == "yes" && name != KNOWN_DIFFERENCE) {
@@ -68,7 +68,7 @@ fn certificate_validation_matches_java() {
 fn tampered_certificate_is_rejected() {
     let provider = crypto_provider(&tls_keys(&[]));
     let now = UnixTime::since_unix_epoch(NOW);
-    for Case { name, trust, chain, .. } in recorded_cases() {
+    for Case { name, trust_store: trust, chain, .. } in recorded_cases() {
         let signed_part = X509Certificate::from_der(&chain[0]).unwrap().1.tbs_certificate;
         // Behind the head of the whole; a part of them, for it takes its time.
         for index in (4..4 + signed_part.as_ref().len()).step_by(13) {

@@ -60,7 +60,7 @@ impl Subject {
         }
     }
 
-    fn properties(self) -> &'static str {
+    fn extra_properties(self) -> &'static str {
         match self {
             Self::Yakt => "yakt.http.listeners=http://127.0.0.1:0\n",
             Self::Tuned => "controller.quorum.append.linger.ms=0\n",
@@ -71,7 +71,7 @@ impl Subject {
 
 /// Where the programs are, and where the data goes.
 pub struct Environment {
-    yakt: PathBuf,
+    yakt_binary: PathBuf,
     kafka_libs: PathBuf,
     work_dir: PathBuf,
 }
@@ -82,7 +82,7 @@ impl Environment {
         let repository = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2);
         let work_dir = repository.context("no repository")?.join("target/bench");
         std::fs::create_dir_all(&work_dir).with_context(|| work_dir.display().to_string())?;
-        Ok(Self { yakt: yakt.to_owned(), kafka_libs: kafka_libs.to_owned(), work_dir })
+        Ok(Self { yakt_binary: yakt.to_owned(), kafka_libs: kafka_libs.to_owned(), work_dir })
     }
 
     /// The parent of the directories of all nodes.
@@ -97,7 +97,7 @@ impl Environment {
 
     /// YAKt's command line.
     pub fn yakt_command(&self) -> Command {
-        Command::new(&self.yakt)
+        Command::new(&self.yakt_binary)
     }
 
     /// A Java program with the jars of Apache Kafka. [`configure_logging`] must have prepared the directory.
@@ -116,9 +116,9 @@ pub struct Cluster<'a> {
     env: &'a Environment,
     subject: Subject,
     /// Formatted as a quorum of one that is in the log, instead of one in the configuration.
-    standalone: bool,
+    is_standalone: bool,
     /// Further arguments of `format`.
-    format: String,
+    format_args: String,
     /// Lines of the properties file that only this cluster has.
     extra_properties: String,
     /// The cluster id.
@@ -165,7 +165,7 @@ impl<'a> Cluster<'a> {
         env: &'a Environment,
         subject: Subject,
         nodes: usize,
-        standalone: bool,
+        is_standalone: bool,
         format: &str,
         extra_properties: &str,
     ) -> Result<Self> {
@@ -182,8 +182,8 @@ impl<'a> Cluster<'a> {
         let mut cluster = Self {
             env,
             subject,
-            standalone,
-            format: format.to_owned(),
+            is_standalone,
+            format_args: format.to_owned(),
             extra_properties: extra_properties.to_owned(),
             id,
             nodes,
@@ -222,8 +222,8 @@ impl<'a> Cluster<'a> {
         command
             .args(["-t", &self.id, "-c"])
             .arg(&properties)
-            .args(self.standalone.then_some("--standalone"))
-            .args(self.format.split_whitespace());
+            .args(self.is_standalone.then_some("--standalone"))
+            .args(self.format_args.split_whitespace());
         command_output(&mut command).context("format").map(drop)
     }
 
@@ -248,7 +248,7 @@ impl<'a> Cluster<'a> {
     fn node_properties(&self, node: &Node) -> String {
         let voters: Vec<String> =
             self.nodes.iter().map(|voter| format!("{}@{}", voter.id, voter.address)).collect();
-        let quorum = if self.standalone {
+        let quorum = if self.is_standalone {
             format!("controller.quorum.bootstrap.servers={}", node.address)
         } else {
             format!("controller.quorum.voters={}", voters.join(","))
@@ -264,7 +264,7 @@ impl<'a> Cluster<'a> {
             node.id,
             node.address,
             node.data_dir().display(),
-            self.subject.properties(),
+            self.subject.extra_properties(),
             self.extra_properties,
         )
     }

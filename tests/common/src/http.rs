@@ -62,7 +62,7 @@ pub async fn send_request(
 }
 
 /// Sends a GET request. Any other status than 200 is an error.
-pub async fn get(address: &str, path: &str) -> Result<HttpResponse> {
+pub async fn http_get(address: &str, path: &str) -> Result<HttpResponse> {
     let response = send_request(address, "GET", path, &[], "").await?;
     ensure!(response.status == 200, "{path} has status {}", response.status);
     Ok(response)
@@ -114,7 +114,7 @@ pub struct Watcher {
 
 impl Watcher {
     /// Opens the stream, and returns when the node has confirmed it.
-    pub async fn listen(address: &str) -> Result<Self> {
+    pub async fn connect(address: &str) -> Result<Self> {
         let mut stream = TcpStream::connect(address).await?;
         stream.write_all(format_request(address, "GET", "/v1/watch", &[], "").as_bytes()).await?;
         let mut watcher = Self { stream, buffer: Vec::new() };

@@ -49,7 +49,7 @@ impl Node {
             .stdout(Stdio::piped())
             .stderr(File::create(&log).unwrap());
         let mut process = Process::spawn(&mut command).unwrap();
-        process.log = Some(log);
+        process.log_path = Some(log);
         Self::read_banner(process)
     }
 

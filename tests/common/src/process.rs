@@ -17,7 +17,7 @@ const LOG_TAIL_LINES: usize = 3;
 pub struct Process {
     /// Gives access to the pipes and the exit status.
     pub child: Child,
-    pub(crate) log: Option<PathBuf>,
+    pub(crate) log_path: Option<PathBuf>,
 }
 
 impl Process {
@@ -25,7 +25,7 @@ impl Process {
     pub fn spawn(command: &mut Command) -> Result<Self> {
         let child = command.spawn();
         let child = child.with_context(|| format!("cannot start {:?}", command.get_program()))?;
-        Ok(Self { child, log: None })
+        Ok(Self { child, log_path: None })
     }
 
     /// Starts the command without input, and appends all its output to the file `log`.
@@ -33,7 +33,7 @@ impl Process {
         let file = File::options().create(true).append(true).open(log)?;
         command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file);
         let mut process = Self::spawn(command)?;
-        process.log = Some(log.to_owned());
+        process.log_path = Some(log.to_owned());
         Ok(process)
     }
 
@@ -71,7 +71,7 @@ impl Process {
 
     /// The contents of the log file.
     pub fn read_log(&self) -> Result<String> {
-        let path = self.log.as_ref().context("the process has no log file")?;
+        let path = self.log_path.as_ref().context("the process has no log file")?;
         Ok(String::from_utf8_lossy(&fs::read(path)?).into_owned())
     }
 

@@ -97,7 +97,7 @@ pub(crate) fn register_unknown_protocol(generator: &mut Generator<'_>) -> Result
 }
 
 /// BrokerRegistration under the controller's own id.
-pub(crate) fn register_with_voter_id(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn voter_id_registration(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     valid_registration(generator, BrokerId(3000))
 }
 
@@ -197,7 +197,7 @@ fn random_heartbeat(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
             request.offline_log_dirs.push(generator.random_uuid());
         }
     }
-    let newest_version = (generator.range)(BrokerHeartbeatRequest::KEY)
+    let newest_version = (generator.version_range)(BrokerHeartbeatRequest::KEY)
         .map_or(0, |(_, newest_version)| newest_version);
     if newest_version >= 2 && generator.percent_chance(40) {
         let cordoned_dirs = match generator.random_below(8) {
@@ -206,7 +206,8 @@ fn random_heartbeat(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
             3 => Some(vec![generator.random_uuid()]),
             _ => Some(Vec::new()),
         };
-        request = request.with_unknown_tagged_field(CORDONED_TAG, nullable_uuids(cordoned_dirs));
+        request =
+            request.with_unknown_tagged_field(CORDONED_TAG, encode_nullable_uuids(cordoned_dirs));
         return Ok(EncodedRequest::new(&request, 1)?.with_declared_version(2));
     }
     let version = generator
@@ -216,7 +217,7 @@ fn random_heartbeat(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
 }
 
 /// A compact nullable array of uuids; all arrays here are short enough for one byte of length.
-fn nullable_uuids(uuids: Option<Vec<Uuid>>) -> Bytes {
+fn encode_nullable_uuids(uuids: Option<Vec<Uuid>>) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_u8(uuids.as_ref().map_or(0, |uuids| uuids.len() as u8 + 1));
     for uuid in uuids.iter().flatten() {
@@ -227,7 +228,7 @@ fn nullable_uuids(uuids: Option<Vec<Uuid>>) -> Bytes {
 
 /// UnregisterBroker, of a broker that is not about to become eligible: Kafka keeps the dead id then,
 /// see the epilogue.
-pub(crate) fn unregister_broker(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn draw_unregistration(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let id = if generator.percent_chance(20) {
         generator.pick_one(&[3000, -1].map(BrokerId))
     } else {

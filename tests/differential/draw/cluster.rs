@@ -12,7 +12,7 @@ use super::{Generator, str_bytes};
 use crate::encoded_request::EncodedRequest;
 
 /// DescribeCluster.
-pub(crate) fn describe_cluster(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn draw_describe_cluster(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let request = DescribeClusterRequest::default()
         .with_include_cluster_authorized_operations(generator.percent_chance(50))
         .with_include_fenced_brokers(generator.percent_chance(50))
@@ -22,7 +22,7 @@ pub(crate) fn describe_cluster(generator: &mut Generator<'_>) -> Result<EncodedR
 }
 
 /// DescribeQuorum.
-pub(crate) fn describe_quorum(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn draw_describe_quorum(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let name = generator.pick_one(&[METADATA_TOPIC, METADATA_TOPIC, "t1", ""]);
     let partition =
         described::PartitionData::default().with_partition_index(generator.pick_one(&[0, 0, 1]));
@@ -37,7 +37,7 @@ pub(crate) fn describe_quorum(generator: &mut Generator<'_>) -> Result<EncodedRe
 }
 
 /// ControllerRegistration of a controller that is no voter.
-pub(crate) fn register_controller(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn draw_register_controller(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let mut request = controller_registration(generator);
     request.listeners.truncate(generator.pick_one(&[1, 1, 0]));
     EncodedRequest::new(&request, 0)
@@ -51,7 +51,7 @@ pub(crate) fn register_unknown_protocol(generator: &mut Generator<'_>) -> Result
 }
 
 /// UnregisterController.
-pub(crate) fn unregister_controller(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn draw_unregister_controller(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let controller_id = BrokerId(generator.pick_one(&[3001, 3001, 3001, 3000, 1, -1]));
     EncodedRequest::new(&UnregisterControllerRequest { controller_id }, 0)
 }

@@ -181,9 +181,9 @@ fn dedup_unknown_resources<T>(resources: &mut Vec<T>, resource_key: impl Fn(&T) 
 
 /// IncrementalAlterConfigs.
 pub(crate) fn incremental_alter_configs(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let mut resources = generator.draw_several(|generator| {
+    let mut resources = generator.pick_several(|generator| {
         let (kind, name) = config_resource(generator);
-        let configs = generator.draw_several(|generator| {
+        let configs = generator.pick_several(|generator| {
             let (key, value) = config_entry(generator, kind);
             let operation = generator.pick_one(&[0, 0, 0, 0, 1, 2, 3]);
             // Kafka's controller resigns over these: see the epilogue.
@@ -209,10 +209,10 @@ pub(crate) fn incremental_alter_configs(generator: &mut Generator<'_>) -> Result
 }
 
 /// AlterConfigs.
-pub(crate) fn alter_configs(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let mut resources = generator.draw_several(|generator| {
+pub(crate) fn draw_alter_configs(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let mut resources = generator.pick_several(|generator| {
         let (kind, name) = config_resource(generator);
-        let configs = generator.draw_several(|generator| {
+        let configs = generator.pick_several(|generator| {
             let (key, value) = config_entry(generator, kind);
             legacy::AlterableConfig::default().with_name(key).with_value(value)
         });
@@ -232,14 +232,14 @@ pub(crate) fn alter_configs(generator: &mut Generator<'_>) -> Result<EncodedRequ
 }
 
 /// DescribeConfigs.
-pub(crate) fn describe_configs(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let resources = generator.draw_several(|generator| {
+pub(crate) fn draw_describe_configs(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let resources = generator.pick_several(|generator| {
         let (kind, mut name) = config_resource(generator);
         // YAKt answers for registered brokers, too: see the epilogue.
         if kind == BROKER && name.parse().is_ok_and(|id| BROKERS.contains(&id)) {
             name = str_bytes("3000");
         }
-        let keys = generator.draw_several(|generator| config_entry(generator, kind).0);
+        let keys = generator.pick_several(|generator| config_entry(generator, kind).0);
         described::DescribeConfigsResource::default()
             .with_resource_type(kind)
             .with_resource_name(name)

@@ -21,7 +21,7 @@ const CLUSTER_ID_VERSION_MIN: i16 = 5;
 const PRINCIPAL: &str = "User:ANONYMOUS";
 
 /// ApiVersions.
-pub(crate) fn api_versions(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn draw_api_versions(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let long_name = "x".repeat(1_000);
     let names: &[&str] = &["kcat", "a-b.c", "-kcat", "kcat-", "k cat", "", "é", &long_name];
     let request = ApiVersionsRequest::default()
@@ -52,7 +52,7 @@ pub(crate) fn api_versions(generator: &mut Generator<'_>) -> Result<EncodedReque
 }
 
 /// SaslHandshake, to a listener without SASL.
-pub(crate) fn sasl_handshake(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn draw_sasl_handshake(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let request = SaslHandshakeRequest::default()
         .with_mechanism(str_bytes(generator.pick_one(&["PLAIN", "NOSUCH", ""])));
     let version = generator.random_version::<SaslHandshakeRequest>();
@@ -60,21 +60,21 @@ pub(crate) fn sasl_handshake(generator: &mut Generator<'_>) -> Result<EncodedReq
 }
 
 /// SaslAuthenticate, to a listener without SASL.
-pub(crate) fn sasl_authenticate(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn draw_sasl_authenticate(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let request = SaslAuthenticateRequest::default().with_auth_bytes(Bytes::from_static(b"\0a\0b"));
     let version = generator.random_version::<SaslAuthenticateRequest>();
     EncodedRequest::new(&request, version)
 }
 
 /// DescribeDelegationToken, of nobody's.
-pub(crate) fn describe_tokens(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn draw_describe_tokens(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let request = DescribeDelegationTokenRequest::default().with_owners(Some(Vec::new()));
     let version = generator.random_version::<DescribeDelegationTokenRequest>();
     EncodedRequest::new(&request, version)
 }
 
 /// DescribeUserScramCredentials.
-pub(crate) fn describe_scram(_: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn draw_describe_scram(_: &mut Generator<'_>) -> Result<EncodedRequest> {
     // To a request without a list Kafka does not answer at all: see the epilogue.
     let request = DescribeUserScramCredentialsRequest::default().with_users(Some(Vec::new()));
     EncodedRequest::new(&request, 0)
@@ -86,7 +86,7 @@ pub(crate) fn describe_all_scram(_: &mut Generator<'_>) -> Result<EncodedRequest
 }
 
 /// An Envelope with something wrong in it.
-pub(crate) fn invalid_envelope(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn draw_invalid_envelope(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let api = ApiKey::ListPartitionReassignments;
     // No timeout, an empty list of topics (null would ask for all, in any order), no tagged fields.
     let valid_request = encode_inner_request(api, 0, &[0, 0, 0, 0, 1, 0])?;

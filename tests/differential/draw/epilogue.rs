@@ -57,19 +57,19 @@ pub(crate) const SCENARIOS: &[&[Draw]] = &[
     &[
         voters::add_unreachable_voter,
         // A change of the ISR ends the move, and the leader is another.
-        |_| create_topic("handed-over", &[&[1]], &[]),
-        |_| reassign_partition("handed-over", &[2], 1),
-        |generator| alter_isr(generator, "handed-over", &[1, 2], 0),
+        |_| create_topic_request("handed-over", &[&[1]], &[]),
+        |_| reassignment_request("handed-over", &[2], 1),
+        |generator| alter_partition_request(generator, "handed-over", &[1, 2], 0),
         // As many ACLs as one request may create, one more, and then all at once.
         |_| limits::large_create_acls(RECORDS_MAX),
         |_| limits::large_create_acls(TOO_MANY),
         |_| security::delete_all_acls(),
         // Each time that the partition is named there is a record.
-        |_| create_topic("named-often", &[&[1, 2, 3]], &[]),
-        |_| reassign_partition("named-often", &[2, 1, 3], 1),
-        |_| elect_leaders("named-often", TOO_MANY),
+        |_| create_topic_request("named-often", &[&[1, 2, 3]], &[]),
+        |_| reassignment_request("named-often", &[2, 1, 3], 1),
+        |_| elect_leaders_request("named-often", TOO_MANY),
         |_| {
-            Ok(reassign_partition("named-often", &[1, 2, 3], TOO_MANY)?
+            Ok(reassignment_request("named-often", &[1, 2, 3], TOO_MANY)?
                 .with_scenario("more moves than a batch holds"))
         },
     ],
@@ -78,23 +78,26 @@ pub(crate) const SCENARIOS: &[&[Draw]] = &[
         |_| create_numbered_topics(TOPICS_MAX..RECORDS_MAX),
         |_| create_numbered_topics(RECORDS_MAX..TOO_MANY),
         |_| {
-            Ok(unregister_broker(1)?
+            Ok(unregister_broker_request(1)?
                 .with_scenario("a broker in more partitions than a batch holds"))
         },
         delete_too_many_topics,
     ],
     &[create_colliding_topics],
     &[
-        |_| create_topic("moved", &[&[1, 2]], &[]),
-        |_| reassign_partition("moved", &[3, 4], 1),
-        |_| Ok(reassign_partition("moved", &[3, 5], 1)?.with_scenario("a second reassignment")),
+        |_| create_topic_request("moved", &[&[1, 2]], &[]),
+        |_| reassignment_request("moved", &[3, 4], 1),
+        |_| Ok(reassignment_request("moved", &[3, 5], 1)?.with_scenario("a second reassignment")),
     ],
-    &[|_| Ok(quotas::set_quotas("eve", RATE, &[1_000.0, 2_000.0])?.with_scenario("quotas twice"))],
+    &[|_| {
+        Ok(quotas::set_quotas_request("eve", RATE, &[1_000.0, 2_000.0])?
+            .with_scenario("quotas twice"))
+    }],
     &[
-        |_| create_topic("kept", &[&[1, 2]], &[("min.insync.replicas", "2")]),
-        |_| Ok(unregister_broker(2)?.with_scenario("a broker in sync is unregistered")),
+        |_| create_topic_request("kept", &[&[1, 2]], &[("min.insync.replicas", "2")]),
+        |_| Ok(unregister_broker_request(2)?.with_scenario("a broker in sync is unregistered")),
     ],
-    &[|_| create_topic("wide", &[&[1]], &[]), create_too_many_partitions],
+    &[|_| create_topic_request("wide", &[&[1]], &[]), create_too_many_partitions],
     &[|generator| {
         Ok(brokers::register_unknown_protocol(generator)?.with_scenario("an unknown protocol"))
     }],
@@ -102,37 +105,38 @@ pub(crate) const SCENARIOS: &[&[Draw]] = &[
         Ok(cluster::register_unknown_protocol(generator)?.with_scenario("an unknown protocol"))
     }],
     &[|generator| {
-        Ok(brokers::register_with_voter_id(generator)?.with_scenario("a broker with a voter's id"))
+        Ok(brokers::voter_id_registration(generator)?.with_scenario("a broker with a voter's id"))
     }],
     &[
-        |_| create_topic("listed", &[&[1]], &[]),
+        |_| create_topic_request("listed", &[&[1]], &[]),
         |_| Ok(alter_topic_config(LIST, 2, None)?.with_scenario("an operation without value")),
     ],
     &[
-        |_| create_topic("listed", &[&[1]], &[]),
+        |_| create_topic_request("listed", &[&[1]], &[]),
         |_| {
             Ok(alter_topic_config(LIST, UNKNOWN_ENUM_VALUE, Some("a"))?
                 .with_scenario("an unknown operation"))
         },
     ],
     &[
-        |_| create_topic("listed", &[&[1]], &[]),
+        |_| create_topic_request("listed", &[&[1]], &[]),
         |_| {
             Ok(alter_topic_config(RATIO, 0, Some("NaN"))?
                 .with_scenario("a ratio that is no number"))
         },
     ],
     &[
-        |_| create_topic("recovering", &[&[1]], &[]),
+        |_| create_topic_request("recovering", &[&[1]], &[]),
         |generator| {
-            let encoded_request = alter_isr(generator, "recovering", &[1], UNKNOWN_ENUM_VALUE)?;
+            let encoded_request =
+                alter_partition_request(generator, "recovering", &[1], UNKNOWN_ENUM_VALUE)?;
             Ok(encoded_request.with_scenario("an unknown recovery state"))
         },
     ],
     &[
-        |_| create_topic("everywhere", &[&[1, 2, 3, 4, 5]], &[]),
+        |_| create_topic_request("everywhere", &[&[1, 2, 3, 4, 5]], &[]),
         // The one that is fenced.
-        |_| unregister_broker(5),
+        |_| unregister_broker_request(5),
         add_partition_on_all_brokers,
     ],
 ];
@@ -151,7 +155,7 @@ pub(crate) const FEATURES_DISABLED: &[Draw] = &[
         Ok(EncodedRequest::new(&ExpireDelegationTokenRequest::default(), 2)?
             .with_forwarded_principal(TOKEN_OWNER))
     },
-    |_| topics::delete_by_name(&["any".to_owned()]),
+    |_| topics::delete_topics_request(&["any".to_owned()]),
 ];
 
 fn describe_broker_config(_: &mut Generator<'_>) -> Result<EncodedRequest> {
@@ -212,17 +216,17 @@ fn create_named_topics(names: &[impl AsRef<str>]) -> Result<EncodedRequest> {
 }
 
 fn delete_too_many_topics(_: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let encoded_request = topics::delete_by_name(&topic_names(0..TOO_MANY))?;
+    let encoded_request = topics::delete_topics_request(&topic_names(0..TOO_MANY))?;
     Ok(encoded_request.with_scenario("more topics than a batch holds"))
 }
 
-fn unregister_broker(broker: i32) -> Result<EncodedRequest> {
+fn unregister_broker_request(broker: i32) -> Result<EncodedRequest> {
     let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(broker));
     EncodedRequest::new(&request, 0)
 }
 
 /// ElectLeaders that names the only partition of a topic so many times.
-fn elect_leaders(name: &str, times: usize) -> Result<EncodedRequest> {
+fn elect_leaders_request(name: &str, times: usize) -> Result<EncodedRequest> {
     let topic = TopicPartitions::default()
         .with_topic(to_topic_name(str_bytes(name)))
         .with_partitions(vec![0; times]);
@@ -244,7 +248,7 @@ fn create_too_many_partitions(_: &mut Generator<'_>) -> Result<EncodedRequest> {
 }
 
 /// AlterPartition of the only partition of a topic, as broker 1 sends it, which leads.
-fn alter_isr(
+fn alter_partition_request(
     generator: &Generator<'_>,
     name: &str,
     isr: &[i32],
@@ -294,7 +298,7 @@ fn alter_topic_config(key: &str, operation: i8, value: Option<&str>) -> Result<E
     EncodedRequest::new(&request, 1)
 }
 
-fn create_topic(
+fn create_topic_request(
     name: &str,
     replicas: &[&[i32]],
     configs: &[(&str, &str)],
@@ -325,7 +329,7 @@ fn creatable_topic(name: &str, replicas: &[&[i32]]) -> CreatableTopic {
 
 /// AlterPartitionReassignments that names the only partition of a topic so many times, every other time with
 /// its replicas the other way round: YAKt judges it as the mention before left it.
-fn reassign_partition(name: &str, replicas: &[i32], times: usize) -> Result<EncodedRequest> {
+fn reassignment_request(name: &str, replicas: &[i32], times: usize) -> Result<EncodedRequest> {
     let forward = broker_ids(replicas);
     let reversed_replicas = forward.iter().rev().copied().collect();
     let assignments = [forward, reversed_replicas]

@@ -8,9 +8,9 @@ use super::{Generator, str_bytes};
 use crate::encoded_request::EncodedRequest;
 
 /// UpdateFeatures. Levels that a cluster cannot come back from are only validated.
-pub(crate) fn update_features(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn draw_update_features(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let version = generator.random_version::<UpdateFeaturesRequest>();
-    let updates = generator.draw_several(|generator| {
+    let updates = generator.pick_several(|generator| {
         let feature_levels: &[(&str, &[i16])] = &[
             ("metadata.version", &[33, 32, 30, 29, 7, 6, 34, 0, -1]),
             ("metadata.version", &[14, 15, 16, 17, 18, 20, 21, 23, 24, 28, 29, 30, 31, 32, 33]),

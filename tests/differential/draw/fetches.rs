@@ -58,7 +58,7 @@ pub(crate) fn draw_fetch(generator: &mut Generator<'_>) -> Result<EncodedRequest
 
 /// FetchSnapshot for a snapshot that does not exist. One without any topic ends the process of Kafka's
 /// controller.
-pub(crate) fn fetch_snapshot(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn draw_fetch_snapshot(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let epoch = generator.image.last_epoch();
     let mut partition = PartitionSnapshot::default()
         .with_current_leader_epoch(epoch)

@@ -19,7 +19,7 @@ pub(crate) const RECORDS_MAX: usize = 10_000;
 const BROKER: i8 = 4;
 
 /// One of them, at the edge or past it.
-pub(crate) fn large_request(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn draw_large_request(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let count = RECORDS_MAX + generator.random_below(2);
     let broker = generator.registered_broker().map_or(7, |id| id.0).to_string();
     match generator.random_below(5) {

@@ -21,8 +21,8 @@ use super::{Generator, to_topic_name};
 use crate::encoded_request::EncodedRequest;
 
 /// AlterPartition, as the leader of a partition sends it.
-pub(crate) fn alter_partition(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let mut topics: Vec<TopicData> = generator.draw_several(alter_partition_topic);
+pub(crate) fn draw_alter_partition(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let mut topics: Vec<TopicData> = generator.pick_several(alter_partition_topic);
     let leader = topics.first().and_then(|topic| {
         let index = topic.partitions.first()?.partition_index;
         generator.image.partition(topic.topic_id, index)?.leader()
@@ -86,11 +86,11 @@ fn alter_partition_topic(generator: &mut Generator<'_>) -> TopicData {
 }
 
 /// ElectLeaders.
-pub(crate) fn elect_leaders(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn draw_elect_leaders(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let partitions = if generator.percent_chance(10) {
         None
     } else {
-        Some(generator.draw_several(election_topic))
+        Some(generator.pick_several(election_topic))
     };
     let kind = if generator.percent_chance(5) {
         generator.pick_one(&[2, -1, 127])
@@ -108,11 +108,11 @@ pub(crate) fn elect_leaders(generator: &mut Generator<'_>) -> Result<EncodedRequ
 fn election_topic(generator: &mut Generator<'_>) -> TopicPartitions {
     TopicPartitions::default()
         .with_topic(to_topic_name(generator.random_topic_name()))
-        .with_partitions(generator.draw_several(Generator::partition_index))
+        .with_partitions(generator.pick_several(Generator::partition_index))
 }
 
 /// AssignReplicasToDirs.
-pub(crate) fn assign_directories(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn draw_assign_directories(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let broker =
         generator.existing_partition().and_then(|partition| partition.replicas().first().copied());
     let broker = if generator.percent_chance(85) {
@@ -124,7 +124,7 @@ pub(crate) fn assign_directories(generator: &mut Generator<'_>) -> Result<Encode
         .with_broker_id(broker)
         .with_broker_epoch(generator.draw_broker_epoch(broker))
         .with_directories(
-            generator.draw_several(|generator| directory_assignment(generator, broker)),
+            generator.pick_several(|generator| directory_assignment(generator, broker)),
         );
     let version = generator.random_version::<AssignReplicasToDirsRequest>();
     EncodedRequest::new(&request, version)
@@ -142,7 +142,7 @@ fn directory_assignment(generator: &mut Generator<'_>, broker: BrokerId) -> dirs
     } else {
         generator.pick_one(&log_dirs)
     };
-    dirs::DirectoryData::default().with_id(id).with_topics(generator.draw_several(|generator| {
+    dirs::DirectoryData::default().with_id(id).with_topics(generator.pick_several(|generator| {
         let existing_partition = generator
             .existing_partition()
             .map(|partition| (partition.topic_id(), partition.index()));
@@ -155,10 +155,10 @@ fn directory_assignment(generator: &mut Generator<'_>, broker: BrokerId) -> dirs
 }
 
 /// AlterPartitionReassignments.
-pub(crate) fn reassign_partitions(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let mut topics = generator.draw_several(|generator| {
+pub(crate) fn draw_reassign_partitions(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let mut topics = generator.pick_several(|generator| {
         let name = generator.random_topic_name();
-        let partitions = generator.draw_several(|generator| {
+        let partitions = generator.pick_several(|generator| {
             let index = generator.partition_index();
             let count = generator.pick_one(&[1, 2, 3, 3, 4]);
             let replicas = generator.maybe_invalid_replicas(count);
@@ -189,11 +189,11 @@ pub(crate) fn reassign_partitions(generator: &mut Generator<'_>) -> Result<Encod
 }
 
 /// ListPartitionReassignments.
-pub(crate) fn list_reassignments(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let topics = generator.draw_several(|generator| {
+pub(crate) fn draw_list_reassignments(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let topics = generator.pick_several(|generator| {
         ListPartitionReassignmentsTopics::default()
             .with_name(to_topic_name(generator.random_topic_name()))
-            .with_partition_indexes(generator.draw_several(Generator::partition_index))
+            .with_partition_indexes(generator.pick_several(Generator::partition_index))
     });
     let request = ListPartitionReassignmentsRequest::default()
         .with_topics(generator.percent_chance(50).then_some(topics));

@@ -15,12 +15,12 @@ const MINIMAL_RATE: f64 = 0.001;
 const THROTTLING_QUOTAS: [&str; 2] = ["request_percentage", "controller_mutation_rate"];
 
 /// The quota of [`THROTTLED`], as the fixed beginning of a run sets it.
-pub(crate) fn throttle_user(_: &mut Generator<'_>) -> Result<EncodedRequest> {
-    set_quotas(THROTTLED, "controller_mutation_rate", &[MINIMAL_RATE])
+pub(crate) fn throttle_user_request(_: &mut Generator<'_>) -> Result<EncodedRequest> {
+    set_quotas_request(THROTTLED, "controller_mutation_rate", &[MINIMAL_RATE])
 }
 
 /// AlterClientQuotas that gives a user these quotas, in an entry each.
-pub(crate) fn set_quotas(user: &str, key: &str, values: &[f64]) -> Result<EncodedRequest> {
+pub(crate) fn set_quotas_request(user: &str, key: &str, values: &[f64]) -> Result<EncodedRequest> {
     let user = EntityData::default()
         .with_entity_type(str_bytes("user"))
         .with_entity_name(Some(str_bytes(user)));
@@ -35,7 +35,7 @@ pub(crate) fn set_quotas(user: &str, key: &str, values: &[f64]) -> Result<Encode
 
 /// AlterClientQuotas.
 pub(crate) fn alter_client_quotas(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let mut entries = generator.draw_several(quota_entry);
+    let mut entries = generator.pick_several(quota_entry);
     // Of two for one entity Kafka writes the first and says that it did not: see the epilogue.
     let mut seen_entities = BTreeSet::new();
     entries.retain(|entry| seen_entities.insert(entity_key(entry)));
@@ -57,7 +57,7 @@ fn quota_entry(generator: &mut Generator<'_>) -> EntryData {
         9..13 => vec![quota_entity(generator, "user")],
         _ => vec![quota_entity(generator, "client-id")],
     };
-    let mut ops = generator.draw_several(quota_operation);
+    let mut ops = generator.pick_several(quota_operation);
     // A default quota would also throttle this run's own requests.
     if entity.iter().any(|part| part.entity_name.is_none()) {
         ops.retain(|op| !THROTTLING_QUOTAS.contains(&&*op.key));

@@ -16,7 +16,7 @@ const DRAWS_MAX: usize = 8;
 /// The next request, mostly of a user.
 pub(crate) fn draw_user_request(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     if generator.percent_chance(10) {
-        return create_acls(generator);
+        return draw_create_acls(generator);
     }
     if generator.percent_chance(2) {
         return security::delete_all_acls();
@@ -37,8 +37,8 @@ fn is_forwardable(encoded_request: &EncodedRequest) -> bool {
 }
 
 /// CreateAcls of some that apply to what is asked for.
-fn create_acls(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let creations = generator.draw_several(|generator| {
+fn draw_create_acls(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let creations = generator.pick_several(|generator| {
         let (kind, name) = match generator.random_below(10) {
             0..=5 => (2, generator.pick_one(&["t1", "t2", "t3", "t", "a", "a.b", "*"])),
             6 | 7 => (4, "kafka-cluster"),

@@ -46,8 +46,8 @@ const HOSTS: &[&str] = &[
 ];
 
 /// CreateAcls.
-pub(crate) fn create_acls(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let creations = generator.draw_several(|generator| {
+pub(crate) fn draw_create_acls(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let creations = generator.pick_several(|generator| {
         // ANY and UNKNOWN are for filters; UNKNOWN closes the connection, so it comes seldom.
         let is_invalid = generator.percent_chance(8);
         AclCreation::default()
@@ -133,9 +133,9 @@ fn acl_name(generator: &mut Generator<'_>) -> StrBytes {
 }
 
 /// DeleteAcls.
-pub(crate) fn delete_acls(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn draw_delete_acls(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let mut filters =
-        generator.draw_several(|generator| acl_filter(generator).into_delete_filter());
+        generator.pick_several(|generator| acl_filter(generator).into_delete_filter());
     // Kafka cannot read a request with one of type UNKNOWN, and deletes nothing.
     if let Some(unknown_filter) = filters.iter().find(|filter| filter.resource_type_filter == 0) {
         filters = vec![unknown_filter.clone()];
@@ -152,7 +152,7 @@ pub(crate) fn delete_all_acls() -> Result<EncodedRequest> {
 }
 
 /// DescribeAcls.
-pub(crate) fn describe_acls(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn draw_describe_acls(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let request = acl_filter(generator).into_describe_request();
     let version = generator.random_version::<DescribeAclsRequest>();
     EncodedRequest::new(&request, version)
@@ -222,14 +222,14 @@ fn acl_filter(generator: &mut Generator<'_>) -> Filter {
 }
 
 /// AlterUserScramCredentials.
-pub(crate) fn alter_scram(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn draw_alter_scram(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let deletions = if generator.percent_chance(50) {
-        generator.draw_several(scram_deletion)
+        generator.pick_several(scram_deletion)
     } else {
         Vec::new()
     };
     let upsertions = if generator.percent_chance(75) {
-        generator.draw_several(scram_upsertion)
+        generator.pick_several(scram_upsertion)
     } else {
         Vec::new()
     };
@@ -286,9 +286,9 @@ fn maybe_forward(generator: &mut Generator<'_>, encoded_request: EncodedRequest)
 }
 
 /// CreateDelegationToken.
-pub(crate) fn create_token(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn draw_create_token(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let renewers = if generator.percent_chance(50) {
-        generator.draw_several(token_renewer)
+        generator.pick_several(token_renewer)
     } else {
         Vec::new()
     };
@@ -340,7 +340,7 @@ fn token_hmac(generator: &mut Generator<'_>) -> Result<Bytes> {
 }
 
 /// RenewDelegationToken.
-pub(crate) fn renew_token(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn draw_renew_token(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let request = RenewDelegationTokenRequest::default()
         .with_hmac(token_hmac(generator)?)
         .with_renew_period_ms(generator.pick_one(&[-1, 0, 10_000_000, i64::MAX]));
@@ -350,7 +350,7 @@ pub(crate) fn renew_token(generator: &mut Generator<'_>) -> Result<EncodedReques
 }
 
 /// ExpireDelegationToken.
-pub(crate) fn expire_token(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn draw_expire_token(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let request = ExpireDelegationTokenRequest::default()
         .with_hmac(token_hmac(generator)?)
         .with_expiry_time_period_ms(generator.pick_one(&[-1, -1, 10_000_000, 20_000_000, 0]));

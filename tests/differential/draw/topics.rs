@@ -17,8 +17,8 @@ use super::{Generator, TIMEOUT_MS, configs, str_bytes, to_topic_name};
 use crate::encoded_request::EncodedRequest;
 
 /// CreateTopics.
-pub(crate) fn create_topics(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let mut topics: Vec<CreatableTopic> = generator.draw_several(creatable_topic);
+pub(crate) fn draw_create_topics(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let mut topics: Vec<CreatableTopic> = generator.pick_several(creatable_topic);
     // Kafka creates two of one request that collide: see the epilogue.
     let mut names: BTreeMap<String, String> = BTreeMap::new();
     topics.retain(|topic| {
@@ -46,7 +46,7 @@ fn creatable_topic(generator: &mut Generator<'_>) -> CreatableTopic {
     let topic = CreatableTopic::default()
         .with_name(to_topic_name(generator.new_topic_name()))
         .with_configs(if generator.percent_chance(30) {
-            generator.draw_several(topic_config)
+            generator.pick_several(topic_config)
         } else {
             Vec::new()
         });
@@ -85,15 +85,15 @@ fn topic_config(generator: &mut Generator<'_>) -> CreatableTopicConfig {
 }
 
 /// DeleteTopics.
-pub(crate) fn delete_topics(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn draw_delete_topics(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let version = generator.random_version::<DeleteTopicsRequest>();
     let request = DeleteTopicsRequest::default().with_timeout_ms(generator.timeout_ms());
     let request = if version < 6 {
         request.with_topic_names(
-            generator.draw_several(|generator| to_topic_name(generator.random_topic_name())),
+            generator.pick_several(|generator| to_topic_name(generator.random_topic_name())),
         )
     } else {
-        request.with_topics(generator.draw_several(deletable_topic))
+        request.with_topics(generator.pick_several(deletable_topic))
     };
     EncodedRequest::new(&request, version)
 }
@@ -115,7 +115,7 @@ fn deletable_topic(generator: &mut Generator<'_>) -> DeleteTopicState {
 }
 
 /// Deletes topics by name: what a run does with topics that were placed by chance.
-pub(crate) fn delete_by_name(names: &[String]) -> Result<EncodedRequest> {
+pub(crate) fn delete_topics_request(names: &[String]) -> Result<EncodedRequest> {
     let names = names.iter().map(|name| to_topic_name(str_bytes(name))).collect();
     let request =
         DeleteTopicsRequest::default().with_topic_names(names).with_timeout_ms(TIMEOUT_MS);
@@ -123,8 +123,8 @@ pub(crate) fn delete_by_name(names: &[String]) -> Result<EncodedRequest> {
 }
 
 /// CreatePartitions.
-pub(crate) fn create_partitions(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
-    let topics: Vec<CreatePartitionsTopic> = generator.draw_several(create_partitions_topic);
+pub(crate) fn draw_create_partitions(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let topics: Vec<CreatePartitionsTopic> = generator.pick_several(create_partitions_topic);
     let validate_only = generator.percent_chance(20);
     let unassigned_topics = topics.iter().filter(|topic| topic.assignments.is_none());
     let unassigned_topics: Vec<String> =

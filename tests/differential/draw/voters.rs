@@ -36,14 +36,14 @@ fn voter_listener(name: &str) -> added::Listener {
 }
 
 /// AddRaftVoter.
-pub(crate) fn add_voter(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn draw_add_voter(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let mut request = AddRaftVoterRequest::default()
         .with_cluster_id(cluster_id(generator))
         .with_timeout_ms(generator.timeout_ms())
         .with_voter_id(generator.pick_one(&[3000, 3000, 3001, -1]))
         .with_voter_directory_id(directory_id(generator))
         .with_listeners(
-            generator.draw_several(|generator| voter_listener(generator.pick_one(&LISTENERS))),
+            generator.pick_several(|generator| voter_listener(generator.pick_one(&LISTENERS))),
         );
     // Waiting for an unreachable node takes seconds, so this case is rare.
     if request.voter_id == 3001 && !generator.percent_chance(10) {
@@ -53,7 +53,7 @@ pub(crate) fn add_voter(generator: &mut Generator<'_>) -> Result<EncodedRequest>
 }
 
 /// RemoveRaftVoter.
-pub(crate) fn remove_voter(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn draw_remove_voter(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let request = RemoveRaftVoterRequest::default()
         .with_cluster_id(cluster_id(generator))
         .with_voter_id(generator.pick_one(&[3000, 3000, 3001, -1]))
@@ -63,7 +63,7 @@ pub(crate) fn remove_voter(generator: &mut Generator<'_>) -> Result<EncodedReque
 
 /// UpdateRaftVoter, never with the voter's own directory: Kafka's controller exits if the leader receives an update for
 /// itself.
-pub(crate) fn update_voter(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
+pub(crate) fn draw_update_voter(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let voters = generator.image.features().voters();
     let endpoints = voters.iter().flat_map(|voter| &voter.endpoints);
     let endpoints = endpoints.map(|endpoint| {

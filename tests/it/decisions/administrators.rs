@@ -5,7 +5,7 @@ use kafka_protocol::protocol::Request;
 use yakt::image::Image;
 use yakt::records::Record;
 
-use super::recorded::{History, Outcome, Step, assert_subset, single_line, sorted_lines};
+use super::recorded::{History, Outcome, Step, assert_subset, single_line_debug, sorted_lines};
 
 #[test]
 fn recorded_admin_requests_match_kafka() {
@@ -28,12 +28,12 @@ fn recorded_admin_requests_match_kafka() {
 }
 
 fn decide(step: &Step, image: &Image) -> Outcome {
-    match step.api {
+    match step.api_key {
         AlterPartitionReassignmentsRequest::KEY => {
-            step.handle_write::<AlterPartitionReassignmentsRequest>(image, single_line)
+            step.handle_write::<AlterPartitionReassignmentsRequest>(image, single_line_debug)
         }
         ListPartitionReassignmentsRequest::KEY => {
-            step.handle_read::<ListPartitionReassignmentsRequest>(image, single_line)
+            step.handle_read::<ListPartitionReassignmentsRequest>(image, single_line_debug)
         }
         AlterClientQuotasRequest::KEY => {
             step.handle_write::<AlterClientQuotasRequest>(image, |response| {
@@ -45,7 +45,7 @@ fn decide(step: &Step, image: &Image) -> Outcome {
             })
         }
         UpdateFeaturesRequest::KEY => {
-            step.handle_write::<UpdateFeaturesRequest>(image, single_line)
+            step.handle_write::<UpdateFeaturesRequest>(image, single_line_debug)
         }
         other => panic!("{}: no such API here: {other}", step.name),
     }

@@ -5,7 +5,7 @@ use kafka_protocol::messages::*;
 use kafka_protocol::protocol::Request;
 use yakt::image::Image;
 
-use super::recorded::{History, Outcome, Step, assert_subset, single_line};
+use super::recorded::{History, Outcome, Step, assert_subset, single_line_debug};
 
 /// Steps that are answered differently here, and why.
 const DIFFERENT_RESPONSES: &[(&str, &str)] = &[
@@ -39,7 +39,7 @@ fn recorded_broker_requests_match_kafka() {
         history.catch_up(&step);
         let outcome = decide(&step, &history.image);
         let is_listed = |list: &[(&str, &str)]| list.iter().any(|(name, _)| *name == step.name);
-        let context = format!("{} (API {}): {}", step.name, step.api, outcome.request);
+        let context = format!("{} (API {}): {}", step.name, step.api_key, outcome.request);
         if outcome.response != outcome.recorded_response {
             let (actual, expected) = (outcome.response, outcome.recorded_response);
             assert!(
@@ -57,7 +57,7 @@ fn recorded_broker_requests_match_kafka() {
 }
 
 fn decide(step: &Step, image: &Image) -> Outcome {
-    match step.api {
+    match step.api_key {
         ElectLeadersRequest::KEY => step.handle_write::<ElectLeadersRequest>(image, |response| {
             let mut lines = vec![response.error_code.to_string()];
             for topic in response.replica_election_results {
@@ -70,25 +70,25 @@ fn decide(step: &Step, image: &Image) -> Outcome {
             lines
         }),
         AlterPartitionRequest::KEY => {
-            step.handle_write::<AlterPartitionRequest>(image, single_line)
+            step.handle_write::<AlterPartitionRequest>(image, single_line_debug)
         }
         BrokerRegistrationRequest::KEY => {
-            step.handle_write::<BrokerRegistrationRequest>(image, single_line)
+            step.handle_write::<BrokerRegistrationRequest>(image, single_line_debug)
         }
         BrokerHeartbeatRequest::KEY => {
-            step.handle_write::<BrokerHeartbeatRequest>(image, single_line)
+            step.handle_write::<BrokerHeartbeatRequest>(image, single_line_debug)
         }
         UnregisterBrokerRequest::KEY => {
-            step.handle_write::<UnregisterBrokerRequest>(image, single_line)
+            step.handle_write::<UnregisterBrokerRequest>(image, single_line_debug)
         }
         AllocateProducerIdsRequest::KEY => {
-            step.handle_write::<AllocateProducerIdsRequest>(image, single_line)
+            step.handle_write::<AllocateProducerIdsRequest>(image, single_line_debug)
         }
         ControllerRegistrationRequest::KEY => {
-            step.handle_write::<ControllerRegistrationRequest>(image, single_line)
+            step.handle_write::<ControllerRegistrationRequest>(image, single_line_debug)
         }
         AssignReplicasToDirsRequest::KEY => {
-            step.handle_write::<AssignReplicasToDirsRequest>(image, single_line)
+            step.handle_write::<AssignReplicasToDirsRequest>(image, single_line_debug)
         }
         other => panic!("{}: no such API here: {other}", step.name),
     }

@@ -20,12 +20,12 @@ use yakt::time_and_random::{RandomSource, Ticks};
 /// One recorded request.
 pub(super) struct Step {
     pub(super) name: String,
-    pub(super) api: i16,
+    pub(super) api_key: i16,
     pub(super) version: i16,
     pub(super) is_forwarded: bool,
     /// The principal and the time of the request, where they affect the result.
     principal: String,
-    now: i64,
+    now_ms: i64,
     /// Where the log ended when it came.
     end_offset: i64,
     request: Bytes,
@@ -91,11 +91,11 @@ impl Step {
         let text = |field: &str| line[field].as_str().unwrap();
         Self {
             name: text("step").to_owned(),
-            api: number("api") as i16,
+            api_key: number("api") as i16,
             version: number("version") as i16,
             is_forwarded: line["forwarded"].as_bool().unwrap(),
             principal: line["principal"].as_str().unwrap_or("User:ANONYMOUS").to_owned(),
-            now: line["now"].as_i64().unwrap_or_default(),
+            now_ms: line["now"].as_i64().unwrap_or_default(),
             end_offset: number("end_offset"),
             request: decode_hex(text("request")),
             response: decode_hex(text("response")),
@@ -124,7 +124,7 @@ impl Step {
                 random: || RandomSource::seeded(1),
             },
             soft_state: &LeaderSoftState::begin(image, Ticks(0)),
-            now: self.now,
+            now: self.now_ms,
             ticks: Ticks(0),
             random: &RandomSource::seeded(1),
         })
@@ -200,7 +200,7 @@ pub(super) fn assert_subset<T: PartialEq + Debug>(
 }
 
 /// An answer in one line.
-pub(super) fn single_line(response: impl Debug) -> Vec<String> {
+pub(super) fn single_line_debug(response: impl Debug) -> Vec<String> {
     vec![format!("{response:?}")]
 }
 

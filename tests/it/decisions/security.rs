@@ -7,7 +7,7 @@ use yakt::ids::Uuid;
 use yakt::image::Image;
 use yakt::records::{AccessControlEntryRecord, DelegationTokenRecord, Record};
 
-use super::recorded::{History, Outcome, Step, single_line};
+use super::recorded::{History, Outcome, Step, single_line_debug};
 
 #[test]
 fn recorded_security_requests_match_kafka() {
@@ -16,7 +16,7 @@ fn recorded_security_requests_match_kafka() {
     for step in Step::read_steps("decisions/security.jsonl") {
         history.catch_up(&step);
         let outcome = decide(&step, &history.image);
-        let context = format!("{} (API {}): {}", step.name, step.api, outcome.request);
+        let context = format!("{} (API {}): {}", step.name, step.api_key, outcome.request);
         assert_eq!(outcome.response, outcome.recorded_response, "{context}");
         compared_counts[0] += 1;
         if outcome.records.is_empty() {
@@ -35,7 +35,7 @@ fn recorded_security_requests_match_kafka() {
 }
 
 fn decide(step: &Step, image: &Image) -> Outcome {
-    match step.api {
+    match step.api_key {
         DescribeAclsRequest::KEY => describe_acls(step, image),
         CreateAclsRequest::KEY => step.handle_write::<CreateAclsRequest>(image, |response| {
             response.results.iter().map(|result| format!("{result:?}")).collect()
@@ -56,10 +56,10 @@ fn decide(step: &Step, image: &Image) -> Outcome {
             })
         }
         RenewDelegationTokenRequest::KEY => {
-            step.handle_write::<RenewDelegationTokenRequest>(image, single_line)
+            step.handle_write::<RenewDelegationTokenRequest>(image, single_line_debug)
         }
         ExpireDelegationTokenRequest::KEY => {
-            step.handle_write::<ExpireDelegationTokenRequest>(image, single_line)
+            step.handle_write::<ExpireDelegationTokenRequest>(image, single_line_debug)
         }
         other => panic!("{}: no such API here: {other}", step.name),
     }

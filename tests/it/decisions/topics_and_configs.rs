@@ -51,7 +51,7 @@ fn recorded_topic_and_config_requests_match_kafka() {
 }
 
 fn decide(step: &Step, image: &Image) -> Outcome {
-    match step.api {
+    match step.api_key {
         CreateTopicsRequest::KEY => step.handle_write::<CreateTopicsRequest>(image, |response| {
             let topics = response.topics.into_iter().map(|mut topic| {
                 if let Some(configs) = &mut topic.configs {

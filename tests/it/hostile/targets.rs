@@ -44,7 +44,7 @@ pub(crate) struct Target {
     /// Goes the way with these bytes.
     run: fn(&[u8]),
     /// Most memory it may hold at once: so much, and so many times the bytes that came.
-    memory: (u64, u64),
+    memory_limit: (u64, u64),
 }
 
 /// All of them.
@@ -68,15 +68,15 @@ pub(crate) const TARGETS: &[Target] = &[
     new_target("apaches_directories", fuzz_kafka_directory, (1 << 20, 200)),
 ];
 
-const fn new_target(name: &'static str, run: fn(&[u8]), memory: (u64, u64)) -> Target {
-    Target { name, run, memory }
+const fn new_target(name: &'static str, run: fn(&[u8]), memory_limit: (u64, u64)) -> Target {
+    Target { name, run, memory_limit }
 }
 
 impl Target {
     /// Goes the way and counts what it takes.
     pub(crate) fn run_input(&self, bytes: &[u8]) {
         let peak_bytes = measure(|| (self.run)(bytes)).bytes_max;
-        let (base, factor) = self.memory;
+        let (base, factor) = self.memory_limit;
         let allowed_bytes = base + factor * bytes.len() as u64;
         assert!(
             peak_bytes <= allowed_bytes,
@@ -179,7 +179,7 @@ fn fuzz_request_body(api: ApiKey, version: i16, body: Bytes) {
         }),
         ApiHandler::Session => {
             if let Ok(embedded_request) = envelope::open(&call()) {
-                limit_nesting(|| {
+                run_nested(|| {
                     fuzz_request_body(
                         embedded_request.api,
                         embedded_request.version,
@@ -196,7 +196,7 @@ thread_local! {
 }
 
 /// An envelope may hold another one's API only by mistake: it must not go deeper for ever.
-fn limit_nesting(action: impl FnOnce()) {
+fn run_nested(action: impl FnOnce()) {
     let depth = DEPTH.get() + 1;
     assert!(depth < 3, "envelopes are opened inside envelopes");
     DEPTH.set(depth);

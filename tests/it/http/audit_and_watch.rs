@@ -95,10 +95,18 @@ async fn old_values_are_reported_on_request() {
     let (node, client) = Node::start_with_client().await;
     create_topic(&client, "a").await;
     for ms in ["5", "7"] {
-        node.submit_write(requests::set_config(requests::TOPIC, "a", "retention.ms", ms), 1).await;
+        node.submit_write(
+            requests::set_config_request(requests::TOPIC, "a", "retention.ms", ms),
+            1,
+        )
+        .await;
     }
     for rate in [1.0, 2.0] {
-        node.submit_write(requests::set_quota(Some("alice"), "producer_byte_rate", rate), 1).await;
+        node.submit_write(
+            requests::set_quota_request(Some("alice"), "producer_byte_rate", rate),
+            1,
+        )
+        .await;
     }
     let get = async |query: &str| client.get(&format!("/v1/audit?{query}")).await.json();
     let configs = get("action=config&before=true").await;
@@ -200,11 +208,14 @@ async fn routes_accept_human_time_formats() {
 #[tokio::test]
 async fn all_changes_are_reported_unless_folded() {
     let (node, client) = Node::start_with_client().await;
-    let mut deletion = requests::delete_topic("t0");
+    let mut deletion = requests::delete_topic_request("t0");
     for index in 0..25 {
         create_topic(&client, &format!("t{index}")).await;
         deletion.topics.extend(
-            requests::delete_topic(&format!("t{index}")).topics.into_iter().filter(|_| index > 0),
+            requests::delete_topic_request(&format!("t{index}"))
+                .topics
+                .into_iter()
+                .filter(|_| index > 0),
         );
     }
     let mut streams = Vec::new();
@@ -243,7 +254,7 @@ async fn unlimited_csv_includes_all_pages() {
     create_topic(&client, "a").await;
     for ms in 1..=1_100 {
         node.submit_write(
-            requests::set_config(requests::TOPIC, "a", "retention.ms", &ms.to_string()),
+            requests::set_config_request(requests::TOPIC, "a", "retention.ms", &ms.to_string()),
             1,
         )
         .await;
@@ -308,7 +319,7 @@ async fn multi_batch_event_is_folded() {
         broker = client.post("/register_broker", &body).await.json()["internalUUID"].clone();
     }
     for name in ["a", "b", "c"] {
-        node.submit_write(requests::create_topic(name, 2_000, 1), 7).await;
+        node.submit_write(requests::create_topic_request(name, 2_000, 1), 7).await;
     }
     let fields = json!({"brokerId": broker, "brokerStatus": "FENCED"});
     let body = json!({"name": "RegistrationChangeBrokerRecord", "fields": fields}).to_string();

@@ -102,7 +102,8 @@ async fn start_cluster(edit: impl FnOnce(&mut Settings)) -> (Node, Client) {
     for name in ["a", "own"] {
         assert_eq!(client.create_topic(name).await.status, 200);
     }
-    node.submit_write(requests::set_config(TOPIC, "own", "retention.ms", "3600000"), 1).await;
+    node.submit_write(requests::set_config_request(TOPIC, "own", "retention.ms", "3600000"), 1)
+        .await;
     (node, client)
 }
 
@@ -153,7 +154,8 @@ async fn static_broker_config_is_fetched_once() {
         json!(null),
         "not reported"
     );
-    node.submit_write(requests::set_config(BROKER, "", "log.retention.ms", "5000"), 1).await;
+    node.submit_write(requests::set_config_request(BROKER, "", "log.retention.ms", "5000"), 1)
+        .await;
     assert_eq!(listed_retention(&client, "").await, 5000);
     assert_eq!(count.load(Ordering::SeqCst), 1);
 }
@@ -201,9 +203,11 @@ async fn without_a_response_values_are_the_broker_default() {
             "{resource} {name}"
         );
     }
-    node.submit_write(requests::set_config(BROKER, "1", "log.retention.ms", "4000"), 1).await;
+    node.submit_write(requests::set_config_request(BROKER, "1", "log.retention.ms", "4000"), 1)
+        .await;
     assert_eq!(listed_retention(&client, "").await, "broker default", "three brokers are unknown");
-    node.submit_write(requests::set_config(BROKER, "", "log.retention.ms", "4000"), 1).await;
+    node.submit_write(requests::set_config_request(BROKER, "", "log.retention.ms", "4000"), 1)
+        .await;
     assert_eq!(listed_retention(&client, "").await, 4000);
 }
 

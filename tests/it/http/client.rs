@@ -11,13 +11,14 @@ use super::schema;
 /// Talks to one node and knows its OpenAPI document.
 pub(super) struct Client {
     address: SocketAddr,
-    document: Value,
+    openapi_document: Value,
 }
 
 impl Client {
     pub(super) async fn connect(address: SocketAddr) -> Self {
-        let document = send_raw_request(address, "GET", "/openapi.json", &[], "").await.json();
-        Self { address, document }
+        let openapi_document =
+            send_raw_request(address, "GET", "/openapi.json", &[], "").await.json();
+        Self { address, openapi_document }
     }
 
     pub(super) async fn get(&self, path: &str) -> HttpResponse {
@@ -32,7 +33,7 @@ impl Client {
 
     /// The paths of the document that are asked by GET.
     pub(super) fn read_routes(&self) -> impl Iterator<Item = String> {
-        let paths = self.document["paths"].as_object().expect("paths").iter();
+        let paths = self.openapi_document["paths"].as_object().expect("paths").iter();
         let get_paths = paths.filter(|(_, operations)| operations["get"].is_object());
         get_paths.map(|(path, _)| path.replace("{name}", "Likes").replace("{id}", "0-0"))
     }
@@ -40,7 +41,7 @@ impl Client {
     /// All others: method, path and the example of a body.
     pub(super) fn write_routes(&self) -> Vec<(String, String, String)> {
         let mut routes = Vec::new();
-        for (path, operations) in self.document["paths"].as_object().expect("paths") {
+        for (path, operations) in self.openapi_document["paths"].as_object().expect("paths") {
             for (method, operation) in operations.as_object().expect("methods") {
                 let body = &operation["requestBody"]["content"]["application/json"]["example"];
                 if method != "get" {
@@ -64,7 +65,13 @@ impl Client {
         body: &str,
     ) -> HttpResponse {
         let response = send_raw_request(self.address, method, path, &[], body).await;
-        schema::check_response(&self.document, method, path, response.status, &response.body);
+        schema::check_response(
+            &self.openapi_document,
+            method,
+            path,
+            response.status,
+            &response.body,
+        );
         assert!(response.header("YAKt-Offset").is_some() && response.header("YAKt-Time").is_some());
         response
     }

@@ -153,7 +153,7 @@ async fn large_response_is_complete() {
     const PARTITIONS: usize = 2_000;
     let (node, client) = Node::start_with_client().await;
     register_broker(&client, 1).await;
-    node.submit_write(requests::create_topic("many", PARTITIONS as i32, 1), 7).await;
+    node.submit_write(requests::create_topic_request("many", PARTITIONS as i32, 1), 7).await;
     let all_deltas = client.get("/v1/deltas?kinds=partition").await.json();
     assert_eq!(change_summaries(&all_deltas).len(), PARTITIONS);
     assert_eq!(all_deltas["changes"][7]["value"]["topic"], "many");
@@ -194,7 +194,7 @@ async fn deletions_are_reported() {
     assert_eq!(client.post("/create_partition", &body.to_string()).await.status, 200);
     let offset_before = client.get("/v1/deltas").await.json()["next"].clone();
 
-    node.submit_write(requests::delete_topic("Likes"), 6).await;
+    node.submit_write(requests::delete_topic_request("Likes"), 6).await;
     client.delete("/unregister_broker", &json!({"brokerId": id}).to_string()).await;
 
     let delta =

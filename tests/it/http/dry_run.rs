@@ -21,7 +21,7 @@ async fn register_brokers(client: &Client) {
 
 const NO_TOKENS: &str = "DELEGATION_TOKEN_REQUEST_NOT_ALLOWED";
 
-fn plan_body(api: &str, request: Value) -> String {
+fn dry_run_body(api: &str, request: Value) -> String {
     json!({"api": api, "request": request}).to_string()
 }
 
@@ -31,7 +31,7 @@ async fn plan_reports_changes_without_applying_them() {
     register_brokers(&client).await;
     let topic = json!({"name": "a", "numPartitions": 2, "replication_factor": 2,
         "configs": [{"name": "retention.ms", "value": "5"}]});
-    let create = plan_body("CreateTopics", json!({"topics": [topic], "validateOnly": true}));
+    let create = dry_run_body("CreateTopics", json!({"topics": [topic], "validateOnly": true}));
     let topics_before = client.get("/v1/topics").await;
     let plan = client.post("/v1/plan", &create).await;
     assert_eq!(plan.status, 200, "{plan:?}");
@@ -110,7 +110,7 @@ async fn all_admin_requests_can_be_planned() {
         ("UnregisterBroker", json!({"brokerId": 1}), "", "broker.remove"),
         ("UnregisterController", json!({"controllerId": 7}), "UNSUPPORTED_VERSION", ""),
     ] {
-        let plan = client.post("/v1/plan", &plan_body(api, request)).await;
+        let plan = client.post("/v1/plan", &dry_run_body(api, request)).await;
         assert_eq!(plan.status, 200, "{api}: {plan:?}");
         assert!(!plan.body.contains("aHVudGVyMg"), "{plan:?}");
         let changes = plan.json()["changes"].clone();
@@ -144,7 +144,7 @@ async fn invalid_plan_request_is_rejected_with_reason() {
             "from -2147483648 to 2147483647.",
         ),
     ] {
-        let refused_response = client.post("/v1/plan", &plan_body(api, request)).await;
+        let refused_response = client.post("/v1/plan", &dry_run_body(api, request)).await;
         let error = refused_response.json()["error"].to_string();
         assert!(
             refused_response.status == 400 && error.contains(expected),
@@ -153,17 +153,17 @@ async fn invalid_plan_request_is_rejected_with_reason() {
     }
 }
 
-/// The context of a leader; `is_old`: of a release that knows no plans.
+/// The context of a leader; `is_old_release`: of a release that knows no plans.
 struct VersionedLeader {
     leader: HttpContext,
-    is_old: bool,
+    is_old_release: bool,
 }
 
 impl RemoteLeader for VersionedLeader {
     fn send(&self, _key: i16, body: Bytes) -> BoxedFuture<anyhow::Result<Bytes>> {
         let leader = self.leader.leader.clone();
         let mut text = String::from_utf8(body.to_vec()).expect("it is JSON");
-        if self.is_old {
+        if self.is_old_release {
             text = text.replace("\"Plan\"", "\"Unheard of\"");
         }
         Box::pin(async move { Ok(leader.answer_follower(text.as_bytes()).await.expect("its own")) })
@@ -176,14 +176,17 @@ async fn forwarded_plan_writes_nothing_on_any_version() {
     let request = json!({"upsertions": [{"name": "b", "mechanism": 1, "iterations": 4096, "salt": "c2FsdA==",
         "saltedPassword": "aHVudGVyMg=="}]});
     for (is_old, status) in [(false, 200), (true, 400)] {
-        let (follower, state_sender) =
-            follower_context(Arc::new(VersionedLeader { leader: leader.clone(), is_old }));
+        let (follower, state_sender) = follower_context(Arc::new(VersionedLeader {
+            leader: leader.clone(),
+            is_old_release: is_old,
+        }));
         let image = leader.published.borrow().image.clone();
         state_sender.send_modify(|state| Arc::make_mut(state).image = image.clone());
         let node = start_server(follower).await;
         let client = Client::connect(node.addresses()[0]).await;
-        let plan =
-            client.post("/v1/plan", &plan_body("AlterUserScramCredentials", request.clone())).await;
+        let plan = client
+            .post("/v1/plan", &dry_run_body("AlterUserScramCredentials", request.clone()))
+            .await;
         assert_eq!(plan.status, status, "{plan:?}");
         let expected =
             if is_old { "it runs an older version" } else { "b has a new SCRAM-SHA-256 password" };

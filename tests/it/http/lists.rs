@@ -33,8 +33,10 @@ async fn start_cluster() -> (Node, Client) {
             post("/create_partition", "PartitionRecord", partition).await;
         }
     }
-    node.submit_write(requests::set_config(TOPIC, "orders", "retention.ms", "3600000"), 1).await;
-    node.submit_write(requests::set_config(BROKER, "", "log.retention.ms", "86400000"), 1).await;
+    node.submit_write(requests::set_config_request(TOPIC, "orders", "retention.ms", "3600000"), 1)
+        .await;
+    node.submit_write(requests::set_config_request(BROKER, "", "log.retention.ms", "86400000"), 1)
+        .await;
     (node, client)
 }
 
@@ -214,7 +216,7 @@ async fn acls_that_apply_are_found_by_topic_and_principal() {
         ("*", "User:*", ALLOW, 3),
         ("orders", "User:media", ALLOW, 3),
     ] {
-        let mut request = requests::create_acl((TOPIC, name), principal, READ, permission);
+        let mut request = requests::create_acl_request((TOPIC, name), principal, READ, permission);
         request.creations[0].resource_pattern_type = pattern;
         node.submit_write(request, 3).await;
     }
@@ -243,8 +245,9 @@ async fn acls_that_apply_are_found_by_topic_and_principal() {
 #[tokio::test]
 async fn quotas_are_listed_and_lists_support_csv() {
     let (node, client) = start_cluster().await;
-    node.submit_write(requests::set_quota(Some("alice"), "producer_byte_rate", 1024.0), 1).await;
-    node.submit_write(requests::set_quota(None, "consumer_byte_rate", 2048.0), 1).await;
+    node.submit_write(requests::set_quota_request(Some("alice"), "producer_byte_rate", 1024.0), 1)
+        .await;
+    node.submit_write(requests::set_quota_request(None, "consumer_byte_rate", 2048.0), 1).await;
     let quotas = client.get("/v1/quotas?q=alice").await.json();
     let alice = json!({"entity": {"user": "alice"}, "quotas": {"producer_byte_rate": 1024.0}});
     assert_eq!(quotas, json!({"quotas": [alice], "next": null}));

@@ -109,8 +109,8 @@ const MUTATIONS: &[&str] = &[
 
 /// Gives every user a quota, and has one take a partition.
 pub(super) async fn consume_quota(node: &Node) {
-    node.submit_write(requests::set_quota(None, "controller_mutation_rate", 1.0), 1).await;
-    node.submit_write(requests::create_topic("t", 1, 1), 7).await;
+    node.submit_write(requests::set_quota_request(None, "controller_mutation_rate", 1.0), 1).await;
+    node.submit_write(requests::create_topic_request("t", 1, 1), 7).await;
 }
 
 #[tokio::test]

@@ -10,7 +10,7 @@ async fn decommission_is_planned_started_paused_and_cancelled() {
     tokio::spawn(node.context.leader.moves.clone().run(node.context.leader.local_controller()));
     let broker = json!({"name": "RegisterBrokerRecord", "fields": {"brokerId": 1}});
     assert_eq!(client.post("/register_broker", &broker.to_string()).await.status, 200);
-    node.submit_write(crate::requests::create_topic("a", 2, 1), 7).await;
+    node.submit_write(crate::requests::create_topic_request("a", 2, 1), 7).await;
     let idle_response = client.get("/v1/moves").await;
     assert_eq!((idle_response.status, &idle_response.json()["state"]), (200, &json!("idle")));
 
@@ -114,7 +114,7 @@ async fn replication_factor_change_is_planned_and_cancelled() {
         let broker = json!({"name": "RegisterBrokerRecord", "fields": {"brokerId": id}});
         assert_eq!(client.post("/register_broker", &broker.to_string()).await.status, 200);
     }
-    node.submit_write(crate::requests::create_topic("a", 2, 2), 7).await;
+    node.submit_write(crate::requests::create_topic_request("a", 2, 2), 7).await;
     let path = |query: &str| format!("/v1/replication-factor?topics=a&{query}");
     let plan = client.post(&path("factor=1&dry_run=true"), "").await.json();
     assert_eq!(

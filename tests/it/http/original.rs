@@ -5,7 +5,7 @@ use yakt::ids::Uuid;
 
 use super::client::Client;
 use super::node::Node;
-use crate::requests::{broker_registration, create_topic};
+use crate::requests::{broker_registration, create_topic_request};
 
 fn broker_body(id: i32, port: &str) -> String {
     let fields = json!({
@@ -61,11 +61,12 @@ async fn partition_without_topic_id_is_found_among_many_topics() {
         .await;
     }
     for numbers in [0..2_500, 2_500..5_000] {
-        let topics = numbers.flat_map(|number| create_topic(&format!("t{number}"), 1, 1).topics);
-        let request = create_topic("unused", 1, 1).with_topics(topics.collect());
+        let topics =
+            numbers.flat_map(|number| create_topic_request(&format!("t{number}"), 1, 1).topics);
+        let request = create_topic_request("unused", 1, 1).with_topics(topics.collect());
         node.submit_write(request, 7).await;
     }
-    node.submit_write(create_topic("wide", 2, 1), 7).await;
+    node.submit_write(create_topic_request("wide", 2, 1), 7).await;
     let partition = async || {
         let topic = client.get("/v1/topics/wide").await.json();
         topic["partitions"][1]["replicas"].as_array().expect("replicas").clone()

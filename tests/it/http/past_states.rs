@@ -26,18 +26,22 @@ struct History {
     node: Node,
     router: Router,
     /// The end offset after the creation of each topic.
-    offsets: Vec<Offset>,
+    topic_end_offsets: Vec<Offset>,
 }
 
 impl History {
     /// `bytes_max` gets the size of the newest state.
-    async fn with_limit(bytes_max: impl FnOnce(usize) -> usize) -> Self {
+    async fn with_size_limit(bytes_max: impl FnOnce(usize) -> usize) -> Self {
         let node = Node::start().await;
         let client = Client::connect(node.address()).await;
         let mut offsets = Vec::new();
         for name in (0..10).map(|number| format!("t{number}")) {
             offsets.push(client.create_topic(&name).await.metadata_offset());
-            node.submit_write(requests::set_config(TOPIC, &name, "retention.ms", "1000"), 1).await;
+            node.submit_write(
+                requests::set_config_request(TOPIC, &name, "retention.ms", "1000"),
+                1,
+            )
+            .await;
         }
         let mut context = node.context.clone();
         let bytes_max = bytes_max(node.state_sender.borrow().image.estimated_bytes());
@@ -45,7 +49,7 @@ impl History {
         context.settings =
             Arc::new(Settings { yakt_history_memory_bytes: bytes_max as i64, ..settings });
         let router = yakt::http::router(context, TokenValidator::default());
-        Self { node, router, offsets }
+        Self { node, router, topic_end_offsets: offsets }
     }
 
     fn set_clock(&mut self, clock: TestClock) {
@@ -61,14 +65,15 @@ impl History {
 
     /// A stream that uses the state with this many topics.
     async fn open_stream(&self, topics: usize) -> Response {
-        let response = self.get(&format!("/v1/deltas?at={}", self.offsets[topics - 1])).await;
+        let response =
+            self.get(&format!("/v1/deltas?at={}", self.topic_end_offsets[topics - 1])).await;
         assert_eq!(response.status(), StatusCode::OK);
         response
     }
 
     /// Requests the state with this many topics.
     fn list_topics(&self, topics: usize) -> impl Future<Output = Response> + use<> {
-        self.get(&format!("/v1/topics?at={}", self.offsets[topics - 1]))
+        self.get(&format!("/v1/topics?at={}", self.topic_end_offsets[topics - 1]))
     }
 }
 
@@ -92,21 +97,23 @@ impl Clock for TestClock {
     }
 }
 
-async fn json_of(response: Response) -> Value {
+async fn response_json(response: Response) -> Value {
     serde_json::from_slice(&to_bytes(response.into_body(), usize::MAX).await.unwrap()).unwrap()
 }
 
 #[tokio::test]
 async fn request_alone_gets_states_larger_than_the_limit() {
-    let history = History::with_limit(|_| 0).await;
+    let history = History::with_size_limit(|_| 0).await;
     for topics in [5, 8, 2, 2] {
-        assert_eq!(json_of(history.list_topics(topics).await).await["total"], topics);
+        assert_eq!(response_json(history.list_topics(topics).await).await["total"], topics);
     }
-    let diff =
-        format!("/v1/diff?from={}&to={}&action=topic", history.offsets[3], history.offsets[6]);
-    let diff = json_of(history.get(&diff).await).await;
+    let diff = format!(
+        "/v1/diff?from={}&to={}&action=topic",
+        history.topic_end_offsets[3], history.topic_end_offsets[6]
+    );
+    let diff = response_json(history.get(&diff).await).await;
     assert_eq!(diff["changes"].as_array().map(Vec::len), Some(3), "{diff}");
-    let audit = json_of(history.get("/v1/audit?action=config&before=true").await).await;
+    let audit = response_json(history.get("/v1/audit?action=config&before=true").await).await;
     let entries = audit["entries"].as_array().unwrap().iter();
     let old_value = json!("604800000");
     let has_old_value =
@@ -116,15 +123,15 @@ async fn request_alone_gets_states_larger_than_the_limit() {
 
 #[tokio::test]
 async fn request_beyond_the_limit_waits_for_the_end_of_a_stream() {
-    let history = History::with_limit(|state_bytes| 2 * state_bytes).await;
+    let history = History::with_size_limit(|state_bytes| 2 * state_bytes).await;
     let first_stream = history.open_stream(9).await;
     let _second_stream = history.open_stream(8).await;
     let mut waiting = Box::pin(history.list_topics(7));
     // States in use, and the present, need no further memory, and do not wait behind that request.
     let others = async {
         for _ in 0..20 {
-            assert_eq!(json_of(history.list_topics(8).await).await["total"], 8);
-            assert_eq!(json_of(history.get("/v1/topics?at=now").await).await["total"], 10);
+            assert_eq!(response_json(history.list_topics(8).await).await["total"], 8);
+            assert_eq!(response_json(history.get("/v1/topics?at=now").await).await["total"], 10);
         }
     };
     tokio::select! {
@@ -132,16 +139,16 @@ async fn request_beyond_the_limit_waits_for_the_end_of_a_stream() {
         response = &mut waiting => panic!("it did not wait: {response:?}"),
         () = others => {}
     }
-    json_of(first_stream).await;
-    assert_eq!(json_of(waiting.await).await["total"], 7);
+    response_json(first_stream).await;
+    assert_eq!(response_json(waiting.await).await["total"], 7);
 }
 
 #[tokio::test]
 async fn requests_that_get_no_memory_are_refused() {
-    let history = History::with_limit(|_| 1).await;
+    let history = History::with_size_limit(|_| 1).await;
     let stream = history.open_stream(9).await;
-    let diff = history.get(&format!("/v1/diff?from={}", history.offsets[3]));
-    let audit = json_of(history.get("/v1/audit?action=config&before=true").await).await;
+    let diff = history.get(&format!("/v1/diff?from={}", history.topic_end_offsets[3]));
+    let audit = response_json(history.get("/v1/audit?action=config&before=true").await).await;
     assert_eq!(audit["entries"].as_array().map(Vec::len), Some(11), "{audit}");
     let warning = audit["query_warnings"][0].as_str().unwrap();
     assert!(warning.starts_with("Entries without old values: 10."), "{warning}");
@@ -149,28 +156,28 @@ async fn requests_that_get_no_memory_are_refused() {
     for response in <[Response; 2]>::from(responses) {
         assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);
         assert_eq!(
-            json_of(response).await["error"],
+            response_json(response).await["error"],
             "Other requests use the memory for past states. Try again later, or raise yakt.history.memory.bytes (1)."
         );
     }
     drop(stream);
-    assert_eq!(json_of(history.list_topics(7).await).await["total"], 7);
+    assert_eq!(response_json(history.list_topics(7).await).await["total"], 7);
 }
 
 #[tokio::test]
 async fn now_is_the_current_state_if_the_clock_lags() {
-    let mut history = History::with_limit(|_| 1).await;
+    let mut history = History::with_size_limit(|_| 1).await;
     let node_clock = Arc::clone(&history.node.context.clock);
     history.set_clock(TestClock { node_clock, lag_ms: 60_000, pause: Arc::default() });
-    assert_eq!(json_of(history.get("/v1/topics?at=now").await).await["total"], 10);
-    let diff = format!("/v1/diff?from={}&to=now&action=topic", history.offsets[6]);
-    let diff = json_of(history.get(&diff).await).await;
+    assert_eq!(response_json(history.get("/v1/topics?at=now").await).await["total"], 10);
+    let diff = format!("/v1/diff?from={}&to=now&action=topic", history.topic_end_offsets[6]);
+    let diff = response_json(history.get(&diff).await).await;
     assert_eq!(diff["changes"].as_array().map(Vec::len), Some(3), "{diff}");
 }
 
 #[tokio::test]
 async fn long_queues_refuse_neither_searches_nor_old_values() {
-    let mut history = History::with_limit(|_| 1).await;
+    let mut history = History::with_size_limit(|_| 1).await;
     let node_clock = Arc::clone(&history.node.context.clock);
     let pause = Arc::new(Mutex::new(()));
     history.set_clock(TestClock { node_clock, lag_ms: 0, pause: Arc::clone(&pause) });
@@ -182,7 +189,7 @@ async fn long_queues_refuse_neither_searches_nor_old_values() {
     assert_eq!(last_search.status(), StatusCode::OK);
     drop(pause_guard);
     for request in requests {
-        let audit = json_of(request.await.unwrap()).await;
+        let audit = response_json(request.await.unwrap()).await;
         let defaults = &audit["entries"][0]["changes"][0]["defaults"];
         assert_eq!(defaults["retention.ms"], "604800000", "{audit}");
     }

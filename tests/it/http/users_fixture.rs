@@ -40,7 +40,7 @@ pub(super) fn basic_auth(user: &str, password: &str) -> String {
 pub(super) async fn set_password(node: &Node, user: &str, password: &str) {
     let salt = b"a salt";
     let salted_password = ScramHash::Sha256.salted_password(password.as_bytes(), salt, 4_096);
-    node.submit_write(requests::set_password(user, salt, &salted_password), 0).await;
+    node.submit_write(requests::set_password_request(user, salt, &salted_password), 0).await;
 }
 
 /// Allows a user something with a topic, or with the cluster.
@@ -52,6 +52,6 @@ pub(super) async fn allow_operation(
 ) {
     let resource = topic.map_or((CLUSTER, "kafka-cluster"), |topic| (TOPIC, topic));
     let principal = format!("User:{user}");
-    let entry = requests::create_acl(resource, &principal, operation as i8, ALLOW);
+    let entry = requests::create_acl_request(resource, &principal, operation as i8, ALLOW);
     node.submit_write(entry, 3).await;
 }

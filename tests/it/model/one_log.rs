@@ -27,9 +27,9 @@ enum Rule {
 
 struct OneLog {
     /// Directories that get lost.
-    losses: u8,
+    losses_max: u8,
     /// Directories that an administrator formats.
-    formats: u8,
+    formats_max: u8,
     disabled_rule: Option<Rule>,
 }
 
@@ -43,19 +43,19 @@ impl OneLog {
 struct Node {
     is_running: bool,
     /// Which log it has; 0: none.
-    log: u8,
+    log_id: u8,
     is_formatted: bool,
     /// It has entries of two logs.
-    is_mixed: bool,
+    has_mixed_logs: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct World {
     nodes: [Node; NODES],
-    losses: u8,
-    formats: u8,
+    loss_count: u8,
+    format_count: u8,
     /// The newest log.
-    newest_log: u8,
+    newest_log_id: u8,
     /// A second log was created without an operator's request.
     has_unintended_log: bool,
 }
@@ -83,12 +83,12 @@ impl Model for OneLog {
     type Action = Action;
 
     fn init_states(&self) -> Vec<World> {
-        let node = Node { is_running: true, log: 1, ..Node::default() };
+        let node = Node { is_running: true, log_id: 1, ..Node::default() };
         vec![World {
             nodes: [node; NODES],
-            losses: 0,
-            formats: 0,
-            newest_log: 1,
+            loss_count: 0,
+            format_count: 0,
+            newest_log_id: 1,
             has_unintended_log: false,
         }]
     }
@@ -114,20 +114,20 @@ impl Model for OneLog {
             Action::Stop(node) => model_state.nodes[node].is_running = false,
             Action::Lose(node) => {
                 let is_possible =
-                    !model_state.nodes[node].is_running && model_state.nodes[node].log > 0;
-                if !is_possible || model_state.losses == self.losses {
+                    !model_state.nodes[node].is_running && model_state.nodes[node].log_id > 0;
+                if !is_possible || model_state.loss_count == self.losses_max {
                     return None;
                 }
-                model_state.losses += 1;
+                model_state.loss_count += 1;
                 model_state.nodes[node] = Node::default();
             }
             Action::Format(node) => {
                 let is_possible =
-                    !model_state.nodes[node].is_running && model_state.nodes[node].log == 0;
-                if !is_possible || model_state.formats == self.formats {
+                    !model_state.nodes[node].is_running && model_state.nodes[node].log_id == 0;
+                if !is_possible || model_state.format_count == self.formats_max {
                     return None;
                 }
-                model_state.formats += 1;
+                model_state.format_count += 1;
                 model_state.nodes[node].is_formatted = true;
             }
             Action::Begin(node) => model_state.bootstrap(self, node)?,
@@ -140,16 +140,19 @@ impl Model for OneLog {
         vec![
             Property::always(ONE_LOG, |_, model_state: &World| !model_state.has_unintended_log),
             Property::always(NOT_MIXED, |_, model_state: &World| {
-                model_state.nodes.iter().all(|node| !node.is_mixed)
+                model_state.nodes.iter().all(|node| !node.has_mixed_logs)
             }),
             Property::sometimes(
                 "an administrator begins a second log",
-                |model, model_state: &World| model.formats < 2 || model_state.newest_log == 2,
+                |model, model_state: &World| {
+                    model.formats_max < 2 || model_state.newest_log_id == 2
+                },
             ),
             Property::sometimes(
                 "who lost its directory has the log again",
                 |_, model_state: &World| {
-                    model_state.losses > 0 && model_state.nodes.iter().all(|node| node.log == 1)
+                    model_state.loss_count > 0
+                        && model_state.nodes.iter().all(|node| node.log_id == 1)
                 },
             ),
         ]
@@ -163,50 +166,55 @@ impl World {
     fn bootstrap(&mut self, model: &OneLog, node: usize) -> Option<()> {
         let states = self.nodes.map(|other_node| match other_node {
             Node { is_running: false, .. } => VoterState::Missing,
-            Node { log: 0, is_formatted, .. } => VoterState::Empty { is_formatted },
+            Node { log_id: 0, is_formatted, .. } => VoterState::Empty { is_formatted },
             _ => VoterState::HasLog,
         });
         let is_allowed = match may_begin(&states) {
             Err(BootstrapObstacle::Missing) => !model.is_enabled(Rule::AllVotersRespond),
             Err(BootstrapObstacle::HasLog) => {
-                let is_empty_node = |node: &&Node| node.is_running && node.log == 0;
+                let is_empty_node = |node: &&Node| node.is_running && node.log_id == 0;
                 !model.is_enabled(Rule::NoSecondLog)
                     && self.nodes.iter().filter(is_empty_node).count() > NODES / 2
             }
             other => other.is_ok(),
         };
-        if !is_allowed || !self.nodes[node].is_running || self.nodes[node].log > 0 {
+        if !is_allowed || !self.nodes[node].is_running || self.nodes[node].log_id > 0 {
             return None;
         }
         let formatted_count = self.nodes.iter().filter(|voter| voter.is_formatted).count();
-        let has_log = self.nodes.iter().any(|voter| voter.log > 0);
+        let has_log = self.nodes.iter().any(|voter| voter.log_id > 0);
         self.has_unintended_log = has_log && formatted_count <= NODES / 2;
-        self.newest_log += 1;
-        for other_node in self.nodes.iter_mut().filter(|voter| voter.is_running && voter.log == 0) {
-            other_node.log = self.newest_log;
+        self.newest_log_id += 1;
+        for other_node in
+            self.nodes.iter_mut().filter(|voter| voter.is_running && voter.log_id == 0)
+        {
+            other_node.log_id = self.newest_log_id;
         }
         Some(())
     }
 
     fn replicate(&mut self, model: &OneLog, leader: usize, to: usize) -> Option<()> {
         let from = self.nodes[leader];
-        let same_log_count =
-            self.nodes.iter().filter(|voter| voter.is_running && voter.log == from.log).count();
+        let same_log_count = self
+            .nodes
+            .iter()
+            .filter(|voter| voter.is_running && voter.log_id == from.log_id)
+            .count();
         let other_node = &mut self.nodes[to];
         if !from.is_running
-            || from.log == 0
+            || from.log_id == 0
             || same_log_count <= NODES / 2
             || !other_node.is_running
         {
             return None;
         }
-        if other_node.log != 0 && other_node.log != from.log {
+        if other_node.log_id != 0 && other_node.log_id != from.log_id {
             if model.is_enabled(Rule::CompareLogs) {
                 return None;
             }
-            other_node.is_mixed = true;
+            other_node.has_mixed_logs = true;
         }
-        other_node.log = from.log;
+        other_node.log_id = from.log_id;
         Some(())
     }
 }
@@ -216,7 +224,7 @@ impl fmt::Display for World {
         for (index, node) in self.nodes.iter().enumerate() {
             let status = if node.is_running { "" } else { " off" };
             let formatted_label = if node.is_formatted { " formatted" } else { "" };
-            write!(f, "{index}:[log {}{status}{formatted_label}] ", node.log)?;
+            write!(f, "{index}:[log {}{status}{formatted_label}] ", node.log_id)?;
         }
         Ok(())
     }
@@ -241,25 +249,28 @@ impl TitledModel for OneLog {
         format!(
             "one log{} ({NODES} nodes, {} directories lost, {} formatted)",
             suffix.unwrap_or_default(),
-            self.losses,
-            self.formats
+            self.losses_max,
+            self.formats_max
         )
     }
 }
 
 #[test]
 fn cluster_has_one_unmixed_log() {
-    assert_holds(OneLog { losses: 2, formats: 0, disabled_rule: None });
-    assert_holds(OneLog { losses: 2, formats: 2, disabled_rule: None });
+    assert_holds(OneLog { losses_max: 2, formats_max: 0, disabled_rule: None });
+    assert_holds(OneLog { losses_max: 2, formats_max: 2, disabled_rule: None });
 }
 
 #[test]
 fn each_rule_is_needed_for_one_log() {
-    for (rule, formats, invariant) in [
+    for (rule, formats_max, invariant) in [
         (Rule::AllVotersRespond, 0, ONE_LOG),
         (Rule::NoSecondLog, 0, ONE_LOG),
         (Rule::CompareLogs, 2, NOT_MIXED),
     ] {
-        assert_violates(OneLog { losses: 2, formats, disabled_rule: Some(rule) }, invariant);
+        assert_violates(
+            OneLog { losses_max: 2, formats_max, disabled_rule: Some(rule) },
+            invariant,
+        );
     }
 }

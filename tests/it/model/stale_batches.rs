@@ -48,10 +48,10 @@ enum Rule {
 }
 
 struct StaleBatchModel {
-    terms: u8,
-    batches: u8,
+    terms_max: u8,
+    batches_max: u8,
     /// Refused proposals and restarts.
-    faults: u8,
+    faults_max: u8,
     disabled_rules: &'static [Rule],
 }
 
@@ -134,23 +134,23 @@ enum Event {
 struct LeaderState {
     term: u8,
     run: u32,
-    ahead: Image,
+    ahead_image: Image,
     /// Proposals whose answers wait, and whether each has ended.
     deferred_responses: VecDeque<(u8, bool)>,
     is_resyncing: bool,
-    barrier_requested: bool,
+    is_barrier_requested: bool,
 }
 
 impl LeaderState {
-    fn new(term: u8, ahead: Image) -> Self {
+    fn new(term: u8, ahead_image: Image) -> Self {
         let deferred_responses = VecDeque::new();
         Self {
             term,
             run: 1,
-            ahead,
+            ahead_image,
             deferred_responses,
             is_resyncing: false,
-            barrier_requested: false,
+            is_barrier_requested: false,
         }
     }
 }
@@ -165,7 +165,7 @@ struct State {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Node {
-    restarts: u8,
+    restart_count: u8,
     /// The newest term that it knows of.
     term: u8,
     leader_state: Option<LeaderState>,
@@ -186,11 +186,11 @@ struct World {
     committed_count: usize,
     term: u8,
     leader: Option<usize>,
-    batches: u8,
-    faults: u8,
+    batch_count: u8,
+    fault_count: u8,
     /// The responses to clients, one bit per batch.
-    acknowledged_batches: u32,
-    refused_batches: u32,
+    acknowledged_batch_bits: u32,
+    refused_batch_bits: u32,
     /// A batch has met another state than the one it was decided on.
     stale_batch: Option<u8>,
 }
@@ -198,7 +198,7 @@ struct World {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Action {
     /// openraft's election; so many entries that were not committed survive it.
-    Elect { node: usize, retained: usize },
+    Elect { node: usize, retained_count: usize },
     /// `quorum/apply/leader_barrier.rs`, `changed`: a node learns the newest term.
     Learn { node: usize },
     /// `controller/quorum_controller/proposing.rs`: a leader decides on `ahead`.
@@ -216,7 +216,7 @@ enum Action {
     /// `quorum.rs`, `barrier`.
     Barrier { node: usize },
     /// `quorum.rs`, `start`: only the log and a snapshot of so many entries are left.
-    Restart { node: usize, snapshot: usize },
+    Restart { node: usize, snapshot_entry_count: usize },
     /// Without the rule: the log gives an entry up for lost that it still holds.
     Forget { node: usize },
 }
@@ -242,10 +242,10 @@ impl Model for StaleBatchModel {
             committed_count: 1,
             term: 1,
             leader: Some(0),
-            batches: 0,
-            faults: 0,
-            acknowledged_batches: 0,
-            refused_batches: 0,
+            batch_count: 0,
+            fault_count: 0,
+            acknowledged_batch_bits: 0,
+            refused_batch_bits: 0,
             stale_batch: None,
         }]
     }
@@ -256,7 +256,7 @@ impl Model for StaleBatchModel {
             let uncommitted_count = model_state.log.len() - model_state.committed_count;
             actions.extend(
                 (0..=uncommitted_count)
-                    .map(|retained_count| Action::Elect { node, retained: retained_count }),
+                    .map(|retained_count| Action::Elect { node, retained_count }),
             );
             actions.extend([
                 Action::Learn { node },
@@ -269,7 +269,10 @@ impl Model for StaleBatchModel {
                 Action::Forget { node },
             ]);
             let snapshots = 1..=model_state.nodes[node].state.applied_count;
-            actions.extend(snapshots.map(|snapshot| Action::Restart { node, snapshot }));
+            actions.extend(
+                snapshots
+                    .map(|snapshot_entry_count| Action::Restart { node, snapshot_entry_count }),
+            );
         }
     }
 
@@ -279,7 +282,9 @@ impl Model for StaleBatchModel {
         }
         let mut model_state = state_before.clone();
         let is_enabled = match action {
-            Action::Elect { node, retained } => model_state.elect_leader(self, node, retained),
+            Action::Elect { node, retained_count: retained } => {
+                model_state.elect_leader(self, node, retained)
+            }
             Action::Learn { node } => model_state.learn_term(node),
             Action::Decide { node } => model_state.decide(self, node),
             Action::Append { node } => model_state.append_proposal(self, node),
@@ -288,7 +293,9 @@ impl Model for StaleBatchModel {
             Action::Apply { node } => model_state.apply_entry(self, node),
             Action::HandleEvent { node } => model_state.handle_event(self, node),
             Action::Barrier { node } => model_state.complete_barrier(self, node),
-            Action::Restart { node, snapshot } => model_state.restart_node(self, node, snapshot),
+            Action::Restart { node, snapshot_entry_count: snapshot } => {
+                model_state.restart_node(self, node, snapshot)
+            }
             Action::Forget { node } => model_state.report_unknown_outcome(self, node),
         };
         is_enabled.then_some(model_state)
@@ -308,12 +315,12 @@ impl Model for StaleBatchModel {
             Property::always(ACKNOWLEDGED_IN_LOG, |model, model_state: &World| {
                 let State { image, .. } =
                     model_state.replay_log(model, model_state.committed_count);
-                model_state.acknowledged_batches & !batches_to_bits(&image) == 0
+                model_state.acknowledged_batch_bits & !batches_to_bits(&image) == 0
             }),
             Property::always(REFUSED_NOT_APPLIED, |model, model_state: &World| {
                 let State { image, .. } =
                     model_state.replay_log(model, model_state.committed_count);
-                model_state.refused_batches & batches_to_bits(&image) == 0
+                model_state.refused_batch_bits & batches_to_bits(&image) == 0
             }),
             Property::always(IDLE_LEADER_IN_SYNC, |_, model_state: &World| {
                 model_state.diverged_idle_leader().is_none()
@@ -378,7 +385,8 @@ impl World {
         let is_idle = leader_state.deferred_responses.is_empty()
             && node.proposals.is_empty()
             && node.events.is_empty();
-        (has_applied_all && is_idle && leader_state.ahead != node.state.image).then_some(leader)
+        (has_applied_all && is_idle && leader_state.ahead_image != node.state.image)
+            .then_some(leader)
     }
 
     /// Reports a proposal's outcome to the process that proposed it, if it still runs.
@@ -390,7 +398,7 @@ impl World {
         model: &StaleBatchModel,
     ) {
         let node = &mut self.nodes[node];
-        if node.restarts != restarts {
+        if node.restart_count != restarts {
             return;
         }
         if outcome != Outcome::Applied && model.is_enabled(Rule::ImagePosition) {
@@ -407,7 +415,7 @@ impl World {
         node: usize,
         retained_count: usize,
     ) -> bool {
-        if self.term == model.terms {
+        if self.term == model.terms_max {
             return false;
         }
         self.term += 1;
@@ -446,25 +454,27 @@ impl World {
         else {
             return false;
         };
-        if leader_state.deferred_responses.len() == IN_FLIGHT_MAX || self.batches == model.batches {
+        if leader_state.deferred_responses.len() == IN_FLIGHT_MAX
+            || self.batch_count == model.batches_max
+        {
             return false;
         }
-        self.batches += 1;
-        let number = self.batches;
+        self.batch_count += 1;
+        let number = self.batch_count;
         let batch = Batch {
             number,
             term: leader_state.term,
             run: leader_state.run,
-            base_image: leader_state.ahead.clone(),
-            proposer: (index, node.restarts),
+            base_image: leader_state.ahead_image.clone(),
+            proposer: (index, node.restart_count),
         };
-        leader_state.ahead.push(number);
+        leader_state.ahead_image.push(number);
         leader_state.deferred_responses.push_back((number, false));
         node.pending_images.push((
             number,
             leader_state.term,
             leader_state.run,
-            leader_state.ahead.clone(),
+            leader_state.ahead_image.clone(),
         ));
         node.proposals.push_back(batch);
         true
@@ -488,9 +498,9 @@ impl World {
         let Some(batch) = front.filter(|_| self.leader == Some(node)) else {
             return false;
         };
-        self.faults += 1;
+        self.fault_count += 1;
         self.report_outcome(batch.proposer, batch.number, Outcome::Refused, model);
-        self.faults <= model.faults
+        self.fault_count <= model.faults_max
     }
 
     fn commit_entry(&mut self) -> bool {
@@ -535,7 +545,7 @@ impl World {
             let end = self.nodes[index].state.image.len();
             let leader_state = self.nodes[index].leader_state.as_ref();
             let released_batches = leader_state.into_iter().flat_map(|leader_state| {
-                let from = leader_state.ahead.len() - leader_state.deferred_responses.len();
+                let from = leader_state.ahead_image.len() - leader_state.deferred_responses.len();
                 leader_state
                     .deferred_responses
                     .iter()
@@ -543,7 +553,7 @@ impl World {
                     .map(|(number, _)| *number)
             });
             let released_batches: Image = released_batches.collect();
-            self.acknowledged_batches |= batches_to_bits(&released_batches);
+            self.acknowledged_batch_bits |= batches_to_bits(&released_batches);
         }
         true
     }
@@ -562,7 +572,7 @@ impl World {
                 let lost_state =
                     node.leader_state.take().filter(|_| !model.is_enabled(Rule::DropsAhead));
                 node.stale_image = lost_state
-                    .map(|leader_state| leader_state.ahead)
+                    .map(|leader_state| leader_state.ahead_image)
                     .or_else(|| node.stale_image.take());
             }
             Event::Outcome(batch, outcome) => {
@@ -572,10 +582,10 @@ impl World {
                     .is_some_and(|leader_state| leader_state.complete_proposal(batch, outcome));
                 match outcome {
                     Outcome::Applied if is_awaited => {
-                        self.acknowledged_batches |= batches_to_bits(&[batch])
+                        self.acknowledged_batch_bits |= batches_to_bits(&[batch])
                     }
                     Outcome::Refused if is_awaited => {
-                        self.refused_batches |= batches_to_bits(&[batch])
+                        self.refused_batch_bits |= batches_to_bits(&[batch])
                     }
                     _ => {}
                 }
@@ -586,9 +596,9 @@ impl World {
                     .as_mut()
                     .filter(|leader| leader.term == term && leader.is_resyncing)
                 {
-                    leader_state.barrier_requested = false;
+                    leader_state.is_barrier_requested = false;
                     if let Some(image) = image {
-                        (leader_state.is_resyncing, leader_state.ahead) = (false, image);
+                        (leader_state.is_resyncing, leader_state.ahead_image) = (false, image);
                         leader_state.run += 1;
                     }
                 }
@@ -602,7 +612,7 @@ impl World {
         let Some(leader_state) = node
             .leader_state
             .as_mut()
-            .filter(|leader| leader.is_resyncing && !leader.barrier_requested)
+            .filter(|leader| leader.is_resyncing && !leader.is_barrier_requested)
         else {
             return false;
         };
@@ -612,7 +622,7 @@ impl World {
         if in_flight || !is_leader || node.state.applied_count < self.committed_count {
             return false;
         }
-        leader_state.barrier_requested = true;
+        leader_state.is_barrier_requested = true;
         let image = Some(node.state.image.clone());
         node.events.push_back(Event::Barrier(leader_state.term, image));
         true
@@ -623,8 +633,8 @@ impl World {
         if !model.is_enabled(Rule::GuardInSnapshot) {
             state.fence = StaleBatchFence::default();
         }
-        let Node { restarts, term, .. } = self.nodes[index];
-        let mut node = Node { restarts: restarts + 1, term, state, ..Node::default() };
+        let Node { restart_count: restarts, term, .. } = self.nodes[index];
+        let mut node = Node { restart_count: restarts + 1, term, state, ..Node::default() };
         if self.leader == Some(index) && model.is_enabled(Rule::NoLeaderRestore) {
             self.leader = None;
         } else if self.leader == Some(index) && self.log[snapshot - 1].term == term {
@@ -632,8 +642,8 @@ impl World {
             node.events.push_back(Event::Leading(term, image));
         }
         self.nodes[index] = node;
-        self.faults += 1;
-        self.faults <= model.faults
+        self.fault_count += 1;
+        self.fault_count <= model.faults_max
     }
 
     fn report_unknown_outcome(&mut self, model: &StaleBatchModel, index: usize) -> bool {
@@ -643,9 +653,9 @@ impl World {
         else {
             return false;
         };
-        self.faults += 1;
+        self.fault_count += 1;
         self.report_outcome(batch.proposer, batch.number, Outcome::Unknown, model);
-        self.faults <= model.faults && !model.is_enabled(Rule::UnknownIsTruncated)
+        self.fault_count <= model.faults_max && !model.is_enabled(Rule::UnknownIsTruncated)
     }
 }
 
@@ -676,7 +686,7 @@ impl Node {
 }
 
 impl LeaderState {
-    /// A proposal has ended. Returns `false` if no request waits for it (`Core::on_outcome`).
+    /// A proposal has ended. Returns `false` if no request waits for it (`Core::on_proposal_outcome`).
     fn complete_proposal(&mut self, batch: u8, outcome: Outcome) -> bool {
         let deferred_response =
             self.deferred_responses.iter_mut().find(|(number, _)| *number == batch);
@@ -712,7 +722,7 @@ impl fmt::Display for World {
                 write!(
                     f,
                     " t{}r{}ahead{:?}{suffix}",
-                    leader_state.term, leader_state.run, leader_state.ahead
+                    leader_state.term, leader_state.run, leader_state.ahead_image
                 )?;
             }
         }
@@ -723,7 +733,7 @@ impl fmt::Display for World {
 impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Elect { node, retained } => {
+            Self::Elect { node, retained_count: retained } => {
                 write!(f, "{node} is elected, {retained} open entries stay")
             }
             Self::Learn { node } => write!(f, "{node} hears of the new term"),
@@ -734,7 +744,7 @@ impl fmt::Display for Action {
             Self::Apply { node } => write!(f, "{node} applies an entry"),
             Self::HandleEvent { node } => write!(f, "{node}'s controller hears news"),
             Self::Barrier { node } => write!(f, "{node} passes a barrier"),
-            Self::Restart { node, snapshot } => {
+            Self::Restart { node, snapshot_entry_count: snapshot } => {
                 write!(f, "{node} restarts with {snapshot} entries")
             }
             Self::Forget { node } => write!(f, "{node}'s entry is given up too early"),
@@ -750,16 +760,16 @@ impl TitledModel for StaleBatchModel {
         };
         format!(
             "ahead meets{suffix} ({NODES} nodes, {} terms, {} batches, {} accidents)",
-            self.terms, self.batches, self.faults
+            self.terms_max, self.batches_max, self.faults_max
         )
     }
 }
 
 fn stale_batch_model(
     disabled_rules: &'static [Rule],
-    [terms, batches, faults]: [u8; 3],
+    [terms_max, batches_max, faults_max]: [u8; 3],
 ) -> StaleBatchModel {
-    StaleBatchModel { terms, batches, faults, disabled_rules }
+    StaleBatchModel { terms_max, batches_max, faults_max, disabled_rules }
 }
 
 #[test]

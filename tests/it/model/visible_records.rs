@@ -41,10 +41,10 @@ enum Rule {
 }
 
 struct VisibleRecordsModel {
-    terms: u8,
-    writes: u8,
+    terms_max: u8,
+    writes_max: u8,
     /// Restarts, and snapshots that are sent.
-    faults: u8,
+    faults_max: u8,
     disabled_rule: Option<Rule>,
 }
 
@@ -58,7 +58,7 @@ impl VisibleRecordsModel {
 struct Entry {
     term: u8,
     /// Which record; 0: none, the first entry of a term.
-    record: u8,
+    record_id: u8,
 }
 
 type Records = ArrayVec<u8, LOG_MAX>;
@@ -86,7 +86,7 @@ impl Node {
             self.log.len()
         };
         let visible_entries = self.log.iter().take(visible_count);
-        visible_entries.map(|entry| entry.record).filter(|record| *record > 0).collect()
+        visible_entries.map(|entry| entry.record_id).filter(|record| *record > 0).collect()
     }
 
     /// Whether it answers and decides as the leader.
@@ -123,10 +123,10 @@ impl Node {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct World {
     nodes: [Node; NODES],
-    writes: u8,
-    faults: u8,
+    write_count: u8,
+    fault_count: u8,
     /// The observer: the newest epoch it knows, and the records it has received as committed.
-    epoch: u8,
+    observer_epoch: u8,
     fetched_records: Records,
     violation: Option<Violation>,
 }
@@ -152,7 +152,7 @@ enum Action {
     Install { leader: usize, follower: usize },
     /// `quorum.rs`, `start`: what was applied is forgotten, but for a snapshot of so many entries. A
     /// node that has lost its directory needs no action: it takes no part any more (`format/lost_log_recovery.rs`).
-    Restart { node: usize, snapshot: usize },
+    Restart { node: usize, snapshot_entry_count: usize },
     /// `feed/fetch.rs`, `decide`: the observer asks.
     Fetch { target: usize },
 }
@@ -162,7 +162,7 @@ impl Model for VisibleRecordsModel {
     type Action = Action;
 
     fn init_states(&self) -> Vec<World> {
-        let first_entry = Entry { term: 1, record: 0 };
+        let first_entry = Entry { term: 1, record_id: 0 };
         let node = Node {
             term: 1,
             log: [first_entry].into_iter().collect(),
@@ -173,9 +173,9 @@ impl Model for VisibleRecordsModel {
         (nodes[0].is_elected, nodes[0].match_indexes) = (true, [1; NODES]);
         vec![World {
             nodes,
-            writes: 0,
-            faults: 0,
-            epoch: 1,
+            write_count: 0,
+            fault_count: 0,
+            observer_epoch: 1,
             fetched_records: Records::new(),
             violation: None,
         }]
@@ -196,7 +196,10 @@ impl Model for VisibleRecordsModel {
                 Action::Fetch { target: node },
             ]);
             let snapshots = 0..=model_state.nodes[node].applied_count;
-            actions.extend(snapshots.map(|snapshot| Action::Restart { node, snapshot }));
+            actions.extend(
+                snapshots
+                    .map(|snapshot_entry_count| Action::Restart { node, snapshot_entry_count }),
+            );
         }
     }
 
@@ -213,7 +216,9 @@ impl Model for VisibleRecordsModel {
             Action::Install { leader, follower } => {
                 model_state.install_snapshot(self, leader, follower)
             }
-            Action::Restart { node, snapshot } => model_state.restart_node(self, node, snapshot),
+            Action::Restart { node, snapshot_entry_count: snapshot } => {
+                model_state.restart_node(self, node, snapshot)
+            }
             Action::Fetch { target } => model_state.fetch_records(self, target),
         };
         (is_enabled && model_state != *state_before).then_some(model_state)
@@ -240,7 +245,7 @@ impl Model for VisibleRecordsModel {
                     model_state
                         .nodes
                         .iter()
-                        .any(|node| is_behind(node) && node.term > model_state.epoch)
+                        .any(|node| is_behind(node) && node.term > model_state.observer_epoch)
                 },
             ),
             Property::sometimes("two nodes lead at once", |model, model_state: &World| {
@@ -249,8 +254,8 @@ impl Model for VisibleRecordsModel {
             Property::sometimes(
                 "the observer reads on in the last term",
                 |model, model_state: &World| {
-                    model_state.epoch == model.terms
-                        && model_state.fetched_records.len() == usize::from(model.writes)
+                    model_state.observer_epoch == model.terms_max
+                        && model_state.fetched_records.len() == usize::from(model.writes_max)
                 },
             ),
         ]
@@ -266,14 +271,14 @@ impl World {
         let term = self.nodes[node].term.max(self.nodes[voter].term) + 1;
         let is_up_to_date =
             self.nodes[node].last_term_and_index() >= self.nodes[voter].last_term_and_index();
-        if term > model.terms || (!is_up_to_date && model.is_enabled(Rule::LongerLog)) {
+        if term > model.terms_max || (!is_up_to_date && model.is_enabled(Rule::LongerLog)) {
             return false;
         }
         self.nodes[voter].learn_term(term);
         let winner = &mut self.nodes[node];
         winner.learn_term(term);
         winner.is_elected = true;
-        winner.log.push(Entry { term, record: 0 });
+        winner.log.push(Entry { term, record_id: 0 });
         winner.match_indexes = [0; NODES];
         true
     }
@@ -324,11 +329,11 @@ impl World {
 
     fn write_record(&mut self, model: &VisibleRecordsModel, leader: usize) -> bool {
         let node = &mut self.nodes[leader];
-        if !node.is_active_leader(model) || self.writes == model.writes {
+        if !node.is_active_leader(model) || self.write_count == model.writes_max {
             return false;
         }
-        self.writes += 1;
-        node.log.push(Entry { term: node.term, record: self.writes });
+        self.write_count += 1;
+        node.log.push(Entry { term: node.term, record_id: self.write_count });
         true
     }
 
@@ -344,31 +349,31 @@ impl World {
         {
             return false;
         }
-        self.faults += 1;
+        self.fault_count += 1;
         let node = &mut self.nodes[follower];
         node.learn_term(term);
         if node.log.get(applied_count - 1) != log.get(applied_count - 1) {
             node.log = log.into_iter().take(applied_count).collect();
         }
         node.applied_count = applied_count;
-        self.faults <= model.faults
+        self.fault_count <= model.faults_max
     }
 
     fn restart_node(&mut self, model: &VisibleRecordsModel, node: usize, snapshot: usize) -> bool {
-        self.faults += 1;
+        self.fault_count += 1;
         self.nodes[node].restart(model, snapshot);
-        self.faults <= model.faults
+        self.fault_count <= model.faults_max
     }
 
     fn fetch_records(&mut self, model: &VisibleRecordsModel, target: usize) -> bool {
         let node = &self.nodes[target];
         let is_before_barrier = node.is_elected && !node.is_active_leader(model);
-        let has_newer_epoch = self.epoch > node.term && model.is_enabled(Rule::Epoch);
+        let has_newer_epoch = self.observer_epoch > node.term && model.is_enabled(Rule::Epoch);
         if is_before_barrier || has_newer_epoch {
             return false;
         }
-        if self.epoch < node.term && model.is_enabled(Rule::Epoch) {
-            self.epoch = node.term;
+        if self.observer_epoch < node.term && model.is_enabled(Rule::Epoch) {
+            self.observer_epoch = node.term;
             return true;
         }
         if !node.is_active_leader(model) {
@@ -395,11 +400,11 @@ impl fmt::Display for World {
                     end if end == node.applied_count => "|",
                     _ => " ",
                 };
-                write!(f, "{}.{}{end}", entry.term, entry.record)?;
+                write!(f, "{}.{}{end}", entry.term, entry.record_id)?;
             }
             write!(f, "] ")?;
         }
-        write!(f, "observer:t{}{:?}", self.epoch, self.fetched_records.as_slice())
+        write!(f, "observer:t{}{:?}", self.observer_epoch, self.fetched_records.as_slice())
     }
 }
 
@@ -413,7 +418,7 @@ impl fmt::Display for Action {
             Self::Install { leader, follower } => {
                 write!(f, "{follower} gets the snapshot of {leader}")
             }
-            Self::Restart { node, snapshot } => {
+            Self::Restart { node, snapshot_entry_count: snapshot } => {
                 write!(f, "{node} restarts with {snapshot} entries")
             }
             Self::Fetch { target } => write!(f, "the observer asks {target}"),
@@ -427,18 +432,18 @@ impl TitledModel for VisibleRecordsModel {
         format!(
             "seen stays{} ({NODES} nodes, {} terms, {} records, {} accidents)",
             suffix.unwrap_or_default(),
-            self.terms,
-            self.writes,
-            self.faults
+            self.terms_max,
+            self.writes_max,
+            self.faults_max
         )
     }
 }
 
 fn visible_records_model(
     disabled_rule: Option<Rule>,
-    [terms, writes, faults]: [u8; 3],
+    [terms_max, writes_max, faults_max]: [u8; 3],
 ) -> VisibleRecordsModel {
-    VisibleRecordsModel { terms, writes, faults, disabled_rule }
+    VisibleRecordsModel { terms_max, writes_max, faults_max, disabled_rule }
 }
 
 #[test]

@@ -15,7 +15,7 @@ pub(super) struct WriteClient {
     pub(super) applied_topics: BTreeSet<String>,
     /// Rise over all attempts, on whichever node.
     run: u32,
-    ticket: u64,
+    last_proposal_id: u64,
 }
 
 impl WriteClient {
@@ -29,14 +29,15 @@ impl WriteClient {
     ) {
         let (leader, epoch) = cluster.wait_for_leader();
         let (runtime, node) = cluster.node(leader);
-        let Some(ahead) = runtime.block_on(node.try_barrier(epoch)) else {
+        let Some(ahead_image) = runtime.block_on(node.try_barrier(epoch)) else {
             return kill.into_iter().for_each(|victim| cluster.kill_node(victim));
         };
         self.run += 1;
-        let mut decider = Decider { epoch, run: self.run, ticket: self.ticket, ahead };
+        let mut decider =
+            Decider { epoch, run: self.run, last_proposal_id: self.last_proposal_id, ahead_image };
         let mut tickets = BTreeMap::new();
         for name in names {
-            if decider.ahead.topic_by_name(name).is_some() {
+            if decider.ahead_image.topic_by_name(name).is_some() {
                 // Its outcome was not known then; it is now.
                 self.applied_topics.insert(name.clone());
                 continue;
@@ -45,7 +46,7 @@ impl WriteClient {
             tickets.insert(proposal.ticket, name.clone());
             node.quorum.propose(proposal);
         }
-        self.ticket = decider.ticket;
+        self.last_proposal_id = decider.last_proposal_id;
         if let Some(victim) = kill {
             let half = tickets.len() / 2;
             let outcomes = runtime.block_on(node.wait_for_outcomes(half));

@@ -52,17 +52,17 @@ pub(super) enum Change {
 #[derive(Clone, Default)]
 pub(super) struct Link {
     /// A connection takes one to open, and each answer another one.
-    pub(super) round_trip: Option<Duration>,
+    pub(super) round_trip_time: Option<Duration>,
     /// The node grants votes, but receives no appends.
-    pub(super) no_appends: Arc<AtomicBool>,
+    pub(super) should_block_appends: Arc<AtomicBool>,
     /// No peer can connect, as when the node's certificate is for another host.
     pub(super) is_closed: Arc<AtomicBool>,
     /// The next request for formats that follows Hello closes its connection, as when the node stops.
-    pub(super) closes_on_formats: Arc<AtomicBool>,
+    pub(super) should_close_on_formats: Arc<AtomicBool>,
     /// Closes all connections that are open.
-    pub(super) close_connections: Arc<Notify>,
+    pub(super) close_signal: Arc<Notify>,
     /// The number of open connections whose last answered request was Hello.
-    pub(super) idle_after_hello: Arc<AtomicUsize>,
+    pub(super) hello_idle_count: Arc<AtomicUsize>,
 }
 
 impl Cluster {
@@ -250,7 +250,7 @@ impl Cluster {
         let (runtime, node) = self.node(leader);
         loop {
             let missing_topics =
-                names.iter().filter(|name| decider.ahead.topic_by_name(name).is_none());
+                names.iter().filter(|name| decider.ahead_image.topic_by_name(name).is_none());
             let proposals: Vec<_> = missing_topics.collect();
             for name in &proposals {
                 node.quorum.propose(decider.topic_proposal(name));
@@ -259,7 +259,7 @@ impl Cluster {
             if outcomes.iter().all(|(_, outcome)| *outcome == ProposalOutcome::Applied) {
                 return;
             }
-            decider.ahead = runtime.block_on(node.wait_for_barrier(decider.epoch));
+            decider.ahead_image = runtime.block_on(node.wait_for_barrier(decider.epoch));
             decider.run += 1;
         }
     }
@@ -348,7 +348,7 @@ async fn add_voter(quorum: &Quorum, mut body: Bytes) -> Bytes {
 
 /// Serves a peer connection as the `wire` module does.
 pub(super) async fn serve_peer_connection(stream: TcpStream, quorum: Quorum, link: Link) {
-    if let Some(round_trip) = link.round_trip {
+    if let Some(round_trip) = link.round_trip_time {
         sleep(round_trip).await;
     }
     let (mut read_half, mut write) = stream.into_split();
@@ -367,21 +367,21 @@ pub(super) async fn serve_peer_connection(stream: TcpStream, quorum: Quorum, lin
     let mut connection_guard = None;
     loop {
         tokio::select! {
-            () = link.close_connections.notified() => return,
+            () = link.close_signal.notified() => return,
             frame = incoming_frames.recv() => {
                 let Some(frame) = frame else { return };
                 let key = i16::from_be_bytes(frame[..2].try_into().unwrap());
                 let version = i16::from_be_bytes(frame[2..4].try_into().unwrap());
                 let correlation = frame.slice(4..8);
                 let body = frame.slice(10..);
-                let is_cut_off = key == APPEND && link.no_appends.load(Ordering::Relaxed);
+                let is_cut_off = key == APPEND && link.should_block_appends.load(Ordering::Relaxed);
                 let follows_hello = key == FORMATS && connection_guard.is_some();
-                let stops = follows_hello && link.closes_on_formats.swap(false, Ordering::Relaxed);
+                let stops = follows_hello && link.should_close_on_formats.swap(false, Ordering::Relaxed);
                 if is_cut_off || stops || link.is_closed.load(Ordering::Relaxed) {
                     return;
                 }
                 let quorum = quorum.clone();
-                let due_at = link.round_trip.map(|round_trip| Instant::now() + round_trip);
+                let due_at = link.round_trip_time.map(|round_trip| Instant::now() + round_trip);
                 responses.push_back(async move {
                     let response = match key {
                         ADD_RAFT_VOTER => Some(add_voter(&quorum, body).await),
@@ -401,7 +401,7 @@ pub(super) async fn serve_peer_connection(stream: TcpStream, quorum: Quorum, lin
                 if write.write_all(&out).await.is_err() {
                     return;
                 }
-                connection_guard = (key == HELLO).then(|| Counted::new(&link.idle_after_hello));
+                connection_guard = (key == HELLO).then(|| Counted::new(&link.hello_idle_count));
             }
         }
     }

@@ -16,7 +16,7 @@ const FAILOVER_TIME_MAX: Duration = Duration::from_secs(9);
 /// Waits until so many followers have their idle connection to this node.
 fn wait_for_idle_connections(cluster: &Cluster, leader: usize, followers: usize) {
     let start = Instant::now();
-    while cluster.nodes[leader].link.idle_after_hello.load(Ordering::Relaxed) != followers {
+    while cluster.nodes[leader].link.hello_idle_count.load(Ordering::Relaxed) != followers {
         assert!(start.elapsed() < TIMEOUT, "the followers do not watch their leader");
         sleep_briefly();
     }
@@ -62,10 +62,10 @@ fn up_to_date_voter_wins_after_crash() {
     cluster.commit_topics(leader, &mut decider, &topic_names("a", 1));
     cluster.assert_converged(1);
     wait_for_idle_connections(&cluster, leader, 2);
-    cluster.nodes[followers[0]].link.no_appends.store(true, Ordering::Relaxed);
+    cluster.nodes[followers[0]].link.should_block_appends.store(true, Ordering::Relaxed);
     cluster.commit_topics(leader, &mut decider, &topic_names("b", 5));
     cluster.kill_node(leader);
-    cluster.nodes[followers[0]].link.no_appends.store(false, Ordering::Relaxed);
+    cluster.nodes[followers[0]].link.should_block_appends.store(false, Ordering::Relaxed);
     let start = Instant::now();
     let (next_leader, _, image) = cluster.wait_for_newer_leader(epoch);
     assert!(start.elapsed() < FAILOVER_TIME_MAX, "{:?}", start.elapsed());
@@ -86,11 +86,11 @@ fn voter_that_started_late_grants_vote_after_crash() {
     cluster.start_node(2);
     cluster.assert_converged(1);
     // It does not receive the entry with its directory id.
-    cluster.nodes[2].link.no_appends.store(true, Ordering::Relaxed);
+    cluster.nodes[2].link.should_block_appends.store(true, Ordering::Relaxed);
     cluster.commit_topics(leader, &mut decider, &topic_names("b", 1));
     wait_for_idle_connections(&cluster, leader, 2);
     cluster.kill_node(leader);
-    cluster.nodes[2].link.no_appends.store(false, Ordering::Relaxed);
+    cluster.nodes[2].link.should_block_appends.store(false, Ordering::Relaxed);
     let start = Instant::now();
     let (next_leader, _, image) = cluster.wait_for_newer_leader(epoch);
     assert!(start.elapsed() < FAILOVER_TIME_MAX, "{:?}", start.elapsed());
@@ -144,7 +144,7 @@ fn closed_connections_alone_start_no_election() {
     cluster.assert_converged(1);
     for _ in 0..2 {
         wait_for_idle_connections(&cluster, leader, 2);
-        cluster.nodes[leader].link.close_connections.notify_waiters();
+        cluster.nodes[leader].link.close_signal.notify_waiters();
         assert_epoch_stays(&mut cluster, &[0, 1, 2], epoch);
     }
     wait_for_idle_connections(&cluster, leader, 2);

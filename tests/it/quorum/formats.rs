@@ -70,7 +70,7 @@ impl Upgrade {
             self.cluster.commit_topics(leader, &mut decider, &[name]);
             sleep_briefly();
         }
-        self.cluster.assert_converged(decider.ahead.end_offset());
+        self.cluster.assert_converged(decider.ahead_image.end_offset());
     }
 
     /// Stops a node in good order and starts it as this release.
@@ -125,11 +125,11 @@ fn log_format_upgrades_once_all_nodes_support_it() {
     // A node that closes a new connection once is not taken for one of the first release.
     let follower = (upgrade.cluster.wait_for_leader().0 + 1) % 3;
     let link = upgrade.cluster.nodes[follower].link.clone();
-    link.closes_on_formats.store(true, Ordering::Relaxed);
-    link.close_connections.notify_waiters();
+    link.should_close_on_formats.store(true, Ordering::Relaxed);
+    link.close_signal.notify_waiters();
     let is_closed = || {
         sleep_briefly();
-        !link.closes_on_formats.load(Ordering::Relaxed)
+        !link.should_close_on_formats.load(Ordering::Relaxed)
     };
     assert!((0..POLLS_MAX).any(|_| is_closed()));
     upgrade.write_topics(5);

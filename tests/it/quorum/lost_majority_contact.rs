@@ -76,7 +76,7 @@ fn idle_leader_keeps_contact_with_distant_voters() {
     let mut cluster = Cluster::with_settings(3, wan_settings);
     // A heartbeat's time is enough for an answer, but not for a connection as well.
     let round_trip = Some(Duration::from_millis(200));
-    cluster.nodes.iter_mut().for_each(|slot| slot.link.round_trip = round_trip);
+    cluster.nodes.iter_mut().for_each(|slot| slot.link.round_trip_time = round_trip);
     let mut cluster = cluster.start_nodes();
     let (leader, ..) = cluster.wait_for_newer_leader(0);
     let (runtime, node) = cluster.node(leader);
@@ -99,7 +99,7 @@ fn leader_that_cannot_commit_is_replaced() {
     cluster.assert_converged(5);
     let reachable_node = (old_leader + 1) % 5;
     for (index, slot) in cluster.nodes.iter().enumerate() {
-        slot.link.no_appends.store(index != reachable_node, Ordering::Relaxed);
+        slot.link.should_block_appends.store(index != reachable_node, Ordering::Relaxed);
     }
     cluster.kill_node(old_leader);
 
@@ -112,7 +112,8 @@ fn leader_that_cannot_commit_is_replaced() {
         runtime.block_on(node.wait_until(|state| state.quorum.epoch > epoch && follows(state)));
     runtime.block_on(node.wait_until(|state| state.quorum.epoch > stuck.quorum.epoch));
 
-    let allow_appends = |slot: &NodeSlot| slot.link.no_appends.store(false, Ordering::Relaxed);
+    let allow_appends =
+        |slot: &NodeSlot| slot.link.should_block_appends.store(false, Ordering::Relaxed);
     cluster.nodes.iter().for_each(allow_appends);
     let (names, mut client) = (topic_names("b", 5), WriteClient::default());
     while client.applied_topics.len() < names.len() {

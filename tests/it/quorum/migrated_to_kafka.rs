@@ -17,12 +17,12 @@ fn test_voter(id: i32) -> Voter {
 fn migration_proposal(decider: &mut Decider, leader: BrokerId) -> Proposal {
     let records =
         [vec![test_voter(leader.0)], vec![test_voter(41)]].map(ControlRecord::KRaftVoters);
-    let ahead = &mut decider.ahead;
+    let ahead = &mut decider.ahead_image;
     let batch = Batch::control(ahead.end_offset(), decider.epoch, 1_000, &records).unwrap();
     ahead.apply_batch(&batch, &[]).unwrap();
-    decider.ticket += 1;
+    decider.last_proposal_id += 1;
     Proposal {
-        ticket: decider.ticket,
+        ticket: decider.last_proposal_id,
         epoch: decider.epoch,
         run: decider.run,
         batch,

@@ -111,32 +111,33 @@ impl Node {
 pub(crate) struct Decider {
     pub(crate) epoch: Epoch,
     pub(crate) run: u32,
-    pub(crate) ticket: u64,
-    pub(crate) ahead: Image,
+    pub(crate) last_proposal_id: u64,
+    pub(crate) ahead_image: Image,
 }
 
 impl Decider {
-    pub(crate) fn new(epoch: Epoch, ahead: Image) -> Self {
-        Self { epoch, run: 1, ticket: 0, ahead }
+    pub(crate) fn new(epoch: Epoch, ahead_image: Image) -> Self {
+        Self { epoch, run: 1, last_proposal_id: 0, ahead_image }
     }
 
     pub(crate) fn decide(&mut self, records: &[Record]) -> Proposal {
-        let batch = Batch::build(self.ahead.end_offset(), self.epoch, 1_000, 30, records).unwrap();
-        self.ahead.apply_batch(&batch, &[]).unwrap();
-        self.ticket += 1;
+        let batch =
+            Batch::build(self.ahead_image.end_offset(), self.epoch, 1_000, 30, records).unwrap();
+        self.ahead_image.apply_batch(&batch, &[]).unwrap();
+        self.last_proposal_id += 1;
         Proposal {
-            ticket: self.ticket,
+            ticket: self.last_proposal_id,
             epoch: self.epoch,
             run: self.run,
             batch,
             sessionless: Vec::new(),
             origins: Vec::new(),
-            after: self.ahead.clone(),
+            after: self.ahead_image.clone(),
         }
     }
 
     pub(crate) fn topic_proposal(&mut self, name: &str) -> Proposal {
-        let topic_id = Uuid::from_u128(0x7000 + self.ahead.end_offset() as u128);
+        let topic_id = Uuid::from_u128(0x7000 + self.ahead_image.end_offset() as u128);
         self.decide(&[TopicRecord { name: name.to_owned(), topic_id }.into()])
     }
 }

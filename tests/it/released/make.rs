@@ -129,7 +129,7 @@ fn create_assigned_topic(node: &Node, name: &str, partitions: &[&[i32]]) {
             .with_partition_index(index)
             .with_broker_ids(replicas.iter().copied().map(BrokerId).collect())
     };
-    let mut request = requests::create_topic(name, -1, -1);
+    let mut request = requests::create_topic_request(name, -1, -1);
     request.topics[0].assignments = (0..).zip(partitions).map(assignment).collect();
     request.topics[0].configs = vec![retention];
     // Retry while there is no leader, as clients do; the topic may exist by then.
@@ -176,20 +176,27 @@ fn write_all_record_types(node: &Node) {
 
     create_assigned_topic(node, "orders", &[&[BROKER, 7], &[7, BROKER]]);
     create_assigned_topic(node, "deleted", &[&[BROKER]]);
-    assert_eq!(node.send_request(&requests::delete_topic("deleted"), 6).responses[0].error_code, 0);
+    assert_eq!(
+        node.send_request(&requests::delete_topic_request("deleted"), 6).responses[0].error_code,
+        0
+    );
     write_security_records(node);
 }
 
 /// Writes permissions and quotas.
 fn write_security_records(node: &Node) {
-    let request = requests::set_config(requests::BROKER, "9", "ssl.keystore.password", "changeit");
-    assert_eq!(node.send_request(&request, 1).responses[0].error_code, 0);
-    let request = requests::create_acl((TOPIC, "orders"), "User:alice", READ, ALLOW);
-    assert_eq!(node.send_request(&request, 3).results[0].error_code, 0);
-    let request = requests::set_quota(Some("alice"), "producer_byte_rate", 1024.0);
-    assert_eq!(node.send_request(&request, 1).entries[0].error_code, 0);
     let request =
-        requests::set_password("alice", b"the-salt-of-alice", b"the-salted-password-of-alice");
+        requests::set_config_request(requests::BROKER, "9", "ssl.keystore.password", "changeit");
+    assert_eq!(node.send_request(&request, 1).responses[0].error_code, 0);
+    let request = requests::create_acl_request((TOPIC, "orders"), "User:alice", READ, ALLOW);
+    assert_eq!(node.send_request(&request, 3).results[0].error_code, 0);
+    let request = requests::set_quota_request(Some("alice"), "producer_byte_rate", 1024.0);
+    assert_eq!(node.send_request(&request, 1).entries[0].error_code, 0);
+    let request = requests::set_password_request(
+        "alice",
+        b"the-salt-of-alice",
+        b"the-salted-password-of-alice",
+    );
     assert_eq!(node.send_request(&request, 0).results[0].error_code, 0);
     let token = node.forward_request(&CreateDelegationTokenRequest::default(), 3, "carol");
     assert_eq!(token.error_code, 0);

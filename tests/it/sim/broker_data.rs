@@ -38,13 +38,13 @@ const SEEDED_SCHEDULES: u64 = 250;
 /// The result of schedules that ran with and without crash detection.
 #[derive(Debug, Default)]
 struct Comparison {
-    schedules: usize,
-    acknowledged_records: usize,
-    early_fences: u64,
+    schedule_count: usize,
+    acknowledged_record_count: usize,
+    early_fence_count: u64,
     /// Schedules that lose more records of a partition with crash detection, by cause.
-    more_with_detection: BTreeMap<LossCause, usize>,
+    worse_with_detection: BTreeMap<LossCause, usize>,
     /// The same without it.
-    more_without_detection: BTreeMap<LossCause, usize>,
+    worse_without_detection: BTreeMap<LossCause, usize>,
 }
 
 /// Runs each schedule with and without crash detection, and panics if an invariant is violated.
@@ -63,18 +63,21 @@ fn compare_crash_detection(schedules: impl Iterator<Item = Schedule>) -> Compari
             );
             cluster.checks
         });
-        comparison.schedules += 1;
-        comparison.acknowledged_records += with_detection.acknowledged_count();
-        comparison.early_fences += with_detection.early_fences;
+        comparison.schedule_count += 1;
+        comparison.acknowledged_record_count += with_detection.acknowledged_count();
+        comparison.early_fence_count += with_detection.early_fence_count;
         for cause in with_detection.additional_loss_causes(&without_detection) {
-            *comparison.more_with_detection.entry(cause).or_default() += 1;
+            *comparison.worse_with_detection.entry(cause).or_default() += 1;
         }
         for cause in without_detection.additional_loss_causes(&with_detection) {
-            *comparison.more_without_detection.entry(cause).or_default() += 1;
+            *comparison.worse_without_detection.entry(cause).or_default() += 1;
         }
     }
     println!("{comparison:#?}");
-    assert!(comparison.acknowledged_records > 0 && comparison.early_fences > 0, "{comparison:?}");
+    assert!(
+        comparison.acknowledged_record_count > 0 && comparison.early_fence_count > 0,
+        "{comparison:?}"
+    );
     comparison
 }
 
@@ -90,7 +93,7 @@ fn two_faults_violate_no_invariant() {
     let comparison = compare_crash_detection(round_range().flat_map(Schedule::all_fault_pairs));
     // Writes resume earlier with crash detection, so a second fault can destroy records that Kafka has not accepted yet.
     // No loss may come from the order of fences.
-    let mut causes = comparison.more_with_detection.keys();
+    let mut causes = comparison.worse_with_detection.keys();
     assert!(causes.all(|cause| *cause <= LossCause::LastReplicaToFail), "{comparison:?}");
 }
 
@@ -106,7 +109,7 @@ fn single_crash_is_fenced_within_half_a_second() {
     for round in 0..8 {
         let schedule = Schedule::single_fault(round, Fault::Crash);
         let checks = Cluster::run(&schedule, Variant::Product).checks;
-        assert_eq!(checks.early_fences, 1, "{schedule:?}");
+        assert_eq!(checks.early_fence_count, 1, "{schedule:?}");
         assert!(checks.slowest_fence_ms <= 500, "{} ms, {schedule:?}", checks.slowest_fence_ms);
     }
 }

@@ -29,7 +29,7 @@ const TOPICS: usize = 12;
 pub(super) enum SimRequest {
     Register { broker: usize, incarnation: Uuid },
     Heartbeat { broker: usize, epoch: i64, offset: i64, want_fence: bool, want_shut_down: bool },
-    CreateTopic { name: String, partitions: i32, replication: i16 },
+    CreateTopic { name: String, partition_count: i32, replication_factor: i16 },
     DeleteTopic { name: String },
     ProducerIds { broker: usize, epoch: i64 },
     ShrinkIsr { request: AlterPartitionRequest },
@@ -60,10 +60,12 @@ impl SimRequest {
                     .with_want_shut_down(*want_shut_down);
                 (erase(request), 1)
             }
-            Self::CreateTopic { name, partitions, replication } => {
-                (erase(requests::create_topic(name, *partitions, *replication)), 7)
-            }
-            Self::DeleteTopic { name } => (erase(requests::delete_topic(name)), 6),
+            Self::CreateTopic {
+                name,
+                partition_count: partitions,
+                replication_factor: replication,
+            } => (erase(requests::create_topic_request(name, *partitions, *replication)), 7),
+            Self::DeleteTopic { name } => (erase(requests::delete_topic_request(name)), 6),
             Self::ProducerIds { broker, epoch } => {
                 let request = AllocateProducerIdsRequest::default()
                     .with_broker_id(broker_id(*broker))
@@ -89,10 +91,10 @@ struct Broker {
 /// What was asked, what was answered, and what follows from it.
 #[derive(Default)]
 pub(super) struct ClientHistory {
-    last_id: u64,
+    last_request_id: u64,
     in_flight: BTreeMap<u64, SimRequest>,
     /// The leader that was asked, and when.
-    pub(super) pending_at_node: BTreeMap<u64, (usize, Ticks)>,
+    pub(super) request_targets: BTreeMap<u64, (usize, Ticks)>,
     /// Those of them that name a topic which another one names, too.
     conflicting_requests: BTreeSet<u64>,
     brokers: [Broker; BROKERS],
@@ -105,13 +107,13 @@ pub(super) struct ClientHistory {
     pub(super) duplicate_producer_id: Option<i64>,
     /// Epochs that were given to brokers, newest last.
     pub(super) broker_epochs: BTreeMap<usize, Vec<i64>>,
-    pub(super) acknowledged_writes: u64,
+    pub(super) acknowledged_write_count: u64,
 }
 
 impl ClientHistory {
     pub(super) fn next_id(&mut self) -> u64 {
-        self.last_id += 1;
-        self.last_id
+        self.last_request_id += 1;
+        self.last_request_id
     }
 
     pub(super) fn on_request_sent(
@@ -121,7 +123,7 @@ impl ClientHistory {
         node: usize,
         sent_at: Ticks,
     ) {
-        self.pending_at_node.insert(id, (node, sent_at));
+        self.request_targets.insert(id, (node, sent_at));
         match &request {
             // The topic's state is unknown from now until a response arrives.
             SimRequest::CreateTopic { name, .. } | SimRequest::DeleteTopic { name } => {
@@ -145,7 +147,7 @@ impl ClientHistory {
 
     /// The response will never arrive.
     pub(super) fn abandon_request(&mut self, id: u64) {
-        self.pending_at_node.remove(&id);
+        self.request_targets.remove(&id);
         self.in_flight.remove(&id);
         self.conflicting_requests.remove(&id);
     }
@@ -153,13 +155,13 @@ impl ClientHistory {
     /// A node crashed: its clients get no response.
     pub(super) fn on_node_crash(&mut self, node: usize) {
         let pending_requests =
-            self.pending_at_node.iter().filter(|(_, (target, _))| *target == node);
+            self.request_targets.iter().filter(|(_, (target, _))| *target == node);
         let pending_ids: Vec<u64> = pending_requests.map(|(id, _)| *id).collect();
         pending_ids.into_iter().for_each(|id| self.abandon_request(id));
     }
 
     pub(super) fn on_response(&mut self, id: u64, request_result: RequestResult) {
-        self.pending_at_node.remove(&id);
+        self.request_targets.remove(&id);
         let Some(request) = self.in_flight.remove(&id) else {
             return;
         };
@@ -173,7 +175,7 @@ impl ClientHistory {
                 if response.error_code == 0 && process.incarnation == Some(incarnation) {
                     process.epoch = Some(response.broker_epoch);
                     self.broker_epochs.entry(broker).or_default().push(response.broker_epoch);
-                    self.acknowledged_writes += 1;
+                    self.acknowledged_write_count += 1;
                 }
             }
             SimRequest::Heartbeat { broker, epoch, .. } => {
@@ -186,7 +188,7 @@ impl ClientHistory {
             SimRequest::CreateTopic { name, .. } => {
                 let response = body.downcast::<CreateTopicsResponse>().expect("its own");
                 if response.topics[0].error_code == 0 {
-                    self.acknowledged_writes += 1;
+                    self.acknowledged_write_count += 1;
                     if !is_conflicting {
                         self.created_topics.insert(name);
                     }
@@ -195,7 +197,7 @@ impl ClientHistory {
             SimRequest::DeleteTopic { name } => {
                 let response = body.downcast::<DeleteTopicsResponse>().expect("its own");
                 if response.responses[0].error_code == 0 {
-                    self.acknowledged_writes += 1;
+                    self.acknowledged_write_count += 1;
                     if !is_conflicting {
                         self.deleted_topics.insert(name);
                     }
@@ -204,7 +206,7 @@ impl ClientHistory {
             SimRequest::ProducerIds { .. } => {
                 let response = body.downcast::<AllocateProducerIdsResponse>().expect("its own");
                 if response.error_code == 0 {
-                    self.acknowledged_writes += 1;
+                    self.acknowledged_write_count += 1;
                     let first_producer_id = response.producer_id_start.0;
                     if !self.producer_ids.insert(first_producer_id) {
                         self.duplicate_producer_id = Some(first_producer_id);
@@ -219,8 +221,8 @@ impl ClientHistory {
 impl World {
     pub(super) fn send_client_request(&mut self) {
         let name = format!("topic-{}", self.random.below(TOPICS));
-        let partitions = match 1 + self.random.below(4) as i32 {
-            4 if self.is_big => 2_000,
+        let partition_count = match 1 + self.random.below(4) as i32 {
+            4 if self.has_large_topics => 2_000,
             count => count,
         };
         let request = match self.random.below(6) {
@@ -229,7 +231,11 @@ impl World {
                 Some((broker, epoch)) => SimRequest::ProducerIds { broker, epoch },
                 None => return,
             },
-            n => SimRequest::CreateTopic { name, partitions, replication: 1 + (n % 3) as i16 },
+            n => SimRequest::CreateTopic {
+                name,
+                partition_count,
+                replication_factor: 1 + (n % 3) as i16,
+            },
         };
         let node = self.presumed_leader();
         self.send_request(node, request);
@@ -306,7 +312,8 @@ impl World {
             isr.retain(|id| image.broker(*id).is_some_and(|broker| broker.is_active()));
             isr.retain(|id| self.history.brokers[id.0 as usize - 1].is_alive);
             if isr.len() > partition.isr.len() {
-                let request = alter_isr(&image, &partition, isr, leader.id, leader.epoch);
+                let request =
+                    alter_partition_request(&image, &partition, isr, leader.id, leader.epoch);
                 self.send_request(node, SimRequest::ShrinkIsr { request });
             }
         }
@@ -329,11 +336,11 @@ impl World {
         let is_full_isr = self.random.below(2) == 0;
         let isr =
             if is_full_isr { led_partition.replicas.clone() } else { vec![broker_id(broker)] };
-        Some(alter_isr(image, led_partition, isr, broker_id(broker), epoch))
+        Some(alter_partition_request(image, led_partition, isr, broker_id(broker), epoch))
     }
 }
 
-pub(super) fn alter_isr(
+pub(super) fn alter_partition_request(
     image: &Image,
     led_partition: &Partition,
     isr: Vec<BrokerId>,

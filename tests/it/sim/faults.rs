@@ -23,7 +23,7 @@ const JUMP_MS_MAX: usize = 20_000;
 
 /// A leader that is isolated from the other voters. Only clients, brokers and observers reach it.
 pub(super) struct Isolated {
-    pub(super) index: usize,
+    pub(super) node_index: usize,
     pub(super) isolated_at: Ticks,
     ends_at: Ticks,
     /// Entries that had reached others before; what was appended later is lost.
@@ -32,7 +32,7 @@ pub(super) struct Isolated {
     is_sole_leader: bool,
     is_notified: bool,
     /// Its proposals that will never be replicated.
-    lost_tickets: Vec<u64>,
+    lost_proposal_ids: Vec<u64>,
 }
 
 impl Isolated {
@@ -47,7 +47,7 @@ impl World {
         if self.unmounted_disks.is_some() {
             return;
         }
-        let isolated_node = self.isolation.as_ref().map(|isolation| isolation.index);
+        let isolated_node = self.isolation.as_ref().map(|isolation| isolation.node_index);
         let node = self.random.below(NODES);
         if isolated_node == Some(node) || self.nodes[node].resumes_at.is_some() {
             return;
@@ -61,8 +61,9 @@ impl World {
         };
         let retained_count = self.random.below(replicated_count - self.log.committed_count + 1);
         let lost_proposals = self.log.elect_leader(node, retained_count);
-        self.counts.count_event("elections");
-        self.counts.add_events("entries that an election cut off", lost_proposals.len() as u64);
+        self.event_counts.count_event("elections");
+        self.event_counts
+            .add_events("entries that an election cut off", lost_proposals.len() as u64);
         let term = self.log.term;
         self.log_event(format!(
             "node {node} elected in term {term}, {} entries lost",
@@ -74,8 +75,8 @@ impl World {
         self.learn_term(node);
         for (proposer, ticket) in lost_proposals {
             match &mut self.isolation {
-                Some(isolation) if isolation.index == proposer.node => {
-                    isolation.lost_tickets.push(ticket)
+                Some(isolation) if isolation.node_index == proposer.node => {
+                    isolation.lost_proposal_ids.push(ticket)
                 }
                 _ if self.nodes[proposer.node].process == proposer => {
                     self.queue_outcome(proposer.node, ticket, ProposalOutcome::Unknown);
@@ -92,7 +93,7 @@ impl World {
         if !std::mem::take(&mut node.has_stale_term) {
             return;
         }
-        (node.view, node.leader_term) = (View { term, leader }, None);
+        (node.known_leadership, node.leader_term) = (View { term, leader }, None);
         let leader = leader.map(|leader| voter_at_index(leader).id);
         let epoch = term as Epoch;
         self.queue_event(index, QuorumEvent::Following { epoch, leader });
@@ -121,7 +122,7 @@ impl World {
     pub(super) fn jump_clock(&mut self) {
         let index = self.random.below(NODES);
         let jump_ms = self.random.below(2 * JUMP_MS_MAX) as i64 - JUMP_MS_MAX as i64;
-        self.counts.count_event("clock jumps");
+        self.event_counts.count_event("clock jumps");
         self.log_event(format!("the wall clock of node {index} jumps by {jump_ms} ms"));
         self.nodes[index].clock_skew_ms += jump_ms;
     }
@@ -132,22 +133,22 @@ impl World {
         if self.isolation.is_some() || self.nodes[index].leader_term != Some(self.log.term) {
             return;
         }
-        self.counts.count_event("leaders cut off");
+        self.event_counts.count_event("leaders cut off");
         self.log_event(format!("node {index} is cut off"));
         let duration_ms = self.random.below(ISOLATED_MS_MAX) as i64;
         self.isolation = Some(Isolated {
-            index,
+            node_index: index,
             isolated_at: self.now.ticks,
             ends_at: self.now.ticks.plus_ms(duration_ms),
             replicated_count: self.log.entries.len(),
             is_sole_leader: true,
             is_notified: false,
-            lost_tickets: Vec::new(),
+            lost_proposal_ids: Vec::new(),
         });
     }
 
     pub(super) fn is_isolated(&self, index: usize) -> bool {
-        self.isolation.as_ref().is_some_and(|isolation| isolation.index == index)
+        self.isolation.as_ref().is_some_and(|isolation| isolation.node_index == index)
     }
 
     /// The isolated leader proposes. It appends while its lease lasts, and learns the outcome when it reconnects.
@@ -155,9 +156,9 @@ impl World {
         let Some(isolation) = &mut self.isolation else {
             return;
         };
-        let index = isolation.index;
+        let index = isolation.node_index;
         if self.now.ticks.ms_since(isolation.isolated_at) <= LEASE_MS {
-            isolation.lost_tickets.push(ticket);
+            isolation.lost_proposal_ids.push(ticket);
         } else {
             self.queue_outcome(index, ticket, ProposalOutcome::NotAppended);
         }
@@ -169,9 +170,9 @@ impl World {
         if self.nodes[index].resumes_at.is_some() || self.unmounted_disks.is_some() {
             return;
         }
-        self.counts.count_event("processes stopped");
+        self.event_counts.count_event("processes stopped");
         if self.nodes[index].leader_term == Some(self.log.term) {
-            self.counts.count_event("processes stopped while leading");
+            self.event_counts.count_event("processes stopped while leading");
         }
         let duration_ms = self.random.below(STOPPED_MS_MAX) as i64;
         self.log_event(format!("node {index} is stopped for {duration_ms} ms"));
@@ -180,7 +181,7 @@ impl World {
 
     pub(super) fn resume_node(&mut self, index: usize) {
         if self.nodes[index].resumes_at.take().is_some() {
-            self.nodes[index].runs_since = self.now.ticks;
+            self.nodes[index].running_since = self.now.ticks;
             self.log_event(format!("node {index} goes on"));
         }
     }
@@ -194,11 +195,11 @@ impl World {
     }
 
     pub(super) fn crash_node(&mut self, index: usize) {
-        self.counts.count_event("processes that crashed");
+        self.event_counts.count_event("processes that crashed");
         self.log_event(format!("node {index} crashes and starts again"));
         let random = RandomSource::seeded(self.random.below(usize::MAX) as u64);
         self.nodes[index] = self.nodes[index].after_restart(random);
-        self.nodes[index].has_stale_term = self.nodes[index].view.term < self.log.term;
+        self.nodes[index].has_stale_term = self.nodes[index].known_leadership.term < self.log.term;
         self.history.on_node_crash(index);
         if self.log.leader == Some(index) {
             self.log.leader = None;
@@ -221,7 +222,7 @@ impl World {
             return;
         };
         let (index, ends_at, is_sole_leader) =
-            (isolation.index, isolation.ends_at, isolation.is_sole_leader);
+            (isolation.node_index, isolation.ends_at, isolation.is_sole_leader);
         let lost_contact = self.now.ticks.ms_since(isolation.isolated_at) > CONTACT_MS;
         if lost_contact && !isolation.is_notified {
             isolation.is_notified = true;
@@ -243,7 +244,7 @@ impl World {
         let Some(isolation) = self.isolation.take() else {
             return;
         };
-        let index = isolation.index;
+        let index = isolation.node_index;
         self.log_event(format!("node {index} is back"));
         self.nodes[index].has_stale_term = true;
         if isolation.is_sole_leader {
@@ -251,7 +252,7 @@ impl World {
             self.log.leader = None;
         }
         self.learn_term(index);
-        for ticket in isolation.lost_tickets {
+        for ticket in isolation.lost_proposal_ids {
             self.queue_outcome(index, ticket, ProposalOutcome::Unknown);
         }
     }

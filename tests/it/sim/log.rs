@@ -21,7 +21,7 @@ pub(super) enum Content {
     /// A proposal, with the process and the ticket that wait for its outcome.
     Batch {
         proposer: Process,
-        ticket: u64,
+        proposal_id: u64,
         run: u32,
         batch: Batch,
         sessionless_brokers: Vec<BrokerId>,
@@ -33,7 +33,7 @@ pub(super) enum Content {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Process {
     pub(super) node: usize,
-    pub(super) restarts: u32,
+    pub(super) restart_count: u32,
 }
 
 /// The log of the quorum, and how much of it is committed.
@@ -53,7 +53,7 @@ impl Log {
             return false;
         }
         let Proposal {
-            ticket,
+            ticket: proposal_id,
             epoch,
             run,
             batch,
@@ -62,7 +62,7 @@ impl Log {
             ..
         } = proposal;
         let content =
-            Content::Batch { proposer, ticket, run, batch, sessionless_brokers, image_after };
+            Content::Batch { proposer, proposal_id, run, batch, sessionless_brokers, image_after };
         self.entries.push(Entry { term: epoch as u64, content });
         true
     }
@@ -76,7 +76,7 @@ impl Log {
     ) -> Vec<(Process, u64)> {
         let end = (self.committed_count + retained_count).min(self.entries.len());
         let lost_proposals = self.entries.drain(end..).filter_map(|entry| match entry.content {
-            Content::Batch { proposer, ticket, .. } => Some((proposer, ticket)),
+            Content::Batch { proposer, proposal_id: ticket, .. } => Some((proposer, ticket)),
             Content::Blank => None,
         });
         let lost_proposals = lost_proposals.collect();
@@ -87,7 +87,7 @@ impl Log {
     }
 
     /// What two runs of one seed must have in common.
-    pub(super) fn digest(&self) -> Vec<(u64, Vec<u8>)> {
+    pub(super) fn entry_contents(&self) -> Vec<(u64, Vec<u8>)> {
         let bytes = |entry: &Entry| match &entry.content {
             Content::Blank => Vec::new(),
             Content::Batch { batch, .. } => batch.0.to_vec(),
@@ -99,9 +99,9 @@ impl Log {
 /// One node's applied state: what `quorum/apply/state_machine.rs` keeps, without disk and tasks.
 #[derive(Clone, Default)]
 pub(super) struct Applied {
-    pub(super) index: usize,
+    pub(super) entry_count: usize,
     pub(super) image: Image,
-    pub(super) tail: MetadataLog,
+    pub(super) log_tail: MetadataLog,
     fence: StaleBatchFence,
 }
 
@@ -110,18 +110,24 @@ pub(super) enum Effect {
     /// The first entry of a term.
     Term,
     /// A batch that passed the guard.
-    Passed { proposer: Process, ticket: u64 },
+    Passed { proposer: Process, proposal_id: u64 },
     /// A batch that changed nothing.
-    Void { proposer: Process, ticket: u64 },
+    Void { proposer: Process, proposal_id: u64 },
 }
 
 impl Applied {
     /// Applies the next committed entry. `own`: this node proposed it and may take the image that
     /// came with it; it is compared with an independent apply all the same.
     pub(super) fn apply_entry(&mut self, entry: &Entry) -> Result<Effect, String> {
-        self.index += 1;
-        let Content::Batch { proposer, ticket, run, batch, sessionless_brokers, image_after } =
-            &entry.content
+        self.entry_count += 1;
+        let Content::Batch {
+            proposer,
+            proposal_id: ticket,
+            run,
+            batch,
+            sessionless_brokers,
+            image_after,
+        } = &entry.content
         else {
             return Ok(Effect::Term);
         };
@@ -129,7 +135,7 @@ impl Applied {
         let base =
             BatchBase { term: batch.epoch() as u64, run: *run, base_offset: batch.base_offset() };
         if !self.fence.pass(base, entry.term, self.image.end_offset()) {
-            return Ok(Effect::Void { proposer, ticket });
+            return Ok(Effect::Void { proposer, proposal_id: ticket });
         }
         self.image.apply_batch(batch, sessionless_brokers).map_err(|error| {
             format!("a committed batch does not apply at {}: {error}", batch.base_offset())
@@ -142,7 +148,7 @@ impl Applied {
                 batch.base_offset()
             ));
         }
-        self.tail.push(batch.clone());
-        Ok(Effect::Passed { proposer, ticket })
+        self.log_tail.push(batch.clone());
+        Ok(Effect::Passed { proposer, proposal_id: ticket })
     }
 }

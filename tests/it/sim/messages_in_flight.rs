@@ -23,7 +23,7 @@ const REFUSED_ONE_IN: usize = 30;
 impl World {
     /// Sends a request to a node, as a client or broker that considers it the leader.
     pub(super) fn send_request(&mut self, index: usize, sim_request: SimRequest) {
-        if self.should_lose("requests lost on their way") {
+        if self.should_drop_message("requests lost on their way") {
             return;
         }
         let id = self.history.next_id();
@@ -38,7 +38,7 @@ impl World {
             let mut responses = responses.lock().expect("no answer panics");
             responses.push((id, request_result));
         });
-        self.nodes[index].mailbox.push(QueuedRequest {
+        self.nodes[index].queued_requests.push(QueuedRequest {
             request,
             caller: Caller::internal().into(),
             source: ChangeSource::Http,
@@ -54,12 +54,13 @@ impl World {
         for index in 0..NODES {
             let node = &mut self.nodes[index];
             let is_ready = node.resumes_at.is_none() && node.controller.takes_requests();
-            if !is_ready || node.mailbox.is_empty() || !(force || self.random.below(2) == 0) {
+            if !is_ready || node.queued_requests.is_empty() || !(force || self.random.below(2) == 0)
+            {
                 continue;
             }
-            let requests = std::mem::take(&mut node.mailbox);
+            let requests = std::mem::take(&mut node.queued_requests);
             if requests.len() > 1 {
-                self.counts
+                self.event_counts
                     .add_events("requests taken together with others", requests.len() as u64);
             }
             self.deliver_heartbeats(index);
@@ -82,16 +83,17 @@ impl World {
                 Ok(_) => false,
                 Err((refusal, _)) => refusal.text == refusal::outcome_unknown().text,
             };
-            let index = self.history.pending_at_node.get(&id).map(|(index, _)| *index);
+            let index = self.history.request_targets.get(&id).map(|(index, _)| *index);
             if is_outcome_unknown && index.is_some_and(|index| self.is_isolated(index)) {
-                self.counts.count_event("answers: outcome unknown, of a leader that was cut off");
+                self.event_counts
+                    .count_event("answers: outcome unknown, of a leader that was cut off");
             }
-            self.counts.count_event(match (&request_result.result, is_outcome_unknown) {
+            self.event_counts.count_event(match (&request_result.result, is_outcome_unknown) {
                 (Ok(_), _) => "answers: done",
                 (Err(_), true) => "answers: outcome unknown",
                 (Err(_), false) => "answers: refused",
             });
-            if self.should_lose("answers that were lost on their way") {
+            if self.should_drop_message("answers that were lost on their way") {
                 self.history.abandon_request(id);
             } else {
                 self.history.on_response(id, request_result);
@@ -145,11 +147,11 @@ impl World {
             while let Some(proposal) = self.nodes[index].proposals.pop_front() {
                 let (ticket, proposer) = (proposal.ticket, self.nodes[index].process);
                 if self.is_isolated(index) {
-                    self.counts.count_event("leaders cut off that went on deciding");
+                    self.event_counts.count_event("leaders cut off that went on deciding");
                     self.propose_while_isolated(ticket);
-                } else if self.should_lose("proposals lost") {
+                } else if self.should_drop_message("proposals lost") {
                     self.queue_outcome(index, ticket, ProposalOutcome::Unknown);
-                } else if self.should_refuse() || !self.log.append(proposer, proposal) {
+                } else if self.should_refuse_proposal() || !self.log.append(proposer, proposal) {
                     self.queue_outcome(index, ticket, ProposalOutcome::NotAppended);
                 }
             }
@@ -158,18 +160,18 @@ impl World {
 
     /// A leader whose lease ran out refuses a single proposal now and then and takes the next: that is what
     /// the guard is for.
-    fn should_refuse(&mut self) -> bool {
-        let is_refusal_drawn = self.faults_enabled && self.random.below(REFUSED_ONE_IN) == 0;
+    fn should_refuse_proposal(&mut self) -> bool {
+        let is_refusal_drawn = self.should_inject_faults && self.random.below(REFUSED_ONE_IN) == 0;
         if is_refusal_drawn {
-            self.counts.count_event("proposals refused");
+            self.event_counts.count_event("proposals refused");
         }
         is_refusal_drawn
     }
 
-    fn should_lose(&mut self, event: &'static str) -> bool {
-        let is_loss_drawn = self.faults_enabled && self.random.below(LOST_ONE_IN) == 0;
+    fn should_drop_message(&mut self, event: &'static str) -> bool {
+        let is_loss_drawn = self.should_inject_faults && self.random.below(LOST_ONE_IN) == 0;
         if is_loss_drawn {
-            self.counts.count_event(event);
+            self.event_counts.count_event(event);
         }
         is_loss_drawn
     }
@@ -178,9 +180,9 @@ impl World {
         match deadline {
             Some(deadline) => deadline > self.now.ticks,
             None => {
-                let should_delay = self.faults_enabled && self.random.below(4) == 0;
+                let should_delay = self.should_inject_faults && self.random.below(4) == 0;
                 if should_delay {
-                    self.counts.count_event(event);
+                    self.event_counts.count_event(event);
                 }
                 should_delay
             }

@@ -57,8 +57,10 @@ impl MoveTasks {
             );
             let ctx = MoveContext { view, intent: &intent, sizes: &Default::default(), now };
             let (round, _) = self.schedulers.entry((index, term)).or_default().next_round(&ctx);
-            simulation.counts.add_events("moves that were submitted", round.start.len() as u64);
-            simulation.counts.add_events(
+            simulation
+                .event_counts
+                .add_events("moves that were submitted", round.start.len() as u64);
+            simulation.event_counts.add_events(
                 "moves that were abandoned",
                 round
                     .running
@@ -165,7 +167,7 @@ fn decommission_ends_with_empty_broker_and_no_throttle() {
         let settings = Settings { yakt_moves_broker_timeout_ms: 1_000, ..Settings::default() };
         let (mut simulation, mut tasks) =
             (World::new(seed), MoveTasks { settings, schedulers: BTreeMap::new() });
-        simulation.is_big = false;
+        simulation.has_large_topics = false;
         let mut victim = None;
         for step in 0..STEPS {
             simulation.step();
@@ -214,7 +216,7 @@ fn decommission_ends_with_empty_broker_and_no_throttle() {
             keys.filter(|key| !["min.insync.replicas", "yakt.moves.last"].contains(key)).collect();
         assert!(remaining_keys.is_empty(), "seed {seed}: {remaining_keys:?}");
         assert_eq!(image.replica_count(broker_id(DECOMMISSIONED)), 0, "seed {seed}");
-        counts.merge(&simulation.counts);
+        counts.merge(&simulation.event_counts);
     }
     println!("{counts}");
     assert_eq!(missing_event(&counts).filter(|_| is_default_run), None, "this never happened");

@@ -31,17 +31,17 @@ pub(super) struct Node {
     pub(super) applied_state: Applied,
     /// What it begins with when it crashes.
     pub(super) snapshot: Applied,
-    pub(super) view: View,
+    pub(super) known_leadership: View,
     /// A newer leader was elected, and this node does not know it yet.
     pub(super) has_stale_term: bool,
     /// The term in which it was notified that it leads.
     pub(super) leader_term: Option<u64>,
     /// When a majority last acknowledged it.
-    pub(super) contact: QuorumContact,
+    pub(super) quorum_contact: QuorumContact,
     /// A barrier that it waits for.
-    pub(super) barrier: Option<Epoch>,
+    pub(super) barrier_epoch: Option<Epoch>,
     /// Requests that it has not handled yet, and heartbeats seen by its listener.
-    pub(super) mailbox: Vec<QueuedRequest>,
+    pub(super) queued_requests: Vec<QueuedRequest>,
     pub(super) heartbeats: Vec<SeenHeartbeat>,
     /// On their way into the log, in order, and until when they are held up.
     pub(super) proposals: VecDeque<Proposal>,
@@ -52,7 +52,7 @@ pub(super) struct Node {
     /// Until when its process is stopped.
     pub(super) resumes_at: Option<Ticks>,
     /// Since when it runs without a stop.
-    pub(super) runs_since: Ticks,
+    pub(super) running_since: Ticks,
     /// How far its wall clock is off.
     pub(super) clock_skew_ms: i64,
 }
@@ -62,38 +62,38 @@ impl Node {
         let settings = Arc::new(Settings { node_id: voter_at_index(index).id, ..settings.clone() });
         let random = RandomSource::seeded(seed.wrapping_mul(31).wrapping_add(index as u64));
         Self {
-            process: Process { node: index, restarts: 0 },
+            process: Process { node: index, restart_count: 0 },
             controller: new_controller(&settings, random),
             settings,
             applied_state: Applied::default(),
             snapshot: Applied::default(),
-            view: View::default(),
+            known_leadership: View::default(),
             has_stale_term: false,
             leader_term: None,
-            contact: QuorumContact::default(),
-            barrier: None,
-            mailbox: Vec::new(),
+            quorum_contact: QuorumContact::default(),
+            barrier_epoch: None,
+            queued_requests: Vec::new(),
             heartbeats: Vec::new(),
             proposals: VecDeque::new(),
             proposals_wait_until: None,
             events: VecDeque::new(),
             events_wait_until: None,
             resumes_at: None,
-            runs_since: Ticks(0),
+            running_since: Ticks(0),
             clock_skew_ms: 0,
         }
     }
 
     /// The process as it is after kill -9 and a restart: only its log, its vote and its snapshot are left.
     pub(super) fn after_restart(&self, random: RandomSource) -> Self {
-        let Process { node: index, restarts } = self.process;
+        let Process { node: index, restart_count: restarts } = self.process;
         Self {
-            process: Process { node: index, restarts: restarts + 1 },
+            process: Process { node: index, restart_count: restarts + 1 },
             settings: Arc::clone(&self.settings),
             controller: new_controller(&self.settings, random),
             applied_state: self.snapshot.clone(),
             snapshot: self.snapshot.clone(),
-            view: View { leader: None, ..self.view },
+            known_leadership: View { leader: None, ..self.known_leadership },
             clock_skew_ms: self.clock_skew_ms,
             ..Self::new(index, &self.settings, 0)
         }
@@ -103,17 +103,17 @@ impl Node {
     pub(super) fn published_state(&self) -> PublishedState {
         let quorum = QuorumView {
             node_id: self.settings.node_id.0,
-            epoch: self.view.term as Epoch,
-            leader: self.view.leader.map(|leader| voter_at_index(leader).id),
-            active: self.leader_term == Some(self.view.term),
+            epoch: self.known_leadership.term as Epoch,
+            leader: self.known_leadership.leader.map(|leader| voter_at_index(leader).id),
+            active: self.leader_term == Some(self.known_leadership.term),
             voters: Arc::new(all_voters()),
             ..QuorumView::default()
         };
         PublishedState {
             image: self.applied_state.image.clone(),
             quorum,
-            log: self.applied_state.tail.clone(),
-            contact: self.contact.clone(),
+            log: self.applied_state.log_tail.clone(),
+            contact: self.quorum_contact.clone(),
             ..PublishedState::default()
         }
     }

@@ -22,7 +22,7 @@ const FETCH_TIMEOUT_MS: i64 = 2_000;
 pub(super) struct Observer {
     id: usize,
     epoch: Epoch,
-    target: usize,
+    target_node: usize,
     pub(super) log: Vec<Batch>,
     pub(super) high_watermark: Offset,
     /// Where it last fetched with success, and in which epoch.
@@ -78,7 +78,7 @@ impl Observer {
             return;
         }
         self.epoch = leader.leader_epoch;
-        self.target = node_index(leader.leader_id).unwrap_or(self.target);
+        self.target_node = node_index(leader.leader_id).unwrap_or(self.target_node);
         if partition.error_code == 0
             && let Err(error) = self.append_batches(partition, batches)
         {
@@ -129,10 +129,10 @@ impl World {
     pub(super) fn step_observer(&mut self) {
         let index = self.random.below(OBSERVERS);
         if self.random.below(4) == 0 {
-            self.observers[index].target = self.random.below(NODES);
+            self.observers[index].target_node = self.random.below(NODES);
         }
         let observer = &self.observers[index];
-        let node = observer.target;
+        let node = observer.target_node;
         if self.nodes[node].resumes_at.is_some() {
             return;
         }
@@ -152,8 +152,8 @@ impl World {
         let observer = &mut self.observers[index];
         match decision {
             FetchDecision::Close | FetchDecision::AwaitNewLeader(_) => {
-                self.counts.count_event("fetches: closed by a leader out of contact");
-                observer.target = self.random.below(NODES);
+                self.event_counts.count_event("fetches: closed by a leader out of contact");
+                observer.target_node = self.random.below(NODES);
             }
             FetchDecision::Ahead(_, _, end) => {
                 let error =
@@ -161,7 +161,7 @@ impl World {
                 observer.fatal_error = Some(error);
             }
             FetchDecision::Records { response, offset, bytes_max, .. } => {
-                self.counts.count_event("fetches: records");
+                self.event_counts.count_event("fetches: records");
                 let batches = published_state.log.slice(offset, bytes_max);
                 observer.handle_response(node, &response, batches.expect("all of it is in memory"));
                 observer.last_fetch = Some((node, published_state.quorum.epoch));
@@ -172,9 +172,9 @@ impl World {
             | FetchDecision::Hold(response, _) => {
                 let is_fenced = published_state.quorum.epoch > observer.epoch;
                 if barrier {
-                    self.counts.count_event("fetches: held back at the barrier");
+                    self.event_counts.count_event("fetches: held back at the barrier");
                 } else if is_fenced {
-                    self.counts.count_event("fetches: fenced");
+                    self.event_counts.count_event("fetches: fenced");
                 }
                 observer.handle_response(node, &response, Vec::new());
             }

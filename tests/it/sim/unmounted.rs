@@ -27,11 +27,11 @@ pub(super) fn can_bootstrap(voters: &[VoterState]) -> bool {
 }
 
 impl World {
-    pub(super) fn lose_disks(&mut self) {
+    pub(super) fn unmount_disks(&mut self) {
         if self.isolation.is_some() || self.unmounted_disks.is_some() {
             return;
         }
-        self.counts.count_event("majorities without their disks");
+        self.event_counts.count_event("majorities without their disks");
         let log_holder = self.random.below(NODES);
         let remounts_at = self.now.ticks.plus_ms(self.random.below(UNMOUNTED_MS_MAX) as i64);
         let holder_returns_at = self.now.ticks.plus_ms(self.random.below(UNMOUNTED_MS_MAX) as i64);

@@ -32,7 +32,7 @@ pub(super) struct World {
     pub(super) history: ClientHistory,
     pub(super) observers: Vec<Observer>,
     pub(super) now: StepTime,
-    pub(super) counts: EventCounts,
+    pub(super) event_counts: EventCounts,
     /// A leader that is isolated from all other voters.
     pub(super) isolation: Option<Isolated>,
     /// A majority waits for its disks.
@@ -42,9 +42,9 @@ pub(super) struct World {
     pub(super) max_applied_index: usize,
     /// Whether some topics have so many partitions that brokers are fenced and unfenced in slices. That takes
     /// its time, so that few seeds are like this.
-    pub(super) is_big: bool,
+    pub(super) has_large_topics: bool,
     /// Whether things still go wrong.
-    pub(super) faults_enabled: bool,
+    pub(super) should_inject_faults: bool,
     pub(super) responses: Arc<Mutex<Vec<(u64, RequestResult)>>>,
     trace: VecDeque<String>,
 }
@@ -65,13 +65,13 @@ impl World {
             history: ClientHistory::default(),
             observers: Observer::all_observers(),
             now: StepTime { millis: 1_700_000_000_000, ticks: Ticks(1) },
-            counts: EventCounts::default(),
+            event_counts: EventCounts::default(),
             isolation: None,
             unmounted_disks: None,
             bootstrap_rule: can_bootstrap,
             max_applied_index: 0,
-            is_big: seed % 16 == 15,
-            faults_enabled: true,
+            has_large_topics: seed % 16 == 15,
+            should_inject_faults: true,
             responses: Arc::default(),
             trace: VecDeque::new(),
         }
@@ -86,7 +86,7 @@ impl World {
                 0 | 1 => self.isolate_leader(),
                 2 | 3 => self.pause_random_node(),
                 4 | 5 => self.crash_random_node(),
-                _ => self.lose_disks(),
+                _ => self.unmount_disks(),
             },
             3..=33 => self.commit_entries(),
             34..=56 => self.apply_on_random_node(),
@@ -112,7 +112,7 @@ impl World {
 
     /// Ends all faults: there is one leader, and everything commits and is applied everywhere.
     pub(super) fn quiesce(&mut self) {
-        self.faults_enabled = false;
+        self.should_inject_faults = false;
         self.remount_disks();
         (0..NODES).for_each(|index| self.resume_node(index));
         self.end_isolation();
@@ -181,15 +181,15 @@ impl World {
     /// Applies one committed entry on a node. `false`: there is none.
     pub(super) fn apply_next_entry(&mut self, index: usize) -> bool {
         let node = &mut self.nodes[index];
-        if node.applied_state.index >= self.log.committed_count {
+        if node.applied_state.entry_count >= self.log.committed_count {
             return false;
         }
-        let entry = &self.log.entries[node.applied_state.index];
+        let entry = &self.log.entries[node.applied_state.entry_count];
         let (term, process) = (entry.term, node.process);
         let apply_result = node.applied_state.apply_entry(entry);
-        self.max_applied_index = self.max_applied_index.max(node.applied_state.index);
+        self.max_applied_index = self.max_applied_index.max(node.applied_state.entry_count);
         // A node learns of a term before it receives entries of that term.
-        if term > node.view.term {
+        if term > node.known_leadership.term {
             self.learn_term(index);
         }
         let effect = apply_result.unwrap_or_else(|violation| {
@@ -198,20 +198,21 @@ impl World {
         match effect {
             Effect::Term => {
                 let node = &mut self.nodes[index];
-                if node.view.leader == Some(index) && node.view.term == term {
+                if node.known_leadership.leader == Some(index) && node.known_leadership.term == term
+                {
                     let (epoch, image) = (term as Epoch, node.applied_state.image.clone());
                     node.leader_term = Some(term);
-                    node.contact.note_acknowledgement(self.now.ticks);
+                    node.quorum_contact.note_acknowledgement(self.now.ticks);
                     let offset = image.end_offset();
                     self.log_event(format!("node {index} leads at offset {offset}"));
                     self.queue_event(index, QuorumEvent::Leading { epoch, image });
                 }
             }
-            Effect::Passed { proposer, ticket } if proposer == process => {
+            Effect::Passed { proposer, proposal_id: ticket } if proposer == process => {
                 self.queue_outcome(index, ticket, ProposalOutcome::Applied);
             }
-            Effect::Void { proposer, ticket } if proposer == process => {
-                self.counts.count_event("batches that were void");
+            Effect::Void { proposer, proposal_id: ticket } if proposer == process => {
+                self.event_counts.count_event("batches that were void");
                 self.log_event(format!("a batch of node {index} is void"));
                 self.queue_outcome(index, ticket, ProposalOutcome::Void);
             }
@@ -226,7 +227,7 @@ impl World {
         let is_resync =
             matches!(&event, ControllerEvent::Quorum(QuorumEvent::Barrier { image: Some(_), .. }));
         if is_resync {
-            self.counts.count_event("leaders that began again after settling");
+            self.event_counts.count_event("leaders that began again after settling");
         }
         let now = node.local_time(self.now);
         let effects = node.controller.step(event, now);
@@ -235,14 +236,14 @@ impl World {
 
     fn execute_effects(&mut self, index: usize, effects: StepEffects) {
         let StepEffects { proposals, replies, barrier, resign, fences, .. } = effects;
-        self.counts
+        self.event_counts
             .add_events("brokers fenced because their process had ended", fences.process_ended);
         self.nodes[index].proposals.extend(proposals);
         for (reply, request_result) in replies {
             reply(request_result);
         }
         if barrier.is_some() {
-            self.nodes[index].barrier = barrier;
+            self.nodes[index].barrier_epoch = barrier;
         }
         if resign.is_some() && self.log.leader == Some(index) && !self.is_isolated(index) {
             self.log_event(format!("node {index} resigns"));
@@ -252,13 +253,13 @@ impl World {
 
     fn complete_barriers(&mut self, force: bool) {
         for index in 0..NODES {
-            let Some(epoch) = self.nodes[index].barrier else {
+            let Some(epoch) = self.nodes[index].barrier_epoch else {
                 continue;
             };
             if !force && self.random.below(3) != 0 {
                 continue;
             }
-            self.nodes[index].barrier = None;
+            self.nodes[index].barrier_epoch = None;
             let is_leader = self.log.leader == Some(index) && self.log.term == epoch as u64;
             let is_reachable = !self.is_isolated(index) && self.nodes[index].resumes_at.is_none();
             if !is_leader || !is_reachable {
@@ -283,7 +284,7 @@ impl World {
                 continue;
             }
             if node.leader_term == Some(self.log.term) && !is_isolated {
-                node.contact.note_acknowledgement(self.now.ticks);
+                node.quorum_contact.note_acknowledgement(self.now.ticks);
             }
             // A bounded number of turns: a plan continues as soon as its slices are committed.
             for _ in 0..4 {
@@ -315,7 +316,7 @@ impl World {
     /// that is cut off for it.
     pub(super) fn presumed_leader(&self) -> usize {
         match (&self.isolation, self.log.leader) {
-            (Some(isolation), _) if self.random.below(2) == 0 => isolation.index,
+            (Some(isolation), _) if self.random.below(2) == 0 => isolation.node_index,
             (_, Some(leader)) if self.random.below(20) != 0 => leader,
             _ => self.random.below(NODES),
         }

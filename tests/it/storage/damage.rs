@@ -68,7 +68,7 @@ fn settings_with_history(directory: &Path) -> Settings {
 /// Creates so many topics and takes a snapshot of them.
 async fn create_topics_and_snapshot(node: &mut Node, decider: &mut Decider, count: usize) {
     for _ in 0..count {
-        let name = format!("topic-{}", decider.ahead.end_offset());
+        let name = format!("topic-{}", decider.ahead_image.end_offset());
         node.quorum.propose(decider.topic_proposal(&name));
     }
     node.wait_for_outcomes(count).await;
@@ -85,7 +85,7 @@ async fn create_two_snapshots(settings: Settings, topics: usize) -> Image {
     node.quorum.propose(decider.topic_proposal("above"));
     node.wait_for_outcomes(1).await;
     node.quorum.stop().await.unwrap();
-    decider.ahead
+    decider.ahead_image
 }
 
 async fn assert_recovers_from_damage(label: &str, part: SnapshotPart, damage: fn(&Path)) {
@@ -165,7 +165,7 @@ async fn start_fails_with_purged_log_and_damaged_snapshots() {
         }
         node.quorum.take_snapshot().await.unwrap();
         // So that the next snapshot is another file.
-        let name = format!("topic-{}", decider.ahead.end_offset());
+        let name = format!("topic-{}", decider.ahead_image.end_offset());
         node.quorum.propose(decider.topic_proposal(&name));
         node.wait_for_outcomes(1).await;
     }

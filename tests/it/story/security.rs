@@ -44,7 +44,7 @@ impl LeaderFixture {
             ["deny", principal, "to-read", topic] => self.create_acl(principal, topic, DENY),
             ["remove-acls", "topic", topic] => self.remove_acls(topic),
             ["set-password", user, ..] => {
-                let mut request = requests::set_password(user, b"salt", b"salted");
+                let mut request = requests::set_password_request(user, b"salt", b"salted");
                 if let Some(iterations) = option("iterations") {
                     request.upsertions[0].iterations = iterations.parse().expect("a number");
                 }
@@ -85,7 +85,8 @@ impl LeaderFixture {
     }
 
     fn create_acl(&mut self, principal: &str, topic: &str, permission_type: i8) -> Vec<String> {
-        let request = requests::create_acl((TOPIC, topic), principal, READ, permission_type);
+        let request =
+            requests::create_acl_request((TOPIC, topic), principal, READ, permission_type);
         self.send_request(erase(request), 3)
     }
 

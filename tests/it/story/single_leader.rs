@@ -116,11 +116,13 @@ impl LeaderFixture {
             ["create-topic", name, ..] => {
                 let (partitions, replicas) = (number("partitions", 1), number("rf", 1));
                 self.send_request(
-                    erase(requests::create_topic(name, partitions, replicas as i16)),
+                    erase(requests::create_topic_request(name, partitions, replicas as i16)),
                     7,
                 )
             }
-            ["delete-topic", name] => self.send_request(erase(requests::delete_topic(name)), 6),
+            ["delete-topic", name] => {
+                self.send_request(erase(requests::delete_topic_request(name)), 6)
+            }
             ["add-partitions", name, ..] => {
                 let topic = CreatePartitionsTopic::default()
                     .with_name(TopicName(str_bytes(name)))
@@ -269,7 +271,7 @@ impl LeaderFixture {
     fn set_quota(&mut self, quota: &str) -> Vec<String> {
         let (key, value) = quota.split_once('=').expect("key=value");
         let value = value.parse().expect("a number");
-        self.send_request(erase(requests::set_quota(None, key, value)), 1)
+        self.send_request(erase(requests::set_quota_request(None, key, value)), 1)
     }
 
     /// Advances time; running brokers send heartbeats.

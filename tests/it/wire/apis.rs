@@ -9,9 +9,9 @@ use yakt::ids::ApiKey;
 /// One API as a client knows it.
 pub(super) struct Api {
     /// An ordinary request in this version.
-    pub(super) sample: fn(i16) -> anyhow::Result<Bytes>,
+    pub(super) sample_request: fn(i16) -> anyhow::Result<Bytes>,
     /// Decodes a request and encodes it again.
-    pub(super) recode: fn(Bytes, i16) -> anyhow::Result<Bytes>,
+    pub(super) reencode_request: fn(Bytes, i16) -> anyhow::Result<Bytes>,
     /// Reads an answer to its last byte; the text shows it.
     pub(super) read_response: fn(Bytes, i16) -> anyhow::Result<String>,
 }
@@ -33,8 +33,10 @@ where
     R::Response: std::fmt::Debug,
 {
     Api {
-        sample: |version| encode_message(&R::default(), version),
-        recode: |body, version| encode_message(&decode_message::<R>(body, version)?, version),
+        sample_request: |version| encode_message(&R::default(), version),
+        reencode_request: |body, version| {
+            encode_message(&decode_message::<R>(body, version)?, version)
+        },
         read_response: |body, version| {
             Ok(format!("{:?}", decode_message::<R::Response>(body, version)?))
         },
@@ -50,9 +52,9 @@ macro_rules! requests {
                 other => panic!("{other:?} is new: add it to this list"),
             };
             match key {
-                ApiKey::ApiVersions => Api { sample: api_versions_body, ..api },
-                ApiKey::Produce => Api { sample: produce_body, ..api },
-                ApiKey::AddRaftVoter => Api { sample: add_raft_voter_body, ..api },
+                ApiKey::ApiVersions => Api { sample_request: api_versions_body, ..api },
+                ApiKey::Produce => Api { sample_request: produce_body, ..api },
+                ApiKey::AddRaftVoter => Api { sample_request: add_raft_voter_body, ..api },
                 _ => api,
             }
         }

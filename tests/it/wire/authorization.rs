@@ -78,7 +78,7 @@ async fn unauthorized_request_is_refused_before_forwarding() {
             (ApiKey::Fetch, 17),
             (ApiKey::DescribeClientQuotas, 1),
         ] {
-            let body = (api(key).sample)(version).unwrap();
+            let body = (api(key).sample_request)(version).unwrap();
             let response =
                 client.send_and_receive(key, version, &body).await.expect("a refusal is an answer");
             let text = (api(key).read_response)(response, version).unwrap();
@@ -99,8 +99,8 @@ async fn node_without_metadata_serves_only_super_users() {
         let published_state = PublishedState { image: Image::default(), ..state_with_leader(3000) };
         let server = Server::with_state(settings, published_state).await;
         let mut client = server.connect().await;
-        assert!(client.is_served().await);
-        let body = (api(ApiKey::DescribeQuorum).sample)(0).unwrap();
+        assert!(client.is_responsive().await);
+        let body = (api(ApiKey::DescribeQuorum).sample_request)(0).unwrap();
         let response = client.send_and_receive(ApiKey::DescribeQuorum, 0, &body).await;
         assert_eq!(response.is_none(), should_close);
         server.wait_for_closed_connections(CloseReason::NotNow, u64::from(should_close)).await;
@@ -159,6 +159,6 @@ async fn unauthorized_broker_fetch_is_closed_without_error() {
     published_state.image.apply_records(next_offset, 1, 1, &[broker.into()], &[]).unwrap();
     let server = Server::with_state(settings_with_authorizer(), published_state).await;
     let mut client = server.connect().await;
-    let body = (api(ApiKey::Fetch).sample)(17).unwrap();
+    let body = (api(ApiKey::Fetch).sample_request)(17).unwrap();
     assert_eq!(client.send_and_receive(ApiKey::Fetch, 17, &body).await, None);
 }

@@ -99,7 +99,7 @@ async fn bad_frames_close_connection_and_are_counted() {
         client.send_bytes(&bytes).await;
         assert_eq!(client.receive_frame().await, None, "{name} was answered");
         server.wait_for_closed_connections(reason, closed_before + 1).await;
-        assert!(other_client.is_served().await, "after {name}");
+        assert!(other_client.is_responsive().await, "after {name}");
     }
     assert_eq!(server.metrics.connections.get(), 1);
 }
@@ -172,6 +172,6 @@ async fn random_bytes_never_crash_the_server() {
             _ => client.send_request(row.key as i16, *row.versions.end(), 1, &garbage).await,
         }
     }
-    assert!(server.connect().await.is_served().await);
+    assert!(server.connect().await.is_responsive().await);
     assert_eq!(server.metrics.connections_closed(CloseReason::Failed), 0);
 }

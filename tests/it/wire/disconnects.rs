@@ -83,7 +83,7 @@ async fn start_controller(settings: Settings, brokers: &[&Broker]) -> Server {
     Server::with_state(settings, published_state).await
 }
 
-async fn await_reports(server: &Server, count: usize) {
+async fn wait_for_disconnect_reports(server: &Server, count: usize) {
     let enough_reports = async {
         while server.fakes.disconnected_brokers.lock().unwrap().len() < count {
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -93,8 +93,8 @@ async fn await_reports(server: &Server, count: usize) {
 }
 
 /// Waits for at least `count` reports to the controller: the broker, and whether its listener refused connections.
-async fn collect_reports(server: &Server, count: usize) -> Vec<(i32, bool)> {
-    await_reports(server, count).await;
+async fn collect_disconnect_reports(server: &Server, count: usize) -> Vec<(i32, bool)> {
+    wait_for_disconnect_reports(server, count).await;
     tokio::time::sleep(SETTLE_DELAY).await;
     let disconnected_brokers = server.fakes.disconnected_brokers.lock().unwrap();
     disconnected_brokers.iter().map(|report| (report.broker.0, report.refuses)).collect()
@@ -106,7 +106,7 @@ async fn process_exit_is_reported() {
     let server = start_controller(Settings::default(), &[&broker]).await;
     let client = broker.connect(&server).await;
     drop((client, broker));
-    assert_eq!(collect_reports(&server, 2).await, [(1, false), (1, true)]);
+    assert_eq!(collect_disconnect_reports(&server, 2).await, [(1, false), (1, true)]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -115,13 +115,17 @@ async fn running_broker_is_not_reported_as_exited() {
     let server = start_controller(Settings::default(), &[&reset, &moved_broker]).await;
     let client = reset.connect(&server).await;
     drop(client);
-    assert_eq!(collect_reports(&server, 1).await, [(1, false)], "its listener accepts connections");
+    assert_eq!(
+        collect_disconnect_reports(&server, 1).await,
+        [(1, false)],
+        "its listener accepts connections"
+    );
     let first_connection = moved_broker.connect(&server).await;
     let second_connection = send_heartbeat(&server, 2, EPOCH).await;
     drop(first_connection);
-    assert_eq!(collect_reports(&server, 1).await.len(), 1, "it has another connection");
+    assert_eq!(collect_disconnect_reports(&server, 1).await.len(), 1, "it has another connection");
     drop((second_connection, moved_broker));
-    assert_eq!(collect_reports(&server, 3).await[1..], [(2, false), (2, true)]);
+    assert_eq!(collect_disconnect_reports(&server, 3).await[1..], [(2, false), (2, true)]);
 }
 
 /// A firewall that rejects resets established connections and refuses new ones. A process that ends with an unread
@@ -138,7 +142,7 @@ async fn only_fin_on_idle_connection_proves_exit() {
         }
         drop((client, broker));
         let expected: &[_] = if is_firewall { &[(1, false)] } else { &[(1, false), (1, true)] };
-        assert_eq!(collect_reports(&server, expected.len()).await, expected);
+        assert_eq!(collect_disconnect_reports(&server, expected.len()).await, expected);
     }
 }
 
@@ -149,7 +153,7 @@ async fn refusal_is_ignored_while_idle_connection_is_open() {
     let server = start_controller(Settings::default(), &[&broker]).await;
     let client = broker.connect(&server).await;
     drop((client, broker.listener));
-    assert_eq!(collect_reports(&server, 1).await, [(1, false)]);
+    assert_eq!(collect_disconnect_reports(&server, 1).await, [(1, false)]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -157,7 +161,7 @@ async fn fetches_of_registered_processes_are_reported_after_a_crash() {
     let mut crashing_broker = Broker::bind(1).await;
     let mut survivor = Broker::bind(2).await;
     let server = start_controller(Settings::default(), &[&crashing_broker, &survivor]).await;
-    server.fakes.fetch_ready.send_replace(true);
+    server.fakes.is_fetch_ready.send_replace(true);
     let mut fetcher = server.connect().await;
     send_fetch(&mut fetcher, 2, 10).await;
     let _heartbeats = survivor.connect(&server).await;
@@ -165,7 +169,7 @@ async fn fetches_of_registered_processes_are_reported_after_a_crash() {
     send_fetch(&mut fetcher, 2, 11).await;
     let mut new_process = server.connect().await;
     drop((client, crashing_broker));
-    await_reports(&server, 2).await;
+    wait_for_disconnect_reports(&server, 2).await;
     send_fetch(&mut fetcher, 2, 12).await;
     send_fetch(&mut new_process, 2, 13).await;
     let expected = BrokerFetch { broker: BrokerId(2), epoch: EPOCH, offset: 12 };
@@ -189,7 +193,7 @@ async fn proxy_exit_is_not_a_broker_crash() {
     let client = send_heartbeat(&server, 1, EPOCH).await;
     tokio::time::sleep(SETTLE_DELAY).await;
     drop((client, broker));
-    assert_eq!(collect_reports(&server, 1).await, [(1, false)]);
+    assert_eq!(collect_disconnect_reports(&server, 1).await, [(1, false)]);
 }
 
 /// The connection of an unregistered process says nothing about the registered one.
@@ -199,7 +203,7 @@ async fn only_the_registered_process_counts() {
     let server = start_controller(Settings::default(), &[&broker]).await;
     drop((send_heartbeat(&server, 1, EPOCH - 1).await, send_heartbeat(&server, 9, EPOCH).await));
     drop(broker);
-    assert_eq!(collect_reports(&server, 0).await, []);
+    assert_eq!(collect_disconnect_reports(&server, 0).await, []);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -210,13 +214,13 @@ async fn idle_timeout_and_disabled_detection_report_nothing() {
     let mut client = broker.connect(&server).await;
     assert_eq!(client.receive_frame().await, None, "it was idle");
     drop(broker);
-    assert_eq!(collect_reports(&server, 0).await, []);
+    assert_eq!(collect_disconnect_reports(&server, 0).await, []);
 
     let broker = Broker::bind(1).await;
     let settings = Settings { yakt_crash_detection_enable: false, ..Settings::default() };
     let server = start_controller(settings, &[&broker]).await;
     drop((send_heartbeat(&server, 1, EPOCH).await, broker));
-    assert_eq!(collect_reports(&server, 0).await, []);
+    assert_eq!(collect_disconnect_reports(&server, 0).await, []);
 }
 
 /// A new leader knows nothing of the connections that a broker had to the earlier one.
@@ -228,5 +232,5 @@ async fn inactive_controller_watches_no_broker() {
     published_state.quorum.active = false;
     server.state_sender.send_replace(Arc::new(published_state));
     drop((send_heartbeat(&server, 1, EPOCH).await, broker));
-    assert_eq!(collect_reports(&server, 0).await, []);
+    assert_eq!(collect_disconnect_reports(&server, 0).await, []);
 }

@@ -44,7 +44,7 @@ pub(super) async fn send_envelope(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn envelope_is_handled_as_inner_principal() {
     let server = Server::start_leader().await;
-    *server.fakes.hold.lock().unwrap() = true;
+    *server.fakes.should_hold_writes.lock().unwrap() = true;
     let mut client = server.connect().await;
     let task = tokio::spawn(async move {
         let response = send_envelope(&mut client, unregister_request(9), Some(ALICE), V4).await;
@@ -181,7 +181,7 @@ async fn only_voter_changes_use_separate_connections() {
     let follower = Server::with_state(Settings::default(), state_with_leader(3001)).await;
     let mut client = follower.connect().await;
     for (key, expected_count) in [(ApiKey::DescribeQuorum, 0), (ApiKey::RemoveRaftVoter, 1)] {
-        let body = (api(key).sample)(0).unwrap();
+        let body = (api(key).sample_request)(0).unwrap();
         client.send_and_receive(key, 0, &body).await.unwrap();
         assert_eq!(
             *follower.fakes.unordered_forward_count.lock().unwrap(),
@@ -205,7 +205,7 @@ async fn health_request_is_not_forwarded_with_the_writes() {
 async fn broker_requests_are_not_forwarded() {
     let follower = Server::with_state(Settings::default(), state_with_leader(3001)).await;
     let mut client = follower.connect().await;
-    let body = (api(ApiKey::AllocateProducerIds).sample)(0).unwrap();
+    let body = (api(ApiKey::AllocateProducerIds).sample_request)(0).unwrap();
     let mut response =
         client.send_and_receive(ApiKey::AllocateProducerIds, 0, &body).await.unwrap();
     // The fake decides it here; the controller of a follower refuses it.

@@ -12,10 +12,10 @@ use super::server::Server;
 /// One recorded request.
 struct RecordedRequest {
     /// A broker's listener was asked, not a controller's.
-    sent_to_broker: bool,
+    is_sent_to_broker: bool,
     /// Kafka answered it; else it closed the connection, or said nothing.
     has_response: bool,
-    key: i16,
+    api_key: i16,
     version: i16,
     frame: Bytes,
 }
@@ -32,16 +32,16 @@ fn parse_recorded_request(line: &str) -> RecordedRequest {
     };
     let byte = |index: usize| u8::from_str_radix(&hex[index..index + 2], 16).unwrap();
     RecordedRequest {
-        sent_to_broker: listener == "broker",
+        is_sent_to_broker: listener == "broker",
         has_response: outcome == "answered",
-        key: key.parse().unwrap(),
+        api_key: key.parse().unwrap(),
         version: version.parse().unwrap(),
         frame: (0..hex.len()).step_by(2).map(byte).collect(),
     }
 }
 
 /// Sent to see what is answered to a version to come; by now it has come, with another body.
-fn is_probe(key: i16, version: i16) -> bool {
+fn is_version_probe(key: i16, version: i16) -> bool {
     key == ApiKey::ApiVersions as i16 && version > 4
 }
 
@@ -51,10 +51,12 @@ const UNSUPPORTED_BY_CRATE: [(ApiKey, i16); 1] = [(ApiKey::AddRaftVoter, 1)];
 #[test]
 fn recorded_requests_decode_and_round_trip() {
     let mut count = 0;
-    for RecordedRequest { key, version, mut frame, has_response, .. } in recorded_requests() {
+    for RecordedRequest { api_key: key, version, mut frame, has_response, .. } in
+        recorded_requests()
+    {
         let head = RequestFrameHeader::take(&mut frame).unwrap();
         assert_eq!((head.key, head.version), (key, version));
-        if !has_response || is_probe(key, version) {
+        if !has_response || is_version_probe(key, version) {
             continue;
         }
         let key = ApiKey::try_from(key).unwrap();
@@ -63,7 +65,7 @@ fn recorded_requests_decode_and_round_trip() {
         if UNSUPPORTED_BY_CRATE.contains(&(key, version)) {
             continue;
         }
-        let encoded_body = (api(key).recode)(frame.clone(), version);
+        let encoded_body = (api(key).reencode_request)(frame.clone(), version);
         let encoded_body =
             encoded_body.unwrap_or_else(|error| panic!("{key:?} {version}: {error}"));
         assert_eq!(
@@ -80,13 +82,19 @@ fn recorded_requests_decode_and_round_trip() {
 async fn recorded_requests_get_valid_responses() {
     let server = Server::start_with_fetch_server().await;
     let mut client = server.connect().await;
-    for RecordedRequest { key, version, frame, has_response, sent_to_broker } in recorded_requests()
+    for RecordedRequest {
+        api_key: key,
+        version,
+        frame,
+        has_response,
+        is_sent_to_broker: sent_to_broker,
+    } in recorded_requests()
     {
         let row = TABLE.iter().find(|row| row.key as i16 == key);
         let Some(row) = row.filter(|row| row.versions.contains(&version)) else {
             continue;
         };
-        if is_probe(key, version) || (!has_response && !sent_to_broker) {
+        if is_version_probe(key, version) || (!has_response && !sent_to_broker) {
             continue; // beyond Apache's controller, or one that Kafka has a bug in
         }
         // In one piece: the kernel holds a second one back until the first is acknowledged.

@@ -49,7 +49,7 @@ fn announced_frame_size_allocates_no_memory() {
     new_runtime().block_on(async {
         let server = Server::start_leader().await;
         let mut other_client = server.connect().await;
-        assert!(other_client.is_served().await);
+        assert!(other_client.is_responsive().await);
         let resident_kb_before = resident_kb();
         let mut announcers = Vec::new();
         for _ in 0..64 {
@@ -64,10 +64,10 @@ fn announced_frame_size_allocates_no_memory() {
         tokio::time::sleep(Duration::from_millis(100)).await;
         let cost = resident_kb().saturating_sub(resident_kb_before);
         assert!(cost <= 5 * 1024, "64 announcements cost {cost} kB");
-        assert!(other_client.is_served().await);
+        assert!(other_client.is_responsive().await);
         let mut new_client = server.connect().await;
-        assert!(new_client.is_served().await);
-        assert_eq!(server.wire.connections(), 66);
+        assert!(new_client.is_responsive().await);
+        assert_eq!(server.listeners.connections(), 66);
     });
 }
 
@@ -83,14 +83,14 @@ fn idle_connections_use_little_memory_and_block_no_client() {
         // Both ends are in this process; where it may not hold so many, fewer must do.
         let count = 5_000.min((descriptor_limit() - 600) / 2);
         let mut busy_client = server.connect().await;
-        assert!(busy_client.is_served().await);
+        assert!(busy_client.is_responsive().await);
         let resident_kb_before = resident_kb();
         let mut idle_clients: Vec<Client> = Vec::new();
         for index in 0..count {
             let mut client = server.connect().await;
             // A third of them has asked something before, a third is in the midst of a frame.
             match index % 3 {
-                0 => assert!(client.is_served().await),
+                0 => assert!(client.is_responsive().await),
                 1 => {
                     client
                         .send_bytes(&request_frame(ApiKey::ApiVersions as i16, 0, 1, &[])[..9])
@@ -102,9 +102,9 @@ fn idle_connections_use_little_memory_and_block_no_client() {
         }
         let cost = resident_kb().saturating_sub(resident_kb_before);
         assert!(cost <= count * 4, "{count} idle connections cost {cost} kB");
-        assert!(busy_client.is_served().await);
-        assert!(server.connect().await.is_served().await);
-        assert!(server.wire.connections() > count);
+        assert!(busy_client.is_responsive().await);
+        assert!(server.connect().await.is_responsive().await);
+        assert!(server.listeners.connections() > count);
     });
 }
 
@@ -124,17 +124,17 @@ async fn idle_clients_are_evicted_before_brokers() {
     let settings = Settings { max_connections: 64, ..Settings::default() };
     let server = Server::with_state(settings, state_with_leader(3000)).await;
     let mut broker = server.connect().await;
-    let body = (super::apis::api(ApiKey::BrokerHeartbeat).sample)(1).unwrap();
+    let body = (super::apis::api(ApiKey::BrokerHeartbeat).sample_request)(1).unwrap();
     assert!(broker.send_and_receive(ApiKey::BrokerHeartbeat, 1, &body).await.is_some());
     let mut idle_clients = Vec::new();
     for _ in 0..200 {
         idle_clients.push(server.connect().await);
     }
     let mut new_client = server.connect().await;
-    assert!(new_client.is_served().await);
-    assert!(broker.is_served().await, "the broker was there first and was silent longest");
+    assert!(new_client.is_responsive().await);
+    assert!(broker.is_responsive().await, "the broker was there first and was silent longest");
     let newest_client = idle_clients.iter_mut().next_back().unwrap();
-    assert!(newest_client.is_served().await);
+    assert!(newest_client.is_responsive().await);
     assert_eq!(idle_clients[0].receive_frame().await, None, "the first stranger had to go");
     assert!(server.metrics.connections_closed(CloseReason::Evicted) >= 150);
 }
@@ -153,7 +153,7 @@ fn has_keepalive_timer(server: SocketAddr, client: SocketAddr) -> bool {
 async fn idle_connection_has_tcp_keepalive() {
     let server = Server::start_leader().await;
     let mut client = server.connect().await;
-    assert!(client.is_served().await);
+    assert!(client.is_responsive().await);
     // Until the last answer is acknowledged, the timer is another one.
     let wait_for_keepalive = async {
         while !has_keepalive_timer(server.address, client.stream.local_addr().unwrap()) {
@@ -169,11 +169,11 @@ async fn idle_connection_has_tcp_keepalive() {
 async fn client_without_complete_request_times_out() {
     let settings = Settings { connections_max_idle_ms: 1_500, ..Settings::default() };
     let server = Server::with_state(settings, state_with_leader(3000)).await;
-    *server.fakes.hold.lock().unwrap() = true;
+    *server.fakes.should_hold_writes.lock().unwrap() = true;
     let mut silent_client = server.connect().await;
     let mut slow_sender = server.connect().await;
     let mut waiting_client = server.connect().await;
-    let body = (super::apis::api(ApiKey::AllocateProducerIds).sample)(0).unwrap();
+    let body = (super::apis::api(ApiKey::AllocateProducerIds).sample_request)(0).unwrap();
     waiting_client.send_request(ApiKey::AllocateProducerIds as i16, 0, 3, &body).await;
     let held_writes = server.fakes.wait_for_held_writes(1).await;
     let request = request_frame(ApiKey::ApiVersions as i16, 0, 1, &[0; 4000]);
@@ -209,9 +209,9 @@ async fn client_that_never_reads_is_closed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pipelined_requests_count_against_memory_budget() {
     let server = Server::with_memory_budget(1_000_000).await;
-    *server.fakes.hold.lock().unwrap() = true;
+    *server.fakes.should_hold_writes.lock().unwrap() = true;
     // What follows the last field is passed over, but it is there.
-    let body = (super::apis::api(ApiKey::AllocateProducerIds).sample)(0).unwrap();
+    let body = (super::apis::api(ApiKey::AllocateProducerIds).sample_request)(0).unwrap();
     let request = request_frame(
         ApiKey::AllocateProducerIds as i16,
         0,
@@ -251,11 +251,11 @@ async fn memory_budget_limits_only_large_requests() {
         partial_senders.push(client);
     }
     server.wait_for_closed_connections(CloseReason::Memory, 2).await;
-    assert!(other_client.is_served().await);
+    assert!(other_client.is_responsive().await);
     drop(partial_senders);
     // More than one may have been refused, where they arrived at the same moment.
     let wait_for_close = async {
-        while server.wire.connections() > 1 {
+        while server.listeners.connections() > 1 {
             tokio::task::yield_now().await;
         }
     };

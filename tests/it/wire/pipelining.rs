@@ -23,10 +23,10 @@ use super::server::{
 const ALLOCATE: ApiKey = ApiKey::AllocateProducerIds;
 
 fn sample_body(key: ApiKey, version: i16) -> Vec<u8> {
-    (api(key).sample)(version).unwrap().to_vec()
+    (api(key).sample_request)(version).unwrap().to_vec()
 }
 
-async fn receives_nothing(client: &Client) -> bool {
+async fn has_no_response(client: &Client) -> bool {
     let timeout = Duration::from_millis(60);
     tokio::time::timeout(timeout, client.stream.readable()).await.is_err()
 }
@@ -34,7 +34,7 @@ async fn receives_nothing(client: &Client) -> bool {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pipelined_writes_get_responses_in_order() {
     let server = Server::start_leader().await;
-    *server.fakes.hold.lock().unwrap() = true;
+    *server.fakes.should_hold_writes.lock().unwrap() = true;
     let mut client = server.connect().await;
     let body = sample_body(ALLOCATE, 0);
     let pipeline: Vec<u8> =
@@ -50,7 +50,7 @@ async fn pipelined_writes_get_responses_in_order() {
     for held_write in reversed_writes.by_ref().take(7) {
         held_write.decide(&server.fakes);
     }
-    assert!(receives_nothing(&client).await);
+    assert!(has_no_response(&client).await);
     reversed_writes.for_each(|held_write| held_write.decide(&server.fakes));
     for id in 0..8 {
         assert_eq!(client.receive_correlation_id().await, Some(id));
@@ -79,14 +79,14 @@ async fn throttled_client_is_muted_after_response() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn read_sees_preceding_writes() {
     let server = Server::start_leader().await;
-    *server.fakes.hold.lock().unwrap() = true;
+    *server.fakes.should_hold_writes.lock().unwrap() = true;
     let mut client = server.connect().await;
     client.send_request(ALLOCATE as i16, 0, 1, &sample_body(ALLOCATE, 0)).await;
     client
         .send_request(ApiKey::ApiVersions as i16, 4, 2, &sample_body(ApiKey::ApiVersions, 4))
         .await;
     let held_writes = server.fakes.wait_for_held_writes(1).await;
-    assert!(receives_nothing(&client).await, "the read waits for the write before it");
+    assert!(has_no_response(&client).await, "the read waits for the write before it");
     // The image moves on with the write, and the read must see that.
     let mut state_after = state_with_leader(3000);
     let level = FeatureLevelRecord { name: "metadata.version".to_owned(), feature_level: 29 };
@@ -130,7 +130,7 @@ async fn removed_voter_closes_metadata_connections() {
     removed_state.quorum.voters = Arc::new(vec![other_voter]);
     let server = Server::with_state(Settings::default(), removed_state).await;
     let mut client = server.connect().await;
-    assert!(client.is_served().await);
+    assert!(client.is_responsive().await);
     assert_eq!(client.send_and_receive(ApiKey::Metadata, 1, &[0xff; 4]).await, None);
 }
 
@@ -145,14 +145,14 @@ async fn large_read_is_offloaded_and_stays_ordered() {
     let permits = server.large_read_permits.acquire_many(READS_ASIDE_MAX as u32).await.unwrap();
     client.send_request(ApiKey::Metadata as i16, 8, 1, &all_topics).await;
     client.send_request(ApiKey::ApiVersions as i16, 0, 2, &[]).await;
-    assert!(receives_nothing(&client).await);
-    assert!(server.connect().await.is_served().await);
+    assert!(has_no_response(&client).await);
+    assert!(server.connect().await.is_responsive().await);
     let mut small_client = server.connect().await;
     small_client.send_request(ApiKey::Metadata as i16, 1, 3, b"\0\0\0\x01\0\x05small").await;
     assert_eq!(small_client.receive_correlation_id().await, Some(3));
     let mut large_client = server.connect().await;
     large_client.send_request(ApiKey::Metadata as i16, 1, 4, b"\0\0\0\x01\0\x05large").await;
-    assert!(receives_nothing(&large_client).await);
+    assert!(has_no_response(&large_client).await);
     drop(permits);
     let mut frame = client.receive_frame().await.unwrap();
     assert_eq!(frame.get_i32(), 1);
@@ -186,10 +186,10 @@ async fn delayed_fetch_blocks_only_its_connection() {
     let mut parked_client = server.connect().await;
     parked_client.send_request(ApiKey::Fetch as i16, 17, 1, &sample_body(ApiKey::Fetch, 17)).await;
     parked_client.send_request(ApiKey::ApiVersions as i16, 0, 2, &[]).await;
-    assert!(receives_nothing(&parked_client).await);
+    assert!(has_no_response(&parked_client).await);
     let mut other_client = server.connect().await;
-    assert!(other_client.is_served().await);
-    server.fakes.fetch_ready.send_replace(true);
+    assert!(other_client.is_responsive().await);
+    server.fakes.is_fetch_ready.send_replace(true);
     assert_eq!(parked_client.receive_correlation_id().await, Some(1));
     assert_eq!(parked_client.receive_correlation_id().await, Some(2));
 }
@@ -197,7 +197,7 @@ async fn delayed_fetch_blocks_only_its_connection() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn in_flight_limit_applies_backpressure() {
     let server = Server::start_leader().await;
-    *server.fakes.hold.lock().unwrap() = true;
+    *server.fakes.should_hold_writes.lock().unwrap() = true;
     let mut client = server.connect().await;
     let body = sample_body(ALLOCATE, 0);
     let count = IN_FLIGHT_MAX as i32 * 3;
@@ -210,7 +210,7 @@ async fn in_flight_limit_applies_backpressure() {
         server.fakes.held_writes.lock().unwrap().is_empty(),
         "no more than the bound are under way"
     );
-    *server.fakes.hold.lock().unwrap() = false;
+    *server.fakes.should_hold_writes.lock().unwrap() = false;
     first_writes.into_iter().for_each(|held_write| held_write.decide(&server.fakes));
     for id in 0..count {
         assert_eq!(client.receive_correlation_id().await, Some(id));
@@ -234,7 +234,7 @@ async fn non_reading_client_does_not_block_others() {
         sent_count += 1;
     }
     assert!(sent_count < 1500, "the server reads on although nobody reads its answers");
-    assert!(server.connect().await.is_served().await);
+    assert!(server.connect().await.is_responsive().await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -248,7 +248,7 @@ async fn concurrent_peer_requests_get_ordered_responses() {
         let response = peer.receive_frame().await.unwrap();
         assert_eq!(response, [&id.to_be_bytes()[..], &[id as u8; 5]].concat());
     }
-    assert_eq!(server.fakes.peer_calls.lock().unwrap().len(), 4);
+    assert_eq!(server.fakes.peer_frames.lock().unwrap().len(), 4);
     peer.send_request(PEER_KEY + 1, 0, 5, &[]).await;
     assert_eq!(peer.receive_frame().await, None);
     server.wait_for_closed_connections(CloseReason::Peer, 1).await;
@@ -257,13 +257,13 @@ async fn concurrent_peer_requests_get_ordered_responses() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn shutdown_sends_in_flight_responses() {
     let server = Server::start_leader().await;
-    *server.fakes.hold.lock().unwrap() = true;
+    *server.fakes.should_hold_writes.lock().unwrap() = true;
     let mut client = server.connect().await;
     let mut idle_client = server.connect().await;
-    assert!(idle_client.is_served().await);
+    assert!(idle_client.is_responsive().await);
     client.send_request(ALLOCATE as i16, 0, 5, &sample_body(ALLOCATE, 0)).await;
     let held_writes = server.fakes.wait_for_held_writes(1).await;
-    let Server { wire, fakes, address, metrics, .. } = server;
+    let Server { listeners: wire, fakes, address, metrics, .. } = server;
     let stop_task = tokio::spawn(wire.stop());
     assert_eq!(idle_client.receive_frame().await, None);
     held_writes.into_iter().for_each(|held_write| held_write.decide(&fakes));
@@ -279,7 +279,7 @@ async fn shutdown_sends_in_flight_responses() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn peers_are_served_while_clients_drain() {
     let server = Server::start_leader().await;
-    *server.fakes.hold.lock().unwrap() = true;
+    *server.fakes.should_hold_writes.lock().unwrap() = true;
     let [mut client, mut broker, mut peer] =
         [server.connect().await, server.connect().await, server.connect().await];
     peer.send_request(PEER_KEY, 0, 1, b"first").await;
@@ -288,7 +288,7 @@ async fn peers_are_served_while_clients_drain() {
     assert!(broker.send_and_receive(ApiKey::FetchSnapshot, 0, &snapshot).await.is_some());
     client.send_request(ALLOCATE as i16, 0, 5, &sample_body(ALLOCATE, 0)).await;
     let held_writes = server.fakes.wait_for_held_writes(1).await;
-    let Server { mut wire, fakes, .. } = server;
+    let Server { listeners: mut wire, fakes, .. } = server;
     let drain = async {
         assert_eq!(broker.receive_frame().await, None);
         peer.send_request(PEER_KEY, 0, 2, b"second").await;
@@ -317,7 +317,7 @@ async fn isolated_leader_closes_only_broker_connections() {
         isolated_state.contact = QuorumContact::default();
         *published_state = Arc::new(isolated_state);
     });
-    assert!(client.is_served().await);
+    assert!(client.is_responsive().await);
     assert_eq!(client.send_and_receive(ApiKey::BrokerHeartbeat, 1, &heartbeat).await, None);
     let mut client = server.connect().await;
     let response = client.send_and_receive(ApiKey::BrokerRegistration, 4, &registration).await;

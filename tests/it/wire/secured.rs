@@ -115,7 +115,7 @@ fn login_properties(directory: &Path, user: &str, password: &str) -> String {
 }
 
 /// Sends a request without client id and gives back the answer's frame; empty if the connection ends instead.
-async fn exchange_request(
+async fn send_and_receive_frame(
     stream: &mut ConnectionStream,
     key: i16,
     version: i16,
@@ -142,24 +142,24 @@ async fn only_controllers_may_send_peer_requests() {
 
     let mut alice = secured_server.connect_as_user("alice", "hush").await.unwrap();
     assert!(
-        !exchange_request(&mut alice, 18, 0, &[]).await.is_empty(),
+        !send_and_receive_frame(&mut alice, 18, 0, &[]).await.is_empty(),
         "ApiVersions is for everybody"
     );
     assert!(
-        exchange_request(&mut alice, PEER_KEY, 0, b"x").await.is_empty(),
+        send_and_receive_frame(&mut alice, PEER_KEY, 0, b"x").await.is_empty(),
         "she is no controller"
     );
     secured_server.server.wait_for_closed_connections(CloseReason::Peer, 1).await;
 
     let mut node = secured_server.connect_as_user("node", "secret").await.unwrap();
     assert!(
-        !exchange_request(&mut node, PEER_KEY, 0, b"x").await.is_empty(),
+        !send_and_receive_frame(&mut node, PEER_KEY, 0, b"x").await.is_empty(),
         "super.users need not name it"
     );
     // What Kafka's requests may do they may by its name alone.
-    let body = (api(ApiKey::DescribeAcls).sample)(1).unwrap();
+    let body = (api(ApiKey::DescribeAcls).sample_request)(1).unwrap();
     for client in [&mut node, &mut secured_server.connect_as_user("alice", "hush").await.unwrap()] {
-        let response = exchange_request(client, ApiKey::DescribeAcls as i16, 1, &body).await;
+        let response = send_and_receive_frame(client, ApiKey::DescribeAcls as i16, 1, &body).await;
         assert_eq!(
             response.get(8..10),
             Some(&[0, 31][..]),
@@ -193,7 +193,7 @@ async fn secondary_password_allows_only_peer_requests_from_voters() {
         let mut is_served = false;
         for _ in 0..100 {
             let mut peer = security.connect(&endpoint, TIMEOUT).await.unwrap();
-            is_served = !exchange_request(&mut peer, PEER_KEY, 0, b"x").await.is_empty();
+            is_served = !send_and_receive_frame(&mut peer, PEER_KEY, 0, b"x").await.is_empty();
             if is_served || secured_server.server.metrics.connections_closed(CloseReason::Peer) > 0
             {
                 break;
@@ -202,8 +202,9 @@ async fn secondary_password_allows_only_peer_requests_from_voters() {
         }
         assert_eq!(is_served, expected, "{voter}");
         let mut peer = security.connect(&endpoint, TIMEOUT).await.unwrap();
-        let body = (api(ApiKey::DescribeAcls).sample)(1).unwrap();
-        let response = exchange_request(&mut peer, ApiKey::DescribeAcls as i16, 1, &body).await;
+        let body = (api(ApiKey::DescribeAcls).sample_request)(1).unwrap();
+        let response =
+            send_and_receive_frame(&mut peer, ApiKey::DescribeAcls as i16, 1, &body).await;
         assert!(response.is_empty(), "no request of Kafka's is answered");
     }
 }
@@ -223,7 +224,7 @@ async fn half_open_handshakes_do_not_block_other_clients() {
         half_open.push(stream);
     }
     let mut alice = secured_server.connect_as_user("alice", "hush").await.unwrap();
-    assert!(!exchange_request(&mut alice, 18, 0, &[]).await.is_empty());
+    assert!(!send_and_receive_frame(&mut alice, 18, 0, &[]).await.is_empty());
 }
 
 /// A client that begins authentication and then sends another request does not expect an authentication response.
@@ -243,7 +244,7 @@ async fn request_during_login_gets_illegal_sasl_state() {
             let handshake =
                 client.send_and_receive(ApiKey::SaslHandshake, 1, b"\0\x05PLAIN").await.unwrap();
             assert_eq!(handshake[..2], [0, 0]);
-            let (api, body) = (api(row.key), (api(row.key).sample)(version).unwrap());
+            let (api, body) = (api(row.key), (api(row.key).sample_request)(version).unwrap());
             let response = client.send_and_receive(row.key, version, &body).await;
             // Clients read what they do not understand in the oldest version of this one.
             let response_version =

@@ -47,7 +47,7 @@ pub(super) const PEER_KEY: i16 = 20_007;
 
 /// The listener and everything behind it.
 pub(super) struct Server {
-    pub(super) wire: KafkaListeners,
+    pub(super) listeners: KafkaListeners,
     pub(super) address: SocketAddr,
     /// Permits for responses that are built in a separate task.
     pub(super) large_read_permits: Arc<Semaphore>,
@@ -95,14 +95,14 @@ impl Server {
         let fakes = Arc::new(Fakes {
             state_receiver: state_receiver.clone(),
             settings: Arc::clone(&settings),
-            hold: Mutex::default(),
+            should_hold_writes: Mutex::default(),
             held_writes: Mutex::default(),
-            fetch_ready: watch::Sender::default(),
+            is_fetch_ready: watch::Sender::default(),
             forwarded_requests: Mutex::default(),
             unordered_forward_count: Mutex::default(),
             forward_response: Mutex::default(),
             forward_refusal: Mutex::default(),
-            peer_calls: Mutex::default(),
+            peer_frames: Mutex::default(),
             disconnected_brokers: Mutex::default(),
             fetches: Mutex::default(),
         });
@@ -134,7 +134,7 @@ impl Server {
         let bound_listeners = wire::bind(&[endpoint]).await.unwrap();
         let wire = KafkaListeners::start(bound_listeners, limits, dispatcher).unwrap();
         let address = wire.addresses()[0];
-        Self { wire, address, large_read_permits, state_sender: sender, fakes, metrics }
+        Self { listeners: wire, address, large_read_permits, state_sender: sender, fakes, metrics }
     }
 
     pub(super) async fn connect(&self) -> Client {
@@ -198,13 +198,13 @@ pub(super) struct HeldWrite {
     pub(super) caller: Arc<Caller>,
     pub(super) api: ApiKey,
     version: i16,
-    reply: oneshot::Sender<RequestResult>,
+    result_sender: oneshot::Sender<RequestResult>,
 }
 
 impl HeldWrite {
     /// Answers it with what its own decision says, as if that were committed.
     pub(super) fn decide(self, fakes: &Fakes) {
-        let Self { request, caller, version, reply, .. } = self;
+        let Self { request, caller, version, result_sender: reply, .. } = self;
         let _ = reply.send(fakes.decide_write(request.as_ref(), &caller, version));
     }
 }
@@ -213,11 +213,11 @@ impl HeldWrite {
 pub(super) struct Fakes {
     state_receiver: watch::Receiver<Arc<PublishedState>>,
     settings: Arc<Settings>,
-    /// Writes wait here while `hold` says so.
-    pub(super) hold: Mutex<bool>,
+    /// Writes wait here while `should_hold_writes` says so.
+    pub(super) should_hold_writes: Mutex<bool>,
     pub(super) held_writes: Mutex<VecDeque<HeldWrite>>,
     /// Fetches wait until this is true.
-    pub(super) fetch_ready: watch::Sender<bool>,
+    pub(super) is_fetch_ready: watch::Sender<bool>,
     /// What was forwarded, in order.
     pub(super) forwarded_requests: Mutex<Vec<Bytes>>,
     /// How much of it went on a connection of its own.
@@ -227,7 +227,7 @@ pub(super) struct Fakes {
     /// That error, where nothing was sent.
     pub(super) forward_refusal: Mutex<Option<Refusal>>,
     /// Peers' frames, in the order they came.
-    pub(super) peer_calls: Mutex<Vec<Bytes>>,
+    pub(super) peer_frames: Mutex<Vec<Bytes>>,
     /// Brokers that have closed their connections.
     pub(super) disconnected_brokers: Mutex<Vec<DisconnectedBroker>>,
     /// Fetches that were reported after a crash.
@@ -290,9 +290,9 @@ impl Mailbox for Fakes {
         version: i16,
     ) -> oneshot::Receiver<RequestResult> {
         let ChangeSource::Kafka(api) = source else { panic!("it came as a frame") };
-        let (reply, receiver) = oneshot::channel();
-        let held_write = HeldWrite { request, caller, api, version, reply };
-        if *self.hold.lock().unwrap() {
+        let (result_sender, receiver) = oneshot::channel();
+        let held_write = HeldWrite { request, caller, api, version, result_sender };
+        if *self.should_hold_writes.lock().unwrap() {
             self.held_writes.lock().unwrap().push_back(held_write);
         } else {
             held_write.decide(self);
@@ -311,7 +311,7 @@ impl Mailbox for Fakes {
 
 impl AsyncApiHandler for Fakes {
     fn serve(&self, call: KafkaRequest) -> BoxedFuture<Option<ApiResult>> {
-        let mut fetch_ready = self.fetch_ready.subscribe();
+        let mut fetch_ready = self.is_fetch_ready.subscribe();
         let is_leader = self.state_receiver.borrow().quorum.active;
         Box::pin(async move {
             let response: Box<dyn AnyResponse> = match call.api {
@@ -355,7 +355,7 @@ impl RemoteLeader for Fakes {
 impl PeerRequestHandler for Fakes {
     fn answer(&self, call: PeerRequest) -> BoxedFuture<Option<Bytes>> {
         let calls = {
-            let mut calls = self.peer_calls.lock().unwrap();
+            let mut calls = self.peer_frames.lock().unwrap();
             calls.push(call.body.clone());
             calls.len()
         };
@@ -423,7 +423,7 @@ impl Client {
     }
 
     /// Whether the connection still answers: ApiVersions 0 is always answered.
-    pub(super) async fn is_served(&mut self) -> bool {
+    pub(super) async fn is_responsive(&mut self) -> bool {
         self.send_and_receive(ApiKey::ApiVersions, 0, &[]).await.is_some()
     }
 }

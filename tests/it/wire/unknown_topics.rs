@@ -37,7 +37,7 @@ fn partition_record(topic_id: Uuid) -> PartitionRecord {
     }
 }
 
-async fn metadata_error(client: &mut Client) -> i16 {
+async fn metadata_error_code(client: &mut Client) -> i16 {
     let mut response = client.send_and_receive(ApiKey::Metadata, 1, NEW).await.unwrap();
     MetadataResponse::decode(&mut response, 1).unwrap().topics[0].error_code
 }
@@ -45,7 +45,7 @@ async fn metadata_error(client: &mut Client) -> i16 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_requests_auto_create_topic_once() {
     let server = Server::with_state(Settings::default(), state_with_broker(3000, Vec::new())).await;
-    *server.fakes.hold.lock().unwrap() = true;
+    *server.fakes.should_hold_writes.lock().unwrap() = true;
     let (mut first_connection, mut second_connection) =
         (server.connect().await, server.connect().await);
     let second_client = async {
@@ -53,7 +53,7 @@ async fn concurrent_requests_auto_create_topic_once() {
         assert_eq!(held_writes[0].api, ApiKey::CreateTopics);
         assert_eq!(held_writes[0].caller.client_id.as_deref(), Some("test"));
         assert_eq!(
-            metadata_error(&mut second_connection).await,
+            metadata_error_code(&mut second_connection).await,
             UNKNOWN_TOPIC_OR_PARTITION,
             "it is to ask again"
         );
@@ -65,9 +65,9 @@ async fn concurrent_requests_auto_create_topic_once() {
         server.state_sender.send_replace(state_after.into());
         held_writes.into_iter().for_each(|held_write| held_write.decide(&server.fakes));
     };
-    let (error_code, ()) = tokio::join!(metadata_error(&mut first_connection), second_client);
+    let (error_code, ()) = tokio::join!(metadata_error_code(&mut first_connection), second_client);
     assert_eq!(error_code, UNKNOWN_TOPIC_OR_PARTITION, "brokers may not know it yet");
-    assert_eq!(metadata_error(&mut second_connection).await, 0);
+    assert_eq!(metadata_error_code(&mut second_connection).await, 0);
     assert!(server.fakes.held_writes.lock().unwrap().is_empty());
 }
 
@@ -77,7 +77,7 @@ async fn follower_forwards_auto_creation() {
     let mut forwarded_response = bytes::BytesMut::zeroed(size_of::<Offset>());
     CreateTopicsResponse::default().encode(&mut forwarded_response, 7).unwrap();
     *server.fakes.forward_response.lock().unwrap() = Some(forwarded_response.freeze());
-    assert_eq!(metadata_error(&mut server.connect().await).await, UNKNOWN_TOPIC_OR_PARTITION);
+    assert_eq!(metadata_error_code(&mut server.connect().await).await, UNKNOWN_TOPIC_OR_PARTITION);
     let sent_requests = server.fakes.forwarded_requests.lock().unwrap();
     assert_eq!(sent_requests.len(), 1);
     assert!(sent_requests[0].windows(3).any(|window| window == b"new"));
@@ -87,7 +87,7 @@ async fn follower_forwards_auto_creation() {
 async fn auto_creation_can_be_disabled() {
     let settings = Settings { auto_create_topics_enable: false, ..Settings::default() };
     let server = Server::with_state(settings, state_with_broker(3000, Vec::new())).await;
-    *server.fakes.hold.lock().unwrap() = true;
-    assert_eq!(metadata_error(&mut server.connect().await).await, UNKNOWN_TOPIC_OR_PARTITION);
+    *server.fakes.should_hold_writes.lock().unwrap() = true;
+    assert_eq!(metadata_error_code(&mut server.connect().await).await, UNKNOWN_TOPIC_OR_PARTITION);
     assert!(server.fakes.held_writes.lock().unwrap().is_empty());
 }

@@ -21,7 +21,7 @@ async fn every_advertised_version_gets_a_response() {
     for row in TABLE {
         let api = api(row.key);
         for version in row.versions.clone() {
-            let sample = (api.sample)(version).unwrap();
+            let sample = (api.sample_request)(version).unwrap();
             let response = client.send_and_receive(row.key, version, &sample).await;
             let response = response.unwrap_or_else(|| panic!("{:?} {version}: closed", row.key));
             (api.read_response)(response, version)
@@ -51,7 +51,7 @@ async fn unadvertised_version_closes_connection() {
 async fn api_versions_responds_in_every_version() {
     let server = Server::start_leader().await;
     let mut client = server.connect().await;
-    let sample = |version| (api(ApiKey::ApiVersions).sample)(version).unwrap();
+    let sample = |version| (api(ApiKey::ApiVersions).sample_request)(version).unwrap();
     for version in 0..=5 {
         let mut body =
             client.send_and_receive(ApiKey::ApiVersions, version, &sample(version)).await.unwrap();
@@ -69,7 +69,7 @@ async fn api_versions_responds_in_every_version() {
         let range = &response.api_keys[0];
         assert_eq!((response.error_code, response.api_keys.len()), (35, 1));
         assert_eq!((range.api_key, range.min_version, range.max_version), (18, 0, 5));
-        assert!(client.is_served().await);
+        assert!(client.is_responsive().await);
     }
 }
 

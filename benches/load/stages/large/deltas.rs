@@ -24,7 +24,7 @@ pub(super) async fn measure_deltas(
     let end_offset = u64::try_from(node.end_offset().await?)?;
     let mut reader = HttpReader::connect(&node.http_address).await?;
     let deadline = Instant::now() + RUNS_TIMEOUT;
-    for _ in (0..workload.runs).take_while(|_| Instant::now() < deadline) {
+    for _ in (0..workload.run_count).take_while(|_| Instant::now() < deadline) {
         let start = Instant::now();
         let mut pages = Samples::default();
         let mut offset = 0;
@@ -33,12 +33,13 @@ pub(super) async fn measure_deltas(
             let sent_at = Instant::now();
             let response = reader.send("GET", &path, "").await?.require_ok()?;
             pages.push(sent_at.elapsed());
-            let next_offset = response.number_after("\"next\":").context("a page has no next")?;
+            let next_offset =
+                response.number_after_text("\"next\":").context("a page has no next")?;
             ensure!(next_offset > offset, "the page after {offset} ends at {next_offset}");
             offset = next_offset;
         }
         let seconds = start.elapsed().as_secs_f64();
-        ensure!(pages.len() >= node.partitions / PAGE_CHANGES, "only {} pages", pages.len());
+        ensure!(pages.len() >= node.partition_count / PAGE_CHANGES, "only {} pages", pages.len());
         results.record(Subject::Yakt, &format!("deltas.{size}.page"), pages.quantile_ms(0.5));
         results.record(Subject::Yakt, &format!("deltas.{size}.all"), seconds);
     }

@@ -27,20 +27,20 @@ pub(super) async fn measure_metadata_requests(
 ) -> Result<()> {
     let client = Client::connect(&node.address).await?;
     let frame = encode_frame(&MetadataRequest::default().with_topics(None), client.versions())?;
-    let duration = workload.duration * 2 / 3;
-    for clients in (0..workload.runs).flat_map(|_| CLIENTS) {
+    let duration = workload.load_duration * 2 / 3;
+    for clients in (0..workload.run_count).flat_map(|_| CLIENTS) {
         let heartbeat = Heartbeat(node.fake_brokers.broker(0));
         let heartbeats = Canary::start(&node.address, heartbeat, CHANGE_INTERVAL, 0).await;
         let changes = node.start_creating_topics().await;
         let start = Instant::now();
-        let readers = (0..clients).map(|_| request_repeatedly(node, &frame, duration));
+        let readers = (0..clients).map(|_| measure_metadata_latencies(node, &frame, duration));
         let (responses, ()) = tokio::join!(try_join_all(readers), tokio::time::sleep(duration));
         let seconds = start.elapsed().as_secs_f64();
         let mut record = |name: &str, value| {
             results.record(Subject::Yakt, &format!("metadata.{clients}.{name}"), value);
         };
-        record("create", canary::latencies(&changes.stop().await?).quantile_ms(1.0));
-        record("heartbeat", canary::latencies(&heartbeats.stop().await?).quantile_ms(1.0));
+        record("create", canary::request_latencies(&changes.stop().await?).quantile_ms(1.0));
+        record("heartbeat", canary::request_latencies(&heartbeats.stop().await?).quantile_ms(1.0));
         let responses: Samples = responses?.into_iter().flatten().collect();
         if clients > 0 {
             record("rate", responses.len() as f64 / seconds);
@@ -51,7 +51,7 @@ pub(super) async fn measure_metadata_requests(
 }
 
 /// Returns the latency of each request. The last one is completed after the duration.
-async fn request_repeatedly(
+async fn measure_metadata_latencies(
     node: &LargeCluster<'_>,
     frame: &[u8],
     duration: Duration,
@@ -62,7 +62,10 @@ async fn request_repeatedly(
     while start.elapsed() < duration {
         let sent_at = Instant::now();
         let bytes = reader.send(frame).await?;
-        ensure!(bytes > node.partitions * PARTITION_BYTES_MIN, "Metadata has only {bytes} bytes");
+        ensure!(
+            bytes > node.partition_count * PARTITION_BYTES_MIN,
+            "Metadata has only {bytes} bytes"
+        );
         latencies.push(sent_at.elapsed());
     }
     Ok(latencies)

@@ -20,7 +20,7 @@ const REFUSED: [u16; 2] = [429, 503];
 /// The cost of requests that were sent together.
 struct Cost {
     elapsed_ms: f64,
-    peak_mb: f64,
+    peak_resident_mb: f64,
     refused_count: usize,
 }
 
@@ -30,23 +30,23 @@ pub(super) async fn measure_past_states(
 ) -> Result<()> {
     let end_offset = node.end_offset().await?;
     let baseline_mb = process::resident_mb(node.pid());
-    let cost = request_states(node, &[end_offset / 2]).await?;
+    let cost = request_past_states(node, &[end_offset / 2]).await?;
     ensure!(cost.refused_count == 0, "the only request for a past state was refused");
     results.record(Subject::Yakt, "past.one", cost.elapsed_ms);
-    results.record(Subject::Yakt, "past.one.rss", cost.peak_mb - baseline_mb);
+    results.record(Subject::Yakt, "past.one.rss", cost.peak_resident_mb - baseline_mb);
 
     // The newest comes first, so that no state can be built from the one before it.
     let offsets: Vec<i64> =
         (1..=STATES).rev().map(|step| end_offset * step / (STATES + 1)).collect();
-    let cost = request_states(node, &offsets).await?;
+    let cost = request_past_states(node, &offsets).await?;
     ensure!(cost.refused_count < offsets.len(), "all requests for past states were refused");
     results.record(Subject::Yakt, "past.several", cost.elapsed_ms);
-    results.record(Subject::Yakt, "past.several.rss", cost.peak_mb - baseline_mb);
+    results.record(Subject::Yakt, "past.several.rss", cost.peak_resident_mb - baseline_mb);
     results.record(Subject::Yakt, "past.several.refused", cost.refused_count as f64);
     Ok(())
 }
 
-async fn request_states(node: &LargeCluster<'_>, offsets: &[i64]) -> Result<Cost> {
+async fn request_past_states(node: &LargeCluster<'_>, offsets: &[i64]) -> Result<Cost> {
     let is_refused = async |offset| {
         let mut reader = HttpReader::connect(&node.http_address).await?;
         let response = reader.send("GET", &format!("/v1/topics?limit=5&at={offset}"), "").await?;
@@ -65,7 +65,7 @@ async fn request_states(node: &LargeCluster<'_>, offsets: &[i64]) -> Result<Cost
             let refused_count = refusals?.into_iter().filter(|is_refused| *is_refused).count();
             return Ok(Cost {
                 elapsed_ms: start.elapsed().as_secs_f64() * 1e3,
-                peak_mb,
+                peak_resident_mb: peak_mb,
                 refused_count,
             });
         }

@@ -45,11 +45,12 @@ pub(super) async fn measure_polls(
     results: &mut Results,
 ) -> Result<()> {
     let changes = node.start_creating_topics().await;
-    tokio::time::sleep(workload.duration).await;
-    record_writes("none", &changes.stop().await?, results);
-    for _ in 0..workload.runs {
+    tokio::time::sleep(workload.load_duration).await;
+    record_write_latencies("none", &changes.stop().await?, results);
+    for _ in 0..workload.run_count {
         for (route, name) in [(Route::Deltas, "deltas"), (Route::BrokerMgmt, "broker_mgmt")] {
-            let (changes, latencies) = run_clients(node, route, workload.duration).await?;
+            let (changes, latencies) =
+                run_polling_clients(node, route, workload.load_duration).await?;
             results.record(Subject::Yakt, &format!("polls.{name}.p50"), latencies.quantile_ms(0.5));
             results.record(
                 Subject::Yakt,
@@ -57,22 +58,22 @@ pub(super) async fn measure_polls(
                 latencies.quantile_ms(0.99),
             );
             results.record(Subject::Yakt, &format!("polls.{name}.count"), latencies.len() as f64);
-            record_writes(name, &changes, results);
+            record_write_latencies(name, &changes, results);
             process::wait_until_idle(node.pid(), SETTLE_TIMEOUT).await;
         }
     }
     Ok(())
 }
 
-fn record_writes(name: &str, changes: &[TimedRequest], results: &mut Results) {
-    let latencies = canary::latencies(changes);
+fn record_write_latencies(name: &str, changes: &[TimedRequest], results: &mut Results) {
+    let latencies = canary::request_latencies(changes);
     results.record(Subject::Yakt, &format!("polls.{name}.write.p50"), latencies.quantile_ms(0.5));
     results.record(Subject::Yakt, &format!("polls.{name}.write.p99"), latencies.quantile_ms(0.99));
 }
 
 /// Returns the changes, and the latency of each response that had some. A node that cannot keep up with the changes
 /// has latencies that grow with the duration.
-async fn run_clients(
+async fn run_polling_clients(
     node: &mut LargeCluster<'_>,
     route: Route,
     duration: Duration,
@@ -102,7 +103,7 @@ async fn run_clients(
     }
     ensure!(!deliveries.is_empty(), "no poll returned a change");
     let latencies = deliveries.iter().map(|delivery| {
-        let index = delivery.topic_number.checked_sub(node.canary_number);
+        let index = delivery.topic_number.checked_sub(node.canary_topic_number);
         let change = index.and_then(|index| changes.get(index as usize));
         Ok(delivery.received_at - change.context("a poll returned an earlier topic")?.sent_at)
     });
@@ -133,7 +134,7 @@ async fn poll_until_deadline(
         let received_at = Instant::now();
         let response = response.require_ok()?;
         offset = response.offset.context("a response has no offset")?;
-        let topic_number = response.number_after(NAME_PREFIX);
+        let topic_number = response.number_after_text(NAME_PREFIX);
         deliveries.extend(topic_number.map(|topic_number| Delivery { topic_number, received_at }));
         due_at = match route {
             Route::Deltas if topic_number.is_none() => received_at + EMPTY_RESPONSE_DELAY,

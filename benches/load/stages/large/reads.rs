@@ -16,7 +16,7 @@ use testkit::process::Process;
 
 use super::LargeCluster;
 use crate::canary::{self, Canary};
-use crate::catch_up::catch_up;
+use crate::catch_up::fetch_whole_log;
 use crate::http_reader::HttpReader;
 use crate::kafka_reader::KafkaReader;
 use crate::observer::MAX_BYTES;
@@ -62,9 +62,9 @@ pub(super) async fn measure_reads(
     results: &mut Results,
 ) -> Result<()> {
     let work_dir = tempfile::tempdir_in(env.work_dir())?;
-    let mut reads = routes::route_reads(node, results).await?;
-    reads.extend(apis::api_reads(node, results).await?);
-    reads.extend(commands::command_reads(node, work_dir.path()).await?);
+    let mut reads = routes::list_route_reads(node, results).await?;
+    reads.extend(apis::list_api_reads(node, results).await?);
+    reads.extend(commands::list_command_reads(node, work_dir.path()).await?);
     let baseline = measure_read("no read", &Read::Nothing, node, env, work_dir.path()).await?;
     results.record_read(baseline);
     let mut slow_count = 0;
@@ -104,11 +104,11 @@ async fn measure_read(
         Read::Http { method, path, body } => {
             Ok(Some(http_reader.send(method, path, body).await?.require_ok()?.body_bytes))
         }
-        Read::Watch => Watcher::listen(&node.http_address).await.map(|_| None),
+        Read::Watch => Watcher::connect(&node.http_address).await.map(|_| None),
         Read::Kafka(frame) => kafka_reader.send(frame).await.map(Some),
         Read::CatchUp => {
-            let stats = catch_up(&node.address, &node.cluster.id, MAX_BYTES).await?;
-            Ok(Some(stats.snapshot.bytes + stats.log.bytes))
+            let stats = fetch_whole_log(&node.address, &node.cluster.id, MAX_BYTES).await?;
+            Ok(Some(stats.snapshot_transfer.size_bytes + stats.log_transfer.size_bytes))
         }
         Read::Command(arguments) => run_command(env, arguments, work_dir).await.map(|()| None),
     };
@@ -126,10 +126,10 @@ async fn measure_read(
     }
     Ok(ReadResult {
         name: name.to_owned(),
-        partitions: node.partitions,
+        partitions: node.partition_count,
         first_ms: first_latency.as_secs_f64() * 1e3,
         median_ms: times.quantile_ms(0.5),
-        longest_write_ms: canary::latencies(&writes.stop().await?).quantile_ms(1.0),
+        longest_write_ms: canary::request_latencies(&writes.stop().await?).quantile_ms(1.0),
         response_bytes,
     })
 }

@@ -49,7 +49,7 @@ fn target_option_name(target: MigrationTarget) -> &'static str {
     }
 }
 
-fn seal_file(directory: &Path, target: MigrationTarget) -> PathBuf {
+fn start_block_path(directory: &Path, target: MigrationTarget) -> PathBuf {
     directory.join(MIGRATION).join(format!("to-{}", target_option_name(target)))
 }
 
@@ -59,7 +59,7 @@ pub(crate) fn check_is_not_sealed(
     allowed_target: Option<MigrationTarget>,
 ) -> Result<()> {
     for target in [MigrationTarget::Yakt, MigrationTarget::Kafka] {
-        if Some(target) != allowed_target && seal_file(directory, target).exists() {
+        if Some(target) != allowed_target && start_block_path(directory, target).exists() {
             bail!(
                 "{} is in a migration to {target} that cannot be undone: finish it with yakt migrate-in-place --to {}",
                 directory.display(),
@@ -71,15 +71,15 @@ pub(crate) fn check_is_not_sealed(
 }
 
 impl MigrationDirectory {
-    fn folder(&self, name: &str) -> PathBuf {
+    fn subfolder_path(&self, name: &str) -> PathBuf {
         self.path.join(MIGRATION).join(name)
     }
 
     /// The stage that is stored.
     pub(super) fn stage(&self) -> MigrationStage {
-        if self.folder(EXPORTED).exists() {
+        if self.subfolder_path(EXPORTED).exists() {
             MigrationStage::Exported
-        } else if seal_file(&self.path, self.target).exists() {
+        } else if start_block_path(&self.path, self.target).exists() {
             MigrationStage::Sealed
         } else {
             MigrationStage::Stopped
@@ -87,37 +87,37 @@ impl MigrationDirectory {
     }
 
     /// Keeps both kinds of controller from starting.
-    pub(super) fn seal(&self) -> Result<()> {
+    pub(super) fn block_controller_start(&self) -> Result<()> {
         create_directory(&self.path.join(MIGRATION))?;
-        write_durably(&seal_file(&self.path, self.target), b"")?;
+        write_durably(&start_block_path(&self.path, self.target), b"")?;
         kafka_start_guard::write_beside_log(&self.path)
     }
 
     /// Removes what a migration left that was given up before the seal.
-    pub(super) fn discard(&self) -> Result<()> {
+    pub(super) fn remove_leftovers(&self) -> Result<()> {
         remove_folder(&self.path.join(MIGRATION))
     }
 
     /// An empty folder for the next contents of the directory.
     pub(super) fn create_new_folder(&self) -> Result<PathBuf> {
-        let new_folder = self.folder(NEW);
+        let new_folder = self.subfolder_path(NEW);
         remove_folder(&new_folder)?;
         create_directory(&new_folder)?;
         Ok(new_folder)
     }
 
     /// The folder of the exported log.
-    pub(super) fn exported_log(&self) -> PathBuf {
-        self.folder(EXPORTED).join(LOG_DIRECTORY)
+    pub(super) fn exported_log_path(&self) -> PathBuf {
+        self.subfolder_path(EXPORTED).join(LOG_DIRECTORY)
     }
 
     /// Makes the new contents the export, which never changes.
-    pub(super) fn export(&self) -> Result<()> {
+    pub(super) fn mark_exported(&self) -> Result<()> {
         self.sync_and_rename(NEW, EXPORTED)
     }
 
-    /// Decides that the new or exported contents replace the old ones. [`Self::finish`] does it.
-    pub(super) fn commit(&self) -> Result<()> {
+    /// Decides that the new or exported contents replace the old ones. [`Self::finish_file_swap`] does it.
+    pub(super) fn commit_file_swap(&self) -> Result<()> {
         self.sync_and_rename(
             if self.stage() == MigrationStage::Exported { EXPORTED } else { NEW },
             READY,
@@ -125,14 +125,14 @@ impl MigrationDirectory {
     }
 
     fn sync_and_rename(&self, from: &str, to: &str) -> Result<()> {
-        let from = self.folder(from);
+        let from = self.subfolder_path(from);
         sync_tree(&from)?;
-        rename_durably(&from, &self.folder(to))
+        rename_durably(&from, &self.subfolder_path(to))
     }
 
     /// Replaces the files, if that was decided. Returns the folder with the old ones.
-    pub(super) fn finish(&self, now: Millis) -> Result<Option<PathBuf>> {
-        if !self.folder(READY).exists() && !self.folder(INCOMING).exists() {
+    pub(super) fn finish_file_swap(&self, now: Millis) -> Result<Option<PathBuf>> {
+        if !self.subfolder_path(READY).exists() && !self.subfolder_path(INCOMING).exists() {
             return Ok(None);
         }
         while self.move_next_file()? {}
@@ -153,15 +153,17 @@ impl MigrationDirectory {
 
     /// One rename; `false` if none is left.
     fn move_next_file(&self) -> Result<bool> {
-        let is_clearing = self.folder(READY).exists();
+        let is_clearing = self.subfolder_path(READY).exists();
         let (from, to) = if is_clearing {
-            (self.path.clone(), self.folder(OLD))
+            (self.path.clone(), self.subfolder_path(OLD))
         } else {
-            (self.folder(INCOMING), self.path.clone())
+            (self.subfolder_path(INCOMING), self.path.clone())
         };
         match log_files(&from)?.first() {
             Some(name) => rename_durably(&from.join(name), &to.join(name))?,
-            None if is_clearing => rename_durably(&self.folder(READY), &self.folder(INCOMING))?,
+            None if is_clearing => {
+                rename_durably(&self.subfolder_path(READY), &self.subfolder_path(INCOMING))?
+            }
             None => return Ok(false),
         }
         Ok(true)
@@ -245,14 +247,14 @@ mod tests {
                 fs::write(path.join("notes"), "").unwrap();
                 let directory = MigrationDirectory { path: path.to_owned(), target };
                 write_files(&directory.create_new_folder().unwrap(), new_files, "new");
-                directory.seal().unwrap();
-                assert_eq!(directory.finish(0).unwrap(), None);
-                directory.commit().unwrap();
+                directory.block_controller_start().unwrap();
+                assert_eq!(directory.finish_file_swap(0).unwrap(), None);
+                directory.commit_file_swap().unwrap();
                 (0..renames).for_each(|_| assert!(directory.move_next_file().unwrap()));
                 assert!(guard.exists());
                 check_is_not_sealed(path, None).expect_err("YAKt must not start");
 
-                let archive = directory.finish(0).unwrap().unwrap();
+                let archive = directory.finish_file_swap(0).unwrap().unwrap();
                 assert_file_contents(path, new_files, "new");
                 assert_file_contents(&archive, old_files, "old");
                 assert!(path.join("notes").exists());

@@ -49,18 +49,18 @@ enum Step {
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct ModelBroker {
     is_running: bool,
-    is_clean: bool,
-    served_records: Option<usize>,
-    deleted_records: Option<usize>,
-    strays: Vec<usize>,
+    is_clean_shutdown: bool,
+    served_record_count: Option<usize>,
+    deleted_record_count: Option<usize>,
+    stray_record_counts: Vec<usize>,
 }
 
 impl ModelBroker {
     fn record_count(&self) -> usize {
-        self.served_records
+        self.served_record_count
             .into_iter()
-            .chain(self.deleted_records)
-            .chain(self.strays.clone())
+            .chain(self.deleted_record_count)
+            .chain(self.stray_record_counts.clone())
             .max()
             .unwrap_or(0)
     }
@@ -68,7 +68,7 @@ impl ModelBroker {
 
 struct ModelCluster {
     controller: TestCluster,
-    history: DeletedTopics,
+    deleted_topics: DeletedTopics,
     brokers: BTreeMap<i32, ModelBroker>,
     has_lost_power: bool,
     steps: Vec<Step>,
@@ -79,10 +79,10 @@ impl Clone for ModelCluster {
         let mut controller = TestCluster::new();
         controller.image = self.controller.image.clone();
         controller.now = self.controller.now;
-        let Self { history, brokers, has_lost_power, steps, .. } = self;
+        let Self { deleted_topics: history, brokers, has_lost_power, steps, .. } = self;
         Self {
             controller,
-            history: history.clone(),
+            deleted_topics: history.clone(),
             brokers: brokers.clone(),
             has_lost_power: *has_lost_power,
             steps: steps.clone(),
@@ -97,13 +97,13 @@ impl ModelCluster {
         let controller = controller.with_brokers(replicas).with_topic("t", &[&ids]);
         let broker = ModelBroker {
             is_running: true,
-            served_records: Some(RECORDS / 2),
+            served_record_count: Some(RECORDS / 2),
             ..ModelBroker::default()
         };
         let brokers = ids.iter().map(|id| (*id, broker.clone())).collect();
         Self {
             controller,
-            history: DeletedTopics::default(),
+            deleted_topics: DeletedTopics::default(),
             brokers,
             has_lost_power: false,
             steps: Vec::new(),
@@ -113,7 +113,7 @@ impl ModelCluster {
     /// Running brokers get the other records, and the topic is deleted.
     fn delete_topic(mut self) -> Self {
         for broker in self.brokers.values_mut().filter(|broker| broker.is_running) {
-            (broker.served_records, broker.deleted_records) = (None, Some(RECORDS));
+            (broker.served_record_count, broker.deleted_record_count) = (None, Some(RECORDS));
         }
         self.change_metadata(|cluster| {
             cluster.write_records([RemoveTopicRecord { topic_id: topic_id("t") }])
@@ -136,7 +136,7 @@ impl ModelCluster {
     fn change_metadata(&mut self, write: impl FnOnce(&mut TestCluster)) {
         let image_before = self.controller.image.clone();
         write(&mut self.controller);
-        self.history.observe(&image_before, &self.controller.image);
+        self.deleted_topics.on_batch(&image_before, &self.controller.image);
     }
 
     fn change_broker(
@@ -162,7 +162,7 @@ impl ModelCluster {
         Ok(partitions)
     }
 
-    fn is_possible(&self, step: Step) -> bool {
+    fn can_run_step(&self, step: Step) -> bool {
         match step {
             Step::Restore | Step::Wait => true,
             Step::Strays(id) | Step::Start(id) => !self.brokers[&id].is_running,
@@ -187,16 +187,16 @@ impl ModelCluster {
             Step::PowerLoss(id) => {
                 self.has_lost_power = true;
                 let broker = self.broker(id);
-                broker.deleted_records = broker.deleted_records.map(|count| count - 2);
+                broker.deleted_record_count = broker.deleted_record_count.map(|count| count - 2);
                 self.stop_broker(id, false);
             }
             Step::Start(id) => self.start_broker(id),
             Step::Wait => {
-                self.controller.advance_ms(LONG_MS);
+                self.controller.advance_clocks(LONG_MS);
                 self.brokers
                     .values_mut()
                     .filter(|broker| broker.is_running)
-                    .for_each(|broker| broker.deleted_records = None);
+                    .for_each(|broker| broker.deleted_record_count = None);
             }
         }
         self.replicate();
@@ -205,11 +205,11 @@ impl ModelCluster {
     fn stop_broker(&mut self, id: i32, is_clean: bool) {
         self.change_broker(id, |_, broker| BrokerChangePlan::fence(broker));
         let broker = self.broker(id);
-        (broker.is_running, broker.is_clean) = (false, is_clean);
+        (broker.is_running, broker.is_clean_shutdown) = (false, is_clean);
     }
 
     fn start_broker(&mut self, id: i32) {
-        let is_clean = self.broker(id).is_clean;
+        let is_clean = self.broker(id).is_clean_shutdown;
         self.change_broker(id, |cluster, broker| {
             let broker_epoch = cluster.image.end_offset();
             let incarnation_id = Uuid::from_u128(1 << 64 | broker_epoch as u128);
@@ -225,9 +225,9 @@ impl ModelCluster {
         let is_assigned =
             self.partition().is_some_and(|partition| partition.replicas.contains(&BrokerId(id)));
         let broker = self.broker(id);
-        (broker.is_running, broker.is_clean) = (true, false);
+        (broker.is_running, broker.is_clean_shutdown) = (true, false);
         if !is_assigned {
-            broker.strays.extend(broker.served_records.take());
+            broker.stray_record_counts.extend(broker.served_record_count.take());
         }
     }
 
@@ -245,10 +245,10 @@ impl ModelCluster {
             partition.replicas.iter().copied().filter(|id| self.brokers[&id.0].is_running);
         let running_replicas: Vec<_> = running_replicas.collect();
         for id in &running_replicas {
-            self.broker(id.0).served_records.get_or_insert(0);
+            self.broker(id.0).served_record_count.get_or_insert(0);
         }
         let Some(leader) = partition.leader else { return };
-        let records = self.broker(leader.0).served_records.unwrap();
+        let records = self.broker(leader.0).served_record_count.unwrap();
         assert_eq!(
             records,
             self.max_record_count(),
@@ -256,7 +256,7 @@ impl ModelCluster {
             self.steps
         );
         for id in &running_replicas {
-            self.broker(id.0).served_records = Some(records);
+            self.broker(id.0).served_record_count = Some(records);
         }
         self.change_metadata(|cluster| {
             let topic = cluster.image.topic(topic_id("t")).unwrap();
@@ -278,7 +278,7 @@ impl ModelCluster {
         };
         RestorePlan::from_history(
             &self.controller.image,
-            &self.history,
+            &self.deleted_topics,
             &selection,
             self.controller.now,
         )
@@ -291,7 +291,7 @@ impl ModelCluster {
         for request in plan.topics.clone() {
             self.send_restore_request(request).unwrap();
         }
-        let has_next_step = !plan.to_save.is_empty() || !plan.obstacles.is_empty();
+        let has_next_step = !plan.records_to_save.is_empty() || !plan.obstacles.is_empty();
         assert!(self.partition().is_some() || has_next_step, "no next step after {:?}", self.steps);
         plan
     }
@@ -306,19 +306,19 @@ impl ModelCluster {
         let disks = BrokerLogDirs::read(&properties).unwrap();
         let options = StrayOptions {
             topics: ["t".to_owned()].into(),
-            is_separate: false,
+            should_restore_separately: false,
             is_unclean_accepted,
         };
         let image = self.controller.image.clone();
-        let history = self.history.clone();
+        let history = self.deleted_topics.clone();
         let now = self.controller.now;
         let planner = StrayPlanner {
-            disks: &disks,
+            log_dirs: &disks,
             image: &image,
-            history: &history,
+            deleted_topics: &history,
             options: &options,
             now,
-            delay_in_file: None,
+            delete_delay_ms: None,
         };
         let strays = planner.find_strays().unwrap();
         let problems = execute_plan(&strays, &disks, &history, async |request| {
@@ -335,7 +335,7 @@ impl ModelCluster {
         let expected = self.max_record_count();
         let mut to_visit: BTreeSet<_> = self
             .run_restore_command()
-            .to_save
+            .records_to_save
             .iter()
             .flat_map(|records| &records.running_brokers | &records.stopped_brokers)
             .collect();
@@ -385,7 +385,7 @@ impl ModelCluster {
         self.run_step(Step::Wait);
         if expected > 0 {
             let leader = self.partition().and_then(|partition| partition.leader);
-            let records = leader.and_then(|id| self.brokers[&id.0].served_records);
+            let records = leader.and_then(|id| self.brokers[&id.0].served_record_count);
             assert_eq!(records, Some(expected), "{:?}", self.steps);
         }
     }
@@ -400,9 +400,9 @@ impl ModelCluster {
                 self.brokers
             );
         }
-        let topic = self.history.get(topic_id("t")).unwrap();
+        let topic = self.deleted_topics.get(topic_id("t")).unwrap();
         let remaining_replicas =
-            RemainingReplicas::new(topic, &self.history, image, self.controller.now, None);
+            RemainingReplicas::new(topic, &self.deleted_topics, image, self.controller.now, None);
         let broker_states = image.brokers().map(|broker| {
             (
                 discriminant(&remaining_replicas.replica_files(broker.id)),
@@ -423,16 +423,17 @@ fn write_directories(root: &Path, id: i32, broker: &ModelBroker) {
     let meta =
         format!("version=1\ncluster.id={CLUSTER_ID}\nnode.id={id}\ndirectory.id={directory_id}\n");
     fs::write(root.join("meta.properties"), meta).unwrap();
-    if broker.is_clean {
+    if broker.is_clean_shutdown {
         fs::write(root.join(".kafka_cleanshutdown"), "").unwrap();
     }
     let strays = broker
-        .strays
+        .stray_record_counts
         .iter()
         .enumerate()
         .map(|(stray_index, count)| (format!("t-0.{stray_index:032}-stray"), *count));
-    let served_dir = broker.served_records.map(|count| ("t-0".to_owned(), count));
-    let deleted_dir = broker.deleted_records.map(|count| (format!("t-0.{DIGITS}-delete"), count));
+    let served_dir = broker.served_record_count.map(|count| ("t-0".to_owned(), count));
+    let deleted_dir =
+        broker.deleted_record_count.map(|count| (format!("t-0.{DIGITS}-delete"), count));
     for (name, records) in strays.chain(served_dir).chain(deleted_dir) {
         let directory = root.join(name);
         fs::create_dir(&directory).unwrap();
@@ -443,7 +444,8 @@ fn write_directories(root: &Path, id: i32, broker: &ModelBroker) {
 }
 
 fn read_directories(root: &Path, broker: &mut ModelBroker) {
-    (broker.served_records, broker.deleted_records, broker.strays) = (None, None, Vec::new());
+    (broker.served_record_count, broker.deleted_record_count, broker.stray_record_counts) =
+        (None, None, Vec::new());
     for path in fs::read_dir(root)
         .unwrap()
         .map(|entry| entry.unwrap().path())
@@ -451,12 +453,12 @@ fn read_directories(root: &Path, broker: &mut ModelBroker) {
     {
         let records = fs::read(path.join("00000000000000000000.log")).unwrap().len();
         match path.to_str().unwrap().rsplit('-').next().unwrap() {
-            "delete" => broker.deleted_records = Some(records),
-            "stray" => broker.strays.push(records),
-            _ => broker.served_records = Some(records),
+            "delete" => broker.deleted_record_count = Some(records),
+            "stray" => broker.stray_record_counts.push(records),
+            _ => broker.served_record_count = Some(records),
         }
     }
-    broker.strays.sort_unstable();
+    broker.stray_record_counts.sort_unstable();
 }
 
 /// Visits all states that up to `steps_max` steps lead to, and returns whether there are no others.
@@ -472,7 +474,7 @@ fn explore_states(cluster: ModelCluster, steps_max: usize) -> bool {
     let mut queue = VecDeque::from([(cluster, 0)]);
     while let Some((cluster, depth)) = queue.pop_front() {
         is_exhausted &= depth < steps_max;
-        for step in steps.iter().filter(|step| depth < steps_max && cluster.is_possible(**step)) {
+        for step in steps.iter().filter(|step| depth < steps_max && cluster.can_run_step(**step)) {
             let mut next_cluster = cluster.clone();
             next_cluster.run_step(*step);
             if seen_states.insert(next_cluster.state_key()) {
@@ -486,7 +488,7 @@ fn explore_states(cluster: ModelCluster, steps_max: usize) -> bool {
 }
 
 /// The length of the orders with three replicas. The environment variable `YAKT_RESTORE_STEPS` raises it.
-fn steps_max() -> usize {
+fn max_step_count() -> usize {
     std::env::var("YAKT_RESTORE_STEPS").ok().and_then(|value| value.parse().ok()).unwrap_or(4)
 }
 
@@ -519,18 +521,21 @@ fn one_replica_keeps_its_records_in_every_order() {
 
 #[test]
 fn three_replicas_keep_their_records_in_every_order() {
-    explore_states(cluster_after_deletion(cluster_with_elr(), 3, &[]), steps_max());
+    explore_states(cluster_after_deletion(cluster_with_elr(), 3, &[]), max_step_count());
 }
 
 #[test]
 fn offline_replica_does_not_replace_longer_ones() {
-    explore_states(cluster_after_deletion(cluster_without_elr(), 3, &[Step::Stop(1)]), steps_max());
+    explore_states(
+        cluster_after_deletion(cluster_without_elr(), 3, &[Step::Stop(1)]),
+        max_step_count(),
+    );
 }
 
 #[test]
 fn offline_replicas_keep_records_in_every_order() {
     let steps_before = [Step::Stop(1), Step::Kill(2), Step::Stop(3)];
-    explore_states(cluster_after_deletion(cluster_with_elr(), 3, &steps_before), steps_max());
+    explore_states(cluster_after_deletion(cluster_with_elr(), 3, &steps_before), max_step_count());
 }
 
 #[test]

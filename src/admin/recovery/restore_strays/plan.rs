@@ -32,7 +32,7 @@ pub struct StrayOptions {
     /// The names or ids of their topics; empty: all.
     pub topics: BTreeSet<String>,
     /// Restore replicas without a place as topics of their own.
-    pub is_separate: bool,
+    pub should_restore_separately: bool,
     /// Restore replicas that may lack records, although other brokers may have more.
     pub is_unclean_accepted: bool,
 }
@@ -80,7 +80,7 @@ pub struct FoundStray {
     /// The topic that it becomes a partition of, if it is to be restored as a topic of its own.
     pub new_topic: Option<String>,
     /// Whether the history has the deletion of its partition.
-    pub(crate) is_in_history: bool,
+    pub(crate) has_known_deletion: bool,
     /// The partition that is created for it.
     pub(super) partition: Option<RestoredPartition>,
 }
@@ -97,20 +97,20 @@ impl FoundStray {
     }
 
     /// Whether it is only renamed, so that the broker does not delete it.
-    pub(crate) fn is_kept(&self) -> bool {
+    pub(crate) fn is_only_renamed(&self) -> bool {
         !self.is_restored() && self.replica.kind == StrayKind::Deleted && !self.replica.is_cut
     }
 }
 
 /// The disks of a broker beside the metadata.
 pub(super) struct StrayPlanner<'a> {
-    pub(super) disks: &'a BrokerLogDirs,
+    pub(super) log_dirs: &'a BrokerLogDirs,
     pub(super) image: &'a Image,
-    pub(super) history: &'a DeletedTopics,
+    pub(super) deleted_topics: &'a DeletedTopics,
     pub(super) options: &'a StrayOptions,
     pub(super) now: Millis,
     /// `log.segment.delete.delay.ms` in this broker's file. The other brokers probably have the same.
-    pub(super) delay_in_file: Option<Millis>,
+    pub(super) delete_delay_ms: Option<Millis>,
 }
 
 impl<'a> StrayPlanner<'a> {
@@ -149,20 +149,24 @@ impl<'a> StrayPlanner<'a> {
                         replica,
                         state,
                         new_topic: None,
-                        is_in_history: false,
+                        has_known_deletion: false,
                         partition,
                     };
                     if let Some(remaining_replicas) =
                         remaining_replicas.as_ref().filter(|_| stray.state == StrayState::Gone)
                     {
-                        self.add_history(&mut stray, remaining_replicas, partition_strays.len())?;
+                        self.assign_former_replicas(
+                            &mut stray,
+                            remaining_replicas,
+                            partition_strays.len(),
+                        )?;
                     }
                     planned_strays.push(stray);
                 }
             }
         }
         planned_strays.retain(|stray| self.is_listed(stray));
-        if self.options.is_separate {
+        if self.options.should_restore_separately {
             name_new_topics(&mut planned_strays, self.broker(), self.image)?;
             for stray in planned_strays.iter_mut().filter(|stray| stray.new_topic.is_some()) {
                 stray.partition = Some(self.single_replica_partition(&stray.replica));
@@ -172,7 +176,7 @@ impl<'a> StrayPlanner<'a> {
     }
 
     /// What the restored topics lack afterwards, one sentence each.
-    pub(super) fn next_steps(&self, planned_strays: &[FoundStray]) -> Vec<String> {
+    pub(super) fn remaining_work_messages(&self, planned_strays: &[FoundStray]) -> Vec<String> {
         let mut topics = BTreeMap::<_, BTreeMap<_, _>>::new();
         for stray in planned_strays.iter().filter(|stray| stray.state == StrayState::Gone) {
             let partitions =
@@ -227,12 +231,18 @@ format!(
     }
 
     fn broker(&self) -> BrokerId {
-        self.disks.owner.node_id
+        self.log_dirs.owner.node_id
     }
 
     fn remaining_replicas(&self, id: TopicId) -> Option<RemainingReplicas<'a>> {
-        let topic = self.history.get(id)?;
-        Some(RemainingReplicas::new(topic, self.history, self.image, self.now, self.delay_in_file))
+        let topic = self.deleted_topics.get(id)?;
+        Some(RemainingReplicas::new(
+            topic,
+            self.deleted_topics,
+            self.image,
+            self.now,
+            self.delete_delay_ms,
+        ))
     }
 
     /// The selected replicas that the broker does not serve after its start. Of several for one partition, the one with
@@ -240,8 +250,8 @@ format!(
     fn selected_strays(&self) -> Result<Vec<StrayReplica>> {
         let is_selected =
             |stray: &&StrayReplica| self.options.includes_topic(&stray.name, stray.topic_id);
-        let mut strays: Vec<_> = self.disks.strays.iter().filter(is_selected).cloned().collect();
-        for ((name, id), partitions) in &self.disks.topics {
+        let mut strays: Vec<_> = self.log_dirs.strays.iter().filter(is_selected).cloned().collect();
+        for ((name, id), partitions) in &self.log_dirs.topics {
             for index in partitions.keys().filter(|_| self.options.includes_topic(name, *id)) {
                 let partition = self
                     .image
@@ -249,7 +259,7 @@ format!(
                     .filter(|partition| partition.topic_name() == name);
                 let is_assigned = partition
                     .is_some_and(|partition| partition.replicas().contains(&self.broker()));
-                if !is_assigned && let Some(directory) = self.disks.directory(name, *index) {
+                if !is_assigned && let Some(directory) = self.log_dirs.directory(name, *index) {
                     strays.extend(StrayReplica::read(directory)?);
                 }
             }
@@ -280,7 +290,7 @@ format!(
         }
         let mut other_brokers = self.possible_leaders(&stray.name, &partition);
         other_brokers.retain(|id| *id != self.broker());
-        let served_sizes = self.disks.topics.get(&(stray.name.clone(), stray.topic_id));
+        let served_sizes = self.log_dirs.topics.get(&(stray.name.clone(), stray.topic_id));
         match served_sizes.and_then(|sizes| sizes.get(&stray.index)) {
             _ if !other_brokers.is_empty() => StrayState::Elsewhere(other_brokers),
             Some(bytes) if *bytes > 0 => StrayState::Superseded,
@@ -317,7 +327,7 @@ format!(
 
     /// Gives a deleted partition its former replicas, or leaves it to a broker with more records. This broker has
     /// `directories` for the partition.
-    fn add_history(
+    fn assign_former_replicas(
         &self,
         stray: &mut FoundStray,
         remaining_replicas: &RemainingReplicas<'_>,
@@ -331,7 +341,7 @@ format!(
         let reasons = [
             (!was_in_sync(last_partition, broker), "it was not in sync at the deletion"),
             (stray.replica.is_partly_deleted()?, "the broker has deleted some of its segments"),
-            (!self.disks.is_clean_shutdown, "the broker was not shut down cleanly"),
+            (!self.log_dirs.is_clean_shutdown, "the broker was not shut down cleanly"),
             // It may have lost records in an earlier stop.
             (
                 remaining_replicas.has_restarted(broker),
@@ -346,7 +356,7 @@ format!(
         let reason = reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason));
         let mut other_brokers = remaining_replicas.brokers_with_records(last_partition);
         other_brokers.retain(|id| *id != broker);
-        stray.is_in_history = true;
+        stray.has_known_deletion = true;
         stray.partition = match reason {
             Some(reason) if !other_brokers.is_empty() && !self.options.is_unclean_accepted => {
                 stray.state = StrayState::Incomplete { reason, others: other_brokers };

@@ -54,7 +54,7 @@ impl From<&PublishedState> for QuorumUpdate {
 pub(super) struct WatchUpdate {
     pub(super) quorum: QuorumUpdate,
     /// The offset behind the last record.
-    pub(super) end: Offset,
+    pub(super) end_offset: Offset,
     /// The state at that offset.
     pub(super) image: Image,
     /// `None`: this node has no log yet.
@@ -64,7 +64,7 @@ pub(super) struct WatchUpdate {
 impl From<&PublishedState> for WatchUpdate {
     fn from(state: &PublishedState) -> Self {
         let log = CommittedLog::from_state(state).ok().map(Arc::new);
-        Self { quorum: state.into(), end: state.log.end(), image: state.image.clone(), log }
+        Self { quorum: state.into(), end_offset: state.log.end(), image: state.image.clone(), log }
     }
 }
 
@@ -78,10 +78,10 @@ pub(in crate::http) struct SharedLogReader {
 /// A part of the log, and the texts that describe it.
 #[derive(Default)]
 struct RenderedLogPart {
-    from: Offset,
+    start_offset: Offset,
     batches: Vec<LoggedBatch>,
     /// By filter, and by whether the entries are folded.
-    texts: Vec<(ChangeFilter, bool, Bytes)>,
+    texts_by_filter: Vec<(ChangeFilter, bool, Bytes)>,
 }
 
 impl SharedLogReader {
@@ -91,9 +91,8 @@ impl SharedLogReader {
         context: &HttpContext,
     ) -> watch_channel::Receiver<Arc<WatchUpdate>> {
         let start_reader = || {
-            let (update_sender, updates) = watch_channel::channel(Arc::new(WatchUpdate::from(
-                &*context.published_for_users(),
-            )));
+            let (update_sender, updates) =
+                watch_channel::channel(Arc::new(WatchUpdate::from(&*context.user_visible_state())));
             tokio::spawn(self.clone().read_after_commits(context.clone(), update_sender));
             updates
         };
@@ -111,10 +110,10 @@ impl SharedLogReader {
         published_state.mark_changed();
         while published_state.changed().await.is_ok() {
             let subscribers = update_sender.receiver_count() - 1;
-            let update = WatchUpdate::from(&*context.published_for_users());
-            let previous_end = update_sender.borrow().end;
+            let update = WatchUpdate::from(&*context.user_visible_state());
+            let previous_end = update_sender.borrow().end_offset;
             if let Some(log) =
-                update.log.as_ref().filter(|_| subscribers > 0 && previous_end < update.end)
+                update.log.as_ref().filter(|_| subscribers > 0 && previous_end < update.end_offset)
             {
                 // The log is read before the streams wake up, so that none of them has to wait.
                 let _ = self.latest_part.lock().await.read_part(previous_end, log).await;
@@ -148,10 +147,13 @@ impl SharedLogReader {
     ) -> Option<(Bytes, Offset)> {
         let mut latest_part = self.latest_part.lock().await;
         latest_part.read_part(from, log).await.ok()?;
-        let part =
-            RenderedLogPart { from, batches: latest_part.batches.clone(), texts: Vec::new() };
+        let part = RenderedLogPart {
+            start_offset: from,
+            batches: latest_part.batches.clone(),
+            texts_by_filter: Vec::new(),
+        };
         drop(latest_part);
-        let entries = part.entries(log, filter, previous_values.folds).ok()?;
+        let entries = part.entries(log, filter, previous_values.should_fold_entries).ok()?;
         let (entries, _) = previous_values.add_to_entries(entries, log, filter).await.ok()?;
         Some((part.render_entries(&entries), part.end_offset()))
     }
@@ -166,15 +168,16 @@ fn read_interval(subscribers: usize) -> Duration {
 impl RenderedLogPart {
     /// Reads the part that begins here, unless another stream at the same position has read it already.
     async fn read_part(&mut self, from: Offset, log: &Arc<CommittedLog>) -> Result<()> {
-        if self.from == from && !self.batches.is_empty() {
+        if self.start_offset == from && !self.batches.is_empty() {
             return Ok(());
         }
         log.wait_until_written().await;
         let log = Arc::clone(log);
-        let read_batches = move || log.read_bytes(from, log.end_offset(), UPDATE_BYTES);
+        let read_batches =
+            move || log.read_batches_with_limit(from, log.end_offset(), UPDATE_BYTES);
         let batches = tokio::task::spawn_blocking(read_batches).await??;
         ensure!(!batches.is_empty(), "the log from offset {from} on is not available");
-        *self = Self { from, batches, texts: Vec::new() };
+        *self = Self { start_offset: from, batches, texts_by_filter: Vec::new() };
         Ok(())
     }
 
@@ -185,20 +188,22 @@ impl RenderedLogPart {
         filter: &ChangeFilter,
         folds: bool,
     ) -> Result<(Bytes, Offset)> {
-        if let Some((.., text)) =
-            self.texts.iter().find(|cached_text| (&cached_text.0, cached_text.1) == (filter, folds))
+        if let Some((.., text)) = self
+            .texts_by_filter
+            .iter()
+            .find(|cached_text| (&cached_text.0, cached_text.1) == (filter, folds))
         {
             return Ok((text.clone(), self.end_offset()));
         }
         let text = self.render_entries(&self.entries(log, filter, folds)?);
-        if self.texts.len() < TEXTS_MAX {
-            self.texts.push((filter.clone(), folds, text.clone()));
+        if self.texts_by_filter.len() < TEXTS_MAX {
+            self.texts_by_filter.push((filter.clone(), folds, text.clone()));
         }
         Ok((text, self.end_offset()))
     }
 
     fn end_offset(&self) -> Offset {
-        self.batches.last().map_or(self.from, |last_batch| last_batch.batch.next_offset())
+        self.batches.last().map_or(self.start_offset, |last_batch| last_batch.batch.next_offset())
     }
 
     fn entries(
@@ -219,7 +224,7 @@ impl RenderedLogPart {
 
     fn render_entries(&self, entries: &[EntryJson]) -> Bytes {
         let mut text = Vec::new();
-        let mut batch_start = self.from;
+        let mut batch_start = self.start_offset;
         let mut entries = entries.iter().peekable();
         for logged_batch in &self.batches {
             let next_offset = logged_batch.batch.next_offset();

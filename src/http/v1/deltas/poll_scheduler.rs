@@ -34,8 +34,8 @@ pub(crate) struct PollScheduler(Arc<SchedulerState>);
 
 struct SchedulerState {
     /// The requests for a turn. The first one starts the task that grants them.
-    turn_requests: OnceLock<mpsc::Sender<oneshot::Sender<()>>>,
-    long_searches: LargeReadQueue,
+    permit_requests: OnceLock<mpsc::Sender<oneshot::Sender<()>>>,
+    long_search_queue: LargeReadQueue,
     /// One for each combination of kinds that has subscribers.
     notifiers: Mutex<Vec<(ObjectKinds, watch::Sender<()>)>>,
     deltas_cache: Arc<JsonCache>,
@@ -45,8 +45,8 @@ struct SchedulerState {
 impl Default for PollScheduler {
     fn default() -> Self {
         Self(Arc::new(SchedulerState {
-            turn_requests: OnceLock::new(),
-            long_searches: LargeReadQueue::new("http-polls"),
+            permit_requests: OnceLock::new(),
+            long_search_queue: LargeReadQueue::new("http-polls"),
             notifiers: Mutex::default(),
             deltas_cache: Arc::default(),
             records_cache: Arc::default(),
@@ -66,10 +66,10 @@ impl PollScheduler {
     }
 
     /// Returns when all earlier polls have had their turn. The turn ends when the caller waits again.
-    pub(in crate::http) async fn wait_for_turn(&self) {
-        let turn_requests = self.0.turn_requests.get_or_init(|| {
+    pub(in crate::http) async fn wait_until_scheduled(&self) {
+        let turn_requests = self.0.permit_requests.get_or_init(|| {
             let (sender, receiver) = mpsc::channel(CONNECTIONS_MAX);
-            tokio::spawn(grant_turns(receiver));
+            tokio::spawn(resume_waiting_polls(receiver));
             sender
         });
         let (grant, grant_receiver) = oneshot::channel();
@@ -87,18 +87,18 @@ impl PollScheduler {
         if is_short {
             return Ok(search());
         }
-        Ok(self.0.long_searches.run(search).await?)
+        Ok(self.0.long_search_queue.run(search).await?)
     }
 
     /// The same response, but each piece of its body after the first one is made in another turn.
-    pub(in crate::http) fn send_in_turns(&self, response: Response) -> Response {
+    pub(in crate::http) fn throttle_response_body(&self, response: Response) -> Response {
         response.map(|body| {
             let start = (body.into_data_stream(), self.clone(), 0);
             Body::from_stream(stream::unfold(
                 start,
                 |(mut chunks, scheduler, mut bytes)| async move {
                     if bytes >= BYTES_PER_TURN {
-                        scheduler.wait_for_turn().await;
+                        scheduler.wait_until_scheduled().await;
                         bytes = 0;
                     }
                     let chunk = chunks.next().await?;
@@ -172,7 +172,7 @@ impl ImagePosition {
 }
 
 /// A poll holds nothing during its turn, so one whose client does not read cannot block the others.
-async fn grant_turns(mut turn_requests: mpsc::Receiver<oneshot::Sender<()>>) {
+async fn resume_waiting_polls(mut turn_requests: mpsc::Receiver<oneshot::Sender<()>>) {
     while let Some(grant) = turn_requests.recv().await {
         // This fails if the client has gone.
         let _ = grant.send(());
@@ -194,7 +194,7 @@ mod tests {
         for _ in 0..1_000 {
             let (scheduler, turn_count) = (scheduler.clone(), Arc::clone(&turn_count));
             tokio::spawn(async move {
-                scheduler.wait_for_turn().await;
+                scheduler.wait_until_scheduled().await;
                 turn_count.fetch_add(1, Relaxed);
             });
         }

@@ -26,11 +26,11 @@ fn full_page_is_followed_by_incremental_pages() {
     let mut pages = Vec::new();
     while pages.len() < 5 {
         let page = DeltaPage::new(&image, cursor, ObjectKinds::TOPIC, 1).expect("a span");
-        pages.push((page.start.full, page.count));
-        if page.end.offset == image.end_offset() {
+        pages.push((page.start.is_full_state, page.change_count));
+        if page.end_stamp.offset == image.end_offset() {
             break;
         }
-        cursor = DeltaCursor::Offset(page.end.offset);
+        cursor = DeltaCursor::Offset(page.end_stamp.offset);
     }
     assert_eq!(pages, [(true, 1), (false, 1)]);
 }
@@ -52,8 +52,10 @@ fn deletion_between_pages_keeps_paging_incremental() {
     };
     let first_page = page(&fixture.image, 0);
     fixture.write_records([RemoveTopicRecord { topic_id: topic_id("late") }]);
-    assert!(first_page.start.full && first_page.end.offset < fixture.image.end_offset());
-    assert!(!page(&fixture.image, first_page.end.offset).start.full);
+    assert!(
+        first_page.start.is_full_state && first_page.end_stamp.offset < fixture.image.end_offset()
+    );
+    assert!(!page(&fixture.image, first_page.end_stamp.offset).start.is_full_state);
 }
 
 /// The newest change seems to be an hour ahead of the caller's clock.
@@ -113,14 +115,14 @@ fn page_changes_are_found_while_they_are_read() {
     };
     assert_eq!(page(1).into_changes(&image).count(), 1);
     let whole_page = page(CHANGES_MAX);
-    assert_eq!(whole_page.count, 2_000);
+    assert_eq!(whole_page.change_count, 2_000);
     assert!(measure_visits(|| whole_page.into_changes(&image).take(10).for_each(drop)) < 50);
 }
 
 #[tokio::test]
 async fn keyed_records_are_full_only_after_a_change_beyond_the_lag() {
     let mut fixture = TestCluster::new().with_brokers(1);
-    fixture.advance_ms(60_000);
+    fixture.advance_clocks(60_000);
     let time = fixture.now;
     let scheduler = PollScheduler::default();
     let is_full = async |fixture: &TestCluster| {
@@ -135,9 +137,9 @@ async fn keyed_records_are_full_only_after_a_change_beyond_the_lag() {
         );
         response.await.expect("a response").headers()["YAKt-Full"] == "true"
     };
-    fixture.advance_ms(600_000);
+    fixture.advance_clocks(600_000);
     let mut fixture = fixture.with_topic("a", &[&[1]]);
-    fixture.advance_ms(1);
+    fixture.advance_clocks(1);
     let fixture = fixture.with_config(ConfigResource::topic("a"), "retention.ms", "1");
     assert!(!is_full(&fixture).await, "the response has no configurations");
     assert!(is_full(&fixture.with_partition_state("a", 0, &[1], -1, &[])).await);

@@ -72,8 +72,8 @@ fn request_encoding_is_stable() {
     );
     let header = PeerRequestHeader {
         cluster_id: "c".into(),
-        from: ReplicaKey { node: 1, directory: Uuid::from_u128(0xa) },
-        to: ReplicaKey { node: 2, directory: Uuid::nil() },
+        from: ReplicaKey { node_id: 1, directory_id: Uuid::from_u128(0xa) },
+        to: ReplicaKey { node_id: 2, directory_id: Uuid::nil() },
     };
     assert_stable_encoding(
         header,
@@ -93,7 +93,7 @@ fn snapshot_step_encoding_is_stable() {
         last_membership: StoredMembership::default(),
     };
     assert_stable_encoding(
-        SnapshotStep::Begin { vote, meta, lengths: [1, 2] },
+        SnapshotStep::Begin { vote, meta, file_sizes: [1, 2] },
         write_snapshot_request,
         read_snapshot_request,
         &format!("00{VOTE_HEX}{ID_HEX}00000000{:016x}{:016x}", 1, 2),
@@ -104,7 +104,8 @@ fn snapshot_step_encoding_is_stable() {
         read_snapshot_request,
         &format!("02{VOTE_HEX}"),
     );
-    let chunk = SnapshotStep::Chunk { file: 1, position: 3, bytes: Bytes::from_static(b"xy") };
+    let chunk =
+        SnapshotStep::Chunk { file_index: 1, position: 3, bytes: Bytes::from_static(b"xy") };
     let mut bytes = Vec::new();
     write_snapshot_request(&mut bytes, &chunk);
     assert_eq!(to_hex(&bytes), "010100000000000000037879");
@@ -140,7 +141,7 @@ fn response_encoding_is_stable() {
         &format!("{VOTE_HEX}01{ID_HEX}"),
     );
     assert_stable_encoding(Ok(()), write_transfer_response, read_transfer_response, "00");
-    let hello = HelloResponse { is_empty: true, same_voters: false, is_only_voter: true };
+    let hello = HelloResponse { is_empty: true, has_same_voters: false, is_only_voter: true };
     assert_stable_encoding(
         hello,
         |out, hello| write_hello_response(out, *hello),
@@ -154,7 +155,7 @@ fn response_encoding_is_stable() {
         read_formats,
         "010302",
     );
-    let identity = ReplicaKey { node: 1, directory: Uuid::from_u128(0xa) };
+    let identity = ReplicaKey { node_id: 1, directory_id: Uuid::from_u128(0xa) };
     let bytes = encode_response(PeerStatus::UnknownSender, identity, |_| {});
     assert_eq!(to_hex(&bytes), "0300000000000000010000000000000000000000000000000a");
     let mut input = ByteReader(bytes);

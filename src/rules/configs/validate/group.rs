@@ -1,7 +1,7 @@
 //! Checks groups: their values must be within the limits in the brokers' configuration
 //! (`GroupConfig.validate`, 4.4.0).
 
-use super::{broker_number, check_values, resolve_number};
+use super::{check_values, numeric_broker_config, resolve_number};
 use crate::refusal::{Refusal, invalid_config, invalid_request};
 use crate::rules::config_keys::GROUP;
 use crate::rules::configs::{ConfigLayers, Overrides};
@@ -22,13 +22,13 @@ pub(super) fn validate_group_config(
         check_range(key, new_config, layers)?;
     }
     for (key, bound) in UPPER_BOUNDS.iter().filter(|(key, _)| new_config.contains_key(key)) {
-        let bound = broker_number(bound, layers);
+        let bound = numeric_broker_config(bound, layers);
         if resolve_number(GROUP, key, new_config, layers) > bound {
             return Err(invalid_config(format!("{key} must be less than or equal to {bound}")));
         }
     }
     for (key, bound) in LOWER_BOUNDS.iter().filter(|(key, _)| new_config.contains_key(key)) {
-        let bound = broker_number(bound, layers);
+        let bound = numeric_broker_config(bound, layers);
         if resolve_number(GROUP, key, new_config, layers) < bound {
             return Err(invalid_config(format!("{key} must be greater than or equal to {bound}")));
         }
@@ -85,7 +85,7 @@ fn check_range(
     layers: &ConfigLayers<'_>,
 ) -> Result<(), Refusal> {
     let (min, max) = bound_keys(key);
-    let (min, max) = (broker_number(&min, layers), broker_number(&max, layers));
+    let (min, max) = (numeric_broker_config(&min, layers), numeric_broker_config(&max, layers));
     if (min..=max).contains(&resolve_number(GROUP, key, new_config, layers)) {
         return Ok(());
     }

@@ -29,7 +29,7 @@ pub(super) fn validate_topic_config(
     let min_lag = number("min.compaction.lag.ms");
     let max_lag = number("max.compaction.lag.ms");
     let lags = ["min.compaction.lag.ms", "max.compaction.lag.ms"];
-    if min_lag > max_lag && is_affected(&lags, old_config, new_config) {
+    if min_lag > max_lag && is_check_needed(&lags, old_config, new_config) {
         return Err(invalid_config(format!(
             "conflict topic config setting min.compaction.lag.ms ({min_lag}) > \
              max.compaction.lag.ms ({max_lag})"
@@ -43,7 +43,7 @@ pub(super) fn validate_topic_config(
 }
 
 /// Whether a check of these keys applies: to a topic without configurations, and if one of the keys changes.
-fn is_affected(keys: &[&str], old_config: &Overrides<'_>, new_config: &Overrides<'_>) -> bool {
+fn is_check_needed(keys: &[&str], old_config: &Overrides<'_>, new_config: &Overrides<'_>) -> bool {
     old_config.is_empty() || keys.iter().any(|key| old_config.get(key) != new_config.get(key))
 }
 
@@ -55,7 +55,7 @@ fn check_tiered_storage(
     layers: &ConfigLayers<'_>,
 ) -> Result<(), Refusal> {
     let is_enabled_now = !is_set("remote.storage.enable", old_config);
-    let applies = |keys: &[&str]| is_enabled_now || is_affected(keys, old_config, new_config);
+    let applies = |keys: &[&str]| is_enabled_now || is_check_needed(keys, old_config, new_config);
     let system = layers.broker("remote.log.storage.system.enable");
     if is_enabled_now && !system.is_some_and(|text| is_true(&text)) {
         return Err(invalid_config(

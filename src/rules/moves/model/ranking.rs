@@ -9,18 +9,23 @@ use super::{ClusterModel, Measure};
 pub(super) struct Ranking {
     measure: Measure,
     /// Brokers with less space are left out.
-    space_min: u64,
+    free_bytes_min: u64,
     /// The brokers of each rack.
-    racks: Vec<BTreeSet<(u64, u32)>>,
+    brokers_by_rack: Vec<BTreeSet<(u64, u32)>>,
     /// The first broker of each rack.
-    heads: BTreeSet<(u64, u32)>,
+    first_rack_brokers: BTreeSet<(u64, u32)>,
 }
 
 impl ClusterModel<'_> {
     /// Orders the destinations with at least this space by a measure, for [`Self::least_loaded_broker`].
-    pub(in super::super) fn rank_destinations(&mut self, measure: Measure, space_min: u64) {
-        let racks = vec![BTreeSet::new(); self.brokers.len()];
-        self.ranking = Ranking { measure, space_min, racks, heads: BTreeSet::new() };
+    pub(in super::super) fn rank_destinations(&mut self, measure: Measure, free_bytes_min: u64) {
+        let brokers_by_rack = vec![BTreeSet::new(); self.brokers.len()];
+        self.ranking = Ranking {
+            measure,
+            free_bytes_min,
+            brokers_by_rack,
+            first_rack_brokers: BTreeSet::new(),
+        };
         (0..self.brokers.len() as u32).for_each(|broker| self.update_ranking(broker, true));
     }
 
@@ -28,27 +33,32 @@ impl ClusterModel<'_> {
     pub(in super::super) fn ranked_racks(
         &self,
     ) -> impl Iterator<Item = (usize, &BTreeSet<(u64, u32)>)> {
-        let racks = self.ranking.heads.iter().map(|(_, head)| self.broker(*head).rack);
-        racks.map(|rack| (rack, &self.ranking.racks[rack]))
+        let racks =
+            self.ranking.first_rack_brokers.iter().map(|(_, head)| self.broker(*head).rack_index);
+        racks.map(|rack| (rack, &self.ranking.brokers_by_rack[rack]))
     }
 
     /// The racks with a ranked destination that lacks the partition.
-    pub(in super::super) fn free_racks(&self, partition: u32) -> impl Iterator<Item = usize> + '_ {
+    pub(in super::super) fn racks_without_replica(
+        &self,
+        partition: u32,
+    ) -> impl Iterator<Item = usize> + '_ {
         let lacks = move |(_, broker): &(u64, u32)| !self.replicas(partition).contains(broker);
-        let racks = self.ranking.heads.iter().map(|(_, head)| self.broker(*head).rack);
-        racks.filter(move |rack| self.ranking.racks[*rack].iter().any(lacks))
+        let racks =
+            self.ranking.first_rack_brokers.iter().map(|(_, head)| self.broker(*head).rack_index);
+        racks.filter(move |rack| self.ranking.brokers_by_rack[*rack].iter().any(lacks))
     }
 
     /// The lowest load of a destination.
     pub(in super::super) fn lowest_load(&self) -> Option<u64> {
-        self.ranking.heads.first().map(|(load, _)| *load)
+        self.ranking.first_rack_brokers.first().map(|(load, _)| *load)
     }
 
     /// The lowest load among the destinations that the replicas of this broker can reach.
     pub(in super::super) fn lowest_reachable_load(&self, from: u32) -> Option<u64> {
         match self.broker(from) {
             source if source.is_rack_bound => {
-                self.ranking.racks[source.rack].first().map(|(load, _)| *load)
+                self.ranking.brokers_by_rack[source.rack_index].first().map(|(load, _)| *load)
             }
             _ => self.lowest_load(),
         }
@@ -65,15 +75,15 @@ impl ClusterModel<'_> {
         is_broker_allowed: impl Fn(u32) -> bool,
     ) -> Option<u32> {
         let mut best_candidate = None;
-        for (lowest_load, head) in &self.ranking.heads {
-            let rack = self.broker(*head).rack;
+        for (lowest_load, head) in &self.ranking.first_rack_brokers {
+            let rack = self.broker(*head).rack_index;
             if *lowest_load >= limit {
                 break;
             }
             if !is_rack_allowed(rack) {
                 continue;
             }
-            let mut members = self.ranking.racks[rack]
+            let mut members = self.ranking.brokers_by_rack[rack]
                 .iter()
                 .take(tries_max)
                 .take_while(|(load, _)| *load < limit);
@@ -93,17 +103,20 @@ impl ClusterModel<'_> {
     pub(super) fn update_ranking(&mut self, broker: u32, is_added: bool) {
         let state = &self.brokers[broker as usize];
         let ranking = &mut self.ranking;
-        let Some(members) = ranking.racks.get_mut(state.rack) else { return };
+        let Some(members) = ranking.brokers_by_rack.get_mut(state.rack_index) else { return };
         let entry = (state.loads[ranking.measure as usize], broker);
         let head = members.first().copied();
-        if is_added && state.accepts_replicas && state.space.in_all >= ranking.space_min {
+        if is_added
+            && state.can_accept_replicas
+            && state.free_space.in_all >= ranking.free_bytes_min
+        {
             members.insert(entry);
         } else {
             members.remove(&entry);
         }
         if head != members.first().copied() {
-            head.inspect(|head| _ = ranking.heads.remove(head));
-            ranking.heads.extend(members.first());
+            head.inspect(|head| _ = ranking.first_rack_brokers.remove(head));
+            ranking.first_rack_brokers.extend(members.first());
         }
     }
 }

@@ -45,10 +45,10 @@ impl Content {
 
 #[derive(Clone, Debug, Default)]
 struct File {
-    now: Content,
+    current_content: Content,
     synced_content: Content,
     /// Sectors written since the last sync.
-    dirty: BTreeSet<u64>,
+    dirty_sectors: BTreeSet<u64>,
 }
 
 /// Names that change together; `None`: the name goes.
@@ -56,20 +56,20 @@ type Step = Vec<(String, Option<Ino>)>;
 
 #[derive(Clone, Debug, Default)]
 struct Directory {
-    now: BTreeMap<String, Ino>,
+    current_names: BTreeMap<String, Ino>,
     synced_names: BTreeMap<String, Ino>,
     /// What leads from `safe` to `now`.
-    steps: Vec<Step>,
+    unsynced_steps: Vec<Step>,
 }
 
 impl Directory {
-    fn record_step(&mut self, step: Step) {
-        apply_step(&mut self.now, &step);
-        self.steps.push(step);
+    fn record_change(&mut self, step: Step) {
+        apply_name_change(&mut self.current_names, &step);
+        self.unsynced_steps.push(step);
     }
 }
 
-fn apply_step(names: &mut BTreeMap<String, Ino>, step: &Step) {
+fn apply_name_change(names: &mut BTreeMap<String, Ino>, step: &Step) {
     for (name, ino) in step {
         match ino {
             Some(ino) => names.insert(name.clone(), *ino),
@@ -122,7 +122,7 @@ impl Disk {
         let chance = [0.0, 0.5, 0.9, 1.0][random.random_range(0..4)];
         for inode in self.inodes.values_mut() {
             match inode {
-                Inode::File(file) => lose_data(file, chance, random),
+                Inode::File(file) => lose_unsynced_data(file, chance, random),
                 Inode::Directory(directory) => lose_directory_entries(directory, chance, random),
             }
         }
@@ -141,21 +141,24 @@ impl Disk {
         while let Some(ino) = pending_inodes.pop() {
             linked_inodes.insert(ino);
             if let Some(Inode::Directory(directory)) = self.inodes.get(&ino) {
-                pending_inodes.extend(directory.now.values());
+                pending_inodes.extend(directory.current_names.values());
             }
         }
         self.inodes.retain(|ino, _| linked_inodes.contains(ino));
     }
 }
 
-fn lose_data(file: &mut File, chance: f64, random: &mut SmallRng) {
-    let length =
-        if random.random_bool(chance) { file.now.length } else { file.synced_content.length };
-    for sector_number in std::mem::take(&mut file.dirty) {
+fn lose_unsynced_data(file: &mut File, chance: f64, random: &mut SmallRng) {
+    let length = if random.random_bool(chance) {
+        file.current_content.length
+    } else {
+        file.synced_content.length
+    };
+    for sector_number in std::mem::take(&mut file.dirty_sectors) {
         if !random.random_bool(chance) {
             continue;
         }
-        match file.now.sectors.get(&sector_number) {
+        match file.current_content.sectors.get(&sector_number) {
             Some(sector) => file.synced_content.sectors.insert(sector_number, Arc::clone(sector)),
             None => file.synced_content.sectors.remove(&sector_number),
         };
@@ -166,17 +169,17 @@ fn lose_data(file: &mut File, chance: f64, random: &mut SmallRng) {
         last_written_sector.map_or(0, |last_sector| (last_sector + 1) * SECTOR as u64);
     file.synced_content.length = file.synced_content.length.max(written_end);
     file.synced_content.resize(length);
-    file.now = file.synced_content.clone();
+    file.current_content = file.synced_content.clone();
 }
 
 fn lose_directory_entries(directory: &mut Directory, chance: f64, random: &mut SmallRng) {
-    for step in std::mem::take(&mut directory.steps) {
+    for step in std::mem::take(&mut directory.unsynced_steps) {
         if !random.random_bool(chance) {
             break;
         }
-        apply_step(&mut directory.synced_names, &step);
+        apply_name_change(&mut directory.synced_names, &step);
     }
-    directory.now = directory.synced_names.clone();
+    directory.current_names = directory.synced_names.clone();
 }
 
 /// Files.
@@ -184,23 +187,23 @@ impl Disk {
     /// The length of a file; `None` for a directory.
     pub(crate) fn file_length(&self, ino: Ino) -> Result<Option<u64>> {
         match self.inode(ino)? {
-            Inode::File(file) => Ok(Some(file.now.length)),
+            Inode::File(file) => Ok(Some(file.current_content.length)),
             Inode::Directory(_) => Ok(None),
         }
     }
 
-    pub(crate) fn read(&self, ino: Ino, from: u64, size: usize) -> Result<Vec<u8>> {
+    pub(crate) fn read_file(&self, ino: Ino, from: u64, size: usize) -> Result<Vec<u8>> {
         let Inode::File(file) = self.inode(ino)? else {
             return Err(Trouble::IsADirectory);
         };
-        let end = file.now.length.min(from + size as u64);
+        let end = file.current_content.length.min(from + size as u64);
         let mut bytes = Vec::new();
         let mut position = from;
         while position < end {
             let (number, sector_offset) =
                 (position / SECTOR as u64, (position % SECTOR as u64) as usize);
             let count = (SECTOR - sector_offset).min((end - position) as usize);
-            match file.now.sectors.get(&number) {
+            match file.current_content.sectors.get(&number) {
                 Some(sector) => {
                     bytes.extend_from_slice(&sector[sector_offset..sector_offset + count])
                 }
@@ -211,7 +214,7 @@ impl Disk {
         Ok(bytes)
     }
 
-    pub(crate) fn write(&mut self, ino: Ino, from: u64, bytes: &[u8]) -> Result<()> {
+    pub(crate) fn write_file(&mut self, ino: Ino, from: u64, bytes: &[u8]) -> Result<()> {
         let file = self.file_mut(ino)?;
         let end = from + bytes.len() as u64;
         let mut remaining_bytes = bytes;
@@ -221,42 +224,42 @@ impl Disk {
                 (position / SECTOR as u64, (position % SECTOR as u64) as usize);
             let (now, later_bytes) =
                 remaining_bytes.split_at((SECTOR - sector_offset).min(remaining_bytes.len()));
-            let sector = file.now.sectors.entry(number);
+            let sector = file.current_content.sectors.entry(number);
             let sector = sector.or_insert_with(|| Arc::new([0; SECTOR]));
             Arc::make_mut(sector)[sector_offset..sector_offset + now.len()].copy_from_slice(now);
-            file.dirty.insert(number);
+            file.dirty_sectors.insert(number);
             position += now.len() as u64;
             remaining_bytes = later_bytes;
         }
-        file.now.length = file.now.length.max(end);
+        file.current_content.length = file.current_content.length.max(end);
         Ok(())
     }
 
-    pub(crate) fn resize(&mut self, ino: Ino, length: u64) -> Result<()> {
+    pub(crate) fn resize_file(&mut self, ino: Ino, length: u64) -> Result<()> {
         let file = self.file_mut(ino)?;
-        let removed_sectors = file.now.sectors.range(length / SECTOR as u64..);
-        file.dirty.extend(removed_sectors.map(|(sector_number, _)| *sector_number));
-        file.now.resize(length);
+        let removed_sectors = file.current_content.sectors.range(length / SECTOR as u64..);
+        file.dirty_sectors.extend(removed_sectors.map(|(sector_number, _)| *sector_number));
+        file.current_content.resize(length);
         Ok(())
     }
 
     /// Makes the content of a file, or the names in a directory, safe.
-    pub(crate) fn sync(&mut self, ino: Ino) -> Result<()> {
+    pub(crate) fn sync_inode(&mut self, ino: Ino) -> Result<()> {
         match self.inode_mut(ino)? {
             Inode::File(file) => {
-                for sector_number in std::mem::take(&mut file.dirty) {
-                    match file.now.sectors.get(&sector_number) {
+                for sector_number in std::mem::take(&mut file.dirty_sectors) {
+                    match file.current_content.sectors.get(&sector_number) {
                         Some(sector) => {
                             file.synced_content.sectors.insert(sector_number, Arc::clone(sector))
                         }
                         None => file.synced_content.sectors.remove(&sector_number),
                     };
                 }
-                file.synced_content.length = file.now.length;
+                file.synced_content.length = file.current_content.length;
             }
             Inode::Directory(directory) => {
-                directory.steps.clear();
-                directory.synced_names = directory.now.clone();
+                directory.unsynced_steps.clear();
+                directory.synced_names = directory.current_names.clone();
             }
         }
         Ok(())
@@ -272,7 +275,7 @@ impl Disk {
 
     pub(crate) fn directory_entries(&self, ino: Ino) -> Result<&BTreeMap<String, Ino>> {
         match self.inode(ino)? {
-            Inode::Directory(directory) => Ok(&directory.now),
+            Inode::Directory(directory) => Ok(&directory.current_names),
             Inode::File(_) => Err(Trouble::NotADirectory),
         }
     }
@@ -288,29 +291,29 @@ impl Disk {
     fn make_inode(&mut self, parent: Ino, name: &str, inode: Inode) -> Result<Ino> {
         let ino = self.next_inode;
         let directory = self.directory_mut(parent)?;
-        if directory.now.contains_key(name) {
+        if directory.current_names.contains_key(name) {
             return Err(Trouble::Exists);
         }
-        directory.record_step(vec![(name.to_owned(), Some(ino))]);
+        directory.record_change(vec![(name.to_owned(), Some(ino))]);
         self.inodes.insert(ino, inode);
         self.next_inode += 1;
         Ok(ino)
     }
 
     /// Removes a name. Processes that have the file open can still use it.
-    pub(crate) fn remove(&mut self, parent: Ino, name: &str) -> Result<()> {
+    pub(crate) fn remove_entry(&mut self, parent: Ino, name: &str) -> Result<()> {
         let ino = self.lookup_name(parent, name)?;
         if let Inode::Directory(directory) = self.inode(ino)?
-            && !directory.now.is_empty()
+            && !directory.current_names.is_empty()
         {
             return Err(Trouble::NotEmpty);
         }
-        self.directory_mut(parent)?.record_step(vec![(name.to_owned(), None)]);
+        self.directory_mut(parent)?.record_change(vec![(name.to_owned(), None)]);
         Ok(())
     }
 
     /// Within one directory both names change together; between two, each by itself.
-    pub(crate) fn rename(
+    pub(crate) fn rename_entry(
         &mut self,
         (parent, name): (Ino, &str),
         (new_parent, new_name): (Ino, &str),
@@ -323,10 +326,10 @@ impl Disk {
         let (removed_entry, added_entry) =
             ((name.to_owned(), None), (new_name.to_owned(), Some(ino)));
         if parent == new_parent {
-            self.directory_mut(parent)?.record_step(vec![removed_entry, added_entry]);
+            self.directory_mut(parent)?.record_change(vec![removed_entry, added_entry]);
         } else {
-            self.directory_mut(new_parent)?.record_step(vec![added_entry]);
-            self.directory_mut(parent)?.record_step(vec![removed_entry]);
+            self.directory_mut(new_parent)?.record_change(vec![added_entry]);
+            self.directory_mut(parent)?.record_change(vec![removed_entry]);
         }
         Ok(())
     }
@@ -384,16 +387,16 @@ mod tests {
 
     fn file_content(disk: &Disk, name: &str) -> Option<Vec<u8>> {
         let ino = disk.lookup_name(ROOT, name).ok()?;
-        disk.read(ino, 0, usize::MAX >> 1).ok()
+        disk.read_file(ino, 0, usize::MAX >> 1).ok()
     }
 
     #[test]
     fn synced_data_survives_power_loss() {
         let prepare = |disk: &mut Disk| {
             let ino = disk.make_file(ROOT, "a").unwrap();
-            disk.write(ino, 0, &[7; 1_000]).unwrap();
-            disk.sync(ino).unwrap();
-            disk.sync(ROOT).unwrap();
+            disk.write_file(ino, 0, &[7; 1_000]).unwrap();
+            disk.sync_inode(ino).unwrap();
+            disk.sync_inode(ROOT).unwrap();
         };
         let outcomes = power_loss_outcomes(prepare, |disk| file_content(disk, "a"));
         assert_eq!(outcomes, BTreeSet::from([Some(vec![7; 1_000])]));
@@ -403,8 +406,8 @@ mod tests {
     fn new_file_needs_directory_sync() {
         let prepare = |disk: &mut Disk| {
             let ino = disk.make_file(ROOT, "a").unwrap();
-            disk.write(ino, 0, b"x").unwrap();
-            disk.sync(ino).unwrap();
+            disk.write_file(ino, 0, b"x").unwrap();
+            disk.sync_inode(ino).unwrap();
         };
         let outcomes = power_loss_outcomes(prepare, |disk| file_content(disk, "a"));
         assert_eq!(outcomes, BTreeSet::from([None, Some(b"x".to_vec())]));
@@ -414,10 +417,10 @@ mod tests {
     fn any_sectors_may_be_lost_and_no_sector_is_torn() {
         let prepare = |disk: &mut Disk| {
             let ino = disk.make_file(ROOT, "a").unwrap();
-            disk.resize(ino, 3 * SECTOR as u64).unwrap();
-            disk.sync(ino).unwrap();
-            disk.sync(ROOT).unwrap();
-            disk.write(ino, 0, &[1; 3 * SECTOR]).unwrap();
+            disk.resize_file(ino, 3 * SECTOR as u64).unwrap();
+            disk.sync_inode(ino).unwrap();
+            disk.sync_inode(ROOT).unwrap();
+            disk.write_file(ino, 0, &[1; 3 * SECTOR]).unwrap();
         };
         let outcomes = power_loss_outcomes(prepare, |disk| {
             let bytes = file_content(disk, "a").unwrap();
@@ -435,8 +438,8 @@ mod tests {
         let prepare = |disk: &mut Disk| {
             disk.make_file(ROOT, "new").unwrap();
             disk.make_file(ROOT, "old").unwrap();
-            disk.sync(ROOT).unwrap();
-            disk.rename((ROOT, "new"), (ROOT, "old"), true).unwrap();
+            disk.sync_inode(ROOT).unwrap();
+            disk.rename_entry((ROOT, "new"), (ROOT, "old"), true).unwrap();
             disk.make_file(ROOT, "later").unwrap();
         };
         let outcomes = power_loss_outcomes(prepare, |disk| {
@@ -451,11 +454,11 @@ mod tests {
     fn truncated_file_has_old_or_new_length() {
         let prepare = |disk: &mut Disk| {
             let ino = disk.make_file(ROOT, "a").unwrap();
-            disk.write(ino, 0, &[1; 700]).unwrap();
-            disk.sync(ino).unwrap();
-            disk.sync(ROOT).unwrap();
-            disk.resize(ino, 600).unwrap();
-            disk.resize(ino, 700).unwrap();
+            disk.write_file(ino, 0, &[1; 700]).unwrap();
+            disk.sync_inode(ino).unwrap();
+            disk.sync_inode(ROOT).unwrap();
+            disk.resize_file(ino, 600).unwrap();
+            disk.resize_file(ino, 700).unwrap();
         };
         let outcomes = power_loss_outcomes(prepare, |disk| {
             let bytes = file_content(disk, "a").unwrap();

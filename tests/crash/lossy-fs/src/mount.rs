@@ -104,7 +104,7 @@ impl Served {
     fn sync(&self, ino: Ino, reply: ReplyEmpty) {
         let wait = lock(&self.random).random_range(0..SYNC_US_MAX);
         std::thread::sleep(Duration::from_micros(wait));
-        done(self.disk().sync(ino), reply);
+        done(self.disk().sync_inode(ino), reply);
     }
 }
 
@@ -162,7 +162,7 @@ impl Filesystem for Served {
         _: Option<BsdFileFlags>,
         reply: ReplyAttr,
     ) {
-        let resized = size.map_or(Ok(()), |size| self.disk().resize(ino.0, size));
+        let resized = size.map_or(Ok(()), |size| self.disk().resize_file(ino.0, size));
         match resized.map_err(errno).and_then(|()| self.attributes(ino.0)) {
             Ok(attributes) => reply.attr(&TTL, &attributes),
             Err(error) => reply.error(error),
@@ -202,11 +202,11 @@ impl Filesystem for Served {
     }
 
     fn unlink(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        done(self.disk().remove(parent.0, text(name)), reply);
+        done(self.disk().remove_entry(parent.0, text(name)), reply);
     }
 
     fn rmdir(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        done(self.disk().remove(parent.0, text(name)), reply);
+        done(self.disk().remove_entry(parent.0, text(name)), reply);
     }
 
     fn rename(
@@ -221,7 +221,7 @@ impl Filesystem for Served {
     ) {
         let replace = !flags.contains(RenameFlags::RENAME_NOREPLACE);
         let (from, to) = ((parent.0, text(name)), (new_parent.0, text(new_name)));
-        done(self.disk().rename(from, to, replace), reply);
+        done(self.disk().rename_entry(from, to, replace), reply);
     }
 
     fn read(
@@ -235,7 +235,7 @@ impl Filesystem for Served {
         _: Option<LockOwner>,
         reply: ReplyData,
     ) {
-        match self.disk().read(ino.0, offset, size as usize) {
+        match self.disk().read_file(ino.0, offset, size as usize) {
             Ok(bytes) => reply.data(&bytes),
             Err(trouble) => reply.error(errno(trouble)),
         }
@@ -253,7 +253,7 @@ impl Filesystem for Served {
         _: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
-        match self.disk().write(ino.0, offset, data) {
+        match self.disk().write_file(ino.0, offset, data) {
             Ok(()) => reply.written(data.len() as u32),
             Err(trouble) => reply.error(errno(trouble)),
         }

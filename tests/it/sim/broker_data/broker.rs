@@ -23,7 +23,7 @@ pub(super) struct Broker {
     pub(super) id: BrokerId,
     pub(super) disk: Disk,
     pub(super) process: Option<Process>,
-    starts: u32,
+    start_count: u32,
     /// When it starts or sends its next registration or heartbeat.
     pub(super) next_request_ms: i64,
     /// Until then its host sends and receives nothing.
@@ -44,7 +44,7 @@ pub(super) struct Disk {
     pub(super) id: Uuid,
     pub(super) logs: BTreeMap<PartitionKey, PartitionLog>,
     /// The epoch in the file of a clean shutdown.
-    clean_epoch: Option<BrokerEpoch>,
+    clean_shutdown_epoch: Option<BrokerEpoch>,
 }
 
 pub(super) struct Process {
@@ -61,12 +61,12 @@ pub(super) struct Process {
 impl Disk {
     pub(super) fn replace(&mut self) {
         let id = Uuid::from_u128(self.id.as_u128() + BROKERS as u128);
-        *self = Self { id, logs: BTreeMap::new(), clean_epoch: None };
+        *self = Self { id, logs: BTreeMap::new(), clean_shutdown_epoch: None };
     }
 
     /// The newer half of each log is unflushed, unless the broker has shut down cleanly.
     pub(super) fn lose_unflushed_data(&mut self) {
-        if self.clean_epoch.is_none() {
+        if self.clean_shutdown_epoch.is_none() {
             self.logs.values_mut().for_each(|log| log.truncate(log.len() / 2));
         }
     }
@@ -80,10 +80,10 @@ impl Broker {
             disk: Disk {
                 id: requests::broker_directory_id(id.0),
                 logs: BTreeMap::new(),
-                clean_epoch: None,
+                clean_shutdown_epoch: None,
             },
             process: None,
-            starts: 0,
+            start_count: 0,
             next_request_ms: 0,
             silent_until_ms: 0,
             paused_until_ms: 0,
@@ -120,9 +120,9 @@ impl Broker {
     }
 
     fn start(&mut self) {
-        self.starts += 1;
+        self.start_count += 1;
         self.is_stopping = false;
-        let incarnation = Uuid::from_u64_pair(self.id.0 as u64 + 1, u64::from(self.starts));
+        let incarnation = Uuid::from_u64_pair(self.id.0 as u64 + 1, u64::from(self.start_count));
         self.process = Some(Process {
             incarnation,
             epoch: None,
@@ -180,11 +180,11 @@ impl Cluster {
         let request =
             requests::broker_registration(id.0, CLUSTER_ID, process.as_ref()?.incarnation)
                 .with_log_dirs(vec![disk.id])
-                .with_previous_broker_epoch(disk.clean_epoch.unwrap_or(-1));
+                .with_previous_broker_epoch(disk.clean_shutdown_epoch.unwrap_or(-1));
         let response =
             self.send_request(erase(request), 4)?.downcast::<BrokerRegistrationResponse>().unwrap();
         let broker = &mut self.brokers[index];
-        broker.disk.clean_epoch = None;
+        broker.disk.clean_shutdown_epoch = None;
         let process = broker.process.as_mut()?;
         process.epoch = Some(response.broker_epoch);
         process.image = self.image.clone();
@@ -214,7 +214,7 @@ impl Cluster {
         broker.last_heartbeat_ms = self.now_ms;
         broker.failed_at_ms = None;
         if response.should_shut_down {
-            broker.disk.clean_epoch = Some(epoch);
+            broker.disk.clean_shutdown_epoch = Some(epoch);
             self.kill_broker(index, self.now_ms + RESTART_MS);
         } else if let Some(process) =
             broker.process.as_mut().filter(|_| !response.is_fenced && !broker.is_stopping)

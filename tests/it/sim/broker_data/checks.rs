@@ -50,7 +50,7 @@ pub(super) enum LossCause {
 #[derive(Default)]
 pub(super) struct Checks {
     pub(super) violations: Vec<(Invariant, String)>,
-    pub(super) early_fences: u64,
+    pub(super) early_fence_count: u64,
     /// The longest time from the failure of a broker to its fence.
     pub(super) slowest_fence_ms: i64,
     /// Whether the current change is a leader's AlterPartition.
@@ -64,9 +64,9 @@ struct PartitionHistory {
     /// The last ISR that was not empty, and that no election from outside has made.
     last_isr: Vec<BrokerId>,
     /// Why the members of `last_isr` stayed. `None` if another replica should have stayed.
-    cause: Option<LossCause>,
+    loss_cause: Option<LossCause>,
     /// The number of acknowledged records that were lost, by cause.
-    losses: BTreeMap<LossCause, usize>,
+    lost_record_counts: BTreeMap<LossCause, usize>,
 }
 
 impl Checks {
@@ -85,11 +85,12 @@ impl Checks {
 
     /// The causes of losses in partitions that lost fewer records in the other run.
     pub(super) fn additional_loss_causes(&self, other_checks: &Self) -> BTreeSet<LossCause> {
-        let lost_count = |partition: &PartitionHistory| partition.losses.values().sum::<usize>();
+        let lost_count =
+            |partition: &PartitionHistory| partition.lost_record_counts.values().sum::<usize>();
         let worse = self.partitions.iter().filter(|(key, partition)| {
             lost_count(partition) > other_checks.partitions.get(key).map_or(0, lost_count)
         });
-        worse.flat_map(|(_, partition)| partition.losses.keys().copied()).collect()
+        worse.flat_map(|(_, partition)| partition.lost_record_counts.keys().copied()).collect()
     }
 }
 
@@ -113,7 +114,7 @@ impl Cluster {
             let cause = if replicas.all(|broker| count_retained(broker) <= retained_count) {
                 Some(LossCause::AllCopiesLost)
             } else {
-                history.cause.filter(|_| history.last_isr == [self.brokers[leader].id])
+                history.loss_cause.filter(|_| history.last_isr == [self.brokers[leader].id])
             };
             if cause.is_none() {
                 let text = format!(
@@ -123,14 +124,14 @@ impl Cluster {
                 );
                 self.checks.violations.push((Invariant::RecordsSurvive, text));
             }
-            cause
-                .into_iter()
-                .for_each(|cause| *history.losses.entry(cause).or_default() += lost_count);
+            cause.into_iter().for_each(|cause| {
+                *history.lost_record_counts.entry(cause).or_default() += lost_count
+            });
             history.acknowledged_log.truncate(retained_count);
         }
         history.last_isr = partition.isr().to_vec();
         if self.brokers[leader].failed_at_ms.is_none() {
-            history.cause = Some(LossCause::LastReplicaToFail);
+            history.loss_cause = Some(LossCause::LastReplicaToFail);
         }
     }
 
@@ -195,11 +196,11 @@ impl Cluster {
             self.checks.partitions.remove(&partition_key(partition)).unwrap_or_default();
         if is_new || self.checks.is_leader_changing_isr {
             history.last_isr = isr;
-            history.cause = Some(LossCause::LastReplicaToFail);
+            history.loss_cause = Some(LossCause::LastReplicaToFail);
         } else if !isr.is_empty() && isr.iter().all(|replica| history.last_isr.contains(replica)) {
             for departed_broker in history.last_isr.iter().filter(|replica| !isr.contains(replica))
             {
-                let cause = self.cause_of_departure(*departed_broker, partition);
+                let cause = self.isr_removal_cause(*departed_broker, partition);
                 if cause.is_none() {
                     let text = format!(
                         "at {} ms broker {} leaves {} to {isr:?}",
@@ -209,8 +210,10 @@ impl Cluster {
                     );
                     self.checks.violations.push((Invariant::FailureOrder, text));
                 }
-                history.cause =
-                    history.cause.zip(cause).map(|(earlier_cause, cause)| earlier_cause.max(cause));
+                history.loss_cause = history
+                    .loss_cause
+                    .zip(cause)
+                    .map(|(earlier_cause, cause)| earlier_cause.max(cause));
             }
             history.last_isr = isr;
         }
@@ -218,7 +221,7 @@ impl Cluster {
     }
 
     /// Why this broker may leave the ISR to the remaining members. `None` if it would not in Kafka.
-    fn cause_of_departure(
+    fn isr_removal_cause(
         &self,
         departed_broker: BrokerId,
         partition: PartitionView<'_>,

@@ -88,7 +88,7 @@ pub(super) struct Cluster {
     pub(super) checks: Checks,
     /// The number of records that producers have sent.
     pub(super) produced_count: u32,
-    history: Vec<String>,
+    trace_lines: Vec<String>,
 }
 
 impl Cluster {
@@ -100,7 +100,7 @@ impl Cluster {
             cluster.inject_fault(event);
         }
         let deadline_ms = cluster.now_ms + RECOVERY_MS_MAX;
-        while let Some(obstacle) = cluster.obstacle_to_recovery() {
+        while let Some(obstacle) = cluster.recovery_obstacle() {
             if cluster.now_ms > deadline_ms {
                 cluster.checks.violations.push((Invariant::ClusterRecovers, obstacle));
                 break;
@@ -133,7 +133,7 @@ impl Cluster {
             maintenance: Maintenance::default(),
             checks: Checks::default(),
             produced_count: 0,
-            history: Vec::new(),
+            trace_lines: Vec::new(),
         };
         let is_elr = |record: &Record| matches!(record, Record::FeatureLevel(feature) if feature.name == ELR_VERSION);
         let mut bootstrap_records = crate::bootstrap_records();
@@ -159,7 +159,7 @@ impl Cluster {
         let config = CreatableTopicConfig::default()
             .with_name("min.insync.replicas".into())
             .with_value(Some(requests::str_bytes(min_isr)));
-        let mut request = requests::create_topic(name, -1, -1);
+        let mut request = requests::create_topic_request(name, -1, -1);
         request.topics[0].assignments = (0..).zip(partitions).map(assignment).collect();
         request.topics[0].configs = vec![config];
         self.send_request(erase(request), 7);
@@ -194,7 +194,7 @@ impl Cluster {
                 self.brokers[broker].refuses_until_ms = until_ms;
                 self.time_out_heartbeat(broker);
             }
-            Fault::ReplicationFactor => self.operator.factor.begin(broker),
+            Fault::ReplicationFactor => self.operator.factor_request.begin(broker),
             Fault::Restart => self.brokers[broker].begin_shutdown(self.now_ms),
             Fault::Decommission => self.operator.begin_decommission(broker),
             Fault::Demotion => {
@@ -253,7 +253,7 @@ impl Cluster {
     }
 
     /// What is not yet as it was before the faults.
-    fn obstacle_to_recovery(&self) -> Option<String> {
+    fn recovery_obstacle(&self) -> Option<String> {
         let unhealthy_broker = self.brokers.iter().find(|broker| !broker.is_healthy(self.now_ms));
         let unhealthy_reason =
             unhealthy_broker.map(|broker| format!("broker {} has not returned", broker.id.0));
@@ -293,7 +293,7 @@ impl Cluster {
         let now = StepTime { millis: self.now_ms, ticks: self.ticks() };
         let Some(controller) = &mut self.controller else { return };
         let StepEffects { proposals, replies, fences, .. } = controller.step(event, now);
-        self.checks.early_fences += fences.process_ended;
+        self.checks.early_fence_count += fences.process_ended;
         replies.into_iter().for_each(|(reply, result)| reply(result));
         for proposal in proposals {
             // One batch can fence several brokers, and their order matters.
@@ -320,11 +320,11 @@ impl Cluster {
     }
 
     pub(super) fn log_event(&mut self, line: String) {
-        self.history.push(format!("{:>6} {line}", self.now_ms));
+        self.trace_lines.push(format!("{:>6} {line}", self.now_ms));
     }
 
     /// The faults, and the changes of brokers and ISRs.
     pub(super) fn history_text(&self) -> String {
-        self.history.join("\n")
+        self.trace_lines.join("\n")
     }
 }

@@ -18,23 +18,23 @@ const PROBE_MS: i64 = 150;
 /// The connections of the active controller.
 #[derive(Default)]
 pub(super) struct Connections {
-    rules: BrokerConnections,
+    crash_detection: BrokerConnections,
     brokers: [OpenConnections; BROKERS],
     /// Brokers whose listeners are to be probed, in the order of their disconnects.
-    suspects: VecDeque<DisconnectedBroker>,
+    disconnected_brokers: VecDeque<DisconnectedBroker>,
 }
 
 /// The connections of one process.
 #[derive(Clone, Copy, Default)]
 struct OpenConnections {
-    heartbeat: Option<BrokerEpoch>,
-    idle_connection: Option<BrokerEpoch>,
-    first_fetch: Option<Ticks>,
+    heartbeat_connection_epoch: Option<BrokerEpoch>,
+    idle_connection_epoch: Option<BrokerEpoch>,
+    first_fetch_at: Option<Ticks>,
 }
 
 impl Connections {
     pub(super) fn next_probe_ms(&self) -> Option<i64> {
-        self.suspects.front().map(|suspect| suspect.at.0 / 1000 + PROBE_MS)
+        self.disconnected_brokers.front().map(|suspect| suspect.at.0 / 1000 + PROBE_MS)
     }
 }
 
@@ -47,8 +47,8 @@ impl Cluster {
             return;
         };
         let accepts = self.accepts_connections(index) == Some(true);
-        let Connections { rules, brokers, .. } = &mut self.connections;
-        if brokers[index].heartbeat.replace(epoch).is_none() {
+        let Connections { crash_detection: rules, brokers, .. } = &mut self.connections;
+        if brokers[index].heartbeat_connection_epoch.replace(epoch).is_none() {
             rules.open(id, epoch);
         }
         rules.note_heartbeat(id, epoch, listener_address(id).ip(), now);
@@ -58,8 +58,8 @@ impl Cluster {
                 epoch,
                 accepts.then_some(listener_address(id)).into_iter().collect(),
             );
-            brokers[index].idle_connection =
-                accepts.then_some(epoch).or(brokers[index].idle_connection);
+            brokers[index].idle_connection_epoch =
+                accepts.then_some(epoch).or(brokers[index].idle_connection_epoch);
         }
     }
 
@@ -67,8 +67,8 @@ impl Cluster {
     pub(super) fn close_all_connections(&mut self, index: usize) {
         let (id, now) = (self.brokers[index].id, self.ticks());
         if self.brokers[index].silent_until_ms <= self.now_ms {
-            if let Some(epoch) = self.connections.brokers[index].idle_connection {
-                self.connections.rules.close_idle(id, epoch, now);
+            if let Some(epoch) = self.connections.brokers[index].idle_connection_epoch {
+                self.connections.crash_detection.close_idle(id, epoch, now);
             }
             self.close_heartbeat_connection(index);
         }
@@ -77,27 +77,36 @@ impl Cluster {
 
     /// With FIN or with a reset: the controller does not distinguish them.
     pub(super) fn close_heartbeat_connection(&mut self, index: usize) {
-        let Some(epoch) = self.connections.brokers[index].heartbeat.take() else { return };
+        let Some(epoch) = self.connections.brokers[index].heartbeat_connection_epoch.take() else {
+            return;
+        };
         let (broker, closed_at) = (self.brokers[index].id, self.ticks());
         if self.has_defect(Defect::TrustsRefusals) {
-            self.connections.rules.close_idle(broker, epoch, closed_at);
+            self.connections.crash_detection.close_idle(broker, epoch, closed_at);
         }
-        if self.connections.rules.close(broker, epoch, true, closed_at) {
+        if self.connections.crash_detection.close(broker, epoch, true, closed_at) {
             let suspect = DisconnectedBroker { broker, epoch, at: closed_at, refuses: false };
-            self.connections.suspects.push_back(suspect);
+            self.connections.disconnected_brokers.push_back(suspect);
             self.step_controller(ControllerEvent::Disconnected(suspect));
         }
     }
 
     pub(super) fn probe_listeners(&mut self) {
         while self.connections.next_probe_ms().is_some_and(|at_ms| at_ms <= self.now_ms)
-            && let Some(suspect) = self.connections.suspects.pop_front()
+            && let Some(suspect) = self.connections.disconnected_brokers.pop_front()
         {
             let DisconnectedBroker { broker, epoch, at: closed_at, .. } = suspect;
             match self.accepts_connections(broker.0 as usize) {
-                Some(true) => self.connections.rules.forget_live_broker(broker, epoch, closed_at),
+                Some(true) => {
+                    self.connections.crash_detection.forget_live_broker(broker, epoch, closed_at)
+                }
                 Some(false)
-                    if self.connections.rules.has_ended(broker, epoch, closed_at, self.ticks()) =>
+                    if self.connections.crash_detection.has_ended(
+                        broker,
+                        epoch,
+                        closed_at,
+                        self.ticks(),
+                    ) =>
                 {
                     self.step_controller(ControllerEvent::Disconnected(DisconnectedBroker {
                         refuses: true,
@@ -120,12 +129,12 @@ impl Cluster {
             let mut epoch = None;
             if let Some(process) = self.brokers[index].process.as_mut().filter(|_| has_fetched) {
                 let first_fetch_at =
-                    *self.connections.brokers[index].first_fetch.get_or_insert(now);
+                    *self.connections.brokers[index].first_fetch_at.get_or_insert(now);
                 if process.image.end_offset() == offset {
                     continue;
                 }
                 process.image = self.image.clone();
-                epoch = self.connections.rules.epoch_of_fetcher(
+                epoch = self.connections.crash_detection.epoch_of_fetcher(
                     id,
                     listener_address(id).ip(),
                     first_fetch_at,

@@ -34,13 +34,13 @@ pub(super) struct Operator {
     decommissioned_broker: Option<BrokerId>,
     is_decommission_stored: bool,
     scheduler: MoveScheduler,
-    pub(super) factor: FactorRequest,
+    pub(super) factor_request: FactorRequest,
     /// The brokers that were reported as empty, each with its disk at that time.
     pub(super) empty_brokers: BTreeMap<BrokerId, Uuid>,
     /// When to restore the topic.
     restore_at_ms: Option<i64>,
     /// The metadata before the deletion.
-    backup: Option<Image>,
+    backup_image: Option<Image>,
 }
 
 impl Operator {
@@ -59,7 +59,7 @@ impl Operator {
 
     pub(super) fn is_done(&self) -> bool {
         self.restore_at_ms.is_none()
-            && self.factor.is_done()
+            && self.factor_request.is_done()
             && self
                 .decommissioned_broker
                 .is_none_or(|broker| self.empty_brokers.contains_key(&broker))
@@ -77,9 +77,9 @@ impl Cluster {
             self.run_decommission(broker);
         }
         let Some(restore_at_ms) = self.operator.restore_at_ms else { return };
-        if self.operator.backup.is_none() {
-            self.operator.backup = Some(self.image.clone());
-            self.send_request(erase(requests::delete_topic(RESTORED.0)), 6);
+        if self.operator.backup_image.is_none() {
+            self.operator.backup_image = Some(self.image.clone());
+            self.send_request(erase(requests::delete_topic_request(RESTORED.0)), 6);
         } else if restore_at_ms <= self.now_ms
             && self.brokers.iter().all(|broker| self.can_restore_to_broker(broker))
         {
@@ -108,7 +108,7 @@ impl Cluster {
         {
             self.request_moves(MovesAction::CancelDecommission(brokers));
         }
-        let (round, report) = self.next_round_of_moves();
+        let (round, report) = self.next_move_round();
         for empty in
             report.brokers.iter().filter(|entry| entry.decommission == Some(MoveState::Empty))
         {
@@ -120,7 +120,7 @@ impl Cluster {
         self.send_request(Box::new(round), 0);
     }
 
-    pub(super) fn next_round_of_moves(&mut self) -> (MoveRound, MovesReport) {
+    pub(super) fn next_move_round(&mut self) -> (MoveRound, MovesReport) {
         let published_state =
             PublishedState { image: self.image.clone(), ..PublishedState::default() };
         let (caller, intent) = (Caller::internal(), MoveIntent::of(&self.image));
@@ -138,7 +138,7 @@ impl Cluster {
     /// A new topic must get no replica on a broker that was reported as empty.
     pub(super) fn create_topic_after_decommission(&mut self) {
         if self.operator.decommissioned_broker.is_some() {
-            self.send_request(erase(requests::create_topic("later", BROKERS as i32, 2)), 7);
+            self.send_request(erase(requests::create_topic_request("later", BROKERS as i32, 2)), 7);
             assert!(
                 self.image.topic_by_name("later").is_some() || !self.checks.violations.is_empty()
             );
@@ -147,7 +147,7 @@ impl Cluster {
 
     /// Kills all brokers, and restores the topic on those that have the newest records of each partition.
     fn restore_topic(&mut self) {
-        let Some(backup) = self.operator.backup.take() else { return };
+        let Some(backup) = self.operator.backup_image.take() else { return };
         (0..BROKERS).for_each(|broker| self.kill_broker(broker, self.now_ms + START_DELAY_MS));
         // The topic returns to the brokers that have its records. A decommission then empties its broker again.
         self.operator.empty_brokers.clear();

@@ -9,7 +9,7 @@ use yakt::api::erase;
 use yakt::ids::{BrokerId, Epoch, PartitionIndex, TopicId};
 use yakt::image::{Image, Partition, PartitionView};
 
-use super::super::brokers::alter_isr;
+use super::super::brokers::alter_partition_request;
 use super::cluster::{BROKERS, Cluster, TOPICS};
 
 pub(super) type PartitionKey = (TopicId, PartitionIndex);
@@ -150,7 +150,7 @@ impl Cluster {
             return;
         }
         let isr = [&partition.isr[..], &joining_replicas].concat();
-        let request = alter_isr(
+        let request = alter_partition_request(
             &self.image,
             partition,
             isr,

@@ -41,7 +41,7 @@ impl FactorRequest {
 impl Cluster {
     /// Sends the request until it is stored, and runs rounds until it has ended without a throttle.
     pub(super) fn run_factor_change(&mut self) {
-        let request = &self.operator.factor;
+        let request = &self.operator.factor_request;
         let Some((topic, factor)) = request.change.filter(|_| !request.has_ended) else { return };
         if request.stored_at_ms.is_none() {
             let topics = vec![topic.to_owned()];
@@ -53,13 +53,14 @@ impl Cluster {
             };
             self.request_moves(action);
             let is_stored = !MoveIntent::of(&self.image).factors.is_empty();
-            self.operator.factor.stored_at_ms = is_stored.then_some(self.now_ms);
+            self.operator.factor_request.stored_at_ms = is_stored.then_some(self.now_ms);
         }
-        let (round, _) = self.next_round_of_moves();
+        let (round, _) = self.next_move_round();
         self.send_request(Box::new(round), 0);
-        self.operator.factor.has_ended = self.operator.factor.stored_at_ms.is_some()
-            && MoveIntent::of(&self.image).factors.is_empty()
-            && !throttles::has_rates(&self.image);
+        self.operator.factor_request.has_ended =
+            self.operator.factor_request.stored_at_ms.is_some()
+                && MoveIntent::of(&self.image).factors.is_empty()
+                && !throttles::has_rates(&self.image);
     }
 
     /// A lower factor must not leave a partition to a broker that had failed before the operator requested it.
@@ -73,7 +74,8 @@ impl Cluster {
             !old_partition.is_reassigning()
                 && old_partition.replica_count() > partition.replica_count()
         });
-        let Some(stored_at_ms) = self.operator.factor.stored_at_ms.filter(|_| is_lowered) else {
+        let Some(stored_at_ms) = self.operator.factor_request.stored_at_ms.filter(|_| is_lowered)
+        else {
             return;
         };
         for id in partition.replicas().iter() {

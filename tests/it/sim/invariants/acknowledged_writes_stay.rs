@@ -5,9 +5,10 @@ use super::World;
 
 pub(super) fn check_acknowledged_writes(simulation: &mut World) -> Result<(), String> {
     // The node that has applied most is as far as any acknowledgement can have come.
-    let furthest = simulation.nodes.iter().max_by_key(|node| node.applied_state.index);
+    let furthest = simulation.nodes.iter().max_by_key(|node| node.applied_state.entry_count);
     // Unless it has crashed, and no node has reached that index again yet.
-    let furthest = furthest.filter(|node| node.applied_state.index == simulation.max_applied_index);
+    let furthest =
+        furthest.filter(|node| node.applied_state.entry_count == simulation.max_applied_index);
     let Some(image) = furthest.map(|node| &node.applied_state.image) else {
         return Ok(());
     };

@@ -12,15 +12,15 @@ pub(super) fn check_isolated_leader_responds(simulation: &mut World) -> Result<(
     let Some(isolation) = &simulation.isolation else {
         return Ok(());
     };
-    let index = isolation.index;
+    let index = isolation.node_index;
     // A paused process sends no responses.
-    let start_time = isolation.isolated_at.max(simulation.nodes[index].runs_since);
+    let start_time = isolation.isolated_at.max(simulation.nodes[index].running_since);
     let waits_ms = |sent_at| simulation.now.ticks.ms_since(start_time.max(sent_at));
     if simulation.nodes[index].resumes_at.is_some() {
         return Ok(());
     }
     let overdue =
-        simulation.history.pending_at_node.values().find(|(target, sent_at)| {
+        simulation.history.request_targets.values().find(|(target, sent_at)| {
             *target == index && waits_ms(*sent_at) > CONTACT_MS + GRACE_MS
         });
     overdue.map_or(Ok(()), |(_, sent_at)| {

@@ -21,7 +21,10 @@ pub(super) fn check_partition_leaders(simulation: &mut World) -> Result<(), Stri
             if !isr.contains(&leader) {
                 return Err(format!("{context}: leader {leader:?} is not in the ISR {isr:?}"));
             }
-            if image.broker(leader).is_none_or(|broker| broker.fenced && !simulation.is_big) {
+            if image
+                .broker(leader)
+                .is_none_or(|broker| broker.fenced && !simulation.has_large_topics)
+            {
                 return Err(format!("{context}: leader {leader:?} is fenced or gone"));
             }
         }

@@ -6,7 +6,7 @@ use super::World;
 pub(super) fn check_nodes_agree(simulation: &mut World) -> Result<(), String> {
     for (index, node) in simulation.nodes.iter().enumerate() {
         for (other_index, other_node) in simulation.nodes.iter().enumerate().skip(index + 1) {
-            if node.applied_state.index != other_node.applied_state.index {
+            if node.applied_state.entry_count != other_node.applied_state.entry_count {
                 continue;
             }
             let (image, other_image) = (&node.applied_state.image, &other_node.applied_state.image);

@@ -6,7 +6,7 @@ use super::World;
 pub(super) fn check_partition_epochs(simulation: &mut World) -> Result<(), String> {
     // Nodes are at different points of the same log: the one further on must not be lower.
     let mut nodes: Vec<_> = simulation.nodes.iter().map(|node| &node.applied_state).collect();
-    nodes.sort_by_key(|applied_state| applied_state.index);
+    nodes.sort_by_key(|applied_state| applied_state.entry_count);
     for pair in nodes.windows(2) {
         let (older_image, newer_image) = (&pair[0].image, &pair[1].image);
         for partition_before in older_image.partitions() {

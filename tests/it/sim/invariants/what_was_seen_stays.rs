@@ -13,7 +13,7 @@ pub(super) fn check_observers(simulation: &mut World) -> Result<(), String> {
 
 pub(super) fn check_quiescent_observers(simulation: &mut World) -> Result<(), String> {
     check_observers(simulation)?;
-    let committed_tail = &simulation.nodes[0].applied_state.tail;
+    let committed_tail = &simulation.nodes[0].applied_state.log_tail;
     let committed_batches =
         committed_tail.slice(0, usize::MAX).map_err(|error| error.to_string())?;
     for observer in &simulation.observers {

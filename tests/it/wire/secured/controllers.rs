@@ -11,7 +11,7 @@ use yakt::settings::{Settings, listener_security, parse_properties};
 use yakt::sockets::ConnectionStream;
 
 use super::super::server::{PEER_KEY, Server, TIMEOUT, state_with_leader};
-use super::exchange_request;
+use super::send_and_receive_frame;
 
 /// Certificates that one script has made: all have the same subject and the same names.
 struct Authority {
@@ -63,9 +63,9 @@ impl Authority {
     }
 
     /// Whether a client with this certificate may speak as a controller there.
-    async fn is_controller(&self, keystore: &str, node: &Server) -> bool {
+    async fn is_accepted_as_controller(&self, keystore: &str, node: &Server) -> bool {
         let mut stream = self.connect(keystore, node).await;
-        !exchange_request(&mut stream, PEER_KEY, 0, b"x").await.is_empty()
+        !send_and_receive_frame(&mut stream, PEER_KEY, 0, b"x").await.is_empty()
     }
 
     async fn connect(&self, keystore: &str, node: &Server) -> ConnectionStream {
@@ -111,21 +111,24 @@ async fn controller_is_recognized_by_voter_key() {
         authority.start_node("other", "").await,
     );
     set_voters(&node, &[&voter]);
-    assert!(authority.is_controller("own", &node).await, "it has the same key");
-    assert!(authority.is_controller("voter", &node).await, "it shows the same as a server");
-    assert!(authority.is_controller("admin", &node).await, "super.users names it");
+    assert!(authority.is_accepted_as_controller("own", &node).await, "it has the same key");
+    assert!(
+        authority.is_accepted_as_controller("voter", &node).await,
+        "it shows the same as a server"
+    );
+    assert!(authority.is_accepted_as_controller("admin", &node).await, "super.users names it");
     for name in ["app", "other"] {
-        assert!(!authority.is_controller(name, &node).await, "{name}");
+        assert!(!authority.is_accepted_as_controller(name, &node).await, "{name}");
     }
     set_voters(&node, &[&voter, &other_node]);
-    assert!(authority.is_controller("other", &node).await, "it votes by now");
+    assert!(authority.is_accepted_as_controller("other", &node).await, "it votes by now");
 
     // What it shows is looked at again when it comes with another key.
     authority.issue_certificate("next", "node");
     let next_node = authority.start_node("next", "").await;
     set_voters(&node, &[&next_node]);
-    assert!(authority.is_controller("next", &node).await);
-    assert!(!authority.is_controller("other", &node).await, "it votes no more");
+    assert!(authority.is_accepted_as_controller("next", &node).await);
+    assert!(!authority.is_accepted_as_controller("other", &node).await, "it votes no more");
 }
 
 #[tokio::test]
@@ -137,16 +140,16 @@ async fn bootstrap_servers_are_trusted_only_without_voters() {
     let bootstrap_config = format!("controller.quorum.bootstrap.servers={}\n", server.address);
     let node = authority.start_node("own", &bootstrap_config).await;
     let mut stream = authority.connect("server", &node).await;
-    assert!(!exchange_request(&mut stream, PEER_KEY, 0, b"x").await.is_empty());
+    assert!(!send_and_receive_frame(&mut stream, PEER_KEY, 0, b"x").await.is_empty());
     let forward_api_key = yakt::controller::forwarded_request_codec::CALL_KEY;
     let mut other_connection = authority.connect("server", &node).await;
     assert!(
-        exchange_request(&mut other_connection, forward_api_key, 0, b"x").await.is_empty(),
+        send_and_receive_frame(&mut other_connection, forward_api_key, 0, b"x").await.is_empty(),
         "it speaks for no client"
     );
 
     authority.issue_certificate("voter", "node");
     let voter = authority.start_node("voter", "").await;
     set_voters(&node, &[&voter]);
-    assert!(exchange_request(&mut stream, PEER_KEY, 0, b"x").await.is_empty());
+    assert!(send_and_receive_frame(&mut stream, PEER_KEY, 0, b"x").await.is_empty());
 }

@@ -34,7 +34,7 @@ impl ReadList<'_> {
     }
 }
 
-pub(super) async fn api_reads(
+pub(super) async fn list_api_reads(
     node: &LargeCluster<'_>,
     results: &mut Results,
 ) -> Result<Vec<NamedRead>> {

@@ -24,7 +24,7 @@ const COMMANDS: &[&str] = &[
     "backup {kafka} --output {directory}",
 ];
 
-pub(super) async fn command_reads(
+pub(super) async fn list_command_reads(
     node: &LargeCluster<'_>,
     work_dir: &Path,
 ) -> Result<Vec<NamedRead>> {

@@ -38,7 +38,7 @@ const POST_READS: &[(&str, &str, &str)] = &[
     ("/v1/replication-factor", "?dry_run=true&factor=4&topics={name}", ""),
 ];
 
-pub(super) async fn route_reads(
+pub(super) async fn list_route_reads(
     node: &LargeCluster<'_>,
     results: &mut Results,
 ) -> Result<Vec<NamedRead>> {
@@ -47,7 +47,7 @@ pub(super) async fn route_reads(
         let fill_one = |text: String, (name, value): &(&str, String)| text.replace(name, value);
         values.iter().fold(template.to_owned(), fill_one)
     };
-    let document = http::get(&node.http_address, "/openapi.json").await?.json();
+    let document = http::http_get(&node.http_address, "/openapi.json").await?.json();
     let mut reads = Vec::new();
     let mut write_routes = Vec::new();
     for (route, operations) in document["paths"].as_object().context("OpenAPI has no paths")? {
@@ -78,9 +78,9 @@ pub(super) async fn route_reads(
 async fn placeholder_values(node: &LargeCluster<'_>) -> Result<Vec<(&'static str, String)>> {
     let address = &node.http_address;
     let end_offset = node.end_offset().await?;
-    let brokers = http::get(address, "/v1/brokers?limit=1").await?.json();
+    let brokers = http::http_get(address, "/v1/brokers?limit=1").await?.json();
     let incarnation = brokers["brokers"][0]["incarnation_id"].as_str().context("no broker")?;
-    let controller = http::get(address, "/v1/quorum").await?.json()["leader"].to_string();
+    let controller = http::http_get(address, "/v1/quorum").await?.json()["leader"].to_string();
     let snapshot = http::send_request(address, "POST", "/v1/snapshots", &[], "").await?;
     let snapshot_id = snapshot.json()["id"].as_str().map(str::to_owned);
     let snapshot_id = snapshot_id.with_context(|| format!("no snapshot: {}", snapshot.body))?;

@@ -25,7 +25,7 @@ fn voter_report(
     }
 }
 
-fn step_with_peers(local_report: &VoterReport, peer_states: [PeerState; 2]) -> MigrationStep {
+fn next_step_with_peers(local_report: &VoterReport, peer_states: [PeerState; 2]) -> MigrationStep {
     let ids = (0..3).filter(|id| *id != local_report.node_id);
     next_step(local_report, &ids.zip(peer_states).collect::<Vec<_>>())
 }
@@ -41,15 +41,15 @@ fn latest_epoch_wins_over_longest_log() {
     let peer = |id, end| PeerState::Migrating(sealed_report(id, end));
     let peer_states = || [peer(1, (4, 900)), peer(2, (5, 10))];
     assert_eq!(
-        step_with_peers(&sealed_report(0, (5, 11)), peer_states()),
+        next_step_with_peers(&sealed_report(0, (5, 11)), peer_states()),
         MigrationStep::InstallOwnLog
     );
     assert_eq!(
-        step_with_peers(&sealed_report(0, (5, 10)), peer_states()),
+        next_step_with_peers(&sealed_report(0, (5, 10)), peer_states()),
         MigrationStep::InstallOwnLog
     );
     assert_waits(
-        step_with_peers(&sealed_report(0, (5, 9)), peer_states()),
+        next_step_with_peers(&sealed_report(0, (5, 9)), peer_states()),
         "controller 2 has the newest log",
     );
 }
@@ -59,11 +59,11 @@ fn minority_of_logs_is_not_sealed() {
     let peer = |id, end| PeerState::Migrating(voter_report(id, Yakt, Stopped, end));
     let local_report = voter_report(0, Yakt, Stopped, (1, 5));
     assert_eq!(
-        step_with_peers(&local_report, [peer(1, (0, 0)), peer(2, (1, 5))]),
+        next_step_with_peers(&local_report, [peer(1, (0, 0)), peer(2, (1, 5))]),
         MigrationStep::Seal
     );
     assert_waits(
-        step_with_peers(&local_report, [peer(1, (0, 0)), peer(2, (0, 0))]),
+        next_step_with_peers(&local_report, [peer(1, (0, 0)), peer(2, (0, 0))]),
         "only 1 of 3 controllers have",
     );
 }
@@ -76,7 +76,7 @@ fn voter_of_another_migration_is_not_counted() {
         let peer_states =
             [voter_report(1, Yakt, Stopped, (1, 5)), other_report].map(PeerState::Migrating);
         assert_waits(
-            step_with_peers(&voter_report(0, Yakt, Stopped, (1, 5)), peer_states),
+            next_step_with_peers(&voter_report(0, Yakt, Stopped, (1, 5)), peer_states),
             expected,
         );
     };
@@ -91,24 +91,24 @@ fn only_empty_or_sealed_directory_joins_quorum() {
     let unreachable_peer = || PeerState::Unknown("timed out".to_owned());
     let yakt = |has_log| [PeerState::Yakt { has_log }, unreachable_peer()];
     assert_eq!(
-        step_with_peers(&voter_report(0, Yakt, Stopped, (0, 0)), yakt(true)),
+        next_step_with_peers(&voter_report(0, Yakt, Stopped, (0, 0)), yakt(true)),
         MigrationStep::StartEmpty
     );
     assert_waits(
-        step_with_peers(&voter_report(0, Yakt, Sealed, (1, 5)), yakt(false)),
+        next_step_with_peers(&voter_report(0, Yakt, Sealed, (1, 5)), yakt(false)),
         "controller 1 runs YAKt",
     );
     assert_waits(
-        step_with_peers(&voter_report(0, Yakt, Stopped, (1, 5)), yakt(true)),
+        next_step_with_peers(&voter_report(0, Yakt, Stopped, (1, 5)), yakt(true)),
         "controller 1 runs YAKt",
     );
     let empty_report = voter_report(0, Kafka, Stopped, (0, 0));
     assert_eq!(
-        step_with_peers(&empty_report, [PeerState::Kafka, PeerState::Kafka]),
+        next_step_with_peers(&empty_report, [PeerState::Kafka, PeerState::Kafka]),
         MigrationStep::StartEmpty
     );
     assert_waits(
-        step_with_peers(&empty_report, [PeerState::Kafka, unreachable_peer()]),
+        next_step_with_peers(&empty_report, [PeerState::Kafka, unreachable_peer()]),
         "controller 2 does not answer: timed out",
     );
 }
@@ -128,7 +128,7 @@ enum Disk {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Model {
     disks: [Disk; 3],
-    ends: [i64; 3],
+    end_offsets: [i64; 3],
     committed_offset: i64,
 }
 
@@ -141,7 +141,7 @@ impl Model {
             (_, Kafka) => return PeerState::Kafka,
             (disk, Yakt) => return PeerState::Yakt { has_log: disk != Disk::SetAside },
         };
-        PeerState::Migrating(voter_report(id as i32, target, stage, (1, self.ends[id])))
+        PeerState::Migrating(voter_report(id as i32, target, stage, (1, self.end_offsets[id])))
     }
 
     /// The states after one step of a voter, with each choice of answers that it can get.
@@ -157,7 +157,7 @@ impl Model {
                 _ => PeerState::Unknown(String::new()),
             };
             let mut model_after = self.clone();
-            model_after.disks[id] = match step_with_peers(
+            model_after.disks[id] = match next_step_with_peers(
                 &local_report,
                 [observe(other_ids[0], choice % 3), observe(other_ids[1], choice / 3)],
             ) {
@@ -180,7 +180,8 @@ impl Model {
         pairs.into_iter().filter(|_| self.committed_offset < 4).map(|pair| {
             let mut model_after = self.clone();
             model_after.committed_offset += 1;
-            pair.into_iter().for_each(|id| model_after.ends[id] = model_after.committed_offset);
+            pair.into_iter()
+                .for_each(|id| model_after.end_offsets[id] = model_after.committed_offset);
             model_after
         })
     }
@@ -190,7 +191,7 @@ impl Model {
 fn every_order_converts_one_complete_log() {
     for target in [Yakt, Kafka] {
         let mut pending_models =
-            vec![Model { disks: [Disk::Old; 3], ends: [1; 3], committed_offset: 1 }];
+            vec![Model { disks: [Disk::Old; 3], end_offsets: [1; 3], committed_offset: 1 }];
         let mut seen_models = BTreeSet::new();
         while let Some(model) = pending_models.pop() {
             if !seen_models.insert(model.clone()) {
@@ -201,7 +202,7 @@ fn every_order_converts_one_complete_log() {
             let sources: BTreeSet<_> = model.disks.iter().filter_map(source).collect();
             assert!(sources.len() <= 1, "{model:?}");
             for id in &sources {
-                assert_eq!(model.ends[*id], model.committed_offset, "{model:?}");
+                assert_eq!(model.end_offsets[*id], model.committed_offset, "{model:?}");
                 assert!(!model.disks.contains(&Disk::Old), "{model:?}");
             }
             let set_aside_count =

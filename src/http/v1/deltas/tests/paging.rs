@@ -25,7 +25,8 @@ fn expected_page(
         in_order(changes.filter(|change| !matches!(change.what, ChangedObject::Closed(..))));
     let total = changes.len();
     if total > limit {
-        let complete_since = if since.full { stable_complete_since(image) } else { since.after };
+        let complete_since =
+            if since.is_full_state { stable_complete_since(image) } else { since.after_offset };
         let last_offset = changes[limit - 1].stamp.offset.max(complete_since);
         changes.retain(|change| change.stamp.offset <= last_offset);
         if changes.len() < total {
@@ -53,13 +54,15 @@ impl Follower {
         let changes: Vec<Value> = page.into_changes(image).map(to_json).collect();
         let (expected_end, expected_changes) = expected_page(image, page.start, kinds, limit);
         assert_eq!(changes, expected_changes.into_iter().map(to_json).collect::<Vec<_>>());
-        assert_eq!(page.end, expected_end);
-        if !page.start.full {
-            assert!(changes.is_empty() || image.may_have_changed_since(page.start.after, kinds));
+        assert_eq!(page.end_stamp, expected_end);
+        if !page.start.is_full_state {
+            assert!(
+                changes.is_empty() || image.may_have_changed_since(page.start.after_offset, kinds)
+            );
         }
 
-        self.next_offset = page.end.offset;
-        self.objects.retain(|_, _| !page.start.full);
+        self.next_offset = page.end_stamp.offset;
+        self.objects.retain(|_, _| !page.start.is_full_state);
         for change in changes {
             let key = format!("{} {}", change["kind"], change["key"]);
             if change["op"] == "set" {
@@ -141,7 +144,7 @@ fn change_cluster(mut fixture: TestCluster, choice: u8, number: usize) -> TestCl
             fixture.write_records([NoOpRecord {}]);
             fixture.image = reloaded_image(&fixture.image, !number.is_multiple_of(4));
         }
-        _ => fixture.advance_ms(1 + number as i64),
+        _ => fixture.advance_clocks(1 + number as i64),
     }
     fixture
 }
@@ -207,7 +210,7 @@ fn scatter_offsets(fixture: &mut TestCluster) {
 }
 
 /// Objects that the search and the sending of a page look at. Also returns the page.
-fn page_visits(image: &Image, after_offset: Offset, limit: usize) -> (usize, DeltaPage) {
+fn count_page_visits(image: &Image, after_offset: Offset, limit: usize) -> (usize, DeltaPage) {
     let mut page = None;
     let visits = measure_visits(|| {
         let cursor = DeltaCursor::Offset(after_offset);
@@ -221,14 +224,14 @@ fn page_visits(image: &Image, after_offset: Offset, limit: usize) -> (usize, Del
 fn assert_page_cost_is_proportional(image: &Image) {
     const LIMIT: usize = 2_000;
     let object_count = image.changed_since(-1, ObjectKinds::ALL).count();
-    let (first_visits, mut page) = page_visits(image, 0, LIMIT);
+    let (first_visits, mut page) = count_page_visits(image, 0, LIMIT);
     assert!(first_visits < 2 * object_count, "{first_visits} for {object_count} objects");
-    let mut change_count = page.count;
-    while page.end.offset < image.end_offset() {
+    let mut change_count = page.change_count;
+    while page.end_stamp.offset < image.end_offset() {
         let visits;
-        (visits, page) = page_visits(image, page.end.offset, LIMIT);
-        assert!(visits < 3 * LIMIT, "{visits} before offset {}", page.end.offset);
-        change_count += page.count;
+        (visits, page) = count_page_visits(image, page.end_stamp.offset, LIMIT);
+        assert!(visits < 3 * LIMIT, "{visits} before offset {}", page.end_stamp.offset);
+        change_count += page.change_count;
     }
     assert_eq!(change_count, object_count);
 }
@@ -253,10 +256,10 @@ fn latest_poll_cost_is_proportional_to_changes() {
         image.has_few_changes_since(after_offset - 1, ObjectKinds::ALL, SHORT_SEARCH_MAX)
     };
     assert!(!is_short(after_offset), "the configurations have no index yet");
-    page_visits(&image, after_offset, CHANGES_MAX);
+    count_page_visits(&image, after_offset, CHANGES_MAX);
     assert!(is_short(after_offset) && !is_short(after_offset - 1_000));
 
-    let (visits, page) = page_visits(&image, after_offset, CHANGES_MAX);
-    assert!(page.count == 2 && visits < 50, "{visits} for {} changes", page.count);
-    assert_eq!(page_visits(&image, image.end_offset(), CHANGES_MAX).0, 0);
+    let (visits, page) = count_page_visits(&image, after_offset, CHANGES_MAX);
+    assert!(page.change_count == 2 && visits < 50, "{visits} for {} changes", page.change_count);
+    assert_eq!(count_page_visits(&image, image.end_offset(), CHANGES_MAX).0, 0);
 }
