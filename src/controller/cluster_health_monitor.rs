@@ -123,7 +123,7 @@ impl HealthMonitor {
             return self.run_evaluation(Self::evaluate).await;
         }
         let request = health_request(Some(&self.local_condition()));
-        let call = KafkaRequest {
+        let kafka_request = KafkaRequest {
             api: ApiKey::DescribeQuorum,
             version: DESCRIBE_QUORUM_VERSION,
             body: request,
@@ -131,9 +131,9 @@ impl HealthMonitor {
         };
         let response = async {
             if self.evaluation_item_count() > SMALL_READ_ITEMS_MAX {
-                leader.send_to_leader_unordered(&call).await
+                leader.send_to_leader_unordered(&kafka_request).await
             } else {
-                leader.ask_remote_leader(&call).await
+                leader.ask_remote_leader(&kafka_request).await
             }
         };
         let Ok(Ok(body)) = tokio::time::timeout(LEADER_TIMEOUT, response).await else {

@@ -115,10 +115,10 @@ pub fn take_done(response: Bytes) -> anyhow::Result<(Offset, ApiResult)> {
 }
 
 /// Encodes a forwarded Kafka request.
-pub(super) fn encode_kafka_request(call: &KafkaRequest, cluster_id: &str) -> Bytes {
-    let Caller { principal, host, client_id, .. } = call.caller.as_ref();
-    let listener = listener_with_auth_suffix(&call.caller);
-    let mut out = BytesMut::with_capacity(call.body.len().saturating_add(128));
+pub(super) fn encode_kafka_request(kafka_request: &KafkaRequest, cluster_id: &str) -> Bytes {
+    let Caller { principal, host, client_id, .. } = kafka_request.caller.as_ref();
+    let listener = listener_with_auth_suffix(&kafka_request.caller);
+    let mut out = BytesMut::with_capacity(kafka_request.body.len().saturating_add(128));
     for text in [cluster_id, &**principal, host, &listener] {
         put_text(&mut out, text);
     }
@@ -126,9 +126,9 @@ pub(super) fn encode_kafka_request(call: &KafkaRequest, cluster_id: &str) -> Byt
         Some(id) => put_text(&mut out, id),
         None => out.put_u16(NO_CLIENT_ID),
     }
-    out.put_i16(call.api as i16);
-    out.put_i16(call.version);
-    out.put_slice(&call.body);
+    out.put_i16(kafka_request.api as i16);
+    out.put_i16(kafka_request.version);
+    out.put_slice(&kafka_request.body);
     out.freeze()
 }
 
@@ -231,20 +231,20 @@ mod tests {
                 ..Caller::new(CallerKind::KafkaClient("SASL_SSL"), "::1")
             };
             let body = Bytes::from_static(b"body");
-            let call = KafkaRequest {
+            let kafka_request = KafkaRequest {
                 api: ApiKey::CreateTopics,
                 version: 7,
                 body,
                 caller: Arc::new(caller),
             };
-            let encoded_request = encode_kafka_request(&call, "a cluster");
+            let encoded_request = encode_kafka_request(&kafka_request, "a cluster");
             let decoded_request = take_call(encoded_request.clone(), "a cluster").unwrap();
             assert_eq!(format!("{decoded_request:?}"), format!("{call:?}"));
             assert_eq!(
                 take_call(encoded_request.clone(), "another").unwrap_err(),
                 CloseReason::Peer
             );
-            for end in 0..encoded_request.len() - call.body.len() {
+            for end in 0..encoded_request.len() - kafka_request.body.len() {
                 let truncated_result = take_call(encoded_request.slice(..end), "a cluster");
                 assert_eq!(truncated_result.unwrap_err(), CloseReason::Peer);
             }

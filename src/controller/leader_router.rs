@@ -57,7 +57,7 @@ pub trait RemoteLeader: Send + Sync {
 pub trait AsyncApiHandler: Send + Sync {
     /// The response. `None` closes the connection, so that the client finds another node. The future is
     /// dropped when the client disconnects or the node stops.
-    fn serve(&self, call: KafkaRequest) -> BoxedFuture<Option<ApiResult>>;
+    fn serve(&self, kafka_request: KafkaRequest) -> BoxedFuture<Option<ApiResult>>;
 }
 
 /// Routes requests to the leader. A clone costs a few reference counts.
@@ -116,19 +116,30 @@ impl LeaderRouter {
     }
 
     /// Sends a write to the leader. Writes are decided in the order of the calls.
-    pub fn write(&self, call: KafkaRequest, request: Box<dyn AnyWriteRequest>) -> WriteReply {
+    pub fn write(
+        &self,
+        kafka_request: KafkaRequest,
+        request: Box<dyn AnyWriteRequest>,
+    ) -> WriteReply {
         if !self.is_leader_remote() {
-            return self.write_here(call, request);
+            return self.write_here(kafka_request, request);
         }
-        let body = forwarded_request_codec::encode_kafka_request(&call, &self.settings.cluster_id);
+        let body = forwarded_request_codec::encode_kafka_request(
+            &kafka_request,
+            &self.settings.cluster_id,
+        );
         let response = self.remote_leader.send(forwarded_request_codec::CALL_KEY, body);
         self.await_leader_response(request, response, forwarded_request_codec::decode_response)
     }
 
     /// Decides a write on this node, and refuses it if this node does not lead. Forwarded requests are not
     /// forwarded again, and brokers find the leader themselves.
-    pub fn write_here(&self, call: KafkaRequest, request: Box<dyn AnyWriteRequest>) -> WriteReply {
-        let KafkaRequest { api, version, caller, .. } = call;
+    pub fn write_here(
+        &self,
+        kafka_request: KafkaRequest,
+        request: Box<dyn AnyWriteRequest>,
+    ) -> WriteReply {
+        let KafkaRequest { api, version, caller, .. } = kafka_request;
         WriteReply::Local(self.mailbox.submit(request, caller, ChangeSource::Kafka(api), version))
     }
 
@@ -210,11 +221,16 @@ impl LeaderRouter {
 
     /// Lets the leader answer requests about Raft's state and changes of the voters. If the leader does not
     /// respond, this node answers.
-    pub fn ask_leader(&self, call: KafkaRequest) -> BoxedFuture<Option<ApiResult>> {
-        let body = forwarded_request_codec::encode_kafka_request(&call, &self.settings.cluster_id);
-        let response = match call.api {
+    pub fn ask_leader(&self, kafka_request: KafkaRequest) -> BoxedFuture<Option<ApiResult>> {
+        let body = forwarded_request_codec::encode_kafka_request(
+            &kafka_request,
+            &self.settings.cluster_id,
+        );
+        let response = match kafka_request.api {
             // The health of a large cluster can take long.
-            ApiKey::DescribeQuorum if is_health_request(&call) => self.send_slow_read(body),
+            ApiKey::DescribeQuorum if is_health_request(&kafka_request) => {
+                self.send_slow_read(body)
+            }
             ApiKey::DescribeQuorum => {
                 self.remote_leader.send(forwarded_request_codec::CALL_KEY, body)
             }
@@ -225,14 +241,15 @@ impl LeaderRouter {
         Box::pin(async move {
             match response.await.and_then(forwarded_request_codec::decode_response) {
                 Ok((_, result)) => Some(result),
-                Err(_) => local_handler.serve(call).await,
+                Err(_) => local_handler.serve(kafka_request).await,
             }
         })
     }
 
     /// Sends a read to the leader if that is another node, and returns the body of its response.
-    pub async fn ask_remote_leader(&self, call: &KafkaRequest) -> anyhow::Result<Bytes> {
-        let body = forwarded_request_codec::encode_kafka_request(call, &self.settings.cluster_id);
+    pub async fn ask_remote_leader(&self, kafka_request: &KafkaRequest) -> anyhow::Result<Bytes> {
+        let body =
+            forwarded_request_codec::encode_kafka_request(kafka_request, &self.settings.cluster_id);
         let response = self.remote_leader.send(forwarded_request_codec::CALL_KEY, body).await?;
         Ok(forwarded_request_codec::decode_response_body(response)?.1)
     }
@@ -240,9 +257,10 @@ impl LeaderRouter {
     /// The same for a read that takes long, so that the responses to forwarded writes do not wait for it.
     pub(super) async fn send_to_leader_unordered(
         &self,
-        call: &KafkaRequest,
+        kafka_request: &KafkaRequest,
     ) -> anyhow::Result<Bytes> {
-        let body = forwarded_request_codec::encode_kafka_request(call, &self.settings.cluster_id);
+        let body =
+            forwarded_request_codec::encode_kafka_request(kafka_request, &self.settings.cluster_id);
         Ok(forwarded_request_codec::decode_response_body(self.send_slow_read(body).await?)?.1)
     }
 
@@ -318,8 +336,8 @@ impl LeaderRouter {
 }
 
 /// Whether this DescribeQuorum request has YAKt's tagged field. Kafka defines none.
-fn is_health_request(call: &KafkaRequest) -> bool {
-    let request = call.request::<DescribeQuorumRequest>();
+fn is_health_request(kafka_request: &KafkaRequest) -> bool {
+    let request = kafka_request.request::<DescribeQuorumRequest>();
     request.is_some_and(|request| !request.unknown_tagged_fields.is_empty())
 }
 

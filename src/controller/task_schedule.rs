@@ -128,7 +128,7 @@ impl TaskSchedule {
         now: Ticks,
     ) -> Option<DueTask> {
         let is_due = std::mem::take(&mut self.has_unfenced_broker) && may_scan;
-        if is_due { self.take_leaderless_task(now) } else { None }
+        if is_due { self.take_due_leaderless_election(now) } else { None }
     }
 
     /// Notes that leaders were elected for partitions without one. `next_cursor`: where to continue.
@@ -216,7 +216,7 @@ impl TaskSchedule {
     }
 
     fn take_due_scan(&mut self, now: Ticks) -> Option<DueTask> {
-        if let Some(due_task) = self.take_leaderless_task(now) {
+        if let Some(due_task) = self.take_due_leaderless_election(now) {
             return Some(due_task);
         }
         if let Some((_, cursor)) = self.next_demotion_check.filter(|(due_at, _)| *due_at <= now) {
@@ -228,7 +228,7 @@ impl TaskSchedule {
         balance.or_else(|| self.unclean_election_task.take_if_due(now).map(DueTask::Unclean))
     }
 
-    fn take_leaderless_task(&mut self, now: Ticks) -> Option<DueTask> {
+    fn take_due_leaderless_election(&mut self, now: Ticks) -> Option<DueTask> {
         let entry = self.next_leaderless_election.take_if(|(due_at, _)| *due_at <= now);
         entry.map(|(_, cursor)| DueTask::Leaderless(cursor))
     }

@@ -124,13 +124,13 @@ impl HttpContext {
             DescribeQuorumRequest::default().with_topics(vec![topic.with_partitions(partitions)]);
         let mut body = BytesMut::new();
         request.encode(&mut body, DESCRIBE_QUORUM_VERSION).ok()?;
-        let call = KafkaRequest {
+        let kafka_request = KafkaRequest {
             api: ApiKey::DescribeQuorum,
             version: DESCRIBE_QUORUM_VERSION,
             body: body.freeze(),
             caller: Arc::new(Caller::internal()),
         };
-        let response = tokio::time::timeout(LEADER_TIMEOUT, self.leader.ask_leader(call));
+        let response = tokio::time::timeout(LEADER_TIMEOUT, self.leader.ask_leader(kafka_request));
         let mut body = BytesMut::new();
         response.await.ok()??.ok()?.append_to(&mut body, DESCRIBE_QUORUM_VERSION).ok()?;
         let response =

@@ -35,14 +35,14 @@ pub(super) struct QuorumApi {
 }
 
 impl AsyncApiHandler for QuorumApi {
-    fn serve(&self, call: KafkaRequest) -> BoxedFuture<Option<ApiResult>> {
+    fn serve(&self, kafka_request: KafkaRequest) -> BoxedFuture<Option<ApiResult>> {
         let api = self.clone();
-        Box::pin(async move { api.handle_request(call).await })
+        Box::pin(async move { api.handle_request(kafka_request).await })
     }
 }
 
 impl QuorumApi {
-    async fn handle_request(&self, call: KafkaRequest) -> Option<ApiResult> {
+    async fn handle_request(&self, kafka_request: KafkaRequest) -> Option<ApiResult> {
         let published_state = Arc::clone(&self.state_receiver.borrow());
         let raft_client: &dyn RaftClient = &self.quorum;
         let voters = VoterRequests {
@@ -50,13 +50,13 @@ impl QuorumApi {
             settings: &self.settings,
             propose: raft_client,
         };
-        let response: Box<dyn AnyResponse> = match call.api {
+        let response: Box<dyn AnyResponse> = match kafka_request.api {
             ApiKey::DescribeQuorum => {
-                Box::new(self.describe_quorum(&call, &published_state).await?)
+                Box::new(self.describe_quorum(&kafka_request, &published_state).await?)
             }
-            ApiKey::AddRaftVoter => Box::new(voters.add(&call.request()?).await),
-            ApiKey::RemoveRaftVoter => Box::new(voters.remove(&call.request()?).await),
-            ApiKey::UpdateRaftVoter => Box::new(voters.update(&call.request()?).await),
+            ApiKey::AddRaftVoter => Box::new(voters.add(&kafka_request.request()?).await),
+            ApiKey::RemoveRaftVoter => Box::new(voters.remove(&kafka_request.request()?).await),
+            ApiKey::UpdateRaftVoter => Box::new(voters.update(&kafka_request.request()?).await),
             _ => return None,
         };
         Some(if published_state.quorum.leads() {
@@ -69,19 +69,19 @@ impl QuorumApi {
     /// Raft knows the positions of the voters. Those of the observers come from their Fetch requests.
     async fn describe_quorum(
         &self,
-        call: &KafkaRequest,
+        kafka_request: &KafkaRequest,
         published_state: &PublishedState,
     ) -> Option<DescribeQuorumResponse> {
-        let request: DescribeQuorumRequest = call.request()?;
+        let request: DescribeQuorumRequest = kafka_request.request()?;
         let mut replicas = self.quorum.replicas();
         replicas.extend(self.fetch_server.observer_rows(published_state.quorum.epoch));
         let quorum = QuorumView { replicas: Arc::new(replicas), ..published_state.quorum.clone() };
         let mut response = request.answer(&ReadContext {
             quorum: &quorum,
-            ..view(published_state, &self.settings, &call.caller, call.version)
+            ..view(published_state, &self.settings, &kafka_request.caller, kafka_request.version)
         });
         if let Some(report) = request.unknown_tagged_fields.get(&HEALTH_TAG).cloned() {
-            let caller = Arc::clone(&call.caller);
+            let caller = Arc::clone(&kafka_request.caller);
             let health =
                 self.health_monitor.run_evaluation(move |health| health.answer(&report, &caller));
             response.unknown_tagged_fields.extend(health.await.map(|health| (HEALTH_TAG, health)));
@@ -97,12 +97,16 @@ pub(super) struct PeerApi {
 }
 
 impl PeerRequestHandler for PeerApi {
-    fn answer(&self, call: PeerRequest) -> BoxedFuture<Option<Bytes>> {
-        if call.key != CHANGE_KEY {
-            return self.quorum.answer_peer(call.key, call.version, call.body);
+    fn answer(&self, peer_request: PeerRequest) -> BoxedFuture<Option<Bytes>> {
+        if peer_request.key != CHANGE_KEY {
+            return self.quorum.answer_peer(
+                peer_request.key,
+                peer_request.version,
+                peer_request.body,
+            );
         }
         let leader_router = self.leader_router.clone();
-        Box::pin(async move { leader_router.answer_follower(&call.body).await })
+        Box::pin(async move { leader_router.answer_follower(&peer_request.body).await })
     }
 }
 

@@ -101,7 +101,7 @@ impl BrokerConnections {
     }
 
     /// Notes that the broker has closed the idle connection to its listener with FIN.
-    pub fn close_idle(&mut self, broker: BrokerId, epoch: BrokerEpoch, now: Ticks) {
+    pub fn note_idle_close(&mut self, broker: BrokerId, epoch: BrokerEpoch, now: Ticks) {
         if let Some(connected_broker) = self.get_mut(broker, epoch) {
             connected_broker.idle_closed_at = Some(now);
         }
@@ -243,7 +243,7 @@ mod tests {
 
     /// Closes both connections of a broker, as the end of its process does.
     fn crash_broker(connections: &mut BrokerConnections, broker: BrokerId, time_ms: i64) -> bool {
-        connections.close_idle(broker, EPOCH, ticks_from_ms(time_ms));
+        connections.note_idle_close(broker, EPOCH, ticks_from_ms(time_ms));
         connections.close(broker, EPOCH, true, ticks_from_ms(time_ms))
     }
 
@@ -256,7 +256,7 @@ mod tests {
             connections.close(A, EPOCH, true, ticks_from_ms(1_000));
             idle_closed_at
                 .into_iter()
-                .for_each(|time_ms| connections.close_idle(A, EPOCH, ticks_from_ms(time_ms)));
+                .for_each(|time_ms| connections.note_idle_close(A, EPOCH, ticks_from_ms(time_ms)));
             let actual =
                 connections.has_ended(A, EPOCH, ticks_from_ms(1_000), ticks_from_ms(1_150));
             assert_eq!(actual, has_ended, "{idle_closed_at:?}");

@@ -46,9 +46,9 @@ struct AuthorizedHandler {
 }
 
 impl AsyncApiHandler for AuthorizedHandler {
-    fn serve(&self, call: KafkaRequest) -> BoxedFuture<Option<ApiResult>> {
-        match authorize_request(&self.context, &call) {
-            Authorization::Allow => self.handler.serve(call),
+    fn serve(&self, kafka_request: KafkaRequest) -> BoxedFuture<Option<ApiResult>> {
+        match authorize_request(&self.context, &kafka_request) {
+            Authorization::Allow => self.handler.serve(kafka_request),
             Authorization::Deny { refusal, response } => {
                 Box::pin(ready(Some(Err((refusal, response)))))
             }
@@ -72,7 +72,7 @@ pub(super) fn with_authorization(context: WireContext) -> WireContext {
 pub(super) fn check_authorization(
     context: &WireContext,
     row: &SupportedApi,
-    call: &KafkaRequest,
+    kafka_request: &KafkaRequest,
     is_checked_here: impl FnOnce(&PublishedState) -> bool,
 ) -> Result<(), Refusal> {
     if !context.settings.authorizer_is_set {
@@ -80,46 +80,54 @@ pub(super) fn check_authorization(
     }
     let published_state = Arc::clone(&context.published.borrow());
     if is_checked_here(&published_state) {
-        row.check(&read_context(context, &published_state, call))
+        row.check(&read_context(context, &published_state, kafka_request))
     } else {
         Ok(())
     }
 }
 
 /// Whether the ACLs are known: before any metadata is loaded, they are not.
-pub(super) fn are_acls_known(context: &WireContext, call: &KafkaRequest) -> bool {
+pub(super) fn are_acls_known(context: &WireContext, kafka_request: &KafkaRequest) -> bool {
     let published_state = Arc::clone(&context.published.borrow());
     published_state.image.end_offset() > 0
-        || RequestAuthorizer::of(&read_context(context, &published_state, call), call.api)
-            .allows_everything()
+        || RequestAuthorizer::of(
+            &read_context(context, &published_state, kafka_request),
+            kafka_request.api,
+        )
+        .allows_everything()
 }
 
 /// Authorizes a request that is no write. It is called when the earlier requests of the connection are answered,
 /// so a request that waited behind them is checked against the newest ACLs.
-pub(super) fn authorize_request(context: &WireContext, call: &KafkaRequest) -> Authorization {
+pub(super) fn authorize_request(
+    context: &WireContext,
+    kafka_request: &KafkaRequest,
+) -> Authorization {
     if !context.settings.authorizer_is_set {
         return Authorization::Allow;
     }
-    let Some(row) = api::find(call.api as i16).filter(|row| row.needs != ApiAccess::Nothing) else {
+    let Some(row) =
+        api::find(kafka_request.api as i16).filter(|row| row.needs != ApiAccess::Nothing)
+    else {
         return Authorization::Allow;
     };
     let published_state = Arc::clone(&context.published.borrow());
     // Without known ACLs, the caller can neither be allowed nor be denied permanently.
-    if !are_acls_known(context, call) {
+    if !are_acls_known(context, kafka_request) {
         return Authorization::Close;
     }
-    let Err(refusal) = row.check(&read_context(context, &published_state, call)) else {
+    let Err(refusal) = row.check(&read_context(context, &published_state, kafka_request)) else {
         return Authorization::Allow;
     };
     // A broker ends its process if its Fetch is refused (`KafkaRaftClient`, 4.4.0). A missing line in one
     // controller's file must not do that, so the request gets no response, and the broker tries another
     // controller.
-    let is_fetch = matches!(call.api, ApiKey::Fetch | ApiKey::FetchSnapshot);
+    let is_fetch = matches!(kafka_request.api, ApiKey::Fetch | ApiKey::FetchSnapshot);
     let has_brokers = published_state.image.brokers().len() > 0;
     if is_fetch && has_brokers && context.settings.refuses_all_brokers().is_some() {
         return Authorization::Close;
     }
-    match row.refuse(call.body.clone(), call.version, &refusal) {
+    match row.refuse(kafka_request.body.clone(), kafka_request.version, &refusal) {
         Some(response) => Authorization::Deny { refusal, response },
         None => Authorization::Close,
     }

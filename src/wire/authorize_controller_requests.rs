@@ -87,15 +87,17 @@ impl ControllerAccess {
             Admission::NeedsAcl => check_login(rejection_logger, session)?,
         }
         let api = ApiKey::Envelope;
-        let call =
+        let kafka_request =
             KafkaRequest { api, version: 0, body: Bytes::new(), caller: session.caller(None) };
         let row = api::find(api as i16).ok_or(CloseReason::Peer)?;
-        let Err(refusal) = authorization::check_authorization(context, row, &call, |_| true) else {
+        let Err(refusal) =
+            authorization::check_authorization(context, row, &kafka_request, |_| true)
+        else {
             return Ok(());
         };
         rejection_logger.log_unauthorized_controller(session, &refusal);
         // Before the ACLs are known only `super.users` applies, and no refusal is final.
-        Err(if authorization::are_acls_known(context, &call) {
+        Err(if authorization::are_acls_known(context, &kafka_request) {
             CloseReason::Peer
         } else {
             CloseReason::NotNow

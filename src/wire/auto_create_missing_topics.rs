@@ -66,9 +66,10 @@ impl PendingTopicCreations {
         request: &dyn AnyReadRequest,
         context: &WireContext,
         published_state: &PublishedState,
-        call: &KafkaRequest,
+        kafka_request: &KafkaRequest,
     ) -> Option<BoxedFuture<()>> {
-        let mut topics = request.topics_to_create(&read_context(context, published_state, call));
+        let mut topics =
+            request.topics_to_create(&read_context(context, published_state, kafka_request));
         if topics.is_empty() {
             return None;
         }
@@ -76,8 +77,8 @@ impl PendingTopicCreations {
         if topics.is_empty() {
             return None;
         }
-        let (request, call) = create_topics_request(topics, call)?;
-        let response = context.leader.write(call, erase(request));
+        let (request, kafka_request) = create_topics_request(topics, kafka_request)?;
+        let response = context.leader.write(kafka_request, erase(request));
         Some(Box::pin(async move {
             let _ = tokio::time::timeout(WAIT_TIMEOUT, response).await;
             drop(guard);
@@ -88,7 +89,7 @@ impl PendingTopicCreations {
 /// The CreateTopics request for these topics, with the caller of this request.
 fn create_topics_request(
     topics: Vec<CreatableTopic>,
-    call: &KafkaRequest,
+    kafka_request: &KafkaRequest,
 ) -> Option<(CreateTopicsRequest, KafkaRequest)> {
     let (request, version) = auto_topic_creation::auto_creation_request(topics);
     let request = request.with_timeout_ms(WAIT_TIMEOUT.as_millis() as i32);
@@ -96,9 +97,9 @@ fn create_topics_request(
     request.encode(&mut body, version).ok()?;
     let are_internal = request.topics.iter().all(|topic| topic_names::is_internal(&topic.name));
     let caller = if are_internal {
-        Arc::new(Caller::clone(&call.caller).with_kind(CallerKind::Node))
+        Arc::new(Caller::clone(&kafka_request.caller).with_kind(CallerKind::Node))
     } else {
-        Arc::clone(&call.caller)
+        Arc::clone(&kafka_request.caller)
     };
     Some((
         request,

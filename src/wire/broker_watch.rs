@@ -109,12 +109,17 @@ impl BrokerWatch {
 
     /// Reports an authorized Fetch from this address if a broker has just crashed. `first_fetch_at` is when the first
     /// Fetch arrived on its connection.
-    pub(super) fn report_fetch(&self, first_fetch_at: Ticks, from: IpAddr, call: &KafkaRequest) {
+    pub(super) fn report_fetch(
+        &self,
+        first_fetch_at: Ticks,
+        from: IpAddr,
+        kafka_request: &KafkaRequest,
+    ) {
         if self.context.clock.ticks().0 > self.report_fetches_until.load(Ordering::Relaxed) {
             return;
         }
-        let Some(request) = call.request::<FetchRequest>() else { return };
-        let (broker, _) = fetch::replica(&request, call.version);
+        let Some(request) = kafka_request.request::<FetchRequest>() else { return };
+        let (broker, _) = fetch::replica(&request, kafka_request.version);
         let partition = request.topics.first().and_then(|topic| topic.partitions.first());
         let epoch = lock(&self.connections).epoch_of_fetcher(broker, from, first_fetch_at);
         if let Some((epoch, partition)) = epoch.zip(partition) {
@@ -147,7 +152,7 @@ impl BrokerWatch {
         tokio::select! {
             biased;
             read = timeout(IDLE_CONNECTION_TIMEOUT, stream.read(&mut byte)) => if let Ok(Ok(0)) = read {
-                lock(&self.connections).close_idle(broker, epoch, self.context.clock.ticks());
+                lock(&self.connections).note_idle_close(broker, epoch, self.context.clock.ticks());
             },
             _ = replacement_signal => return,
         }

@@ -96,17 +96,18 @@ fn parse_forwarded_request(
     header: &RequestFrameHeader,
     body: Bytes,
 ) -> Result<ParsedRequest, CloseReason> {
-    let call = forwarded_request_codec::take_call(body, &context.settings.cluster_id);
+    let kafka_request = forwarded_request_codec::take_call(body, &context.settings.cluster_id);
     let format = |version| ResponseFormat {
         wrapper: ResponseWrapper::Forwarded,
         ..ResponseFormat::without_wrapper(peer_response_header(header), version)
     };
-    let parse_result = call.and_then(|call| {
-        let (supported_api, decoded_size) = api::check_request(call.api, call.version, &call.body)?;
+    let parse_result = kafka_request.and_then(|kafka_request| {
+        let (supported_api, decoded_size) =
+            api::check_request(kafka_request.api, kafka_request.version, &kafka_request.body)?;
         session.permit.raise_class(ConnectionClass::Controller);
         Ok(ParsedRequest {
-            response_format: format(call.version),
-            target: RequestTarget::Row { supported_api, request: call },
+            response_format: format(kafka_request.version),
+            target: RequestTarget::Row { supported_api, request: kafka_request },
             decoded_size,
         })
     });
@@ -144,16 +145,18 @@ fn parse_request(
         checked => checked?,
     };
     let caller = session.caller(header.client_id.as_ref());
-    let call = KafkaRequest { api, version, body, caller };
+    let kafka_request = KafkaRequest { api, version, body, caller };
     let is_from_broker = matches!(api, ApiKey::BrokerRegistration | ApiKey::BrokerHeartbeat);
-    if is_from_broker && authorization::check_authorization(context, row, &call, |_| true).is_ok() {
+    if is_from_broker
+        && authorization::check_authorization(context, row, &kafka_request, |_| true).is_ok()
+    {
         session.permit.raise_class(ConnectionClass::Broker);
     }
     if api == ApiKey::Envelope {
         // A client that may send an Envelope can act as any principal.
-        let may_send = authorization::check_authorization(context, row, &call, |_| true);
-        let parse_result =
-            may_send.and_then(|()| parse_envelope(context, response_header, &call, decoded_size));
+        let may_send = authorization::check_authorization(context, row, &kafka_request, |_| true);
+        let parse_result = may_send
+            .and_then(|()| parse_envelope(context, response_header, &kafka_request, decoded_size));
         return Ok(parse_result.unwrap_or_else(|refusal| {
             let response = Box::new(envelope::refused(refusal.code));
             completed_request(response_header, RequestOutcome::Refused(refusal, response))
@@ -164,7 +167,7 @@ fn parse_request(
             removed_version,
             ..ResponseFormat::without_wrapper(response_header, version)
         },
-        target: RequestTarget::Row { supported_api: row, request: call },
+        target: RequestTarget::Row { supported_api: row, request: kafka_request },
         decoded_size,
     })
 }
@@ -194,14 +197,14 @@ impl ConvertedRequest {
 fn parse_envelope(
     context: &WireContext,
     response_header: ResponseFrameHeader,
-    call: &KafkaRequest,
+    kafka_request: &KafkaRequest,
     envelope_size: usize,
 ) -> Result<ParsedRequest, Refusal> {
-    let embedded_request = envelope::open(call)?;
+    let embedded_request = envelope::open(kafka_request)?;
     let EmbeddedRequest { api, version, reply_to: inner_response_header, .. } = embedded_request;
-    let call = embedded_request.into_call();
+    let kafka_request = embedded_request.into_call();
     let ConvertedRequest { removed_version, version, body } =
-        ConvertedRequest::new(context, api, version, call.body).ok_or_else(|| {
+        ConvertedRequest::new(context, api, version, kafka_request.body).ok_or_else(|| {
             unreadable_inner_request(format!("{api:?} of version {version} ends too early"))
         })?;
     let row = api::find(api as i16).filter(|row| row.versions.contains(&version));
@@ -217,8 +220,10 @@ fn parse_envelope(
         removed_version,
         wrapper: ResponseWrapper::Envelope(inner_response_header),
     };
-    let target =
-        RequestTarget::Row { supported_api, request: KafkaRequest { version, body, ..call } };
+    let target = RequestTarget::Row {
+        supported_api,
+        request: KafkaRequest { version, body, ..kafka_request },
+    };
     Ok(ParsedRequest {
         response_format,
         target,
@@ -232,10 +237,10 @@ fn parse_peer_request(
     body: Bytes,
 ) -> ParsedRequest {
     session.permit.raise_class(ConnectionClass::Controller);
-    let call = PeerRequest { key: header.key, version: header.version, body };
+    let peer_request = PeerRequest { key: header.key, version: header.version, body };
     let response_format =
         ResponseFormat::without_wrapper(peer_response_header(header), header.version);
-    ParsedRequest { response_format, target: RequestTarget::Peer(call), decoded_size: 0 }
+    ParsedRequest { response_format, target: RequestTarget::Peer(peer_request), decoded_size: 0 }
 }
 
 fn peer_response_header(header: &RequestFrameHeader) -> ResponseFrameHeader {

@@ -38,9 +38,14 @@ pub struct WireContext {
 pub(super) fn read_context<'a>(
     context: &'a WireContext,
     published_state: &'a PublishedState,
-    call: &'a KafkaRequest,
+    kafka_request: &'a KafkaRequest,
 ) -> ReadContext<'a> {
-    read_context::view(published_state, &context.settings, &call.caller, call.version)
+    read_context::view(
+        published_state,
+        &context.settings,
+        &kafka_request.caller,
+        kafka_request.version,
+    )
 }
 
 /// A request of another YAKt node.
@@ -59,5 +64,5 @@ pub trait PeerRequestHandler: Send + Sync {
     /// Returns the body of the response; `None` closes the connection. Called in the order of arrival, and
     /// each future is polled at once, so several requests can be in flight. The responses are sent in the
     /// same order.
-    fn answer(&self, call: PeerRequest) -> BoxedFuture<Option<Bytes>>;
+    fn answer(&self, peer_request: PeerRequest) -> BoxedFuture<Option<Bytes>>;
 }

@@ -136,10 +136,12 @@ impl Dispatcher {
         format: &ResponseFormat,
         session: &mut ClientSession,
     ) -> Result<RequestStage, CloseReason> {
-        let (row, call) = match target {
-            RequestTarget::Row { supported_api: row, request: call } => (row, call),
-            RequestTarget::Peer(call) => {
-                return Ok(private_request_stage(self.context.peers.answer(call)));
+        let (row, kafka_request) = match target {
+            RequestTarget::Row { supported_api: row, request: kafka_request } => {
+                (row, kafka_request)
+            }
+            RequestTarget::Peer(peer_request) => {
+                return Ok(private_request_stage(self.context.peers.answer(peer_request)));
             }
             RequestTarget::Command { body, caller } => {
                 let leader = self.context.leader.clone();
@@ -153,25 +155,27 @@ impl Dispatcher {
         let may_forward = matches!(format.wrapper, ResponseWrapper::Plain);
         Ok(match row.kind {
             ApiHandler::Read(decode) => {
-                let request = decode(call.body.clone(), call.version);
+                let request = decode(kafka_request.body.clone(), kafka_request.version);
                 RequestStage::Read {
                     request: request.map_err(|_| CloseReason::Malformed)?,
-                    kafka_request: call,
+                    kafka_request,
                 }
             }
             ApiHandler::Write(write) => {
-                self.submit_write(row, write, call, may_forward, session)?
+                self.submit_write(row, write, kafka_request, may_forward, session)?
             }
             ApiHandler::Feed => {
-                let is_watched =
-                    self.broker_watch.is_some() && may_forward && call.api == ApiKey::Fetch;
+                let is_watched = self.broker_watch.is_some()
+                    && may_forward
+                    && kafka_request.api == ApiKey::Fetch;
                 let first_fetch_at = is_watched.then(|| {
                     *session.first_fetch_at.get_or_insert_with(|| self.context.clock.ticks())
                 });
-                RequestStage::Fetch(QueuedFetch { kafka_request: call, first_fetch_at })
+                RequestStage::Fetch(QueuedFetch { kafka_request, first_fetch_at })
             }
             ApiHandler::Quorum if may_forward && self.context.leader.is_leader_remote() => {
-                let response = self.context.leader.ask_leader(call).map(RequestOutcome::from);
+                let response =
+                    self.context.leader.ask_leader(kafka_request).map(RequestOutcome::from);
                 RequestStage::Async {
                     response: Box::pin(response),
                     on_shutdown: ShutdownPolicy::WaitFor,
@@ -179,7 +183,7 @@ impl Dispatcher {
             }
             ApiHandler::Quorum => RequestStage::Serve {
                 handler: Arc::clone(&self.context.leader.quorum),
-                kafka_request: call,
+                kafka_request,
             },
             // Envelope is the only such API, and it was unwrapped before.
             ApiHandler::Session => return Err(CloseReason::UnsupportedVersion),
@@ -192,44 +196,48 @@ impl Dispatcher {
         session: &ClientSession,
         queued_fetch: QueuedFetch,
     ) -> RequestStage {
-        let QueuedFetch { kafka_request: call, first_fetch_at } = queued_fetch;
+        let QueuedFetch { kafka_request, first_fetch_at } = queued_fetch;
         if let Some(outcome) =
-            authorization::authorize_request(&self.context, &call).rejection_outcome()
+            authorization::authorize_request(&self.context, &kafka_request).rejection_outcome()
         {
             return RequestStage::Done(outcome);
         }
         session.permit.raise_class(ConnectionClass::Broker);
         if let (Some(watch), Some(first_fetch_at)) = (&self.broker_watch, first_fetch_at) {
-            watch.report_fetch(first_fetch_at, session.peer_address, &call);
+            watch.report_fetch(first_fetch_at, session.peer_address, &kafka_request);
         }
-        RequestStage::from_handler(&*self.context.feed, call)
+        RequestStage::from_handler(&*self.context.feed, kafka_request)
     }
 
     fn submit_write(
         &self,
         row: &SupportedApi,
         decode: fn(Bytes, i16) -> anyhow::Result<Box<dyn AnyWriteRequest>>,
-        call: KafkaRequest,
+        kafka_request: KafkaRequest,
         may_forward: bool,
         session: &mut ClientSession,
     ) -> Result<RequestStage, CloseReason> {
         if row.is(ApiFlag::ActiveLeaderOnly) && self.is_leader_without_quorum() {
             return Err(CloseReason::NotNow);
         }
-        let write = decode(call.body.clone(), call.version).map_err(|_| CloseReason::Malformed)?;
+        let write = decode(kafka_request.body.clone(), kafka_request.version)
+            .map_err(|_| CloseReason::Malformed)?;
         let leader = &self.context.leader;
         if may_forward && !row.is(ApiFlag::SenderFindsLeader) && leader.is_leader_remote() {
-            return Ok(leader.write(call, write).into());
+            return Ok(leader.write(kafka_request, write).into());
         }
         // The leader checks ACLs when it decides. They are checked here if this node does not lead, so that
         // an unauthorized client is not redirected, and for heartbeats, which extend the session before the
         // decision.
         let is_authorized_first = |published_state: &PublishedState| {
-            !published_state.quorum.active || call.api == ApiKey::BrokerHeartbeat
+            !published_state.quorum.active || kafka_request.api == ApiKey::BrokerHeartbeat
         };
-        if let Err(refusal) =
-            authorization::check_authorization(&self.context, row, &call, is_authorized_first)
-        {
+        if let Err(refusal) = authorization::check_authorization(
+            &self.context,
+            row,
+            &kafka_request,
+            is_authorized_first,
+        ) {
             let response = write.refuse(&refusal);
             return Ok(RequestStage::Done(RequestOutcome::Refused(refusal, response)));
         }
@@ -243,7 +251,7 @@ impl Dispatcher {
                 epoch,
             );
         }
-        Ok(leader.write_here(call, write).into())
+        Ok(leader.write_here(kafka_request, write).into())
     }
 
     /// Whether this node considers itself the leader, but no majority has responded recently. Another node

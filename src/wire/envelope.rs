@@ -51,10 +51,10 @@ impl EmbeddedRequest {
 
 /// Opens an envelope whose body was checked against its schema. Checks in Kafka's order: principal, address,
 /// header, API.
-pub fn open(call: &KafkaRequest) -> Result<EmbeddedRequest, Refusal> {
-    let mut body = call.body.clone();
-    let envelope =
-        EnvelopeRequest::decode(&mut body, call.version).map_err(unreadable_inner_request)?;
+pub fn open(kafka_request: &KafkaRequest) -> Result<EmbeddedRequest, Refusal> {
+    let mut body = kafka_request.body.clone();
+    let envelope = EnvelopeRequest::decode(&mut body, kafka_request.version)
+        .map_err(unreadable_inner_request)?;
     let principal = decode_principal(envelope.request_principal)?;
     let host = decode_address(&envelope.client_host_address)?;
     let mut body = envelope.request_data;
@@ -73,7 +73,7 @@ pub fn open(call: &KafkaRequest) -> Result<EmbeddedRequest, Refusal> {
         host: host.to_string(),
         client_id: header.client_id.as_ref().map(|id| id.as_str().into()),
         forwarded: true,
-        ..call.caller.as_ref().clone()
+        ..kafka_request.caller.as_ref().clone()
     };
     let response_header = ResponseFrameHeader::request(&header, api);
     Ok(EmbeddedRequest {

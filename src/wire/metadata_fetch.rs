@@ -14,24 +14,24 @@ use crate::ids::{ApiKey, BrokerId};
 use crate::refusal;
 
 impl AsyncApiHandler for FetchServer {
-    fn serve(&self, call: KafkaRequest) -> BoxedFuture<Option<ApiResult>> {
+    fn serve(&self, kafka_request: KafkaRequest) -> BoxedFuture<Option<ApiResult>> {
         let server = self.clone();
-        Box::pin(async move { serve_fetch(&server, &call).await })
+        Box::pin(async move { serve_fetch(&server, &kafka_request).await })
     }
 }
 
-async fn serve_fetch(server: &FetchServer, call: &KafkaRequest) -> Option<ApiResult> {
-    let version = call.version;
-    let listener = &call.caller.listener;
-    Some(match call.api {
+async fn serve_fetch(server: &FetchServer, kafka_request: &KafkaRequest) -> Option<ApiResult> {
+    let version = kafka_request.version;
+    let listener = &kafka_request.caller.listener;
+    Some(match kafka_request.api {
         ApiKey::Fetch => {
-            let request: FetchRequest = call.request()?;
+            let request: FetchRequest = kafka_request.request()?;
             let (response, error) = server.handle_fetch(&request, version, listener).await?;
             let replica_id = fetch::replica(&request, version).0;
             to_api_result(server, replica_id, request.cluster_id.as_ref(), error, response)
         }
         ApiKey::FetchSnapshot => {
-            let request: FetchSnapshotRequest = call.request()?;
+            let request: FetchSnapshotRequest = kafka_request.request()?;
             let (response, error) =
                 server.handle_fetch_snapshot(&request, version, listener).await?;
             to_api_result(server, request.replica_id, request.cluster_id.as_ref(), error, response)

@@ -119,12 +119,12 @@ impl PendingRequest {
     ) -> Poll<RequestOutcome> {
         loop {
             match std::mem::replace(&mut self.stage, RequestStage::Taken) {
-                RequestStage::Read { request, kafka_request: call } => {
-                    self.stage = begin_read(request, call)
+                RequestStage::Read { request, kafka_request } => {
+                    self.stage = begin_read(request, kafka_request)
                 }
                 RequestStage::Fetch(queued_fetch) => self.stage = fetch(queued_fetch),
-                RequestStage::Serve { handler, kafka_request: call } => {
-                    self.stage = RequestStage::from_handler(&*handler, call)
+                RequestStage::Serve { handler, kafka_request } => {
+                    self.stage = RequestStage::from_handler(&*handler, kafka_request)
                 }
                 RequestStage::Write(mut reply) => match reply.poll_unpin(cx) {
                     Poll::Ready(Ok(RequestResult { result, offset, times })) => {
@@ -300,8 +300,8 @@ impl PendingRequest {
 
 impl RequestStage {
     /// Passes a request to its handler.
-    pub(super) fn from_handler(handler: &dyn AsyncApiHandler, call: KafkaRequest) -> Self {
-        let response = Box::pin(handler.serve(call).map(RequestOutcome::from));
+    pub(super) fn from_handler(handler: &dyn AsyncApiHandler, kafka_request: KafkaRequest) -> Self {
+        let response = Box::pin(handler.serve(kafka_request).map(RequestOutcome::from));
         Self::Async { response, on_shutdown: ShutdownPolicy::Cancel }
     }
 }

@@ -43,7 +43,7 @@ impl PreAuthHandler for PreAuthApis {
         let api::ApiHandler::Read(decode) = row.kind else { return None };
         let read_request = decode(body.clone(), header.version).ok()?;
         let published_state = Arc::clone(&self.0.published.borrow());
-        let call = KafkaRequest {
+        let kafka_request = KafkaRequest {
             api,
             version: header.version,
             body,
@@ -51,7 +51,7 @@ impl PreAuthHandler for PreAuthApis {
             caller: Arc::new(Caller::new(CallerKind::KafkaClient(""), "")),
         };
         read_request
-            .answer(&read_context(&self.0, &published_state, &call))
+            .answer(&read_context(&self.0, &published_state, &kafka_request))
             .append_to(&mut out, header.version)
             .ok()?;
         Some(out.freeze())

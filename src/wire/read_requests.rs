@@ -59,38 +59,46 @@ impl ReadHandler {
     pub(super) fn begin_read(
         &self,
         request: Box<dyn AnyReadRequest>,
-        call: KafkaRequest,
+        kafka_request: KafkaRequest,
     ) -> RequestStage {
         let published_state = Arc::clone(&self.context.published.borrow());
-        if call.api != ApiKey::ApiVersions && is_removed_from_quorum(&published_state) {
+        if kafka_request.api != ApiKey::ApiVersions && is_removed_from_quorum(&published_state) {
             return RequestStage::Done(RequestOutcome::Close(CloseReason::NotNow));
         }
         if let Some(outcome) =
-            authorization::authorize_request(&self.context, &call).rejection_outcome()
+            authorization::authorize_request(&self.context, &kafka_request).rejection_outcome()
         {
             return RequestStage::Done(outcome);
         }
-        let is_large =
-            request.max_items_in_response(&read_context(&self.context, &published_state, &call))
-                > READ_AT_ONCE_PARTITIONS_MAX;
+        let is_large = request.max_items_in_response(&read_context(
+            &self.context,
+            &published_state,
+            &kafka_request,
+        )) > READ_AT_ONCE_PARTITIONS_MAX;
         let has_leader = published_state.quorum.leader.is_some();
-        let must_wait = !is_initialized(&published_state) && BOOTSTRAP_APIS.contains(&call.api);
+        let must_wait =
+            !is_initialized(&published_state) && BOOTSTRAP_APIS.contains(&kafka_request.api);
         let creation = has_leader.then(|| {
             self.pending_creations.create_missing_topics(
                 &*request,
                 &self.context,
                 &published_state,
-                &call,
+                &kafka_request,
             )
         });
         let creation = creation.flatten();
         if !must_wait && !is_large && creation.is_none() {
-            return RequestStage::Done(read_immediately(&self.context, None, &*request, &call));
+            return RequestStage::Done(read_immediately(
+                &self.context,
+                None,
+                &*request,
+                &kafka_request,
+            ));
         }
         // A broker also responds that the topic does not exist yet. A client that learns of it before the brokers do
         // asks one of them next, and librdkafka before 2.10 then fails its messages.
-        let state_before_creation =
-            (creation.is_some() && call.api == ApiKey::Metadata).then_some(published_state);
+        let state_before_creation = (creation.is_some() && kafka_request.api == ApiKey::Metadata)
+            .then_some(published_state);
         let context = self.context.clone();
         let large_reads = self.large_reads.clone();
         let response = async move {
@@ -103,9 +111,10 @@ impl ReadHandler {
                 creation.await;
             }
             if is_large {
-                read_via_queue(large_reads, context, state_before_creation, request, call).await
+                read_via_queue(large_reads, context, state_before_creation, request, kafka_request)
+                    .await
             } else {
-                read_immediately(&context, state_before_creation, &*request, &call)
+                read_immediately(&context, state_before_creation, &*request, &kafka_request)
             }
         };
         RequestStage::Async { response: Box::pin(response), on_shutdown: ShutdownPolicy::Cancel }
@@ -131,10 +140,12 @@ async fn read_via_queue(
     context: WireContext,
     state: Option<Arc<PublishedState>>,
     request: Box<dyn AnyReadRequest>,
-    call: KafkaRequest,
+    kafka_request: KafkaRequest,
 ) -> RequestOutcome {
-    let read_and_encode =
-        move || read_immediately(&context, state, &*request, &call).into_encoded(call.version);
+    let read_and_encode = move || {
+        read_immediately(&context, state, &*request, &kafka_request)
+            .into_encoded(kafka_request.version)
+    };
     match queue.run(read_and_encode).await {
         Ok(RequestOutcome::Body(body)) => RequestOutcome::Body(queue.free_after_use(body)),
         Ok(outcome) => outcome,
@@ -147,10 +158,10 @@ fn read_immediately(
     context: &WireContext,
     state: Option<Arc<PublishedState>>,
     request: &dyn AnyReadRequest,
-    call: &KafkaRequest,
+    kafka_request: &KafkaRequest,
 ) -> RequestOutcome {
     let published_state = state.unwrap_or_else(|| Arc::clone(&context.published.borrow()));
-    let view = read_context(context, &published_state, call);
+    let view = read_context(context, &published_state, kafka_request);
     let result = catch_unwind(AssertUnwindSafe(|| {
         if request.expects_answer() {
             RequestOutcome::Answer(request.answer(&view))
@@ -159,7 +170,7 @@ fn read_immediately(
         }
     }));
     result.unwrap_or_else(|_| {
-        tracing::error!(api = ?call.api, version = call.version, "an answer panicked");
+        tracing::error!(api = ?kafka_request.api, version = kafka_request.version, "an answer panicked");
         RequestOutcome::Close(CloseReason::Failed)
     })
 }

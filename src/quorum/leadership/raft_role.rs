@@ -38,7 +38,7 @@ pub(crate) async fn watch_raft_role(
             .for_each(|line| tracing::info!("{line}"));
         let local_id = kafka_node_id(identities.local_key().node_id);
         if let Some(advice) =
-            voter_change_log_lines::advice_after_move(local_id, &previous_voters, &voters)
+            voter_change_log_lines::advice_after_address_change(local_id, &previous_voters, &voters)
         {
             tracing::warn!("{advice}");
         }

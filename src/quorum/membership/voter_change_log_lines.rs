@@ -49,7 +49,7 @@ pub(crate) fn describe_voter_changes(old_voters: &[Voter], new_voters: &[Voter])
 
 /// What brokers need if this voter has moved. A broker prefers the voters in its own copy of the metadata log to
 /// `controller.quorum.voters`.
-pub(crate) fn advice_after_move(
+pub(crate) fn advice_after_address_change(
     local_id: BrokerId,
     old_voters: &[Voter],
     new_voters: &[Voter],
@@ -94,10 +94,10 @@ mod tests {
             voters_from_specs(&[(1, 10, 1), (2, 20, 2)]),
             voters_from_specs(&[(1, 10, 5), (2, 20, 2)]),
         );
-        let advice = advice_after_move(BrokerId(1), &old_voters, &new_voters).unwrap();
+        let advice = advice_after_address_change(BrokerId(1), &old_voters, &new_voters).unwrap();
         assert!(advice.contains("need controller.quorum.bootstrap.servers=c:5,c:2:"), "{advice}");
-        assert_eq!(advice_after_move(BrokerId(2), &old_voters, &new_voters), None);
-        assert_eq!(advice_after_move(BrokerId(1), &[], &new_voters), None);
+        assert_eq!(advice_after_address_change(BrokerId(2), &old_voters, &new_voters), None);
+        assert_eq!(advice_after_address_change(BrokerId(1), &[], &new_voters), None);
     }
 
     #[test]

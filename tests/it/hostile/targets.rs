@@ -113,8 +113,8 @@ fn fuzz_request_frame(mut frame: Bytes) {
         return;
     };
     if head.key == forwarded_request_codec::CALL_KEY {
-        if let Ok(call) = forwarded_request_codec::take_call(frame, "") {
-            fuzz_request_body(call.api, call.version, call.body);
+        if let Ok(kafka_request) = forwarded_request_codec::take_call(frame, "") {
+            fuzz_request_body(kafka_request.api, kafka_request.version, kafka_request.body);
         }
     } else if let Ok(api) = ApiKey::try_from(head.key) {
         fuzz_request_body(api, head.version, frame);
@@ -132,7 +132,7 @@ fn fuzz_request_body(api: ApiKey, version: i16, body: Bytes) {
     let Ok(allowed_bytes) = message_schemas::check_body(api, version, &body) else {
         return;
     };
-    let call =
+    let kafka_request =
         || KafkaRequest { api, version, body: body.clone(), caller: Arc::new(Caller::internal()) };
     let assert_bounded_memory = |decode: &mut dyn FnMut()| {
         let peak_bytes = measure(decode).bytes_max;
@@ -165,20 +165,20 @@ fn fuzz_request_body(api: ApiKey, version: i16, body: Bytes) {
             }
         }
         ApiHandler::Feed if api == ApiKey::Fetch => {
-            assert_bounded_memory(&mut || drop(call().request::<FetchRequest>()));
+            assert_bounded_memory(&mut || drop(kafka_request().request::<FetchRequest>()));
         }
         ApiHandler::Feed => {
-            assert_bounded_memory(&mut || drop(call().request::<FetchSnapshotRequest>()))
+            assert_bounded_memory(&mut || drop(kafka_request().request::<FetchSnapshotRequest>()))
         }
         ApiHandler::Quorum => assert_bounded_memory(&mut || match api {
-            ApiKey::DescribeQuorum => drop(call().request::<DescribeQuorumRequest>()),
-            ApiKey::AddRaftVoter => drop(call().request::<AddRaftVoterRequest>()),
-            ApiKey::RemoveRaftVoter => drop(call().request::<RemoveRaftVoterRequest>()),
-            ApiKey::UpdateRaftVoter => drop(call().request::<UpdateRaftVoterRequest>()),
+            ApiKey::DescribeQuorum => drop(kafka_request().request::<DescribeQuorumRequest>()),
+            ApiKey::AddRaftVoter => drop(kafka_request().request::<AddRaftVoterRequest>()),
+            ApiKey::RemoveRaftVoter => drop(kafka_request().request::<RemoveRaftVoterRequest>()),
+            ApiKey::UpdateRaftVoter => drop(kafka_request().request::<UpdateRaftVoterRequest>()),
             other => panic!("{other:?} is not decoded here"),
         }),
         ApiHandler::Session => {
-            if let Ok(embedded_request) = envelope::open(&call()) {
+            if let Ok(embedded_request) = envelope::open(&kafka_request()) {
                 run_nested(|| {
                     fuzz_request_body(
                         embedded_request.api,

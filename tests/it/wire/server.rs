@@ -310,11 +310,11 @@ impl Mailbox for Fakes {
 }
 
 impl AsyncApiHandler for Fakes {
-    fn serve(&self, call: KafkaRequest) -> BoxedFuture<Option<ApiResult>> {
+    fn serve(&self, kafka_request: KafkaRequest) -> BoxedFuture<Option<ApiResult>> {
         let mut fetch_ready = self.is_fetch_ready.subscribe();
         let is_leader = self.state_receiver.borrow().quorum.active;
         Box::pin(async move {
-            let response: Box<dyn AnyResponse> = match call.api {
+            let response: Box<dyn AnyResponse> = match kafka_request.api {
                 ApiKey::Fetch => {
                     let _ = fetch_ready.wait_for(|is_ready| *is_ready).await;
                     Box::new(FetchResponse::default())
@@ -353,16 +353,16 @@ impl RemoteLeader for Fakes {
 }
 
 impl PeerRequestHandler for Fakes {
-    fn answer(&self, call: PeerRequest) -> BoxedFuture<Option<Bytes>> {
+    fn answer(&self, peer_request: PeerRequest) -> BoxedFuture<Option<Bytes>> {
         let calls = {
             let mut calls = self.peer_frames.lock().unwrap();
-            calls.push(call.body.clone());
+            calls.push(peer_request.body.clone());
             calls.len()
         };
         Box::pin(async move {
             // Later frames are ready first; answers leave in order all the same.
             tokio::time::sleep(Duration::from_millis(40 / calls as u64)).await;
-            (call.key == PEER_KEY).then_some(call.body)
+            (peer_request.key == PEER_KEY).then_some(peer_request.body)
         })
     }
 }

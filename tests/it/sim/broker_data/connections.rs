@@ -68,7 +68,7 @@ impl Cluster {
         let (id, now) = (self.brokers[index].id, self.ticks());
         if self.brokers[index].silent_until_ms <= self.now_ms {
             if let Some(epoch) = self.connections.brokers[index].idle_connection_epoch {
-                self.connections.crash_detection.close_idle(id, epoch, now);
+                self.connections.crash_detection.note_idle_close(id, epoch, now);
             }
             self.close_heartbeat_connection(index);
         }
@@ -82,7 +82,7 @@ impl Cluster {
         };
         let (broker, closed_at) = (self.brokers[index].id, self.ticks());
         if self.has_defect(Defect::TrustsRefusals) {
-            self.connections.crash_detection.close_idle(broker, epoch, closed_at);
+            self.connections.crash_detection.note_idle_close(broker, epoch, closed_at);
         }
         if self.connections.crash_detection.close(broker, epoch, true, closed_at) {
             let suspect = DisconnectedBroker { broker, epoch, at: closed_at, refuses: false };
