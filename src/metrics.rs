@@ -419,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn every_reason_has_its_own_counter() {
+    fn each_close_and_login_failure_reason_has_own_counter() {
         let metrics = Metrics::default();
         for (index, reason) in CloseReason::ALL.into_iter().enumerate() {
             assert_eq!(reason as usize, index);

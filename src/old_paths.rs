@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn released_log_filters_select_the_same_lines() {
+    async fn log_filters_with_old_module_paths_still_match() {
         let messages = [
             "skipped an unreadable snapshot",
             "cannot send EndQuorumEpoch",

@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn only_local_addresses_are_this_machine() {
+    fn local_host_check_accepts_only_local_names_and_addresses() {
         for host in [LOCALHOST, host_name(), "127.0.0.1"] {
             assert!(is_this_machine(host), "{host}");
         }

@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn advertised_apis_match_table() {
+    fn response_lists_all_supported_apis_sorted_by_key() {
         for version in 0..=4 {
             let response = respond_with_empty_image(&api_versions_request("a", "1"), version);
             assert_eq!(response.error_code, 0);

@@ -472,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn early_replacement_needs_fenced_broker_and_same_directory() {
+    fn reregistration_before_session_expiry_needs_fenced_broker_and_same_directory() {
         for (is_fenced, directory, code) in [(false, 1, 101), (true, 9, 101), (true, 1, 0)] {
             let fenced_brokers: &[i32] = if is_fenced { &[1] } else { &[] };
             let mut fixture = TestCluster::new()

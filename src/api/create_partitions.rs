@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn only_unique_topics_can_time_out() {
+    fn request_with_only_duplicate_topics_never_times_out() {
         let request = |names: &[&'static str]| {
             let topic = |name: &&'static str| {
                 CreatePartitionsTopic::default().with_name(TopicName((*name).into()))

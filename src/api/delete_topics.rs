@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn only_unique_topics_can_time_out() {
+    fn request_with_only_duplicate_topics_never_times_out() {
         assert!(deletion_request(&["a", "b", "a"]).can_be_late());
         assert!(deletion_request(&["a", "a", "#b"]).can_be_late());
         assert!(!deletion_request(&["a", "a", "#b", "#b"]).can_be_late());

@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn entities_are_found_by_their_parts() {
+    fn quota_entities_are_matched_by_filter_components() {
         assert_described_quotas(
             false,
             &[],

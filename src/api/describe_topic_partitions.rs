@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn first_page_has_the_counts_on_request() {
+    fn response_includes_topic_and_partition_counts_when_requested() {
         let mut fixture = read_fixture();
         let mut request =
             DescribeTopicPartitionsRequest::default().with_response_partition_limit(1);
@@ -327,7 +327,7 @@ mod tests {
 
     /// A request that skips many topics without permission must not run on the connection's own task.
     #[test]
-    fn item_estimate_includes_topics_to_authorize() {
+    fn response_cost_estimate_counts_topics_needing_authorization() {
         let mut fixture = read_fixture();
         let all_topics = DescribeTopicPartitionsRequest::default();
         let topic = TopicRequest::default().with_name(topic_name("a"));

@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn electing_all_lists_topics_and_needed_elections() {
+    fn all_partitions_election_lists_every_topic_but_omits_unneeded_partitions() {
         let mut fixture = TestCluster::new().with_brokers(2);
         for topic in ["a", "b", "c", "d"] {
             fixture = fixture.with_topic(topic, &[&[1, 2], &[1, 2], &[1, 2]]);

@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn intended_replication_factor_is_kept() {
+    fn explicitly_chosen_replication_factor_is_not_raised() {
         let mut fixture = cluster_with_undersized_topic(0);
         fixture.add_broker(2, None);
         fixture.settings.offsets_topic_replication_factor = Some(1);

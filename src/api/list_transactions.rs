@@ -36,7 +36,7 @@ mod tests {
     use crate::api::testing::respond_with_empty_image;
 
     #[test]
-    fn unknown_state_filters_are_named() {
+    fn response_lists_unknown_state_filters() {
         let request = ListTransactionsRequest::default()
             .with_state_filters(vec!["Ongoing".into(), "Sleeping".into()]);
         let response = respond_with_empty_image(&request, 2);

@@ -497,7 +497,7 @@ mod tests {
     }
 
     #[test]
-    fn unregistered_controllers_allow_only_first_release_levels() {
+    fn unregistered_controller_blocks_metadata_version_above_30() {
         let expected = "Invalid update version 31 for feature metadata.version. controller 3001 has not \
                   registered, and may not support this feature";
         assert_update(

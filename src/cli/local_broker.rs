@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn configured_clusters_get_no_broker_config() {
+    fn local_broker_config_is_offered_only_with_default_settings() {
         let default = Settings::default;
         assert!(supports_local_broker(&default()));
         for settings in [

@@ -276,7 +276,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn container_uses_default_file_without_identity_variables() {
+    fn container_uses_default_config_unless_environment_configures_node() {
         let folder = tempfile::tempdir().unwrap();
         let args = RunArgs {
             mounted: Some(folder.path().to_owned()),

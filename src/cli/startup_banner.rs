@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn obstacles_precede_quoted_commands() {
+    fn banner_prints_warnings_before_shell_quoted_broker_commands() {
         let broker = LocalBroker {
             properties_path: "/a b/it's".into(),
             is_changed: true,

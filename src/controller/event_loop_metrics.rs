@@ -146,7 +146,7 @@ mod tests {
     use crate::time_and_random::SystemClock;
 
     #[test]
-    fn only_registered_brokers_are_remembered() {
+    fn heartbeat_metrics_track_only_registered_brokers() {
         let loop_metrics = ControllerMetrics::new(Arc::default(), Arc::new(SystemClock::new()));
         let tracked_ids =
             || loop_metrics.metrics.heartbeats().into_keys().map(|id| id.0).collect::<Vec<_>>();

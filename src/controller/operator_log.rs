@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn origin_text_is_readable_and_escaped() {
+    fn change_author_is_formatted_with_escaped_client_id() {
         assert_origin_text("User:bob", "kcat", CREATE, "CreateTopics of User:bob (kcat)");
         assert_origin_text("User:bob", "", CREATE, "CreateTopics of User:bob");
         assert_origin_text("User:bob", "a\nb", CREATE, "CreateTopics of User:bob (a\\nb)");
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn batch_line_lists_origins() {
+    fn batch_log_line_lists_requests_and_principals() {
         let origins = |clients: &[&str]| {
             let origin = |client: &&str| RecordOrigin {
                 principal: "User:bob".into(),
@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn log_line_is_matched_by_ticket() {
+    fn pending_log_line_is_looked_up_by_proposal_id() {
         let line = |first_offset| BatchLogLine {
             first_offset,
             last_offset: first_offset,
@@ -412,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn described_records_are_rate_limited() {
+    fn logging_of_record_descriptions_is_rate_limited() {
         let mut log = OperatorLog::default();
         let mut may_describe = |records, ms| log.try_reserve_records(records, Ticks(0).plus_ms(ms));
         assert!(

@@ -27,7 +27,7 @@ fn config_record(kind: ConfigKind, resource: &str, name: &str, value: Option<&st
 }
 
 #[test]
-fn topic_creation_is_one_description() {
+fn topic_creation_records_are_described_as_one_change() {
     let image = Image::default();
     let partition = |partition_id| {
         let replicas = vec![BrokerId(1), BrokerId(2)];

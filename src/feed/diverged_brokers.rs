@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn higher_epoch_needs_repeated_reports() {
+    fn higher_epoch_from_broker_counts_only_after_repeated_reports() {
         let diverged_brokers = DivergedBrokers::default();
         let epoch_to_exceed = |claims: &[(Epoch, i64)]| {
             claims.iter().for_each(|(epoch, ms)| {

@@ -280,7 +280,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn slices_are_whole_batches_and_at_least_one() {
+    fn log_read_returns_whole_batches_and_at_least_one() {
         let mut log = MetadataLog::default();
         for batch_index in 0..10 {
             log.push(test_batch(batch_index * 2, 1, 2));

@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn full_table_rate_limits_expiry_checks() {
+    fn expiry_checks_are_rate_limited_at_observer_limit() {
         let observers = Observers::default();
         for id in 0..OBSERVERS_MAX as i32 {
             observers.fetched(1, (BrokerId(id), Uuid::nil()), 0, 1, clock_readings(0));

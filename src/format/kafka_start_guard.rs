@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn guard_is_written_only_without_kafka_log() {
+    fn file_blocking_kafka_startup_is_written_only_without_kafka_log() {
         let is_guarded = |prepare: &dyn Fn(&Path)| {
             let root = tempfile::tempdir().unwrap();
             prepare(root.path());

@@ -315,7 +315,7 @@ fn info_matches_kafka_storage() {
 
 /// Earlier versions created clusters with each of these files, and those must continue to work.
 #[test]
-fn formation_errors_block_only_new_clusters() {
+fn strict_config_checks_reject_only_new_clusters() {
     for lines in [
         "process.roles=controller\nnode.id=1\ncontroller.quorum.voter=1@a:1,2@b:1,3@c:1\nlisteners=CONTROLLER://a:1",
         "process.roles=controller\nnode.id=7\ncontroller.quorum.voters=7@a:1,\\ \n 8@b:1\nlisteners=CONTROLLER://a:1",

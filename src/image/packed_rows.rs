@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn positions_keep_order_and_reject_non_replicas() {
+    fn replica_indexes_preserve_order_and_reject_non_replicas() {
         let ids = |list: &[i32]| list.iter().map(|id| BrokerId(*id)).collect::<Vec<_>>();
         let replicas = ids(&[5, 6, 7, 8]);
         let check = |list: &[i32], expected: Option<&[u8]>| {

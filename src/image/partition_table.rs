@@ -426,7 +426,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unnumbered_brokers_are_found_by_scan() {
+    fn partitions_are_found_by_scan_when_broker_interner_is_full() {
         let mut partitions = PartitionTable::default();
         let unnumbered_broker = BrokerId(70_000);
         let unregistered_broker = BrokerId(70_001);

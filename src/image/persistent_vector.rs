@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn since_finds_exactly_the_newer_rows() {
+    fn rows_changed_since_offset_returns_only_newer_rows() {
         let mut rows = filled_vector(60_000);
         for slot in [7, 30_000, 59_999] {
             rows.row_mut(slot, 70_000).unwrap().0 = 70_000;
@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn stamp_order_follows_changes_and_clones_keep_theirs() {
+    fn changed_rows_stay_sorted_by_offset_in_vector_and_clones() {
         let check = |rows: &PersistentVector<Cell>| {
             for after_offset in [-1, 0, 831, 20_000, 29_999, 40_003, 40_000, 50_000, 500] {
                 let mut expected: Vec<_> = rows

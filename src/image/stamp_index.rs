@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn search_in_another_version_compares_only_what_differs() {
+    fn change_lookup_in_another_map_version_avoids_full_scan() {
         let index = StampIndex::default();
         let keys = |map: &OrdMap<i64, Value>, last_change_offset| -> Vec<i64> {
             let entries =

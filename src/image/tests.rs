@@ -111,7 +111,7 @@ pub(super) fn reload_image(image: &Image, with_extra_state: bool) -> Image {
 }
 
 #[test]
-fn topics_are_counted_from_a_name() {
+fn topic_count_from_start_name_matches_iteration() {
     let mut builder = ImageBuilder::default();
     assert_eq!(builder.image.topic_count_from("t"), 0);
     for topic_number in 0..500 {
@@ -133,7 +133,7 @@ fn topics_are_counted_from_a_name() {
 }
 
 #[test]
-fn partitions_of_a_topic_begin_at_an_index() {
+fn partition_iteration_starts_at_given_index() {
     for indexes in [&[0, 1, 2, 3][..], &[5, 6, 0, 1, 9], &[]] {
         let mut builder = ImageBuilder::default();
         builder.apply_record(TopicRecord { name: "orders".to_owned(), topic_id: topic_id(1) });

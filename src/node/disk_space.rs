@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn low_space_warning_repeats_after_halving() {
+    fn low_disk_warning_repeats_when_free_space_halves() {
         let mut last_warned_bytes = None;
         let mut warns = |mib: u64| should_warn(&mut last_warned_bytes, mib << 20, 1 << 30);
         assert!(!warns(2_000));

@@ -200,7 +200,7 @@ async fn every_loss_of_synced_entries_is_refused() {
 
 /// A copy of the log that was taken earlier than the one of `quorum-state`; then the loss of that file alone.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_single_member_may_accept_loss() {
+async fn accept_loss_is_allowed_only_in_single_node_quorum() {
     for (members, is_allowed) in [(1..=1, true), (1..=2, false)] {
         let directory = tempfile::tempdir().unwrap();
         let member = Member { directory_id: Uuid::from_u128(7), endpoints: Vec::new() };
@@ -311,7 +311,7 @@ async fn torn_unsynced_batch_is_truncated() {
 
 /// Upkeep may have begun with an older snapshot than the one that is installed meanwhile.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn history_floor_never_decreases() {
+async fn start_of_retained_history_never_decreases() {
     let directory = tempfile::tempdir().unwrap();
     let store = open_store(directory.path(), raft_log_storage::CACHE_BYTES_MAX, None).unwrap();
     let clock = Arc::new(ManualClock::default());

@@ -430,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn both_controllers_agree_on_log_relation() {
+    fn log_divergence_check_is_symmetric_between_controllers() {
         assert_log_relation(&[(100, 5)], &[(100, 5)], Relation::Same);
         assert_log_relation(&[(100, 5)], &[(100, 3)], Relation::Same);
         assert_log_relation(&[(100, 5), (120, 5)], &[(100, 5), (120, 1)], Relation::Same);

@@ -91,29 +91,29 @@ mod tests {
     }
 
     #[test]
-    fn batches_in_order_pass() {
+    fn batches_with_contiguous_offsets_are_accepted() {
         assert_passing_batches(&[(1, 1, 0, 1), (1, 1, 1, 1), (1, 2, 2, 1), (2, 1, 3, 2)], "yyyy");
     }
 
     #[test]
-    fn gap_invalidates_only_its_run() {
+    fn offset_gap_skips_batches_until_leader_resyncs() {
         assert_passing_batches(&[(1, 1, 0, 1), (1, 1, 2, 1), (1, 1, 1, 1), (1, 2, 1, 1)], "ynny");
     }
 
     #[test]
-    fn matching_offset_in_broken_run_is_skipped() {
+    fn batch_with_expected_offset_is_still_skipped_after_gap() {
         // The second batch was lost. The third one has its offset again, but belongs to a new run.
         assert_passing_batches(&[(1, 1, 0, 1), (1, 1, 9, 1), (1, 1, 1, 1), (1, 1, 2, 1)], "ynnn");
     }
 
     #[test]
-    fn older_run_or_other_term_is_skipped() {
+    fn batch_from_before_resync_or_other_term_is_skipped() {
         assert_passing_batches(&[(1, 2, 0, 1), (1, 1, 1, 1), (1, 2, 1, 1)], "yny");
         assert_passing_batches(&[(1, 1, 0, 2), (2, 1, 0, 2), (1, 9, 1, 2), (2, 1, 1, 2)], "nyny");
     }
 
     #[test]
-    fn fence_encoding_round_trips() {
+    fn stale_batch_filter_state_round_trips() {
         let fence = StaleBatchFence { term: 7, run: 3, is_broken: true };
         let mut bytes = Vec::new();
         fence.encode(&mut bytes);

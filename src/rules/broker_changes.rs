@@ -398,7 +398,7 @@ mod tests {
 
     /// With more partitions than one slice takes, the fence is written last.
     #[test]
-    fn long_plan_is_split_into_slices() {
+    fn fencing_broker_with_many_partitions_spans_several_batches() {
         let replicas: Vec<&[i32]> = vec![&[1, 2]; 2 * RECORDS_PER_SLICE_MAX + 5];
         let mut fixture =
             TestCluster::new().with_brokers(2).with_topic("a", &replicas).clear_records();
@@ -437,7 +437,7 @@ mod tests {
 
     /// The slices that are already written may have skipped the partition.
     #[test]
-    fn unfencing_broker_is_electable_by_other_decisions() {
+    fn broker_being_unfenced_is_electable_while_another_is_fenced() {
         let mut fixture = three_broker_cluster()
             .with_fenced_brokers(&[2, 3])
             .with_partition_state("a", 0, &[1], 1, &[2, 3])
@@ -457,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn slices_begin_where_the_last_one_ended() {
+    fn each_fencing_batch_resumes_after_the_previous_one() {
         let replicas: Vec<&[i32]> = vec![&[1, 2, 3]; 20_000];
         let fixture = TestCluster::new().with_brokers(3).with_topic("a", &replicas);
         let plan =

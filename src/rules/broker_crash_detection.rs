@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn only_last_connection_closed_by_broker_counts() {
+    fn crash_is_suspected_only_when_broker_closes_last_connection() {
         let mut connections = two_broker_connections();
         connections.open(A, EPOCH);
         assert!(!connections.close(A, EPOCH, true, ticks_from_ms(0)), "it has another one");

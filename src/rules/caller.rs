@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn kinds_have_the_listener_names_of_older_releases() {
+    fn caller_types_map_to_backward_compatible_listener_names() {
         for (kind, listener, is_trusted) in [
             (CallerKind::Node, "node", true),
             (CallerKind::TrustedClient, "http", true),

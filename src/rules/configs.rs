@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn layers_are_searched_in_order() {
+    fn topic_config_is_resolved_in_source_precedence_order() {
         let overrides: Overrides<'_> = [("flush.ms", "7"), ("retention.bytes", "")].into();
         for (name, value, source) in [
             ("flush.ms", Some("7"), ConfigSource::Topic),

@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn crashed_brokers_are_fenced_only_in_a_known_order() {
+    fn crashed_brokers_are_fenced_only_once_crash_order_is_known() {
         let mut cluster = TestCluster::new().with_brokers(3).clear_records();
         let first_offset = crash_broker(&mut cluster, 2);
         let second_offset = crash_broker(&mut cluster, 1);

@@ -36,7 +36,7 @@ mod tests {
     use crate::rules::test_cluster::{TestCluster, topic_id};
 
     #[test]
-    fn jump_changes_only_epochs_and_producer_ids() {
+    fn epoch_bump_changes_only_epochs_and_producer_ids() {
         let mut fixture = TestCluster::new().with_brokers(2).with_topic("a", &[&[1, 2], &[2]]);
         let state = |fixture: &TestCluster, index| {
             let partition = fixture.image.partition(topic_id("a"), index).expect("it is there");

@@ -519,7 +519,7 @@ mod tests {
     }
 
     #[test]
-    fn session_does_not_expire_during_plan() {
+    fn session_does_not_expire_while_broker_is_being_fenced() {
         let mut state = two_broker_state();
         state.touch(B, 20, ticks_from_ms(1_000));
         state.apply(SoftStateChange::PlanBegun {
@@ -563,7 +563,7 @@ mod tests {
     }
 
     #[test]
-    fn uncommitted_fences_repeat_in_same_order() {
+    fn uncommitted_broker_fencing_is_retried_in_same_order() {
         let fixture = crate::rules::test_cluster::TestCluster::new().with_brokers(2);
         let epoch = |id| fixture.image.broker(id).expect("the fixture has it").epoch;
         let mut state = LeaderSoftState::begin(&fixture.image, ticks_from_ms(0));

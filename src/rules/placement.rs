@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn one_rack_steps_by_one_broker() {
+    fn single_rack_placement_is_round_robin() {
         for seed in 0..20 {
             let assignments = place_partitions("1 2 3", 3, 2, seed);
             let leaders: BTreeSet<i32> = assignments.iter().map(|replicas| replicas[0]).collect();

@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn unauthenticated_majority_is_evicted_first() {
+    fn unauthenticated_connections_are_evicted_first_when_numerous() {
         let clock = Arc::new(ManualClock::at(0));
         let registry = ConnectionRegistry::new(LIMITS, clock.clone());
         let admit = |is_authenticated| {

@@ -174,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn token_of_strimzis_principal_builder_is_skipped() {
+    fn principal_decoding_ignores_strimzi_token_tagged_field() {
         let principal_data = DefaultPrincipalData::default()
             .with_type("User".into())
             .with_name("alice".into())

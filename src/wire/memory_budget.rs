@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_cannot_use_node_reserve() {
+    fn clients_cannot_use_memory_reserved_for_brokers_and_controllers() {
         let budget = MemoryBudget::of(400_000);
         let [mut client, mut other_client, mut node] =
             [(); 3].map(|()| MemoryReservation::none(&budget));

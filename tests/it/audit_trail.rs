@@ -56,7 +56,7 @@ fn stderr_text(output: &Output) -> String {
 }
 
 #[test]
-fn changes_have_old_values_in_commands_and_in_the_log() {
+fn cli_output_and_server_log_show_previous_values() {
     let directory = temp_directory();
     let root = directory.path();
     let (node, http) = start_node_with_brokers(root, "");
@@ -213,7 +213,7 @@ fn every_command_takes_every_form_of_address() {
 }
 
 #[test]
-fn tail_without_http_warns_about_omissions() {
+fn tail_without_http_warns_about_missing_authors_and_history() {
     let directory = temp_directory();
     let root = directory.path();
     // The node does not name an HTTP port that the system has chosen.

@@ -12,7 +12,7 @@ use crate::binary::{
 };
 
 #[test]
-fn first_start_prepares_a_broker() {
+fn first_start_writes_local_broker_properties() {
     let directory = temp_directory();
     let root = directory.path().canonicalize().unwrap();
     let existing_file = root.join("broker.properties");

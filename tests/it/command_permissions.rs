@@ -125,7 +125,7 @@ fn audit_trail_names_the_user_of_a_command() {
 }
 
 #[test]
-fn requests_of_http_routes_are_refused_as_commands() {
+fn http_only_request_sent_as_cli_command_requires_cluster_action() {
     let directory = tempfile::tempdir().unwrap();
     let keys = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:admin";
     let node = start_standalone(directory.path(), "info", keys);

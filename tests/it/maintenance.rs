@@ -186,7 +186,7 @@ fn demotion_survives_failover_and_can_stop_protects_majority() {
 }
 
 #[test]
-fn demotion_is_recovered_but_not_restored() {
+fn demotion_in_backup_is_applied_by_recover_but_not_restore() {
     let root = temp_directory();
     let node = start_standalone(root.path(), "info", "");
     populate_cluster(&node);

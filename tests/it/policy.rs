@@ -125,7 +125,7 @@ fn policy_change_is_previewed_applied_and_audited() {
 }
 
 #[test]
-fn dry_runs_and_the_original_endpoints_apply_the_same_rules() {
+fn policy_applies_to_dry_runs_and_unversioned_http_routes() {
     let root = temp_directory();
     let node = start_node(root.path(), "");
     assert_eq!(
@@ -189,7 +189,7 @@ fn automatic_creation_applies_the_rules() {
 }
 
 #[test]
-fn concurrent_clients_never_exceed_the_partitions_of_the_cluster() {
+fn concurrent_topic_creations_never_exceed_cluster_partition_limit() {
     let root = temp_directory();
     let node = start_node(root.path(), "");
     assert_eq!(http_request(&node, "PUT", "/v1/policy", "c.total.partitions=..100").0, 200);

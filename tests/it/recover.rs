@@ -101,7 +101,7 @@ fn controller_recovers_from_broker_log() {
 }
 
 #[test]
-fn unusable_copies_are_reported() {
+fn recovery_reports_unusable_metadata_log_copies() {
     let root = temp_directory();
     let root = root.path();
     start_standalone(root, "info", "").stop();

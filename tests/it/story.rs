@@ -18,7 +18,7 @@ use single_leader::LeaderFixture;
 const DASHES: &str = "----";
 
 #[test]
-fn story_files_match_actual_output() {
+fn scenario_files_match_actual_output() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stories");
     let rewrite = std::env::var_os("STORIES_REWRITE").is_some();
     let mut count = 0;

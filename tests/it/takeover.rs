@@ -131,7 +131,7 @@ fn damaged_source_is_rejected_without_changes() {
 }
 
 #[test]
-fn check_fails_like_the_migration() {
+fn check_flag_reports_same_errors_as_take_over() {
     let root = temp_directory();
     write_properties(root.path());
     create_kafka_log_dir(root.path(), 3000, 12, &[LATER_SEGMENT, NEWEST_SNAPSHOT]);
@@ -159,7 +159,7 @@ fn check_fails_like_the_migration() {
 }
 
 #[test]
-fn single_controller_cannot_be_followed() {
+fn follow_flag_is_rejected_for_single_controller_quorum() {
     let (old_root, root) = (temp_directory(), temp_directory());
     let node =
         Node::spawn(Path::new(YAKT), old_root.path(), "info", &crate::recover::standalone_config());

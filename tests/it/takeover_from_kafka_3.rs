@@ -98,7 +98,7 @@ fn finalized_zookeeper_cluster_migrates_with_warning() {
 }
 
 #[test]
-fn following_controller_before_3_9_is_refused() {
+fn follow_flag_rejects_controller_older_than_kafka_3_9() {
     let root = temp_directory();
     prepare_directories(root.path(), "kraft-3.8");
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -366,7 +366,7 @@ fn type_names_are_unique() {
 }
 
 #[test]
-fn shared_refusals_have_several_users() {
+fn shared_error_constructors_are_used_by_several_files() {
     let refusal_file = repository_root().join("src/refusal.rs");
     let other_sources: Vec<String> = source_files()
         .iter()

@@ -471,7 +471,7 @@ mod tests {
     }
 
     #[test]
-    fn other_directories_and_newer_backups_are_refused() {
+    fn non_backup_directory_and_newer_manifest_version_are_rejected() {
         let root = tempfile::tempdir().expect("a directory");
         fs::write(root.path().join("a"), "").expect("written");
         let error = BackupDirectory::open(root.path()).expect_err("something else").to_string();

@@ -493,7 +493,7 @@ mod tests {
     }
 
     #[test]
-    fn without_history_stopped_brokers_may_hold_records() {
+    fn restore_without_history_assumes_fenced_brokers_hold_records() {
         let backup = TestCluster::new().with_brokers(2).with_topic("t", &[&[1, 2]]).image;
         let current_image = TestCluster::new().with_brokers(2).with_fenced_brokers(&[1]).image;
         let plan =

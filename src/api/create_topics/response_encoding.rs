@@ -82,7 +82,7 @@ mod tests {
 
     /// The bytes must equal those of the fully encoded struct.
     #[test]
-    fn shared_defaults_encode_like_full_response() {
+    fn response_with_shared_default_configs_encodes_to_same_bytes() {
         let topic = |name: &'static str| {
             CreatableTopicResult::default()
                 .with_name(TopicName(name.into()))

@@ -310,7 +310,7 @@ fn response_size_is_limited() {
 }
 
 #[test]
-fn incremental_encoding_matches_and_80_000_topics_fit() {
+fn streamed_response_equals_full_encoding_and_fits_80000_topics() {
     let fixture = cluster_fixture();
     let resource = |name: &'static str| {
         DescribeConfigsResource::default().with_resource_type(2).with_resource_name(name.into())

@@ -101,7 +101,7 @@ fn brokers_and_sorted_topics_are_listed() {
 }
 
 #[test]
-fn incremental_encoding_matches_in_every_version() {
+fn streamed_response_equals_full_encoding_in_every_version() {
     let fixture = two_broker_fixture();
     let mut named_topics = metadata_request(&["orders", "nosuch", "a/b"]);
     named_topics.include_topic_authorized_operations = true;
@@ -288,7 +288,7 @@ fn sasl_client_is_directed_to_sasl_broker() {
 }
 
 #[test]
-fn command_sees_brokers_of_any_security_protocol() {
+fn yakt_cli_gets_brokers_of_any_security_protocol() {
     let registration = registration_record(1, &[("OUTSIDE", 3)]);
     let record = crate::records::RegisterBrokerRecord { fenced: false, ..registration };
     let mut fixture = ReadFixture::from_records(vec![record.into()]);

@@ -62,7 +62,7 @@ mod tests {
     use crate::rules::test_cluster::TestCluster;
 
     #[test]
-    fn admission_requires_confirmed_stray_list() {
+    fn admitting_diverged_broker_requires_confirming_its_stray_replicas() {
         let fixture =
             TestCluster::new().with_brokers(3).with_topic("a", &[&[1, 2], &[2, 3]]).clear_records();
         let id = fixture.image.topic_by_name("a").expect("the fixture has it").id();

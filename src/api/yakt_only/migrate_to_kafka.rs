@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn obstacles_are_reported_and_block_migration() {
+    fn failed_preconditions_are_reported_and_block_migration() {
         assert_migration_blocked(&[], |_| {}, "have to be named");
         assert_migration_blocked(&[41, 41], |_| {}, "named twice");
         assert_migration_blocked(&[41, 1], |_| {}, "controller 1 has the id of a broker");

@@ -296,7 +296,7 @@ fn controller_never_leads_after_migration_to_kafka() {
 }
 
 #[test]
-fn leader_continues_if_migration_is_not_appended() {
+fn leader_keeps_serving_if_migration_batch_is_not_appended() {
     let mut leader = migrating_leader();
     let last_proposal = leader.proposals.pop().unwrap();
     let image_before = leader.proposals.last().unwrap().after.clone();
@@ -357,7 +357,7 @@ fn controller_pause_extends_broker_sessions() {
 
 /// All brokers are silent, but the controller wakes often enough to detect its own pause.
 #[test]
-fn leader_with_sessions_ticks_often() {
+fn leader_timer_fires_well_within_broker_session_timeout() {
     let leader = Leader::newly_elected(cluster_fixture().image, test_voters());
     let deadline = leader.controller.wake_at().unwrap();
     let timeout_ms = Settings::default().broker_session_timeout_ms;
@@ -466,7 +466,7 @@ fn unfencing_elects_leaders_for_leaderless_partitions() {
 
 /// The first slice ended the broker's session. Without a new one the broker would never be fenced.
 #[test]
-fn expired_broker_is_fenced_after_failed_slice() {
+fn expired_broker_is_fenced_after_fencing_batch_fails() {
     let replicas: Vec<&[i32]> = vec![&[1]; RECORDS_PER_SLICE_MAX + 1];
     let fixture = TestCluster::new().with_brokers(1).with_topic("a", &replicas);
     let mut leader = Leader::newly_elected(fixture.image.clone(), test_voters());

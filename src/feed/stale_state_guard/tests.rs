@@ -142,7 +142,7 @@ async fn unregistered_broker_gets_no_stale_state() {
 }
 
 #[tokio::test]
-async fn broker_that_missed_restoration_gets_snapshot() {
+async fn broker_that_missed_topic_deletion_and_restore_gets_snapshot() {
     let deletion = end_offset(&cluster_fixture());
     let cluster = append_no_ops(delete_topic(cluster_fixture(), "t").with_topic("t", &[&[1]]));
     let leader = Leader::new(&cluster, &[]);

@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn log_part_matches_only_its_contents() {
+    fn index_skips_log_ranges_that_cannot_match_filter() {
         let (log_parts, _) = read_parts(&LogIndex::default(), &test_log(100), 100);
         for (query, expected) in [
             (serde_json::json!({}), log_parts.len()),

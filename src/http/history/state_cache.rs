@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn unused_states_are_evicted_and_shared_counted_once() {
+    fn cache_evicts_unused_images_and_counts_shared_ones_once() {
         let bytes = image_ending_at(1).estimated_bytes();
         let cache = PastStateCache::new(3 * bytes, Arc::new(SteppingClock::default()));
         let first_state = cache.insert(image_ending_at(1), None);

@@ -314,7 +314,7 @@ mod tests {
 
     /// A part that was read for another client may end after the state that this stream knows.
     #[tokio::test]
-    async fn watcher_ahead_of_update_waits_for_next() {
+    async fn watcher_ahead_of_published_offset_waits_for_next_update() {
         let (update_sender, updates) = watch_channel::channel(idle_update(10, 4));
         let mut watcher = test_watcher(updates, Duration::from_millis(30));
         let newer_update = idle_update(10, 10);

@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_reads_beyond_the_budget_wait() {
+    async fn only_reads_above_inline_item_limit_are_queued() {
         use futures::FutureExt;
 
         let queue = WorkQueue::new("reads");

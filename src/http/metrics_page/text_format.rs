@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn metrics_appear_under_both_names() {
+    fn metrics_are_exposed_in_both_naming_conventions() {
         let mut page = MetricsPage::default();
         let timer = Timer::default();
         timer.note_us(2000);

@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn counters_and_indexes_give_the_result_of_a_full_scan() {
+    fn indexed_partition_search_matches_full_scan() {
         let budget = ItemBudget::new(usize::MAX);
         let brokers = [(1, Replica), (1, Leader), (1, OutOfSync), (BROKERS, Replica)];
         for image in [cluster_image(60, false), cluster_image(60, true)] {
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn page_visits_few_of_20_000_partitions() {
+    fn paged_partition_search_avoids_full_scan() {
         let (healthy_image, unhealthy_image) =
             (cluster_image(2_000, false), cluster_image(2_000, true));
         for (image, condition, broker, items_max) in [

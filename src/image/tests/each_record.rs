@@ -589,7 +589,7 @@ fn snapshots_omit_fields_above_metadata_version() {
 }
 
 #[test]
-fn corrupt_extra_state_is_rejected() {
+fn snapshot_loader_rejects_corrupt_auxiliary_state() {
     let mut builder = image_with_topic();
     builder.apply_record(RegisterBrokerRecord {
         cordoned_log_dirs: Some(vec![]),

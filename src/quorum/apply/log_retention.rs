@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn stricter_retention_bound_applies_up_to_limit() {
+    fn stricter_of_time_and_size_retention_applies_up_to_limit() {
         let floor = |max_age_ms, max_bytes, limit| {
             Retention { max_age_ms, max_bytes }.history_floor(&sample_index(1), 1_000, limit)
         };
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn old_snapshots_count_as_history() {
+    fn old_snapshots_count_against_retention_bytes() {
         assert_eq!(
             [
                 log_retention_bytes(-1, 10),

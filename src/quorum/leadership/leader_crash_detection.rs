@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn refusal_at_outdated_address_is_no_crash() {
+    async fn connection_refused_at_outdated_address_is_not_leader_crash() {
         let (_socket, outdated_member) = refusing_address();
         for is_registered in [true, false] {
             let (listener, address) = listen_as_member().await;
@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn earlier_failures_do_not_delay_attempts_after_close() {
+    fn connection_close_resets_backoff_from_earlier_connect_failures() {
         let mut pauses = ReconnectPauses::default();
         assert_eq!((0..20).map(|_| pauses.pause_after_failure()).max(), Some(RECONNECT_PAUSE_MAX));
         assert_eq!(pauses.pause_after_close(Duration::ZERO), RECONNECT_PAUSE_MIN);
@@ -418,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn pause_grows_while_connections_end_at_once() {
+    fn reconnect_backoff_grows_while_connections_close_immediately() {
         let mut pauses = ReconnectPauses::default();
         let longest_pause = (0..20).map(|_| pauses.pause_after_close(Duration::ZERO)).max();
         assert_eq!(longest_pause, Some(RECONNECT_PAUSE_MAX));

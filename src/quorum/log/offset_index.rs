@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn removal_below_floor_keeps_epochs() {
+    fn index_prefix_truncation_keeps_leader_epochs() {
         let mut index = sample_index();
         index.remove_below_index(10);
         assert_eq!(
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn forced_index_entry_allows_exact_floor() {
+    fn forced_index_entry_allows_exact_prefix_truncation() {
         let mut index = OffsetIndex::default();
         let indexed_batch =
             |i: i64| IndexedBatch { offset: i * 10, timestamp: i, entry_index: i as u64 * 2 };

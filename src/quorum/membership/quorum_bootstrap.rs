@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_reachable_node_of_existing_cluster_awaits_leader() {
+    fn only_non_loopback_node_of_existing_cluster_waits_for_leader() {
         let waits = |host: &str, cluster_is_new| {
             let listener =
                 Endpoint { name: "CONTROLLER".to_owned(), host: host.to_owned(), port: 9093 };

@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn first_release_node_term_is_raised_in_steps() {
+    async fn term_of_old_version_peer_is_raised_in_bounded_increments() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let endpoint = Endpoint { name: "C".to_owned(), host: "127.0.0.1".to_owned(), port };
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn clock_term_is_clamped() {
+    fn term_derived_from_wall_clock_is_clamped() {
         assert_eq!(term_from_clock(CLOCK_START_MS + 86_400_999), 86_400);
         assert_eq!(term_from_clock(0), 0);
         assert_eq!(term_from_clock(Millis::MAX), CLOCK_TERM_MAX);

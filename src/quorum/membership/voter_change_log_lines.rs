@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn moved_controller_advises_broker_config() {
+    fn address_change_advises_new_bootstrap_servers() {
         let (old_voters, new_voters) = (
             voters_from_specs(&[(1, 10, 1), (2, 20, 2)]),
             voters_from_specs(&[(1, 10, 5), (2, 20, 2)]),

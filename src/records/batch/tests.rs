@@ -166,7 +166,7 @@ proptest! {
 }
 
 #[test]
-fn undone_records_do_not_retain_memory() {
+fn rolled_back_records_do_not_retain_batch_memory() {
     let mut builder = BatchBuilder::new(0, 1, 0);
     let record = Record::from(NoOpRecord {});
     builder.push(&record, 30).unwrap();

@@ -149,7 +149,7 @@ fn failed_log_dir_is_named_by_id_or_path() {
 }
 
 #[test]
-fn only_blocked_moves_are_a_problem() {
+fn only_blocked_reassignments_are_reported_as_health_problem() {
     let health_for_state = |state| {
         let mut health = ClusterHealth::default();
         let report = MovesReport { state, partitions_left: 2, ..MovesReport::default() };

@@ -59,7 +59,7 @@ fn release_is_derived_from_registrations() {
 }
 
 #[test]
-fn old_values_are_accepted_until_newer_broker_registers() {
+fn kafka_3_config_values_are_accepted_until_newer_broker_registers() {
     let old_cluster = cluster_with_levels(&[21, 21]);
     let mixed_cluster = cluster_with_levels(&[21, 33]);
     for setting in [

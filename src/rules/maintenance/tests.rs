@@ -277,7 +277,7 @@ fn leadership_returns_after_heartbeat_and_isr_rejoin() {
 }
 
 #[test]
-fn many_leaders_move_and_return_in_several_runs() {
+fn demotion_and_cancellation_move_leaders_beyond_election_batch_limit() {
     let count = 2 * ELECTIONS_PER_RUN_MAX + 5;
     let cluster = TestCluster::new().with_brokers(2).with_topic("a", &vec![&[1, 2][..]; count]);
     let mut cluster = demote_brokers(cluster, &[1]);
@@ -334,7 +334,7 @@ fn unresponsive_broker_counts_as_stopped() {
 }
 
 #[test]
-fn unavoidable_impact_is_only_a_warning() {
+fn stop_check_only_warns_about_partitions_with_too_few_replicas() {
     let mut cluster =
         three_broker_cluster().with_topic("one", &[&[1]]).with_topic("two", &[&[1, 2]]);
     let report = stop_report(&mut cluster, &[1]);
@@ -349,7 +349,7 @@ fn unavoidable_impact_is_only_a_warning() {
 }
 
 #[test]
-fn partitions_count_once_and_list_is_capped() {
+fn stop_check_deduplicates_and_caps_affected_partitions() {
     let count = AFFECTED_LISTED_MAX + 1;
     for other_count in [0, 8 * count] {
         let cluster = TestCluster::new().with_brokers(3).with_topic("a", &vec![&[2, 1][..]; count]);

@@ -294,7 +294,7 @@ fn rebalance_replaces_replicas_in_failed_log_dir() {
 }
 
 #[test]
-fn limited_rebalance_is_hidden_from_older_releases() {
+fn filtered_rebalance_uses_config_key_unknown_to_older_releases() {
     let cluster = TestCluster::new()
         .with_brokers(3)
         .with_topic("a", &[&[1, 2][..]; 4])
@@ -361,7 +361,7 @@ fn no_time_estimate_without_copy_progress() {
 }
 
 #[test]
-fn summary_survives_failover_but_not_kafka_migration() {
+fn last_operation_summary_survives_failover_but_not_kafka_migration() {
     let mut op = Operation::new(TestCluster::new().with_brokers(2).with_topic("a", &[&[1][..]; 4]));
     op.broker_volumes = Some(|_| vec![10_000 * MB]);
     op.run_round();

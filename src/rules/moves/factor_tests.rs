@@ -203,7 +203,7 @@ fn unavailable_rack_requires_allow_fewer_racks() {
 }
 
 #[test]
-fn min_insync_replicas_limits_both_directions() {
+fn min_insync_replicas_restricts_raising_and_lowering_replication_factor() {
     let op = Operation::with_racks(&["a"; 3], &[&[1, 2, 3]]).set_min_isr("2");
     assert!(
         op.refusal_message(change_factor_action(1, false)).contains("has min.insync.replicas=2")
@@ -221,7 +221,7 @@ fn min_insync_replicas_limits_both_directions() {
 }
 
 #[test]
-fn policy_rejects_factor_further_from_range() {
+fn policy_rejects_replication_factor_moving_away_from_allowed_range() {
     let op = Operation::with_racks(&["a"; 4], &[&[1, 2]]);
     let fixture = op.edit_cluster(|fixture| {
         fixture.with_config(ConfigResource::cluster(), "yakt.policy.all.replication.factor", "4..")
@@ -241,7 +241,7 @@ fn policy_rejects_factor_further_from_range() {
 }
 
 #[test]
-fn only_out_of_sync_copies_are_abandoned() {
+fn cancellation_removes_only_adding_replicas_outside_isr() {
     let mut op = Operation::with_racks(&["a"; 3], &[&[1], &[1]]).request_factor(3);
     op.run_round();
     let mut fixture =
@@ -263,7 +263,7 @@ fn only_out_of_sync_copies_are_abandoned() {
 }
 
 #[test]
-fn change_covers_new_partitions_not_recreated_topic() {
+fn replication_factor_change_covers_new_partitions_not_recreated_topic() {
     let partition = |topic_id, partition_id, replicas: &[i32]| PartitionRecord {
         topic_id,
         partition_id,
@@ -306,7 +306,7 @@ fn external_factor_change_pauses_operation() {
 }
 
 #[test]
-fn restore_and_kafka_migration_drop_the_request() {
+fn restore_and_kafka_migration_drop_pending_replication_factor_change() {
     let mut op = Operation::with_racks(&["a"; 2], &[&[1]]).request_factor(2);
     op.run_round();
     let restored_config =

@@ -203,7 +203,7 @@ fn cancellation_by_older_release_survives_restart() {
 }
 
 #[test]
-fn report_is_empty_only_without_replicas() {
+fn decommission_reports_broker_empty_only_without_replicas() {
     let mut op = Operation::start_decommission(1);
     let report = op.run_until_done();
     assert_eq!(
@@ -347,7 +347,7 @@ fn partly_abandoned_move_waits_for_restarting_replica() {
 }
 
 #[test]
-fn copy_is_not_abandoned_without_leader() {
+fn reassignment_of_leaderless_partition_is_not_cancelled() {
     // Without ELR the last replica stays in the ISR, so the reassignment could end without a leader.
     let cluster = TestCluster::new().with_feature("eligible.leader.replicas.version", 0);
     let mut op =

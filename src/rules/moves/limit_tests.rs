@@ -18,7 +18,7 @@ use crate::rules::broker_changes::change_of;
 use crate::rules::test_cluster::{TestCluster, directory_id};
 
 #[test]
-fn equal_empty_disks_count_separately() {
+fn empty_disks_of_equal_size_each_add_capacity() {
     let mut op = Operation::start_decommission(5);
     op.broker_volumes =
         Some(|broker| if broker == 4 { vec![300 * MB; 4] } else { vec![10_000 * MB] });
@@ -28,7 +28,7 @@ fn equal_empty_disks_count_separately() {
 }
 
 #[test]
-fn stalled_copies_give_their_slots_to_other_topics_first() {
+fn stalled_reassignments_free_concurrency_slots_for_other_topics_first() {
     let cluster = TestCluster::new()
         .with_brokers(2)
         .with_topic("a", &[&[1][..]; 30])

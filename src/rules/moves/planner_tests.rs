@@ -250,7 +250,7 @@ fn new_broker_gets_even_share_of_load() {
 }
 
 #[test]
-fn obstacle_messages_include_counts() {
+fn unmovable_replica_messages_include_counts_and_cause() {
     let layout = |racks: &[&'static str], replicas: &[i32], disk_bytes| Layout {
         broker_racks: racks.to_vec(),
         partitions: vec![(replicas.to_vec(), 900 * MB); 4],

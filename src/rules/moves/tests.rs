@@ -251,7 +251,7 @@ fn decommission_drains_then_unregisters_stopped_broker() {
 }
 
 #[test]
-fn nothing_moves_without_a_request() {
+fn no_reassignment_starts_without_operator_request() {
     let mut op = Operation::new(
         TestCluster::new().with_brokers(4).with_topic("a", &[&[1][..]; 8]).clear_records(),
     );
@@ -259,7 +259,7 @@ fn nothing_moves_without_a_request() {
 }
 
 #[test]
-fn move_limits_survive_failover_and_stale_round() {
+fn reassignment_limit_holds_after_failover_and_stale_scheduler_proposal() {
     let mut op = Operation::start_decommission(12);
     let (mut stale_round, _) = op.next_round();
     op.run_round();
@@ -503,7 +503,7 @@ fn copy_requires_source_and_destination_sizes() {
 }
 
 #[test]
-fn running_copies_fit_on_the_fullest_volume() {
+fn concurrent_reassignments_must_fit_on_fullest_destination_volume() {
     let mut op = Operation::start_decommission(4);
     op.broker_volumes =
         Some(|broker| if broker == 4 { vec![10_000 * MB, 300 * MB] } else { vec![10_000 * MB] });
@@ -533,7 +533,7 @@ fn running_copies_fit_on_the_fullest_volume() {
 }
 
 #[test]
-fn copies_start_unsized_after_repeated_report_failures() {
+fn reassignment_starts_without_replica_sizes_after_size_queries_keep_failing() {
     let mut op = Operation::start_decommission(1);
     let (intent, mut sizes) =
         (MoveIntent::of(&op.cluster.image), ReplicaSizes::new(op.cluster.now));
@@ -547,7 +547,7 @@ fn copies_start_unsized_after_repeated_report_failures() {
 }
 
 #[test]
-fn stalled_copy_is_blocked_until_throttle_changes() {
+fn stalled_reassignment_is_reported_blocked_until_throttle_changes() {
     let mut op = Operation::start_decommission(1);
     op.broker_volumes = Some(|_| vec![10_000 * MB]);
     op.run_round();

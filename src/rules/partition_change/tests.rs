@@ -227,7 +227,7 @@ fn any_change_can_complete_reassignment() {
 }
 
 #[test]
-fn directories_follow_the_replicas() {
+fn partition_change_keeps_directories_aligned_with_replicas() {
     let start = |change: &mut PartitionChange<'_>| {
         change.replicas = Cow::Owned(broker_ids(&[4, 1, 2, 3]));
         change.adding = Cow::Owned(broker_ids(&[4]));

@@ -221,7 +221,7 @@ fn waiting_login_uses_refreshed_key() {
 }
 
 #[test]
-fn token_of_node_user_gets_same_user_role() {
+fn token_with_controllers_own_subject_is_recognized_as_same_user() {
     let issuer = Issuer::new(Algorithm::ES256, "e");
     let other_issuer = Issuer::new(Algorithm::ES256, "e");
     let keys = Arc::new(signing_keys(&[issuer.jwk()]));

@@ -254,7 +254,7 @@ fn outbound_oauth_login_is_read_and_validated() {
 }
 
 #[test]
-fn controllers_that_would_refuse_each_other_are_noted() {
+fn mismatched_inter_controller_sasl_config_produces_warning() {
     let outbound_mechanism = "sasl.mechanism.controller.protocol=PLAIN";
     let note = |lines: &[&str]| read_sasl_keys(lines, true).expect("valid").notes.concat();
     let entry = "@plain.sasl.jaas.config=PLAIN! username=c password=p;";

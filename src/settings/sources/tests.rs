@@ -49,7 +49,7 @@ fn assert_rejected(file: &str, expected: &str) {
 }
 
 #[test]
-fn valid_configurations_have_no_formation_errors() {
+fn valid_configurations_pass_new_cluster_checks() {
     assert_formation_errors(CONTROLLER_CONFIG, &[]);
     assert_formation_errors(
         "num.partitions=3\nyakt.http.listeners=http://127.0.0.1:0\nlog.dirs=/srv/yakt",
@@ -135,7 +135,7 @@ fn broker_role_is_rejected_with_a_hint() {
 }
 
 #[test]
-fn implausible_values_are_formation_errors() {
+fn implausible_values_fail_new_cluster_checks() {
     let config_with_key = |key: &str, value: &str| format!("{CONTROLLER_CONFIG}{key}={value}");
     let settings = load_settings(
         Some(config_with_key("controller.quorum.voters", "1@a:1,\\ \n 2@b:1").as_bytes()),

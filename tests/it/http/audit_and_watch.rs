@@ -206,7 +206,7 @@ async fn routes_accept_human_time_formats() {
 }
 
 #[tokio::test]
-async fn all_changes_are_reported_unless_folded() {
+async fn audit_and_watch_truncate_changes_only_with_fold_parameter() {
     let (node, client) = Node::start_with_client().await;
     let mut deletion = requests::delete_topic_request("t0");
     for index in 0..25 {
@@ -310,7 +310,7 @@ async fn broker_fencing_is_one_event() {
 
 /// The controller fences a broker with many partitions in several batches.
 #[tokio::test]
-async fn multi_batch_event_is_folded() {
+async fn fold_parameter_merges_multi_batch_fencing_into_one_event() {
     let (node, client) = Node::start_with_client().await;
     let mut broker = json!(null);
     for id in [1, 2] {

@@ -161,7 +161,7 @@ async fn static_broker_config_is_fetched_once() {
 }
 
 #[tokio::test]
-async fn without_a_response_values_are_the_broker_default() {
+async fn unavailable_static_config_is_shown_as_broker_default() {
     let denied_code = ResponseError::ClusterAuthorizationFailed.code();
     let denied_body = encode_result(DescribeConfigsResult::default().with_error_code(denied_code));
     let (node, client) = start_cluster(|_| {}).await;

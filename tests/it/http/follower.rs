@@ -125,7 +125,7 @@ async fn forwarded_write_waits_for_local_apply() {
 }
 
 #[tokio::test]
-async fn unapplied_write_times_out_as_written() {
+async fn write_not_applied_on_follower_returns_504_with_outcome_written() {
     let (leader, _leader_state) = leader_context(|_| {}).await;
     let (follower, _published) = follower_context(Arc::new(InProcessLeader(leader.clone())));
     let node = start_server(follower).await;

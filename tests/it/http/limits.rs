@@ -10,7 +10,7 @@ use super::client::{Client, TIMEOUT, send_raw_request};
 use super::node::Node;
 
 #[tokio::test]
-async fn bodies_and_heads_are_bounded() {
+async fn oversized_request_bodies_and_headers_are_rejected() {
     let node = Node::start().await;
     let address = node.address();
     let long_body = format!("{{\"name\": \"{}\"}}", "x".repeat(BODY_BYTES_MAX));

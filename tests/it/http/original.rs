@@ -33,7 +33,7 @@ async fn post_expecting_status(
 }
 
 #[tokio::test]
-async fn original_client_still_works() {
+async fn unversioned_http_api_stays_backward_compatible() {
     let (mut node, client) = Node::start_with_client().await;
     check_node_info(&client).await;
     let [_, broker_1] = check_broker_routes(&client).await;

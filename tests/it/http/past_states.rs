@@ -102,7 +102,7 @@ async fn response_json(response: Response) -> Value {
 }
 
 #[tokio::test]
-async fn request_alone_gets_states_larger_than_the_limit() {
+async fn single_history_request_may_exceed_memory_limit() {
     let history = History::with_size_limit(|_| 0).await;
     for topics in [5, 8, 2, 2] {
         assert_eq!(response_json(history.list_topics(topics).await).await["total"], topics);
@@ -122,7 +122,7 @@ async fn request_alone_gets_states_larger_than_the_limit() {
 }
 
 #[tokio::test]
-async fn request_beyond_the_limit_waits_for_the_end_of_a_stream() {
+async fn history_request_over_memory_limit_waits_for_streaming_response() {
     let history = History::with_size_limit(|state_bytes| 2 * state_bytes).await;
     let first_stream = history.open_stream(9).await;
     let _second_stream = history.open_stream(8).await;
@@ -144,7 +144,7 @@ async fn request_beyond_the_limit_waits_for_the_end_of_a_stream() {
 }
 
 #[tokio::test]
-async fn requests_that_get_no_memory_are_refused() {
+async fn history_requests_return_503_when_memory_limit_is_exhausted() {
     let history = History::with_size_limit(|_| 1).await;
     let stream = history.open_stream(9).await;
     let diff = history.get(&format!("/v1/diff?from={}", history.topic_end_offsets[3]));
@@ -165,7 +165,7 @@ async fn requests_that_get_no_memory_are_refused() {
 }
 
 #[tokio::test]
-async fn now_is_the_current_state_if_the_clock_lags() {
+async fn at_now_returns_current_state_despite_clock_lag() {
     let mut history = History::with_size_limit(|_| 1).await;
     let node_clock = Arc::clone(&history.node.context.clock);
     history.set_clock(TestClock { node_clock, lag_ms: 60_000, pause: Arc::default() });
@@ -176,7 +176,7 @@ async fn now_is_the_current_state_if_the_clock_lags() {
 }
 
 #[tokio::test]
-async fn long_queues_refuse_neither_searches_nor_old_values() {
+async fn many_queued_audit_requests_all_succeed_with_previous_values() {
     let mut history = History::with_size_limit(|_| 1).await;
     let node_clock = Arc::clone(&history.node.context.clock);
     let pause = Arc::new(Mutex::new(()));
@@ -196,7 +196,7 @@ async fn long_queues_refuse_neither_searches_nor_old_values() {
 }
 
 #[test]
-fn estimate_is_near_the_allocated_bytes() {
+fn image_size_estimate_is_near_allocated_bytes() {
     for (topics, partitions, replicas, is_configured) in
         [(50, 100, 3, false), (2_000, 1, 3, false), (2_000, 1, 3, true), (20, 100, 9, false)]
     {

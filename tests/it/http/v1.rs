@@ -127,7 +127,7 @@ async fn long_lists_are_paginated() {
 }
 
 #[tokio::test]
-async fn health_follows_the_quorum() {
+async fn readiness_fails_without_leader_while_liveness_succeeds() {
     let (node, client) = Node::start_with_client().await;
     for path in ["/healthz", "/readyz"] {
         assert_eq!(client.get(path).await.status, 200, "{path}");

@@ -256,13 +256,13 @@ impl TitledModel for OneLog {
 }
 
 #[test]
-fn cluster_has_one_unmixed_log() {
+fn bootstrap_never_creates_second_log_or_merges_diverged_logs() {
     assert_holds(OneLog { losses_max: 2, formats_max: 0, disabled_rule: None });
     assert_holds(OneLog { losses_max: 2, formats_max: 2, disabled_rule: None });
 }
 
 #[test]
-fn each_rule_is_needed_for_one_log() {
+fn disabling_any_bootstrap_safeguard_violates_single_log_invariant() {
     for (rule, formats_max, invariant) in [
         (Rule::AllVotersRespond, 0, ONE_LOG),
         (Rule::NoSecondLog, 0, ONE_LOG),

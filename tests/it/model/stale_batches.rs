@@ -779,7 +779,7 @@ fn batch_applies_only_to_its_base_state() {
 
 /// Rules that guard the same thing twice: each may go, but not both.
 #[test]
-fn redundant_rules_cover_each_other() {
+fn redundant_safeguards_violate_invariant_only_when_both_are_disabled() {
     assert_holds(stale_batch_model(&[Rule::GuardsTerm], [2, 3, 1]));
     assert_holds(stale_batch_model(&[Rule::AppendsTerm], [2, 3, 1]));
     assert_violates(
@@ -794,7 +794,7 @@ fn redundant_rules_cover_each_other() {
 }
 
 #[test]
-fn each_other_rule_is_needed_against_stale_batches() {
+fn disabling_any_non_redundant_stale_batch_safeguard_violates_invariant() {
     for (rule, invariant) in [
         (&[Rule::BaseOffset] as &[Rule], APPLIED_TO_BASE),
         (&[Rule::GuardInSnapshot], STATE_MATCHES_LOG),

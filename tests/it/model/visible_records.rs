@@ -456,7 +456,7 @@ fn fetched_records_are_never_lost() {
 }
 
 #[test]
-fn each_rule_is_needed_for_visible_records() {
+fn disabling_any_safeguard_violates_fetched_record_invariants() {
     for (rule, invariant, bounds) in [
         (Rule::Barrier, HIGH_WATERMARK, [2, 1, 0]),
         (Rule::PublishApplied, RECORD, [2, 2, 0]),

@@ -55,7 +55,7 @@ fn leader_without_majority_rejects_writes() {
 
 /// It shall not look like a follower of a quorum that works.
 #[test]
-fn lone_survivor_reports_no_leader() {
+fn only_remaining_voter_reports_no_leader() {
     let mut cluster = Cluster::with_settings(3, with_long_election_timeout).start_nodes();
     let (leader, ..) = cluster.wait_for_newer_leader(0);
     let survivor = (leader + 1) % 3;
@@ -135,7 +135,7 @@ fn unreachable_leader_resigns() {
 }
 
 #[test]
-fn leader_stays_if_the_voters_that_cannot_connect_are_no_majority() {
+fn leader_does_not_resign_when_only_minority_cannot_connect() {
     let mut cluster = Cluster::start_all(3);
     let (leader, epoch, image) = cluster.wait_for_newer_leader(0);
     let mut decider = Decider::new(epoch, image);

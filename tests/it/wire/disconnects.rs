@@ -198,7 +198,7 @@ async fn proxy_exit_is_not_a_broker_crash() {
 
 /// The connection of an unregistered process says nothing about the registered one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_the_registered_process_counts() {
+async fn disconnect_of_unknown_broker_or_stale_epoch_is_ignored() {
     let broker = Broker::bind(1).await;
     let server = start_controller(Settings::default(), &[&broker]).await;
     drop((send_heartbeat(&server, 1, EPOCH - 1).await, send_heartbeat(&server, 9, EPOCH).await));

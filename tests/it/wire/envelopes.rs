@@ -192,7 +192,7 @@ async fn only_voter_changes_use_separate_connections() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn health_request_is_not_forwarded_with_the_writes() {
+async fn describe_quorum_is_forwarded_outside_ordered_write_queue() {
     let follower = Server::with_state(Settings::default(), state_with_leader(3001)).await;
     let mut client = follower.connect().await;
     let mut body = BytesMut::new();

@@ -163,7 +163,7 @@ async fn large_read_is_offloaded_and_stays_ordered() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn large_responses_stay_whole_between_small_ones() {
+async fn pipelined_large_and_small_responses_are_not_interleaved() {
     let server = Server::with_state(Settings::default(), state_with_large_topic()).await;
     let mut client = server.connect().await;
     for correlation in (0..IN_FLIGHT_MAX as i32).step_by(4) {

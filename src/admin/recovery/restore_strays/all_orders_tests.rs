@@ -508,7 +508,7 @@ fn cluster_after_deletion(controller: TestCluster, replicas: i32, steps: &[Step]
 }
 
 #[test]
-fn one_replica_keeps_its_records_in_every_order() {
+fn stray_restore_keeps_single_replica_records_in_every_interleaving() {
     for controller in [cluster_with_elr, cluster_without_elr] {
         for steps_before in [&[][..], &[Step::Stop(1)], &[Step::Kill(1)]] {
             assert!(explore_states(
@@ -520,7 +520,7 @@ fn one_replica_keeps_its_records_in_every_order() {
 }
 
 #[test]
-fn three_replicas_keep_their_records_in_every_order() {
+fn stray_restore_keeps_three_replicas_records_in_every_interleaving() {
     explore_states(cluster_after_deletion(cluster_with_elr(), 3, &[]), max_step_count());
 }
 
@@ -533,7 +533,7 @@ fn offline_replica_does_not_replace_longer_ones() {
 }
 
 #[test]
-fn offline_replicas_keep_records_in_every_order() {
+fn stray_restore_keeps_offline_replica_records_in_every_interleaving() {
     let steps_before = [Step::Stop(1), Step::Kill(2), Step::Stop(3)];
     explore_states(cluster_after_deletion(cluster_with_elr(), 3, &steps_before), max_step_count());
 }

@@ -189,7 +189,7 @@ mod tests {
     use crate::rules::test_cluster::TestCluster;
 
     #[tokio::test]
-    async fn other_task_runs_between_the_turns_of_many_polls() {
+    async fn many_polls_do_not_starve_other_tasks() {
         let (scheduler, turn_count) = (PollScheduler::default(), Arc::new(AtomicUsize::new(0)));
         for _ in 0..1_000 {
             let (scheduler, turn_count) = (scheduler.clone(), Arc::clone(&turn_count));
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn long_searches_leave_the_thread_and_are_never_refused() {
+    async fn long_searches_run_on_another_thread_and_are_never_rejected() {
         let scheduler = PollScheduler::default();
         let thread_id = || std::thread::current().id();
         assert_eq!(scheduler.run_search(true, thread_id).await.ok(), Some(thread_id()));
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn commit_wakes_one_task_for_each_kind_and_only_polls_of_its_kind() {
+    async fn commit_wakes_only_polls_subscribed_to_changed_object_type() {
         let published_state = |fixture: &TestCluster| {
             Arc::new(PublishedState { image: fixture.image.clone(), ..PublishedState::default() })
         };

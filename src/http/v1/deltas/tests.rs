@@ -60,7 +60,7 @@ fn deletion_between_pages_keeps_paging_incremental() {
 
 /// The newest change seems to be an hour ahead of the caller's clock.
 #[tokio::test]
-async fn future_log_time_does_not_force_full_state() {
+async fn future_record_timestamp_does_not_force_full_response() {
     let mut fixture = TestCluster::new().with_brokers(1).with_topic("a", &[&[1]]);
     let time = fixture.image.last_time();
     fixture
@@ -106,7 +106,7 @@ fn topic_delta_is_unchanged_by_new_partitions() {
 
 /// A slow reader holds no list of its changes.
 #[test]
-fn page_changes_are_found_while_they_are_read() {
+fn delta_page_iterates_changes_lazily() {
     let assignments: Vec<&[i32]> = vec![&[1]; 2_000];
     let image = TestCluster::new().with_brokers(1).with_topic("a", &assignments).image;
     let page = |limit| {
@@ -120,7 +120,7 @@ fn page_changes_are_found_while_they_are_read() {
 }
 
 #[tokio::test]
-async fn keyed_records_are_full_only_after_a_change_beyond_the_lag() {
+async fn stale_time_cursor_gets_full_response_only_after_relevant_change() {
     let mut fixture = TestCluster::new().with_brokers(1);
     fixture.advance_clocks(60_000);
     let time = fixture.now;

@@ -131,7 +131,7 @@ mod tests {
     use crate::rules::config_keys::{BROKER, find};
 
     #[test]
-    fn every_bound_is_a_key_of_the_broker() {
+    fn every_group_config_limit_is_a_known_broker_config() {
         let ranges = RANGE_KEYS.iter().flat_map(|key| {
             let (min_key, max_key) = bound_keys(key);
             [(*key, min_key), (*key, max_key)]

@@ -55,7 +55,7 @@ fn latest_epoch_wins_over_longest_log() {
 }
 
 #[test]
-fn minority_of_logs_is_not_sealed() {
+fn migration_waits_until_majority_of_voters_have_logs() {
     let peer = |id, end| PeerState::Migrating(voter_report(id, Yakt, Stopped, end));
     let local_report = voter_report(0, Yakt, Stopped, (1, 5));
     assert_eq!(
@@ -188,7 +188,7 @@ impl Model {
 }
 
 #[test]
-fn every_order_converts_one_complete_log() {
+fn migration_converts_one_complete_log_in_every_interleaving() {
     for target in [Yakt, Kafka] {
         let mut pending_models =
             vec![Model { disks: [Disk::Old; 3], end_offsets: [1; 3], committed_offset: 1 }];

@@ -162,7 +162,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
-    fn pages_equal_a_sort_of_all_changes_while_the_cluster_changes(
+    fn paging_during_concurrent_changes_converges_to_full_state(
         steps in proptest::collection::vec((0..18_u8, 0..10_000_usize), 60),
         limit in prop_oneof![1..5_usize, 5..300_usize],
         kind_index in 0..KINDS.len(),
@@ -247,7 +247,7 @@ fn page_cost_is_proportional_to_its_size() {
 }
 
 #[test]
-fn latest_poll_cost_is_proportional_to_changes() {
+fn poll_near_log_end_costs_proportionally_to_change_count() {
     let fixture = large_cluster(20_000, 1);
     let after_offset = fixture.image.end_offset();
     let fixture = fixture.with_partition_state("t7000", 0, &[1], -1, &[]);
