@@ -239,7 +239,7 @@ mod tests {
             };
             let encoded_request = encode_kafka_request(&kafka_request, "a cluster");
             let decoded_request = take_call(encoded_request.clone(), "a cluster").unwrap();
-            assert_eq!(format!("{decoded_request:?}"), format!("{call:?}"));
+            assert_eq!(format!("{decoded_request:?}"), format!("{kafka_request:?}"));
             assert_eq!(
                 take_call(encoded_request.clone(), "another").unwrap_err(),
                 CloseReason::Peer
