@@ -1,7 +1,7 @@
 //! The basic types of Kafka's flexible messages: integers, strings, arrays and structs as bytes.
 //!
 //! Decoding checks every length against the remaining bytes before it reserves memory. Encoding cannot fail,
-//! because [`FieldCodec::check`] runs first.
+//! because [`FieldCodec::check_encodable`] runs first.
 
 use std::fmt;
 

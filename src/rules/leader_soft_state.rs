@@ -34,7 +34,7 @@ const SENTINEL_OFFSET_MIN: Offset = 1 << 50;
 #[derive(Clone, Debug, Default)]
 pub struct LeaderSoftState {
     brokers: BTreeMap<BrokerId, BrokerSession>,
-    /// Every broker with a session, the longest silent first. Times are as in [`BrokerSession::contact`].
+    /// Every broker with a session, the longest silent first. Times are as in [`BrokerSession::session_contact_at`].
     contact_times: BTreeSet<(Ticks, BrokerId)>,
     /// Brokers whose processes have ended, each with the end offset of the log at that time.
     crash_offsets: BTreeMap<BrokerId, Offset>,

@@ -89,7 +89,7 @@ impl Forwarder {
         }
     }
 
-    /// Sends a request on a connection of its own. Errors are as with [`Self::send`].
+    /// Sends a request on a connection of its own. Errors are as with [`Self::queue_request`].
     pub(crate) fn send_unshared(
         &self,
         key: i16,

@@ -1,7 +1,7 @@
 //! Evens out the replicas of each topic in the model.
 //!
 //! The broker with the most replicas of a topic gives one to the broker with the fewest, while they differ by more than
-//! [`TopicSpread::gap_max`]. Among equal brokers, the sums of all topics decide.
+//! [`TopicSpread::max_allowed_gap`]. Among equal brokers, the sums of all topics decide.
 
 use std::collections::BinaryHeap;
 
