@@ -12,6 +12,7 @@ pub mod observers;
 pub mod record_origin;
 pub mod delayed_fetch;
 pub mod snapshot_file;
+pub(crate) mod deletable_file;
 pub mod metadata_log;
 pub mod diverged_brokers;
 

@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use anyhow::{Context, bail, ensure};
 use bytes::{Bytes, BytesMut};
 
+use super::deletable_file::DeletableFile;
 use crate::ids::{Epoch, Millis, Offset, Voter};
 use crate::image::{Image, SnapshotLoader};
 use crate::records::Record;
@@ -187,7 +188,7 @@ pub fn list(dir: &Path) -> io::Result<Vec<SnapshotId>> {
 pub struct Snapshot {
     id: SnapshotId,
     path: PathBuf,
-    file: File,
+    file: DeletableFile,
     size_bytes: u64,
     last_read_time: AtomicI64,
 }
@@ -198,7 +199,8 @@ impl Snapshot {
         let path = dir.join(id.file_name());
         let file = File::open(&path).with_context(|| format!("opening {}", path.display()))?;
         let size_bytes = file.metadata()?.len();
-        Ok(Self { id, path, file, size_bytes, last_read_time: AtomicI64::new(i64::MIN) })
+        let last_read_time = AtomicI64::new(i64::MIN);
+        Ok(Self { id, path, file: file.into(), size_bytes, last_read_time })
     }
 
     /// The id.
@@ -241,8 +243,7 @@ impl Snapshot {
         last_read_time.0 != i64::MIN && now.ms_since(last_read_time) < DOWNLOAD_IDLE_MS
     }
 
-    /// Deletes the file. Blocks, and does so here because the last reference can be dropped on a thread that
-    /// must not block.
+    /// Deletes the file. Blocks.
     pub fn retire(&self) {
         if let Err(error) = fs::remove_file(&self.path) {
             tracing::warn!(path = %self.path.display(), %error, "could not delete an old snapshot");

@@ -12,6 +12,7 @@ use openraft::storage::Snapshot;
 use tokio::task::spawn_blocking;
 
 use super::raft_state_file::{RaftStateFile, SnapshotSummary};
+use crate::feed::deletable_file::DeletableFile;
 use crate::feed::metadata_log::MetadataLog;
 use crate::feed::snapshot_file::SnapshotId;
 use crate::files::TEMP_SUFFIX;
@@ -34,7 +35,7 @@ pub(crate) struct SnapshotFiles(Arc<SnapshotFilesInner>);
 /// The Raft state file, then the checkpoint.
 #[derive(Debug)]
 struct SnapshotFilesInner {
-    files: [File; 2],
+    files: [DeletableFile; 2],
     paths: [PathBuf; 2],
     /// They were received from a peer, and do not have their final names yet.
     are_temporary: bool,
@@ -57,7 +58,7 @@ impl SnapshotFiles {
         let open_file = |path: &Path| {
             File::open(path).with_context(|| format!("cannot open {}", path.display()))
         };
-        let files = [open_file(&paths[0])?, open_file(&paths[1])?];
+        let files = [open_file(&paths[0])?, open_file(&paths[1])?].map(DeletableFile::from);
         Ok(Self(Arc::new(SnapshotFilesInner { files, paths, are_temporary: false })))
     }
 
@@ -72,7 +73,7 @@ impl SnapshotFiles {
                 File::options().read(true).write(true).create(true).truncate(true).open(path);
             file.with_context(|| format!("cannot create {}", path.display()))
         };
-        let files = [create(&paths[0])?, create(&paths[1])?];
+        let files = [create(&paths[0])?, create(&paths[1])?].map(DeletableFile::from);
         Ok(Self(Arc::new(SnapshotFilesInner { files, paths, are_temporary: true })))
     }
 
