@@ -329,6 +329,30 @@ async fn start_of_retained_history_never_decreases() {
     tokio::task::spawn_blocking(|| store.close()).await.unwrap();
 }
 
+/// Log retention raises the floor while a snapshot is written, whose offset index still begins at offset 0.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_snapshot_keeps_the_snapshot_at_the_history_floor() {
+    for floor in [0, 10, 20] {
+        let directory = tempfile::tempdir().unwrap();
+        let clock = Arc::new(ManualClock::default());
+        let snapshots = SnapshotStore::open(directory.path(), clock, FaultHandler::new()).unwrap();
+        let mut end_offsets = Vec::new();
+        for (brokers, index) in [(1, 9), (2, 19), (3, 29), (4, 39)] {
+            let image = TestCluster::new().with_brokers(brokers).image;
+            end_offsets.push(image.end_offset());
+            let last_applied_id = Some(log_id(1, index));
+            let state = AppliedState { last_applied_id, image, ..AppliedState::default() };
+            let mut builder = snapshots.snapshot_builder(state);
+            if index + 1 == floor + 20 {
+                snapshots.raise_history_floor(floor).await.unwrap();
+            }
+            builder.build_snapshot().await.unwrap();
+        }
+        let first_kept = snapshots.retained_states().oldest_end_offset(0).unwrap();
+        assert_eq!(first_kept, end_offsets[if floor == 0 { 2 } else { floor as usize / 10 - 1 }]);
+    }
+}
+
 /// A node that died when it had installed a snapshot, and not yet removed its own older one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn snapshot_before_log_gap_is_not_served() {

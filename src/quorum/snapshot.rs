@@ -58,8 +58,8 @@ struct SnapshotStoreInner {
     log: Mutex<Option<RaftLog>>,
     publisher: Mutex<Option<Publisher>>,
     history_floor: AtomicU64,
-    /// Held while the history floor is raised, since log retention and an installation may do so at the same
-    /// time.
+    /// Held while the history floor is chosen and raised, and while base snapshots are thinned out. Log
+    /// retention, an installation and a new snapshot may run at the same time.
     floor_lock: tokio::sync::Mutex<()>,
     /// Size of the batches that were applied since the last snapshot.
     bytes_since_snapshot: AtomicU64,
@@ -299,10 +299,19 @@ impl SnapshotStore {
     /// Raises the history floor durably, before anything of the snapshot is durable: an uncommitted tail
     /// below it must never count as history. The floor never falls.
     pub(crate) async fn raise_history_floor(&self, floor: u64) -> Result<()> {
+        self.choose_history_floor(|| Some(floor)).await.map(drop)
+    }
+
+    /// Raises the history floor to the result of `choose_floor`, and returns it if it rose. A snapshot that
+    /// `choose_floor` finds at that floor is kept.
+    pub(crate) async fn choose_history_floor(
+        &self,
+        choose_floor: impl FnOnce() -> Option<u64>,
+    ) -> Result<Option<u64>> {
         let _guard = self.0.floor_lock.lock().await;
-        if floor <= self.history_floor() {
-            return Ok(());
-        }
+        let Some(floor) = choose_floor().filter(|floor| *floor > self.history_floor()) else {
+            return Ok(None);
+        };
         let log = lock(&self.0.log).clone();
         if let Some(log) = log {
             log.writer()
@@ -313,7 +322,7 @@ impl SnapshotStore {
                 .await?;
         }
         self.0.history_floor.store(floor, Ordering::Release);
-        Ok(())
+        Ok(Some(floor))
     }
 
     /// Waits until all applied entries are durable. Raft applies entries before they are synced, and a
@@ -380,12 +389,13 @@ impl SnapshotStore {
     }
 
     /// Adds a snapshot that this node wrote, unless a leader sent a newer one meanwhile. Returns the
-    /// snapshots that are no longer needed, except those that a broker is downloading.
+    /// snapshots that are no longer needed, except those that a broker is downloading. Blocks.
     fn add_and_trim(
         &self,
         new_snapshot: SnapshotFilePair,
         index: &OffsetIndex,
     ) -> Vec<SnapshotFilePair> {
+        let _guard = self.0.floor_lock.blocking_lock();
         let now = self.0.clock.ticks();
         let retained_snapshots = &mut *lock(&self.0.retained_snapshots);
         let newest_snapshots = &mut retained_snapshots.newest_snapshots;
@@ -399,7 +409,7 @@ impl SnapshotStore {
         let is_unused = |pair: &&SnapshotFilePair| !pair.checkpoint.is_being_downloaded(now);
         let count = newest_snapshots.iter().take(surplus).take_while(is_unused).count();
         retained_snapshots.history_snapshots.extend(newest_snapshots.drain(..count));
-        retained_snapshots.remove_unneeded_bases(index)
+        retained_snapshots.remove_unneeded_bases(index, self.history_floor())
     }
 
     /// Deletes snapshots that are neither kept nor published.

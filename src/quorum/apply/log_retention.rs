@@ -73,18 +73,18 @@ impl LogRetention {
         };
         let index = self.history.offset_index();
         let retention_floor = retention.history_floor(&index, self.clock.now(), limit);
-        let floor = match self.snapshots.floor_at_base(retention_floor, &index) {
-            Some(floor) => floor,
-            None if index.starts_at_zero() => return Ok(()),
-            // This directory was written by a release that kept no older snapshots.
-            None => index
-                .indexed_batch_at_index(retention_floor)
-                .map_or(0, |indexed_batch| indexed_batch.entry_index),
+        let choose_floor = || {
+            let floor = match self.snapshots.floor_at_base(retention_floor, &index) {
+                Some(floor) => floor,
+                None if index.starts_at_zero() => return None,
+                // This directory was written by a release that kept no older snapshots.
+                None => index.indexed_batch_at_index(retention_floor)?.entry_index,
+            };
+            is_worth_compacting(&index, self.snapshots.history_floor(), floor).then_some(floor)
         };
-        if !is_worth_compacting(&index, self.snapshots.history_floor(), floor) {
+        let Some(floor) = self.snapshots.choose_history_floor(choose_floor).await? else {
             return Ok(());
-        }
-        self.snapshots.raise_history_floor(floor).await?;
+        };
         self.history.remove_index_below(floor);
         let entries = self.log_keyspace.clone();
         let snapshots = self.snapshots.clone();

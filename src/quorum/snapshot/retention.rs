@@ -38,8 +38,16 @@ impl RetainedSnapshots {
         self.history_snapshots.iter().chain(&self.newest_snapshots)
     }
 
-    /// Removes base snapshots that are not worth their disk space.
-    pub(super) fn remove_unneeded_bases(&mut self, index: &OffsetIndex) -> Vec<SnapshotFilePair> {
+    /// Removes base snapshots that are not worth their disk space. The first one from `history_floor` on stays;
+    /// `index` may be older than that floor.
+    pub(super) fn remove_unneeded_bases(
+        &mut self,
+        index: &OffsetIndex,
+        history_floor: u64,
+    ) -> Vec<SnapshotFilePair> {
+        let starts_at_zero = history_floor == 0 && index.starts_at_zero();
+        let unreachable_count =
+            self.history_snapshots.partition_point(|pair| pair.next_index() < history_floor);
         let mut removed_bases = Vec::new();
         loop {
             let position = |pair: &SnapshotFilePair| SnapshotPosition {
@@ -49,14 +57,14 @@ impl RetainedSnapshots {
             let positions: Vec<_> = self
                 .history_snapshots
                 .iter()
+                .skip(unreachable_count)
                 .chain(self.newest_snapshots.first())
                 .map(position)
                 .collect();
-            let Some(unneeded_index) = find_unneeded_snapshot(&positions, index.starts_at_zero())
-            else {
+            let Some(unneeded_index) = find_unneeded_snapshot(&positions, starts_at_zero) else {
                 return removed_bases;
             };
-            removed_bases.push(self.history_snapshots.remove(unneeded_index));
+            removed_bases.push(self.history_snapshots.remove(unreachable_count + unneeded_index));
         }
     }
 

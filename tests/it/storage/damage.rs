@@ -156,6 +156,8 @@ async fn start_fails_with_purged_log_and_damaged_snapshots() {
     let mut node = Node::start(storage_settings(directory.path())).await;
     let (epoch, image) = node.wait_for_leadership().await;
     let mut decider = Decider::new(epoch, image);
+    // With two snapshots, a batch follows the older one, and the history can begin exactly there.
+    node.quorum.take_snapshot().await.unwrap();
     for _ in 0..2 {
         for _ in 0..ENTRIES / STEP {
             for _ in 0..STEP {
@@ -178,11 +180,17 @@ async fn start_fails_with_purged_log_and_damaged_snapshots() {
         }
     };
     tokio::time::timeout(Duration::from_secs(20), wait_for_purge).await.expect("history goes");
-    // It begins where a state was kept.
-    let start_offset = first_offset(&node);
+    // It begins where a state was kept. Retention may delete a second piece between these reads.
     let history = node.state_receiver.borrow().log.history().cloned().unwrap();
-    let state = history.state(-1, start_offset).unwrap().expect("a state");
-    assert_eq!((state.end_offset(), history.oldest_state()), (start_offset, start_offset));
+    loop {
+        let start_offset = history.first_offset();
+        let state_end = history.state(-1, start_offset).unwrap().map(|state| state.end_offset());
+        let oldest_state = history.oldest_state();
+        if history.first_offset() == start_offset {
+            assert_eq!((state_end, oldest_state), (Some(start_offset), start_offset));
+            break;
+        }
+    }
     drop(history);
     node.quorum.stop().await.unwrap();
     drop(node);
