@@ -450,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn crash_keeps_session_and_heartbeat_clears_it() {
+    fn crashed_broker_keeps_session_and_heartbeat_clears_crash() {
         let disconnected_broker = |time_ms, refuses| DisconnectedBroker {
             broker: A,
             epoch: 10,

@@ -59,7 +59,7 @@ fn run_yakt(root: &Path, node: &Node, line: &str) -> (i32, String) {
 }
 
 #[test]
-fn commands_check_demote_and_cancel() {
+fn cli_checks_broker_stop_demotes_and_cancels_demotion() {
     let root = temp_directory();
     let node = start_standalone(root.path(), "info", "");
     populate_cluster(&node);

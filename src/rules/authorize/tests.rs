@@ -318,7 +318,7 @@ fn authorized_operations_bits_match_broker() {
 }
 
 #[test]
-fn the_audit_log_has_kafkas_lines() {
+fn authorizer_log_lines_match_kafka() {
     let mut fixture = cluster_with_acls([parse_entry("A READ User:a t")].into_iter());
     fixture.caller.principal = "User:a".into();
     fixture.caller.host = "10.0.0.1".to_owned();

@@ -238,7 +238,7 @@ fn decommission_keeps_two_replicas_per_rack() {
 }
 
 #[test]
-fn plan_waits_for_only_same_rack_destination() {
+fn decommission_waits_for_stopped_broker_in_same_rack() {
     let mut op = operation_with_racks(&["a", "a", "b", "b", "b", "a"], &[1, 2, 3, 4]);
     op.stop_broker(6);
     let mut op = op.decommission(&[1]);
