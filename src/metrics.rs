@@ -2,6 +2,8 @@
 //! that the published state has anyway (brokers, topics, offsets, leader) are not counted again: the metrics
 //! page reads them there.
 
+pub(crate) mod node_findings;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -10,6 +12,7 @@ use crate::ids::BrokerId;
 pub use crate::ids::close_reason::CloseReason;
 use crate::locks::lock;
 use crate::time_and_random::Ticks;
+use node_findings::NodeFindings;
 
 /// APIs with numbers from 0 up to this one have their own metrics; all others share one entry.
 const API_KEY_MAX: usize = 127;
@@ -43,6 +46,8 @@ pub struct Metrics {
     last_heartbeat_times: Mutex<BTreeMap<BrokerId, Ticks>>,
     refused_brokers: Mutex<BTreeMap<BrokerId, RefusedRegistration>>,
     policy_violations: Mutex<PolicyViolationCounts>,
+    /// What this node has found wrong with itself.
+    pub(crate) findings: NodeFindings,
 
     /// Kafka connections accepted.
     pub connections_accepted: Counter,
@@ -116,6 +121,10 @@ impl Metrics {
     /// New metrics that share the existing counters of `channel`.
     pub fn with_channel(channel: Arc<RaftChannelMetrics>) -> Self {
         Self { channel, ..Self::default() }
+    }
+    /// The same metrics, with these findings.
+    pub(crate) fn with_findings(self, findings: NodeFindings) -> Self {
+        Self { findings, ..self }
     }
     /// The metrics of one API.
     pub fn api(&self, key: i16) -> &ApiMetrics {

@@ -146,7 +146,8 @@ impl RunningNode {
         let kafka = wire::bind(&settings.listeners).await?;
         let http_ports = http::bind(&settings).await?;
         let security = ConnectionSecurity::load(&settings)?;
-        let metrics = Arc::new(Metrics::with_channel(Arc::clone(security.channel())));
+        let metrics = Metrics::with_channel(Arc::clone(security.channel()));
+        let metrics = Arc::new(metrics.with_findings(security.findings().clone()));
         let jwks_tasks = jwks_refresh::key_refresh_tasks(&security)?;
         let (quorum, events, state_receiver) = Quorum::start(
             Arc::clone(&settings),

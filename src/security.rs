@@ -24,6 +24,7 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::ids::{Endpoint, Millis};
 use crate::metrics::RaftChannelMetrics;
+use crate::metrics::node_findings::NodeFindings;
 use crate::sasl::SigningKeys;
 use crate::settings::per_listener_keys::PerListenerKeys;
 use crate::settings::sasl::oauth::OauthKeys;
@@ -49,6 +50,7 @@ struct ConnectionSecurityInner {
     /// The listener whose settings are used to connect to others, unless theirs are known.
     default_listener: String,
     channel_metrics: Arc<RaftChannelMetrics>,
+    findings: NodeFindings,
     /// The public keys of other controllers.
     peer_keys: PeerKeyCache,
 }
@@ -132,6 +134,7 @@ impl ConnectionSecurity {
             https_tls,
             default_listener,
             channel_metrics,
+            findings: NodeFindings::default(),
             peer_keys,
         }))
     }
@@ -139,6 +142,11 @@ impl ConnectionSecurity {
     /// The metrics of the traffic between controllers.
     pub fn channel(&self) -> &Arc<RaftChannelMetrics> {
         &self.0.channel_metrics
+    }
+
+    /// The findings of this node. They begin here, because every part that connects to others gets this value.
+    pub(crate) fn findings(&self) -> &NodeFindings {
+        &self.0.findings
     }
 
     /// Whether a connection to others takes several round trips.

@@ -1,0 +1,106 @@
+//! What a node has found wrong with itself: its disk, its links, its clock, its state.
+//!
+//! The part that notices a cause sets a finding, and clears it when the cause has ended. Each node reports its findings to the
+//! leader, and the list of the cluster's problems has one problem for each kind (`rules/health.rs`).
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use serde::{Deserialize, Serialize};
+
+use crate::locks::lock;
+
+/// Most findings of one node. A kind has one for each voter, host name or file at most.
+const FINDINGS_MAX: usize = 100;
+
+/// The kind of a finding.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum FindingKind {
+    /// Syncs of the metadata log are slow, or do not return.
+    SlowDisk,
+    /// Entries do not reach another voter, or the round trip to it is too long.
+    SlowLink,
+    /// The look-up of a host name is slow, or fails.
+    NameResolution,
+    /// The clock differs from those of the other voters, or has jumped.
+    WrongClock,
+    /// The state differs from that of the other voters at the same offset.
+    DifferentState,
+    /// A snapshot or a log entry on the disk is damaged.
+    DamagedStorage,
+    /// The leader changes often.
+    FrequentElections,
+}
+
+impl FindingKind {
+    /// The name of its problem in the list of the cluster's problems.
+    pub(crate) fn problem_name(self) -> &'static str {
+        match self {
+            Self::SlowDisk => "slow_disks",
+            Self::SlowLink => "slow_links",
+            Self::NameResolution => "name_resolution",
+            Self::WrongClock => "wrong_clocks",
+            Self::DifferentState => "different_state",
+            Self::DamagedStorage => "damaged_storage",
+            Self::FrequentElections => "frequent_elections",
+        }
+    }
+}
+
+/// One finding, as nodes report it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Finding {
+    /// The name of its problem. A leader of another release may not know it.
+    pub(crate) problem: String,
+    /// What was observed, without a subject node and without a full stop: "a sync has not returned for 12 s".
+    pub(crate) observation: String,
+}
+
+/// The current findings of one node. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct NodeFindings(Arc<Mutex<BTreeMap<(FindingKind, String), String>>>);
+
+impl NodeFindings {
+    /// Sets or replaces the finding of this kind about `subject`: a voter, a host name, a file, or nothing. Returns whether it is
+    /// new, so that the caller logs it once.
+    pub(crate) fn set(&self, kind: FindingKind, subject: &str, observation: String) -> bool {
+        let mut findings = lock(&self.0);
+        let key = (kind, subject.to_owned());
+        if findings.len() >= FINDINGS_MAX && !findings.contains_key(&key) {
+            return false;
+        }
+        findings.insert(key, observation).is_none()
+    }
+
+    /// Removes a finding. Returns whether it was set.
+    pub(crate) fn clear(&self, kind: FindingKind, subject: &str) -> bool {
+        lock(&self.0).remove(&(kind, subject.to_owned())).is_some()
+    }
+
+    /// All findings, in the order of their kinds.
+    pub(crate) fn all(&self) -> Vec<Finding> {
+        let finding = |((kind, _), observation): (&(FindingKind, String), &String)| Finding {
+            problem: kind.problem_name().to_owned(),
+            observation: observation.clone(),
+        };
+        lock(&self.0).iter().map(finding).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finding_is_new_once_and_ends_when_cleared() {
+        let findings = NodeFindings::default();
+        assert!(findings.set(FindingKind::SlowLink, "2", "first".to_owned()));
+        assert!(!findings.set(FindingKind::SlowLink, "2", "second".to_owned()));
+        let expected =
+            Finding { problem: "slow_links".to_owned(), observation: "second".to_owned() };
+        assert_eq!(findings.all(), [expected]);
+        assert!(!findings.clear(FindingKind::SlowLink, "3"));
+        assert!(findings.clear(FindingKind::SlowLink, "2"));
+        assert_eq!(findings.all(), []);
+    }
+}
