@@ -28,6 +28,7 @@ mod run;
 mod completions_and_man_pages;
 mod split_combined_mode;
 mod status;
+mod worker_threads;
 mod strays;
 mod tail;
 mod take_over;
@@ -438,8 +439,7 @@ fn block_on<T>(future: impl Future<Output = T>) -> anyhow::Result<T> {
 
 /// The same on several threads, for commands that also work in parallel.
 fn block_on_multi_thread<T>(future: impl Future<Output = T>) -> anyhow::Result<T> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    Ok(runtime.context("cannot start the worker threads")?.block_on(future))
+    Ok(worker_threads::start_command_workers()?.block_on(future))
 }
 
 /// Prints a line, or several. Control characters are escaped, but line feeds are not: pass text from the cluster

@@ -13,7 +13,7 @@ use tracing_subscriber::EnvFilter;
 
 use super::nonblocking_stderr::StderrLog;
 use super::startup_banner::{bootstrap_servers, format_banner};
-use super::{load_settings, local_broker, parse_format_options, print_line};
+use super::{load_settings, local_broker, parse_format_options, print_line, worker_threads};
 use crate::admin::recovery::stopped_node;
 use crate::format::meta_properties::MetaProperties;
 use crate::ids::Millis;
@@ -84,6 +84,8 @@ pub(super) fn run_node(args: &RunArgs, log: &StderrLog) -> anyhow::Result<()> {
     let file = args.properties_file(std::env::vars_os().map(|(name, _)| name));
     let file = file.as_deref();
     let mut settings = load_settings(file, &args.overrides)?;
+    // Before the directory is formatted, so that an invalid number of workers changes nothing.
+    let runtime = worker_threads::start_node_workers()?;
     let change_filter = start_logging(&settings, log.clone());
     let cluster_id = cluster_id(args, &settings)?;
     let cluster_id =
@@ -109,11 +111,6 @@ pub(super) fn run_node(args: &RunArgs, log: &StderrLog) -> anyhow::Result<()> {
         &random,
     )?;
     opened_directory.lines.iter().for_each(|line| print_or_warn(line));
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(worker_count())
-        .enable_all()
-        .build();
-    let runtime = runtime.context("cannot start the worker threads")?;
     let reload = || match load_settings(file, &args.overrides) {
         Ok(settings) => {
             change_filter(&settings);
@@ -207,14 +204,6 @@ fn print_or_warn(text: &str) {
     if let Err(error) = print_line(text) {
         tracing::warn!("{error:#}");
     }
-}
-
-/// Number of threads that share all tasks: one for each two cores. The tasks of a request follow one another,
-/// so a further worker would mostly wake up for nothing. The threads that write the log, serve HTTP and read
-/// from disk need cores as well.
-fn worker_count() -> usize {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    (cores / 2).max(1)
 }
 
 /// Sends logs to standard error. The returned function applies a changed log level.

@@ -108,6 +108,8 @@ impl Node {
         let mut command = Command::new(yakt);
         command.arg("run").arg(self.directory.join("properties"));
         command.args(["--cluster-id", &quorum.cluster_id]);
+        // The most that a node starts by default, whatever the cores of this machine.
+        command.env("TOKIO_WORKER_THREADS", "4");
         self.process = Some(Process::spawn_with_log(&mut command, &self.directory.join("log"))?);
         Ok(())
     }

@@ -48,7 +48,7 @@ fn epoch_from_clock() -> i64 {
     (SystemClock::new().now() - 1_767_225_600_000).max(0) / 1_000
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn single_node_leads_commits_and_recovers() {
     let directory = tempfile::tempdir().unwrap();
     let mut node = Node::start(standalone_settings(directory.path())).await;
@@ -91,7 +91,7 @@ async fn single_node_leads_commits_and_recovers() {
     node.quorum.stop().await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn stale_batch_changes_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let mut node = Node::start(standalone_settings(directory.path())).await;
@@ -126,7 +126,7 @@ async fn stale_batch_changes_nothing() {
 }
 
 /// Brokers get its batches; readers of the image and snapshots see all of the transaction or none of it.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn metadata_transaction_is_visible_after_its_end() {
     let directory = tempfile::tempdir().unwrap();
     let mut node = Node::start(standalone_settings(directory.path())).await;
@@ -164,7 +164,7 @@ async fn metadata_transaction_is_visible_after_its_end() {
     node.quorum.stop().await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn directory_is_locked_by_one_process() {
     let directory = tempfile::tempdir().unwrap();
     let node = Node::start(standalone_settings(directory.path())).await;
@@ -183,7 +183,7 @@ async fn directory_is_locked_by_one_process() {
 }
 
 /// Writes and syncs to its files still succeed, but the files could never be read again.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn node_fails_when_directory_is_deleted() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");

@@ -98,7 +98,7 @@ impl Cluster {
     pub(super) fn start_node(&mut self, index: usize) {
         let slot = &mut self.nodes[index];
         assert!(slot.running_node.is_none());
-        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+        let runtime = Builder::new_multi_thread().worker_threads(4).enable_all().build().unwrap();
         let (settings, port) = (slot.settings.clone(), slot.settings.listeners[0].port);
         let link = slot.link.clone();
         let node = runtime.block_on(async move {
