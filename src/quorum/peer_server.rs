@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
-use openraft::Raft;
 use openraft::async_runtime::WatchReceiver;
+use openraft::raft::AppendEntriesRequest;
+use openraft::{LogIdOptionExt, Raft};
 
 use super::apply::state_machine::StateMachine;
 use super::divergence::{LogReport, OtherLog};
@@ -22,7 +23,7 @@ use super::log::raft_log_storage::RaftLog;
 use super::membership::add_remove_voters::VoterManager;
 use super::membership::detect_quorum_shutdown::QuorumShutdown;
 use super::membership::peer_status_exchange;
-use super::openraft_types::{LogEntry, StoredMembership, TypeConfig, Vote, log_term};
+use super::openraft_types::{StoredMembership, TypeConfig, Vote, log_term};
 use super::peers::hard_states::HardStateMessage;
 use super::peers::identity_check::PeerIdentities;
 use super::peers::replication_receiver::ReplicationReceiver;
@@ -166,9 +167,10 @@ impl PeerServer {
             }
             request => request?,
         };
-        let term = request.vote.leader_id.term;
-        let has_valid_term = |entry: &LogEntry| log_term(&entry.log_id) <= term;
-        if !self.is_plausible_vote(&request.vote) || !request.entries.iter().all(has_valid_term) {
+        if !self.is_plausible_vote(&request.vote)
+            || has_later_term(&request)
+            || !has_consecutive_entries(&request)
+        {
             return Ok(self.refusal_response(PeerStatus::Refused, header));
         }
         if server.log.contradicts_committed(&request) {
@@ -333,3 +335,25 @@ impl PeerServer {
         self.refusal_response(PeerStatus::TooOld, header)
     }
 }
+
+/// Whether an entry or the commit index is of a later term than the sender's vote. A replication stream of openraft
+/// 0.10.0-alpha.37 can outlive its term and send the commit index of a later one, with which this node would apply entries that
+/// were never committed. Earlier terms are valid: a new leader sends what its predecessors have committed.
+fn has_later_term(request: &AppendEntriesRequest<TypeConfig>) -> bool {
+    let mut log_ids = request.entries.iter().map(|entry| entry.log_id).chain(request.leader_commit);
+    log_ids.any(|log_id| log_term(&log_id) > request.vote.leader_id.term)
+}
+
+/// Whether the entries follow the previous log id one by one. openraft relies on it, but a sender whose entries are purged
+/// while it reads them would leave a gap.
+fn has_consecutive_entries(request: &AppendEntriesRequest<TypeConfig>) -> bool {
+    let mut previous_index = request.prev_log_id.index();
+    request.entries.iter().all(|entry| {
+        let next_index = previous_index.map_or(Some(0), |index| index.checked_add(1));
+        previous_index = Some(entry.log_id.index);
+        previous_index == next_index
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -147,6 +147,13 @@ impl MembershipChanges {
     /// Makes the node a voter with its current directory id and endpoints, whatever the membership contains.
     /// If it lost its directory, its old entry is removed first, with raft's state of its log.
     pub(crate) async fn make_voter(&self, id: u64, member: Member) -> Result<()> {
+        // `SetNodes` would end a joint membership too, but keep the removed voter as a learner, which becomes a voter again.
+        let is_member = || self.effective_membership().membership().get_node(&id).is_some();
+        let was_member = is_member();
+        if self.finish_joint_change().await? {
+            ensure!(self.can_change_membership(), "this node no longer leads");
+            ensure!(!was_member || is_member(), "node {id} has been removed");
+        }
         let effective = self.effective_membership();
         let membership = effective.membership();
         let existing_member = membership.get_node(&id);
@@ -274,3 +281,6 @@ fn timeout_error(reason: impl Into<Cow<'static, str>>) -> Refusal {
 fn unknown_outcome_error(reason: &str) -> Refusal {
     timeout_error(format!("It is not known whether the voters were changed: {reason}."))
 }
+
+#[cfg(test)]
+mod tests;
