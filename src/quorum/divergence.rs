@@ -8,7 +8,7 @@
 //!
 //! | contact | check |
 //! |---|---|
-//! | start; every two seconds from the leader; request to join | both report where their committed records end ([`LogReport`]) |
+//! | start; every two seconds; request to join | both report where their committed records end ([`LogReport`]) |
 //! | append, first part of a snapshot, from any release | the leader's entries must match those committed here (`RaftLog::contradicts_snapshot`) |
 //! | last part of a snapshot, from any release | its epochs must match ([`Divergence::contradicts_snapshot`]) |
 //! | vote, leadership transfer, all others | the result of the checks above |
@@ -258,11 +258,6 @@ impl Divergence {
     /// Whether a node had a diverged log at its last contact, whatever its directory.
     pub(super) fn is_node_diverged(&self, node: u64) -> bool {
         lock(&self.0.peers).get(&node).is_some_and(|peer| peer.relation == Relation::Diverged)
-    }
-
-    /// Whether any controller has a diverged log.
-    pub(super) fn is_any_diverged(&self) -> bool {
-        lock(&self.0.peers).values().any(|peer| peer.relation == Relation::Diverged)
     }
 
     /// Removes controllers that have stopped.

@@ -1,20 +1,21 @@
 //! The leader asks all members at its election, and then every two seconds, which log formats they read, and writes the newest that all of them do
 //! (`encoding/log_format_version.rs`). The same request exchanges hard states (`peers/hard_states.rs`) and log positions
-//! (`divergence.rs`). A node that has no leader, or that knows of a diverged log, sends it to all members as well.
+//! (`divergence.rs`). Every other node sends it to all members as well, and each measures the round trips.
 //!
-//! A follower sends it to its leader, to find out whether it can connect: brokers and forwarded requests need that, too.
+//! So a follower finds out whether it can connect to its leader: brokers and forwarded requests need that, too.
 //! A leader to which no other voter can connect, for example because of its certificate, hears so and resigns,
 //! provided that these voters are a majority.
 //!
 //! Nodes of the first release (0.1.0) do not know this request. They answer Hello and close the connection. They read
 //! format 1 only. A node that stops at that moment does the same, but only once.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
+use futures::stream::{FuturesUnordered, StreamExt};
 use openraft::Raft;
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::{self, Instant, error::Elapsed};
@@ -37,19 +38,85 @@ use crate::quorum::peers::identity_check::PeerIdentities;
 use crate::quorum::peers::peer_connection::PeerConnection;
 use crate::quorum::peers::{connect, hello};
 
-/// How often a leader sends the request.
+/// How often a node sends the request. A round also waits this long for slow members, whose answers then count for the next one.
 const EXCHANGE_INTERVAL: Duration = Duration::from_secs(2);
-/// A member that does not answer within this time counts as one that reads only [`OLDEST`].
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time limit for a connection, and for each answer. A connection with TLS and SCRAM takes about seven round trips, and the answer
+/// to Hello can wait for two syncs. A member that does not answer counts as one that reads only [`OLDEST`].
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// After this many failed connections in a row a follower reports that to its leader, and logs it.
 const FAILURES_BEFORE_REPORT: u32 = 3;
 
-/// Nodes that start at the same time answer within this time. A node that is lost permanently delays this node's
-/// first vote by it.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Nodes that start at the same time listen within this time. A node that is lost permanently delays this node's
+/// first vote by it, or by [`REQUEST_TIMEOUT`] if its host is silent.
+const RETRY_TIME_MAX: Duration = Duration::from_secs(2);
 /// The interval between two requests to a node that does not answer yet.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// The result of [`query_member`].
+type QueryResult = Result<(Option<PeerConnection>, SupportedFormats)>;
+
+/// The exchanges with the other members. Each takes its own time, so a silent member does not hold up the others.
+struct MemberExchanges<'a> {
+    identities: &'a PeerIdentities,
+    log: &'a RaftLog,
+    in_flight: FuturesUnordered<BoxFuture<'a, (u64, QueryResult)>>,
+    awaited_members: BTreeSet<u64>,
+    idle_connections: BTreeMap<u64, PeerConnection>,
+    /// The formats of the members whose last exchange succeeded.
+    peer_formats: BTreeMap<u64, SupportedFormats>,
+    /// The leader, if this node follows one, and how often in a row it failed to connect to it.
+    leader: Option<u64>,
+    failures: u32,
+}
+
+impl<'a> MemberExchanges<'a> {
+    fn new(identities: &'a PeerIdentities, log: &'a RaftLog) -> Self {
+        Self {
+            identities,
+            log,
+            in_flight: FuturesUnordered::new(),
+            awaited_members: BTreeSet::new(),
+            idle_connections: BTreeMap::new(),
+            peer_formats: BTreeMap::new(),
+            leader: None,
+            failures: 0,
+        }
+    }
+
+    /// Sends the request to all members that have answered the previous one.
+    fn begin_round(&mut self, leader: Option<u64>) {
+        let (identities, log, members) =
+            (self.identities, self.log, self.identities.other_members());
+        if std::mem::replace(&mut self.leader, leader) != leader {
+            self.failures = count_failed_connections(identities, self.failures, None);
+        }
+        self.idle_connections.retain(|id, _| members.contains(id));
+        self.peer_formats.retain(|id, _| members.contains(id));
+        for id in members {
+            if self.awaited_members.insert(id) {
+                let query = query_member(identities, log, id, self.idle_connections.remove(&id));
+                self.in_flight.push(Box::pin(async move { (id, query.await) }));
+            }
+        }
+    }
+
+    /// Waits until all exchanges have ended. It can be dropped and called again.
+    async fn receive_responses(&mut self) {
+        while let Some((id, result)) = self.in_flight.next().await {
+            self.awaited_members.remove(&id);
+            if self.leader == Some(id) {
+                let attempt = Some((id, result.as_ref().err()));
+                self.failures = count_failed_connections(self.identities, self.failures, attempt);
+            }
+            self.peer_formats.remove(&id);
+            if let Ok((connection, peer_formats)) = result {
+                self.peer_formats.insert(id, peer_formats);
+                self.idle_connections.extend(connection.map(|connection| (id, connection)));
+            }
+        }
+    }
+}
 
 /// Exchanges formats with the others until the node stops. `resign` gives up leadership.
 pub(crate) async fn negotiate_formats<F: Future<Output = ()>>(
@@ -58,9 +125,8 @@ pub(crate) async fn negotiate_formats<F: Future<Output = ()>>(
     log: RaftLog,
     resign: impl Fn() -> F,
 ) {
-    let (identities, log, log_format, mut connections) =
-        (&identities, &log, log.log_format(), BTreeMap::new());
-    let mut failures = 0;
+    let (identities, log, log_format) = (&identities, &log, log.log_format());
+    let mut exchanges = MemberExchanges::new(identities, log);
     let mut role = raft.server_metrics();
     let mut is_leader = false;
     loop {
@@ -72,42 +138,32 @@ pub(crate) async fn negotiate_formats<F: Future<Output = ()>>(
                 }
             }
         };
-        time::timeout(EXCHANGE_INTERVAL, election).await.ok();
+        let late_responses = async {
+            exchanges.receive_responses().await;
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            () = election => {}
+            () = late_responses => {}
+            () = time::sleep(EXCHANGE_INTERVAL) => {}
+        }
         identities.divergence().remove_stopped_peers();
         is_leader = role.borrow_watched().state.is_leader();
-        let leader = raft.current_leader().await.filter(|_| !is_leader);
-        let mut other_members = identities.other_members();
+        exchanges.begin_round(raft.current_leader().await.filter(|_| !is_leader));
         if !is_leader {
             log_format.set_common_format(OLDEST);
+            continue;
         }
-        if let Some(leader) = leader.filter(|_| !identities.divergence().is_any_diverged()) {
-            other_members.retain(|member_id| *member_id == leader);
-        }
-        connections.retain(|id, _| other_members.contains(id));
-        let requests = other_members.into_iter().map(|id| {
-            let connection = connections.remove(&id);
-            async move { (id, query_member(identities, log, id, connection).await) }
-        });
-        let responses = join_all(requests).await;
-        let leader_response = responses.iter().find(|(id, _)| Some(*id) == leader);
-        failures = count_failed_connections(
-            identities,
-            failures,
-            leader_response.map(|(id, response)| (*id, response.as_ref().err())),
-        );
+        time::timeout(EXCHANGE_INTERVAL, exchanges.receive_responses()).await.ok();
         let mut common_format = log_format.supported_formats().newest_format;
         let mut responders = Vec::new();
-        for (id, response) in responses {
+        for id in identities.other_members() {
+            let peer_formats = exchanges.peer_formats.get(&id).copied();
             // A member that does not answer may return with the previous release.
-            common_format = common_format.min(
-                response.as_ref().map_or(OLDEST, |(_, peer_formats)| peer_formats.newest_format),
-            );
-            let Ok((connection, peer_formats)) = response else { continue };
+            common_format =
+                common_format.min(peer_formats.map_or(OLDEST, |formats| formats.newest_format));
+            let Some(peer_formats) = peer_formats else { continue };
             responders.push(id);
-            connections.extend(connection.map(|connection| (id, connection)));
-            if !is_leader {
-                continue;
-            }
             let problem = describe_incompatibility(
                 (identities.local_key().node_id, log_format.supported_formats()),
                 (id, peer_formats),
@@ -123,21 +179,19 @@ pub(crate) async fn negotiate_formats<F: Future<Output = ()>>(
                 }
             }
         }
-        if is_leader {
-            log_format.set_common_format(common_format);
-            let voters = identities.other_voters();
-            responders.retain(|id| voters.contains(id));
-            let can_elect_a_successor = responders.len() > voters.len().div_ceil(2);
-            if can_elect_a_successor
-                && responders.iter().all(|id| identities.divergence().cannot_reach_leader(*id))
-            {
-                tracing::error!(
-                    "no other controller can connect to this one, which can connect to them, so it \
+        log_format.set_common_format(common_format);
+        let voters = identities.other_voters();
+        responders.retain(|id| voters.contains(id));
+        let can_elect_a_successor = responders.len() > voters.len().div_ceil(2);
+        if can_elect_a_successor
+            && responders.iter().all(|id| identities.divergence().cannot_reach_leader(*id))
+        {
+            tracing::error!(
+                "no other controller can connect to this one, which can connect to them, so it \
                      resigns. Their logs have the reason; check its certificate and its address \
                      in controller.quorum.voters or advertised.listeners"
-                );
-                resign().await;
-            }
+            );
+            resign().await;
         }
     }
 }
@@ -180,7 +234,7 @@ pub(crate) async fn query_member(
     log: &RaftLog,
     id: u64,
     existing_connection: Option<PeerConnection>,
-) -> Result<(Option<PeerConnection>, SupportedFormats)> {
+) -> QueryResult {
     let member = identities.member(id).context("it is no longer a member")?;
     let Some(mut connection) = existing_connection else {
         let mut connection = open_connection(identities, log, id, &member).await?;
@@ -246,6 +300,7 @@ pub(crate) async fn request_formats(
     // If the other log ends before this one, the other node cannot compare them. A second request gives it
     // the result.
     for _ in 0..2 {
+        let sent_at = Instant::now();
         let response = connection.exchange_request(peer_messages::FORMATS, |out| {
             peer_messages::write_request_header(out, &header);
             peer_messages::write_formats(out, log.log_format().supported_formats());
@@ -260,6 +315,7 @@ pub(crate) async fn request_formats(
         let mut input = ByteReader(response);
         let (status, identity) = peer_messages::read_response_header(&mut input)?;
         ensure!(status == PeerStatus::Accepted, "its status is {status:?}");
+        identities.record_round_trip(id, sent_at.elapsed());
         formats = Some(peer_messages::read_formats(&mut input)?);
         let message = HardStateMessage::decode(&mut input)?;
         let report = LogReport::decode(&mut input)?;
@@ -309,30 +365,23 @@ pub(crate) fn begin_startup_check(identities: &PeerIdentities, log: &RaftLog) {
 /// Asks the others at start. Ends this node if its directory is an older copy, after it has told the others.
 pub(crate) async fn check_own_hard_state(identities: PeerIdentities, log: RaftLog) {
     if identities.hard_states().is_check_pending() {
-        let deadline = Instant::now() + RESPONSE_TIMEOUT;
-        let mut unresponsive_members = identities.other_members();
-        loop {
-            unresponsive_members = query_members(&identities, &log, unresponsive_members).await;
-            if unresponsive_members.is_empty() || Instant::now() >= deadline {
-                break;
-            }
-            time::sleep(RETRY_DELAY).await;
-        }
+        query_members(&identities, &log, RETRY_TIME_MAX).await;
         identities.hard_states().set_check_pending(false);
     }
     let reason = identities.hard_states().wait_until_outdated().await;
-    query_members(&identities, &log, identities.other_members()).await;
+    query_members(&identities, &log, Duration::ZERO).await;
     log.writer().fault_handler().raise_fault(reason);
 }
 
-/// Asks these members once, and returns those that do not answer.
-async fn query_members(identities: &PeerIdentities, log: &RaftLog, members: Vec<u64>) -> Vec<u64> {
-    let requests = members.into_iter().map(|id| async move {
-        let request = query_member(identities, log, id, None);
-        let result = time::timeout(hello::RESPONSE_TIMEOUT, request).await;
-        (!result.is_ok_and(|response| response.is_ok())).then_some(id)
+/// Asks each member until it answers. No attempt begins after `retry_time`, but one that makes progress is completed.
+async fn query_members(identities: &PeerIdentities, log: &RaftLog, retry_time: Duration) {
+    let deadline = Instant::now() + retry_time;
+    let requests = identities.other_members().into_iter().map(|id| async move {
+        while query_member(identities, log, id, None).await.is_err() && Instant::now() < deadline {
+            time::sleep(RETRY_DELAY).await;
+        }
     });
-    join_all(requests).await.into_iter().flatten().collect()
+    join_all(requests).await;
 }
 
 /// Handles the hard state and the log position of another node, and returns the relation of the logs. This
@@ -372,3 +421,6 @@ pub(crate) fn on_peer_hard_state(
 fn has_majority_without_self(identities: &PeerIdentities) -> bool {
     identities.is_voter() && identities.other_voters().len() > 1
 }
+
+#[cfg(test)]
+mod tests;

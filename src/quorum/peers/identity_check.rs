@@ -48,6 +48,9 @@ const TERM_JUMP_MAX: u64 = 1_000_000;
 /// heartbeats a second.
 const EXCLUSION_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// A round trip is measured every two seconds. One that is older than this says nothing about the link.
+const ROUND_TRIP_AGE_MAX: Duration = Duration::from_secs(10);
+
 /// Clones share one state.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerIdentities(Arc<PeerIdentitiesInner>);
@@ -72,6 +75,8 @@ struct PeerIdentitiesInner {
     excluded_at: Mutex<Option<Instant>>,
     /// The last answers of the other nodes: their identity, and whether they accepted the request.
     last_replies: Mutex<BTreeMap<u64, PeerReply>>,
+    /// The last round trip to each member, and when it ended.
+    round_trips: Mutex<BTreeMap<u64, (Duration, Instant)>>,
     /// Directories that must not return, and whether that was logged.
     excluded_directories: Mutex<BTreeMap<(u64, Uuid), bool>>,
     peer_hard_states: PeerHardStates,
@@ -133,6 +138,7 @@ impl PeerIdentities {
             is_removed: watch::Sender::new(false),
             excluded_at: Mutex::default(),
             last_replies: Mutex::default(),
+            round_trips: Mutex::default(),
             excluded_directories: Mutex::default(),
             peer_hard_states: PeerHardStates::default(),
             divergence: Divergence::default(),
@@ -381,6 +387,22 @@ impl PeerIdentities {
         lock(&self.0.last_replies).get(&node).copied()
     }
 
+    /// Notes how long a node took to answer a request that needs no disk.
+    pub(crate) fn record_round_trip(&self, node: u64, round_trip: Duration) {
+        let mut round_trips = lock(&self.0.round_trips);
+        round_trips.retain(|_, (_, ended_at)| ended_at.elapsed() <= ROUND_TRIP_AGE_MAX);
+        round_trips.insert(node, (round_trip, Instant::now()));
+    }
+
+    /// The last round trip to each node that has answered recently.
+    pub(crate) fn round_trips(&self) -> BTreeMap<u64, Duration> {
+        let round_trips = lock(&self.0.round_trips);
+        let fresh_round_trips = round_trips
+            .iter()
+            .filter(|(_, (_, ended_at))| ended_at.elapsed() <= ROUND_TRIP_AGE_MAX);
+        fresh_round_trips.map(|(node, (round_trip, _))| (*node, *round_trip)).collect()
+    }
+
     /// Whether the membership has this directory id for the node, or none.
     fn matches_membership(&self, identity: ReplicaKey) -> bool {
         let members = lock(&self.0.members);
@@ -480,6 +502,17 @@ mod tests {
         assert_eq!(vote(OLD, 5, 5), PeerStatus::Accepted);
         assert_eq!(vote(NEW, 5, 5), PeerStatus::UnknownSender);
         assert_eq!(vote(NEW, 6, 5), PeerStatus::Accepted);
+    }
+
+    #[test]
+    fn only_fresh_round_trips_are_reported() {
+        let identities = node_1_identities(NEW, NEW, OLD);
+        let round_trip = Duration::from_millis(300);
+        identities.record_round_trip(2, 2 * round_trip);
+        identities.record_round_trip(2, round_trip);
+        let long_ago = Instant::now() - 2 * ROUND_TRIP_AGE_MAX;
+        lock(&identities.0.round_trips).insert(3, (round_trip, long_ago));
+        assert_eq!(identities.round_trips(), BTreeMap::from([(2, round_trip)]));
     }
 
     #[test]
