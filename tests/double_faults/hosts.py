@@ -3,7 +3,6 @@
 The clients are on host 0, which is this process. All controllers are on host 1, and each broker has its own host.
 """
 
-import ctypes
 import socket
 import struct
 import subprocess
@@ -13,11 +12,11 @@ from collections import defaultdict
 from dataclasses import dataclass
 
 from harness import frames, network
-from harness.namespaces import namespace
+from harness.namespaces import namespace, on_host
 
 CONTROLLER_HOST = 1
 CONTROLLER_ADDRESS = network.address(CONTROLLER_HOST)
-CLONE_NEWNET, ETH_P_IP = 0x4000_0000, 0x0800
+ETH_P_IP = 0x0800
 FIN, RST = 0x01, 0x04
 
 
@@ -53,12 +52,7 @@ class HeartbeatCapture(threading.Thread):
         self.close_flags: dict[tuple[int, int], int] = {}
 
     def run(self) -> None:
-        # Only this thread enters the namespace.
-        with open(f"/run/netns/{namespace(CONTROLLER_HOST)}") as file:
-            libc = ctypes.CDLL(None, use_errno=True)
-            if libc.setns(file.fileno(), CLONE_NEWNET) != 0:
-                raise OSError(ctypes.get_errno(), "setns failed")
-        with socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM) as capture:
+        with on_host(CONTROLLER_HOST), socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM) as capture:
             capture.bind((network.device(CONTROLLER_HOST), ETH_P_IP))
             while True:
                 self.read_packet(capture.recv(network.MTU))

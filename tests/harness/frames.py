@@ -143,11 +143,8 @@ class Broker:
         self.cluster_id = cluster_id(self.connection)
 
     def register(self, cluster=None, incarnation=None):
-        host, port = self.advertise.rsplit(":", 1)
-        listener = text("PLAINTEXT") + text(host) + struct.pack(">Hh", int(port), 0) + TAGS
-        body = struct.pack(">i", self.id) + text(cluster or self.cluster_id)
-        body += (incarnation or self.incarnation).bytes + array([listener]) + features()
-        body += text(None) + b"\0" + array([(self.directory or uuid.uuid4()).bytes]) + struct.pack(">q", -1) + TAGS
+        directory = self.directory or uuid.uuid4()
+        body = registration(self.id, cluster or self.cluster_id, incarnation or self.incarnation, self.advertise, directory)
 
         def once():
             answer = self.connection.call(BROKER_REGISTRATION, 4, body)
@@ -179,6 +176,14 @@ class Broker:
                 return
             time.sleep(0.05)
         raise SystemExit("the broker stays fenced")
+
+
+def registration(broker_id: int, cluster: str, incarnation: uuid.UUID, advertise: str, directory: uuid.UUID) -> bytes:
+    """The body of BrokerRegistration, version 4."""
+    host, port = advertise.rsplit(":", 1)
+    listener = text("PLAINTEXT") + text(host) + struct.pack(">Hh", int(port), 0) + TAGS
+    body = struct.pack(">i", broker_id) + text(cluster) + incarnation.bytes + array([listener]) + features()
+    return body + text(None) + b"\0" + array([directory.bytes]) + struct.pack(">q", -1) + TAGS
 
 
 def features() -> bytes:

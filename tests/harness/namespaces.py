@@ -1,10 +1,16 @@
 """Hosts that are network namespaces, connected by the program in network.py."""
 
+import ctypes
 import json
 import subprocess
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import IO
 
 from harness import network
+
+CLONE_NEWNET = 0x4000_0000
 
 
 def run(*command):
@@ -37,3 +43,19 @@ class Net:
 
 def namespace(host):
     return f"node{host}"
+
+
+@contextmanager
+def on_host(host: int) -> Iterator[None]:
+    """Moves this thread to a host. The sockets that it opens there stay there."""
+    with open("/proc/thread-self/ns/net") as before, open(f"/run/netns/{namespace(host)}") as wanted:
+        enter_namespace(wanted)
+        try:
+            yield
+        finally:
+            enter_namespace(before)
+
+
+def enter_namespace(file: IO[str]) -> None:
+    if ctypes.CDLL(None, use_errno=True).setns(file.fileno(), CLONE_NEWNET) != 0:
+        raise OSError(ctypes.get_errno(), "setns failed")

@@ -8,6 +8,9 @@ network from then on, "from" and "to" being hosts and `null` being all of them:
 
     [{"from": 1, "to": null, "cut": true}, {"from": null, "to": 2, "delay_ms": 40, "jitter_ms": 20, "loss": 0.05}]
 
+"bytes_max": 1400 drops larger packets. "forget_connections": true drops the packets of TCP connections that were opened
+before that line, as a NAT does that has lost its table.
+
 It needs nothing of the kernel but TUN devices (no netem, no packet filter), and its random numbers are seeded.
 """
 
@@ -20,12 +23,14 @@ import selectors
 import struct
 import sys
 import time
+from collections.abc import Iterable, Sequence
 
 TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x1, 0x1000
 MTU = 1500
 # Packets under way; what comes beyond them is lost, as in a router's queue.
 UNDER_WAY_MAX = 20_000
 FIRST_ADDRESS = 10
+TCP, SYN, ACK = 6, 0x02, 0x10
 
 
 def address(host):
@@ -34,6 +39,11 @@ def address(host):
 
 def device(host):
     return f"host{host}"
+
+
+def rules(senders: Iterable[int], receivers: Sequence[int], **effect: object) -> list[dict[str, object]]:
+    """One rule with this effect for each pair of different hosts."""
+    return [{"from": sender, "to": to, **effect} for sender in senders for to in receivers if sender != to]
 
 
 def open_device(host):
@@ -50,6 +60,8 @@ class Network:
         self.under_way = []  # (when, number, to, packet)
         self.carried = 0
         self.last_due = {}
+        # Both ends of the TCP connections that were opened under the present rules, if one of them forgets the others.
+        self.new_connections: set[frozenset[bytes]] = set()
 
     def arrived(self, packet):
         """What becomes of a packet is decided as it comes in."""
@@ -64,6 +76,8 @@ class Network:
                 continue
             if rule.get("cut") or self.rng.random() < rule.get("loss", 0):
                 return
+            if len(packet) > rule.get("bytes_max", MTU) or (rule.get("forget_connections") and self.is_forgotten(packet)):
+                return
             delay_ms += rule.get("delay_ms", 0) + self.rng.uniform(0, rule.get("jitter_ms", 0))
         if delay_ms == 0 and not self.under_way:
             return self.deliver(to, packet)
@@ -72,6 +86,15 @@ class Network:
         self.last_due[source, to] = due
         self.carried += 1
         heapq.heappush(self.under_way, (due, self.carried, to, packet))
+
+    def is_forgotten(self, packet: bytes) -> bool:
+        if packet[9] != TCP:
+            return False
+        segment = packet[(packet[0] & 0x0F) * 4 :]
+        ends = frozenset([packet[12:16] + segment[:2], packet[16:20] + segment[2:4]])
+        if segment[13] & (SYN | ACK) == SYN:
+            self.new_connections.add(ends)
+        return ends not in self.new_connections
 
     def deliver(self, to, packet):
         try:
@@ -91,6 +114,7 @@ class Network:
                     if not line:
                         return
                     self.rules = json.loads(line)
+                    self.new_connections.clear()
                     print("done", flush=True)
                 else:
                     self.drain(key.fileobj)

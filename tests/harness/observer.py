@@ -3,6 +3,7 @@
 import struct
 import threading
 import time
+from dataclasses import dataclass
 
 from harness import frames
 
@@ -10,11 +11,14 @@ DESCRIBE_QUORUM, FETCH = 55, 1
 METADATA_TOPIC_ID = bytes(15) + b"\x01"
 # Tag of a field of ApiVersions.
 FINALIZED_FEATURES_EPOCH = 1
+# Tags of the fields of a Fetch request, and of a partition in its response.
+REPLICA_STATE = 1
+DIVERGING_EPOCH, CURRENT_LEADER, SNAPSHOT_ID = 0, 1, 2
 
 
-def describe_quorum(address):
+def describe_quorum(address, seconds=frames.TIMEOUT_SECONDS):
     """(leader, epoch, high watermark) as this controller tells it; None while it cannot."""
-    answer = ask_quorum(address)
+    answer = ask_quorum(address, seconds)
     return answer and answer.take("iiq")
 
 
@@ -55,12 +59,12 @@ def brokers(address):
     return found
 
 
-def ask_quorum(address):
+def ask_quorum(address, seconds=frames.TIMEOUT_SECONDS):
     """The answer to DescribeQuorum, read as far as the error of the partition; None if there is one."""
     try:
         partition = struct.pack(">i", 0) + frames.TAGS
         topic = frames.text("__cluster_metadata") + frames.array([partition]) + frames.TAGS
-        connection = frames.Connection(address)
+        connection = frames.Connection(address, seconds)
         with connection.socket:
             answer = connection.call(DESCRIBE_QUORUM, 2, frames.array([topic]) + frames.TAGS)
     except OSError:
@@ -76,25 +80,62 @@ def ask_quorum(address):
     return answer if error == 0 else None
 
 
-def fetch(connection, epoch, offset, last_epoch):
-    """The batches from this offset on."""
+@dataclass
+class FetchResponse:
+    """The part of a response that is about the metadata partition."""
+
+    error: int
+    high_watermark: int
+    records: bytes
+    # Node id and epoch.
+    leader: tuple[int, int] | None
+    # Epoch and end offset.
+    diverging: tuple[int, int] | None
+    # End offset and epoch.
+    snapshot: tuple[int, int] | None
+
+
+def send_fetch(
+    connection: frames.Connection, epoch: int, offset: int, last_epoch: int, wait_ms: int = 500, broker: int | None = None
+) -> FetchResponse | None:
+    """One Fetch, in the name of a broker if one is given. None if the whole request is refused."""
     partition = struct.pack(">iiqiqi", 0, epoch, offset, last_epoch, -1, 1 << 20) + frames.TAGS
     topic = METADATA_TOPIC_ID + frames.array([partition]) + frames.TAGS
-    body = struct.pack(">iiibii", 500, 0, 1 << 20, 0, 0, -1)
-    body += frames.array([topic]) + frames.array([]) + frames.text("") + frames.TAGS
+    body = struct.pack(">iiibii", wait_ms, 0, 1 << 20, 0, 0, -1) + frames.array([topic]) + frames.array([]) + frames.text("")
+    if broker is None:
+        body += frames.TAGS
+    else:
+        state = struct.pack(">iq", broker, -1) + frames.TAGS
+        body += bytes([1, REPLICA_STATE, len(state)]) + state
     answer = connection.call(FETCH, 17, body)
     _throttle, error, _session = answer.take("ihi")
     if error != 0 or answer.varint() != 2:
-        return b""
+        return None
     answer.take("16s")
     answer.varint()
-    _index, error, _end, _stable, _start = answer.take("ihqqq")
+    _index, error, high_watermark, _stable, _start = answer.take("ihqqq")
     answer.skip(max(0, answer.varint() - 1) * 17)  # aborted transactions
     answer.take("i")
-    if error != 0:
+    records = answer.skip(max(0, answer.varint() - 1))
+    fields = dict(answer.tagged())
+
+    def pair(tag: int, form: str) -> tuple[int, int] | None:
+        values = frames.Reader(fields[tag]).take(form) if tag in fields else None
+        return None if values == (-1, -1) else values
+
+    leader, diverging, snapshot = pair(CURRENT_LEADER, "ii"), pair(DIVERGING_EPOCH, "iq"), pair(SNAPSHOT_ID, "qi")
+    return FetchResponse(error, high_watermark, records, leader, diverging, snapshot)
+
+
+def fetch(connection, epoch, offset, last_epoch):
+    """The batches from this offset on."""
+    response = send_fetch(connection, epoch, offset, last_epoch)
+    if response is None:
+        return b""
+    if response.error != 0:
         time.sleep(0.1)
         return b""
-    return answer.skip(max(0, answer.varint() - 1))
+    return response.records
 
 
 def batches(records):
