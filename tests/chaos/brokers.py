@@ -8,6 +8,7 @@ import os
 from harness import clients, network, stock
 from harness.namespaces import namespace
 from harness.progress import until
+from harness.shim import ShimControl
 
 BROKERS, FIRST_BROKER_ID, PORT = 3, 11, 9092
 TOPIC, PARTITIONS, IN_SYNC_MIN = "account", 6, 2
@@ -40,6 +41,8 @@ class Broker(stock.Server):
         path = cluster.write(f"broker-{id}", properties)
         stock.format_node(path, cluster.id, os.environ)
         inside = ["ip", "netns", "exec", namespace(host)]
+        if cluster.uses_names:
+            inside += ShimControl(os.path.join(cluster.folder, f"broker-{id}.orders")).command_prefix
         command = [*inside, *stock.JAVA, "-Xmx320m", "kafka.Kafka", path]
         super().__init__(f"broker-{id}", command, "Kafka Server started", os.environ)
 

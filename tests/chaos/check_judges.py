@@ -113,6 +113,28 @@ def disagreement(seen):
     return [*seen, {**shown, "node": 0, "count": shown["count"] + 1}]
 
 
+def with_outage(seen: list[dict], seconds: float, *events: dict) -> list[dict]:
+    """The history up to its last acknowledged write, then these events, and an attempt so many seconds after that write."""
+    end = last(seen, lambda it: it["what"] == "acknowledged")
+    return [*seen[: end + 1], *events, {"what": "attempted", **later(seen[end], seconds)}]
+
+
+def later(event: dict, seconds: float) -> dict:
+    return {"at": event["at"] + seconds, "running": event["running"] + seconds}
+
+
+def writes_stop(seen: list[dict]) -> list[dict]:
+    expected = seen[last(seen, lambda it: it["what"] == "expected" and it["seconds"] is not None)]
+    return with_outage(seen, expected["seconds"] + 0.1, expected | {"running": 0})
+
+
+def healthy_without_writes(seen: list[dict]) -> list[dict]:
+    seconds = judge.HEALTHY_WITHOUT_WRITES_SECONDS + 0.1
+    times = later(seen[last(seen, lambda it: it["what"] == "acknowledged")], seconds)
+    report = seen[last(seen, lambda it: it["what"] == "health")] | times | {"status": "healthy", "asked": times["at"]}
+    return with_outage(seen, seconds + judge.PROBE_LAG_SECONDS + 0.1, report)
+
+
 def by_topic(requests):
     topics = {}
     for request in requests:
@@ -159,6 +181,8 @@ SPOILED_SIGHTS = [
     ("log time that goes back", time_back, "sees the log's time go back"),
     ("a node that shows an older state", older_state, "shows offset 0 after"),
     ("two nodes that disagree", disagreement, "0 shows"),
+    ("writes that do not resume", writes_stop, "writes do not resume"),
+    ("a healthy cluster without writes", healthy_without_writes, "reports a healthy cluster"),
 ]
 SPOILED_REQUESTS = [
     ("an acknowledged write that is lost", lost_write),

@@ -7,39 +7,32 @@ import re
 import shutil
 import signal
 import struct
+from collections.abc import Callable, Mapping
 from http.client import HTTPMessage, HTTPResponse
 from typing import Any
 
 import tls_and_login
 
-from harness import frames, network
+from harness import frames, network, topic_requests, write_probe
 from harness.cluster import Cluster
 from harness.namespaces import Net, namespace
 from harness.node import Node, random_cluster_id
+from harness.progress import until
+from harness.shim import ShimControl, host_name
 
 KAFKA_PORT, HTTP_PORT = 9093, 5012
 FIRST_NODE_ID = 3001
 ADD_RAFT_VOTER, REMOVE_RAFT_VOTER = 80, 81
 VOTER_CHANGE_SECONDS = 3.0
-
-
-class ShimControl:
-    """What shim.c does to a process from within, as a file that it reads all the time."""
-
-    def __init__(self, path):
-        self.path = path
-        self.environment = [f"LD_PRELOAD={os.environ['SHIM']}", f"CHAOS_ORDERS={path}"]
-        self.write()
-
-    def write(self, clock_off_seconds=0.0, sync_longer_seconds=0.0):
-        orders = struct.pack("=qq", int(clock_off_seconds * 1e9), int(sync_longer_seconds * 1e6))
-        # In place: the process has the file mapped.
-        with open(self.path, "r+b" if os.path.exists(self.path) else "wb") as file:
-            file.write(orders)
+# One attempt of a write that prepares or ends a fault, and all attempts.
+ATTEMPT_SECONDS, WRITE_SECONDS = 3.0, 60
+TOPIC_ALREADY_EXISTS = 36
+# A node on two cores has one worker, with which its tasks never run at the same time.
+WORKERS = 4
 
 
 class ChaosNode(Node):
-    """The node on host 1, 2, …, which can also be given a wrong clock and a slow disk, and lose its disk."""
+    """The node on host 1, 2, …, which can also be given a wrong clock, a slow disk and slow name resolution, and lose its disk."""
 
     http_seconds = 2
 
@@ -50,16 +43,18 @@ class ChaosNode(Node):
         # The number of its starts, and the last one of them in which it responded to a request.
         self.life = self.answered_in = 0
         self.shim = ShimControl(f"{self.data}.orders")
-        self.clock_off_seconds = self.sync_longer_seconds = 0.0
         properties = cluster.controller_properties(self.id) | {"yakt.http.writes": "true"}
         # By which the others reach it.
-        self.listener, self.port = "CONTROLLER", KAFKA_PORT
+        self.listener, self.advertised_host, self.port = "CONTROLLER", cluster.advertised_host(host), KAFKA_PORT
         if "controller.listener.names" in settings:
             self.listener, self.port = "LOCKED", tls_and_login.PORT
             properties["listeners"] = f"CONTROLLER://{self.kafka},LOCKED://{network.address(host)}:{self.port}"
-            properties["controller.quorum.voters"] = cluster.static_voters().replace(f":{KAFKA_PORT}", f":{self.port}")
+        voters = (f"{node_id(it)}@{cluster.advertised_host(it)}:{self.port}" for it in cluster.hosts)
+        properties["controller.quorum.voters"] = ",".join(voters)
+        if cluster.uses_names:
+            properties["advertised.listeners"] = f"{self.listener}://{self.advertised_host}:{self.port}"
         arguments = [cluster.write(str(self.id), properties | settings), "--cluster-id", cluster.id]
-        inside = ["ip", "netns", "exec", namespace(host), "env", *self.shim.environment]
+        inside = ["ip", "netns", "exec", namespace(host), *self.shim.command_prefix, f"TOKIO_WORKER_THREADS={WORKERS}"]
         super().__init__(str(self.id), arguments, f"{self.data}.log", cluster.http[self.id], prefix=inside)
 
     def start(self, wait: bool = False) -> None:
@@ -79,12 +74,15 @@ class ChaosNode(Node):
         return status
 
     def clock_is_off(self, seconds):
-        self.clock_off_seconds = seconds
-        self.shim.write(seconds, self.sync_longer_seconds)
+        self.shim.change(clock_off_seconds=seconds)
 
     def disk_is_slow(self, seconds):
-        self.sync_longer_seconds = seconds
-        self.shim.write(self.clock_off_seconds, seconds)
+        self.shim.change(sync_longer_seconds=seconds)
+
+    def is_alive(self) -> bool:
+        """Whether it answers over HTTP. Raises OSError if not."""
+        self.open("/healthz").close()
+        return True
 
     def wipe(self):
         """Deletes the log, as an operator error would; `meta.properties` remains."""
@@ -127,11 +125,14 @@ def node_id(host: int) -> int:
 
 
 class ChaosCluster(Cluster):
-    """The nodes, and hosts for so many brokers behind them."""
+    """The nodes, and hosts for so many brokers behind them. With `uses_names` the nodes reach each other by host names."""
 
-    def __init__(self, seed, size, brokers, directory, settings):
+    def __init__(self, seed, size, brokers, directory, settings, uses_names=False):
         self.net = Net(seed, size + brokers)
-        hosts = range(1, size + 1)
+        hosts = self.hosts = range(1, size + 1)
+        self.client_hosts = [0, *range(size + 1, size + brokers + 1)]
+        self.uses_names = uses_names
+        self.broker_defaults: dict[str, str] = {}
         addresses = {node_id(host): f"{network.address(host)}:{KAFKA_PORT}" for host in hosts}
         super().__init__(directory, random_cluster_id(), addresses)
         self.http = {node_id(host): f"{network.address(host)}:{HTTP_PORT}" for host in hosts}
@@ -139,6 +140,35 @@ class ChaosCluster(Cluster):
         for node in self.nodes:
             self.controllers[node.id] = node
             node.start()
+
+    def advertised_host(self, host: int) -> str:
+        return host_name(network.address(host)) if self.uses_names else network.address(host)
+
+    def write_to_any(self, what: str, request: Callable[[frames.Connection], bool]) -> None:
+        """Sends a request to one node after the other until it succeeds."""
+
+        def succeeds(node: ChaosNode) -> bool:
+            try:
+                connection = frames.Connection(node.kafka, ATTEMPT_SECONDS)
+                with connection.socket:
+                    return request(connection)
+            except OSError:
+                return False
+
+        until(what, lambda: any(map(succeeds, self.nodes)), WRITE_SECONDS)
+
+    def create_probe_topic(self, broker: int) -> None:
+        self.write_to_any(
+            "the topic of the probe exists",
+            lambda it: frames.create_topic(it, write_probe.TOPIC, [broker]) in (0, TOPIC_ALREADY_EXISTS),
+        )
+
+    def set_broker_defaults(self, defaults: Mapping[str, str]) -> None:
+        """Replaces the defaults for all brokers that the last call has set."""
+        changes = dict.fromkeys(self.broker_defaults) | dict(defaults)
+        if changes:
+            self.write_to_any("the defaults change", lambda it: topic_requests.set_broker_defaults(it, changes) == 0)
+        self.broker_defaults = dict(defaults)
 
     def leader(self):
         """The leader of the newest term among the reachable nodes, or `None`."""
@@ -178,8 +208,7 @@ class ChaosCluster(Cluster):
         leader = self.leader()
         if leader is None:
             return None
-        host = network.address(node.host)
-        listener = frames.text(node.listener) + frames.text(host) + struct.pack(">H", node.port) + frames.TAGS
+        listener = frames.text(node.listener) + frames.text(node.advertised_host) + struct.pack(">H", node.port) + frames.TAGS
         identity = struct.pack(">i", node.id) + base64.urlsafe_b64decode(node.directory_id() + "==")
         body = frames.text(node.cluster_id)
         if key == ADD_RAFT_VOTER:
@@ -200,15 +229,14 @@ class ChaosCluster(Cluster):
         return self.all_are_voters()
 
     def heal(self):
-        """Undoes all faults: every node runs on its disk, the network is connected, clocks are right and disks are
-        fast. The voter set is unchanged."""
+        """Undoes all faults: every node runs on its disk, the network is connected, clocks are right, and disks and
+        name resolution are fast. The voter set and the defaults for brokers are unchanged."""
         self.net.set([])
         # All at once, as an operator has to do it: one that comes back alone would meet others without a log.
         for node in self.nodes:
             node.mount()
         for node in self.nodes:
-            node.clock_is_off(0)
-            node.disk_is_slow(0)
+            node.shim.reset()
             if node.is_started() and node.paused:
                 node.resume()
             elif not node.is_started():

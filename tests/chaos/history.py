@@ -6,6 +6,7 @@ import threading
 import time
 
 import judge
+from host_stalls import HostStalls
 
 # The work of judging a topic grows with its history, and doubles with each request that had no answer; so clients
 # turn to a new topic after so many.
@@ -24,6 +25,8 @@ class History:
         self.requests = self.answers = self.clients = 0
         self.answered_at = time.monotonic()
         self.judges = judge.Judges()
+        self.stalls = HostStalls(directory)
+        self.stalls.start()
         self.topics = []  # names, of all that ever were
         self.counts = {}  # of the current ones: requests, and those without an answer
         for _ in range(TOPICS):
@@ -70,6 +73,14 @@ class History:
         with self.lock:
             self.seen_file.write(json.dumps(event) + "\n")
             self.judges.take(event)
+
+    def saw_now(self, what: str, **event: object) -> None:
+        """The same, with the present time on both clocks."""
+        self.saw(what, at=time.monotonic(), running=self.running_time(), **event)
+
+    def running_time(self) -> float:
+        """A monotonic clock that stands still while this machine stalls."""
+        return time.monotonic() - self.stalls.seconds()
 
     def close(self):
         self.requests_file.close()

@@ -1,10 +1,17 @@
-"""Checks what the observers, readers and producer id clients of a chaos run saw for invariant violations.
+"""Checks what the observers, readers, producer id clients and the write probe of a chaos run saw for invariant violations.
 
 The judges process one event at a time, during the run or later from its file, and return the problem if there is one.
 `checker/` checks acknowledged writes and consistent reads, from their whole history.
 """
 
+from collections.abc import Iterable
+from typing import Any
+
 PRODUCER_IDS_IN_BLOCK = 1_000
+# No node may report a healthy cluster when writes have failed for this long.
+HEALTHY_WITHOUT_WRITES_SECONDS = 10
+# A node can see that writes succeed again this much earlier than the probe does.
+PROBE_LAG_SECONDS = 2
 
 
 class Position:
@@ -113,16 +120,73 @@ class PlainReads:
                 yield f"at offset {event['offset']} {event['node']} shows {event['topic']} as {value}, {node} as {before}"
 
 
+class Availability:
+    """While a majority can talk and sync, writes resume within a stated time. No node reports a healthy cluster after
+    writes have failed for 10 s. Each event has the monotonic time `at`, and the time `running`, which omits the stalls of
+    the machine: during those, no node can talk and sync."""
+
+    def __init__(self) -> None:
+        self.last_write: dict[str, Any] | None = None
+        self.expectation: dict[str, Any] | None = None
+        # The first report of a healthy cluster that came too long after the last acknowledgement.
+        self.late_report: dict[str, Any] | None = None
+        # Each outage is reported once by each check.
+        self.is_outage_reported = self.is_health_reported = False
+        self.writes = self.reports = 0
+
+    def expected(self, event: dict[str, Any]) -> Iterable[str]:
+        """From now on writes may fail for `seconds`, or for any time if that is None. `faults` says what is in force."""
+        self.expectation = None if event["seconds"] is None else event
+        return ()
+
+    def acknowledged(self, event: dict[str, Any]) -> Iterable[str]:
+        self.last_write, self.late_report = event, None
+        self.is_outage_reported = self.is_health_reported = False
+        self.writes += 1
+        return ()
+
+    def health(self, event: dict[str, Any]) -> Iterable[str]:
+        """The `status` of `/v1/health` of a `node`, which was asked at the time `asked`."""
+        self.reports += 1
+        if event["status"] == "healthy" and self.failing_seconds(event["asked"]) > HEALTHY_WITHOUT_WRITES_SECONDS:
+            self.late_report = self.late_report or event
+        return ()
+
+    def attempted(self, event: dict[str, Any]) -> Iterable[str]:
+        """The probe begins a write. Only this event is judged, so a time in which nothing was tried is no outage."""
+        now, expectation, report = event["running"], self.expectation, self.late_report
+        if expectation and not self.is_outage_reported:
+            seconds = now - max(it["running"] for it in (expectation, self.last_write) if it)
+            if seconds > expectation["seconds"]:
+                self.is_outage_reported = True
+                yield (
+                    f"writes do not resume within {expectation['seconds']:.1f} s, although a majority can talk and sync "
+                    f"({expectation['faults']})"
+                )
+        if report and not self.is_health_reported and now - report["running"] > PROBE_LAG_SECONDS:
+            self.is_health_reported = True
+            seconds = self.failing_seconds(report["asked"])
+            yield f"{report['node']} reports a healthy cluster after writes have failed for {seconds:.1f} s"
+
+    def failing_seconds(self, now: float) -> float:
+        return now - self.last_write["at"] if self.last_write else 0
+
+
 class Judges:
     """All of them. An event names in "what" who is to judge it."""
 
     def __init__(self):
         self.log, self.producer_ids, self.plain_reads = Log(), ProducerIds(), PlainReads()
+        self.availability = Availability()
         self.problems = []
         self.judge = {
             "fetched": self.log.fetched,
             "given": self.producer_ids.given,
             "shown": self.plain_reads.shown,
+            "expected": self.availability.expected,
+            "attempted": self.availability.attempted,
+            "acknowledged": self.availability.acknowledged,
+            "health": self.availability.health,
         }
 
     def take(self, event):

@@ -5,6 +5,7 @@ Called by scripts/suites/chaos and scripts/suites/upgrade, as root in namespaces
 
 import argparse
 import os
+import random
 import shutil
 import sys
 import threading
@@ -14,11 +15,15 @@ import traceback
 import check_judges
 import client
 import cluster as clusters
+import gray_faults
 import history
+import judge
 import nemesis
 import tls_and_login
 import upgrade
 import watchers
+
+from harness.write_probe import WriteProbe
 
 CLIENTS, ROAMING_WATCHERS = 6, 2
 # Beside stock brokers, which have to make and delete all those topics, fewer clients take their time.
@@ -31,6 +36,12 @@ RECOVERY_SECONDS = 60
 MEMBERS_SECONDS = 60
 # Half of the seeds take snapshots all the time, the others none.
 SNAPSHOTS = {"metadata.log.max.record.bytes.between.snapshots": 20_000}
+# With --gray, this part of the turns has gray faults.
+GRAY_SHARE = 2 / 3
+# Gray faults last until writes have succeeded for this long, and the calm after them as long.
+GRAY_SECONDS = 1.5
+# After this time without a write, a healthy status has been judged.
+OUTAGE_SECONDS = judge.HEALTHY_WITHOUT_WRITES_SECONDS + judge.PROBE_LAG_SECONDS + 1.5
 BEGUN = time.monotonic()
 
 
@@ -39,7 +50,7 @@ def note(what):
 
 
 class Run:
-    def __init__(self, seed, nodes, directory, stock, secured=False):
+    def __init__(self, seed, nodes, directory, stock, secured=False, gray=False):
         settings = SNAPSHOTS.copy() if seed % 2 else {}
         if secured:
             settings |= tls_and_login.settings(directory, range(1, nodes + 1))
@@ -48,11 +59,17 @@ class Run:
         # The module that stock brokers take, or None.
         self.stock, self.brokers = stock, None
         places = stock.BROKERS if stock else 0
-        self.cluster = clusters.ChaosCluster(seed, nodes, places, directory, settings | (stock.COMMON if stock else {}))
+        settings |= stock.COMMON if stock else {}
+        self.cluster = clusters.ChaosCluster(seed, nodes, places, directory, settings, uses_names=gray)
         self.history = history.History(directory)
         self.over = threading.Event()
         self.watchers, self.readers, self.clients = [], [], []
         self.slowest = 0.0
+        # Gray faults have random numbers of their own, so that they do not change the other faults of a seed.
+        self.gray, self.gray_rng = gray, random.Random(f"gray {seed}")
+        self.probe: WriteProbe | None = None
+        # Of the acknowledged writes of the probe: when each began, and when it ended.
+        self.writes: list[tuple[float, float]] = []
 
     def begin(self):
         first = self.cluster.nodes[0]
@@ -87,20 +104,83 @@ class Run:
             time.sleep(0.05)
         raise SystemExit(f"within {seconds} s it did not come true that {what} ({found}); logs are in {self.directory}")
 
+    def watch_availability(self) -> None:
+        """Starts the write probe and the readers of health. An upgrade has neither, because older releases fail these checks."""
+        self.cluster.create_probe_topic(client.BROKERS[0])
+
+        def note_write(begun: float) -> None:
+            self.writes.append((begun, time.monotonic()))
+            self.history.saw_now("acknowledged")
+
+        addresses = [node.kafka for node in self.cluster.nodes]
+        self.probe = WriteProbe(addresses, note_write, lambda: self.history.saw_now("attempted"), is_large=self.gray)
+        self.probe.start()
+        self.wait(START_SECONDS, "a write of the probe is acknowledged", lambda: self.writes)
+        for node in self.cluster.nodes:
+            self.readers.append(watchers.HealthReader(node, self.history, self.over))
+            self.readers[-1].start()
+
+    def expect_writes(self, seconds: float | None, faults: str = "") -> None:
+        self.history.saw_now("expected", seconds=seconds, faults=faults)
+
+    def first_write_after(self, moment: float) -> float | None:
+        """When the first write that began after this moment was acknowledged."""
+        return next((ended for begun, ended in self.writes if begun > moment), None)
+
     def inject_faults(self, seconds):
         end = time.monotonic() + seconds
         while time.monotonic() < end and not self.any_problem():
+            if self.gray and self.gray_rng.random() < GRAY_SHARE:
+                self.inject_gray_faults(gray_faults.draw(self.gray_rng))
+                continue
+            self.expect_writes(None)
             time.sleep(self.nemesis.once())
-            self.note_exits()
-            self.cluster.heal()
-            if self.brokers:
-                self.brokers.heal()
-            healed = time.monotonic()
-            self.wait(RECOVERY_SECONDS, "requests are answered again", lambda: self.history.answered_at > healed)
-            took = self.history.answered_at - healed
-            self.slowest = max(self.slowest, took)
-            note(f"healed; answered again after {took:.2f} s")
+            self.heal()
             time.sleep(self.nemesis.calm_seconds())
+
+    def inject_gray_faults(self, names: list[str]) -> None:
+        """Begins these faults in a complete quorum, and ends them when writes succeed again or both checks have their result."""
+        self.wait(MEMBERS_SECONDS, "all nodes vote", self.cluster.add_missing_voters)
+        self.wait(RECOVERY_SECONDS, "all nodes are ready", lambda: all(node.is_ready() for node in self.cluster.nodes))
+        leader = self.wait(RECOVERY_SECONDS, "a node leads", self.cluster.leader)
+        faults = gray_faults.GrayFaults(self.cluster, leader, self.gray_rng)
+        self.expect_writes(None)
+        faults.begin(names, note)
+        begun, limit = time.monotonic(), faults.resume_seconds()
+        self.expect_writes(limit, ", ".join(names))
+        # Without a majority there is only the status to judge, for which stalls of this machine count.
+        clock = self.history.running_time if limit else time.monotonic
+        writes, progress_time = len(self.writes), clock()
+        while clock() - progress_time < max(OUTAGE_SECONDS, (limit or 0) + 1):
+            if len(self.writes) > writes:
+                writes, progress_time = len(self.writes), clock()
+            resumed = self.first_write_after(begun)
+            # Writes can also succeed before the quorum reacts to a fault, and must go on after that.
+            if resumed and self.first_write_after(max(resumed, begun + faults.detection_seconds) + GRAY_SECONDS):
+                allowed = f", of {limit:.1f} s that are allowed" if limit else ""
+                note(f"writes resumed after {resumed - begun:.2f} s{allowed}")
+                break
+            time.sleep(0.1)
+        self.expect_writes(None)
+        self.heal()
+        self.cluster.set_broker_defaults({})
+        time.sleep(GRAY_SECONDS)
+
+    def heal(self) -> None:
+        """Ends all faults, and waits until requests are answered and writes succeed."""
+        self.note_exits()
+        self.cluster.heal()
+        if self.brokers:
+            self.brokers.heal()
+        healed = time.monotonic()
+        # The start of a process does not count as an outage.
+        for node in self.cluster.nodes:
+            self.wait(START_SECONDS, f"{node.id} has started", lambda: node.exit_status() is not None or node.is_alive())
+        self.expect_writes(gray_faults.HEALED_SECONDS, "all faults have ended")
+        self.wait(RECOVERY_SECONDS, "requests are answered again", lambda: self.history.answered_at > healed)
+        took = self.wait(RECOVERY_SECONDS, "writes succeed again", lambda: self.first_write_after(healed)) - healed
+        self.slowest = max(self.slowest, took)
+        note(f"healed; a write succeeded after {took:.2f} s")
 
     def any_problem(self):
         return self.problems or self.history.judges.problems
@@ -123,6 +203,8 @@ class Run:
     def end(self):
         """Everything is asked once more, and all nodes show the same."""
         self.over.set()
+        if self.probe:
+            self.probe.stop()
         for thread in self.clients + self.readers + self.watchers:
             thread.join()
         self.note_exits()
@@ -151,12 +233,24 @@ class Run:
         blocks, log = judges.producer_ids.times(), judges.log
         fetches = [watcher.fetched for watcher in self.watchers]
         note(f"{self.history.answers} of {self.history.requests} requests had an answer; {blocks} times producer ids")
-        note(f"after the slowest recovery requests were answered again in {self.slowest:.1f} s")
+        note(f"after the slowest recovery a write succeeded in {self.slowest:.1f} s")
         note(f"{len(log.batches)} batches up to offset {log.end} were seen; fetches that were answered: {fetches}")
         if not (self.history.answers and blocks and log.batches):
             self.problems.append("nothing happened")
+        if self.probe:
+            note(f"{judges.availability.writes} writes of the probe and {judges.availability.reports} reports of health were judged")
+            note(f"this machine stalled for {self.history.stalls.seconds():.1f} s, which do not count as time without writes")
+            if not judges.availability.reports:
+                self.problems.append("no node has reported the health of the cluster")
         if not self.problems:
             self.problems += check_judges.overlooked(self.history, note)
+
+
+def parse_turns(text: str) -> list[list[str]]:
+    turns = [turn.split("+") for turn in text.split(",")]
+    for name in {name for turn in turns for name in turn} - set(gray_faults.NAMES):
+        raise argparse.ArgumentTypeError(f"{name} is not one of {', '.join(gray_faults.NAMES)}")
+    return turns
 
 
 def main():
@@ -167,6 +261,8 @@ def main():
     parser.add_argument("--directory", required=True)
     parser.add_argument("--brokers", action="store_true")
     parser.add_argument("--secured", action="store_true")
+    parser.add_argument("--gray", action="store_true")
+    parser.add_argument("--gray-only", type=parse_turns)
     parser.add_argument("--upgrade-to", metavar="PROGRAM", help="no faults: the nodes get this program, one by one")
     args = parser.parse_args()
     shutil.rmtree(args.directory, ignore_errors=True)
@@ -175,13 +271,24 @@ def main():
         import brokers as stock  # needs the Kafka clients of scripts/setup
     else:
         stock = None
-    run = Run(args.seed, args.nodes, args.directory, stock, args.secured)
+    run = Run(args.seed, args.nodes, args.directory, stock, args.secured, args.gray or bool(args.gray_only))
     run.begin()
-    if args.upgrade_to:
-        upgrade.Upgrade(run, args.upgrade_to, note).go_through()
-    else:
-        run.inject_faults(args.minutes * 60)
-    run.end()
+    try:
+        if args.upgrade_to:
+            upgrade.Upgrade(run, args.upgrade_to, note).go_through()
+        elif args.gray_only:
+            run.watch_availability()
+            for names in args.gray_only:
+                run.inject_gray_faults(names)
+        else:
+            run.watch_availability()
+            run.inject_faults(args.minutes * 60)
+        run.end()
+    except SystemExit:
+        # What was found before often explains why the run cannot go on.
+        for problem in run.problems + run.history.judges.problems:
+            note(problem)
+        raise
     run.judge()
     for problem in run.problems[:20]:
         note(problem)
@@ -189,6 +296,8 @@ def main():
     replay = "scripts/suites/upgrade" if args.upgrade_to else replay
     replay += " --brokers" if args.brokers else ""
     replay += " --secured" if args.secured else ""
+    replay += " --gray" if args.gray else ""
+    replay += f" --gray-only {','.join(map('+'.join, args.gray_only))}" if args.gray_only else ""
     print(f"{'FAILED' if run.problems else 'nothing was lost'}: {replay} (all of it in {args.directory})")
     return 1 if run.problems else 0
 

@@ -8,6 +8,7 @@ import os
 
 from harness import network
 from harness.certificates import Authority
+from harness.shim import host_name
 
 PORT = 9094
 SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required"
@@ -16,7 +17,7 @@ SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required"
 def settings(directory: str, hosts: range) -> dict[str, str]:
     """The same for all nodes, which have one certificate."""
     authority = Authority(os.path.join(directory, "certificates"))
-    names = ",".join(f"IP:{network.address(host)}" for host in hosts)
+    names = ",".join(f"IP:{address},DNS:{host_name(address)}" for address in map(network.address, hosts))
     at = "listener.name.locked."
     return {
         "controller.listener.names": "LOCKED,CONTROLLER",

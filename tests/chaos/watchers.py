@@ -1,6 +1,7 @@
-"""Provides the observers of a chaos run, which fetch the metadata log as brokers do, and readers of node state."""
+"""Provides the observers of a chaos run, which fetch the metadata log as brokers do, and readers of node state and health."""
 
 import http.client
+import json
 import random
 import struct
 import threading
@@ -8,12 +9,18 @@ import time
 import zlib
 
 import client
+from cluster import ChaosNode
+from history import History
 
 from harness import frames, observer
+from harness.node import open_http
 
 ANSWER_SECONDS = 2.0
-FETCH_VERSION = 17
+FETCH_WAIT_MS = 200
 LOOK_EVERY_SECONDS = 0.1
+HEALTH_EVERY_SECONDS = 0.3
+# A follower waits for the leader before it answers with its own view.
+HEALTH_ANSWER_SECONDS = 10
 
 
 class Observer:
@@ -26,41 +33,22 @@ class Observer:
     def fetch(self, connection):
         """One Fetch. Whether the node answered as the leader does."""
         position = self.position
-        partition = struct.pack(
-            ">iiqiqi", 0, position.leader_epoch, position.offset, position.last_epoch, -1, 1 << 20
-        )  # fmt: skip
-        topic = observer.METADATA_TOPIC_ID + frames.array([partition + frames.TAGS]) + frames.TAGS
-        body = struct.pack(">iiibii", 200, 0, 1 << 20, 0, 0, -1)
-        body += frames.array([topic]) + frames.array([]) + frames.text("") + frames.TAGS
-        answer = connection.call(observer.FETCH, FETCH_VERSION, body)
-        _throttle, error, _session = answer.take("ihi")
-        if error != 0 or answer.varint() != 2:
+        response = observer.send_fetch(connection, position.leader_epoch, position.offset, position.last_epoch, FETCH_WAIT_MS)
+        if response is None:
             return False
-        answer.take("16s")
-        answer.varint()
-        _index, error, high_watermark, _stable, _start = answer.take("ihqqq")
-        answer.skip(max(0, answer.varint() - 1) * 17)  # aborted transactions
-        answer.take("i")
-        records = answer.skip(max(0, answer.varint() - 1))
-        told = news(tags(answer))
-        if error == 0:
-            told |= {"batches": list(batches(records)), "high_watermark": high_watermark}
+        told = news(response)
+        if response.error == 0:
+            told |= {"batches": list(batches(response.records)), "high_watermark": response.high_watermark}
         if told:
             self.history.saw("fetched", who=self.name, **told)
-        return error == 0
+        return response.error == 0
 
 
-def news(tags):
+def news(response: observer.FetchResponse) -> dict[str, object]:
     """What the answer says beside the records: who leads, and that the log goes on elsewhere."""
-    told = {}
-    diverging, leader, snapshot = tags.get(0), tags.get(1), tags.get(2)
-    if leader:
-        told["leader_epoch"] = struct.unpack_from(">ii", leader)[1]
-    if diverging and struct.unpack_from(">iq", diverging) != (-1, -1):
-        told["diverging"] = struct.unpack_from(">iq", diverging)
-    if snapshot and struct.unpack_from(">q", snapshot)[0] >= 0:
-        told["snapshot"] = struct.unpack_from(">qi", snapshot)
-    return told
+    epoch = response.leader and response.leader[1]
+    told = {"leader_epoch": epoch, "diverging": response.diverging, "snapshot": response.snapshot}
+    return {key: value for key, value in told.items() if value is not None}
 
 
 def batches(records):
@@ -74,15 +62,6 @@ def batches(records):
         # Kafka's checksum does not cover the leader epoch, but the epoch must not change either.
         yield first, first + last_delta + 1, epoch, time_ms, zlib.crc32(records[:size])
         records = records[size:]
-
-
-def tags(answer):
-    """The tagged fields that come next, undecoded."""
-    found = {}
-    for _ in range(answer.varint()):
-        tag, size = answer.varint(), answer.varint()
-        found[tag] = answer.skip(size)
-    return found
 
 
 class Watcher(threading.Thread):
@@ -145,3 +124,22 @@ class Reader(threading.Thread):
     def standing(self):
         told, headers = self.node.request_json("/v1/quorum")
         return {"term": told["term"], "offset": told["high_watermark"], "time": int(headers["YAKt-Time"])}
+
+
+class HealthReader(threading.Thread):
+    """Asks one node for the status that `yakt status` shows."""
+
+    def __init__(self, node: ChaosNode, history: History, over: threading.Event) -> None:
+        super().__init__(daemon=True)
+        self.node, self.history, self.over = node, history, over
+
+    def run(self) -> None:
+        while not self.over.wait(HEALTH_EVERY_SECONDS):
+            asked = time.monotonic()
+            try:
+                with open_http(self.node.http, "/v1/health", seconds=HEALTH_ANSWER_SECONDS) as response:
+                    health = json.load(response)
+            except (OSError, ValueError, http.client.HTTPException):
+                continue
+            problems = [problem["name"] for problem in health["problems"]]
+            self.history.saw_now("health", node=self.node.id, asked=asked, status=health["status"], problems=problems)
