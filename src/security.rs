@@ -10,6 +10,8 @@ mod own_certificate;
 pub(crate) mod http_exchange;
 pub mod identity_provider;
 mod login_token;
+pub(crate) mod name_resolver;
+mod tcp_connect;
 mod tls_errors;
 
 use std::collections::BTreeMap;
@@ -35,6 +37,7 @@ use crate::sockets::ConnectionStream;
 use crate::tls::{StoreEvent, Tls, TlsUse};
 pub use bearer_tokens::TokenValidator;
 pub use login_token::LoginTokenSource;
+use name_resolver::NameResolver;
 pub use peer_public_keys::ClientKey;
 use peer_public_keys::PeerKeyCache;
 pub use tls_errors::describe_tls_error;
@@ -51,6 +54,7 @@ struct ConnectionSecurityInner {
     default_listener: String,
     channel_metrics: Arc<RaftChannelMetrics>,
     findings: NodeFindings,
+    name_resolver: NameResolver,
     /// The public keys of other controllers.
     peer_keys: PeerKeyCache,
 }
@@ -129,12 +133,14 @@ impl ConnectionSecurity {
     ) -> Self {
         let channel_metrics = Arc::default();
         let peer_keys = PeerKeyCache::default();
+        let findings = NodeFindings::default();
         Self(Arc::new(ConnectionSecurityInner {
             listeners,
             https_tls,
             default_listener,
             channel_metrics,
-            findings: NodeFindings::default(),
+            name_resolver: NameResolver::new(findings.clone()),
+            findings,
             peer_keys,
         }))
     }
@@ -147,6 +153,11 @@ impl ConnectionSecurity {
     /// The findings of this node. They begin here, because every part that connects to others gets this value.
     pub(crate) fn findings(&self) -> &NodeFindings {
         &self.0.findings
+    }
+
+    /// Resolves the host names for all connections of this value.
+    pub(crate) fn name_resolver(&self) -> &NameResolver {
+        &self.0.name_resolver
     }
 
     /// Whether a connection to others takes several round trips.
@@ -210,6 +221,7 @@ impl ConnectionSecurity {
     ) -> Result<ConnectionStream> {
         let stream = dial::connect_and_authenticate(
             &self.at(&endpoint.name),
+            self.name_resolver(),
             endpoint,
             address,
             connect_timeout,

@@ -24,20 +24,26 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Clone)]
 pub(crate) struct BrokerConnector {
     settings: Arc<Settings>,
+    /// For connections without a client configuration. They share its look-ups of names.
+    plain_security: ConnectionSecurity,
     cached_security: Arc<Mutex<Option<(Instant, ConnectionSecurity)>>>,
 }
 
 impl BrokerConnector {
     /// `None` if `yakt.moves.sizes` is false: then a controller connects to no broker.
     pub(crate) fn from_settings(settings: &Arc<Settings>) -> Option<Self> {
-        let connector = Self { settings: Arc::clone(settings), cached_security: Arc::default() };
+        let connector = Self {
+            settings: Arc::clone(settings),
+            plain_security: ConnectionSecurity::none(),
+            cached_security: Arc::default(),
+        };
         settings.yakt_moves_sizes.then_some(connector)
     }
 
     /// The security settings of the client configuration.
     pub(crate) async fn security(&self) -> Result<ConnectionSecurity> {
         let Some(file) = self.settings.yakt_moves_client_config.clone() else {
-            return Ok(ConnectionSecurity::none());
+            return Ok(self.plain_security.clone());
         };
         if let Some((_, cached_security)) =
             lock(&self.cached_security).clone().filter(|entry| entry.0.elapsed() < RELOAD_INTERVAL)

@@ -14,3 +14,4 @@ pub(super) mod peer_connection;
 pub(super) mod raft_network;
 pub(super) mod reachability_log;
 pub(super) mod replication_receiver;
+pub(super) mod watch_host_names;

@@ -34,6 +34,7 @@ use super::peers::hard_states_file::PeerHardStatesFile;
 use super::peers::identity_check::PeerIdentities;
 use super::peers::raft_network::PeerNetwork;
 use super::peers::reachability_log::PeerReachability;
+use super::peers::watch_host_names::watch_host_names;
 use super::publisher::Publisher;
 use super::snapshot::SnapshotStore;
 use super::{Quorum, QuorumEvents, QuorumInner, RunningState, openraft_config};
@@ -98,6 +99,11 @@ impl Quorum {
             &raft_environment.fault_handler,
         );
         let mut tasks = vec![forwarder_task];
+        let names_task = watch_host_names(
+            raft_environment.identities.clone(),
+            Arc::clone(&raft_environment.settings),
+        );
+        tasks.push(raft_environment.fault_handler.spawn_vital("name resolution", names_task));
         tasks.extend(raft_environment.spawn_background_tasks(&raft, &voter_manager, &quorum_check));
         if raft_environment.settings.yakt_crash_detection_enable {
             let watch = LeaderWatch {

@@ -12,6 +12,8 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
+use super::name_resolver::NameResolver;
+use super::tcp_connect::connect_to_host;
 use super::{ListenerSecurity, describe_tls_error};
 use crate::ids::Endpoint;
 use crate::sasl::{SaslClient, SaslClientStep};
@@ -19,29 +21,22 @@ use crate::settings::listeners::join;
 use crate::sockets::{self, ConnectionStream};
 use crate::time_and_random::secure_random_bytes;
 
-/// Time limit for TLS and the login, in addition to that for the connection.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time limit for TLS, which takes up to two round trips, and for each request of the login. A longer limit of the caller
+/// for the connection applies to these steps, too.
+const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum length of a response during the login.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
 pub(super) async fn connect_and_authenticate(
     security: &ListenerSecurity,
+    resolver: &NameResolver,
     endpoint: &Endpoint,
     address: Option<SocketAddr>,
     connect_timeout: Duration,
 ) -> Result<ConnectionStream> {
     let Endpoint { host, port, .. } = endpoint;
-    let tcp_connect = async {
-        match address {
-            Some(address) => TcpStream::connect(address).await,
-            None => TcpStream::connect((host.as_str(), *port)).await,
-        }
-    };
-    let socket = timeout(connect_timeout, tcp_connect).await;
-    let socket = socket
-        .map_err(|_| io::Error::from(io::ErrorKind::TimedOut))
-        .and_then(|socket| socket)
-        .with_context(|| format!("{} cannot be reached", join(host, *port)))?;
+    let socket = connect_to_host(resolver, (host, *port), address, connect_timeout).await;
+    let socket = socket.with_context(|| format!("{} cannot be reached", join(host, *port)))?;
     sockets::set_socket_options(&socket)?;
     if security.tls.is_none() && security.sasl.is_none() {
         return Ok(ConnectionStream::Plain(socket));
@@ -53,11 +48,9 @@ pub(super) async fn connect_and_authenticate(
         }
         (None, keys) => keys.as_ref().and_then(|keys| SaslClient::new(keys, secure_random_bytes())),
     };
-    let handshake_result =
-        timeout(HANDSHAKE_TIMEOUT, authenticate_stream(security, host, socket, login)).await;
-    let authentication_result = handshake_result
-        .unwrap_or_else(|_| Err(anyhow!("it accepts connections but does not answer")));
-    authentication_result.with_context(|| format!("{} refuses this node", join(host, *port)))
+    let step_timeout = connect_timeout.max(STEP_TIMEOUT);
+    let stream = authenticate_stream(security, host, socket, login, step_timeout).await;
+    stream.with_context(|| format!("{} refuses this node", join(host, *port)))
 }
 
 async fn authenticate_stream(
@@ -65,14 +58,17 @@ async fn authenticate_stream(
     host: &str,
     socket: TcpStream,
     login: Option<SaslClient>,
+    step_timeout: Duration,
 ) -> Result<ConnectionStream> {
+    let silence_error = |_| anyhow!("it accepts connections but does not answer");
     let mut stream = match &security.tls {
         None => ConnectionStream::Plain(socket),
         Some(tls) => {
             let name = ServerName::try_from(host.to_owned());
             let name =
                 name.with_context(|| format!("{host} is not a valid host name for a certificate"))?;
-            let connect_result = TlsConnector::from(tls.client()).connect(name, socket).await;
+            let handshake = TlsConnector::from(tls.client()).connect(name, socket);
+            let connect_result = timeout(step_timeout, handshake).await.map_err(silence_error)?;
             ConnectionStream::Tls(Box::new(
                 connect_result.map_err(|error| anyhow!(describe_tls_error(&error)))?.into(),
             ))
@@ -81,7 +77,8 @@ async fn authenticate_stream(
     if let Some(mut login) = login {
         let mut frame = login.begin();
         loop {
-            let Some(response) = exchange_frame(&mut stream, &frame).await? else {
+            let response = timeout(step_timeout, exchange_frame(&mut stream, &frame)).await;
+            let Some(response) = response.map_err(silence_error)?? else {
                 bail!("{}", login.closed())
             };
             match login.next(response).map_err(anyhow::Error::msg)? {

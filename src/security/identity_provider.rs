@@ -11,11 +11,12 @@ use hyper::{Request, Uri, header};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use super::http_exchange::{next_chunk, send_request};
+use super::name_resolver::NameResolver;
+use super::tcp_connect::connect_to_host;
 use crate::sasl::{TokenRequest, error_in_response};
 use crate::settings::sasl::oauth::OauthEndpoint;
 use crate::settings::tls::TlsKeys;
@@ -28,7 +29,7 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The trust store for https addresses.
 #[derive(Clone, Debug)]
-pub struct IdentityProviderClient(Option<Tls>);
+pub struct IdentityProviderClient(Option<Tls>, NameResolver);
 
 impl IdentityProviderClient {
     /// Uses the trust store of these keys, otherwise the public authorities of the system. An error if the
@@ -36,7 +37,7 @@ impl IdentityProviderClient {
     pub fn load(tls: Option<&TlsKeys>) -> Result<Self> {
         let usage = TlsUse { dials: true, ..TlsUse::default() };
         let tls = tls.map(|tls| Tls::load(tls, usage)).transpose();
-        Ok(Self(tls.context("the sasl.jaas.config of OAUTHBEARER")?))
+        Ok(Self(tls.context("the sasl.jaas.config of OAUTHBEARER")?, NameResolver::default()))
     }
 
     /// The document at this place, or the response to this request.
@@ -49,7 +50,7 @@ impl IdentityProviderClient {
             OauthEndpoint::File(path) => read_document_file(path).await,
             OauthEndpoint::Http(uri) => {
                 let tls = self.0.as_ref().map(Tls::client);
-                timeout(FETCH_TIMEOUT, connect_and_send(uri, tls, token_request))
+                timeout(FETCH_TIMEOUT, connect_and_send(&self.1, uri, tls, token_request))
                     .await
                     .with_context(|| format!("it does not answer within {FETCH_TIMEOUT:?}"))?
             }
@@ -77,6 +78,7 @@ fn check_document_length(document: &[u8]) -> Result<()> {
 }
 
 async fn connect_and_send(
+    resolver: &NameResolver,
     uri: &Uri,
     tls: Option<Arc<ClientConfig>>,
     token_request: Option<&TokenRequest>,
@@ -84,7 +86,8 @@ async fn connect_and_send(
     let host = uri.host().context("it has no host")?.trim_matches(['[', ']']);
     let is_tls = uri.scheme_str() == Some("https");
     let port = uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
-    let stream = TcpStream::connect((host, port)).await.context("it cannot be reached")?;
+    let stream = connect_to_host(resolver, (host, port), None, FETCH_TIMEOUT).await;
+    let stream = stream.context("it cannot be reached")?;
     if !is_tls {
         return exchange_request(uri, stream, token_request).await;
     }
@@ -200,7 +203,10 @@ mod tests {
         let response = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n";
         let request = serve_once(response, None, async |port| {
             let uri = format!("http://127.0.0.1:{port}/keys?a=b").parse().unwrap();
-            assert_eq!(connect_and_send(&uri, None, None).await.unwrap(), b"{}");
+            assert_eq!(
+                connect_and_send(&NameResolver::default(), &uri, None, None).await.unwrap(),
+                b"{}"
+            );
         });
         let request = request.await.to_lowercase();
         assert!(request.starts_with("get /keys?a=b http/1.1\r\n"), "{request}");
@@ -224,8 +230,12 @@ mod tests {
         ] {
             let exchange_task = serve_once(response, None, async |port| {
                 let uri = format!("http://127.0.0.1:{port}").parse().unwrap();
-                let error =
-                    format!("{:#}", connect_and_send(&uri, None, None).await.expect_err(expected));
+                let error = format!(
+                    "{:#}",
+                    connect_and_send(&NameResolver::default(), &uri, None, None)
+                        .await
+                        .expect_err(expected)
+                );
                 assert!(error.contains(expected), "{error}");
             });
             exchange_task.await;
@@ -257,16 +267,19 @@ mod tests {
         let exchange_task = serve_once(response, Some(server.clone()), async |port| {
             let uri = format!("https://localhost:{port}/").parse().unwrap();
             assert_eq!(
-                connect_and_send(&uri, Some(client_config.clone()), None).await.unwrap(),
+                connect_and_send(&NameResolver::default(), &uri, Some(client_config.clone()), None)
+                    .await
+                    .unwrap(),
                 b"{}"
             );
         });
         exchange_task.await;
         let exchange_task = serve_once(response, Some(server), async |port| {
             let uri = format!("https://127.0.0.1:{port}/").parse().unwrap();
-            let error = connect_and_send(&uri, Some(client_config.clone()), None)
-                .await
-                .expect_err("another name");
+            let error =
+                connect_and_send(&NameResolver::default(), &uri, Some(client_config.clone()), None)
+                    .await
+                    .expect_err("another name");
             assert!(format!("{error:#}").contains("certificate is refused"), "{error:#}");
         });
         exchange_task.await;

@@ -19,7 +19,7 @@ use crate::tls::x509::CertificateInfo;
 /// The controllers are asked at most this often, however many clients have unknown keys.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// Time limit for a connection to a controller.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A controller connects to others before it listens, so its key is waited for this long.
 const KEY_WAIT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of controllers that are asked.

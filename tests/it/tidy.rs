@@ -75,7 +75,10 @@ const RESERVED: &[(&str, &[&str])] = &[
             "cli",
         ],
     ),
-    ("std::thread", &["feed", "client", "controller", "quorum", "wire", "http", "node", "cli"]),
+    (
+        "std::thread",
+        &["security", "feed", "client", "controller", "quorum", "wire", "http", "node", "cli"],
+    ),
     ("rand", &["time_and_random"]),
     ("x509_parser", &["tls"]),
     ("p12_keystore", &["tls"]),

@@ -1,7 +1,6 @@
 //! A TCP connection to another controller, with requests and responses in order.
 
 use std::collections::BTreeSet;
-use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
@@ -12,7 +11,6 @@ use bytes::{Buf, Bytes, BytesMut};
 use futures::FutureExt;
 use futures::future::{Either, select};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, split};
-use tokio::net::lookup_host;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::ids::Endpoint;
@@ -67,11 +65,10 @@ impl PeerConnection {
         time_limit: Duration,
     ) -> Result<BTreeSet<SocketAddr>> {
         let Endpoint { host, port, .. } = security.endpoint(&member.endpoints)?;
-        let addresses = timeout(time_limit, lookup_host((host.as_str(), *port))).await;
-        let addresses = addresses.map_err(|_| io::Error::from(io::ErrorKind::TimedOut)).flatten();
+        let addresses = security.name_resolver().resolve(host, *port, time_limit).await;
         let addresses =
             addresses.with_context(|| format!("{} cannot be reached", join(host, *port)))?;
-        Ok(addresses.take(ADDRESSES_MAX).collect())
+        Ok(addresses.into_iter().take(ADDRESSES_MAX).collect())
     }
 
     /// Connects to the member at one of these addresses.
