@@ -158,6 +158,9 @@ pub(crate) async fn send_versioned_request(
     let server = openraft_types::Member::from_address(&server.0, server.1);
     let mut connection =
         peers::peer_connection::PeerConnection::open(security, &server, CONNECT_TIMEOUT).await?;
+    if key == CHANGE_KEY {
+        connection.time_limit = PLAN_TIMEOUT;
+    }
     let correlation =
         connection.send_versioned_request(key, version, |out| out.extend_from_slice(body)).await?;
     connection.receive_response(correlation).await

@@ -1,6 +1,7 @@
 //! Listening ports, the options of all TCP connections in both directions, and the name of this machine.
 
 mod stream;
+pub(crate) mod transfer;
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};

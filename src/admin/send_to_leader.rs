@@ -14,8 +14,8 @@ use crate::quorum;
 use crate::rules::{Caller, CallerKind};
 use crate::sockets::host_name;
 
-/// The servers are asked so many times while they answer that they do not lead, which outlasts an election.
-const ROUNDS_MAX: usize = 20;
+/// The servers are asked so many times while they answer that they do not lead, which outlasts an election on slow disks.
+const ROUNDS_MAX: usize = 40;
 const RETRY_BACKOFF: Duration = Duration::from_millis(250);
 
 /// Asks for the cluster id and the leader, and sends the request there first.

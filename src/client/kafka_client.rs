@@ -2,6 +2,7 @@
 //! SASL settings.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::path::Path;
 use std::time::Duration;
 
@@ -14,8 +15,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{
     Decodable, HeaderVersion, Request, encode_request_header_into_buffer,
 };
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use super::read_kubernetes_secrets;
 use crate::ids::{COMMAND_CLIENT_ID, Endpoint};
@@ -23,11 +23,11 @@ use crate::security::ConnectionSecurity;
 use crate::settings::listener_security::ListenerSecurityKeys;
 use crate::settings::listeners::{join, parse_servers};
 use crate::settings::{Settings, config_providers, jaas_file, listener_security, parse_properties};
-use crate::sockets::ConnectionStream;
+use crate::sockets::{ConnectionStream, transfer};
 
 /// Timeout of a connection attempt.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Timeout of a response.
+/// Timeout for the start of a response, and for each further part of it.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of requests that measure the round trip.
 const ROUND_TRIPS: usize = 5;
@@ -148,8 +148,7 @@ impl KafkaClient {
         version: i16,
         request: &R,
     ) -> Result<Bytes> {
-        let result = timeout(RESPONSE_TIMEOUT, self.send_and_receive(version, request)).await;
-        let result = result.context("no answer came in time").and_then(|response| response);
+        let result = self.send_and_receive(version, request).await;
         result.with_context(|| format!("{} does not answer", self.address))
     }
 
@@ -164,9 +163,13 @@ impl KafkaClient {
         request.encode(&mut frame, version)?;
         let length = i32::try_from(frame.len() - size_of::<i32>()).context("a long request")?;
         frame[..size_of::<i32>()].copy_from_slice(&length.to_be_bytes());
-        self.stream.write_all(&frame).await?;
-        self.stream.flush().await?;
-        let length = self.stream.read_i32().await.context(CLOSED)?;
+        transfer::write_bytes(&mut self.stream, &frame, RESPONSE_TIMEOUT).await?;
+        let length = match transfer::read_length(&mut self.stream, RESPONSE_TIMEOUT).await {
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => {
+                bail!("no answer came in time")
+            }
+            length => length.context(CLOSED)?,
+        };
         let is_http = length.to_be_bytes() == *b"HTTP";
         ensure!(!is_http, "this is an HTTP port; use the port of a Kafka listener");
         // The first bytes of a TLS record, usually an alert.
@@ -177,9 +180,7 @@ impl KafkaClient {
         );
         let length = usize::try_from(length).unwrap_or(usize::MAX);
         ensure!(length <= RESPONSE_BYTES_MAX, "its answer has {length} bytes");
-        let mut response = Vec::new();
-        (&mut self.stream).take(length as u64).read_to_end(&mut response).await?;
-        ensure!(response.len() == length, "it closed the connection");
+        let response = transfer::read_bytes(&mut self.stream, length, RESPONSE_TIMEOUT).await?;
         let mut response = Bytes::from(response);
         ResponseHeader::decode(&mut response, R::Response::header_version(version))?;
         Ok(response)

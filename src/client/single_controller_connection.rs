@@ -3,19 +3,17 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::time::timeout;
 
 use crate::ids::Endpoint;
 use crate::security::ConnectionSecurity;
-use crate::sockets::ConnectionStream;
+use crate::sockets::{ConnectionStream, transfer};
 
-/// Timeout of a connection attempt.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Timeout of a response.
+/// Timeout of a connection attempt. The kernel repeats a lost packet after a second.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout for the start of a response, and for each further part of it.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum size of a response: more than the largest batch and the fields around it.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -54,8 +52,7 @@ impl ControllerConnection {
         request.encode(&mut frame, version)?;
         let length = i32::try_from(frame.len() - 4).context("the request is too large")?;
         frame[..4].copy_from_slice(&length.to_be_bytes());
-        let response = timeout(RESPONSE_TIMEOUT, self.send_and_receive(&frame)).await;
-        let mut response = response.context("it does not answer")??;
+        let mut response = self.send_and_receive(&frame).await?;
         ensure!(response.len() >= 4, "its answer is {} bytes long", response.len());
         let header = ResponseHeader::decode(&mut response, R::Response::header_version(version))?;
         ensure!(
@@ -66,18 +63,10 @@ impl ControllerConnection {
     }
 
     async fn send_and_receive(&mut self, frame: &[u8]) -> Result<Bytes> {
-        self.stream.write_all(frame).await?;
-        self.stream.flush().await?;
-        let mut length = [0; 4];
-        self.stream.read_exact(&mut length).await?;
-        let length = (&length[..]).get_u32() as usize;
+        transfer::write_bytes(&mut self.stream, frame, RESPONSE_TIMEOUT).await?;
+        let length = transfer::read_length(&mut self.stream, RESPONSE_TIMEOUT).await;
+        let length = length.context("it does not answer")? as usize;
         ensure!(length <= RESPONSE_BYTES_MAX, "an answer of {length} bytes");
-        let mut response = BytesMut::new();
-        // Allocates memory only for bytes that have arrived.
-        let mut body = (&mut self.stream).take(length as u64);
-        while response.len() < length {
-            ensure!(body.read_buf(&mut response).await? > 0, "it closed the connection");
-        }
-        Ok(response.freeze())
+        Ok(transfer::read_bytes(&mut self.stream, length, RESPONSE_TIMEOUT).await?.into())
     }
 }

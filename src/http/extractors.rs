@@ -2,18 +2,23 @@
 //! send numbers as strings and leave a field empty if it has no value.
 
 use std::fmt;
+use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::extract::{FromRequest, FromRequestParts};
 use axum::http::request::Parts;
 use axum::http::{Method, Request, StatusCode};
+use futures::StreamExt;
 use serde_json::{Map, Value};
+use tokio::time::{Instant, timeout_at};
 
 use super::connections::{BODY_BYTES_MAX, BODY_TIMEOUT};
 use super::response::HttpError;
 use super::site_check::check_host_name;
 use crate::text_normalization::{self, Text};
 
+/// The slowest transfer of a request body that counts as progress.
+const BODY_BYTES_PER_SECOND_MIN: usize = 4 * 1024;
 /// From this value on, a time is in milliseconds: it means March 1973, and not the year 5138.
 const MILLIS_THRESHOLD: f64 = 1e11;
 
@@ -72,20 +77,31 @@ impl<S: Sync> FromRequest<S> for JsonObject {
 
 /// The body of a request, within the limits of its size and of the time to receive it.
 pub(super) async fn read_body(request: Request<Body>) -> Result<Bytes, HttpError> {
-    let body = axum::body::to_bytes(request.into_body(), BODY_BYTES_MAX);
-    match tokio::time::timeout(BODY_TIMEOUT, body).await {
-        Ok(Ok(body)) => Ok(body),
-        Ok(Err(error)) if is_too_long(&error) => Err(HttpError::new(
-            StatusCode::PAYLOAD_TOO_LARGE,
-            format!("The body may have at most {BODY_BYTES_MAX} bytes."),
-        )),
-        Ok(Err(error)) => {
-            Err(HttpError::bad_request(format!("The request body is incomplete: {error}")))
+    read_body_within(request.into_body(), BODY_TIMEOUT).await
+}
+
+/// `idle_limit`: the longest time without data. A client that sends less than [`BODY_BYTES_PER_SECOND_MIN`] has only that
+/// time in all, so that it cannot keep a connection with single bytes.
+async fn read_body_within(body: Body, idle_limit: Duration) -> Result<Bytes, HttpError> {
+    let started_at = Instant::now();
+    let mut chunks = body.into_data_stream();
+    let mut bytes = Vec::new();
+    loop {
+        let transfer_time = Duration::from_secs((bytes.len() / BODY_BYTES_PER_SECOND_MIN) as u64);
+        let deadline = Instant::now().min(started_at + transfer_time) + idle_limit;
+        let Ok(chunk) = timeout_at(deadline, chunks.next()).await else {
+            let text = "The request body was not received in time.";
+            return Err(HttpError::new(StatusCode::REQUEST_TIMEOUT, text));
+        };
+        let Some(chunk) = chunk else { return Ok(bytes.into()) };
+        let chunk = chunk.map_err(|error| {
+            HttpError::bad_request(format!("The request body is incomplete: {error}"))
+        })?;
+        if bytes.len() + chunk.len() > BODY_BYTES_MAX {
+            let text = format!("The body may have at most {BODY_BYTES_MAX} bytes.");
+            return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, text));
         }
-        Err(_) => Err(HttpError::new(
-            StatusCode::REQUEST_TIMEOUT,
-            "The request body was not received in time.",
-        )),
+        bytes.extend_from_slice(&chunk);
     }
 }
 
@@ -100,11 +116,6 @@ fn parse_json(body: &[u8]) -> Result<Value, String> {
         Err(error) => return Err(error.to_string()),
     };
     parse_result.map_err(|error| error.to_string())
-}
-
-fn is_too_long(error: &axum::Error) -> bool {
-    let source = std::error::Error::source(error);
-    source.is_some_and(|source| source.to_string().contains("length limit"))
 }
 
 /// The fields of a JSON object, with lenient conversions.
@@ -225,6 +236,24 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    /// The length of a body that arrives in 20 such chunks with a pause before each, or the status of the error.
+    async fn read_slow_body(chunk_bytes: usize) -> Result<usize, StatusCode> {
+        let chunks = futures::stream::iter(0..20).then(move |_| async move {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+            Ok::<_, std::io::Error>(vec![0; chunk_bytes])
+        });
+        let body = read_body_within(Body::from_stream(chunks), Duration::from_millis(100)).await;
+        let status = |error| axum::response::IntoResponse::into_response(error).status();
+        body.map(|body| body.len()).map_err(status)
+    }
+
+    #[tokio::test]
+    async fn body_may_take_long_while_it_makes_progress() {
+        assert_eq!(read_slow_body(50_000).await, Ok(1_000_000));
+        assert_eq!(read_slow_body(60_000).await, Err(StatusCode::PAYLOAD_TOO_LARGE));
+        assert_eq!(read_slow_body(1).await, Err(StatusCode::REQUEST_TIMEOUT));
+    }
 
     proptest! {
         #[test]

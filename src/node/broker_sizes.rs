@@ -1,5 +1,6 @@
 //! Asks brokers for the sizes of their replicas and for their free space, with DescribeLogDirs.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,8 +25,10 @@ use crate::settings::Settings;
 const VERSION: i16 = 4;
 /// Most brokers that are asked at one time.
 const CONNECTIONS_MAX: usize = 64;
-/// The time for all brokers together. A command waits for it.
-const MEASURE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time for all brokers together. A command waits for it, and a follower for 20 seconds in all.
+const MEASURE_TIMEOUT: Duration = Duration::from_secs(15);
+/// The measurement ends earlier if no request to any broker has ended for this long.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Most memory that one decoded response may take.
 const DECODED_BYTES_MAX: usize = 256 << 20;
 
@@ -50,6 +53,7 @@ impl LogDirsClient {
         let security = self.0.security().await.map_err(|error| format!("{error:#}"));
         let brokers =
             image.brokers().filter(|broker| broker.is_active() && !image.is_sessionless(broker.id));
+        let brokers: Vec<_> = brokers.collect();
         let query = |broker: &BrokerRegistration| {
             let id = broker.id;
             let listeners = broker.end_points.clone();
@@ -60,13 +64,16 @@ impl LogDirsClient {
                     let security = security.map_err(anyhow::Error::msg)?;
                     describe_log_dirs(connector.connect(&listeners, &security).await?).await
                 };
-                let response = timeout_at(deadline, request).await;
-                (id, response.context("it did not respond in time").and_then(|result| result))
+                (id, request.await)
             }
         };
-        let requests: Vec<_> = brokers.map(query).collect();
+        let mut pending_brokers: BTreeSet<_> = brokers.iter().map(|broker| broker.id).collect();
+        let requests: Vec<_> = brokers.into_iter().map(query).collect();
         let mut responses = stream::iter(requests).buffer_unordered(CONNECTIONS_MAX);
-        while let Some((broker, response)) = responses.next().await {
+        while let Ok(Some((broker, response))) =
+            timeout_at(deadline.min(Instant::now() + IDLE_TIMEOUT), responses.next()).await
+        {
+            pending_brokers.remove(&broker);
             match response {
                 Err(error) => sizes.add_failure(broker, format!("{error:#}")),
                 Ok(response) => {
@@ -79,6 +86,9 @@ impl LogDirsClient {
                     sizes = task.await.unwrap_or_else(|_| ReplicaSizes::new(measured_at));
                 }
             }
+        }
+        for broker in pending_brokers {
+            sizes.add_failure(broker, "it did not respond in time".to_owned());
         }
         sizes
     }

@@ -21,7 +21,7 @@ use crate::image::Image;
 use crate::records::batch::Batch;
 use crate::security::ConnectionSecurity;
 
-/// Longest wait for a leader that knows its high watermark. Elections take a second or two.
+/// Longest wait for a leader that knows its high watermark, from the first failure. A download may take any time.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval between searches for a leader.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -77,7 +77,7 @@ impl ClusterState {
         from: ReadFrom<'_>,
         mut observer: Option<&mut (dyn ChangeObserver + Send + 'static)>,
     ) -> Result<Self> {
-        let start = Instant::now();
+        let mut first_failure = None;
         loop {
             let last_error = match LeaderConnection::connect_to_leader(security, servers).await {
                 Ok(Some(leader)) => {
@@ -92,7 +92,8 @@ impl ClusterState {
                 // No controller answers at all, so this is no election.
                 Err(error) => return Err(error),
             };
-            if start.elapsed() >= WAIT_TIMEOUT || last_error.is::<FatalError>() {
+            let failed_at = *first_failure.get_or_insert_with(Instant::now);
+            if failed_at.elapsed() >= WAIT_TIMEOUT || last_error.is::<FatalError>() {
                 return Err(last_error);
             }
             sleep(LEADER_POLL_INTERVAL).await;

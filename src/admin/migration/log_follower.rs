@@ -6,7 +6,9 @@
 //! that takes no more connections may still read the log for a moment, so the high watermark must also have stopped
 //! moving.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -25,8 +27,8 @@ use crate::ids::{BrokerId, Voter};
 use crate::security::ConnectionSecurity;
 use crate::settings::listeners::join;
 
-/// A running controller accepts or refuses a connection within this time.
-const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+/// A running controller accepts or refuses a connection within this time after the look-up of its name.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
 /// A controller that still reads the log sends two requests in this time. A leader without followers
 /// continues for three times as long.
 const QUIET_PERIOD: Duration = Duration::from_secs(1);
@@ -41,6 +43,8 @@ pub struct LogFollower<'a> {
     quorum: QuorumDescription,
     /// Voters that have accepted a connection.
     reached_voters: BTreeSet<BrokerId>,
+    /// Where voters have accepted a connection at the last probe.
+    probed_addresses: BTreeMap<BrokerId, SocketAddr>,
     /// Voters that have not fetched from any leader since [`LogFollower::begin`].
     inactive_voters: BTreeSet<BrokerId>,
     on_progress: &'a dyn Fn(&str),
@@ -69,6 +73,7 @@ impl<'a> LogFollower<'a> {
             writer,
             quorum,
             reached_voters,
+            probed_addresses: BTreeMap::new(),
             inactive_voters,
             on_progress,
         };
@@ -181,13 +186,19 @@ impl<'a> LogFollower<'a> {
 
     /// The voters that accept connections, or never did although they may fetch from the leader.
     async fn running_voters(&mut self) -> Vec<BrokerId> {
-        let probes = self.quorum.voters.iter().map(|voter| async move {
-            let Ok(address) = voter_address(voter) else { return (voter.id, true) };
-            let probe = timeout(PROBE_TIMEOUT, TcpStream::connect(address));
-            // A controller that neither accepts nor refuses may be running.
-            (voter.id, !matches!(probe.await, Ok(Err(_))))
+        let probes = self.quorum.voters.iter().map(|voter| {
+            let last_address = self.probed_addresses.get(&voter.id).copied();
+            let probe = probe_voter(self.security, voter, last_address);
+            async move { (voter.id, probe.await) }
         });
-        let probe_results = join_all(probes).await;
+        let mut probe_results = Vec::new();
+        for (id, probe) in join_all(probes).await {
+            match probe {
+                VoterProbe::Accepted(address) => self.probed_addresses.insert(id, address),
+                VoterProbe::Silent | VoterProbe::Stopped => self.probed_addresses.remove(&id),
+            };
+            probe_results.push((id, probe != VoterProbe::Stopped));
+        }
         self.reached_voters
             .extend(probe_results.iter().filter(|(_, is_running)| *is_running).map(|(id, _)| *id));
         let is_possibly_running = |(id, is_running): &(BrokerId, bool)| {
@@ -210,5 +221,67 @@ impl<'a> LogFollower<'a> {
     fn write_quorum_state(&self) -> Result<()> {
         let voters = self.quorum.voters.iter().map(|voter| voter.id);
         self.writer.write_quorum_state(self.quorum.epoch, voters)
+    }
+}
+
+/// What a connection to a voter shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum VoterProbe {
+    Accepted(SocketAddr),
+    /// It neither accepts nor refuses, so it may be running.
+    Silent,
+    /// It refuses the connection, or its name does not resolve, like that of a stopped container.
+    Stopped,
+}
+
+/// A voter that still accepts connections at its last address runs, whatever the name server says.
+async fn probe_voter(
+    security: &ConnectionSecurity,
+    voter: &Voter,
+    last_address: Option<SocketAddr>,
+) -> VoterProbe {
+    let Ok((host, port)) = voter_address(voter) else { return VoterProbe::Silent };
+    if let Some(address) = last_address
+        && probe_addresses(&[address]).await == VoterProbe::Accepted(address)
+    {
+        return VoterProbe::Accepted(address);
+    }
+    match security.name_resolver().resolve(&host, port, PROBE_TIMEOUT).await {
+        Ok(addresses) => probe_addresses(&addresses).await,
+        Err(error) if error.kind() == io::ErrorKind::TimedOut => VoterProbe::Silent,
+        Err(_) => VoterProbe::Stopped,
+    }
+}
+
+async fn probe_addresses(addresses: &[SocketAddr]) -> VoterProbe {
+    match timeout(PROBE_TIMEOUT, TcpStream::connect(addresses)).await {
+        Ok(Ok(socket)) => socket.peer_addr().map_or(VoterProbe::Silent, VoterProbe::Accepted),
+        Ok(Err(_)) => VoterProbe::Stopped,
+        Err(_) => VoterProbe::Silent,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpSocket;
+
+    use super::*;
+    use crate::ids::{Endpoint, Uuid};
+
+    #[tokio::test]
+    async fn voter_runs_at_its_last_address_although_its_name_does_not_resolve() {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let address = socket.local_addr().unwrap();
+        // The look-up of a name with a zero byte fails without a name server.
+        let endpoint =
+            Endpoint { name: String::new(), host: "\0".to_owned(), port: address.port() };
+        let voter = Voter { id: BrokerId(1), directory_id: Uuid::nil(), endpoints: vec![endpoint] };
+        let security = ConnectionSecurity::none();
+        assert_eq!(probe_voter(&security, &voter, Some(address)).await, VoterProbe::Stopped);
+        let _listener = socket.listen(1).unwrap();
+        let probe = probe_voter(&security, &voter, Some(address)).await;
+        assert_eq!(probe, VoterProbe::Accepted(address));
+        assert_eq!(probe_voter(&security, &voter, None).await, VoterProbe::Stopped);
     }
 }

@@ -23,8 +23,8 @@ use crate::settings::Settings;
 
 /// Most brokers that get a request at one time.
 const CONNECTIONS_MAX: usize = 64;
-/// The time that a broker has for its response.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time for the connection to a broker, the login and its responses: up to ten round trips.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// HTTP requests wait for a broker until this time after the start of the request to it.
 const CALLER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time between the first two attempts. It doubles with each attempt.

@@ -20,7 +20,7 @@ use bytes::Bytes;
 use futures::{StreamExt, stream};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch as watch_channel;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::change_filter::ChangeFilter;
 use super::previous_values::PreviousValues;
@@ -43,6 +43,8 @@ const OVERLOAD_RECONNECT_DELAY: Duration = Duration::from_secs(10);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 /// Longest wait until this node reaches a given offset.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+/// After that, the longest wait until this node has all that the leader has committed.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 query_parameters! {
     #[derive(Deserialize)]
@@ -83,7 +85,9 @@ pub(crate) async fn get_watch_stream(
     };
     if let Some(after_offset) = after_offset {
         // The client may have changes from another node that this one does not have yet.
-        context.wait_for_offset(after_offset, CATCH_UP_TIMEOUT).await;
+        if context.wait_for_offset(after_offset, CATCH_UP_TIMEOUT).await.is_none() {
+            timeout(LEADER_TIMEOUT, context.catch_up_with_leader()).await.ok();
+        }
     }
     let state = context.user_visible_state();
     let end = state.log.end();

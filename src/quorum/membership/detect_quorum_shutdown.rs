@@ -21,8 +21,9 @@ use crate::quorum::encoding::peer_messages::PeerStatus;
 use crate::quorum::peers::connect;
 use crate::quorum::peers::identity_check::PeerIdentities;
 
-/// A voter that does not answer within this time is not reachable.
-const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
+/// A voter that does not answer within this time is not reachable. It allows a connection, TLS and a request at a
+/// round trip of 300 ms, and is shorter than the wait for brokers (`node/wait_for_broker_shutdown.rs`).
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(1_200);
 /// A shutdown that was reported longer ago does not count.
 const NOTICE_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -45,7 +45,7 @@ use crate::settings::Settings;
 /// How often a node checks whether it must report something.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Time limit for a server to accept a connection, and for a member to answer.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The version of AddRaftVoter that is used. Its headers are flexible, with tagged fields at the end.
 const VERSION: i16 = 0;
 

@@ -41,6 +41,9 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// followers sends twice in that time.
 const LEADER_WAIT_MIN: Duration = Duration::from_millis(600);
 
+/// The further time that the leader needs for TLS and a login, up to six round trips.
+const HANDSHAKE_TIME: Duration = Duration::from_secs(2);
+
 /// The initial voters: those that the directory was formatted with, otherwise those of
 /// `controller.quorum.voters`, whose directory ids are unknown. Empty: the node joins an existing quorum.
 pub(crate) fn initial_members(
@@ -85,12 +88,13 @@ pub(crate) fn voters_text(members: &BTreeMap<u64, Member>) -> String {
 
 /// How long this node waits for a leader before it creates a quorum alone: until the others have elected one,
 /// and it has sent some heartbeats.
-fn leader_wait_time(settings: &Settings) -> Duration {
+fn leader_wait_time(settings: &Settings, needs_handshake: bool) -> Duration {
     if settings.cluster_is_new || settings.listeners.iter().all(Endpoint::is_loopback) {
         return Duration::ZERO;
     }
     let wait_ms = settings.raft_election_max_ms + 3 * settings.raft_heartbeat_ms;
-    LEADER_WAIT_MIN.max(Duration::from_millis(wait_ms))
+    let handshake_time = if needs_handshake { HANDSHAKE_TIME } else { Duration::ZERO };
+    LEADER_WAIT_MIN.max(Duration::from_millis(wait_ms)) + handshake_time
 }
 
 /// Creates the quorum if that is this node's task, and returns when any node has created it.
@@ -164,9 +168,10 @@ async fn check_can_bootstrap_alone(
     started_at: Instant,
 ) -> Result<(), String> {
     probe_bootstrap_servers(identities, settings).await;
+    let needs_handshake = identities.connection_security().needs_handshake();
     if identities.is_excluded() {
         Err("other nodes have a quorum without this one, and their leader may add it".to_owned())
-    } else if started_at.elapsed() < leader_wait_time(settings) {
+    } else if started_at.elapsed() < leader_wait_time(settings, needs_handshake) {
         Err("this node first waits for a leader of an existing quorum".to_owned())
     } else {
         Ok(())
@@ -183,7 +188,7 @@ mod tests {
             let listener =
                 Endpoint { name: "CONTROLLER".to_owned(), host: host.to_owned(), port: 9093 };
             let listeners = vec![listener];
-            !leader_wait_time(&Settings { cluster_is_new, listeners, ..Settings::default() })
+            !leader_wait_time(&Settings { cluster_is_new, listeners, ..Settings::default() }, true)
                 .is_zero()
         };
         assert!(waits("", false));

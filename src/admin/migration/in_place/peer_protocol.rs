@@ -16,8 +16,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::{Decodable, Encodable};
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpListener;
+use tokio::io::AsyncReadExt;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -29,7 +29,7 @@ use crate::ids::ApiKey;
 use crate::ids::header::RequestFrameHeader;
 use crate::security::{ConnectionSecurity, ListenerSecurity};
 use crate::settings::Settings;
-use crate::sockets::ConnectionStream;
+use crate::sockets::{self, ConnectionStream, transfer};
 
 /// The first version of ApiVersions with tagged fields.
 const VERSION: i16 = 3;
@@ -43,8 +43,10 @@ const REQUEST_BYTES_MAX: usize = 1024;
 const CHUNK_BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// Further connections are closed at once.
 const CONNECTIONS_MAX: usize = 256;
-/// A connection is closed if a request and its response take longer.
+/// A connection is closed if it sends no first request for this long, or only a part of any request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// The same for each further request. The last response may still be on its way through a slow link.
+const NEXT_REQUEST_TIMEOUT: Duration = Duration::from_secs(600);
 /// Pause after a connection could not be accepted.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -83,22 +85,32 @@ impl ReportServer {
             while connections.try_join_next().is_some() {}
             if connections.len() < CONNECTIONS_MAX {
                 let server = Arc::clone(&server);
-                let mut stream = server.security.accept(socket);
-                connections.spawn(async move {
-                    while let Ok(Ok(())) =
-                        timeout(REQUEST_TIMEOUT, server.serve_request(&mut stream)).await
-                    {
-                    }
-                });
+                connections.spawn(async move { server.serve_connection(socket).await });
             }
         }
     }
 
-    async fn serve_request(&self, stream: &mut ConnectionStream) -> Result<()> {
-        let length = stream.read_u32().await? as usize;
+    /// Ends with the error that closes the connection.
+    async fn serve_connection(&self, socket: TcpStream) -> Result<()> {
+        sockets::set_socket_options(&socket)?;
+        let mut stream = self.security.accept(socket);
+        self.serve_request(&mut stream, REQUEST_TIMEOUT).await?;
+        let is_authorized = self.authorize_peer(&stream).is_ok();
+        let wait_limit = if is_authorized { NEXT_REQUEST_TIMEOUT } else { REQUEST_TIMEOUT };
+        loop {
+            self.serve_request(&mut stream, wait_limit).await?;
+        }
+    }
+
+    async fn serve_request(
+        &self,
+        stream: &mut ConnectionStream,
+        wait_limit: Duration,
+    ) -> Result<()> {
+        let length = transfer::read_length(stream, wait_limit).await? as usize;
         ensure!(length <= REQUEST_BYTES_MAX, "a request of {length} bytes");
         let mut frame = vec![0; length];
-        stream.read_exact(&mut frame).await?;
+        timeout(REQUEST_TIMEOUT, stream.read_exact(&mut frame)).await??;
         let (correlation_id, request) = parse_request(frame.into())?;
         let field = match self.authorize_peer(stream).and_then(|()| self.handle_request(&request)) {
             Ok(result) => (TAG, result.into()),
@@ -108,8 +120,8 @@ impl ReportServer {
         body.put_i32(correlation_id);
         let response = ApiVersionsResponse::default();
         response.with_unknown_tagged_fields(BTreeMap::from([field])).encode(&mut body, VERSION)?;
-        stream.write_all(&[&u32::try_from(body.len())?.to_be_bytes(), &*body].concat()).await?;
-        Ok(stream.flush().await?)
+        let frame = [&u32::try_from(body.len())?.to_be_bytes(), &*body].concat();
+        Ok(transfer::write_bytes(stream, &frame, sockets::UNREAD_WAIT_MAX).await?)
     }
 
     /// The log has credentials, and no ACL can be read while the controllers are stopped.
