@@ -21,7 +21,7 @@ def overlooked(history, note):
             else:
                 problems.append(f"the judges overlook {what}")
         except LookupError:
-            note(f"this run is too short for {what}")
+            note(f"the history of this run has no place for {what}")
 
     for what, spoil, words in SPOILED_SIGHTS:
         attempt(what, lambda: any(words in problem for problem in judge.problems_of(spoil(seen))))
@@ -96,6 +96,16 @@ def epoch_back(seen):
 
 def time_back(seen):
     return with_batch(seen, lambda first, end, epoch, time, checksum: (first, end, epoch, time - 1_000_000_000, checksum))
+
+
+def time_slightly_back(seen: list[dict]) -> list[dict]:
+    """By less than the correction of a time in the future."""
+    at, _ = shared_batch(seen)
+    judges = judge.Judges()
+    for event in seen[:at]:
+        judges.take(event)
+    before = judges.log.position(seen[at]["who"]).last_time
+    return with_batch(seen, lambda first, end, epoch, _time, checksum: (first, end, epoch, before - 1, checksum))
 
 
 def sent_back(seen):
@@ -179,6 +189,7 @@ SPOILED_SIGHTS = [
     ("an observer that is sent back", sent_back, "is told a high watermark"),
     ("an epoch that goes back", epoch_back, "sees the epoch go back"),
     ("log time that goes back", time_back, "sees the log's time go back"),
+    ("log time that goes back by a millisecond", time_slightly_back, "sees the log's time go back"),
     ("a node that shows an older state", older_state, "shows offset 0 after"),
     ("two nodes that disagree", disagreement, "0 shows"),
     ("writes that do not resume", writes_stop, "writes do not resume"),

@@ -4,14 +4,22 @@ The judges process one event at a time, during the run or later from its file, a
 `checker/` checks acknowledged writes and consistent reads, from their whole history.
 """
 
+import math
 from collections.abc import Iterable
 from typing import Any
 
 PRODUCER_IDS_IN_BLOCK = 1_000
+# A leader corrects a log time that is in the future by more than this. A reader sees a smaller step, because it asks later.
+TIME_CORRECTION_MS_MIN, READ_TIME_CORRECTION_MS_MIN = 60_000, 30_000
 # No node may report a healthy cluster when writes have failed for this long.
 HEALTHY_WITHOUT_WRITES_SECONDS = 10
 # A node can see that writes succeed again this much earlier than the probe does.
 PROBE_LAG_SECONDS = 2
+
+
+def is_time_correction(before: int, after: int, step_min: int, earliest: float) -> bool:
+    """Whether the log's time returns from the future: in a large step, and not to before the run began."""
+    return before - after > step_min and after >= earliest
 
 
 class Position:
@@ -28,7 +36,7 @@ class Log:
     def __init__(self):
         self.positions = {}
         self.batches = {}  # first offset: what is there, and who saw it first
-        self.end = 0
+        self.end, self.earliest_time = 0, math.inf
 
     def position(self, who):
         return self.positions.setdefault(who, Position())
@@ -55,7 +63,9 @@ class Log:
             yield f"{who} at {position.offset} gets a batch at {first}"
         if epoch < position.last_epoch:
             yield f"{who} sees the epoch go back at offset {first}, from {position.last_epoch} to {epoch}"
-        if time < position.last_time:
+        is_corrected = is_time_correction(position.last_time, time, TIME_CORRECTION_MS_MIN, self.earliest_time)
+        self.earliest_time = min(self.earliest_time, time)
+        if time < position.last_time and not is_corrected:
             yield f"{who} sees the log's time go back at offset {first}, from {position.last_time} to {time}"
         told = (end, epoch, time, checksum)
         before, whose = self.batches.setdefault(first, (told, who))
@@ -101,6 +111,7 @@ class PlainReads:
     def __init__(self):
         self.newest = {}
         self.topics = {}
+        self.earliest_time = math.inf
 
     def shown(self, event):
         """A plain read: the node, which of its lives, and what of term, offset, time the answer had; and the
@@ -110,6 +121,10 @@ class PlainReads:
                 continue
             key = (event["node"], event["life"], what)
             before = self.newest.get(key, 0)
+            if what == "time":
+                if is_time_correction(before, event[what], READ_TIME_CORRECTION_MS_MIN, self.earliest_time):
+                    before = 0
+                self.earliest_time = min(self.earliest_time, event[what] or math.inf)
             if event[what] < before:
                 yield f"{event['node']} shows {what} {event[what]} after {before}"
             self.newest[key] = max(before, event[what])

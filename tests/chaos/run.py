@@ -38,7 +38,7 @@ MEMBERS_SECONDS = 60
 SNAPSHOTS = {"metadata.log.max.record.bytes.between.snapshots": 20_000}
 # With --gray, this part of the turns has gray faults.
 GRAY_SHARE = 2 / 3
-# Gray faults last until writes have succeeded for this long, and the calm after them as long.
+# Gray faults last until writes have succeeded for this long.
 GRAY_SECONDS = 1.5
 # After this time without a write, a healthy status has been judged.
 OUTAGE_SECONDS = judge.HEALTHY_WITHOUT_WRITES_SECONDS + judge.PROBE_LAG_SECONDS + 1.5
@@ -135,7 +135,10 @@ class Run:
                 continue
             self.expect_writes(None)
             time.sleep(self.nemesis.once())
+            # Slow recoveries do not shorten the schedule of a seed.
+            ended = time.monotonic()
             self.heal()
+            end += time.monotonic() - ended
             time.sleep(self.nemesis.calm_seconds())
 
     def inject_gray_faults(self, names: list[str]) -> None:
@@ -164,7 +167,6 @@ class Run:
         self.expect_writes(None)
         self.heal()
         self.cluster.set_broker_defaults({})
-        time.sleep(GRAY_SECONDS)
 
     def heal(self) -> None:
         """Ends all faults, and waits until requests are answered and writes succeed."""

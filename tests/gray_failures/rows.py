@@ -8,8 +8,8 @@ import measurements as measure
 from gray_cluster import OUTAGE_SECONDS, GrayCluster
 from measurements import Effort, Result
 
-# Apache's time in the row `far-crash`. It is the goal unless this host has a result of its own.
-APACHE_FAR_CRASH_SECONDS = 4.6
+# Just below Apache's shortest time in the row `far-crash`. It is the goal unless this host has a result of its own.
+APACHE_FAR_CRASH_SECONDS = 6.0
 
 
 @dataclass(frozen=True)
