@@ -26,8 +26,8 @@ const LAG_MAX: u64 = 64;
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(20);
 /// A learner that acknowledges no heartbeat for this long is not waited for.
 const LEARNER_TIMEOUT: Duration = Duration::from_secs(5);
-/// A leader with a majority gets its confirmation within this time.
-const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
+/// A leader with a majority gets its confirmation within this time, even if the answers wait for a slow sync.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
 /// Periodic checks hold the lock no longer than this.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 
