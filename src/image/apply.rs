@@ -54,6 +54,7 @@ impl Image {
         sessionless_brokers: &[BrokerId],
     ) -> Result<(), ApplyError> {
         self.check_next_offset(base_offset)?;
+        self.follow_time_correction(time);
         let features_before = self.features.epoch();
         for (offset, record) in (base_offset..).zip(records) {
             self.apply(record?.borrow(), Stamp { offset, time })?;
@@ -78,6 +79,7 @@ impl Image {
         records: &[ControlRecord],
     ) -> Result<(), ApplyError> {
         self.check_next_offset(base_offset)?;
+        self.follow_time_correction(time);
         for (offset, record) in (base_offset..).zip(records) {
             self.advance_end_offset(Stamp { offset, time });
             self.apply_control_record(record);
@@ -237,6 +239,14 @@ impl Image {
             Ok(())
         } else {
             Err(ApplyError::NotNext { expected, found: actual })
+        }
+    }
+
+    /// A batch that is much older than its predecessor shows that the times before it came from a wrong clock.
+    fn follow_time_correction(&mut self, batch_time: Millis) {
+        if self.is_log_time_far_after(batch_time) {
+            self.last_timestamp = batch_time;
+            self.offset_times.lower_times_to(batch_time);
         }
     }
 

@@ -8,6 +8,9 @@ use crate::ids::{Millis, Offset};
 /// batch that is n entries old has an error of about n / 8,000 of its age.
 pub(super) const TIMES_MAX: usize = 16_384;
 
+/// The log time is set back only by more than this. If it is less far ahead, it stands still until the clocks reach it.
+pub(super) const TIME_CORRECTION_MIN_MS: i64 = 60_000;
+
 /// Pairs of (first offset, log time), both increasing: one for each batch whose time is newer than that of
 /// the previous one. Clone is O(1).
 #[derive(Clone, Default)]
@@ -30,6 +33,16 @@ impl OffsetTimes {
             self.0 = thinned_times;
         }
         self.0.push_back((offset, time));
+    }
+
+    /// Replaces all later times by this one, which is the latest at which their batches can have been written.
+    pub(super) fn lower_times_to(&mut self, time: Millis) {
+        let position = self.0.binary_search_by_key(&time, |(_, entry_time)| *entry_time);
+        let earlier_count = position.unwrap_or_else(|next_index| next_index);
+        if let Some((offset, _)) = self.0.get(earlier_count).copied() {
+            self.0.truncate(earlier_count);
+            self.0.push_back((offset, time));
+        }
     }
 
     /// The log time of this offset, or an older one if the exact time is no longer stored. 0 if nothing is

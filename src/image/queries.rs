@@ -33,6 +33,10 @@ impl Image {
     pub fn last_time(&self) -> Millis {
         self.last_timestamp
     }
+    /// Whether the log time is so much later than this time that a batch with this time sets it back.
+    pub(crate) fn is_log_time_far_after(&self, time: Millis) -> bool {
+        self.last_timestamp.saturating_sub(time) > super::offset_times::TIME_CORRECTION_MIN_MS
+    }
     /// The name of the open metadata transaction (empty if it has none). Such an image must be neither
     /// published nor written as a snapshot; [`visible`](Self::visible) may be published.
     pub fn open_transaction(&self) -> Option<&str> {

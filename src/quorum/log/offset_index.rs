@@ -69,11 +69,12 @@ impl OffsetIndex {
     }
 
     /// The last position before this time, so that the first batch at or after that time follows it; the
-    /// first position if none is before.
+    /// first position if none is before. The search is linear, because times decrease where a leader has corrected them.
     pub(crate) fn indexed_batch_for_time(&self, time: Millis) -> Option<IndexedBatch> {
-        let next_position =
-            partition_point(&self.index_entries, |indexed_batch| indexed_batch.timestamp < time);
-        self.index_entries.get(next_position.saturating_sub(1)).copied()
+        let mut newest_first = self.index_entries.iter().rev().copied();
+        newest_first
+            .find(|indexed_batch| indexed_batch.timestamp < time)
+            .or_else(|| self.first_indexed_batch())
     }
 
     /// The last position that is this number of bytes of entries before this offset, or the first one.
