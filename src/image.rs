@@ -14,6 +14,7 @@
 //! | `topics` `partition_table` `partition` `views` | topics and partitions: how records change them, and how other modules read them |
 //! | `packed_rows` `persistent_vector` `topic_name_index` `broker_and_dir_numbers` `topic_id_index` `partitions_by_broker` | the compact storage: a million partitions take 50 MB |
 //! | `memory_estimate` | about how much memory an image takes |
+//! | `state_hash` | a hash with which controllers compare their states |
 //! | `extra_state` | replicated state that Kafka's records cannot hold |
 //! | `changes_since` `changes_in_order` `stamp_index` `offset_times` | changes since an offset or a time |
 //! | `snapshot_records` `extra_state_file` `extra_state_primitives` | writing and reading snapshots |
@@ -47,6 +48,7 @@ mod extra_state_file;
 mod offset_times;
 mod memory_estimate;
 mod stamp_index;
+mod state_hash;
 mod topics;
 
 #[cfg(test)]
@@ -70,6 +72,7 @@ pub use partition::Partition;
 pub use queries::Registrations;
 pub use snapshot_records::SnapshotLoader;
 pub use stamped_map::{QuotaEntity, Quotas, Stamped};
+pub(crate) use state_hash::STATE_HASH_VERSION;
 pub use topics::TopicCounts;
 pub use views::{Brokers, Directories, PartitionCursor, PartitionView, TopicView};
 

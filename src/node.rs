@@ -156,6 +156,7 @@ impl RunningNode {
             opened_directory.voters.clone(),
         )
         .await?;
+        let clock: Arc<dyn Clock> = quorum.clock();
         format::lost_log_recovery::note_log_created(&settings, clock.now())?;
         let context = start_controller(
             &quorum,
@@ -221,7 +222,9 @@ fn start_controller(
     );
     let (controller, handle) =
         ControllerLoop::new(core, Arc::clone(&clock), Arc::new(quorum.clone()), events);
+    let quorum_clock = quorum.clock();
     let controller = controller
+        .with_clock_check(move || quorum_clock.is_reliable())
         .with_metrics(Arc::clone(&metrics))
         .with_observers(Arc::clone(fetch_server.observers()));
     quorum.fault().spawn_vital("the controller", controller.run());

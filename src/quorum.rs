@@ -17,6 +17,7 @@
 //! | [`peers`] | connections between controllers, and which of them are accepted |
 //! | [`membership`] | bootstrap of the quorum, joining, adding and removing voters |
 //! | [`leadership`] | check quorum, crashed leaders, transfer of leadership, the role of this node |
+//! | [`comparison`] | the clocks and the states of the voters, compared with each other |
 //! | [`offline`] | the store of a node that does not run |
 //! | [`start`] [`publisher`] [`peer_server`] [`openraft_config`] [`openraft_types`] [`fault_handler`] | assembly |
 
@@ -28,6 +29,7 @@ mod encoding;
 mod membership;
 mod peers;
 pub mod bootstrap_rule;
+mod comparison;
 mod openraft_config;
 mod divergence;
 mod fault_handler;
@@ -72,6 +74,7 @@ use crate::settings::Settings;
 use apply::leader_barrier::{Leadership, QuorumEventSender};
 use apply::proposer::Proposer;
 use apply::state_machine::StateMachine;
+use comparison::quorum_clock::QuorumClock;
 pub use fault_handler::FaultHandler;
 use leadership::check_quorum::QuorumCheck;
 use leadership::leadership_transfer::LeadershipTransfer;
@@ -182,6 +185,11 @@ impl Quorum {
     /// Reports when this node must not continue: the process ends with status 1 and the message.
     pub fn fault(&self) -> &FaultHandler {
         &self.0.fault_handler
+    }
+
+    /// The clock that the quorum was started with, corrected by those of the other voters. The whole node uses it.
+    pub(crate) fn clock(&self) -> Arc<QuorumClock> {
+        Arc::clone(self.0.quorum_check.identities.clock())
     }
 
     /// The advertised controller listeners of this node; empty as long as they have no port.

@@ -43,7 +43,11 @@ pub(super) enum Rejected {
 impl BatchAccumulator {
     /// Begins a batch at the end offset of `ahead`.
     pub(super) fn begin(ahead: &Image, epoch: Epoch, now: Millis) -> Self {
-        let time = now.max(ahead.last_time());
+        Self::begin_at_time(ahead, epoch, now.max(ahead.last_time()))
+    }
+
+    /// The same with exactly this time, even if the log is beyond it.
+    pub(super) fn begin_at_time(ahead: &Image, epoch: Epoch, time: Millis) -> Self {
         Self {
             builder: BatchBuilder::new(ahead.end_offset(), epoch, time),
             sessionless_brokers: Vec::new(),

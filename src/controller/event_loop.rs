@@ -15,7 +15,7 @@ use crate::controller::policy_log::PolicyLog;
 use crate::controller::quorum_controller::{
     ControllerEvent, QueuedRequest, QuorumController, SeenHeartbeat, StepEffects, StepTime,
 };
-use crate::controller::{QuorumEvent, RaftClient};
+use crate::controller::{ProposalOutcome, QuorumEvent, RaftClient};
 use crate::feed::observers::Observers;
 use crate::locks::lock;
 use crate::metrics::Metrics;
@@ -31,6 +31,8 @@ const REQUESTS_PER_POLL_MAX: usize = 64;
 pub struct ControllerLoop {
     controller: QuorumController,
     clock: Arc<dyn Clock>,
+    /// Whether the clock is certain enough to correct the timestamps of the log.
+    is_clock_reliable: Box<dyn Fn() -> bool + Send + Sync>,
     raft_client: Arc<dyn RaftClient>,
     quorum_events: mpsc::UnboundedReceiver<QuorumEvent>,
     client_requests: mpsc::Receiver<QueuedRequest>,
@@ -76,6 +78,7 @@ impl ControllerLoop {
             Self {
                 controller,
                 clock,
+                is_clock_reliable: Box::new(|| false),
                 raft_client,
                 quorum_events,
                 client_requests,
@@ -103,6 +106,15 @@ impl ControllerLoop {
     /// Sets the observers that report diverged brokers.
     pub fn with_observers(mut self, observers: Arc<Observers>) -> Self {
         self.observers = observers;
+        self
+    }
+
+    /// Lets the leader correct a log whose timestamps are in the future, whenever this function returns true.
+    pub(crate) fn with_clock_check(
+        mut self,
+        is_reliable: impl Fn() -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.is_clock_reliable = Box::new(is_reliable);
         self
     }
 
@@ -227,8 +239,20 @@ impl ControllerLoop {
                 }
                 _ => {}
             }
+        } else if let Some(effects) = self.controller.correct_log_time(now, &self.is_clock_reliable)
+        {
+            self.carry_out(effects, None, now);
         }
         let effects = self.controller.step(event, now);
+        self.carry_out(effects, completed_proposal, now);
+    }
+
+    fn carry_out(
+        &mut self,
+        effects: StepEffects,
+        completed_proposal: Option<(u64, ProposalOutcome)>,
+        now: StepTime,
+    ) {
         self.loop_metrics.record_step(now.ticks, &effects);
         let StepEffects {
             proposals,

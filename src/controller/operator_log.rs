@@ -43,7 +43,7 @@ fn clock_skew_warning(log_ahead_ms: Millis) -> Option<String> {
         let ahead_seconds = log_ahead_ms / 1_000;
         format!(
             "the newest record of the log has a timestamp {ahead_seconds} s ahead of this node's clock: \
-             new records get the same timestamp until then. Compare the clocks of the controllers"
+             new records get the same timestamp until then, or until the leader corrects it. Compare the clocks of the controllers"
         )
     })
 }

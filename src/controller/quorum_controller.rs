@@ -31,6 +31,7 @@ mod proposing;
 mod requests;
 mod resync;
 mod leadership_change;
+mod log_time_correction;
 
 use std::collections::VecDeque;
 use std::sync::Arc;

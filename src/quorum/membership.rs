@@ -2,6 +2,7 @@
 
 pub(super) mod add_remove_voters;
 pub(super) mod bootstrap_check;
+pub(super) mod peer_comparison;
 pub(super) mod peer_status_exchange;
 pub(super) mod join;
 pub(super) mod membership_change;

@@ -11,6 +11,7 @@ use openraft::raft::AppendEntriesRequest;
 use openraft::{LogIdOptionExt, Raft};
 
 use super::apply::state_machine::StateMachine;
+use super::comparison::comparison_report::ComparisonReport;
 use super::divergence::{LogReport, OtherLog};
 use super::encoding::byte_reader::ByteReader;
 use super::encoding::log_format_version;
@@ -22,7 +23,7 @@ use super::fault_handler::FaultHandler;
 use super::log::raft_log_storage::RaftLog;
 use super::membership::add_remove_voters::VoterManager;
 use super::membership::detect_quorum_shutdown::QuorumShutdown;
-use super::membership::peer_status_exchange;
+use super::membership::{peer_comparison, peer_status_exchange};
 use super::openraft_types::{StoredMembership, TypeConfig, Vote, log_term};
 use super::peers::hard_states::HardStateMessage;
 use super::peers::identity_check::PeerIdentities;
@@ -122,6 +123,10 @@ impl PeerServer {
             peer_messages::SNAPSHOT => self.handle_snapshot(header, &mut input).await,
             peer_messages::TRANSFER_LEADER => {
                 let request = peer_messages::read_transfer_request(&mut input)?;
+                let local_id = server.identities.local_key().node_id;
+                if *request.to_node_id() == local_id && !server.identities.may_lead(local_id) {
+                    return Ok(self.refusal_response(PeerStatus::Refused, header));
+                }
                 let Ok(response) = server.raft.handle_transfer_leader(request).await else {
                     return Ok(self.refusal_response(PeerStatus::Stopping, header));
                 };
@@ -276,6 +281,7 @@ impl PeerServer {
         server.log_format.log_incompatibility(from, problem.as_deref());
         let hard_states = HardStateMessage::decode(input)?;
         let report = LogReport::decode(input)?;
+        let comparison_report = ComparisonReport::decode(input)?;
         peer_status_exchange::on_peer_hard_state(
             &server.identities,
             &server.log,
@@ -283,6 +289,7 @@ impl PeerServer {
             &hard_states,
             report.as_ref(),
         );
+        peer_comparison::on_peer_report(&server.identities, from, comparison_report, None);
         let hard_states =
             server.identities.hard_states().message_for_peer(&server.log, header.from);
         let report = server.identities.divergence().report_for_peer(header.from);
@@ -290,6 +297,7 @@ impl PeerServer {
             peer_messages::write_formats(out, local_formats);
             hard_states.encode(out);
             report.encode(out);
+            peer_comparison::own_report(&server.identities).encode(out);
         }))
     }
 

@@ -15,6 +15,7 @@ use super::apply::leader_barrier::{Leadership, QuorumEventSender};
 use super::apply::log_retention::LogRetention;
 use super::apply::proposer::Proposer;
 use super::apply::state_machine::StateMachine;
+use super::comparison::quorum_clock::QuorumClock;
 use super::encoding::peer_messages::ReplicaKey;
 use super::fault_handler::FaultHandler;
 use super::leadership::check_quorum::QuorumCheck;
@@ -24,7 +25,9 @@ use super::leadership::raft_role;
 use super::log::open_store::LogStore;
 use super::log::{deleted_directory_check, raft_log_storage};
 use super::membership::add_remove_voters::VoterManager;
-use super::membership::{join, peer_status_exchange, quorum_bootstrap, skip_used_terms};
+use super::membership::{
+    join, peer_comparison, peer_status_exchange, quorum_bootstrap, skip_used_terms,
+};
 use super::openraft_types::{Member, TypeConfig, raft_node_id};
 use super::peer_server::PeerServer;
 use super::peers::configured_addresses;
@@ -117,6 +120,7 @@ impl Quorum {
                     .spawn_vital("the check of the leader's process", watch.run()),
             );
         }
+        tasks.extend(raft_environment.spawn_comparisons(&raft, &leadership_transfer));
         tasks.extend(raft_environment.bootstrap_or_join(&raft, initial_members));
         let inner = QuorumInner {
             leadership_transfer,
@@ -163,6 +167,8 @@ impl RaftEnvironment {
         security: ConnectionSecurity,
         clock: Arc<dyn Clock>,
     ) -> Result<(Self, QuorumEvents, watch::Receiver<Arc<PublishedState>>)> {
+        let quorum_clock = Arc::new(QuorumClock::new(clock));
+        let clock: Arc<dyn Clock> = quorum_clock.clone();
         let fault = FaultHandler::new();
         let (events, event_receiver) = mpsc::unbounded_channel();
         let publisher = Publisher::new(initial_state(&settings));
@@ -181,11 +187,12 @@ impl RaftEnvironment {
         store.log.set_slow_vote_limit(Arc::clone(&clock), settings.raft_election_min_ms as i64 / 3);
         let excluded_directories = settings.left_behind.clone();
         let configured_voters = configured_addresses::configured_members(&settings);
-        let identities = PeerIdentities::new(
+        let identities = PeerIdentities::with_clock(
             settings.cluster_id.clone(),
             local_key,
             security,
             configured_voters,
+            quorum_clock,
         );
         let raft_environment = Self {
             hard_states_file: PeerHardStatesFile::load(
@@ -228,7 +235,8 @@ impl RaftEnvironment {
             self.snapshots.clone(),
             self.history.clone(),
             self.fault_handler.clone(),
-        );
+        )
+        .with_image_capture(self.identities.state_hashes().image_capture.clone());
         let config = Arc::new(openraft_config::raft_config(&self.settings)?);
         let network = PeerNetwork(
             self.identities.clone(),
@@ -353,6 +361,27 @@ impl RaftEnvironment {
             fault.spawn_vital("the check of the voter set", repair_task),
             fault.spawn_vital("the check of the data directory", directory_task),
             fault.spawn_vital("log format negotiation", format_task),
+        ]
+    }
+
+    /// Starts the tasks that compare this node with the voters.
+    fn spawn_comparisons(
+        &self,
+        raft: &Raft<TypeConfig, StateMachine>,
+        leadership_transfer: &Arc<LeadershipTransfer>,
+    ) -> [JoinHandle<()>; 2] {
+        let leadership_transfer = Arc::clone(leadership_transfer);
+        let resign = move || {
+            let leadership_transfer = Arc::clone(&leadership_transfer);
+            async move { leadership_transfer.resign().await }
+        };
+        let (identities, publisher) = (self.identities.clone(), self.publisher.clone());
+        let clock_task = peer_comparison::compare_clocks(identities.clone(), publisher.clone());
+        let state_task =
+            peer_comparison::compare_states(raft.clone(), identities, publisher, resign);
+        [
+            self.fault_handler.spawn_vital("the comparison of clocks", clock_task),
+            self.fault_handler.spawn_vital("the comparison of states", state_task),
         ]
     }
 

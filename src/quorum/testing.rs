@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use openraft::async_runtime::WatchReceiver;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -84,10 +85,30 @@ impl TestQuorum {
         leader
     }
 
+    /// Waits for the first leader. It begins elections itself, because the election timeout is long.
     pub(super) async fn wait_for_leader(&self) -> usize {
+        let indexes: Vec<usize> = (0..self.nodes.len()).collect();
+        let begin_elections = async {
+            for round in 0.. {
+                sleep(Duration::from_millis(500) * (1 << round)).await;
+                let metrics = |node: &TestNode| node.raft().metrics().borrow_watched().clone();
+                if self.nodes.iter().all(|node| metrics(node).current_leader.is_none()) {
+                    let candidate =
+                        self.nodes.iter().max_by_key(|node| metrics(node).last_log_index);
+                    candidate.unwrap().raft().trigger().elect(false).await.unwrap();
+                }
+            }
+        };
+        tokio::select! {
+            leader = self.wait_for_leader_among(&indexes) => leader,
+            () = begin_elections => unreachable!("the wait has a time limit"),
+        }
+    }
+
+    pub(super) async fn wait_for_leader_among(&self, indexes: &[usize]) -> usize {
         let mut leader = None;
         wait_until("a node leads", || {
-            leader = self.nodes.iter().position(TestNode::is_leader);
+            leader = indexes.iter().copied().find(|index| self.nodes[*index].is_leader());
             leader.is_some()
         })
         .await;
@@ -120,6 +141,13 @@ impl TestNode {
         let lock_path = self.directory.path().join("raft/lock");
         let is_closed = || std::fs::File::open(&lock_path).unwrap().try_lock().is_ok();
         wait_until("the store is closed", is_closed).await;
+    }
+
+    /// Gives a stopped node an empty directory.
+    pub(super) fn replace_directory(&mut self) {
+        self.directory = tempfile::tempdir().unwrap();
+        self.settings.metadata_log_dir = self.directory.path().to_owned();
+        self.settings.directory_id = Uuid::from_u128(self.settings.directory_id.as_u128() + 0x1000);
     }
 
     /// Ends the background tasks, so that nothing but the test changes the membership.

@@ -313,6 +313,8 @@ proptest! {
 
         prop_assert_eq!(&reload_image(&image, true), &image);
         prop_assert!(reload_image(&image, false).records().eq(image.records()));
+        let hashes = [&image, &reload_image(&image, true), &reload_image(&image, false)].map(|image| image.state_hash().unwrap());
+        prop_assert_eq!(hashes, [hashes[0]; 3]);
         assert_matches_model(&image, &model);
         assert_matches_model(&reload_image(&image, true), &model);
 

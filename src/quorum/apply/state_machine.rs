@@ -25,6 +25,7 @@ use super::leader_barrier::Leadership;
 use crate::feed::metadata_log::MetadataLog;
 use crate::image::Image;
 use crate::quorum::applied_state::AppliedState;
+use crate::quorum::comparison::image_capture::ImageCapture;
 use crate::quorum::encoding::raft_values;
 use crate::quorum::fault_handler::FaultHandler;
 use crate::quorum::log::offset_index::IndexedBatch;
@@ -55,6 +56,7 @@ pub(crate) struct StateMachine {
     snapshots: SnapshotStore,
     history: StoredLogHistory,
     fault_handler: FaultHandler,
+    image_capture: ImageCapture,
 }
 
 impl StateMachine {
@@ -78,7 +80,13 @@ impl StateMachine {
             snapshots,
             history,
             fault_handler,
+            image_capture: ImageCapture::default(),
         }
+    }
+
+    /// Sets who gets the images that are compared with those of other nodes.
+    pub(crate) fn with_image_capture(self, image_capture: ImageCapture) -> Self {
+        Self { image_capture, ..self }
     }
 
     fn apply_entry(&mut self, entry: LogEntry) -> Result<ApplyResult> {
@@ -119,6 +127,10 @@ impl StateMachine {
             self.state.offset_index.push_void_batch(id.index);
             return Ok(ApplyResult::Void);
         }
+        if self.state.image.is_log_time_far_after(batch.time()) {
+            // A search by time must be able to begin after the batches with wrong times.
+            self.state.offset_index.index_next_batch();
+        }
         let image_before =
             (cfg!(debug_assertions) && proposed_image.is_some()).then(|| self.state.image.clone());
         match proposed_image {
@@ -145,6 +157,7 @@ impl StateMachine {
         );
         self.snapshots.add_applied_bytes(batch.len() as u64);
         self.log.push(batch);
+        self.image_capture.offer(&self.state.image);
         Ok(ApplyResult::Done)
     }
 

@@ -1,6 +1,6 @@
 //! The leader asks all members at its election, and then every two seconds, which log formats they read, and writes the newest that all of them do
-//! (`encoding/log_format_version.rs`). The same request exchanges hard states (`peers/hard_states.rs`) and log positions
-//! (`divergence.rs`). Every other node sends it to all members as well, and each measures the round trips.
+//! (`encoding/log_format_version.rs`). The same request exchanges hard states (`peers/hard_states.rs`), log positions
+//! (`divergence.rs`), clocks and state hashes (`peer_comparison.rs`). Every other node sends it to all members as well, and each measures the round trips.
 //!
 //! So a follower finds out whether it can connect to its leader: brokers and forwarded requests need that, too.
 //! A leader to which no other voter can connect, for example because of its certificate, hears so and resigns,
@@ -20,8 +20,9 @@ use openraft::Raft;
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::{self, Instant, error::Elapsed};
 
-use super::skip_used_terms;
+use super::{peer_comparison, skip_used_terms};
 use crate::quorum::apply::state_machine::StateMachine;
+use crate::quorum::comparison::comparison_report::ComparisonReport;
 use crate::quorum::divergence::{LogReport, Relation};
 use crate::quorum::encoding::byte_reader::ByteReader;
 use crate::quorum::encoding::log_format_version::{
@@ -145,6 +146,7 @@ pub(crate) async fn negotiate_formats<F: Future<Output = ()>>(
         tokio::select! {
             () = election => {}
             () = late_responses => {}
+            () = identities.exchange_signal().notified() => {}
             () = time::sleep(EXCHANGE_INTERVAL) => {}
         }
         identities.divergence().remove_stopped_peers();
@@ -284,6 +286,9 @@ async fn request_formats_again(
 ) -> Result<SupportedFormats> {
     let mut connection = open_connection(identities, log, id, member).await?;
     let formats = request_formats(identities, log, &mut connection, id, member).await?;
+    if formats.is_none() {
+        peer_comparison::on_peer_report(identities, id, None, None);
+    }
     Ok(formats.unwrap_or(SupportedFormats::UNREPORTED))
 }
 
@@ -306,6 +311,7 @@ pub(crate) async fn request_formats(
             peer_messages::write_formats(out, log.log_format().supported_formats());
             identities.hard_states().message_for_peer(log, header.to).encode(out);
             identities.divergence().report_for_peer(header.to).encode(out);
+            peer_comparison::own_report(identities).encode(out);
         });
         let response = match response.await {
             Ok(response) => response,
@@ -315,11 +321,14 @@ pub(crate) async fn request_formats(
         let mut input = ByteReader(response);
         let (status, identity) = peer_messages::read_response_header(&mut input)?;
         ensure!(status == PeerStatus::Accepted, "its status is {status:?}");
-        identities.record_round_trip(id, sent_at.elapsed());
+        let round_trip = sent_at.elapsed();
+        identities.record_round_trip(id, round_trip);
         formats = Some(peer_messages::read_formats(&mut input)?);
         let message = HardStateMessage::decode(&mut input)?;
         let report = LogReport::decode(&mut input)?;
         let relation = on_peer_hard_state(identities, log, identity, &message, report.as_ref());
+        let comparison_report = ComparisonReport::decode(&mut input)?;
+        peer_comparison::on_peer_report(identities, id, comparison_report, Some(round_trip));
         if report.is_none_or(|report| report.relation == relation) {
             break;
         }

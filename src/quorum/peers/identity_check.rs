@@ -11,6 +11,7 @@
 //! * A node that comes with a directory which this node has excluded (`yakt recover`) is answered as an unknown sender.
 //! * A node that has just started votes only after it has asked the others what they remember of it (`hard_states.rs`).
 //! * A node that has another metadata log of the cluster is refused (`divergence.rs`).
+//! * A node whose state differs from that of a majority does not become a candidate (`comparison/state_hashes.rs`).
 //! * A term that does not fit Kafka's epoch, or is far above this node's own, is refused. One forged vote must not
 //!   block the quorum.
 //!
@@ -25,17 +26,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::hard_states::PeerHardStates;
 use crate::ids::Uuid;
 use crate::locks::lock;
+use crate::quorum::comparison::quorum_clock::QuorumClock;
+use crate::quorum::comparison::state_hashes::StateHashes;
 use crate::quorum::divergence::Divergence;
 use crate::quorum::encoding::peer_messages::{PeerRequestHeader, PeerStatus, ReplicaKey};
 use crate::quorum::openraft_types::{LogId, Member, Membership, Vote};
 use crate::security::ConnectionSecurity;
 use crate::text_normalization;
+use crate::time_and_random::SystemClock;
 
 /// The clock never produces a term beyond this one: half of the epochs are left for elections.
 pub(crate) const CLOCK_TERM_MAX: u64 = 1 << 30;
@@ -81,6 +85,9 @@ struct PeerIdentitiesInner {
     excluded_directories: Mutex<BTreeMap<(u64, Uuid), bool>>,
     peer_hard_states: PeerHardStates,
     divergence: Divergence,
+    clock: Arc<QuorumClock>,
+    state_hashes: StateHashes,
+    exchange_signal: Notify,
 }
 
 /// The last answer of a node.
@@ -126,6 +133,18 @@ impl PeerIdentities {
         security: ConnectionSecurity,
         configured_members: BTreeMap<u64, Member>,
     ) -> Self {
+        let clock = Arc::new(QuorumClock::new(Arc::new(SystemClock::new())));
+        Self::with_clock(cluster_id, local_key, security, configured_members, clock)
+    }
+
+    /// The same with the clock that is compared with those of the others.
+    pub(crate) fn with_clock(
+        cluster_id: String,
+        local_key: ReplicaKey,
+        security: ConnectionSecurity,
+        configured_members: BTreeMap<u64, Member>,
+        clock: Arc<QuorumClock>,
+    ) -> Self {
         Self(Arc::new(PeerIdentitiesInner {
             cluster_id: cluster_id.into(),
             local_key,
@@ -142,6 +161,9 @@ impl PeerIdentities {
             excluded_directories: Mutex::default(),
             peer_hard_states: PeerHardStates::default(),
             divergence: Divergence::default(),
+            clock,
+            state_hashes: StateHashes::default(),
+            exchange_signal: Notify::new(),
         }))
     }
 
@@ -179,6 +201,27 @@ impl PeerIdentities {
         &self.0.divergence
     }
 
+    /// The clock of this node, corrected by those of the other voters.
+    pub(crate) fn clock(&self) -> &Arc<QuorumClock> {
+        &self.0.clock
+    }
+
+    /// Compares the clock with the last reports of the other voters.
+    pub(crate) fn update_clock(&self) {
+        let has_voters = !lock(&self.0.voters).is_empty();
+        self.0.clock.update(has_voters.then(|| self.other_voters()));
+    }
+
+    /// The hashes of this node's state and of those of the others.
+    pub(crate) fn state_hashes(&self) -> &StateHashes {
+        &self.0.state_hashes
+    }
+
+    /// Begins the next exchange with the other members without a delay (`membership/peer_status_exchange.rs`).
+    pub(crate) fn exchange_signal(&self) -> &Notify {
+        &self.0.exchange_signal
+    }
+
     /// The keys for connections to others.
     pub(crate) fn connection_security(&self) -> &ConnectionSecurity {
         &self.0.security
@@ -202,7 +245,11 @@ impl PeerIdentities {
     pub(crate) fn set_membership(&self, membership: &Membership) {
         let members = membership.nodes().map(|(id, member)| (*id, member.clone()));
         *lock(&self.0.members) = members.collect();
-        *lock(&self.0.voters) = membership.voter_ids().collect();
+        let voters: BTreeSet<u64> = membership.voter_ids().collect();
+        if std::mem::replace(&mut *lock(&self.0.voters), voters.clone()) != voters {
+            // The first leader of a new quorum needs the clocks of the others before it writes.
+            self.0.exchange_signal.notify_one();
+        }
         self.0.has_been_voter.fetch_or(self.is_voter(), Ordering::Relaxed);
     }
 
@@ -231,6 +278,11 @@ impl PeerIdentities {
     /// All members except this node.
     pub(crate) fn other_members(&self) -> Vec<u64> {
         lock(&self.0.members).keys().copied().filter(|id| *id != self.0.local_key.node_id).collect()
+    }
+
+    /// All voters.
+    pub(crate) fn voters(&self) -> Vec<u64> {
+        lock(&self.0.voters).iter().copied().collect()
     }
 
     /// All voters except this node.
@@ -325,7 +377,18 @@ impl PeerIdentities {
     /// others, in which it was the only voter before it lost its directory. So a node becomes a candidate only
     /// after it knows the members.
     pub(crate) fn can_become_candidate(&self) -> bool {
-        self.is_listed_in_membership() && !self.0.peer_hard_states.is_check_pending()
+        self.is_listed_in_membership()
+            && !self.0.peer_hard_states.is_check_pending()
+            && self.may_lead(self.0.local_key.node_id)
+    }
+
+    /// Whether a voter may lead, as far as this node knows: one whose state differs from that of a majority must not.
+    pub(crate) fn may_lead(&self, voter_id: u64) -> bool {
+        if voter_id == self.0.local_key.node_id {
+            !self.0.state_hashes.is_outvoted()
+        } else {
+            !self.0.state_hashes.is_peer_outvoted(voter_id)
+        }
     }
 
     /// Decides whether to accept a request that is no request for a vote.
