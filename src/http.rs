@@ -24,6 +24,7 @@ mod query_parameters;
 mod unsupported_query_params;
 mod query_warnings;
 mod response;
+mod connection_activity;
 mod connections;
 mod csv_format;
 mod site_check;
@@ -537,6 +538,7 @@ pub async fn start(
         .then(|| monitoring_router(context.clone(), security.token_validator.clone()));
     let router = router(context, security.token_validator.clone());
     let worker = Worker::start()?;
+    let connections_max = connections::connections_max(listeners.len());
     for (index, (port, listener)) in ports.into_iter().zip(listeners).enumerate() {
         let router =
             metrics_router.as_ref().filter(|_| index >= api_listener_count).unwrap_or(&router);
@@ -549,6 +551,7 @@ pub async fn start(
         tasks.push(worker.spawn(connections::serve_connections(
             socket,
             acceptor,
+            connections_max,
             shutdown.clone(),
         )));
     }

@@ -1,5 +1,6 @@
 //! Listening ports, the options of all TCP connections in both directions, and the name of this machine.
 
+pub(crate) mod open_files;
 mod stream;
 pub(crate) mod transfer;
 

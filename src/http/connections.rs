@@ -1,9 +1,11 @@
 //! HTTP connections, with limits for their number, duration and size.
 //!
-//! Every limit is a constant here. Beyond [`CONNECTIONS_MAX`] no connection is accepted until another one
-//! ends. A connection is closed if it sends no request for [`HEADER_TIMEOUT`], or reads nothing of its
-//! response for [`UNREAD_WAIT_MAX`](sockets::UNREAD_WAIT_MAX), so that idle clients do not block others for
-//! long. The TLS handshake has to end within the time for the first head.
+//! The listeners share a part of the process's open files, and each has at most [`CONNECTIONS_MAX`]. At its limit a
+//! listener closes its longest idle connection, so that leaked connections keep no health check out. If all have a
+//! request in progress, the next one waits in the backlog.
+//!
+//! A connection is closed if it sends no request for [`HEADER_TIMEOUT`], or reads nothing of its response for
+//! [`UNREAD_WAIT_MAX`](sockets::UNREAD_WAIT_MAX). The TLS handshake has to end within the time for the first head.
 
 use std::convert::Infallible;
 use std::io;
@@ -16,7 +18,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::Request;
 use axum::response::Response;
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -24,18 +26,21 @@ use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::auth::authorization::ConnectionInfo;
+use super::connection_activity::ConnectionActivity;
 use crate::security::ListenerSecurity;
 use crate::settings::listeners::HttpListener;
+use crate::sockets::open_files::OpenFileBudget;
 use crate::sockets::{self, ConnectionStream};
 
 /// Maximum number of connections of a listener.
 pub const CONNECTIONS_MAX: usize = 1024;
-/// Beyond this number, a connection ends after its first response, and its requests do not wait for changes.
-/// So clients that wait for changes do not block health checks.
-const KEEP_ALIVE_CONNECTIONS_MAX: usize = CONNECTIONS_MAX - 64;
+/// The last connections below the limit, so many or a quarter of it, end after their first response, and their requests do
+/// not wait for changes. So clients that wait for changes do not block health checks.
+const SHORT_CONNECTIONS_MAX: usize = 64;
 /// Most headers of a request; more are answered 431.
 pub const HEADERS_MAX: usize = 64;
 /// Most bytes of a request's head; more are answered 431.
@@ -44,12 +49,15 @@ pub(super) const HEAD_BYTES_MAX: usize = 32 * 1024;
 pub const BODY_BYTES_MAX: usize = 1 << 20;
 /// Longest wait for the whole head of a request, after the previous response.
 pub(super) const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
-/// Longest wait for a request's whole body; then 408.
+/// Longest wait for the next part of a request's body; then 408.
 pub(super) const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for running responses to end when the node stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause after a failed accept, which mostly means too many open files.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// At its limit, a listener looks this often for a connection that has become idle.
+const EVICTION_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Marks a connection that ends after its first response, because others are waiting.
 #[derive(Clone, Copy, Debug)]
@@ -70,26 +78,46 @@ pub(super) struct HttpAcceptor {
     pub(super) router: Router,
 }
 
+/// The limit of connections for each of so many listeners.
+pub(super) fn connections_max(listener_count: usize) -> usize {
+    // One connection may wait for changes, one is short, and one place stays free.
+    (OpenFileBudget::of_process().http / listener_count.max(1)).clamp(4, CONNECTIONS_MAX)
+}
+
 /// Accepts and serves connections until `stop` turns true, then waits for running responses.
 pub(super) async fn serve_connections(
     socket: TcpListener,
     acceptor: HttpAcceptor,
+    connections_max: usize,
     mut stop: watch::Receiver<bool>,
 ) {
+    let keep_alive_max = connections_max - SHORT_CONNECTIONS_MAX.min(connections_max / 4);
     let mut connections = JoinSet::new();
+    // The connections that are not being closed.
+    let mut activities: Vec<(AbortHandle, Arc<ConnectionActivity>)> = Vec::new();
     loop {
-        let has_capacity = connections.len() < CONNECTIONS_MAX;
+        if activities.len() >= connections_max {
+            close_longest_idle(&mut activities);
+        }
+        let has_capacity = connections.len() < connections_max;
         tokio::select! {
             () = wait_for_stop(&mut stop) => break,
-            Some(_) = connections.join_next() => {}
+            Some(result) = connections.join_next_with_id() => {
+                let id = result.map_or_else(|error| error.id(), |(id, ())| id);
+                activities.retain(|(task, _)| task.id() != id);
+            }
+            () = sleep(EVICTION_RETRY_DELAY), if !has_capacity => {}
             accepted = socket.accept(), if has_capacity => match accepted {
                 Ok((stream, peer)) => {
-                    let short_connection = (connections.len() >= KEEP_ALIVE_CONNECTIONS_MAX).then_some(ShortConnection);
-                    connections.spawn(serve_connection(stream, peer, short_connection, acceptor.clone(), stop.clone()));
+                    let short_connection = (connections.len() >= keep_alive_max).then_some(ShortConnection);
+                    let activity = Arc::new(ConnectionActivity::new());
+                    let connection = serve_connection(stream, peer, short_connection, Arc::clone(&activity), acceptor.clone(), stop.clone());
+                    activities.push((connections.spawn(connection), activity));
                 }
                 Err(error) => {
                     tracing::warn!(%error, "an HTTP connection could not be accepted");
-                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
+                    close_longest_idle(&mut activities);
+                    sleep(ACCEPT_RETRY_DELAY).await;
                 }
             },
         }
@@ -97,16 +125,35 @@ pub(super) async fn serve_connections(
     drop(socket);
     let drain_connections = async { while connections.join_next().await.is_some() {} };
     // Connections that are still open are closed when the set is dropped.
-    let _ = tokio::time::timeout(STOP_TIMEOUT, drain_connections).await;
+    let _ = timeout(STOP_TIMEOUT, drain_connections).await;
+}
+
+/// Closes the connection that has been idle longest, if any is idle.
+fn close_longest_idle(activities: &mut Vec<(AbortHandle, Arc<ConnectionActivity>)>) {
+    let idle_times = activities.iter().enumerate();
+    let idle_times =
+        idle_times.filter_map(|(index, (_, activity))| Some((activity.idle_from()?, index)));
+    if let Some((_, index)) = idle_times.min().filter(|(from, _)| *from <= Instant::now()) {
+        activities.swap_remove(index).0.abort();
+    }
 }
 
 async fn serve_connection(
     stream: TcpStream,
     peer: SocketAddr,
     short_connection: Option<ShortConnection>,
+    activity: Arc<ConnectionActivity>,
     acceptor: HttpAcceptor,
     mut stop: watch::Receiver<bool>,
 ) {
+    // The bytes of a TLS handshake are seen only here. A new socket can count as readable without any.
+    let mut first_byte = [0];
+    tokio::select! {
+        biased;
+        result = timeout(HEADER_TIMEOUT, stream.peek(&mut first_byte)) => if result.is_err() { return },
+        () = wait_for_stop(&mut stop) => return,
+    }
+    activity.note_read();
     let HttpAcceptor { listener, security, router } = acceptor;
     let connection_info = Arc::new(ConnectionInfo {
         listener,
@@ -116,12 +163,22 @@ async fn serve_connection(
     let info_for_handshake = Arc::clone(&connection_info);
     let shutdown = ShutdownSignal(stop.clone());
     let router = TowerToHyperService::new(router);
+    let request_activity = Arc::clone(&activity);
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(Arc::clone(&connection_info));
         request.extensions_mut().insert(shutdown.clone());
         short_connection.map(|marker| request.extensions_mut().insert(marker));
         let response = router.call(request);
-        async move { response.await as Result<Response, Infallible> }
+        let activity = Arc::clone(&request_activity);
+        activity.note_request();
+        async move {
+            let response: Result<Response, Infallible> = response.await;
+            // A response of unknown length, such as a watch, is in progress even while it sends nothing.
+            if response.as_ref().is_ok_and(|response| response.size_hint().exact().is_some()) {
+                activity.note_response();
+            }
+            response
+        }
     });
     if let Err(error) = sockets::set_socket_options(&stream) {
         tracing::debug!(%peer, %error, "an HTTP connection was closed before its first request");
@@ -131,6 +188,7 @@ async fn serve_connection(
         stream: security.accept(stream),
         security,
         connection_info: info_for_handshake,
+        activity,
     };
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -152,11 +210,12 @@ async fn serve_connection(
     }
 }
 
-/// A connection that stores the principal of the client's certificate after the TLS handshake.
+/// A connection that stores the principal of the client's certificate after the TLS handshake, and notes its activity.
 struct IdentifiedStream {
     stream: ConnectionStream,
     security: ListenerSecurity,
     connection_info: Arc<ConnectionInfo>,
+    activity: Arc<ConnectionActivity>,
 }
 
 impl AsyncRead for IdentifiedStream {
@@ -165,8 +224,9 @@ impl AsyncRead for IdentifiedStream {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let Self { stream, security, connection_info } = self.get_mut();
+        let Self { stream, security, connection_info, activity } = self.get_mut();
         let read_result = ready!(Pin::new(&mut *stream).poll_read(cx, buffer));
+        activity.note_read();
         if let (Some(tls), Some(certificates)) = (&security.tls, stream.certificates()) {
             connection_info.certificate_principal.get_or_init(|| tls.principal(Some(certificates)));
         }
@@ -180,11 +240,15 @@ impl AsyncWrite for IdentifiedStream {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.activity.note_write();
         Pin::new(&mut self.get_mut().stream).poll_write(cx, bytes)
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.get_mut().stream).poll_flush(cx)
+        let Self { stream, activity, .. } = self.get_mut();
+        let flush_result = ready!(Pin::new(stream).poll_flush(cx));
+        activity.note_flush();
+        Poll::Ready(flush_result)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -20,11 +20,10 @@ use crate::controller::move_service::SizeSource;
 use crate::image::{BrokerRegistration, Image};
 use crate::rules::moves::sizes::ReplicaSizes;
 use crate::settings::Settings;
+use crate::sockets::open_files::OpenFileBudget;
 
 /// The first version with the size of volumes. All brokers since 3.3 have it.
 const VERSION: i16 = 4;
-/// Most brokers that are asked at one time.
-const CONNECTIONS_MAX: usize = 64;
 /// The time for all brokers together. A command waits for it, and a follower for 20 seconds in all.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The measurement ends earlier if no request to any broker has ended for this long.
@@ -69,7 +68,8 @@ impl LogDirsClient {
         };
         let mut pending_brokers: BTreeSet<_> = brokers.iter().map(|broker| broker.id).collect();
         let requests: Vec<_> = brokers.into_iter().map(query).collect();
-        let mut responses = stream::iter(requests).buffer_unordered(CONNECTIONS_MAX);
+        let connections_max = OpenFileBudget::of_process().broker_requests;
+        let mut responses = stream::iter(requests).buffer_unordered(connections_max);
         while let Ok(Some((broker, response))) =
             timeout_at(deadline.min(Instant::now() + IDLE_TIMEOUT), responses.next()).await
         {

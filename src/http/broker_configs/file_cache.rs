@@ -20,9 +20,8 @@ use crate::ids::{BrokerEpoch, BrokerId};
 use crate::image::{BrokerRegistration, Image};
 use crate::locks::lock;
 use crate::settings::Settings;
+use crate::sockets::open_files::OpenFileBudget;
 
-/// Most brokers that get a request at one time.
-const CONNECTIONS_MAX: usize = 64;
 /// The time for the connection to a broker, the login and its responses: up to ten round trips.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// HTTP requests wait for a broker until this time after the start of the request to it.
@@ -54,7 +53,9 @@ impl BrokerFileCache {
     pub(crate) fn new(settings: &Arc<Settings>) -> Self {
         Self {
             connector: BrokerConnector::from_settings(settings),
-            connection_permits: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
+            connection_permits: Arc::new(Semaphore::new(
+                OpenFileBudget::of_process().broker_requests,
+            )),
             attempts: Arc::default(),
         }
     }

@@ -42,19 +42,32 @@ async fn truncated_or_binary_body_is_rejected() {
 }
 
 #[tokio::test]
-async fn connection_over_limit_waits_in_backlog() {
+async fn idle_connections_are_closed_at_the_limit_and_a_request_in_progress_is_not() {
     let node = Node::start().await;
+    let mut busy_connection = TcpStream::connect(node.address()).await.expect("it listens");
+    let head = "POST /create_topic HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n\
+                Content-Length: 2\r\nExpect: 100-continue\r\n\r\n";
+    busy_connection.write_all(head.as_bytes()).await.expect("it is written");
+    let mut interim_response = [0; 25];
+    busy_connection.read_exact(&mut interim_response).await.expect("it is answered");
+    assert_eq!(&interim_response, b"HTTP/1.1 100 Continue\r\n\r\n");
     let mut connections = Vec::new();
-    for _ in 0..CONNECTIONS_MAX {
+    for _ in 0..CONNECTIONS_MAX + 10 {
         connections.push(TcpStream::connect(node.address()).await.expect("it listens"));
     }
-    // The next connection stays in the backlog until another one closes.
-    let queued_request = send_raw_request(node.address(), "GET", "/healthz", &[], "");
-    let mut queued_request = std::pin::pin!(queued_request);
-    let early_result = tokio::time::timeout(Duration::from_millis(300), &mut queued_request).await;
-    assert!(early_result.is_err(), "the bound holds");
-    connections.truncate(CONNECTIONS_MAX / 2);
-    assert_eq!(queued_request.await.status, 200);
+    assert_eq!(send_raw_request(node.address(), "GET", "/healthz", &[], "").await.status, 200);
+    assert_eq!(connections[0].read(&mut [0]).await.expect("it is closed"), 0);
+    let mut newest_connection = connections.pop().expect("one of them");
+    let request = b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n".as_slice();
+    for (connection, bytes, status) in [
+        (&mut busy_connection, b"{}".as_slice(), b"HTTP/1.1 4".as_slice()),
+        (&mut newest_connection, request, b"HTTP/1.1 2".as_slice()),
+    ] {
+        connection.write_all(bytes).await.expect("it is written");
+        let mut response = [0; 10];
+        connection.read_exact(&mut response).await.expect("it is answered");
+        assert_eq!(response, status);
+    }
 }
 
 #[tokio::test]
