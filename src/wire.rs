@@ -7,6 +7,7 @@
 //! |---|---|
 //! | [`listener`] | accepts connections, starts a task for each, stops |
 //! | [`connection_limits`] | the open connections, and which one is closed at the limit |
+//! | [`connection_admission`] | the class of a new connection, and when the quotas apply to it |
 //! | [`connection_quotas`] | Kafka's limits for listeners and addresses, also from the dynamic configuration |
 //! | [`connection`] | bytes to frames, frames to requests, responses in order to bytes |
 //! | [`authentication`] [`pre_auth_responses`] [`session`] | authentication, and the principal of the connection |
@@ -48,13 +49,16 @@ mod classify_request;
 pub mod outcome;
 pub mod read_requests;
 pub mod connection_limits;
+mod connection_admission;
 mod connection_quotas;
 pub mod session;
 pub mod pending_request;
 
 use crate::ids::Endpoint;
 use crate::security::ConnectionSecurity;
+use crate::sockets::open_files::OpenFileBudget;
 
+use connection_limits::ConnectionLimits;
 pub use context::WireContext;
 pub use listener::{BoundListener, KafkaListeners};
 
@@ -74,6 +78,18 @@ pub fn start(
     security: ConnectionSecurity,
 ) -> anyhow::Result<KafkaListeners> {
     let max_connections = usize::try_from(context.settings.max_connections).unwrap_or(usize::MAX);
-    let class_limits = connection_limits::ConnectionLimits::allowed(max_connections);
+    // A new connection may be a voter's, so only the open files limit their number. `max.connections` applies to clients
+    // as a quota.
+    let by_open_files = ConnectionLimits::allowed(usize::MAX);
+    let ConnectionLimits { clients, brokers, controllers } = by_open_files;
+    if clients < ConnectionLimits::MOST.clients || brokers < ConnectionLimits::MOST.brokers {
+        tracing::info!(
+            "the limit of open files allows {controllers} connections of controllers, {brokers} of brokers, \
+             {clients} of clients and {} for HTTP; raise LimitNOFILE for more",
+            OpenFileBudget::of_process().http
+        );
+    }
+    let brokers = ConnectionLimits::allowed(max_connections).brokers;
+    let class_limits = ConnectionLimits { brokers, ..by_open_files };
     KafkaListeners::start(listeners, class_limits, dispatch::Dispatcher::new(context, security))
 }

@@ -58,11 +58,6 @@ impl ConnectionAuthenticator {
         Self { security, sasl_server, retry_frame: None, is_authenticated, controller_check: None }
     }
 
-    /// Whether the client is authenticated, or no authentication is required.
-    pub(super) fn is_authenticated(&self) -> bool {
-        self.is_authenticated
-    }
-
     /// Whether requests come without any question.
     pub(super) fn requires_no_authentication(&self) -> bool {
         self.is_authenticated && self.sasl_server.is_none()

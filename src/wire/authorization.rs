@@ -8,15 +8,17 @@ use std::sync::Arc;
 
 use super::context::{WireContext, read_context};
 use super::outcome::RequestOutcome;
+use super::session::ClientSession;
 use crate::api::{self, AnyResponse, ApiAccess, ApiResult, SupportedApi};
 use crate::controller::BoxedFuture;
 use crate::controller::kafka_request::KafkaRequest;
 use crate::controller::leader_router::{AsyncApiHandler, LeaderRouter};
+use crate::controller::read_context::view;
 use crate::feed::PublishedState;
 use crate::ids::ApiKey;
 use crate::metrics::CloseReason;
 use crate::refusal::Refusal;
-use crate::rules::authorize::RequestAuthorizer;
+use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 
 /// The result of [`authorize_request`].
 pub(super) enum Authorization {
@@ -84,6 +86,23 @@ pub(super) fn check_authorization(
     } else {
         Ok(())
     }
+}
+
+/// Whether the client is known to have CLUSTER_ACTION, which brokers need. The request itself is authorized later.
+pub(super) fn has_cluster_action(context: &WireContext, session: &ClientSession) -> bool {
+    if session.is_controller_only() {
+        return false;
+    }
+    if !context.settings.authorizer_is_set {
+        return true;
+    }
+    let published_state = Arc::clone(&context.published.borrow());
+    let view = view(&published_state, &context.settings, session.identity(), 0);
+    let authorizer = RequestAuthorizer::of(&view, ApiKey::Envelope);
+    // Before any metadata is loaded the ACLs are unknown.
+    authorizer.allows_everything()
+        || published_state.image.end_offset() > 0
+            && authorizer.may_also(AclOperation::ClusterAction, AclResource::Cluster)
 }
 
 /// Whether the ACLs are known: before any metadata is loaded, they are not.

@@ -18,12 +18,13 @@
 //! Commands like `yakt rebalance` send a private request, too. Every client may send it, since it is authorized for the
 //! user of the connection.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::join_all;
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
@@ -46,8 +47,8 @@ use super::session::ClientSession;
 
 /// Host names of voters are resolved again after this time, when a connection comes from another address.
 const RESOLVE_INTERVAL_MS: i64 = 1_000;
-/// Longest wait for one host name.
-const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Longest wait for one host name. A resolver waits 5 s for each name server that is down.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Decides which connections may send controllers' private requests.
 #[derive(Clone, Default)]
@@ -82,6 +83,9 @@ impl ControllerAccess {
     ) -> Result<(), CloseReason> {
         match self.decide_admission(context, session) {
             Admission::Granted => return Ok(()),
+            Admission::Resolving if authorization::has_cluster_action(context, session) => {
+                return Ok(());
+            }
             // The peer tries again at once.
             Admission::Resolving => return Err(CloseReason::NotNow),
             Admission::NeedsAcl => check_login(rejection_logger, session)?,
@@ -102,6 +106,13 @@ impl ControllerAccess {
         } else {
             CloseReason::NotNow
         })
+    }
+
+    /// Whether the client is known to be allowed the requests of controllers. Logs no refusal.
+    pub(super) fn is_authorized(&self, context: &WireContext, session: &mut ClientSession) -> bool {
+        session.can_add_voter()
+            || self.decide_admission(context, session) == Admission::Granted
+            || authorization::has_cluster_action(context, session)
     }
 
     /// The caller of a command: the user of the connection. One that may send the requests of controllers could act for
@@ -178,22 +189,23 @@ impl ControllerAccess {
         Admission::Resolving
     }
 
-    /// Resolves these hosts. A host that cannot be resolved keeps its old addresses.
+    /// Resolves these hosts at the same time, so that a slow name delays no other voter. A host that cannot be resolved
+    /// keeps its old addresses.
     async fn resolve_hosts(
         self,
-        hosts: Vec<String>,
+        hosts: BTreeSet<String>,
         clock: Arc<dyn crate::time_and_random::Clock>,
     ) {
-        let mut by_host = BTreeMap::new();
-        for host in hosts {
-            let lookup = timeout(RESOLVE_TIMEOUT, lookup_host((host.as_str(), 0))).await;
-            let addresses = lookup.ok().and_then(Result::ok).map(|resolved_addresses| {
-                resolved_addresses.map(|address| address.ip().to_canonical()).collect::<Vec<_>>()
-            });
-            by_host.extend(addresses.map(|addresses| (host, addresses)));
-        }
+        let voter_addresses = &self.0;
+        let lookups = hosts.iter().map(|host| async move {
+            let lookup = timeout(RESOLVE_TIMEOUT, lookup_host((host.as_str(), 0)));
+            if let Ok(Ok(addresses)) = lookup.await {
+                let addresses = addresses.map(|address| address.ip().to_canonical()).collect();
+                lock(voter_addresses).addresses_by_host.insert(host.clone(), addresses);
+            }
+        });
+        join_all(lookups).await;
         let mut cache = lock(&self.0);
-        cache.addresses_by_host.extend(by_host);
         cache.resolved_at = Some(clock.ticks());
         cache.is_resolving = false;
     }

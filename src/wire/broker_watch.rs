@@ -14,7 +14,7 @@ use std::time::Duration;
 use kafka_protocol::messages::FetchRequest;
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpStream, lookup_host};
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{sleep, timeout};
 
 use crate::controller::kafka_request::KafkaRequest;
@@ -25,6 +25,7 @@ use crate::metrics::CloseReason;
 use crate::records::BrokerEndpoint;
 use crate::rules::broker_crash_detection::{BrokerConnections, SEARCH_INTERVAL_MS};
 use crate::rules::{BrokerFetch, DisconnectedBroker};
+use crate::sockets::open_files::OpenFileBudget;
 use crate::time_and_random::Ticks;
 
 use super::context::WireContext;
@@ -35,8 +36,8 @@ use super::context::WireContext;
 const PROBE_DELAYS: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(100)];
 /// An attempt that takes longer proves nothing.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
-/// Looking up the host of a listener may take this long.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Looking up the host of a listener may take this long. A resolver waits 5 s for each name server that is down.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
 /// A broker with more listeners is not watched.
 const LISTENERS_MAX: usize = 16;
 /// An idle connection that no newer one has replaced is closed after this time, because its broker sends no heartbeats
@@ -51,6 +52,8 @@ pub struct BrokerWatch {
     connections: Mutex<BrokerConnections>,
     /// The idle connection to each broker is closed when its sender is dropped.
     idle_connections: Mutex<BTreeMap<BrokerId, oneshot::Sender<()>>>,
+    /// One permit for each of them. A broker that gets none is fenced when its session ends.
+    socket_permits: Semaphore,
     /// Fetches are reported until this time, in [`Ticks`].
     report_fetches_until: AtomicI64,
 }
@@ -70,6 +73,7 @@ impl BrokerWatch {
             context,
             connections: Mutex::default(),
             idle_connections: Mutex::default(),
+            socket_permits: Semaphore::new(OpenFileBudget::of_process().watched_brokers),
             report_fetches_until: AtomicI64::new(i64::MIN),
         })
     }
@@ -136,6 +140,9 @@ impl BrokerWatch {
         from: IpAddr,
         end_points: Vec<BrokerEndpoint>,
     ) {
+        let Ok(_permit) = self.socket_permits.try_acquire() else {
+            return tracing::debug!("broker {} is not watched: too many files are open", broker.0);
+        };
         let listeners = listeners_at_address(from, &end_points).await;
         let Some(mut stream) = connect_to_listeners(&listeners).await else {
             lock(&self.connections).set_listeners(broker, epoch, Vec::new());

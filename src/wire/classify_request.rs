@@ -146,12 +146,6 @@ fn parse_request(
     };
     let caller = session.caller(header.client_id.as_ref());
     let kafka_request = KafkaRequest { api, version, body, caller };
-    let is_from_broker = matches!(api, ApiKey::BrokerRegistration | ApiKey::BrokerHeartbeat);
-    if is_from_broker
-        && authorization::check_authorization(context, row, &kafka_request, |_| true).is_ok()
-    {
-        session.permit.raise_class(ConnectionClass::Broker);
-    }
     if api == ApiKey::Envelope {
         // A client that may send an Envelope can act as any principal.
         let may_send = authorization::check_authorization(context, row, &kafka_request, |_| true);

@@ -32,11 +32,12 @@ use crate::sockets::ConnectionStream;
 
 use super::authentication;
 use super::authentication::{AuthStep, ConnectionAuthenticator};
-use super::connection_limits::ConnectionCommand;
+use super::connection_admission::ConnectionAdmission;
+use super::connection_limits::{ConnectionClass, ConnectionCommand};
 use super::context::WireContext;
 use super::dispatch::Dispatcher;
 use super::frame::{FrameBuffer, set_frame_length};
-use super::memory_budget::RequesterKind;
+use super::memory_budget::{RequesterKind, memory_class};
 use super::pending_request::PendingRequest;
 use super::session::ClientSession;
 
@@ -50,6 +51,8 @@ pub const OUT_BYTES_MAX: usize = 64 * 1024;
 const BYTES_PER_POLL_MAX: usize = 256 * 1024;
 /// Most bytes read at once.
 const READ_BYTES: usize = 64 * 1024;
+/// Each time that so many bytes of a request have arrived, the connection is not idle.
+const PROGRESS_BYTES: usize = 16 * 1024;
 /// Each thread keeps one buffer for responses up to this size.
 const SPARE_BYTES_MAX: usize = 64 * 1024;
 /// An idle connection keeps capacity for this many requests.
@@ -68,6 +71,7 @@ pub struct ConnectionTask {
     stream: ConnectionStream,
     /// TLS and SASL authentication; `None` if the listener requires none.
     authenticator: Option<ConnectionAuthenticator>,
+    admission: ConnectionAdmission,
     session: ClientSession,
     dispatcher: Arc<Dispatcher>,
     read_buffer: FrameBuffer,
@@ -91,12 +95,14 @@ impl ConnectionTask {
     pub(super) fn new(
         stream: ConnectionStream,
         authenticator: ConnectionAuthenticator,
+        admission: ConnectionAdmission,
         session: ClientSession,
         dispatcher: Arc<Dispatcher>,
     ) -> Self {
         Self {
             stream,
             authenticator: (!authenticator.requires_no_authentication()).then_some(authenticator),
+            admission,
             session,
             dispatcher,
             read_buffer: FrameBuffer::default(),
@@ -120,6 +126,9 @@ impl ConnectionTask {
             self.begin_requests(cx);
             let has_responded = self.finish_requests(cx);
             let written_bytes = self.write_to_socket(cx)?;
+            if written_bytes > 0 {
+                self.session.permit.note_request(self.dispatcher.context.clock.ticks());
+            }
             sent_bytes = written_bytes.saturating_add(sent_bytes);
             if let Some(reason) = self.close_reason
                 && self.in_flight.is_empty()
@@ -212,13 +221,26 @@ impl ConnectionTask {
         }
     }
 
+    /// Applies the connection quotas if they are due, and returns whether the next request can begin.
+    fn continue_admission(&mut self, cx: &mut Context<'_>) -> Result<bool, CloseReason> {
+        let Self { admission, read_buffer: inbox, session, dispatcher, .. } = self;
+        if let Some(delay) = admission.check_next_request(inbox, session, dispatcher, cx)? {
+            self.mute_until_ready(delay, cx);
+        }
+        Ok(self.mute_future.is_none())
+    }
+
     /// Begins all requests that have arrived completely.
     fn begin_requests(&mut self, cx: &mut Context<'_>) {
         while self.close_reason.is_none()
             && self.mute_future.is_none()
             && self.in_flight.len() < IN_FLIGHT_MAX
         {
-            match self.continue_authentication(cx) {
+            let may_begin = match self.continue_authentication(cx) {
+                Ok(true) => self.continue_admission(cx),
+                authentication => authentication,
+            };
+            match may_begin {
                 Ok(true) => {}
                 Ok(false) => break,
                 Err(reason) => {
@@ -393,8 +415,6 @@ impl ConnectionTask {
             };
         }
         if written_bytes > 0 {
-            let now = self.dispatcher.context.clock.ticks();
-            self.session.permit.note_request(now);
             recycle_buffer(std::mem::take(&mut self.write_buffer));
             self.session.memory.release_bytes(std::mem::take(&mut self.charged_bytes));
         }
@@ -417,15 +437,17 @@ impl ConnectionTask {
                     Err(CloseReason::ByClient)
                 }
                 Poll::Ready(Ok(())) => {
+                    let progress_before = self.read_buffer.len() / PROGRESS_BYTES;
                     self.read_buffer.extend(received_bytes.filled());
-                    // An unauthenticated client could claim to be a broker.
-                    let is_authenticated = self
-                        .authenticator
-                        .as_ref()
-                        .is_none_or(ConnectionAuthenticator::is_authenticated);
-                    let key = self.read_buffer.key().filter(|_| is_authenticated);
-                    let requester = key.map_or(RequesterKind::Client, RequesterKind::from_api_key);
-                    let fits = self.session.memory.take(received_bytes.filled().len(), requester);
+                    let ClientSession { permit, memory, .. } = &mut self.session;
+                    if self.read_buffer.len() / PROGRESS_BYTES > progress_before {
+                        permit.note_request(self.dispatcher.context.clock.ticks());
+                    }
+                    let class = self
+                        .read_buffer
+                        .key()
+                        .map_or(ConnectionClass::Client, |key| memory_class(key, permit.class()));
+                    let fits = memory.take_for_class(received_bytes.filled().len(), class);
                     fits.then_some(true).ok_or(CloseReason::Memory)
                 }
                 // A port check closes the connection without sending anything.

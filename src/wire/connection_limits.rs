@@ -1,10 +1,10 @@
 //! Limits of connections: their number, idle time, and which one is closed first.
 //!
-//! Every connection begins as a client. If it registers a broker or fetches metadata, it becomes that of a
-//! broker; if it sends requests of another YAKt node, that of a controller. Each class has a limit of its
-//! own, so five thousand idle clients cannot block a broker. If a class is full, its longest idle connection
-//! is closed. Idle time counts from the last complete request, or from the last response that was fully sent,
-//! so a client that slowly sends an endless request counts as idle.
+//! Every connection begins as a client. If it sends requests of a broker, it becomes that of a broker; if it
+//! sends requests of another YAKt node, that of a controller (`connection_admission.rs`). Each class has a limit of
+//! its own, so five thousand idle clients cannot block a broker. If a class is full, its longest idle connection
+//! is closed. Idle time counts from the last complete request, or from the last progress of a large request or of a
+//! response. A client that sends a request byte by byte counts as idle.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -17,6 +17,7 @@ use tokio::sync::Notify;
 
 use crate::locks::lock;
 use crate::metrics::CloseReason;
+use crate::sockets::open_files::OpenFileBudget;
 use crate::time_and_random::{Clock, Ticks};
 
 /// The class of a connection, by the requests that it has sent.
@@ -24,7 +25,7 @@ use crate::time_and_random::{Clock, Ticks};
 pub enum ConnectionClass {
     /// Any client, and every new connection.
     Client,
-    /// A broker or observer: it registered a broker, sent a heartbeat or fetched metadata.
+    /// A broker or observer: it sent a request that clients do not send, such as a heartbeat, and is authorized for it.
     Broker,
     /// Another YAKt node.
     Controller,
@@ -44,9 +45,6 @@ pub struct ConnectionLimits {
 /// Time limit for the authentication.
 const AUTHENTICATION_TIMEOUT_MS: i64 = 30_000;
 
-/// File descriptors that are reserved for the store, snapshots, HTTP and the runtime.
-const RESERVED_DESCRIPTORS: u64 = 256;
-
 impl ConnectionLimits {
     /// The limits without a shortage of file descriptors.
     pub const MOST: Self = Self { clients: 8_192, brokers: 4_096, controllers: 128 };
@@ -60,20 +58,16 @@ impl ConnectionLimits {
         Self { clients: clients.min(remaining_connections.max(1)), brokers, controllers }
     }
 
-    /// The limits that `max.connections` and this process's file descriptors allow. The soft limit of file
-    /// descriptors is first raised to the hard limit, as a JVM does.
+    /// The limits that `max.connections` and this process's file descriptors allow. Only the latter limit controllers.
+    /// The soft limit of file descriptors is first raised to the hard limit, as a JVM does.
     pub fn allowed(max_connections: usize) -> Self {
-        use rustix::process::{Resource, getrlimit, setrlimit};
-        let limit = getrlimit(Resource::Nofile);
-        // If this fails, the current limit applies.
-        let _ = setrlimit(
-            Resource::Nofile,
-            rustix::process::Rlimit { current: limit.maximum, ..limit },
-        );
-        let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-        let free_descriptors =
-            descriptors.saturating_sub(RESERVED_DESCRIPTORS.min(descriptors / 2));
-        Self::within(max_connections.min(usize::try_from(free_descriptors).unwrap_or(usize::MAX)))
+        let budget = OpenFileBudget::of_process();
+        let Self { clients, brokers, .. } = Self::within(max_connections);
+        Self {
+            clients: clients.min(budget.clients),
+            brokers: brokers.min(budget.brokers),
+            controllers: budget.controllers,
+        }
     }
 
     fn class_limit(&self, class: ConnectionClass) -> usize {
@@ -118,6 +112,7 @@ pub enum ConnectionCommand {
 }
 
 /// Where a connection comes from.
+#[derive(Clone)]
 pub(super) struct ConnectionOrigin {
     pub(super) listener: Arc<str>,
     pub(super) address: IpAddr,
@@ -125,6 +120,7 @@ pub(super) struct ConnectionOrigin {
 
 /// The state that the registry and a connection share.
 struct ConnectionEntry {
+    /// Set once the connection counts towards the quotas.
     origin: OnceLock<ConnectionOrigin>,
     class: AtomicU8,
     /// When the last complete request arrived, in ticks.
@@ -205,6 +201,12 @@ impl ConnectionRegistry {
     /// Closes the longest idle client, because another resource than connections ran out.
     pub fn evict_one(&self) {
         self.lock_table().evict_connection(ConnectionClass::Client, |_| true);
+    }
+
+    /// The number of evicted connections whose sockets are still open.
+    pub(super) fn evicted_count(&self) -> usize {
+        let connections = self.lock_table();
+        connections.entries.len().saturating_sub(connections.counts_by_class.iter().sum())
     }
 
     /// The number of clients from these origins.
@@ -355,7 +357,12 @@ pub struct ConnectionPermit {
 }
 
 impl ConnectionPermit {
-    /// Notes where the connection comes from.
+    /// The class of the connection.
+    pub(super) fn class(&self) -> ConnectionClass {
+        self.entry.class()
+    }
+
+    /// Notes where the connection comes from. From now on it counts towards the quotas, while it is a client.
     pub(super) fn set_origin(&self, origin: ConnectionOrigin) {
         self.entry.origin.get_or_init(|| origin);
     }
@@ -531,5 +538,7 @@ mod tests {
         check(16, 10, 5, 1);
         check(0, 1, 1, 1);
         assert!(ConnectionLimits::allowed(100).clients <= 100);
+        let controllers = |max_connections| ConnectionLimits::allowed(max_connections).controllers;
+        assert_eq!(controllers(0), controllers(usize::MAX));
     }
 }

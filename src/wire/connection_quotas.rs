@@ -1,22 +1,27 @@
 //! Kafka's connection quotas, from the file and from the dynamic configuration (`ConnectionQuotas`, 4.4.0).
 //!
-//! Unlike in Kafka, only connections of clients count, so that a default that is meant for brokers cannot disconnect
-//! brokers or controllers. At a limit for the node or a listener the longest idle client is closed; at the limit for an
-//! address the new connection is.
+//! Unlike in Kafka, they apply only to clients, so that a default that is meant for brokers can neither refuse nor delay
+//! brokers or controllers. `connection_admission.rs` decides when a connection is a client's. At a limit for the node or a
+//! listener the longest idle client is closed; at the limit for an address the new connection is.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures::future::join_all;
 use tokio::net::lookup_host;
-use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tokio::time::{self, Instant};
 
-use super::connection_limits::{ConnectionOrigin, ConnectionRegistry};
+use super::connection_limits::{
+    ConnectionLimits, ConnectionOrigin, ConnectionPermit, ConnectionRegistry,
+};
 use super::context::WireContext;
 use crate::api::describe_configs::effective_layers;
+use crate::controller::BoxedFuture;
 use crate::controller::read_context::view;
+use crate::locks::lock;
 use crate::rules::Caller;
 use crate::rules::config_keys::TOPIC;
 use crate::rules::configs::ConfigLayers;
@@ -26,8 +31,13 @@ use crate::settings::listeners::parse_connection_overrides;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// The window of `max.connection.creation.rate`.
 const RATE_WINDOW: Duration = Duration::from_secs(1);
-/// Longest wait for one host name of `max.connections.per.ip.overrides`.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Longest wait for one host name of `max.connections.per.ip.overrides`. A resolver waits 5 s for each name server that is
+/// down.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
+/// A name that did not resolve is looked up again after this time.
+const LOOKUP_RETRY_DELAY: Duration = Duration::from_secs(10);
+/// Most quotas that are remembered as logged.
+const LOGGED_QUOTAS_MAX: usize = 1_000;
 
 const MAX_CONNECTIONS: &str = "max.connections";
 const CREATION_RATE: &str = "max.connection.creation.rate";
@@ -36,8 +46,8 @@ const OVERRIDES: &str = "max.connections.per.ip.overrides";
 
 /// The quotas in effect. `None`: no limit.
 #[derive(Debug, Default)]
-pub(super) struct ConnectionQuotas {
-    /// A dynamic `max.connections`. That of the file is divided among the classes at the start.
+struct ConnectionQuotas {
+    /// A dynamic `max.connections`, or the clients' part of that in the file, whichever is less.
     max_connections: Option<usize>,
     max_per_address: Option<usize>,
     address_overrides: BTreeMap<IpAddr, usize>,
@@ -79,34 +89,8 @@ impl ConnectionQuotas {
         }
     }
 
-    /// Whether a new connection is accepted. If so, closes the clients that are in its way.
-    pub(super) fn admit_connection(
-        &self,
-        origin: &ConnectionOrigin,
-        registry: &ConnectionRegistry,
-    ) -> bool {
-        let per_address =
-            self.address_overrides.get(&origin.address).copied().or(self.max_per_address);
-        if per_address.is_some_and(|limit| {
-            registry.count_clients(|other_origin| other_origin.address == origin.address) >= limit
-        }) {
-            return false;
-        }
-        let evict_if_full =
-            |limit: Option<usize>, is_counted: &dyn Fn(&ConnectionOrigin) -> bool| {
-                if limit.is_some_and(|limit| registry.count_clients(is_counted) >= limit) {
-                    registry.evict_client(is_counted);
-                }
-            };
-        evict_if_full(self.listener_quotas(&origin.listener).max_connections, &|other| {
-            other.listener == origin.listener
-        });
-        evict_if_full(self.max_connections, &|_| true);
-        true
-    }
-
     /// New connections per second on this listener.
-    pub(super) fn creation_rate(&self, listener: &str) -> Option<usize> {
+    fn creation_rate(&self, listener: &str) -> Option<usize> {
         self.listener_quotas(listener).max_creation_rate
     }
 
@@ -115,35 +99,147 @@ impl ConnectionQuotas {
     }
 }
 
-/// Counts the connections that a listener has accepted within a second.
+/// A quota that is reached: its key, without the prefix of a listener, and its value.
+pub(super) type ReachedQuota = (&'static str, usize);
+
+/// Applies the quotas to the clients of all listeners.
+pub(super) struct QuotaEnforcer {
+    registry: Arc<ConnectionRegistry>,
+    /// Locked while a client is counted, so that two cannot take the last place.
+    quotas: Mutex<ConnectionQuotas>,
+    /// By listener. Clients wait for the lock in the order of their arrival.
+    rate_limiters: BTreeMap<Arc<str>, tokio::sync::Mutex<CreationRateLimiter>>,
+    logged_quotas: Mutex<BTreeSet<ReachedQuota>>,
+}
+
+impl QuotaEnforcer {
+    /// No quota applies until [`refresh_quotas`] runs.
+    pub(super) fn new(
+        registry: Arc<ConnectionRegistry>,
+        listeners: impl Iterator<Item = Arc<str>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            registry,
+            quotas: Mutex::default(),
+            rate_limiters: listeners.map(|name| (name, tokio::sync::Mutex::default())).collect(),
+            logged_quotas: Mutex::default(),
+        })
+    }
+
+    /// Counts a connection as a client's, and closes the clients that are in its way. Fails at the limit for its address.
+    pub(super) fn count_client(
+        &self,
+        origin: &ConnectionOrigin,
+        permit: &ConnectionPermit,
+    ) -> Result<(), ReachedQuota> {
+        let quotas = lock(&self.quotas);
+        let per_address = match quotas.address_overrides.get(&origin.address) {
+            Some(limit) => Some((OVERRIDES, *limit)),
+            None => quotas.max_per_address.map(|limit| (PER_ADDRESS, limit)),
+        };
+        if let Some((key, limit)) = per_address
+            && self.registry.count_clients(|other| other.address == origin.address) >= limit
+        {
+            return Err((key, limit));
+        }
+        let evict_if_full =
+            |limit: Option<usize>, is_counted: &dyn Fn(&ConnectionOrigin) -> bool| {
+                if let Some(limit) = limit
+                    && self.registry.count_clients(is_counted) >= limit
+                {
+                    self.registry.evict_client(is_counted);
+                    self.log_once(
+                        (MAX_CONNECTIONS, limit),
+                        origin,
+                        "replaces the longest idle one",
+                    );
+                }
+            };
+        evict_if_full(quotas.listener_quotas(&origin.listener).max_connections, &|other| {
+            other.listener == origin.listener
+        });
+        evict_if_full(quotas.max_connections, &|_| true);
+        permit.set_origin(origin.clone());
+        Ok(())
+    }
+
+    /// What a new client has to wait for, if its listener has a creation rate.
+    pub(super) fn wait_for_creation_rate(
+        self: &Arc<Self>,
+        origin: &ConnectionOrigin,
+    ) -> Option<BoxedFuture<()>> {
+        lock(&self.quotas).creation_rate(&origin.listener)?;
+        let (enforcer, origin) = (Arc::clone(self), origin.clone());
+        Some(Box::pin(async move {
+            let Some(limiter) = enforcer.rate_limiters.get(&origin.listener) else { return };
+            let mut limiter = limiter.lock().await;
+            // The rate may have changed meanwhile.
+            let Some(rate) = lock(&enforcer.quotas).creation_rate(&origin.listener) else { return };
+            if limiter.delay(rate).is_some() {
+                enforcer.log_once((CREATION_RATE, rate), &origin, "is delayed");
+            }
+            limiter.acquire(rate).await;
+        }))
+    }
+
+    /// Logs the first client that a quota with this value affects.
+    pub(super) fn log_once(&self, quota: ReachedQuota, origin: &ConnectionOrigin, effect: &str) {
+        let mut logged_quotas = lock(&self.logged_quotas);
+        if logged_quotas.len() >= LOGGED_QUOTAS_MAX {
+            logged_quotas.clear();
+        }
+        if logged_quotas.insert(quota) {
+            let ((key, limit), ConnectionOrigin { listener, address }) = (quota, origin);
+            tracing::warn!(
+                "a client at {address} by listener {listener} {effect}, because the connection quota {key} \
+                 allows {limit}. Further clients at this quota are not logged"
+            );
+        }
+    }
+}
+
+/// Counts the clients that a listener has admitted within a second.
 #[derive(Default)]
-pub(super) struct CreationRateLimiter {
+struct CreationRateLimiter {
     window_start: Option<Instant>,
     accepted_count: usize,
 }
 
 impl CreationRateLimiter {
+    /// The time until the next window, if this one is full.
+    fn delay(&self, rate: usize) -> Option<Duration> {
+        self.remaining_time().filter(|_| self.accepted_count >= rate)
+    }
+
+    fn remaining_time(&self) -> Option<Duration> {
+        RATE_WINDOW.checked_sub(self.window_start?.elapsed())
+    }
+
     /// Counts a connection. If it exceeds the rate, waits for the next window: at most a second, as in Kafka.
-    pub(super) async fn acquire(&mut self, rate: Option<usize>) {
-        let Some(rate) = rate else { return };
-        let remaining_time =
-            self.window_start.and_then(|start| RATE_WINDOW.checked_sub(start.elapsed()));
-        if remaining_time.is_none() || self.accepted_count >= rate {
-            time::sleep(remaining_time.unwrap_or_default()).await;
+    async fn acquire(&mut self, rate: usize) {
+        let delay = self.delay(rate);
+        if let Some(delay) = delay {
+            time::sleep(delay).await;
+        }
+        if delay.is_some() || self.remaining_time().is_none() {
             *self = Self { window_start: Some(Instant::now()), accepted_count: 0 };
         }
         self.accepted_count = self.accepted_count.saturating_add(1);
     }
 }
 
-/// Publishes the quotas until the node stops, and logs the dynamic keys of this node that have no effect.
-pub(super) async fn refresh_quotas(context: WireContext, sender: watch::Sender<ConnectionQuotas>) {
+/// Keeps the quotas current until the node stops, and logs the dynamic keys of this node that have no effect.
+pub(super) async fn refresh_quotas(context: WireContext, enforcer: Arc<QuotaEnforcer>) {
     let settings = &context.settings;
     let caller = Caller::internal();
-    let mut resolved_overrides = (String::new(), BTreeMap::new());
+    let max_clients_in_file = usize::try_from(settings.max_connections)
+        .ok()
+        .filter(|_| settings.max_connections < i32::MAX)
+        .map(|total| ConnectionLimits::within(total).clients);
+    let mut overrides = AddressOverrides::default();
     let mut logged_keys = String::new();
     loop {
-        let (quotas, overrides, ignored_key_list) = {
+        let (quotas, overrides_text, ignored_key_list) = {
             let published_state = Arc::clone(&context.published.borrow());
             let view = view(&published_state, settings, &caller, 0);
             let layers = effective_layers(&view);
@@ -155,14 +251,12 @@ pub(super) async fn refresh_quotas(context: WireContext, sender: watch::Sender<C
                 ignored_keys(&ConfigLayers::of(&view)),
             )
         };
-        if overrides != resolved_overrides.0 {
-            let addresses = resolve_overrides(&overrides).await;
-            resolved_overrides = (overrides, addresses);
-        }
-        sender.send_replace(ConnectionQuotas {
-            address_overrides: resolved_overrides.1.clone(),
+        overrides.update(overrides_text).await;
+        *lock(&enforcer.quotas) = ConnectionQuotas {
+            max_connections: quotas.max_connections.into_iter().chain(max_clients_in_file).min(),
+            address_overrides: overrides.limits.clone(),
             ..quotas
-        });
+        };
         if ignored_key_list != logged_keys && !ignored_key_list.is_empty() {
             tracing::warn!(
                 "dynamic configuration that has no effect on this controller: {ignored_key_list}"
@@ -173,22 +267,64 @@ pub(super) async fn refresh_quotas(context: WireContext, sender: watch::Sender<C
     }
 }
 
-/// The limits of `max.connections.per.ip.overrides` by address. Names are resolved once, as in Kafka.
-async fn resolve_overrides(overrides: &str) -> BTreeMap<IpAddr, usize> {
-    let mut by_address = BTreeMap::new();
-    let entries = parse_connection_overrides(overrides).unwrap_or_else(|reason| {
-        tracing::warn!("{OVERRIDES} is ignored: {reason}");
-        Vec::new()
-    });
-    for (host, limit) in entries {
-        match time::timeout(LOOKUP_TIMEOUT, lookup_host((host, 0))).await {
-            Ok(Ok(addresses)) => {
-                by_address.extend(addresses.map(|address| (address.ip().to_canonical(), limit)))
+/// A host of `max.connections.per.ip.overrides`, and its limit.
+type HostLimit = (String, usize);
+/// The limits of the hosts that were resolved, by address, and the other hosts.
+type ResolvedHosts = (BTreeMap<IpAddr, usize>, Vec<HostLimit>);
+
+/// The limits of `max.connections.per.ip.overrides` by address. A name keeps its first addresses, as in Kafka.
+#[derive(Default)]
+struct AddressOverrides {
+    text: String,
+    limits: BTreeMap<IpAddr, usize>,
+    /// The next attempt for the names that did not resolve. It is aborted when it is dropped.
+    retry: JoinSet<ResolvedHosts>,
+}
+
+impl AddressOverrides {
+    /// Resolves a new value. For an unchanged one, takes what the last attempt has resolved.
+    async fn update(&mut self, text: String) {
+        let (limits, unresolved_hosts) = if text == self.text {
+            let Some(Ok(resolved_hosts)) = self.retry.try_join_next() else { return };
+            resolved_hosts
+        } else {
+            let entries = parse_connection_overrides(&text).unwrap_or_else(|reason| {
+                tracing::warn!("{OVERRIDES} is ignored: {reason}");
+                Vec::new()
+            });
+            let hosts = entries.into_iter().map(|(host, limit)| (host.to_owned(), limit)).collect();
+            let (limits, unresolved_hosts) = resolve_hosts(hosts).await;
+            for (host, _) in &unresolved_hosts {
+                tracing::warn!("{OVERRIDES} is ignored for {host}: the name does not resolve");
             }
-            _ => tracing::warn!("{OVERRIDES} is ignored for {host}: the name does not resolve"),
+            *self = Self { text, ..Self::default() };
+            (limits, unresolved_hosts)
+        };
+        self.limits.extend(limits);
+        if !unresolved_hosts.is_empty() {
+            self.retry.spawn(async {
+                time::sleep(LOOKUP_RETRY_DELAY).await;
+                resolve_hosts(unresolved_hosts).await
+            });
         }
     }
-    by_address
+}
+
+async fn resolve_hosts(hosts: Vec<HostLimit>) -> ResolvedHosts {
+    let mut lookups = Vec::new();
+    for (host, _) in &hosts {
+        lookups.push(time::timeout(LOOKUP_TIMEOUT, lookup_host((host.clone(), 0))));
+    }
+    let (mut limits, mut unresolved_hosts) = ResolvedHosts::default();
+    for (result, (host, limit)) in join_all(lookups).await.into_iter().zip(hosts) {
+        match result {
+            Ok(Ok(addresses)) => {
+                limits.extend(addresses.map(|address| (address.ip().to_canonical(), limit)))
+            }
+            _ => unresolved_hosts.push((host, limit)),
+        }
+    }
+    (limits, unresolved_hosts)
 }
 
 /// The keys in the dynamic configuration of this node that it does not apply. It applies connection quotas,
@@ -264,7 +400,7 @@ mod tests {
         let mut limiter = CreationRateLimiter::default();
         let start = Instant::now();
         for _ in 0..3 {
-            limiter.acquire(Some(2)).await;
+            limiter.acquire(2).await;
         }
         assert!(start.elapsed() >= RATE_WINDOW);
     }

@@ -26,7 +26,7 @@ use super::classify_request::{ParsedRequest, RequestTarget};
 use super::connection_limits::ConnectionClass;
 use super::context::WireContext;
 use super::frame::{FRAME_BYTES_MAX, PEER_FRAME_BYTES_MAX, RequestFrameHeader};
-use super::memory_budget::{BIG_BYTES_MAX, MemoryBudget, RequesterKind};
+use super::memory_budget::{BIG_BYTES_MAX, MemoryBudget, memory_class};
 use super::outcome::RequestOutcome;
 use super::pending_request::{
     PendingRequest, QueuedFetch, RequestStage, RequestTiming, ResponseFormat, ResponseWrapper,
@@ -104,12 +104,12 @@ impl Dispatcher {
         )?;
         let ParsedRequest { response_format: format, target, decoded_size } = parsed_request;
         let memory = size.saturating_add(decoded_size);
-        let (memory_bytes, start_result) =
-            if session.memory.take(memory, RequesterKind::from_api_key(header.key)) {
-                (memory, self.start_request(target, &format, session))
-            } else {
-                (0, Err(CloseReason::Memory))
-            };
+        let class = memory_class(header.key, session.permit.class());
+        let (memory_bytes, start_result) = if session.memory.take_for_class(memory, class) {
+            (memory, self.start_request(target, &format, session))
+        } else {
+            (0, Err(CloseReason::Memory))
+        };
         let stage = match start_result {
             // Errors of an embedded request are reported on the outer one.
             Err(reason) if !matches!(format.wrapper, ResponseWrapper::Plain) => {

@@ -45,6 +45,25 @@ impl FrameBuffer {
         Some(i16::from_be_bytes(*key))
     }
 
+    /// The version of the next frame's request, as soon as it has arrived.
+    pub(super) fn version(&self) -> Option<i16> {
+        let [_, _, version @ ..] = *self.bytes.get(PREFIX_BYTES..)?.first_chunk::<4>()?;
+        Some(i16::from_be_bytes(version))
+    }
+
+    /// The client id of the next frame, as soon as it has arrived. It follows the key, the version and the correlation id.
+    pub(super) fn client_id(&self) -> Option<&[u8]> {
+        let (length, rest) = self.bytes.get(PREFIX_BYTES..)?.get(8..)?.split_first_chunk()?;
+        rest.get(..usize::try_from(i16::from_be_bytes(*length)).ok()?)
+    }
+
+    /// Whether the next frame has arrived completely.
+    pub(super) fn has_frame(&self) -> bool {
+        self.bytes.split_first_chunk().is_some_and(|(prefix, rest)| {
+            usize::try_from(i32::from_be_bytes(*prefix)).is_ok_and(|length| length <= rest.len())
+        })
+    }
+
     /// Whether the received bytes begin a TLS connection: a handshake record, of any version.
     pub(super) fn is_tls(&self) -> bool {
         matches!(*self.bytes, [22, 3, 0..=4, ..])

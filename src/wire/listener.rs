@@ -6,8 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, yield_now};
 
 use crate::ids::Endpoint;
 use crate::settings::listeners::join;
@@ -15,10 +14,11 @@ use crate::sockets::{self, BoundPort};
 
 use super::authentication::ConnectionAuthenticator;
 use super::connection::ConnectionTask;
+use super::connection_admission::ConnectionAdmission;
 use super::connection_limits::{
     ConnectionClass, ConnectionLimits, ConnectionOrigin, ConnectionRegistry,
 };
-use super::connection_quotas::{self, ConnectionQuotas, CreationRateLimiter};
+use super::connection_quotas::{self, QuotaEnforcer};
 use super::dispatch::Dispatcher;
 use super::memory_budget::MemoryReservation;
 use super::session::ClientSession;
@@ -27,6 +27,8 @@ use super::session::ClientSession;
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Pause after accepting failed for lack of file descriptors or memory.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(20);
+/// With so many evicted connections still open, their tasks run before the next connection is accepted.
+const EVICTED_OPEN_MAX: usize = 16;
 /// How long a stop waits for pending responses.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -76,10 +78,11 @@ impl KafkaListeners {
         let registry = ConnectionRegistry::new(class_limits, Arc::clone(&dispatcher.context.clock));
         let idle_ms = dispatcher.context.settings.connections_max_idle_ms;
         let mut tasks = vec![tokio::spawn(close_idle_connections(Arc::clone(&registry), idle_ms))];
-        let (sender, quotas) = watch::channel(ConnectionQuotas::default());
+        let names = listeners.iter().map(|listener| Arc::clone(&listener.name));
+        let quotas = QuotaEnforcer::new(Arc::clone(&registry), names);
         tasks.push(tokio::spawn(connection_quotas::refresh_quotas(
             dispatcher.context.clone(),
-            sender,
+            Arc::clone(&quotas),
         )));
         let dispatcher = Arc::new(dispatcher);
         for listener in listeners {
@@ -88,7 +91,7 @@ impl KafkaListeners {
             tasks.push(tokio::spawn(accept_connections(
                 listener,
                 registry,
-                quotas.clone(),
+                Arc::clone(&quotas),
                 dispatcher,
             )));
         }
@@ -130,31 +133,30 @@ impl KafkaListeners {
     }
 }
 
+/// Accepts each connection at once, since it may be a voter's. Quotas apply later, in the task of the connection.
 async fn accept_connections(
     listener: Listener,
     registry: Arc<ConnectionRegistry>,
-    quotas: watch::Receiver<ConnectionQuotas>,
+    quotas: Arc<QuotaEnforcer>,
     dispatcher: Arc<Dispatcher>,
 ) {
-    let mut limiter = CreationRateLimiter::default();
     loop {
+        while registry.evicted_count() >= EVICTED_OPEN_MAX {
+            yield_now().await;
+        }
         match listener.socket.accept().await {
             Ok((stream, peer)) => {
-                let rate = quotas.borrow().creation_rate(&listener.name);
-                limiter.acquire(rate).await;
                 let origin = ConnectionOrigin {
                     listener: Arc::clone(&listener.name),
                     address: peer.ip().to_canonical(),
                 };
-                if !quotas.borrow().admit_connection(&origin, &registry) {
-                    dispatcher.context.metrics.connections_refused.inc();
-                    tracing::debug!(%peer, "refused a connection: max.connections.per.ip is reached");
-                } else if let Err(error) =
-                    start_connection(stream, peer, origin, &registry, &dispatcher)
+                if let Err(error) =
+                    start_connection(stream, peer, origin, &quotas, &registry, &dispatcher)
                 {
                     tracing::debug!(%peer, %error, "a connection closed before it was accepted");
                 }
             }
+            Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
             Err(error) => {
                 // Without free file descriptors, an idle connection must be closed before a new one can be
                 // accepted.
@@ -170,6 +172,7 @@ fn start_connection(
     stream: TcpStream,
     peer: SocketAddr,
     origin: ConnectionOrigin,
+    quotas: &Arc<QuotaEnforcer>,
     registry: &Arc<ConnectionRegistry>,
     dispatcher: &Arc<Dispatcher>,
 ) -> io::Result<()> {
@@ -182,13 +185,13 @@ fn start_connection(
     };
     let memory = MemoryReservation::none(&dispatcher.budget);
     let session = ClientSession::new(permit, memory, &origin.listener, peer, local_address);
-    session.permit.set_origin(origin);
     let metrics = Arc::clone(&dispatcher.context.metrics);
     metrics.connections_accepted.inc();
     metrics.connections.add(1);
     let connection = ConnectionTask::new(
         security.accept(stream),
         authenticator,
+        ConnectionAdmission::new(Arc::clone(quotas), origin),
         session,
         Arc::clone(dispatcher),
     );

@@ -1,11 +1,16 @@
 //! The memory budget for requests and large responses, shared by all connections, so that many of them
 //! together cannot exhaust the memory of the node.
+//!
+//! No request waits for memory: its connection is closed. Clients leave a reserve for brokers, and both leave one for Raft.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::api::{self, SupportedApi};
+use crate::controller::forwarded_request_codec::CALL_KEY;
 use crate::ids::header::PEER_KEY_MIN;
+
+use super::connection_limits::ConnectionClass;
 
 /// The budget of all connections together: requests in flight, their decoded form, and large responses until
 /// they are sent.
@@ -16,6 +21,8 @@ pub const SMALL_BYTES_MAX: usize = 64 * 1024;
 /// This fraction (one part in four) is reserved for brokers and controllers, so that clients that send or
 /// read slowly cannot stop the replication of the log.
 const NODE_RESERVE_DIVISOR: usize = 4;
+/// This fraction of that reserve (a half) is for Raft's requests alone: four frames of the largest size.
+const RAFT_RESERVE_DIVISOR: usize = 2;
 
 /// The kind of sender that needs memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,8 +34,7 @@ pub enum RequesterKind {
 }
 
 impl RequesterKind {
-    /// The kind of sender for this API key. Nothing else is known, because even the first request of a
-    /// connection can be large.
+    /// The kind of sender that uses this API key.
     pub(super) fn from_api_key(key: i16) -> Self {
         if key >= PEER_KEY_MIN || api::find(key).is_some_and(SupportedApi::is_from_nodes) {
             Self::Node
@@ -36,6 +42,22 @@ impl RequesterKind {
             Self::Client
         }
     }
+}
+
+/// The class whose memory a request with this API key may use on a connection of this class. A key alone gives no right,
+/// and what a follower forwards for its clients does not use the reserve of Raft.
+pub(super) fn memory_class(key: i16, connection_class: ConnectionClass) -> ConnectionClass {
+    if connection_class == ConnectionClass::Client {
+        return connection_class;
+    }
+    let request_class = match RequesterKind::from_api_key(key) {
+        RequesterKind::Client => ConnectionClass::Client,
+        RequesterKind::Node if (PEER_KEY_MIN..CALL_KEY).contains(&key) => {
+            ConnectionClass::Controller
+        }
+        RequesterKind::Node => ConnectionClass::Broker,
+    };
+    request_class.min(connection_class)
 }
 
 /// The remaining budget.
@@ -75,11 +97,24 @@ impl MemoryReservation {
     /// Takes this many more bytes, unless less is left for this kind of sender.
     #[must_use]
     pub fn take(&mut self, bytes: usize, requester: RequesterKind) -> bool {
+        let class = match requester {
+            RequesterKind::Client => ConnectionClass::Client,
+            RequesterKind::Node => ConnectionClass::Controller,
+        };
+        self.take_for_class(bytes, class)
+    }
+
+    /// Takes this many more bytes, unless less is left for this class.
+    #[must_use]
+    pub(super) fn take_for_class(&mut self, bytes: usize, class: ConnectionClass) -> bool {
         let used_bytes = self.used_bytes.saturating_add(bytes);
         if used_bytes > SMALL_BYTES_MAX {
             let additional = used_bytes.saturating_sub(self.charged_bytes);
-            let reserved_bytes =
-                if requester == RequesterKind::Client { self.budget.node_reserve_bytes } else { 0 };
+            let reserved_bytes = match class {
+                ConnectionClass::Client => self.budget.node_reserve_bytes,
+                ConnectionClass::Broker => self.budget.node_reserve_bytes / RAFT_RESERVE_DIVISOR,
+                ConnectionClass::Controller => 0,
+            };
             let take = |available_bytes: usize| {
                 available_bytes
                     .checked_sub(additional)
@@ -160,5 +195,25 @@ mod tests {
         assert!(!other_client.take(SMALL_BYTES_MAX + 1, RequesterKind::Client));
         assert!(other_client.take(SMALL_BYTES_MAX, RequesterKind::Client), "little is free");
         assert!(node.take(100_000, RequesterKind::Node));
+    }
+
+    #[test]
+    fn only_raft_requests_of_controllers_use_the_last_memory() {
+        use ConnectionClass::{Broker, Client, Controller};
+        let heartbeat = crate::ids::ApiKey::BrokerHeartbeat as i16;
+        for (key, connection_class, bytes_max) in [
+            (PEER_KEY_MIN, Controller, 800_000),
+            (CALL_KEY, Controller, 700_000),
+            (heartbeat, Broker, 700_000),
+            (PEER_KEY_MIN, Broker, 700_000),
+            (crate::ids::ApiKey::Metadata as i16, Broker, 600_000),
+            (heartbeat, Client, 600_000),
+            (PEER_KEY_MIN, Client, 600_000),
+        ] {
+            let mut reservation = MemoryReservation::none(&MemoryBudget::of(800_000));
+            let class = memory_class(key, connection_class);
+            assert!(reservation.take_for_class(bytes_max, class), "{key} {connection_class:?}");
+            assert!(!reservation.take_for_class(1, class), "{key} {connection_class:?}");
+        }
     }
 }

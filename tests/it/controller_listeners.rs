@@ -6,9 +6,9 @@ use std::path::Path;
 use std::process::Command;
 
 use kafka_protocol::messages::DescribeClusterRequest;
-use testkit::node::{CLUSTER, Node, decode_response_body, encode_request};
+use testkit::node::{CLUSTER, Node, decode_response_body, encode_request, three_voter_configs};
 
-use crate::binary::{YAKT, start_standalone};
+use crate::binary::{YAKT, start_standalone, write_properties};
 use crate::{ports, requests};
 
 const BROKER_RESOURCE: i8 = 4;
@@ -76,6 +76,49 @@ fn dynamic_limit_for_an_address_refuses_new_connections() {
 #[test]
 fn dynamic_limit_for_the_node_closes_the_oldest_clients() {
     assert_eq!(served_connections("max.connections"), std::array::from_fn(|index| index >= 5));
+}
+
+/// The quotas are in the files, so they also apply to the first election.
+#[test]
+fn quorum_elects_a_leader_although_its_quotas_admit_no_client() {
+    let quotas = "max.connections=1\nmax.connections.per.ip=0\nmax.connection.creation.rate=1\n";
+    let directories = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let (configs, _) = three_voter_configs();
+    let mut nodes: Vec<_> = (directories.iter().zip(configs))
+        .map(|(directory, config)| {
+            Node::spawn(Path::new(YAKT), directory.path(), "info", &(config + quotas))
+        })
+        .collect();
+    nodes.iter().for_each(Node::wait_until_ready);
+    let node = nodes.pop().unwrap();
+    for _ in 0..2 {
+        let mut stream = TcpStream::connect(node.kafka_address()).unwrap();
+        let request = encode_request(&DescribeClusterRequest::default(), 1);
+        assert_eq!(exchange_frame(&mut stream, &request), None);
+    }
+    let message = "is refused, because the connection quota max.connections.per.ip allows 0";
+    assert_eq!(node.stop().matches(message).count(), 1);
+}
+
+#[test]
+fn leaked_connections_stay_within_the_limit_of_open_files() {
+    let directory = tempfile::tempdir().unwrap();
+    write_properties(directory.path(), "");
+    let mut command = Command::new("sh");
+    let script = r#"ulimit -n 512 && exec "$0" run node.properties --cluster-id "$1" 2>log"#;
+    command.args(["-c", script, YAKT, CLUSTER]).current_dir(directory.path()).env_clear();
+    let node = Node::from_command(command);
+    node.wait_until_ready();
+    let addresses = [node.kafka_address(), node.banner_value("HTTP")].repeat(600);
+    let _leaked: Vec<_> =
+        addresses.iter().map(|address| TcpStream::connect(address).unwrap()).collect();
+    node.http_get("/healthz");
+    node.http_get("/readyz");
+    let request = requests::set_config_request(BROKER_RESOURCE, "", "log.retention.ms", "1000");
+    assert_eq!(node.send_request(&request, 1).responses[0].error_code, 0);
+    assert!(node.http_request("POST", "/v1/snapshots", "").starts_with("HTTP/1.1 20"));
+    let log = std::fs::read_to_string(directory.path().join("log")).unwrap();
+    assert!(log.contains("48 for HTTP") && !log.contains("Too many open files"), "{log}");
 }
 
 #[test]

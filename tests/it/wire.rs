@@ -8,6 +8,7 @@ mod golden;
 mod envelopes;
 mod unknown_topics;
 mod pipelining;
+mod quotas;
 mod authorization;
 mod secured;
 mod server;

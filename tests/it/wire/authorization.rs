@@ -14,14 +14,14 @@ use super::envelopes::{ALICE, V4, send_envelope, unregister_request};
 use super::server::{PEER_KEY, Server, state_with_leader};
 
 const ALTER: i8 = 7;
-const CLUSTER_ACTION: i8 = 9;
+pub(super) const CLUSTER_ACTION: i8 = 9;
 
-fn settings_with_authorizer() -> Settings {
+pub(super) fn settings_with_authorizer() -> Settings {
     Settings { authorizer_is_set: true, ..Settings::default() }
 }
 
 /// A state in which these users may do that with the cluster.
-fn state_with_acls(leader_id: i32, acls: &[(&str, i8)]) -> PublishedState {
+pub(super) fn state_with_acls(leader_id: i32, acls: &[(&str, i8)]) -> PublishedState {
     let entry = |(id, (user, operation)): (u128, &(&str, i8))| {
         Record::from(AccessControlEntryRecord {
             id: Uuid::from_u128(id),

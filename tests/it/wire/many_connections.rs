@@ -9,6 +9,7 @@ use yakt::ids::ApiKey;
 use yakt::metrics::CloseReason;
 use yakt::settings::Settings;
 use yakt::wire::connection::IN_FLIGHT_MAX;
+use yakt::wire::connection_limits::ConnectionLimits;
 
 use super::server::{
     Client, PEER_KEY, Server, TIMEOUT, request_frame, state_with_large_topic, state_with_leader,
@@ -81,7 +82,8 @@ fn idle_connections_use_little_memory_and_block_no_client() {
     new_runtime().block_on(async {
         let server = Server::start_leader().await;
         // Both ends are in this process; where it may not hold so many, fewer must do.
-        let count = 5_000.min((descriptor_limit() - 600) / 2);
+        let clients_max = ConnectionLimits::allowed(usize::MAX).clients;
+        let count = 5_000.min((descriptor_limit() - 600) / 2).min(clients_max - 2);
         let mut busy_client = server.connect().await;
         assert!(busy_client.is_responsive().await);
         let resident_kb_before = resident_kb();
