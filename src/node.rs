@@ -140,7 +140,7 @@ struct RunningNode {
 impl RunningNode {
     async fn start(settings: Settings, opened_directory: OpenedDirectory) -> anyhow::Result<Self> {
         let settings = Arc::new(settings);
-        disk_space::check_free_space(&settings.metadata_log_dir)?;
+        disk_space::make_space_for_start(&settings.metadata_log_dir)?;
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
         // A port that is in use is reported before this node contacts any other.
         let kafka = wire::bind(&settings.listeners).await?;

@@ -78,6 +78,7 @@ use comparison::quorum_clock::QuorumClock;
 pub use fault_handler::FaultHandler;
 use leadership::check_quorum::QuorumCheck;
 use leadership::leadership_transfer::LeadershipTransfer;
+pub(crate) use log::free_space::{DiskReserve, DiskSpace};
 use log::open_store::LogStore;
 use membership::add_remove_voters::VoterManager;
 pub use membership::bootstrap_check::voters_with_log;

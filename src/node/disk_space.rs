@@ -1,27 +1,42 @@
-//! Free space on the disk of the metadata log. A full disk ends the process, so the node warns before, and
-//! names the cause at the next start.
+//! Free space on the disk of the metadata log. A full disk ends the process, so the node warns before, and keeps a
+//! reserve for its next start. Log retention deletes history before the disk is full.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::ensure;
-use rustix::fs::statvfs;
-use rustix::process::geteuid;
+use anyhow::{Context, ensure};
+use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use crate::metrics::Metrics;
+use crate::quorum::{DiskReserve, DiskSpace};
 use crate::rules::health::low_disk_bytes;
 
 /// With less than this the store cannot be opened.
 const FULL_BYTES: u64 = 1 << 20;
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Refuses to start on a full disk.
+/// Deletes the reserve if the disk is full, and refuses to start if it is full all the same.
+pub(super) fn make_space_for_start(directory: &Path) -> anyhow::Result<()> {
+    let released_bytes = DiskReserve::of(directory).release_if_full();
+    let released_bytes = released_bytes
+        .with_context(|| format!("cannot delete the disk reserve in {}", directory.display()))?;
+    if released_bytes > 0 {
+        tracing::warn!(
+            "the disk of {} is full, so this node starts with its reserve of {} MiB. Free space on the disk",
+            directory.display(),
+            released_bytes >> 20
+        );
+    }
+    check_free_space(directory)
+}
+
+/// Fails if a node cannot start on this disk, even with its reserve.
 pub(crate) fn check_free_space(directory: &Path) -> anyhow::Result<()> {
     if let Some(DiskSpace { free_bytes, .. }) = DiskSpace::from_directory(directory) {
         ensure!(
-            free_bytes >= FULL_BYTES,
+            free_bytes.saturating_add(DiskReserve::of(directory).bytes()) >= FULL_BYTES,
             "the disk of {} is full: {} KiB are left. Free space on it, and start the node again",
             directory.display(),
             free_bytes >> 10
@@ -36,11 +51,13 @@ pub(crate) fn free_bytes_if_low(directory: &Path) -> Option<u64> {
     (free_bytes < low_disk_bytes(Some(size))).then_some(free_bytes)
 }
 
-/// Runs until the node stops. Warns once when space is low, and again each time it has halved.
+/// Runs until the node stops. Keeps the reserve. Warns once when space is low, and again each time it has halved.
 pub(super) async fn watch_disk_space(directory: PathBuf, metrics: Arc<Metrics>) {
     let mut last_warned_bytes = None;
     loop {
-        let space = DiskSpace::from_directory(&directory);
+        let measured_directory = directory.clone();
+        let space = spawn_blocking(move || measure_and_reserve(&measured_directory));
+        let space = space.await.unwrap_or_default();
         let gauge =
             |bytes: Option<u64>| bytes.map_or(0, |bytes| bytes.try_into().unwrap_or(i64::MAX));
         metrics.disk_free_bytes.set(gauge(space.map(|space| space.free_bytes)));
@@ -58,6 +75,15 @@ pub(super) async fn watch_disk_space(directory: PathBuf, metrics: Arc<Metrics>) 
     }
 }
 
+/// Creates the reserve if that is due, and returns the space after it. Blocks.
+fn measure_and_reserve(directory: &Path) -> Option<DiskSpace> {
+    let space = DiskSpace::from_directory(directory)?;
+    if let Err(error) = DiskReserve::of(directory).create_if_missing(space) {
+        tracing::debug!(%error, "no disk space is reserved");
+    }
+    DiskSpace::from_directory(directory)
+}
+
 /// Whether this much free space needs a warning, after the last one. Less than `threshold` is little.
 fn should_warn(last_warned_bytes: &mut Option<u64>, free_bytes: u64, threshold: u64) -> bool {
     if free_bytes >= threshold {
@@ -71,23 +97,6 @@ fn should_warn(last_warned_bytes: &mut Option<u64>, free_bytes: u64, threshold: 
         *last_warned_bytes = Some(free_bytes);
     }
     should_warn
-}
-
-#[derive(Clone, Copy)]
-struct DiskSpace {
-    /// Bytes that this user can still write.
-    free_bytes: u64,
-    total_bytes: u64,
-}
-
-impl DiskSpace {
-    /// Of the disk with this directory; `None`: unknown.
-    fn from_directory(directory: &Path) -> Option<Self> {
-        let disk = statvfs(directory).ok()?;
-        let free_bytes = if geteuid().is_root() { disk.f_bfree } else { disk.f_bavail };
-        let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
-        Some(Self { free_bytes: bytes(free_bytes), total_bytes: bytes(disk.f_blocks) })
-    }
 }
 
 #[cfg(test)]

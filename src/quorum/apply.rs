@@ -2,6 +2,8 @@
 
 pub(super) mod leader_barrier;
 pub(super) mod committed_log_reader;
+mod disk_shortage;
+mod history_age;
 pub(super) mod log_retention;
 pub(super) mod images_awaiting_commit;
 pub(super) mod proposer;

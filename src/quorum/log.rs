@@ -2,6 +2,7 @@
 
 pub(super) mod deleted_directory_check;
 pub(super) mod fjall_watchdog;
+pub(super) mod free_space;
 pub(super) mod group_commit;
 pub(super) mod journal_repair;
 pub(super) mod offset_index;

@@ -38,7 +38,7 @@ use crate::time_and_random::{Clock, Ticks};
 use file_pair::SnapshotFilePair;
 pub(crate) use raft_state_file::RaftStateFile;
 use retention::RetainedSnapshots;
-pub(crate) use retention::RetainedStates;
+pub(crate) use retention::{RetainedSnapshot, RetainedStates};
 use startup_check::{SnapshotScan, clean_up_files, scan_snapshots};
 pub(crate) use transfer::{IncomingSnapshot, RaftSnapshot, SnapshotFiles};
 
@@ -312,6 +312,17 @@ impl SnapshotStore {
         let Some(floor) = choose_floor().filter(|floor| *floor > self.history_floor()) else {
             return Ok(None);
         };
+        self.write_history_floor(floor).await?;
+        Ok(Some(floor))
+    }
+
+    /// Writes the history floor once more, for a write to the store that changes nothing.
+    pub(crate) async fn rewrite_history_floor(&self) -> Result<()> {
+        let _guard = self.0.floor_lock.lock().await;
+        self.write_history_floor(self.history_floor()).await
+    }
+
+    async fn write_history_floor(&self, floor: u64) -> Result<()> {
         let log = lock(&self.0.log).clone();
         if let Some(log) = log {
             log.writer()
@@ -322,7 +333,7 @@ impl SnapshotStore {
                 .await?;
         }
         self.0.history_floor.store(floor, Ordering::Release);
-        Ok(Some(floor))
+        Ok(())
     }
 
     /// Waits until all applied entries are durable. Raft applies entries before they are synced, and a

@@ -330,6 +330,7 @@ impl RaftEnvironment {
             history: self.history.clone(),
             log: self.store.log.clone(),
             log_keyspace: self.store.entries_keyspace.clone(),
+            meta_keyspace: self.store.meta_keyspace.clone(),
         };
         let repair_task = voter_manager.clone().run_repair_loop();
         let directory = self.settings.metadata_log_dir.clone();

@@ -4,6 +4,7 @@
 //! directory.
 
 mod damage;
+mod low_space;
 mod mount;
 
 /// The model of the disk below `scripts/suites/crash`, for its tests' sake.

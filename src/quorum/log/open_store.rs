@@ -20,6 +20,7 @@ use crate::quorum::encoding::log_format_version::{LogFormatVersion, NewerFormatE
 use crate::quorum::encoding::raft_values;
 use crate::quorum::fault_handler::FaultHandler;
 use crate::quorum::openraft_types::{EntryPayload, LogId, Membership, Vote};
+use crate::sockets::open_files::OpenFileBudget;
 
 /// Block cache of the database. It allocates memory only as needed.
 const BLOCK_CACHE_BYTES: u64 = 8 * 1024 * 1024;
@@ -104,6 +105,7 @@ impl LogStoreContents {
 pub(crate) struct LogStore {
     pub(crate) log: RaftLog,
     pub(crate) entries_keyspace: Keyspace,
+    pub(crate) meta_keyspace: Keyspace,
     pub(crate) history_floor: u64,
     writer_thread: JoinHandle<()>,
 }
@@ -146,14 +148,20 @@ impl LogStore {
         let (writer, thread) = LogWriter::start(
             database,
             entries.clone(),
-            meta,
+            meta.clone(),
             state,
             log_state.committed_id,
             fault,
         )?;
         let log_format = LogFormatVersion::new(newest_format, log_state.format_version);
         let log = RaftLog::new(entries.clone(), writer, log_state, log_format, cache_bytes_max);
-        Ok(Self { log, entries_keyspace: entries, history_floor, writer_thread: thread })
+        Ok(Self {
+            log,
+            entries_keyspace: entries,
+            meta_keyspace: meta,
+            history_floor,
+            writer_thread: thread,
+        })
     }
 
     /// Syncs everything and ends the thread. Blocks.
@@ -169,6 +177,7 @@ fn open_fjall(path: &Path) -> fjall::Result<(Database, Keyspace, Keyspace)> {
     let database = Database::builder(path)
         .cache_size(BLOCK_CACHE_BYTES)
         .max_journaling_size(JOURNAL_BYTES_MAX)
+        .max_cached_files(Some(OpenFileBudget::of_process().store_tables))
         .worker_threads(WORKER_THREADS)
         .open()?;
     let entries = database.keyspace(store_layout::LOG, store_layout::log_options)?;

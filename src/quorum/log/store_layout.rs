@@ -5,6 +5,7 @@
 //!   raft/                    the fjall database
 //!     log                    index (u64, big-endian) -> entry (encoding)
 //!     meta                   the keys below -> small values (encoding)
+//!     disk-reserve           space for a start on a full disk (free_space.rs); may be missing
 //!   quorum-state             two slots: vote and watermark (quorum_state.rs)
 //!   <offset>-<epoch>.checkpoint, <index>.yakt    snapshots, always in pairs (snapshot.rs)
 //! ```
@@ -17,6 +18,12 @@ use fjall::{CompressionType, KeyspaceCreateOptions};
 
 /// Directory of the fjall database within the metadata directory.
 pub(crate) const STORE_DIR: &str = "raft";
+
+/// The file in that directory that reserves disk space.
+pub(crate) const RESERVE_FILE: &str = "disk-reserve";
+
+/// Entries are moved from memory to a table when they have this size.
+pub(crate) const TABLE_BYTES: u64 = 8 * 1024 * 1024;
 
 /// Keyspace of the entries.
 pub(crate) const LOG: &str = "log";
@@ -50,7 +57,7 @@ pub(crate) fn log_index(key: &[u8]) -> Option<u64> {
 /// Compression and filters are off: entries are small, are never looked up in vain, and are deleted before
 /// they reach the lower levels.
 pub(crate) fn log_options() -> KeyspaceCreateOptions {
-    base_keyspace_options().max_memtable_size(8 * 1024 * 1024)
+    base_keyspace_options().max_memtable_size(TABLE_BYTES)
 }
 
 /// Options of the keyspace for single values.

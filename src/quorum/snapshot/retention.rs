@@ -82,7 +82,25 @@ pub(crate) struct RetainedStates {
     pub(super) retained_snapshots: Arc<Mutex<RetainedSnapshots>>,
 }
 
+/// Where a kept snapshot ends, and its size on the disk.
+pub(crate) struct RetainedSnapshot {
+    /// Index of the first entry after it.
+    pub(crate) next_index: u64,
+    pub(crate) end_offset: Offset,
+    pub(crate) size_bytes: u64,
+}
+
 impl RetainedStates {
+    /// All kept snapshots, oldest first.
+    pub(crate) fn snapshots(&self) -> Vec<RetainedSnapshot> {
+        let describe = |pair: &SnapshotFilePair| RetainedSnapshot {
+            next_index: pair.next_index(),
+            end_offset: pair.summary.id.end_offset,
+            size_bytes: pair.size_bytes(),
+        };
+        lock(&self.retained_snapshots).iter().map(describe).collect()
+    }
+
     /// The newest state with an end offset from `first_offset` to `last_offset`. Blocks.
     pub(crate) fn newest_state(
         &self,
