@@ -19,14 +19,12 @@
 //! user of the connection.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use tokio::net::lookup_host;
-use tokio::time::timeout;
 
 use crate::api;
 use crate::controller::kafka_request::KafkaRequest;
@@ -37,6 +35,7 @@ use crate::metrics::CloseReason;
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 use crate::rules::{Caller, CallerKind};
 use crate::sasl::LoginRole;
+use crate::security::name_resolver::NameResolver;
 use crate::time_and_random::Ticks;
 
 use super::authorization;
@@ -52,7 +51,10 @@ const RESOLVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Decides which connections may send controllers' private requests.
 #[derive(Clone, Default)]
-pub struct ControllerAccess(Arc<Mutex<VoterAddresses>>);
+pub struct ControllerAccess {
+    voter_addresses: Arc<Mutex<VoterAddresses>>,
+    resolver: NameResolver,
+}
 
 /// The addresses of the other voters' hosts, as far as they were resolved.
 #[derive(Default)]
@@ -74,6 +76,11 @@ enum Admission {
 }
 
 impl ControllerAccess {
+    /// The resolver knows the addresses of the voters before they connect, also while DNS is down.
+    pub(super) fn new(resolver: NameResolver) -> Self {
+        Self { voter_addresses: Arc::default(), resolver }
+    }
+
     /// An error closes the connection.
     pub(super) fn check_request(
         &self,
@@ -170,9 +177,11 @@ impl ControllerAccess {
             voters.bootstrap_servers.clear();
         }
         let now = context.clock.ticks();
-        let mut cache = lock(&self.0);
+        let mut cache = lock(&self.voter_addresses);
+        let is_client_address = |known: &SocketAddr| known.ip().to_canonical() == address;
         let has_address = |host: &str| {
             cache.addresses_by_host.get(host).is_some_and(|addresses| addresses.contains(&address))
+                || self.resolver.known_addresses(host, 0).iter().any(is_client_address)
         };
         if voters.hosts().any(has_address) {
             return Admission::Granted;
@@ -196,16 +205,16 @@ impl ControllerAccess {
         hosts: BTreeSet<String>,
         clock: Arc<dyn crate::time_and_random::Clock>,
     ) {
-        let voter_addresses = &self.0;
+        let Self { voter_addresses, resolver } = &self;
         let lookups = hosts.iter().map(|host| async move {
-            let lookup = timeout(RESOLVE_TIMEOUT, lookup_host((host.as_str(), 0)));
-            if let Ok(Ok(addresses)) = lookup.await {
-                let addresses = addresses.map(|address| address.ip().to_canonical()).collect();
+            if let Ok(addresses) = resolver.resolve(host, 0, RESOLVE_TIMEOUT).await {
+                let addresses =
+                    addresses.iter().map(|address| address.ip().to_canonical()).collect();
                 lock(voter_addresses).addresses_by_host.insert(host.clone(), addresses);
             }
         });
         join_all(lookups).await;
-        let mut cache = lock(&self.0);
+        let mut cache = lock(voter_addresses);
         cache.resolved_at = Some(clock.ticks());
         cache.is_resolving = false;
     }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use kafka_protocol::messages::FetchRequest;
 use tokio::io::AsyncReadExt;
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{sleep, timeout};
 
@@ -25,6 +25,7 @@ use crate::metrics::CloseReason;
 use crate::records::BrokerEndpoint;
 use crate::rules::broker_crash_detection::{BrokerConnections, SEARCH_INTERVAL_MS};
 use crate::rules::{BrokerFetch, DisconnectedBroker};
+use crate::security::name_resolver::NameResolver;
 use crate::sockets::open_files::OpenFileBudget;
 use crate::time_and_random::Ticks;
 
@@ -54,6 +55,7 @@ pub struct BrokerWatch {
     idle_connections: Mutex<BTreeMap<BrokerId, oneshot::Sender<()>>>,
     /// One permit for each of them. A broker that gets none is fenced when its session ends.
     socket_permits: Semaphore,
+    resolver: NameResolver,
     /// Fetches are reported until this time, in [`Ticks`].
     report_fetches_until: AtomicI64,
 }
@@ -74,6 +76,7 @@ impl BrokerWatch {
             connections: Mutex::default(),
             idle_connections: Mutex::default(),
             socket_permits: Semaphore::new(OpenFileBudget::of_process().watched_brokers),
+            resolver: NameResolver::default(),
             report_fetches_until: AtomicI64::new(i64::MIN),
         })
     }
@@ -143,7 +146,7 @@ impl BrokerWatch {
         let Ok(_permit) = self.socket_permits.try_acquire() else {
             return tracing::debug!("broker {} is not watched: too many files are open", broker.0);
         };
-        let listeners = listeners_at_address(from, &end_points).await;
+        let listeners = listeners_at_address(&self.resolver, from, &end_points).await;
         let Some(mut stream) = connect_to_listeners(&listeners).await else {
             lock(&self.connections).set_listeners(broker, epoch, Vec::new());
             return tracing::debug!(
@@ -224,15 +227,20 @@ enum ProbeResult {
 }
 
 /// The listeners of a broker whose hosts have this address. Empty if the broker has too many.
-async fn listeners_at_address(address: IpAddr, end_points: &[BrokerEndpoint]) -> Vec<SocketAddr> {
+async fn listeners_at_address(
+    resolver: &NameResolver,
+    address: IpAddr,
+    end_points: &[BrokerEndpoint],
+) -> Vec<SocketAddr> {
     let mut listeners = Vec::new();
     if end_points.len() > LISTENERS_MAX {
         return listeners;
     }
     for end_point in end_points {
-        let lookup = lookup_host((end_point.host.as_str(), end_point.port));
-        let Ok(Ok(mut addresses)) = timeout(LOOKUP_TIMEOUT, lookup).await else { continue };
-        if addresses.any(|resolved_address| resolved_address.ip().to_canonical() == address) {
+        let lookup = resolver.resolve(&end_point.host, end_point.port, LOOKUP_TIMEOUT);
+        let Ok(addresses) = lookup.await else { continue };
+        if addresses.iter().any(|resolved_address| resolved_address.ip().to_canonical() == address)
+        {
             listeners.push(SocketAddr::new(address, end_point.port));
         }
     }

@@ -10,7 +10,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::join_all;
-use tokio::net::lookup_host;
 use tokio::task::JoinSet;
 use tokio::time::{self, Instant};
 
@@ -25,6 +24,7 @@ use crate::locks::lock;
 use crate::rules::Caller;
 use crate::rules::config_keys::TOPIC;
 use crate::rules::configs::ConfigLayers;
+use crate::security::name_resolver::NameResolver;
 use crate::settings::listeners::parse_connection_overrides;
 
 /// A change of the configuration applies within this time.
@@ -277,6 +277,7 @@ type ResolvedHosts = (BTreeMap<IpAddr, usize>, Vec<HostLimit>);
 struct AddressOverrides {
     text: String,
     limits: BTreeMap<IpAddr, usize>,
+    resolver: NameResolver,
     /// The next attempt for the names that did not resolve. It is aborted when it is dropped.
     retry: JoinSet<ResolvedHosts>,
 }
@@ -293,35 +294,36 @@ impl AddressOverrides {
                 Vec::new()
             });
             let hosts = entries.into_iter().map(|(host, limit)| (host.to_owned(), limit)).collect();
-            let (limits, unresolved_hosts) = resolve_hosts(hosts).await;
+            let (limits, unresolved_hosts) = resolve_hosts(&self.resolver, hosts).await;
             for (host, _) in &unresolved_hosts {
                 tracing::warn!("{OVERRIDES} is ignored for {host}: the name does not resolve");
             }
-            *self = Self { text, ..Self::default() };
+            *self = Self { text, resolver: self.resolver.clone(), ..Self::default() };
             (limits, unresolved_hosts)
         };
         self.limits.extend(limits);
         if !unresolved_hosts.is_empty() {
-            self.retry.spawn(async {
+            let resolver = self.resolver.clone();
+            self.retry.spawn(async move {
                 time::sleep(LOOKUP_RETRY_DELAY).await;
-                resolve_hosts(unresolved_hosts).await
+                resolve_hosts(&resolver, unresolved_hosts).await
             });
         }
     }
 }
 
-async fn resolve_hosts(hosts: Vec<HostLimit>) -> ResolvedHosts {
+async fn resolve_hosts(resolver: &NameResolver, hosts: Vec<HostLimit>) -> ResolvedHosts {
     let mut lookups = Vec::new();
     for (host, _) in &hosts {
-        lookups.push(time::timeout(LOOKUP_TIMEOUT, lookup_host((host.clone(), 0))));
+        lookups.push(resolver.resolve(host, 0, LOOKUP_TIMEOUT));
     }
     let (mut limits, mut unresolved_hosts) = ResolvedHosts::default();
     for (result, (host, limit)) in join_all(lookups).await.into_iter().zip(hosts) {
         match result {
-            Ok(Ok(addresses)) => {
-                limits.extend(addresses.map(|address| (address.ip().to_canonical(), limit)))
+            Ok(addresses) => {
+                limits.extend(addresses.iter().map(|address| (address.ip().to_canonical(), limit)))
             }
-            _ => unresolved_hosts.push((host, limit)),
+            Err(_) => unresolved_hosts.push((host, limit)),
         }
     }
     (limits, unresolved_hosts)

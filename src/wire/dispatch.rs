@@ -72,13 +72,13 @@ impl Dispatcher {
                 .settings
                 .yakt_crash_detection_enable
                 .then(|| BrokerWatch::new(context.clone())),
+            controller_access: ControllerAccess::new(security.name_resolver().clone()),
             context,
             security,
             logins,
             budget,
             frame_bytes_max: frame_bytes_max.unwrap_or(FRAME_BYTES_MAX).max(PEER_FRAME_BYTES_MAX),
             rejections: RejectionLog::default(),
-            controller_access: ControllerAccess::default(),
         }
     }
 
