@@ -3,6 +3,7 @@
 //! page reads them there.
 
 pub(crate) mod node_findings;
+pub(crate) mod quorum_metrics;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -13,6 +14,7 @@ pub use crate::ids::close_reason::CloseReason;
 use crate::locks::lock;
 use crate::time_and_random::Ticks;
 use node_findings::NodeFindings;
+use quorum_metrics::QuorumMetrics;
 
 /// APIs with numbers from 0 up to this one have their own metrics; all others share one entry.
 const API_KEY_MAX: usize = 127;
@@ -48,6 +50,8 @@ pub struct Metrics {
     policy_violations: Mutex<PolicyViolationCounts>,
     /// What this node has found wrong with itself.
     pub(crate) findings: NodeFindings,
+    /// Sync times and round trips.
+    pub(crate) quorum: Arc<QuorumMetrics>,
 
     /// Kafka connections accepted.
     pub connections_accepted: Counter,
@@ -122,9 +126,9 @@ impl Metrics {
     pub fn with_channel(channel: Arc<RaftChannelMetrics>) -> Self {
         Self { channel, ..Self::default() }
     }
-    /// The same metrics, with these findings.
-    pub(crate) fn with_findings(self, findings: NodeFindings) -> Self {
-        Self { findings, ..self }
+    /// The same metrics, with what other parts of the node have found and measured.
+    pub(crate) fn with_shared(self, findings: NodeFindings, quorum: Arc<QuorumMetrics>) -> Self {
+        Self { findings, quorum, ..self }
     }
     /// The metrics of one API.
     pub fn api(&self, key: i16) -> &ApiMetrics {

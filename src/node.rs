@@ -11,6 +11,7 @@ mod broker_sizes;
 pub(crate) mod certificate_reload;
 pub(crate) mod disk_space;
 mod watch_old_controllers;
+mod unreached_leader;
 mod wait_for_broker_shutdown;
 mod quorum_adapters;
 mod controller_registration;
@@ -146,8 +147,6 @@ impl RunningNode {
         let kafka = wire::bind(&settings.listeners).await?;
         let http_ports = http::bind(&settings).await?;
         let security = ConnectionSecurity::load(&settings)?;
-        let metrics = Metrics::with_channel(Arc::clone(security.channel()));
-        let metrics = Arc::new(metrics.with_findings(security.findings().clone()));
         let jwks_tasks = jwks_refresh::key_refresh_tasks(&security)?;
         let (quorum, events, state_receiver) = Quorum::start(
             Arc::clone(&settings),
@@ -157,6 +156,8 @@ impl RunningNode {
         )
         .await?;
         let clock: Arc<dyn Clock> = quorum.clock();
+        let metrics = Metrics::with_channel(Arc::clone(security.channel()));
+        let metrics = Arc::new(metrics.with_shared(security.findings().clone(), quorum.metrics()));
         format::lost_log_recovery::note_log_created(&settings, clock.now())?;
         let context = start_controller(
             &quorum,
@@ -312,6 +313,8 @@ fn start_background_tasks(
         Arc::clone(metrics),
     );
     quorum.fault().spawn_vital("the certificate check", certificate_check);
+    let broker_check = unreached_leader::resign_if_unreached(quorum.clone(), context.clone());
+    quorum.fault().spawn_vital("the check that brokers reach the leader", broker_check);
     let disk_check =
         disk_space::watch_disk_space(settings.metadata_log_dir.clone(), Arc::clone(metrics));
     quorum.fault().spawn_vital("the disk space check", disk_check);

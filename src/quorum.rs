@@ -16,7 +16,7 @@
 //! | [`apply`] | from a proposal to its outcome: committed entries change the image; the leader barrier; retention |
 //! | [`peers`] | connections between controllers, and which of them are accepted |
 //! | [`membership`] | bootstrap of the quorum, joining, adding and removing voters |
-//! | [`leadership`] | check quorum, crashed leaders, transfer of leadership, the role of this node |
+//! | [`leadership`] | elections, heartbeats, check quorum, crashed and stalled leaders, transfer of leadership, the role of this node |
 //! | [`comparison`] | the clocks and the states of the voters, compared with each other |
 //! | [`offline`] | the store of a node that does not run |
 //! | [`start`] [`publisher`] [`peer_server`] [`openraft_config`] [`openraft_types`] [`fault_handler`] | assembly |
@@ -34,6 +34,7 @@ mod openraft_config;
 mod divergence;
 mod fault_handler;
 mod fs_util;
+mod latencies;
 pub mod fuzzing;
 mod peer_server;
 mod publisher;
@@ -67,6 +68,7 @@ use crate::feed::SuccessorQuorum;
 use crate::feed::snapshot_file::SnapshotId;
 use crate::ids::{BrokerId, Endpoint, Epoch, ReplicaState, Uuid, Voter};
 use crate::locks::lock;
+use crate::metrics::quorum_metrics::QuorumMetrics;
 use crate::refusal::Refusal;
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
@@ -77,7 +79,7 @@ use apply::state_machine::StateMachine;
 use comparison::quorum_clock::QuorumClock;
 pub use fault_handler::FaultHandler;
 use leadership::check_quorum::QuorumCheck;
-use leadership::leadership_transfer::LeadershipTransfer;
+use leadership::leadership_transfer::{Electorate, LeadershipTransfer};
 pub(crate) use log::free_space::{DiskReserve, DiskSpace};
 use log::open_store::LogStore;
 use membership::add_remove_voters::VoterManager;
@@ -190,7 +192,18 @@ impl Quorum {
 
     /// The clock that the quorum was started with, corrected by those of the other voters. The whole node uses it.
     pub(crate) fn clock(&self) -> Arc<QuorumClock> {
-        Arc::clone(self.0.quorum_check.identities.clock())
+        Arc::clone(self.0.quorum_check.latencies.identities.clock())
+    }
+
+    /// The sync times and round trips of this node.
+    pub(crate) fn metrics(&self) -> Arc<QuorumMetrics> {
+        Arc::clone(self.0.quorum_check.latencies.sync_times.metrics())
+    }
+
+    /// Transfers leadership to one of these voters, if one of them can be elected. Returns whether it did.
+    pub(crate) async fn resign_in_favour_of(&self, voters: &[BrokerId], reason: &str) -> bool {
+        let is_wanted = |id| voters.contains(&openraft_types::kafka_node_id(id));
+        self.0.leadership_transfer.resign_for(reason, Electorate::All, is_wanted).await
     }
 
     /// The advertised controller listeners of this node; empty as long as they have no port.
@@ -326,6 +339,7 @@ impl RemoteLeader for Quorum {
             .saturating_add(settings.controller_quorum_fetch_timeout_ms.unsigned_abs());
         let time_limit =
             if key == CHANGE_KEY { PLAN_TIMEOUT } else { Duration::from_millis(time_limit) };
+        let time_limit = time_limit + self.0.quorum_check.latencies.round_time();
         Box::pin(self.0.forwarder.send_unshared(key, body, time_limit))
     }
 }
@@ -343,8 +357,12 @@ impl RaftClient for Quorum {
             return;
         }
         tokio::spawn(async move {
-            let is_confirmed = inner.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.is_ok()
-                && inner.leadership.leader_term().map(term_to_epoch) == Some(epoch);
+            let time_limit = Duration::from_millis(inner.settings.raft_election_max_ms)
+                + inner.quorum_check.latencies.round_time();
+            let confirmation = inner.raft.ensure_linearizable(ReadPolicy::ReadIndex);
+            let is_confirmed =
+                matches!(tokio::time::timeout(time_limit, confirmation).await, Ok(Ok(_)))
+                    && inner.leadership.leader_term().map(term_to_epoch) == Some(epoch);
             let image = is_confirmed.then(|| inner.publisher.committed_image());
             inner.event_sender.send(QuorumEvent::Barrier { epoch, image }).ok();
         });

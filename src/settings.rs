@@ -115,10 +115,10 @@ with_defaults! {
         pub controller_quorum_auto_join_enable: bool = false,
         /// Raft heartbeat interval; derived from `controller.quorum.election.timeout.ms` if that is set.
         pub raft_heartbeat_ms: u64 = 60,
-        /// Minimum of the Raft election timeout.
-        pub raft_election_min_ms: u64 = 200,
-        /// Maximum of the Raft election timeout.
-        pub raft_election_max_ms: u64 = 350,
+        /// For how long after a request of its leader a voter votes for no other node.
+        pub raft_election_min_ms: u64 = 500,
+        /// The election timeout: after this time without a request of its leader a voter asks for votes.
+        pub raft_election_max_ms: u64 = 1_000,
         /// The newest log format that this node reads, and writes if all nodes read it. No key sets it; tests
         /// do, to simulate another release.
         pub log_format: u8 = 2,

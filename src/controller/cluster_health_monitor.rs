@@ -13,6 +13,7 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, TopicName};
 use kafka_protocol::protocol::{Decodable, Encodable};
+use serde::Serialize;
 use tokio::sync::watch;
 
 use super::kafka_request::KafkaRequest;
@@ -26,7 +27,7 @@ use crate::ids::{ApiKey, BrokerId, Epoch, METADATA_TOPIC};
 use crate::locks::lock;
 use crate::metrics::Metrics;
 use crate::rules::Caller;
-use crate::rules::health::{self, ClusterCondition, ClusterHealth, NodeCondition};
+use crate::rules::health::{self, ClusterCondition, ClusterHealth, NodeCondition, NodeReport};
 use crate::rules::moves::intent::MoveIntent;
 use crate::rules::moves::summary::OperationKind;
 use crate::rules::policy::{PolicyCache, TopicPolicy};
@@ -39,8 +40,10 @@ pub const HEALTH_TAG: i32 = 20_100;
 pub const DESCRIBE_QUORUM_VERSION: i16 = 2;
 /// Interval at which nodes exchange their conditions.
 const EXCHANGE_INTERVAL: Duration = Duration::from_secs(5);
+/// How often a node looks for a reason to report before its time: a new finding, a new leader, or a broker that looks for the leader.
+const CHANGE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Longest wait for the leader.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(4);
 /// A condition or a list that is older than this does not count any more.
 const AGE_MS_MAX: i64 = 20_000;
 /// Most nodes whose conditions are kept: far more than a quorum has.
@@ -65,7 +68,11 @@ pub struct HealthMonitor {
 #[derive(Default)]
 struct HealthState {
     /// What other nodes have reported, by node id.
-    node_conditions: BTreeMap<i32, (Ticks, NodeCondition)>,
+    node_conditions: BTreeMap<i32, (Ticks, NodeReport)>,
+    /// When other nodes last reported that they had answered a Fetch.
+    fetch_report_times: BTreeMap<i32, Ticks>,
+    /// The number of Fetch requests that this node had answered at its last report.
+    reported_fetch_count: u64,
     /// The result of the last exchange.
     latest_health: Option<ExchangedHealth>,
     /// The term in which this node leads, and since when.
@@ -109,20 +116,39 @@ impl HealthMonitor {
             let state_before = self.current_state();
             let leader_id = state_before.quorum.leader;
             let epoch = state_before.quorum.epoch;
+            drop(state_before);
+            let finding_kinds = self.metrics.findings.kinds();
             let health = self.ask(&leader).await;
             let received_at = self.clock.ticks();
             lock(&self.state).latest_health =
                 Some(ExchangedHealth { received_at, leader: leader_id, epoch, health });
-            tokio::time::sleep(EXCHANGE_INTERVAL).await;
+            let change = async {
+                loop {
+                    tokio::time::sleep(CHANGE_CHECK_INTERVAL).await;
+                    let has_new_fetches = leader.is_leader_remote()
+                        && self.fetch_count() != lock(&self.state).reported_fetch_count;
+                    if has_new_fetches
+                        || self.current_state().quorum.epoch != epoch
+                        || self.metrics.findings.kinds() != finding_kinds
+                    {
+                        return;
+                    }
+                }
+            };
+            tokio::time::timeout(EXCHANGE_INTERVAL, change).await.ok();
         }
     }
 
     /// The health of the cluster as the leader judges it, or as far as this node knows it if no leader answers.
     pub async fn ask(&self, leader: &LeaderRouter) -> ClusterHealth {
+        let fetch_count = self.fetch_count();
+        let reported_count =
+            std::mem::replace(&mut lock(&self.state).reported_fetch_count, fetch_count);
         if !leader.is_leader_remote() {
             return self.run_evaluation(Self::evaluate).await;
         }
-        let request = health_request(Some(&self.local_condition()));
+        let has_answered_fetch = fetch_count != reported_count;
+        let request = health_request(&NodeReport { has_answered_fetch, ..self.local_report() });
         let kafka_request = KafkaRequest {
             api: ApiKey::DescribeQuorum,
             version: DESCRIBE_QUORUM_VERSION,
@@ -146,6 +172,19 @@ impl HealthMonitor {
             // A leader of an older release sends none.
             None => self.run_evaluation(Self::evaluate).await,
         }
+    }
+
+    fn fetch_count(&self) -> u64 {
+        self.metrics.api(ApiKey::Fetch as i16).requests.get()
+    }
+
+    /// The other nodes that have reported a Fetch within this time.
+    pub(crate) fn voters_with_fetches(&self, age_ms_max: i64) -> Vec<BrokerId> {
+        let now = self.clock.ticks();
+        let state = lock(&self.state);
+        let recent_reports =
+            state.fetch_report_times.iter().filter(|(_, time)| now.ms_since(**time) <= age_ms_max);
+        recent_reports.map(|(id, _)| BrokerId(*id)).collect()
     }
 
     /// Calls a method that evaluates the health, on a separate thread if that takes long.
@@ -194,15 +233,20 @@ impl HealthMonitor {
     pub fn answer(&self, report: &[u8], caller: &Caller) -> Option<Bytes> {
         // Only controllers can send requests as a node.
         if caller.is_trusted()
-            && let Ok(Some(condition)) = serde_json::from_slice::<Option<NodeCondition>>(report)
+            && let Ok(Some(report)) = serde_json::from_slice::<Option<NodeReport>>(report)
         {
             let now = self.clock.ticks();
             let mut state = lock(&self.state);
             state
                 .node_conditions
                 .retain(|_, (received_at, _)| now.ms_since(*received_at) <= AGE_MS_MAX);
+            state.fetch_report_times.retain(|_, time| now.ms_since(*time) <= AGE_MS_MAX);
             if state.node_conditions.len() < NODES_MAX {
-                state.node_conditions.insert(condition.node_id, (now, condition));
+                let node_id = report.condition.node_id;
+                state
+                    .fetch_report_times
+                    .extend(report.has_answered_fetch.then_some((node_id, now)));
+                state.node_conditions.insert(node_id, (now, report));
             }
         }
         let mut health = self.evaluate();
@@ -215,22 +259,23 @@ impl HealthMonitor {
         let published_state = self.current_state();
         let ticks = self.clock.ticks();
         let quorum = &published_state.quorum;
-        let mut nodes = vec![self.local_condition()];
+        let mut reports = vec![self.local_report()];
         let mut state = lock(&self.state);
         let mut leading_ms = 0;
         if quorum.active {
             let reported_conditions = state.node_conditions.values();
             let valid_conditions = reported_conditions
                 .filter(|(received_at, _)| ticks.ms_since(*received_at) <= AGE_MS_MAX);
-            nodes.extend(valid_conditions.map(|(_, condition)| condition.clone()));
+            reports.extend(valid_conditions.map(|(_, report)| report.clone()));
             let term_start = state.leader_since.filter(|(epoch, _)| *epoch == quorum.epoch);
             let (_, leader_since) =
                 *state.leader_since.insert(term_start.unwrap_or((quorum.epoch, ticks)));
             leading_ms = ticks.ms_since(leader_since);
         }
         drop(state);
-        nodes.sort_by_key(|node| node.node_id);
-        nodes.dedup_by_key(|node| node.node_id);
+        reports.sort_by_key(|report| report.condition.node_id);
+        reports.dedup_by_key(|report| report.condition.node_id);
+        let nodes: Vec<_> = reports.iter().map(|report| report.condition.clone()).collect();
         let mut replicas = quorum.replicas.as_ref().clone();
         replicas.extend(self.fetch_server.observer_rows(quorum.epoch));
         let mut health = health::evaluate(&ClusterCondition {
@@ -243,6 +288,7 @@ impl HealthMonitor {
             now: self.clock.now(),
             leading_ms,
         });
+        health.add_findings(&reports);
         if let Some(moves) = self.move_service.get().filter(|_| quorum.active) {
             health.add_log_dir_paths(&moves.failed_dir_paths(&health.failed_dirs));
             if let Some(report) = moves.current_report(&published_state) {
@@ -268,15 +314,16 @@ impl HealthMonitor {
         health
     }
 
-    fn local_condition(&self) -> NodeCondition {
+    fn local_report(&self) -> NodeReport {
         let bytes = |bytes: i64| u64::try_from(bytes).ok().filter(|bytes| *bytes > 0);
-        NodeCondition {
+        let condition = NodeCondition {
             node_id: self.settings.node_id.0,
             disk_free_bytes: bytes(self.metrics.disk_free_bytes.get()),
             disk_size_bytes: bytes(self.metrics.disk_size_bytes.get()),
             certificate_ends_ms: self.metrics.certificate_ends_ms.get(),
             old_controller_leads: self.metrics.old_controllers_active.get() > 0,
-        }
+        };
+        NodeReport { condition, findings: self.metrics.findings.all(), has_answered_fetch: false }
     }
 
     fn current_state(&self) -> Arc<PublishedState> {
@@ -288,18 +335,22 @@ impl HealthMonitor {
 
 /// A DescribeQuorum request that asks for the health of the cluster, too.
 pub fn describe_quorum(condition: Option<&NodeCondition>) -> DescribeQuorumRequest {
+    request_with_report(&condition)
+}
+
+fn request_with_report(report: &impl Serialize) -> DescribeQuorumRequest {
     let topic = TopicData::default()
         .with_topic_name(TopicName(METADATA_TOPIC.into()))
         .with_partitions(vec![PartitionData::default()]);
     let mut request = DescribeQuorumRequest::default().with_topics(vec![topic]);
-    let report = serde_json::to_vec(&condition).expect("numbers and names are JSON");
+    let report = serde_json::to_vec(report).expect("numbers and names are JSON");
     request.unknown_tagged_fields.insert(HEALTH_TAG, report.into());
     request
 }
 
-fn health_request(condition: Option<&NodeCondition>) -> Bytes {
+fn health_request(report: &NodeReport) -> Bytes {
     let mut body = BytesMut::new();
-    let encode_result = describe_quorum(condition).encode(&mut body, DESCRIBE_QUORUM_VERSION);
+    let encode_result = request_with_report(&report).encode(&mut body, DESCRIBE_QUORUM_VERSION);
     encode_result.expect("the request has only fields of this version");
     body.freeze()
 }
@@ -312,4 +363,20 @@ fn decode_health(mut body: Bytes) -> Option<ClusterHealth> {
 /// The health in a DescribeQuorum response. `None`: the node runs an older release.
 pub fn health_of(response: &DescribeQuorumResponse) -> Option<ClusterHealth> {
     serde_json::from_slice(response.unknown_tagged_fields.get(&HEALTH_TAG)?).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reports_and_conditions_of_older_releases_read_each_other() {
+        let condition =
+            NodeCondition { node_id: 2, disk_free_bytes: Some(7), ..NodeCondition::default() };
+        let report = NodeReport { condition: condition.clone(), ..NodeReport::default() };
+        let report_json = serde_json::to_vec(&report).unwrap();
+        assert_eq!(serde_json::from_slice::<NodeCondition>(&report_json).unwrap(), condition);
+        let condition_json = serde_json::to_vec(&condition).unwrap();
+        assert_eq!(serde_json::from_slice::<NodeReport>(&condition_json).unwrap(), report);
+    }
 }

@@ -106,6 +106,11 @@ impl LeaderRouter {
             && quorum.leader.is_some_and(|leader| !quorum.active && leader.0 != quorum.node_id)
     }
 
+    fn is_in_earlier_epoch(&self) -> bool {
+        let published_state = self.published.borrow();
+        (1..published_state.quorum.epoch).contains(&published_state.image.last_epoch())
+    }
+
     /// The controller of this node, whether it leads or not.
     pub fn local_controller(&self) -> LocalController {
         LocalController {
@@ -115,13 +120,14 @@ impl LeaderRouter {
         }
     }
 
-    /// Sends a write to the leader. Writes are decided in the order of the calls.
+    /// Sends a write to the leader. Writes are decided in the order of the calls. A node whose log ends in an earlier
+    /// epoch refuses them, as Kafka's followers do: its disk or its link may be broken, and the response would wait for it.
     pub fn write(
         &self,
         kafka_request: KafkaRequest,
         request: Box<dyn AnyWriteRequest>,
     ) -> WriteReply {
-        if !self.is_leader_remote() {
+        if !self.is_leader_remote() || self.is_in_earlier_epoch() {
             return self.write_here(kafka_request, request);
         }
         let body = forwarded_request_codec::encode_kafka_request(

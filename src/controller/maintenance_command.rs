@@ -21,7 +21,7 @@ use crate::rules::maintenance::stop_check::StopCheck;
 use crate::rules::{Caller, ReadContext};
 
 /// Longest wait for the other voters, beside two of Raft's heartbeats. The leader publishes their positions once a second.
-const VOTERS_WAIT_MAX: Duration = Duration::from_secs(2);
+const VOTERS_WAIT_MAX: Duration = Duration::from_secs(3);
 
 static REPORT_QUEUE: LazyLock<LargeReadQueue> =
     LazyLock::new(|| LargeReadQueue::new("stop-checks"));

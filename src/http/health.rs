@@ -9,6 +9,9 @@ use super::HttpContext;
 use super::response::{HttpError, JsonReply};
 use crate::refusal;
 
+/// A node whose sync has been running for longer than this is not ready.
+const SYNC_RUNNING_MS_MAX: i64 = 5_000;
+
 /// How a node is.
 #[derive(Serialize, ToSchema)]
 pub(super) struct Health {
@@ -28,7 +31,7 @@ pub(super) async fn get_healthz(State(context): State<HttpContext>) -> JsonReply
 }
 
 /// `GET /readyz`: a leader is known, and this node has everything that the leader had committed a moment ago,
-/// which takes a round trip to the leader. A configured voter must be one. The leader must not block any diverged broker, and no other controller
+/// which takes a round trip to the leader. No sync of its log may hang. A configured voter must be one. The leader must not block any diverged broker, and no other controller
 /// may have a diverged log.
 pub(super) async fn get_readyz(
     State(context): State<HttpContext>,
@@ -56,6 +59,13 @@ async fn check_readiness(context: &HttpContext) -> Result<(), HttpError> {
     }
     if let Some(divergence) = &state.divergence {
         return Err(unready(format!("{divergence}.")));
+    }
+    let sync_running_ms = context.metrics.quorum.sync_running_ms.get();
+    if sync_running_ms > SYNC_RUNNING_MS_MAX {
+        let seconds = sync_running_ms / 1_000;
+        return Err(unready(format!(
+            "A sync of the metadata log has not returned for {seconds} s."
+        )));
     }
     if quorum.leader.is_none() {
         return Err(unready("No leader is known.".to_owned()));

@@ -20,6 +20,7 @@ mod text_format;
 mod process_metrics;
 mod move_metrics;
 mod policy_metrics;
+mod quorum_metrics;
 
 use std::sync::{Arc, Mutex};
 
@@ -78,6 +79,7 @@ pub(super) async fn get_metrics(
         .filter(|_| published_state.quorum.active);
     move_metrics::add_move_metrics(&mut page, moves.as_deref());
     policy_metrics::add_policy_metrics(&mut page, &context.metrics, &published_state.image);
+    quorum_metrics::add_quorum_metrics(&mut page, &context.metrics.quorum);
     process_metrics::add_process_metrics(&mut page, &context.settings.metadata_log_dir);
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], page.into_text())
 }

@@ -16,9 +16,11 @@ const FINDINGS_MAX: usize = 100;
 /// The kind of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum FindingKind {
+    /// This leader has entries, and commits none of them.
+    StalledCommits,
     /// Syncs of the metadata log are slow, or do not return.
     SlowDisk,
-    /// Entries do not reach another voter, or the round trip to it is too long.
+    /// Entries do not reach another voter, or brokers do not reach this leader.
     SlowLink,
     /// The look-up of a host name is slow, or fails.
     NameResolution,
@@ -36,6 +38,7 @@ impl FindingKind {
     /// The name of its problem in the list of the cluster's problems.
     pub(crate) fn problem_name(self) -> &'static str {
         match self {
+            Self::StalledCommits => "stalled_commits",
             Self::SlowDisk => "slow_disks",
             Self::SlowLink => "slow_links",
             Self::NameResolution => "name_resolution",
@@ -49,7 +52,7 @@ impl FindingKind {
 
 /// One finding, as nodes report it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Finding {
+pub(crate) struct NodeFinding {
     /// The name of its problem. A leader of another release may not know it.
     pub(crate) problem: String,
     /// What was observed, without a subject node and without a full stop: "a sync has not returned for 12 s".
@@ -77,9 +80,14 @@ impl NodeFindings {
         lock(&self.0).remove(&(kind, subject.to_owned())).is_some()
     }
 
+    /// The kind of each finding. Unlike the observations, these stay the same while the causes last.
+    pub(crate) fn kinds(&self) -> Vec<FindingKind> {
+        lock(&self.0).keys().map(|(kind, _)| *kind).collect()
+    }
+
     /// All findings, in the order of their kinds.
-    pub(crate) fn all(&self) -> Vec<Finding> {
-        let finding = |((kind, _), observation): (&(FindingKind, String), &String)| Finding {
+    pub(crate) fn all(&self) -> Vec<NodeFinding> {
+        let finding = |((kind, _), observation): (&(FindingKind, String), &String)| NodeFinding {
             problem: kind.problem_name().to_owned(),
             observation: observation.clone(),
         };
@@ -97,7 +105,7 @@ mod tests {
         assert!(findings.set(FindingKind::SlowLink, "2", "first".to_owned()));
         assert!(!findings.set(FindingKind::SlowLink, "2", "second".to_owned()));
         let expected =
-            Finding { problem: "slow_links".to_owned(), observation: "second".to_owned() };
+            NodeFinding { problem: "slow_links".to_owned(), observation: "second".to_owned() };
         assert_eq!(findings.all(), [expected]);
         assert!(!findings.clear(FindingKind::SlowLink, "3"));
         assert!(findings.clear(FindingKind::SlowLink, "2"));

@@ -11,3 +11,4 @@ pub(super) mod raft_log_storage;
 pub(super) mod open_store;
 pub(super) mod store_layout;
 pub(super) mod writer;
+pub(super) mod sync_times;

@@ -1,9 +1,22 @@
 //! The configuration of openraft, with the reasons.
+//!
+//! openraft discards the response to a heartbeat after its heartbeat interval, and that to a vote after its shortest election
+//! timeout. So it gets times that are long enough for any disk and network, and `leadership` has the timers that an operator
+//! configures: `heartbeat_timer.rs`, `leader_lease.rs` and `election_timer.rs`.
+
+use std::time::Duration;
 
 use anyhow::{Context, Result};
-use openraft::SnapshotPolicy;
+use openraft::{SnapshotPolicy, StepDownPolicy};
 
 use crate::settings::Settings;
+
+/// How long the response to a heartbeat may take, unless the election timeout is longer.
+const HEARTBEAT_RESPONSE_MS_MAX: u64 = 5_000;
+/// How long the response to a vote may take, unless two election timeouts are longer.
+const VOTE_RESPONSE_MS_MAX: u64 = 30_000;
+/// A leader that has removed itself names its successor after this time.
+pub(super) const REMOVED_LEADER_DELAY: Duration = Duration::from_millis(150);
 
 /// How many entries raft keeps before a snapshot, for followers that are slightly behind: about as many as
 /// between two snapshots. This also limits how long a new leader searches for the end of a follower's log.
@@ -16,11 +29,13 @@ fn entries_to_keep(settings: &Settings) -> u64 {
 
 /// Derives openraft's configuration from the settings. An error if timeouts contradict each other.
 pub(super) fn raft_config(settings: &Settings) -> Result<openraft::Config> {
+    let vote_ms_max = VOTE_RESPONSE_MS_MAX.max(2 * settings.raft_election_max_ms);
     let config = openraft::Config {
         cluster_name: settings.cluster_id.clone(),
-        heartbeat_interval: settings.raft_heartbeat_ms,
-        election_timeout_min: settings.raft_election_min_ms,
-        election_timeout_max: settings.raft_election_max_ms,
+        heartbeat_interval: HEARTBEAT_RESPONSE_MS_MAX.max(settings.raft_election_max_ms),
+        election_timeout_min: vote_ms_max,
+        election_timeout_max: vote_ms_max + vote_ms_max / 2,
+        removed_leader_step_down: StepDownPolicy::After(REMOVED_LEADER_DELAY.as_millis() as u64),
         enable_pre_vote: Some(true),
         // A restarted leader must be elected again: its term is Kafka's epoch.
         enable_leader_restore: Some(false),

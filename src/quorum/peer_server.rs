@@ -20,6 +20,7 @@ use super::encoding::peer_messages;
 use super::encoding::peer_messages::{HelloResponse, PeerRequestHeader, PeerStatus, SnapshotStep};
 use super::encoding::raft_values;
 use super::fault_handler::FaultHandler;
+use super::leadership::leader_lease::{LeaderLease, LeaseEnd};
 use super::log::raft_log_storage::RaftLog;
 use super::membership::add_remove_voters::VoterManager;
 use super::membership::detect_quorum_shutdown::QuorumShutdown;
@@ -54,6 +55,7 @@ impl PeerServer {
         voter_manager: VoterManager,
         directory: PathBuf,
         voters_text: String,
+        lease: LeaderLease,
         fault_handler: FaultHandler,
     ) -> Self {
         Self(Arc::new(PeerServerInner {
@@ -61,6 +63,7 @@ impl PeerServer {
                 raft.clone(),
                 directory,
                 identities.divergence().clone(),
+                lease,
             ),
             raft,
             identities,
@@ -123,6 +126,7 @@ impl PeerServer {
             peer_messages::SNAPSHOT => self.handle_snapshot(header, &mut input).await,
             peer_messages::TRANSFER_LEADER => {
                 let request = peer_messages::read_transfer_request(&mut input)?;
+                self.end_lease(*request.from_leader());
                 let local_id = server.identities.local_key().node_id;
                 if *request.to_node_id() == local_id && !server.identities.may_lead(local_id) {
                     return Ok(self.refusal_response(PeerStatus::Refused, header));
@@ -203,11 +207,9 @@ impl PeerServer {
         if status != PeerStatus::Accepted {
             return Ok(self.refusal_response(status, header));
         }
-        let response = if key == peer_messages::VOTE {
-            server.raft.vote(request).await
-        } else {
-            server.raft.pre_vote(request).await
-        };
+        let (lease, is_pre_vote) =
+            (server.replication_receiver.lease(), key == peer_messages::PRE_VOTE);
+        let response = lease.answer_vote_request(&server.raft, request, is_pre_vote).await;
         let Ok(response) = response else {
             return Ok(self.refusal_response(PeerStatus::Stopping, header));
         };
@@ -299,6 +301,13 @@ impl PeerServer {
             report.encode(out);
             peer_comparison::own_report(&server.identities).encode(out);
         }))
+    }
+
+    /// Notes that the leader with this vote has named a successor.
+    fn end_lease(&self, vote: Vote) {
+        if self.is_plausible_vote(&vote) {
+            self.0.replication_receiver.lease().end(vote, LeaseEnd::Transfer);
+        }
     }
 
     fn is_plausible_vote(&self, vote: &Vote) -> bool {

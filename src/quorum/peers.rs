@@ -15,3 +15,5 @@ pub(super) mod raft_network;
 pub(super) mod reachability_log;
 pub(super) mod replication_receiver;
 pub(super) mod watch_host_names;
+mod heartbeats;
+pub(super) mod link_progress;

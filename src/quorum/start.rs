@@ -1,6 +1,7 @@
 //! Starts a node's part of the quorum: the store, raft, and the tasks around them.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicI32;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -18,10 +19,14 @@ use super::apply::state_machine::StateMachine;
 use super::comparison::quorum_clock::QuorumClock;
 use super::encoding::peer_messages::ReplicaKey;
 use super::fault_handler::FaultHandler;
+use super::latencies::Latencies;
+use super::leadership::check_progress::ProgressCheck;
 use super::leadership::check_quorum::QuorumCheck;
+use super::leadership::election_timer::ElectionTimer;
 use super::leadership::leader_crash_detection::LeaderWatch;
+use super::leadership::leader_lease::LeaderLease;
 use super::leadership::leadership_transfer::LeadershipTransfer;
-use super::leadership::raft_role;
+use super::leadership::{heartbeat_timer, raft_role};
 use super::log::open_store::LogStore;
 use super::log::{deleted_directory_check, raft_log_storage};
 use super::membership::add_remove_voters::VoterManager;
@@ -31,12 +36,11 @@ use super::membership::{
 use super::openraft_types::{Member, TypeConfig, raft_node_id};
 use super::peer_server::PeerServer;
 use super::peers::configured_addresses;
-use super::peers::connection_pool::ConnectionPool;
 use super::peers::forward_to_leader::Forwarder;
 use super::peers::hard_states_file::PeerHardStatesFile;
 use super::peers::identity_check::PeerIdentities;
+use super::peers::link_progress::PeerLinks;
 use super::peers::raft_network::PeerNetwork;
-use super::peers::reachability_log::PeerReachability;
 use super::peers::watch_host_names::watch_host_names;
 use super::publisher::Publisher;
 use super::snapshot::SnapshotStore;
@@ -85,20 +89,27 @@ impl Quorum {
             &voter_manager,
             quorum_bootstrap::voters_text(&initial_members),
         );
-        let heartbeat = Duration::from_millis(raft_environment.settings.raft_heartbeat_ms);
-        let leadership_transfer = Arc::new(LeadershipTransfer::new(raft.clone(), heartbeat));
+        let leadership_transfer = Arc::new(LeadershipTransfer::new(
+            raft.clone(),
+            raft_environment.lease.clone(),
+            raft_environment.links.clone(),
+            raft_environment.latencies(),
+            raft_environment.heartbeat_interval(),
+        ));
         let quorum_check = raft_environment.quorum_check(&raft, &leadership_transfer);
         let proposer = Proposer::new(
             raft.clone(),
             raft_environment.proposed_images.clone(),
             log_format,
+            Arc::clone(&quorum_check.lost_epoch),
             raft_environment.event_sender.clone(),
         );
         let time_limit_ms = raft_environment.settings.controller_quorum_fetch_timeout_ms as u64;
+        let latencies = raft_environment.latencies();
         let (forwarder, forwarder_task) = Forwarder::start(
             raft_environment.publisher.clone(),
             raft_environment.identities.connection_security().clone(),
-            Duration::from_millis(time_limit_ms),
+            Box::new(move || Duration::from_millis(time_limit_ms) + latencies.round_time()),
             &raft_environment.fault_handler,
         );
         let mut tasks = vec![forwarder_task];
@@ -108,18 +119,7 @@ impl Quorum {
         );
         tasks.push(raft_environment.fault_handler.spawn_vital("name resolution", names_task));
         tasks.extend(raft_environment.spawn_background_tasks(&raft, &voter_manager, &quorum_check));
-        if raft_environment.settings.yakt_crash_detection_enable {
-            let watch = LeaderWatch {
-                raft: raft.clone(),
-                identities: raft_environment.identities.clone(),
-                heartbeat_interval: heartbeat,
-            };
-            tasks.push(
-                raft_environment
-                    .fault_handler
-                    .spawn_vital("the check of the leader's process", watch.run()),
-            );
-        }
+        tasks.extend(raft_environment.spawn_leadership_tasks(&raft, &leadership_transfer));
         tasks.extend(raft_environment.spawn_comparisons(&raft, &leadership_transfer));
         tasks.extend(raft_environment.bootstrap_or_join(&raft, initial_members));
         let inner = QuorumInner {
@@ -155,6 +155,8 @@ pub(super) struct RaftEnvironment {
     leadership: Leadership,
     proposed_images: ProposedImages,
     identities: PeerIdentities,
+    lease: LeaderLease,
+    links: PeerLinks,
     hard_states_file: PeerHardStatesFile,
     pub(super) store: LogStore,
     snapshots: SnapshotStore,
@@ -184,7 +186,6 @@ impl RaftEnvironment {
             events.clone(),
         );
         let (store, snapshots) = open_store(&settings, &clock, &publisher, &fault).await?;
-        store.log.set_slow_vote_limit(Arc::clone(&clock), settings.raft_election_min_ms as i64 / 3);
         let excluded_directories = settings.left_behind.clone();
         let configured_voters = configured_addresses::configured_members(&settings);
         let identities = PeerIdentities::with_clock(
@@ -200,6 +201,8 @@ impl RaftEnvironment {
                 identities.clone(),
             ),
             identities,
+            lease: LeaderLease::new(&settings),
+            links: PeerLinks::default(),
             history: StoredLogHistory::new(
                 store.entries_keyspace.clone(),
                 snapshots.retained_states(),
@@ -238,10 +241,10 @@ impl RaftEnvironment {
         )
         .with_image_capture(self.identities.state_hashes().image_capture.clone());
         let config = Arc::new(openraft_config::raft_config(&self.settings)?);
-        let network = PeerNetwork(
+        let network = PeerNetwork::new(
             self.identities.clone(),
-            PeerReachability::default(),
-            ConnectionPool::default(),
+            self.links.clone(),
+            self.heartbeat_interval(),
         );
         let id = self.identities.local_key().node_id;
         let log = self.store.log.clone();
@@ -285,6 +288,7 @@ impl RaftEnvironment {
             voter_manager.clone(),
             self.settings.metadata_log_dir.clone(),
             voters,
+            self.lease.clone(),
             self.fault_handler.clone(),
         )
     }
@@ -300,12 +304,67 @@ impl RaftEnvironment {
             history: self.history.clone(),
             leadership: self.leadership.clone(),
             leadership_transfer: Arc::clone(leadership_transfer),
-            identities: self.identities.clone(),
-            lease_timeout: Duration::from_millis(self.settings.raft_election_max_ms),
+            links: self.links.clone(),
+            latencies: self.latencies(),
+            lease_timeout: Duration::from_millis(self.settings.raft_election_min_ms),
             fetch_timeout_ms: self.settings.controller_quorum_fetch_timeout_ms,
             clock: Arc::clone(&self.clock),
+            lost_epoch: Arc::new(AtomicI32::new(-1)),
             caught_up_times: Arc::default(),
         }
+    }
+
+    fn heartbeat_interval(&self) -> Duration {
+        Duration::from_millis(self.settings.raft_heartbeat_ms)
+    }
+
+    fn latencies(&self) -> Latencies {
+        let sync_times = self.store.log.writer().sync_times().clone();
+        Latencies { sync_times, identities: self.identities.clone() }
+    }
+
+    /// Starts the timers for elections and heartbeats, and the checks that end a leadership.
+    fn spawn_leadership_tasks(
+        &self,
+        raft: &Raft<TypeConfig, StateMachine>,
+        leadership_transfer: &Arc<LeadershipTransfer>,
+    ) -> Vec<JoinHandle<()>> {
+        let heartbeat_interval = self.heartbeat_interval();
+        let election_timer = ElectionTimer {
+            raft: raft.clone(),
+            identities: self.identities.clone(),
+            log: self.store.log.clone(),
+            initial_vote: self.store.log.vote(),
+            lease: self.lease.clone(),
+            latencies: self.latencies(),
+            heartbeat_interval,
+            election_time_min: Duration::from_millis(self.settings.raft_election_min_ms / 2),
+        };
+        let heartbeats =
+            heartbeat_timer::send_heartbeats(raft.clone(), self.lease.clone(), heartbeat_interval);
+        let progress_check = ProgressCheck::new(
+            raft.clone(),
+            Arc::clone(leadership_transfer),
+            self.lease.clone(),
+            self.links.clone(),
+            self.latencies(),
+        );
+        let fault = &self.fault_handler;
+        let mut tasks = vec![
+            fault.spawn_vital("the election timer", election_timer.run()),
+            fault.spawn_vital("the heartbeat timer", async { drop(heartbeats.await) }),
+            fault.spawn_vital("the check of syncs and commits", progress_check.run()),
+        ];
+        if self.settings.yakt_crash_detection_enable {
+            let watch = LeaderWatch {
+                raft: raft.clone(),
+                identities: self.identities.clone(),
+                lease: self.lease.clone(),
+                heartbeat_interval,
+            };
+            tasks.push(fault.spawn_vital("the check of the leader's process", watch.run()));
+        }
+        tasks
     }
 
     /// Starts the tasks that run until the node stops.
@@ -319,6 +378,8 @@ impl RaftEnvironment {
             raft.clone(),
             self.leadership.clone(),
             self.identities.clone(),
+            self.store.log.clone(),
+            self.lease.clone(),
             self.fault_handler.clone(),
             Duration::from_millis(self.settings.controller_quorum_fetch_timeout_ms.unsigned_abs()),
         );

@@ -4,6 +4,7 @@
 //! The names are stable, because scripts and alerts use them: [`known_problems`] gives all of them.
 
 mod evaluation;
+mod node_reports;
 mod partition_problems;
 mod problem_kinds;
 
@@ -22,6 +23,7 @@ use crate::rules::policy::{TopicPolicy, outdated_voters};
 pub use evaluation::{
     ClusterCondition, DISK_LOW_BYTES, NodeCondition, evaluate, low_disk_bytes, max_items_evaluated,
 };
+pub(crate) use node_reports::NodeReport;
 pub use partition_problems::FailedLogDirs;
 use partition_problems::failed_dirs_hint;
 use problem_kinds::KINDS;

@@ -11,15 +11,15 @@ impl Settings {
         if let Some(timeout) = self.given.get("controller.quorum.election.timeout.ms") {
             self.notes.push(format!(
                 "controller.quorum.election.timeout.ms={timeout}: the leader sends a heartbeat \
-                 every {} ms, and an election begins after {} to {} ms without one",
-                self.raft_heartbeat_ms, self.raft_election_min_ms, self.raft_election_max_ms
+                 every {} ms, and an election begins after {} ms without one",
+                self.raft_heartbeat_ms, self.raft_election_max_ms
             ));
         } else if let Some(timeout) = self.given.get("controller.quorum.fetch.timeout.ms") {
             self.notes.push(format!(
                 "controller.quorum.fetch.timeout.ms={timeout}: unlike in Kafka it does not delay \
-                 elections, which begin after {} to {} ms without a heartbeat; see \
+                 elections, which begin after {} ms without a heartbeat; see \
                  controller.quorum.election.timeout.ms",
-                self.raft_election_min_ms, self.raft_election_max_ms
+                self.raft_election_max_ms
             ));
         }
         if self.broker_heartbeat_interval_ms > self.broker_session_timeout_ms / 2 {

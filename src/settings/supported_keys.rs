@@ -228,7 +228,7 @@ pub static TABLE: &[SupportedKey] = &[
         settings.raft_heartbeat_ms = value as u64 / 6;
         settings.raft_election_min_ms = value as u64 / 2;
         settings.raft_election_max_ms = value as u64;
-    }, "longest time without a heartbeat of the leader before an election begins; unset: 350, and at least 200"),
+    }, "time without a heartbeat of the leader before an election begins; round trips and slow syncs are added to it"),
     SupportedKey::number_key("controller.quorum.fetch.timeout.ms", 1..=INT_MAX, |settings, value| settings.controller_quorum_fetch_timeout_ms = value,
         "a leader resigns if no majority has answered for 1.5 times this long"),
     SupportedKey::number_key("controller.quorum.request.timeout.ms", 1..=INT_MAX, |settings, value| settings.controller_quorum_request_timeout_ms = value,

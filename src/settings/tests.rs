@@ -161,7 +161,7 @@ fn fetch_timeout_note_names_the_election_timeout() {
     let settings =
         load_settings("controller.quorum.fetch.timeout.ms=20000", &[], &[]).expect("valid");
     let expected = "controller.quorum.fetch.timeout.ms=20000: unlike in Kafka it does not delay \
-     elections, which begin after 200 to 350 ms without a heartbeat; see \
+     elections, which begin after 1000 ms without a heartbeat; see \
      controller.quorum.election.timeout.ms";
     assert_eq!(settings.notes, [expected]);
 }

@@ -10,6 +10,7 @@ mod handover;
 mod changed_directory_or_address;
 pub(crate) mod node;
 mod recovered;
+mod slow_links;
 mod snapshots;
 mod two_logs;
 mod voters;

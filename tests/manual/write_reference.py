@@ -38,7 +38,7 @@ TEXTS = {
     "controller.listener.names": "CONTROLLER",
     "listeners": "CONTROLLER://127.0.0.1:9093",
     "log.dirs": "yakt-data",
-    "controller.quorum.election.timeout.ms": "350",
+    "controller.quorum.election.timeout.ms": "1000",
     "yakt.http.listeners": "http://127.0.0.1:5012",
     "yakt.log": "warn,yakt=info",
     "authorizer.class.name": "",

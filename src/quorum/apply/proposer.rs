@@ -1,7 +1,7 @@
 //! Proposes batches to Raft and reports exactly one outcome for each.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicUsize, Ordering};
 
 use futures::FutureExt;
 use openraft::Raft;
@@ -28,6 +28,8 @@ pub(crate) struct Proposer {
     raft: Raft<TypeConfig, StateMachine>,
     proposed_images: ProposedImages,
     log_format: LogFormatVersion,
+    /// The epoch in which no majority answers this leader. openraft would accept its entries until its long lease ends.
+    lost_epoch: Arc<AtomicI32>,
     reporter: OutcomeReporter,
     is_closed: AtomicBool,
 }
@@ -44,10 +46,18 @@ impl Proposer {
         raft: Raft<TypeConfig, StateMachine>,
         proposed_images: ProposedImages,
         log_format: LogFormatVersion,
+        lost_epoch: Arc<AtomicI32>,
         event_sender: QuorumEventSender,
     ) -> Self {
         let reporter = OutcomeReporter { event_sender, in_flight_count: Arc::default() };
-        Self { raft, proposed_images, log_format, reporter, is_closed: AtomicBool::new(false) }
+        Self {
+            raft,
+            proposed_images,
+            log_format,
+            lost_epoch,
+            reporter,
+            is_closed: AtomicBool::new(false),
+        }
     }
 
     /// Whether all nodes run a release that supports the migration to other controllers.
@@ -77,7 +87,7 @@ impl Proposer {
             after: image_after,
         } = proposal;
         let is_full = self.reporter.in_flight_count.load(Ordering::Relaxed) >= PENDING_OUTCOMES_MAX;
-        if is_full || self.is_closed() {
+        if is_full || self.is_closed() || epoch == self.lost_epoch.load(Ordering::Relaxed) {
             return self.reporter.report_outcome(ticket, ProposalOutcome::NotAppended);
         }
         // The state machine checks this again. A record that cannot be read would stop every broker.

@@ -1,17 +1,12 @@
 //! Begins an election as soon as the process of the leader has ended.
 //!
 //! The kernel closes the connections and listeners of a process that ends. So each voter keeps an idle connection to
-//! its leader. If that is closed and a new one is refused, the voter ends the leader's lease and asks for pre-votes.
+//! its leader. If that is closed and a new one is refused, the voter ends the leader's lease, and `election_timer.rs` asks for
+//! pre-votes.
 //!
 //! The other voters grant a pre-vote only if they have ended the lease, too, so a firewall in front of one voter causes
-//! no election. The election itself is openraft's ordinary one. Nothing but the time of an election depends on the
-//! lease: barriers ask a majority, and do not read the clock.
-//!
-//! So one voter of three that misses the crash delays the election until its lease ends. Every node that can vote
+//! no election. One voter of three that misses the crash delays the election until its lease ends. So every node that can vote
 //! watches the leader, from the moment that it knows the leader's address.
-//!
-//! openraft does not renew an ended lease within a term. So a voter that was refused by a living leader grants
-//! pre-votes until the term ends, and a second voter that loses contact can then replace that leader.
 //!
 //! A paused process, a lost network and a host without power refuse nothing. They wait for the election timeout.
 
@@ -22,9 +17,9 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use openraft::Raft;
 use openraft::async_runtime::WatchReceiver;
-use openraft::raft::TransferLeaderRequest;
 use tokio::time::{Instant, sleep};
 
+use super::leader_lease::{LeaderLease, LeaseEnd};
 use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::openraft_types::{Member, TypeConfig, Vote};
 use crate::quorum::peers::hello;
@@ -35,16 +30,12 @@ use crate::quorum::peers::peer_connection::PeerConnection;
 const RECONNECT_PAUSE_MIN: Duration = Duration::from_millis(1);
 /// The pause doubles up to this limit while connections fail or end at once.
 const RECONNECT_PAUSE_MAX: Duration = Duration::from_secs(1);
-/// Voters ask for pre-votes in turns, because simultaneous candidates split the vote. So many turns fit into a
-/// heartbeat interval.
-const SLOTS_PER_HEARTBEAT: u32 = 4;
-/// A voter takes so many turns. After them the election timeout applies.
-const ELECTION_ATTEMPTS_MAX: usize = 12;
 
 /// Watches the leader of each term.
 pub(crate) struct LeaderWatch {
     pub(crate) raft: Raft<TypeConfig, StateMachine>,
     pub(crate) identities: PeerIdentities,
+    pub(crate) lease: LeaderLease,
     /// The interval of the leader's heartbeats.
     pub(crate) heartbeat_interval: Duration,
 }
@@ -69,13 +60,13 @@ impl LeaderWatch {
                 }
                 // Only a new leader ends this, since the leader may accept connections again.
                 loop {
-                    wait_for_crash(
-                        &self.identities,
-                        vote.leader_id.voted_for,
-                        self.heartbeat_interval,
-                    )
-                    .await;
-                    self.replace_leader(vote).await?;
+                    let leader = vote.leader_id.voted_for;
+                    wait_for_crash(&self.identities, leader, self.heartbeat_interval).await;
+                    tracing::info!(
+                        "the leader, node {leader}, has closed its connection and refuses new ones: the \
+                         election begins as soon as a majority has noticed that"
+                    );
+                    self.lease.end(vote, LeaseEnd::Crash);
                 }
             };
             let outcome = tokio::select! {
@@ -87,44 +78,6 @@ impl LeaderWatch {
                 return pending().await;
             }
         }
-    }
-
-    /// Ends the lease of the leader with this vote, and asks for pre-votes until there is a new leader.
-    async fn replace_leader(&self, vote: Vote) -> Result<()> {
-        let local_id = self.identities.local_key().node_id;
-        let leader = vote.leader_id.voted_for;
-        tracing::info!(
-            "the leader, node {leader}, has closed its connection and refuses new ones: the election \
-             begins as soon as a majority has noticed that"
-        );
-        // A transfer to another node only ends the lease.
-        self.raft
-            .handle_transfer_leader(TransferLeaderRequest::new(vote, leader, None))
-            .await?
-            .ok();
-        let mut other_voters = self.identities.other_voters();
-        other_voters.retain(|voter| *voter != leader);
-        let mut slot = self.heartbeat_interval / SLOTS_PER_HEARTBEAT;
-        let rank = other_voters.iter().filter(|voter| **voter < local_id).count() as u32;
-        // The first candidate waits for a part of a turn, until the others have ended the lease.
-        sleep(slot * rank + slot / 4).await;
-        let mut previous_vote = vote;
-        for _ in 0..ELECTION_ATTEMPTS_MAX {
-            // The metrics show a new vote only when it is on the disk.
-            let current_vote = self.raft.with_raft_state(|state| *state.vote_ref()).await?;
-            let is_unchanged = std::mem::replace(&mut previous_vote, current_vote) == current_vote;
-            if !is_unchanged {
-                // An election is under way. If it has no winner after a round, the turns were too short for the
-                // disks or the network, and the vote was split.
-                slot *= 2;
-                sleep(slot * rank).await;
-            } else if is_still_watched(vote, current_vote) && self.identities.can_become_candidate()
-            {
-                self.raft.trigger().elect(true).await?;
-            }
-            sleep(slot * (other_voters.len() as u32 + 1)).await;
-        }
-        Ok(())
     }
 }
 

@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
@@ -28,7 +28,6 @@ use crate::locks::lock;
 use crate::quorum::encoding::log_format_version::LogFormatVersion;
 use crate::quorum::encoding::raft_values;
 use crate::quorum::openraft_types::{EntryPayload, LogEntry, LogId, TypeConfig, Vote, log_term};
-use crate::time_and_random::Clock;
 
 /// Size limit of the cache. It allocates memory only as needed.
 pub(crate) const CACHE_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -47,13 +46,6 @@ struct RaftLogInner {
     log_format: LogFormatVersion,
     cache_bytes_max: usize,
     cache: Mutex<RaftLogCache>,
-    slow_vote_threshold: OnceLock<SlowVotes>,
-}
-
-/// Logs votes that take too long to become durable: voters have little time to answer.
-struct SlowVotes {
-    clock: Arc<dyn Clock>,
-    limit_ms: i64,
 }
 
 /// The state of the store at start.
@@ -106,13 +98,7 @@ impl RaftLog {
             log_format,
             cache_bytes_max,
             cache: Mutex::new(memory),
-            slow_vote_threshold: OnceLock::new(),
         }))
-    }
-
-    /// Sets the time after which a slow vote is logged.
-    pub(crate) fn set_slow_vote_limit(&self, clock: Arc<dyn Clock>, limit_ms: i64) {
-        self.0.slow_vote_threshold.get_or_init(|| SlowVotes { clock, limit_ms });
     }
 
     /// The thread that writes the log.
@@ -390,22 +376,8 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         self.lock_cache().log_state.vote = Some(*vote);
-        let slow_votes = self.0.slow_vote_threshold.get();
-        let started_at = slow_votes.map(|slow_vote_check| slow_vote_check.clock.ticks());
-        self.0
-            .writer
-            .send_and_sync(|callback| StoreOperation::Vote { vote: *vote, done_sender: callback })
-            .await?;
-        if let (Some(slow_vote_check), Some(started_at)) = (slow_votes, started_at) {
-            let took_ms = slow_vote_check.clock.ticks().ms_since(started_at);
-            if took_ms > slow_vote_check.limit_ms {
-                tracing::warn!(
-                    "writing a vote to this disk took {took_ms} ms, so elections may fail. Raise \
-                     controller.quorum.election.timeout.ms or use a faster disk"
-                );
-            }
-        }
-        Ok(())
+        let operation = |done_sender| StoreOperation::Vote { vote: *vote, done_sender };
+        self.0.writer.send_and_sync(operation).await
     }
 
     async fn save_committed(&mut self, committed_id: Option<LogId>) -> io::Result<()> {

@@ -32,6 +32,7 @@ use super::fjall_watchdog;
 use super::group_commit::{Callback, StoreOperation, WriteGroup, fail_operation};
 use super::quorum_state::{HardState, QuorumState};
 use super::store_layout;
+use super::sync_times::SyncTimes;
 use crate::locks::lock;
 use crate::quorum::encoding::raft_values;
 use crate::quorum::fault_handler::FaultHandler;
@@ -71,6 +72,7 @@ pub(crate) struct LogWriter {
     /// Boxed, because the channel allocates its full capacity at the start.
     queue: SyncSender<Box<StoreOperation>>,
     progress: Arc<Mutex<WriterProgress>>,
+    sync_times: SyncTimes,
     fault_handler: FaultHandler,
 }
 
@@ -91,6 +93,7 @@ impl LogWriter {
             hard_state,
             ..WriterProgress::default()
         }));
+        let sync_times = SyncTimes::default();
         let thread = WriterThread {
             database,
             entries_keyspace,
@@ -98,6 +101,7 @@ impl LogWriter {
             quorum_state: state,
             committed_on_disk: committed_id,
             progress: Arc::clone(&progress),
+            sync_times: sync_times.clone(),
             fault_handler: fault.clone(),
         };
         let (done_sender, done_receiver) = channel();
@@ -119,7 +123,7 @@ impl LogWriter {
                 watchdog.join().ok();
             })
             .context("cannot start the thread that writes the log")?;
-        Ok((Self { queue, progress, fault_handler: fault }, handle))
+        Ok((Self { queue, progress, sync_times, fault_handler: fault }, handle))
     }
 
     /// Queues an operation. If the thread has ended, the operation's callback gets the error.
@@ -153,6 +157,11 @@ impl LogWriter {
         &self.fault_handler
     }
 
+    /// How long the syncs of the thread take.
+    pub(crate) fn sync_times(&self) -> &SyncTimes {
+        &self.sync_times
+    }
+
     /// Gives access to the shared progress.
     pub(crate) fn with_progress<T>(&self, access: impl FnOnce(&mut WriterProgress) -> T) -> T {
         access(&mut lock(&self.progress))
@@ -166,6 +175,7 @@ struct WriterThread {
     quorum_state: QuorumState,
     committed_on_disk: Option<LogId>,
     progress: Arc<Mutex<WriterProgress>>,
+    sync_times: SyncTimes,
     fault_handler: FaultHandler,
 }
 
@@ -258,7 +268,9 @@ impl WriterThread {
             let value = raft_values::encode_log_id(committed_id.as_ref());
             batch.insert(&self.meta_keyspace, store_layout::META_COMMITTED, value);
         }
-        commit_batch(batch)?;
+        if !batch.is_empty() {
+            self.sync_times.measure(|| commit_batch(batch))?;
+        }
         self.committed_on_disk = committed_id;
         if let Some(sequence) = group.append_sequence {
             lock(&self.progress).written_sequence = sequence;
@@ -268,7 +280,7 @@ impl WriterThread {
         };
         // The watermark first, so that the sync of the vote covers it.
         self.raise_watermark()?;
-        self.quorum_state.save_vote(vote)
+        self.sync_times.measure(|| self.quorum_state.save_vote(vote))
     }
 
     /// The newest committed log id whose entry is on the disk after this group.
@@ -361,6 +373,7 @@ mod tests {
     fn writer_thread(directory: &Path) -> WriterThread {
         let database = Database::builder(directory.join(store_layout::STORE_DIR)).open().unwrap();
         WriterThread {
+            sync_times: SyncTimes::default(),
             entries_keyspace: database
                 .keyspace(store_layout::LOG, store_layout::log_options)
                 .unwrap(),

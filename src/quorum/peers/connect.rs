@@ -17,11 +17,12 @@ use crate::quorum::encoding::peer_messages;
 use crate::quorum::encoding::peer_messages::PeerStatus;
 use crate::quorum::openraft_types::Member;
 
-/// Time limit for a connection, unless the caller's limit is longer.
-pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
+/// Time limit for a connection, unless the caller's limit is longer. It allows for a lost packet on a long link.
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// After this time the next address is tried beside the first one, unless the caller's limit requires less.
+const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(100);
 
-/// Connects to a node at its address in the membership, or else at its configured address. The answer must
-/// arrive within the caller's time limit, too, so one address may use at most a third of it.
+/// Connects to a node at its address in the membership, or else at its configured address.
 pub(crate) async fn connect_to_member(
     identities: &PeerIdentities,
     id: u64,
@@ -54,7 +55,7 @@ pub(crate) async fn connect_to_member(
         }
         Err(last_error)
     });
-    first_successful_attempt(attempts, time_limit / 3).await
+    first_successful_attempt(attempts, NEXT_ADDRESS_DELAY.min(time_limit / 3)).await
 }
 
 /// Sends one request to a member, wherever it is. Returns its status and the rest of the response.

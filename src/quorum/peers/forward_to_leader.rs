@@ -27,8 +27,11 @@ const IN_FLIGHT_MAX: usize = 256;
 /// Maximum number of requests on connections of their own; further ones are refused. The leader accepts a
 /// limited number of controller connections, and changes its voters one at a time.
 const DEDICATED_MAX: usize = 4;
-/// Time limit for a connection to the leader.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+/// Time limit for a connection to the leader. Requests for a new leader wait for a connection to a silent one, so it is short.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(800);
+
+/// How long the leader may take for a response now. That depends on the measured times of disk and network.
+pub(crate) type TimeLimit = Box<dyn Fn() -> Duration + Send + Sync>;
 
 type ResponseSender = oneshot::Sender<Result<Bytes>>;
 
@@ -63,7 +66,7 @@ impl Forwarder {
     pub(crate) fn start(
         publisher: Publisher,
         security: ConnectionSecurity,
-        time_limit: Duration,
+        time_limit: TimeLimit,
         fault: &FaultHandler,
     ) -> (Self, JoinHandle<()>) {
         let (queue, requests) = mpsc::channel(QUEUE_MAX);
@@ -143,7 +146,7 @@ fn current_leader(publisher: &Publisher) -> Result<Voter> {
 struct ForwarderTask {
     publisher: Publisher,
     security: ConnectionSecurity,
-    time_limit: Duration,
+    time_limit: TimeLimit,
     requests: mpsc::Receiver<Request>,
     leader_connection: Option<ForwardConnection>,
 }
@@ -197,6 +200,7 @@ impl ForwarderTask {
                 Either::Right((request, _)) => ForwarderStep::Send(request),
             };
         };
+        connection.time_limit = (self.time_limit)();
         let request = (in_flight.len() < IN_FLIGHT_MAX).then(|| self.requests.recv());
         match connection.receive_unless_interrupted(oldest_request.correlation_id, request).await {
             Either::Left(request) => ForwarderStep::Send(request),
@@ -247,7 +251,7 @@ impl ForwarderTask {
             self.drop_connection(&anyhow!("the leader changed"));
         }
         while self.leader_connection.is_none() {
-            match connect_to_leader(&self.security, &leader, self.time_limit).await {
+            match connect_to_leader(&self.security, &leader, (self.time_limit)()).await {
                 Ok(connection) => {
                     let in_flight = VecDeque::new();
                     self.leader_connection =
@@ -297,7 +301,7 @@ mod tests {
         let task = ForwarderTask {
             publisher: publisher.clone(),
             security: security.clone(),
-            time_limit,
+            time_limit: Box::new(move || time_limit),
             requests,
             leader_connection: None,
         };
@@ -349,7 +353,7 @@ mod tests {
         let closing_peer = std::thread::spawn(move || drop(listener.accept()));
         let (_forwarder, mut task) = unstarted_forwarder(publisher);
         task.leader_connection().await.unwrap();
-        let step = tokio::time::timeout(task.time_limit, task.next_step()).await;
+        let step = tokio::time::timeout((task.time_limit)(), task.next_step()).await;
         assert!(matches!(step, Ok(ForwarderStep::Response(Err(_)))), "nobody notices");
         closing_peer.join().unwrap();
     }
@@ -411,7 +415,7 @@ mod tests {
         let (forwarder, _task) = Forwarder::start(
             publisher,
             ConnectionSecurity::none(),
-            time_limit,
+            Box::new(move || time_limit),
             &FaultHandler::new(),
         );
         let mut first_request = std::pin::pin!(forwarder.queue_request(1, Bytes::new()));

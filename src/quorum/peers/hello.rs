@@ -16,7 +16,7 @@ use crate::quorum::openraft_types::Member;
 use crate::settings::Settings;
 
 /// Time limit for a node's response.
-pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A request to this id makes any node answer with its identity.
 const UNKNOWN_NODE: u64 = u64::MAX;
 

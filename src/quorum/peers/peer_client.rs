@@ -6,13 +6,13 @@ use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use openraft::AnyError;
 use openraft::error::Unreachable;
-use tokio::task::JoinHandle;
+use tokio::sync::oneshot;
 
-use super::connect;
-use super::connection_pool::ConnectionPool;
-use super::identity_check::{PeerIdentities, PeerReply};
+use super::connect::{self, CONNECT_TIMEOUT};
+use super::identity_check::PeerReply;
+use super::link_progress::Link;
 use super::peer_connection::PeerConnection;
-use super::reachability_log::PeerReachability;
+use super::raft_network::PeerNetwork;
 use crate::quorum::encoding::byte_reader::ByteReader;
 use crate::quorum::encoding::peer_messages;
 use crate::quorum::encoding::peer_messages::PeerStatus;
@@ -21,92 +21,91 @@ use crate::quorum::openraft_types::{Member, TypeConfig};
 
 /// One connection to one peer, for one purpose.
 pub(crate) struct PeerClient {
-    identities: PeerIdentities,
-    pub(super) reachability: PeerReachability,
-    pool: ConnectionPool,
+    pub(super) network: PeerNetwork,
     pub(super) target_id: u64,
     /// The peer's entry in the membership when this client was created.
     member: Member,
     /// The open connection. It may still receive responses that are no longer needed.
     pub(super) connection: Option<PeerConnection>,
-    /// A connection that is being opened. Its first caller may be dropped before it is open.
-    pending_connect: Option<JoinHandle<Result<()>>>,
-    /// Number of append streams since the last response.
-    pub(super) missed_response_count: u32,
+    /// The interval of the heartbeats, if this client sends them.
+    pub(super) heartbeat_interval: Option<Duration>,
 }
 
 impl PeerClient {
     /// A client without a connection.
-    pub(super) fn new(
-        identities: PeerIdentities,
-        reachability: PeerReachability,
-        pool: ConnectionPool,
-        (target_id, member): (u64, Member),
-    ) -> Self {
-        let connection = None;
-        let pending_connect = None;
-        let missed_response_count = 0;
-        Self {
-            identities,
-            reachability,
-            pool,
-            target_id,
-            member,
-            connection,
-            pending_connect,
-            missed_response_count,
-        }
+    pub(super) fn new(network: PeerNetwork, target_id: u64, member: Member) -> Self {
+        Self { network, target_id, member, connection: None, heartbeat_interval: None }
+    }
+
+    /// Gives access to what is known of the link to the peer.
+    pub(super) fn with_link<T>(&self, access: impl FnOnce(&mut Link) -> T) -> T {
+        self.network.links.with_link(self.target_id, access)
+    }
+
+    /// Logs that the peer does not answer, unless that is known.
+    pub(super) fn note_failure(&self, error: &anyhow::Error) {
+        self.network.reachability.note_failure(self.target_id, error);
     }
 
     pub(super) fn unreachable_error(&self, error: &anyhow::Error) -> Unreachable<TypeConfig> {
-        self.reachability.note_failure(self.target_id, error);
+        self.note_failure(error);
         Unreachable::new(&AnyError::error(format!("{error:#}")))
     }
 
-    /// Takes the open connection, or opens one. Opening continues if the caller is dropped, and the next
-    /// caller gets the connection.
-    pub(super) async fn connect(&mut self, time_limit: Duration) -> Result<PeerConnection> {
+    /// An error if the peer must get no requests.
+    pub(super) fn check_not_diverged(&self) -> Result<()> {
         ensure!(
-            !self.identities.divergence().is_node_diverged(self.target_id),
+            !self.network.identities.divergence().is_node_diverged(self.target_id),
             "its metadata log has diverged from this node's"
         );
-        if let Some(connection) = self.connection.take().or_else(|| self.pool.take(self.target_id))
-        {
+        Ok(())
+    }
+
+    /// Takes the open connection or one from the pool, or opens one. Opening continues if the caller is dropped, and the pool
+    /// gets the connection.
+    pub(super) async fn connect(&mut self) -> Result<PeerConnection> {
+        self.check_not_diverged()?;
+        let (pool, target) = (&self.network.pool, self.target_id);
+        if let Some(connection) = self.connection.take().or_else(|| pool.take(target)) {
             return Ok(connection);
         }
-        let identities = self.identities.clone();
-        let pool = self.pool.clone();
-        let target = self.target_id;
+        let (attempt, pool) = (self.open_connection(), pool.clone());
+        let (sender, receiver) = oneshot::channel();
+        tokio::spawn(async move {
+            if let Err(Ok(connection)) = sender.send(attempt.await) {
+                pool.put_back(target, connection);
+            }
+        });
+        receiver.await.context("the node is stopping")?
+    }
+
+    /// Opens a new connection.
+    pub(super) fn open_connection(&self) -> impl Future<Output = Result<PeerConnection>> + use<> {
+        let (identities, target) = (self.network.identities.clone(), self.target_id);
         // The peer may have moved since this client was created.
         let member = identities.member(target).unwrap_or_else(|| self.member.clone());
-        let open_connection = async move {
-            pool.put_back(
-                target,
-                connect::connect_to_member(&identities, target, member, time_limit).await?,
-            );
-            Ok(())
-        };
-        let result =
-            self.pending_connect.get_or_insert_with(|| tokio::spawn(open_connection)).await;
-        self.pending_connect = None;
-        result??;
-        self.pool.take(self.target_id).context("another client took the connection")
+        Box::pin(async move {
+            connect::connect_to_member(&identities, target, member, CONNECT_TIMEOUT).await
+        })
     }
 
     /// Appends the header of every request.
     pub(super) fn write_header(&self, out: &mut Vec<u8>) {
-        let directory =
-            self.identities.member_directory(self.target_id).unwrap_or(self.member.directory_id);
-        let header = self.identities.request_header(self.target_id, directory);
+        let directory = self
+            .network
+            .identities
+            .member_directory(self.target_id)
+            .unwrap_or(self.member.directory_id);
+        let header = self.network.identities.request_header(self.target_id, directory);
         peer_messages::write_request_header(out, &header);
     }
 
     /// Notes what the peer has acknowledged.
     pub(super) fn record_hard_state(&self, hard_state: HardState) {
         if let Some(PeerReply { identity, status: PeerStatus::Accepted }) =
-            self.identities.last_reply(self.target_id)
+            self.network.identities.last_reply(self.target_id)
         {
-            self.identities.hard_states().record_hard_state(identity, hard_state);
+            self.network.identities.hard_states().record_hard_state(identity, hard_state);
         }
     }
 
@@ -115,17 +114,17 @@ impl PeerClient {
         let mut input = ByteReader(response);
         let (status, identity) = peer_messages::read_response_header(&mut input)?;
         let peer_reply = PeerReply { identity, status };
-        self.identities.set_last_reply(self.target_id, peer_reply);
+        self.network.identities.set_last_reply(self.target_id, peer_reply);
         match status {
             PeerStatus::Accepted => {
-                self.reachability.note_response(self.target_id);
+                self.network.reachability.note_response(self.target_id);
                 Ok(input)
             }
             _ => bail!("{}", peer_reply.error_reason(self.target_id)),
         }
     }
 
-    /// Sends one request and returns the response. The connection is kept only without an error.
+    /// Sends one request and returns the response, for which it waits up to `time_limit` without data. The connection is kept only without an error.
     pub(super) async fn exchange_request<T>(
         &mut self,
         key: i16,
@@ -133,7 +132,8 @@ impl PeerClient {
         write_body: impl FnOnce(&mut Vec<u8>),
         take: impl FnOnce(&mut ByteReader) -> Result<T>,
     ) -> Result<T> {
-        let mut connection = self.connect(time_limit).await?;
+        let mut connection = self.connect().await?;
+        connection.time_limit = time_limit;
         let mut header = Vec::new();
         self.write_header(&mut header);
         let response = connection.exchange_request(key, |out| {
@@ -149,13 +149,8 @@ impl PeerClient {
 
 impl Drop for PeerClient {
     fn drop(&mut self) {
-        // Without TLS a new connection is fast, and it never contains half of an old request.
-        let connection = self
-            .connection
-            .take()
-            .filter(|_| self.identities.connection_security().needs_handshake());
-        if let Some(connection) = connection {
-            self.pool.put_back(self.target_id, connection);
+        if let Some(connection) = self.connection.take() {
+            self.network.pool.put_back(self.target_id, connection);
         }
     }
 }

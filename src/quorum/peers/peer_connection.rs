@@ -10,6 +10,7 @@ use anyhow::{Context, Error, Result, anyhow, ensure};
 use bytes::{Buf, Bytes, BytesMut};
 use futures::FutureExt;
 use futures::future::{Either, select};
+use rustix::net::sockopt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, split};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -26,7 +27,7 @@ const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Buffer limit while a request is sent: one response of maximum size.
 const READ_BUFFER_BYTES_MAX: usize = 4 + RESPONSE_BYTES_MAX;
 /// A peer that does not respond for this long counts as unreachable, whatever TCP reports.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum number of addresses of a host name that are tried.
 const ADDRESSES_MAX: usize = 32;
@@ -202,9 +203,15 @@ impl PeerConnection {
         }
     }
 
-    /// Whether there was no data for longer than this while a caller waited.
-    pub(crate) fn is_stalled(&self, time_limit: Duration) -> bool {
-        self.wait_started_at.is_some_and(|wait_start| wait_start.elapsed() > time_limit)
+    /// Makes the kernel end the connection if data that it has sent is not acknowledged for this long.
+    pub(super) fn set_unacknowledged_time_max(&self, time: Duration) -> Result<()> {
+        let socket = match &self.stream {
+            ConnectionStream::Plain(socket) => socket,
+            ConnectionStream::Tls(stream) => stream.get_ref().0,
+            ConnectionStream::Handshaking(_) => return Ok(()),
+        };
+        let ms = u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
+        sockopt::set_tcp_user_timeout(socket, ms).context("cannot set the time limit of a socket")
     }
 
     /// Whether every request has a response.

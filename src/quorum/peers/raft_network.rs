@@ -4,14 +4,10 @@
 //! delay each other. Appends are pipelined: up to [`IN_FLIGHT_MAX`] requests are in flight, and the responses
 //! come in order. A connection is opened only when there is a request, because openraft applies its backoff
 //! within the stream of requests; earlier attempts would repeat without a pause.
-//!
-//! openraft drops a heartbeat, with all its state, if there is no response before the next one. The
-//! connection is kept, since otherwise none would stay open if a round trip takes more than half of that
-//! time. The late response is skipped. openraft would count it as the response to the next heartbeat, which
-//! would extend the lease too far and confirm a barrier that was requested later.
 
 use std::collections::VecDeque;
 use std::future::Future;
+use std::io;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -26,42 +22,66 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
+use tokio::time::{Instant, Interval, MissedTickBehavior};
 
 use super::commit_linger;
-use super::connect::CONNECT_TIMEOUT;
 use super::connection_pool::ConnectionPool;
 use super::identity_check::PeerIdentities;
+use super::link_progress::{self, PeerLinks, SentEntries};
 use super::peer_client::PeerClient;
+use super::peer_connection::RESPONSE_TIMEOUT;
 use super::reachability_log::PeerReachability;
 use crate::quorum::encoding::byte_reader::ByteReader;
 use crate::quorum::encoding::peer_messages;
 use crate::quorum::encoding::peer_messages::SnapshotStep;
+use crate::quorum::encoding::raft_values;
 use crate::quorum::log::quorum_state::HardState;
 use crate::quorum::openraft_types::{LogId, Member, TypeConfig, Vote};
 use crate::quorum::snapshot::{RaftSnapshot, SnapshotFiles};
 
 /// Maximum number of appends without a response on one connection.
 const IN_FLIGHT_MAX: usize = 32;
-/// A connection that is silent for this many heartbeats is not used again. After a lost packet TCP retries in
-/// growing intervals, and a new connection is faster.
-const STALLED_HEARTBEATS: u32 = 2;
-/// Missing responses are logged after this many heartbeats in a row, about a second.
-const MISSED_RESPONSES_BEFORE_LOG: u32 = 16;
+/// How often a stream of appends checks whether its entries arrive.
+const PROGRESS_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Time limit for the response to a pre-vote. It is short, because pre-votes are repeated, each on a connection of its own.
+const PRE_VOTE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time limit for a peer to check, store and load a snapshot.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Creates a [`PeerClient`] for each purpose and peer.
-pub(crate) struct PeerNetwork(
-    pub(crate) PeerIdentities,
-    pub(crate) PeerReachability,
-    pub(crate) ConnectionPool,
-);
+/// Creates a [`PeerClient`] for each purpose and peer. Clones share their state.
+#[derive(Clone)]
+pub(crate) struct PeerNetwork {
+    pub(super) identities: PeerIdentities,
+    pub(super) links: PeerLinks,
+    pub(super) reachability: PeerReachability,
+    pub(super) pool: ConnectionPool,
+    heartbeat_interval: Duration,
+}
+
+impl PeerNetwork {
+    pub(crate) fn new(
+        identities: PeerIdentities,
+        links: PeerLinks,
+        heartbeat_interval: Duration,
+    ) -> Self {
+        let (reachability, pool) = (PeerReachability::default(), ConnectionPool::default());
+        Self { identities, links, reachability, pool, heartbeat_interval }
+    }
+}
 
 impl RaftNetworkFactory<TypeConfig> for PeerNetwork {
     type Network = PeerClient;
 
     async fn new_client(&mut self, target: u64, member: &Member) -> PeerClient {
-        PeerClient::new(self.0.clone(), self.1.clone(), self.2.clone(), (target, member.clone()))
+        // A new client begins an election, a term or a snapshot transfer, so earlier entries are no longer sent.
+        self.links.with_link(target, |link| link.forget_entries());
+        PeerClient::new(self.clone(), target, member.clone())
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, member: &Member) -> PeerClient {
+        let mut client = PeerClient::new(self.clone(), target, member.clone());
+        client.heartbeat_interval = Some(self.heartbeat_interval);
+        client
     }
 }
 
@@ -82,8 +102,8 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
 
     fn stream_append<'s, S>(
         &'s mut self,
-        input: S,
-        option: RPCOption,
+        mut input: S,
+        _option: RPCOption,
     ) -> BoxFuture<
         's,
         Result<
@@ -94,21 +114,22 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        let time_limit = option.soft_ttl();
-        let heartbeat = option.hard_ttl();
-        self.connection.take_if(|connection| connection.is_stalled(heartbeat * STALLED_HEARTBEATS));
-        if self.missed_response_count == MISSED_RESPONSES_BEFORE_LOG {
-            let error = anyhow!(
-                "no response within {heartbeat:?}. Set controller.quorum.election.timeout.ms to at \
-                 least ten round trips"
-            );
-            self.reachability.note_failure(self.target_id, &error);
+        if let Some(interval) = self.heartbeat_interval {
+            return Box::pin(async move {
+                let Some(request) = input.next().await else {
+                    return Ok(futures::stream::empty().boxed());
+                };
+                let body = self.send_heartbeat(&request, interval).await;
+                let response = body
+                    .and_then(|body| self.read_append_response(&InFlight::new(0, &request), body));
+                let response = response.map_err(|error| self.unreachable_error(&error))?;
+                Ok(futures::stream::iter([Ok(response)]).boxed())
+            });
         }
-        let session =
-            AppendStream::new(self, commit_linger::coalesce_commit_requests(input), time_limit);
+        let session = AppendStream::new(self, commit_linger::coalesce_commit_requests(input));
         let responses = futures::stream::unfold(Some(session), |session| async move {
             let mut session = session?;
-            match session.next_response().await {
+            match session.next_response_unless_stalled().await {
                 Ok(Some(response)) => {
                     // After a conflict or a higher vote the following responses are invalid.
                     let next_session = response.is_ok().then_some(session);
@@ -129,15 +150,15 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.request_vote(peer_messages::VOTE, &request, option).await
+        self.request_vote(peer_messages::VOTE, &request, option.soft_ttl()).await
     }
 
     async fn pre_vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.request_vote(peer_messages::PRE_VOTE, &request, option).await
+        self.request_vote(peer_messages::PRE_VOTE, &request, PRE_VOTE_TIMEOUT).await
     }
 
     async fn transfer_leader(
@@ -198,7 +219,7 @@ impl PeerClient {
         &mut self,
         key: i16,
         request: &VoteRequest<TypeConfig>,
-        option: RPCOption,
+        time_limit: Duration,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let write_body = |out: &mut Vec<u8>| peer_messages::write_vote_request(out, request);
         let take = |input: &mut ByteReader| {
@@ -206,10 +227,12 @@ impl PeerClient {
             check_vote(&response.vote, &request.vote)?;
             Ok(response)
         };
-        let result = self.exchange_request(key, option.soft_ttl(), write_body, take).await;
+        let sent_at = Instant::now();
+        let result = self.exchange_request(key, time_limit, write_body, take).await;
         if key == peer_messages::VOTE && result.as_ref().is_ok_and(|response| response.vote_granted)
         {
             self.record_hard_state(HardState { vote: Some(request.vote), committed_id: None });
+            self.with_link(|link| link.note_response_time(sent_at.elapsed()));
         }
         result.map_err(|error| self.unreachable_error(&error).into())
     }
@@ -221,10 +244,8 @@ impl PeerClient {
     ) -> Result<SnapshotResponse<TypeConfig>> {
         let mut steps = pin!(snapshot.snapshot.transfer_steps(vote, snapshot.meta)?);
         let mut peer_vote = vote;
+        self.with_link(|link| link.forget_entries());
         while let Some(step) = steps.next().await.transpose()? {
-            if let (SnapshotStep::End { .. }, Some(connection)) = (&step, &mut self.connection) {
-                connection.time_limit = INSTALL_TIMEOUT;
-            }
             peer_vote = self.send_snapshot_step(&step).await?;
             check_vote(&peer_vote, &vote)?;
             if peer_vote > vote {
@@ -243,7 +264,37 @@ impl PeerClient {
             input.expect_end()?;
             Ok(vote)
         };
-        self.exchange_request(peer_messages::SNAPSHOT, CONNECT_TIMEOUT, write_body, take).await
+        let time_limit = match step {
+            SnapshotStep::Begin { .. } => RESPONSE_TIMEOUT,
+            // The socket takes a chunk long before the peer has it.
+            SnapshotStep::Chunk { bytes, .. } => {
+                RESPONSE_TIMEOUT + link_progress::transfer_time(bytes.len())
+            }
+            SnapshotStep::End { .. } => INSTALL_TIMEOUT,
+        };
+        self.exchange_request(peer_messages::SNAPSHOT, time_limit, write_body, take).await
+    }
+
+    /// Reads the response to an append or a heartbeat, and notes what the peer has acknowledged.
+    fn read_append_response(
+        &self,
+        request: &InFlight,
+        body: Bytes,
+    ) -> Result<StreamAppendResult<TypeConfig>> {
+        let InFlight { prev_log_id, last_log_id, .. } = *request;
+        let response = read_checked_response(&mut self.check_response(body)?, &request.vote)?;
+        if matches!(response, AppendEntriesResponse::Conflict) && prev_log_id.is_none() {
+            bail!("a conflict without an entry");
+        }
+        if matches!(response, AppendEntriesResponse::Success) {
+            // Entries that are not committed may be removed later.
+            let hard_state = HardState {
+                vote: Some(request.vote),
+                committed_id: last_log_id.min(request.leader_commit),
+            };
+            self.record_hard_state(hard_state);
+        }
+        Ok(response.into_stream_result(prev_log_id, last_log_id))
     }
 }
 
@@ -253,7 +304,8 @@ struct AppendStream<'s, S> {
     requests: S,
     has_more_requests: bool,
     in_flight: VecDeque<InFlight>,
-    time_limit: Duration,
+    /// `None` while it is polled.
+    progress_timer: Option<Interval>,
 }
 
 struct InFlight {
@@ -262,16 +314,66 @@ struct InFlight {
     prev_log_id: Option<LogId>,
     last_log_id: Option<LogId>,
     leader_commit: Option<LogId>,
+    entries: Option<SentEntries>,
+}
+
+impl InFlight {
+    fn new(correlation_id: i32, request: &AppendEntriesRequest<TypeConfig>) -> Self {
+        let entries = request.entries.first().map(|first_entry| SentEntries {
+            first_index: first_entry.log_id.index,
+            size_bytes: request.entries.iter().map(raft_values::entry_size_hint).sum(),
+        });
+        Self {
+            correlation_id,
+            vote: request.vote,
+            prev_log_id: request.prev_log_id,
+            last_log_id: request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id),
+            leader_commit: request.leader_commit,
+            entries,
+        }
+    }
 }
 
 impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'s, S> {
-    fn new(client: &'s mut PeerClient, requests: S, time_limit: Duration) -> Self {
-        Self { client, requests, has_more_requests: true, in_flight: VecDeque::new(), time_limit }
+    fn new(client: &'s mut PeerClient, requests: S) -> Self {
+        let in_flight = VecDeque::new();
+        Self { client, requests, has_more_requests: true, in_flight, progress_timer: None }
+    }
+
+    /// [`Self::next_response`], or an error if the entries should be sent again on a new connection.
+    async fn next_response_unless_stalled(
+        &mut self,
+    ) -> Result<Option<StreamAppendResult<TypeConfig>>> {
+        let mut timer = self.progress_timer.take().unwrap_or_else(|| {
+            let mut timer = tokio::time::interval(PROGRESS_CHECK_INTERVAL);
+            timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            timer
+        });
+        let (links, target) = (self.client.network.links.clone(), self.client.target_id);
+        let stall = async {
+            loop {
+                timer.tick().await;
+                if links.with_link(target, |link| link.take_reconnect()) {
+                    return;
+                }
+            }
+        };
+        let result = tokio::select! {
+            biased;
+            result = self.next_response() => result,
+            () = stall => Err(anyhow!("it responds to heartbeats, but entries do not reach it")),
+        };
+        self.progress_timer = Some(timer);
+        result
     }
 
     /// Closes the connection after an error, because responses may be outstanding.
     fn close(self, error: &anyhow::Error) -> Unreachable<TypeConfig> {
         self.client.connection = None;
+        let cause = error.downcast_ref::<io::Error>();
+        if cause.and_then(rustix::io::Errno::from_io_error) == Some(rustix::io::Errno::TIMEDOUT) {
+            self.client.with_link(|link| link.note_dead_connection());
+        }
         self.client.unreachable_error(error)
     }
 
@@ -290,7 +392,9 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStrea
                 continue;
             };
             let correlation = oldest_request.correlation_id;
+            let size_bytes = oldest_request.entries.map_or(0, |entries| entries.size_bytes);
             let connection = self.client.connection.as_mut().context("not connected")?;
+            connection.time_limit = RESPONSE_TIMEOUT + link_progress::transfer_time(size_bytes);
             let may_send = self.has_more_requests && self.in_flight.len() < IN_FLIGHT_MAX;
             let request = may_send.then(|| self.requests.next());
             match connection.receive_unless_interrupted(correlation, request).await {
@@ -304,46 +408,40 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStrea
     async fn send_request(&mut self, request: &AppendEntriesRequest<TypeConfig>) -> Result<()> {
         // A partial request makes the connection unusable, so it is dropped with a caller that is dropped
         // while it sends.
-        let mut connection = self.client.connect(self.time_limit).await?;
+        let is_new_connection = self.client.connection.is_none();
+        let mut connection = self.client.connect().await?;
         let client = &*self.client;
+        if is_new_connection {
+            let time = client.with_link(|link| link.unacknowledged_time_max());
+            connection.set_unacknowledged_time_max(time)?;
+        }
+        let mut in_flight = InFlight::new(0, request);
+        if let Some(entries) = in_flight.entries {
+            client.with_link(|link| link.await_entries(entries, Instant::now()));
+        }
         let correlation = connection.send_request(peer_messages::APPEND, |out| {
             client.write_header(out);
             peer_messages::write_append_request(out, request);
         });
-        let correlation_id = correlation.await?;
+        in_flight.correlation_id = correlation.await?;
         self.client.connection = Some(connection);
-        if self.in_flight.is_empty() {
-            self.client.missed_response_count = self.client.missed_response_count.saturating_add(1);
-        }
-        let last_log_id = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-        self.in_flight.push_back(InFlight {
-            correlation_id,
-            vote: request.vote,
-            prev_log_id: request.prev_log_id,
-            last_log_id,
-            leader_commit: request.leader_commit,
-        });
+        self.in_flight.push_back(in_flight);
         Ok(())
     }
 
     fn handle_response(&mut self, body: Bytes) -> Result<StreamAppendResult<TypeConfig>> {
-        self.client.missed_response_count = 0;
         let request = self.in_flight.pop_front().context("not asked")?;
-        let InFlight { prev_log_id, last_log_id, .. } = request;
-        let response =
-            read_checked_response(&mut self.client.check_response(body)?, &request.vote)?;
-        if matches!(response, AppendEntriesResponse::Conflict) && prev_log_id.is_none() {
-            bail!("a conflict without an entry");
-        }
-        if matches!(response, AppendEntriesResponse::Success) {
-            // Entries that are not committed may be removed later.
-            let hard_state = HardState {
-                vote: Some(request.vote),
-                committed_id: last_log_id.min(request.leader_commit),
-            };
-            self.client.record_hard_state(hard_state);
-        }
-        Ok(response.into_stream_result(prev_log_id, last_log_id))
+        let next_entries = self.in_flight.iter().find_map(|request| request.entries);
+        self.client.with_link(|link| {
+            if request.entries.is_none() {
+                return link.note_empty_request_response(request.prev_log_id.map(|id| id.index));
+            }
+            link.forget_entries();
+            if let Some(entries) = next_entries {
+                link.await_entries(entries, Instant::now());
+            }
+        });
+        self.client.read_append_response(&request, body)
     }
 }
 
@@ -366,34 +464,27 @@ mod tests {
     async fn client_for_port(port: u16) -> PeerClient {
         let endpoint = Endpoint { name: "C".to_owned(), host: "127.0.0.1".to_owned(), port };
         let member = Member { directory_id: PEER.directory_id, endpoints: vec![endpoint] };
-        let mut network = PeerNetwork(
+        let mut network = PeerNetwork::new(
             PeerIdentities::new("c".to_owned(), LOCAL, ConnectionSecurity::none(), BTreeMap::new()),
-            PeerReachability::default(),
-            ConnectionPool::default(),
+            PeerLinks::default(),
+            Duration::from_millis(5),
         );
-        network.new_client(PEER.node_id, &member).await
+        network.new_heartbeat_client(PEER.node_id, &member).await
     }
 
-    /// One heartbeat as openraft sends it: after the time limit its whole state is dropped.
-    async fn send_heartbeat(
-        client: &mut PeerClient,
-        heartbeat: Duration,
-    ) -> Option<StreamAppendResult<TypeConfig>> {
+    /// One heartbeat as openraft sends it.
+    async fn send_heartbeat(client: &mut PeerClient) -> StreamAppendResult<TypeConfig> {
         let request = AppendEntriesRequest {
             vote: Vote::new_committed(1, LOCAL.node_id),
             prev_log_id: None,
             entries: Vec::new(),
             leader_commit: None,
         };
-        let requests = futures::stream::iter([request]);
-        // This test is not about silence, however slow the machine is.
-        let option = RPCOption::new(Duration::from_secs(60));
-        let exchange = async {
-            let responses = client.stream_append(requests, option).await.unwrap();
-            let responses: Vec<_> = responses.collect().await;
-            responses.into_iter().next()?.ok()
-        };
-        timeout(heartbeat, exchange).await.ok().flatten()
+        let time_limit = Duration::from_secs(60);
+        let responses =
+            client.stream_append(futures::stream::iter([request]), RPCOption::new(time_limit));
+        let mut responses = timeout(time_limit, responses).await.unwrap().unwrap();
+        responses.next().await.unwrap().unwrap()
     }
 
     /// The correlation id of the next request.
@@ -419,38 +510,44 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn late_heartbeat_response_is_skipped_on_same_connection() {
+    async fn late_response_counts_and_responses_to_its_copies_are_skipped() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut client = client_for_port(listener.local_addr().unwrap().port()).await;
-        // The first response on each connection is late: it comes with the next request.
+        let rejection = || AppendEntriesResponse::HigherVote(Vote::new(2, PEER.node_id));
+        // The peer responds only after two copies, and rejects those.
         let peer = async {
-            loop {
-                let (mut stream, _) = listener.accept().await.unwrap();
-                let mut first_correlation = read_correlation_id(&mut stream).await;
-                while let Some(next_correlation) = read_correlation_id(&mut stream).await {
-                    if let Some(first_correlation) = first_correlation.take() {
-                        let rejection =
-                            AppendEntriesResponse::HigherVote(Vote::new(2, PEER.node_id));
-                        send_response(&mut stream, first_correlation, rejection).await;
-                    }
-                    send_response(&mut stream, next_correlation, AppendEntriesResponse::Success)
-                        .await;
-                }
+            let (mut stream, _) = listener.accept().await.unwrap();
+            for _ in 0..3 {
+                read_correlation_id(&mut stream).await.unwrap();
+            }
+            send_response(&mut stream, 1, AppendEntriesResponse::Success).await;
+            send_response(&mut stream, 2, rejection()).await;
+            send_response(&mut stream, 3, rejection()).await;
+            while let Some(correlation) = read_correlation_id(&mut stream).await {
+                send_response(&mut stream, correlation, AppendEntriesResponse::Success).await;
             }
         };
-        let leader = async {
-            for _ in 0..100 {
-                if let Some(response) = send_heartbeat(&mut client, Duration::from_millis(50)).await
-                {
-                    return response;
-                }
-            }
-            panic!("no heartbeat is ever acknowledged");
-        };
-        let response = tokio::select! {
-            response = leader => response,
+        let leader =
+            async { [send_heartbeat(&mut client).await, send_heartbeat(&mut client).await] };
+        let responses = tokio::select! {
+            responses = leader => responses,
             () = peer => unreachable!(),
         };
+        assert!(matches!(responses, [Ok(None), Ok(None)]), "{responses:?}");
+    }
+
+    #[tokio::test]
+    async fn silent_connection_is_replaced_within_one_heartbeat() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = client_for_port(listener.local_addr().unwrap().port()).await;
+        let peer = async {
+            let silent_stream = listener.accept().await.unwrap();
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let correlation = read_correlation_id(&mut stream).await.unwrap();
+            send_response(&mut stream, correlation, AppendEntriesResponse::Success).await;
+            (silent_stream, stream)
+        };
+        let (response, _streams) = tokio::join!(send_heartbeat(&mut client), peer);
         assert!(matches!(response, Ok(None)), "{response:?}");
     }
 }

@@ -19,6 +19,7 @@ use tokio::task::spawn_blocking;
 use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::divergence::{Divergence, OtherLog};
 use crate::quorum::encoding::peer_messages::SnapshotStep;
+use crate::quorum::leadership::leader_lease::LeaderLease;
 use crate::quorum::openraft_types::{LogId, TypeConfig, Vote};
 use crate::quorum::snapshot::{IncomingSnapshot, RaftSnapshot};
 
@@ -33,6 +34,7 @@ pub(crate) struct ReplicationReceiver {
     /// Number of transfers that have begun.
     transfer_count: AtomicU64,
     divergence: Divergence,
+    lease: LeaderLease,
 }
 
 impl ReplicationReceiver {
@@ -40,6 +42,7 @@ impl ReplicationReceiver {
         raft: Raft<TypeConfig, StateMachine>,
         snapshot_directory: PathBuf,
         divergence: Divergence,
+        lease: LeaderLease,
     ) -> Self {
         let append_lock = RwLock::default();
         let incoming_snapshot = Mutex::default();
@@ -51,7 +54,13 @@ impl ReplicationReceiver {
             incoming_snapshot,
             transfer_count,
             divergence,
+            lease,
         }
+    }
+
+    /// The lease that the requests of a leader renew.
+    pub(crate) fn lease(&self) -> &LeaderLease {
+        &self.lease
     }
 
     /// The newest vote of this node.
@@ -125,6 +134,7 @@ impl ReplicationReceiver {
         &self,
         request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendEntriesResponse<TypeConfig>> {
+        self.lease.renew(request.vote);
         let _guard = self.append_lock.read().await;
         self.raft.append_entries(request).await.context("raft has stopped")
     }
@@ -247,6 +257,7 @@ mod tests {
             raft.clone(),
             local_dir.path().to_owned(),
             Divergence::default(),
+            LeaderLease::new(&Settings::default()),
         );
         let snapshots = SnapshotStore::open(leader_dir.path(), clock, FaultHandler::new()).unwrap();
         let snapshot = async |brokers, last: LogId| {

@@ -80,7 +80,7 @@ pub struct StopCheck<'a> {
     pub unresponsive_brokers: &'a [BrokerId],
     /// Brokers that count as stopped because they are demoted. None of them can be among the nodes to stop.
     pub demoted_brokers: &'a [BrokerId],
-    /// A voter counts as running if it has had the whole log since this time.
+    /// A voter counts as running if it has synced the whole log since this time. That holds for the leader, too.
     pub began: Millis,
 }
 
@@ -155,9 +155,9 @@ impl StopCheck<'_> {
 
     fn check_voters(&self, quorum: &QuorumView, report: &mut StopReport) {
         let is_running = |voter: &&Voter| {
-            let mut rows = quorum.replicas.iter().filter(|replica| voter.is_replica(replica));
-            voter.id == quorum.node_id
-                || rows.any(|replica| replica.last_caught_up_ms >= self.began)
+            let row = quorum.replicas.iter().find(|replica| voter.is_replica(replica));
+            // A single voter publishes no positions.
+            row.map_or(voter.id == quorum.node_id, |row| row.last_caught_up_ms >= self.began)
         };
         let other_voters = quorum.voters.iter().filter(|voter| !self.nodes.contains(&voter.id));
         let (running_voters, lagging_voters): (Vec<_>, Vec<_>) = other_voters.partition(is_running);

@@ -402,12 +402,19 @@ fn controller_stop_requires_caught_up_majority() {
         last_fetch_ms: cluster.now,
         last_caught_up_ms: caught_up_ms,
     };
+    let now = cluster.now;
+    let leader_behind = vec![row(3000, now - 1), row(3001, now), row(3002, now)];
     cluster.quorum.voters = [3000, 3001, 3002].map(voter).to_vec().into();
     cluster.quorum.replicas = vec![row(3001, cluster.now), row(3002, cluster.now - 1)].into();
     let results = [3000, 3001, 3002, 1].map(|id| stop_report(&mut cluster, &[id]).can_stop);
     assert_eq!(results, [false, false, true, true]);
     assert!(stop_report(&mut cluster, &[3001]).reasons[1].ends_with("controller 3002"));
     assert!(!stop_report(&mut cluster, &[3001, 3002]).can_stop);
+    let rows = std::mem::take(&mut cluster.quorum.replicas);
+    cluster.quorum.replicas = leader_behind.into();
+    let results = [3000, 3001].map(|id| stop_report(&mut cluster, &[id]).can_stop);
+    assert_eq!(results, [true, false], "the leader has not synced its log");
+    cluster.quorum.replicas = rows;
 
     cluster.write_records([RegisterControllerRecord {
         controller_id: BrokerId(3001),

@@ -55,6 +55,11 @@ pub(super) struct Link {
     pub(super) round_trip_time: Option<Duration>,
     /// The node grants votes, but receives no appends.
     pub(super) should_block_appends: Arc<AtomicBool>,
+    /// A connection on which a larger request arrives stays open and carries nothing more, as when large packets are dropped.
+    /// Zero is no limit.
+    pub(super) request_bytes_max: Arc<AtomicUsize>,
+    /// Makes all open connections carry nothing more, as when a NAT has forgotten them.
+    pub(super) silence_signal: Arc<Notify>,
     /// No peer can connect, as when the node's certificate is for another host.
     pub(super) is_closed: Arc<AtomicBool>,
     /// The next request for formats that follows Hello closes its connection, as when the node stops.
@@ -365,11 +370,16 @@ pub(super) async fn serve_peer_connection(stream: TcpStream, quorum: Quorum, lin
     });
     let mut responses = FuturesOrdered::new();
     let mut connection_guard = None;
+    let mut silence = std::pin::pin!(link.silence_signal.notified());
     loop {
         tokio::select! {
             () = link.close_signal.notified() => return,
+            () = &mut silence => return std::future::pending().await,
             frame = incoming_frames.recv() => {
                 let Some(frame) = frame else { return };
+                if (1..frame.len()).contains(&link.request_bytes_max.load(Ordering::Relaxed)) {
+                    return std::future::pending().await;
+                }
                 let key = i16::from_be_bytes(frame[..2].try_into().unwrap());
                 let version = i16::from_be_bytes(frame[2..4].try_into().unwrap());
                 let correlation = frame.slice(4..8);

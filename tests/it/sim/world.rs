@@ -56,6 +56,8 @@ impl World {
             // Without no-op records, an idle leader cannot detect a network partition from a failed write.
             metadata_max_idle_interval_ms: if seed.is_multiple_of(2) { 500 } else { 0 },
             leader_imbalance_check_interval_seconds: 5,
+            // A short time limit for a resync, so that schedules reach it often.
+            raft_election_max_ms: 350,
             ..Settings::default()
         };
         Self {

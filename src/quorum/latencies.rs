@@ -1,0 +1,36 @@
+//! What this node has measured of its disk and its network. Time limits between controllers are a fixed part for a fast disk
+//! and a near peer, plus these times. So one configuration works on loopback, between regions and on slow disks.
+
+use std::time::Duration;
+
+use super::log::sync_times::SyncTimes;
+use super::peers::identity_check::PeerIdentities;
+
+/// A vote takes two syncs, and may wait for an earlier one.
+const SYNCS_PER_ROUND: u32 = 3;
+/// A connection, a pre-vote and a vote take a round trip each, and one more is the margin.
+const ROUND_TRIPS_PER_ROUND: u32 = 4;
+/// A longer round trip is taken for a pause of a process. On a link that really is longer, failed elections lengthen the turns.
+const ROUND_TRIP_MAX: Duration = Duration::from_millis(400);
+/// A disk that hangs extends no time limit by more than this.
+const ROUND_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// Clones share their measurements.
+#[derive(Clone, Debug)]
+pub(crate) struct Latencies {
+    pub(crate) sync_times: SyncTimes,
+    pub(crate) identities: PeerIdentities,
+}
+
+impl Latencies {
+    /// The longest of the recent round trips to other controllers.
+    pub(crate) fn round_trip(&self) -> Duration {
+        self.identities.round_trips().into_values().max().unwrap_or_default().min(ROUND_TRIP_MAX)
+    }
+
+    /// The time for one round of the protocol: until a candidate's request reaches the voters, or a write is committed.
+    pub(crate) fn round_time(&self) -> Duration {
+        let syncs = self.sync_times.expected_time() * SYNCS_PER_ROUND;
+        (syncs + self.round_trip() * ROUND_TRIPS_PER_ROUND).min(ROUND_TIME_MAX)
+    }
+}

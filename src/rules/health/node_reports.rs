@@ -1,0 +1,130 @@
+//! What controllers report of themselves to the leader, and the problems that follow from their findings.
+
+use serde::{Deserialize, Serialize};
+
+use super::problem_kinds::KINDS;
+use super::{ClusterHealth, HealthProblem, NAMED_MAX, NodeCondition};
+use crate::ids::BrokerId;
+use crate::metrics::node_findings::{FindingKind, NodeFinding};
+
+/// The report of one node. Older releases send and read only its condition.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct NodeReport {
+    #[serde(flatten)]
+    pub(crate) condition: NodeCondition,
+    /// What it has found wrong with itself.
+    #[serde(default)]
+    pub(crate) findings: Vec<NodeFinding>,
+    /// Whether it has answered a Fetch since its last report. Brokers send those to a follower while they look for the leader.
+    #[serde(default)]
+    pub(crate) has_answered_fetch: bool,
+}
+
+impl NodeReport {
+    fn has_finding(&self, problem: &str) -> bool {
+        self.findings.iter().any(|finding| finding.problem == problem)
+    }
+}
+
+impl ClusterHealth {
+    /// Adds one problem for each kind of finding in these reports. Its hint begins with what the nodes have observed.
+    pub(crate) fn add_findings(&mut self, reports: &[NodeReport]) {
+        self.remove_offline_controllers_with_slow_disks(reports);
+        for (position, kind) in KINDS.iter().enumerate() {
+            let nodes = reports.iter().filter(|report| report.has_finding(kind.name));
+            let ids = nodes.clone().map(|report| BrokerId(report.condition.node_id));
+            let Some(problem) = HealthProblem::from_nodes(kind.name, ids) else { continue };
+            let observations = nodes.take(NAMED_MAX).filter_map(|report| {
+                let finding =
+                    report.findings.iter().find(|finding| finding.problem == kind.name)?;
+                Some(format!("Controller {}: {}. ", report.condition.node_id, finding.observation))
+            });
+            let hint = observations.collect::<String>() + kind.hint;
+            let is_later = |other: &HealthProblem| {
+                KINDS.iter().skip(position).any(|later_kind| later_kind.name == other.name)
+            };
+            let index = self.problems.iter().position(is_later).unwrap_or(self.problems.len());
+            self.problems.insert(index, HealthProblem { hint: hint.into(), ..problem });
+        }
+    }
+
+    /// A voter whose disk hangs acknowledges nothing. It runs, so the advice to start it would be wrong.
+    fn remove_offline_controllers_with_slow_disks(&mut self, reports: &[NodeReport]) {
+        let slow_nodes = reports
+            .iter()
+            .filter(|report| report.has_finding(FindingKind::SlowDisk.problem_name()));
+        let slow_ids: Vec<_> =
+            slow_nodes.map(|report| report.condition.node_id.to_string()).collect();
+        let problems = std::mem::take(&mut self.problems).into_iter().filter_map(|problem| {
+            if problem.name != "offline_controllers" {
+                return Some(problem);
+            }
+            let (slow, offline): (Vec<_>, Vec<_>) =
+                problem.objects.into_iter().partition(|id| slow_ids.contains(id));
+            HealthProblem::new(&problem.name, problem.count - slow.len(), offline)
+        });
+        self.problems = problems.collect();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn report(node_id: i32, findings: &[(&str, &str)]) -> NodeReport {
+        let finding = |(problem, observation): &(&str, &str)| NodeFinding {
+            problem: (*problem).to_owned(),
+            observation: (*observation).to_owned(),
+        };
+        let condition = NodeCondition { node_id, ..NodeCondition::default() };
+        let findings = findings.iter().map(finding).collect();
+        NodeReport { condition, findings, has_answered_fetch: false }
+    }
+
+    #[test]
+    fn findings_become_problems_in_the_order_of_their_kinds() {
+        let problems = [
+            HealthProblem::new("offline_partitions", 1, ["a-0".to_owned()]),
+            HealthProblem::from_nodes("offline_controllers", [BrokerId(2), BrokerId(3)]),
+        ];
+        let mut health = ClusterHealth {
+            problems: problems.into_iter().flatten().collect(),
+            ..ClusterHealth::default()
+        };
+        health.add_findings(&[
+            report(1, &[("stalled_commits", "no commit"), ("slow_disks", "syncs take 900 ms")]),
+            report(2, &[("slow_disks", "a sync hangs"), ("of_a_later_release", "unknown")]),
+        ]);
+        let line =
+            |problem: &HealthProblem| format!("{} {}", problem.name, problem.objects.join(","));
+        let lines: Vec<_> = health.problems.iter().map(line).collect();
+        let expected = [
+            "stalled_commits 1",
+            "offline_partitions a-0",
+            "slow_disks 1,2",
+            "offline_controllers 3",
+        ];
+        assert_eq!(lines, expected);
+        assert_eq!(health.status(), "critical");
+        let hint = &health.problems[2].hint;
+        assert!(hint.starts_with("Controller 1: syncs take 900 ms. Controller 2: a sync hangs. "));
+    }
+
+    #[test]
+    fn every_kind_of_finding_has_a_problem() {
+        use FindingKind::*;
+        let kinds = [
+            StalledCommits,
+            SlowDisk,
+            SlowLink,
+            NameResolution,
+            WrongClock,
+            DifferentState,
+            DamagedStorage,
+            FrequentElections,
+        ];
+        for name in kinds.map(FindingKind::problem_name) {
+            assert!(KINDS.iter().any(|kind| kind.name == name), "{name}");
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! Tests quorums whose links are long or half broken, with the default times.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use yakt::controller::RaftClient;
+
+use super::cluster::{Cluster, topic_names, with_long_election_timeout};
+use super::node::Decider;
+
+#[test]
+fn distant_quorum_elects_confirms_its_leader_and_fails_over() {
+    let mut cluster = Cluster::new(3);
+    for node in &mut cluster.nodes {
+        node.link.round_trip_time = Some(Duration::from_millis(300));
+    }
+    let mut cluster = cluster.start_nodes();
+    let (leader, epoch, image) = cluster.wait_for_newer_leader(0);
+    // Only the response to a heartbeat passes a barrier, and it takes five heartbeat intervals.
+    let (runtime, node) = cluster.node(leader);
+    runtime.block_on(node.wait_for_barrier(epoch));
+    cluster.commit_topics(leader, &mut Decider::new(epoch, image), &topic_names("a", 2));
+    cluster.kill_node(leader);
+    let (_, _, image) = cluster.wait_for_newer_leader(epoch);
+    assert_eq!(image.end_offset(), 2);
+}
+
+#[test]
+fn leader_whose_large_requests_are_dropped_is_replaced() {
+    let mut cluster = Cluster::start_all(3);
+    let (leader, epoch, image) = cluster.wait_for_newer_leader(0);
+    let mut decider = Decider::new(epoch, image);
+    cluster.commit_topics(leader, &mut decider, &topic_names("a", 1));
+    cluster.assert_converged(1);
+    for node in &cluster.nodes {
+        node.link.request_bytes_max.store(1_400, Ordering::Relaxed);
+    }
+    cluster.node(leader).1.quorum.propose(decider.topic_proposal(&"b".repeat(2_000)));
+    let (next_leader, next_epoch, image) = cluster.wait_for_newer_leader(epoch);
+    assert_ne!(next_leader, leader);
+    cluster.commit_topics(next_leader, &mut Decider::new(next_epoch, image), &topic_names("c", 1));
+    cluster.assert_converged(2);
+}
+
+#[test]
+fn forgotten_connections_are_replaced_without_an_election() {
+    let mut cluster = Cluster::with_settings(3, |settings| {
+        with_long_election_timeout(settings);
+        settings.controller_quorum_fetch_timeout_ms = 60_000;
+    });
+    cluster = cluster.start_nodes();
+    let (leader, epoch, image) = cluster.wait_for_newer_leader(0);
+    let mut decider = Decider::new(epoch, image);
+    cluster.commit_topics(leader, &mut decider, &topic_names("a", 1));
+    cluster.assert_converged(1);
+    cluster.nodes.iter().for_each(|node| node.link.silence_signal.notify_waiters());
+    cluster.commit_topics(leader, &mut decider, &topic_names("b", 1));
+    cluster.assert_converged(2);
+    assert_eq!(cluster.wait_for_leader(), (leader, epoch));
+}
