@@ -132,3 +132,40 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: a }
             exp_annotations: { summary: "1 controllers are down or behind the leader: see yakt status" }
+
+  - name: a slow disk, a disk that hangs, a long link, a wrong clock and frequent elections are named
+    interval: 1m
+    input_series:
+      - { series: 'yakt_log_syncs_total{job="a", instance="1"}', values: "0+60x20" }
+      - { series: 'yakt_log_sync_seconds_total{job="a", instance="1"}', values: "0+30x20" }
+      - { series: 'yakt_log_syncs_total{job="a", instance="2"}', values: "0+60x20" }
+      - { series: 'yakt_log_sync_seconds_total{job="a", instance="2"}', values: "0+1x20" }
+      - { series: 'yakt_log_sync_running_seconds{job="a", instance="3"}', values: "0+60x20" }
+      - { series: 'yakt_peer_round_trip_seconds{job="a", instance="1", peer="2"}', values: "0.3x20" }
+      - { series: 'yakt_peer_round_trip_seconds{job="a", instance="1", peer="3"}', values: "0.75x20" }
+      - { series: 'yakt_problems{name="wrong_clocks", severity="warning", job="a", instance="1"}', values: "1x20" }
+      - { series: 'kafka_controller_kafkacontroller_newactivecontrollerscount{job="a", instance="1"}', values: "0+1x20" }
+      - { series: 'kafka_controller_kafkacontroller_newactivecontrollerscount{job="b", instance="1"}', values: "1x5 4x15" }
+    alert_rule_test:
+      - alertname: KafkaControllerDiskIsSlow
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a, instance: "1" }
+            exp_annotations: { summary: "A sync of the metadata log takes 500ms on 1" }
+          - exp_labels: { severity: warning, job: a, instance: "3" }
+            exp_annotations: { summary: "A sync of the metadata log takes 10m 0s on 3" }
+      - alertname: KafkaControllerLinkIsSlow
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a, instance: "1", peer: "3" }
+            exp_annotations: { summary: "The round trip from 1 to controller 3 takes 750ms" }
+      - alertname: KafkaClusterHasProblem
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a, name: wrong_clocks }
+            exp_annotations: { summary: "wrong_clocks: 1, see yakt status" }
+      - alertname: KafkaControllerElectionsAreFrequent
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a }
+            exp_annotations: { summary: "The active controller of a changes often: see yakt status" }

@@ -38,6 +38,28 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} controllers are down or behind the leader: see yakt status"
+      - alert: KafkaControllerDiskIsSlow
+        expr: |
+          yakt_log_sync_running_seconds > 2
+            or rate(yakt_log_sync_seconds_total[5m]) / rate(yakt_log_syncs_total[5m]) > 0.25
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "A sync of the metadata log takes {{ $value | humanizeDuration }} on {{ $labels.instance }}"
+      - alert: KafkaControllerLinkIsSlow
+        expr: yakt_peer_round_trip_seconds > 0.5
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The round trip from {{ $labels.instance }} to controller {{ $labels.peer }} takes {{ $value | humanizeDuration }}"
+      - alert: KafkaControllerElectionsAreFrequent
+        expr: |
+          max by (job, cluster, namespace) (
+            increase(kafka_controller_kafkacontroller_newactivecontrollerscount[15m])
+          ) > 5
+        labels: { severity: warning }
+        annotations:
+          summary: "The active controller of {{ $labels.job }} changes often: see yakt status"
       - alert: KafkaPartitionsHaveNoLeader
         expr: max by (job, cluster, namespace) (yakt_partitions{state="leaderless"}) > 0
         for: 1m

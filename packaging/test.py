@@ -218,6 +218,7 @@ def a_full_data_disk(folder: Path, program: Path) -> None:
     runs_until(is_well)
     must("fallocate", "--length", shutil.disk_usage(disk).free - 10_000_000, disk / "most")
     runs_until(lambda answer: answer[0] == 2 and "1 controller is short of disk space" in answer[1])
+    must("rm", "-f", disk / "data/raft/disk-reserve")
     must("fallocate", "--length", shutil.disk_usage(disk).free, disk / "rest")
     for command in ["run", "doctor"]:
         status, said = run(program, command, file)

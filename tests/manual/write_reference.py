@@ -65,6 +65,7 @@ VARIABLES = [
     "| `YAKT_HTTP_LISTENERS`, … | YAKt's own keys |",
     "| `CLUSTER_ID` | the same as `--cluster-id`; at a first start `KAFKA_KRAFT_CLUSTER_ID`, too |",
     "| `RUST_LOG` | the log level; takes precedence over `yakt.log` |",
+    "| `TOKIO_WORKER_THREADS` | the number of worker threads; by default one for each two cores, at most 4 |",
     "| `TMPDIR` | where commands keep temporary files |",
     "| `KAFKA_OPTS` | only `-Djava.security.auth.login.config` in it is read: a JAAS file |",
 ]
