@@ -8,6 +8,7 @@
 
 pub mod fetch;
 pub mod fetch_snapshot;
+pub(crate) mod fetch_reader;
 pub mod observers;
 pub mod record_origin;
 pub mod delayed_fetch;

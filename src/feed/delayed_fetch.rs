@@ -4,8 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context;
-use bytes::Bytes;
 use kafka_protocol::messages::{
     FetchRequest, FetchResponse, FetchSnapshotRequest, FetchSnapshotResponse,
 };
@@ -13,13 +11,10 @@ use tokio::sync::watch;
 
 use super::PublishedState;
 use super::fetch::{self, FetchContext, FetchError};
+use super::fetch_reader::FetchReader;
 use super::fetch_snapshot;
-use super::metadata_log;
-use super::metadata_log::MetadataLog;
 use super::observers::Observers;
-use super::snapshot_file::Snapshot;
-use crate::ids::{DivergedBroker, Epoch, Offset, ReplicaState};
-use crate::records::batch::Batch;
+use crate::ids::{DivergedBroker, Epoch, ReplicaState};
 use crate::refusal;
 use crate::time_and_random::{Clock, Ticks};
 
@@ -28,6 +23,7 @@ use crate::time_and_random::{Clock, Ticks};
 pub struct FetchServer {
     published_state: watch::Receiver<Arc<PublishedState>>,
     observers: Arc<Observers>,
+    reader: FetchReader,
     clock: Arc<dyn Clock>,
     cluster_id: Arc<str>,
     fetch_timeout_ms: i64,
@@ -41,8 +37,14 @@ impl FetchServer {
         cluster_id: &str,
         fetch_timeout_ms: i64,
     ) -> Self {
-        let observers = Arc::default();
-        Self { published_state, observers, clock, cluster_id: cluster_id.into(), fetch_timeout_ms }
+        Self {
+            published_state,
+            observers: Arc::default(),
+            reader: FetchReader::default(),
+            clock,
+            cluster_id: cluster_id.into(),
+            fetch_timeout_ms,
+        }
     }
 
     /// The id of the cluster.
@@ -94,17 +96,13 @@ impl FetchServer {
                     bytes_max,
                     defers_high_watermark,
                 } => {
-                    let batches = read_batches(&state.log, offset, bytes_max).await;
+                    let batches = self.reader.read_batches(&state.log, offset, bytes_max).await;
                     let batches = batches.inspect_err(log_error).ok()?;
-                    let is_last =
-                        batches.last().is_some_and(|batch| batch.next_offset() == state.log.end());
+                    let is_last = batches.next_offset == Some(state.log.end());
                     if defers_high_watermark && !is_last {
                         response = fetch::without_high_watermark(response);
                     }
-                    return Some((
-                        fetch::with_records(response, metadata_log::join(&batches)),
-                        error,
-                    ));
+                    return Some((fetch::with_records(response, batches.bytes), error));
                 }
                 FetchDecision::Park(response, wait_ms)
                 | FetchDecision::Hold(response, wait_ms)
@@ -208,7 +206,11 @@ impl FetchServer {
                 FetchSnapshotDecision::Answer(response) => return Some((response, error)),
                 FetchSnapshotDecision::Piece { response, snapshot, position, bytes_max } => {
                     snapshot.touch(ctx.now);
-                    let chunk = read_chunk(snapshot, position, bytes_max).await;
+                    let chunk =
+                        self.reader.read_chunk(Arc::clone(&snapshot), position, bytes_max).await;
+                    if snapshot.damage().is_some() {
+                        continue;
+                    }
                     let chunk = chunk.inspect_err(log_error).ok()?;
                     return Some((fetch_snapshot::with_piece(response, chunk), error));
                 }
@@ -252,31 +254,6 @@ impl FetchServer {
             Ok(Ok(())) | Err(_) => Some(true),
         }
     }
-}
-
-/// Reads whole batches, on a blocking thread only if they are not in memory.
-async fn read_batches(
-    log: &MetadataLog,
-    offset: Offset,
-    bytes_max: usize,
-) -> anyhow::Result<Vec<Batch>> {
-    let batches = if log.is_in_memory(offset) {
-        log.slice(offset, bytes_max)
-    } else {
-        let log = log.clone();
-        tokio::task::spawn_blocking(move || log.slice(offset, bytes_max)).await?
-    };
-    batches.with_context(|| format!("reading the log at offset {offset}"))
-}
-
-async fn read_chunk(
-    snapshot: Arc<Snapshot>,
-    position: u64,
-    bytes_max: usize,
-) -> anyhow::Result<Bytes> {
-    let path = snapshot.path().display().to_string();
-    let read_task = tokio::task::spawn_blocking(move || snapshot.read_at(position, bytes_max));
-    read_task.await?.with_context(|| format!("reading {path} at {position}"))
 }
 
 fn log_error(error: &anyhow::Error) {

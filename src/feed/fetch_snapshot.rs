@@ -122,6 +122,11 @@ fn decide_chunk(
             responses.error_response(ResponseError::SnapshotNotFound),
         );
     };
+    if snapshot.damage().is_some() {
+        // Its replacement may have the same id. If not, the broker asks for a snapshot again.
+        let response = responses.error_response(ResponseError::SnapshotNotFound);
+        return FetchSnapshotDecision::Hold(Some(response), HOLD_MS);
+    }
     match u64::try_from(requested_partition.position) {
         Ok(position) if position < snapshot.bytes() => FetchSnapshotDecision::Piece {
             response: responses.chunk_response(&snapshot),

@@ -8,16 +8,20 @@
 //! [`write()`] and [`read()`] handle the contents, [`Snapshot`] serves a finished file by position. `quorum`
 //! decides when a snapshot is taken and which ones are kept.
 
+mod block_checksums;
+
 use std::fmt;
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read, Write};
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
-use anyhow::{Context, bail, ensure};
-use bytes::{Bytes, BytesMut};
+use anyhow::{Context, anyhow, bail, ensure};
+use bytes::Bytes;
 
+pub(crate) use self::block_checksums::BLOCK_BYTES;
+use self::block_checksums::BlockChecksums;
 use super::deletable_file::DeletableFile;
 use crate::ids::{Epoch, Millis, Offset, Voter};
 use crate::image::{Image, SnapshotLoader};
@@ -184,6 +188,8 @@ pub fn list(dir: &Path) -> io::Result<Vec<SnapshotId>> {
 
 /// A finished snapshot file, open for reads by position. In an `Arc`, so that downloads can finish after the
 /// file was deleted.
+///
+/// Every read is verified. After the first failure the snapshot is damaged, and no read succeeds any more.
 #[derive(Debug)]
 pub struct Snapshot {
     id: SnapshotId,
@@ -191,16 +197,42 @@ pub struct Snapshot {
     file: DeletableFile,
     size_bytes: u64,
     last_read_time: AtomicI64,
+    file_number: u64,
+    /// The checksum with which the file was written, if it is known.
+    written_checksum: Option<FileChecksum>,
+    /// Computed before the first read.
+    block_checksums: OnceLock<anyhow::Result<BlockChecksums>>,
+    damage: OnceLock<String>,
 }
 
 impl Snapshot {
     /// Opens the file of this id in a directory.
     pub fn open(dir: &Path, id: SnapshotId) -> anyhow::Result<Self> {
+        static OPENED_FILES: AtomicU64 = AtomicU64::new(0);
         let path = dir.join(id.file_name());
         let file = File::open(&path).with_context(|| format!("opening {}", path.display()))?;
         let size_bytes = file.metadata()?.len();
-        let last_read_time = AtomicI64::new(i64::MIN);
-        Ok(Self { id, path, file: file.into(), size_bytes, last_read_time })
+        Ok(Self {
+            id,
+            path,
+            file: file.into(),
+            size_bytes,
+            last_read_time: AtomicI64::new(i64::MIN),
+            file_number: OPENED_FILES.fetch_add(1, Ordering::Relaxed),
+            written_checksum: None,
+            block_checksums: OnceLock::new(),
+            damage: OnceLock::new(),
+        })
+    }
+
+    /// Sets the checksum with which the file was written. The first read compares the whole file with it.
+    pub(crate) fn with_written_checksum(self, checksum: FileChecksum) -> Self {
+        Self { size_bytes: checksum.bytes, written_checksum: Some(checksum), ..self }
+    }
+
+    /// Tells this file from all others, also from its replacement with the same id.
+    pub(super) fn file_number(&self) -> u64 {
+        self.file_number
     }
 
     /// The id.
@@ -218,11 +250,42 @@ impl Snapshot {
 
     /// At most `bytes_max` bytes from `position` on, up to the end of the file. Blocks.
     pub fn read_at(&self, position: u64, bytes_max: usize) -> io::Result<Bytes> {
-        let remaining_bytes = self.size_bytes.saturating_sub(position);
-        let size = remaining_bytes.min(bytes_max.min(CHUNK_BYTES_MAX) as u64) as usize;
-        let mut chunk = BytesMut::zeroed(size);
-        self.file.read_exact_at(&mut chunk, position)?;
-        Ok(chunk.freeze())
+        let start = position.min(self.size_bytes);
+        let end = self.size_bytes.min(start + bytes_max.min(CHUNK_BYTES_MAX) as u64);
+        let chunk = self.verify().and_then(|checksums| {
+            checksums.read_verified(&self.file, start..end).map_err(|error| self.withdraw(&error))
+        });
+        chunk.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+    }
+
+    /// Reads the whole file at the first call. Fails if the snapshot is damaged. Blocks.
+    fn verify(&self) -> anyhow::Result<&BlockChecksums> {
+        if let Some(damage) = self.damage() {
+            bail!("{damage}");
+        }
+        let checksums = self.block_checksums.get_or_init(|| {
+            let checksums = BlockChecksums::of_file(&self.file, self.size_bytes)?;
+            let is_intact = self.written_checksum.is_none_or(|sum| sum == checksums.whole_file);
+            ensure!(is_intact, "it has a wrong checksum");
+            Ok(checksums)
+        });
+        checksums.as_ref().map_err(|error| self.withdraw(error))
+    }
+
+    /// Marks the snapshot as damaged, and logs the first cause. Returns the error for the reader.
+    pub(crate) fn withdraw(&self, cause: &anyhow::Error) -> anyhow::Error {
+        let damage = format!("the snapshot {} is damaged: {cause:#}", self.path.display());
+        if self.damage.set(damage.clone()).is_ok() {
+            tracing::error!(
+                "{damage}. It is withdrawn, and replaced by a new snapshot from memory. Check this disk"
+            );
+        }
+        anyhow!(damage)
+    }
+
+    /// The file and what is wrong with it, if a read has found it damaged.
+    pub(crate) fn damage(&self) -> Option<&str> {
+        self.damage.get().map(String::as_str)
     }
 
     /// Reads the header. Blocks.

@@ -1,6 +1,11 @@
 //! Fetch and FetchSnapshot of the metadata log: decodes the request and encodes the response of `feed`.
 
-use kafka_protocol::messages::{FetchRequest, FetchSnapshotRequest};
+use std::any::Any;
+
+use bytes::{Bytes, BytesMut};
+use kafka_protocol::messages::{
+    FetchRequest, FetchResponse, FetchSnapshotRequest, FetchSnapshotResponse,
+};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::api::broker_registration::voter_id_conflict;
@@ -10,7 +15,8 @@ use crate::controller::kafka_request::KafkaRequest;
 use crate::controller::leader_router::AsyncApiHandler;
 use crate::feed::delayed_fetch::FetchServer;
 use crate::feed::fetch::{self, FetchError};
-use crate::ids::{ApiKey, BrokerId};
+use crate::feed::fetch_reader::SMALL_READ_BYTES;
+use crate::ids::{ApiKey, BrokerId, varint};
 use crate::refusal;
 
 impl AsyncApiHandler for FetchServer {
@@ -28,12 +34,14 @@ async fn serve_fetch(server: &FetchServer, kafka_request: &KafkaRequest) -> Opti
             let request: FetchRequest = kafka_request.request()?;
             let (response, error) = server.handle_fetch(&request, version, listener).await?;
             let replica_id = fetch::replica(&request, version).0;
+            let response = split_if_large(response, version, fetch_records)?;
             to_api_result(server, replica_id, request.cluster_id.as_ref(), error, response)
         }
         ApiKey::FetchSnapshot => {
             let request: FetchSnapshotRequest = kafka_request.request()?;
             let (response, error) =
                 server.handle_fetch_snapshot(&request, version, listener).await?;
+            let response = split_if_large(response, version, snapshot_chunk)?;
             to_api_result(server, request.replica_id, request.cluster_id.as_ref(), error, response)
         }
         _ => return None,
@@ -46,9 +54,8 @@ fn to_api_result(
     replica_id: BrokerId,
     cluster_id: Option<&StrBytes>,
     error: Option<FetchError>,
-    response: impl AnyResponse,
+    response: Box<dyn AnyResponse>,
 ) -> ApiResult {
-    let response = Box::new(response);
     let refusal = match error {
         Some(FetchError::OtherCluster) => {
             let request_cluster_id = cluster_id.map_or("", |id| id.as_str());
@@ -63,12 +70,63 @@ fn to_api_result(
     Err((refusal, response))
 }
 
+/// An encoded response in three parts, so that a connection can send its records without a copy.
+pub(super) struct SplitResponse {
+    head: Bytes,
+    /// Other responses share these bytes, and `feed` counts them until they are dropped.
+    pub(super) records: Bytes,
+    pub(super) tail: Bytes,
+}
+
+impl AnyResponse for SplitResponse {
+    fn append_to(&self, out: &mut BytesMut, _version: i16) -> anyhow::Result<()> {
+        out.reserve(self.head.len() + self.records.len() + self.tail.len());
+        [&self.head, &self.records, &self.tail].iter().for_each(|part| out.extend_from_slice(part));
+        Ok(())
+    }
+    fn into_any(self: Box<Self>) -> Box<dyn Any> {
+        self
+    }
+}
+
+/// The response, as a [`SplitResponse`] if its records are large. `None` if it cannot be encoded.
+fn split_if_large<R: AnyResponse>(
+    mut response: R,
+    version: i16,
+    records_of: fn(&mut R) -> Option<&mut Bytes>,
+) -> Option<Box<dyn AnyResponse>> {
+    let large_records = records_of(&mut response).filter(|bytes| bytes.len() > SMALL_READ_BYTES);
+    let Some(records) = large_records.map(std::mem::take) else {
+        return Some(Box::new(response));
+    };
+    let mut encode_with = |placeholder: &'static [u8]| {
+        *records_of(&mut response)? = Bytes::from_static(placeholder);
+        let mut body = BytesMut::new();
+        response.append_to(&mut body, version).ok().map(|()| body)
+    };
+    // The two encodings first differ in the length of the records. It is a varint in all versions that can carry
+    // the metadata log, because a Fetch names it by its topic id.
+    let (mut head, longer_body) = (encode_with(b"")?, encode_with(b"x")?);
+    let length_position = head.iter().zip(&longer_body).position(|(left, right)| left != right)?;
+    let tail = Bytes::copy_from_slice(head.get(length_position + 1..)?);
+    head.truncate(length_position);
+    varint::put(&mut head, records.len() as u64 + 1);
+    Some(Box::new(SplitResponse { head: head.freeze(), records, tail }))
+}
+
+fn fetch_records(response: &mut FetchResponse) -> Option<&mut Bytes> {
+    response.responses.first_mut()?.partitions.first_mut()?.records.as_mut()
+}
+
+fn snapshot_chunk(response: &mut FetchSnapshotResponse) -> Option<&mut Bytes> {
+    Some(&mut response.topics.first_mut()?.partitions.first_mut()?.unaligned_records)
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
 
-    use bytes::{Bytes, BytesMut};
-    use kafka_protocol::messages::{FetchRequest, FetchSnapshotRequest};
+    use kafka_protocol::messages::{fetch_response, fetch_snapshot_response};
     use kafka_protocol::protocol::Encodable;
     use tokio::sync::watch;
 
@@ -110,6 +168,42 @@ mod tests {
         for version in 0..=1 {
             let fetch = encode_body(&FetchSnapshotRequest::default(), version);
             assert_eq!(response_error_code(ApiKey::FetchSnapshot, version, fetch).await, Some(42));
+        }
+    }
+
+    fn assert_split_keeps_encoding<R: AnyResponse + Encodable + Clone>(
+        mut response: R,
+        version: i16,
+        records_of: fn(&mut R) -> Option<&mut Bytes>,
+    ) {
+        let records = Bytes::from(vec![7; SMALL_READ_BYTES + 1]);
+        *records_of(&mut response).unwrap() = records.clone();
+        let split_response = split_if_large(response.clone(), version, records_of).unwrap();
+        let mut body = BytesMut::new();
+        split_response.append_to(&mut body, version).unwrap();
+        assert!(body == encode_body(&response, version), "version {version}");
+        let split_response = split_response.into_any().downcast::<SplitResponse>().unwrap();
+        assert_eq!(split_response.records.as_ptr(), records.as_ptr());
+    }
+
+    #[test]
+    fn split_response_has_the_same_bytes_without_a_copy() {
+        for version in 13..=18 {
+            let leader = fetch_response::LeaderIdAndEpoch::default().with_leader_epoch(5);
+            let partition = fetch_response::PartitionData::default().with_current_leader(leader);
+            let topic =
+                fetch_response::FetchableTopicResponse::default().with_partitions(vec![partition]);
+            let response = FetchResponse::default().with_responses(vec![topic]);
+            assert_split_keeps_encoding(response, version, fetch_records);
+        }
+        for version in 0..=1 {
+            let leader = fetch_snapshot_response::LeaderIdAndEpoch::default().with_leader_epoch(5);
+            let partition =
+                fetch_snapshot_response::PartitionSnapshot::default().with_current_leader(leader);
+            let topic =
+                fetch_snapshot_response::TopicSnapshot::default().with_partitions(vec![partition]);
+            let response = FetchSnapshotResponse::default().with_topics(vec![topic]);
+            assert_split_keeps_encoding(response, version, snapshot_chunk);
         }
     }
 

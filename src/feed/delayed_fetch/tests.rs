@@ -8,6 +8,7 @@ use kafka_protocol::messages::{BrokerId, TopicName};
 
 use super::*;
 use crate::feed::metadata_log::tests::test_batch;
+use crate::feed::snapshot_file::{FileChecksum, Snapshot};
 use crate::feed::testing::{CLUSTER, OTHER_ID, follower_state, leader_state, state_with_snapshots};
 use crate::ids::{METADATA_TOPIC, METADATA_TOPIC_ID};
 use crate::records::batch::{Batch, CutTail};
@@ -197,4 +198,43 @@ async fn snapshot_is_fetched_in_chunks() {
     }
     assert_eq!(file, b"0123456789");
     assert!(node.published_state.borrow().snapshots[0].is_being_downloaded(node.clock.ticks()));
+}
+
+#[tokio::test]
+async fn fetch_of_damaged_snapshot_waits_for_its_replacement() {
+    let directory = tempfile::tempdir().unwrap();
+    let id = crate::feed::snapshot_file::SnapshotId { epoch: 2, end_offset: 4 };
+    let path = directory.path().join(id.file_name());
+    let checksum = FileChecksum { bytes: 10, crc: crc32c::crc32c(b"0123456789") };
+    let snapshots_with = |content: &[u8]| {
+        std::fs::write(&path, content).unwrap();
+        let snapshot = Snapshot::open(directory.path(), id).unwrap();
+        Arc::new(vec![Arc::new(snapshot.with_written_checksum(checksum))])
+    };
+    let partition = PartitionSnapshot::default()
+        .with_current_leader_epoch(5)
+        .with_snapshot_id(SnapshotId::default().with_epoch(2).with_end_offset(4));
+    let topic = TopicSnapshot::default()
+        .with_name(TopicName(METADATA_TOPIC.into()))
+        .with_partitions(vec![partition]);
+    let request = FetchSnapshotRequest::default().with_max_bytes(100).with_topics(vec![topic]);
+    for (is_replaced, expected) in [(true, (0, &b"0123456789"[..])), (false, (98, b""))] {
+        let snapshots = snapshots_with(b"01234X6789");
+        let node = test_node(PublishedState { snapshots: snapshots.clone(), ..leader_state() });
+        let fetch = node.fetch_server.fetch_snapshot(&request, 1, "CONTROLLER");
+        let replace_or_wait = async {
+            while snapshots[0].damage().is_none() {
+                tokio::task::yield_now().await;
+            }
+            if is_replaced {
+                node.publish(|state| state.snapshots = snapshots_with(b"0123456789"));
+            } else {
+                node.clock.advance_ms(1_000);
+                node.publish(|_| {});
+            }
+        };
+        let response = tokio::join!(fetch, replace_or_wait).0.unwrap();
+        let partition = &response.topics[0].partitions[0];
+        assert_eq!((partition.error_code, &partition.unaligned_records[..]), expected);
+    }
 }

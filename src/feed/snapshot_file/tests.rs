@@ -150,3 +150,32 @@ fn deleted_snapshot_stays_readable_while_open() {
     assert!(!path.exists());
     assert_eq!(snapshot.read_at(0, usize::MAX).unwrap(), all_bytes);
 }
+
+#[test]
+fn damaged_bytes_are_never_read() {
+    use std::os::unix::fs::FileExt;
+
+    for (was_verified, is_truncated) in [(false, false), (true, false), (false, true), (true, true)]
+    {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join(ID.file_name());
+        let checksum = write(&path, ID, &snapshot_header(), 30, topic_records(2_000)).unwrap();
+        let content = fs::read(&path).unwrap();
+        let snapshot = Snapshot::open(dir.path(), ID).unwrap().with_written_checksum(checksum);
+        let position = 2 * BLOCK_BYTES + 5;
+        if was_verified {
+            let across_blocks = snapshot.read_at(position as u64 - 10, 20).unwrap();
+            assert_eq!(across_blocks, content[position - 10..position + 10]);
+        }
+        let file = File::options().write(true).open(&path).unwrap();
+        if is_truncated {
+            file.set_len(position as u64).unwrap();
+        } else {
+            file.write_all_at(&[content[position] ^ 1], position as u64).unwrap();
+        }
+        assert_eq!(snapshot.read_at(0, 10).is_ok(), was_verified, "the first read checks it all");
+        assert!(snapshot.read_at(position as u64, 1).is_err());
+        assert!(snapshot.damage().unwrap().contains(path.to_str().unwrap()));
+        assert!(snapshot.read_at(0, 10).is_err(), "it is withdrawn as a whole");
+    }
+}
