@@ -2,6 +2,7 @@
 
 pub(super) mod leader_barrier;
 pub(super) mod committed_log_reader;
+pub(super) mod damage_repair;
 mod disk_shortage;
 mod history_age;
 pub(super) mod log_retention;

@@ -9,6 +9,7 @@
 //! At least [`RETAINED_MIN`] are kept, so that a broker that is slightly behind needs no download. Some older ones are
 //! kept to rebuild earlier states (`snapshot/retention.rs`).
 
+mod damage;
 mod startup_check;
 mod file_pair;
 mod transfer;
@@ -31,6 +32,8 @@ use super::log::offset_index::OffsetIndex;
 use super::log::raft_log_storage::RaftLog;
 use super::openraft_types::{LogId, SnapshotMeta, TypeConfig};
 use super::publisher::Publisher;
+use super::skip_stale_batches::StaleBatchFence;
+use crate::ids::Offset;
 use crate::image::Image;
 use crate::locks::lock;
 use crate::settings::Settings;
@@ -65,6 +68,8 @@ struct SnapshotStoreInner {
     bytes_since_snapshot: AtomicU64,
     /// When the last snapshot was begun.
     last_started_at: Mutex<Ticks>,
+    /// What was wrong with the last damaged snapshot that was removed, until that is reported.
+    removed_damage: Mutex<Option<String>>,
     fault_handler: FaultHandler,
 }
 
@@ -94,6 +99,7 @@ impl SnapshotStore {
                 history_snapshots: Vec::new(),
                 newest_snapshots: retained_snapshots,
             })),
+            removed_damage: Mutex::new(startup_scan.damage_messages.first().cloned()),
             startup_scan,
             log: Mutex::default(),
             publisher: Mutex::default(),
@@ -138,6 +144,25 @@ impl SnapshotStore {
         };
         let files = SnapshotFiles::open(&self.0.directory, &oldest_snapshot.summary)?;
         Ok(Some(file_pair::load_state(&files, &files.read_raft_state()?)?.image))
+    }
+
+    /// Forgets the newest snapshot of a store that is only read, and returns its path. `None` if the log continues no
+    /// older snapshot, and does not begin at its first entry.
+    pub(crate) fn skip_newest(&self) -> Option<PathBuf> {
+        let newest_snapshots = &mut lock(&self.0.retained_snapshots).newest_snapshots;
+        let (_, older_snapshots) = newest_snapshots.split_last()?;
+        if older_snapshots.last().map_or(0, SnapshotFilePair::next_index) < self.history_floor() {
+            return None;
+        }
+        newest_snapshots.pop().map(|pair| pair.checkpoint.path().to_owned())
+    }
+
+    /// The fence, the index of the history, and the end offset of the newest snapshot. Loads no image. Blocks.
+    pub(crate) fn newest_log_position(&self) -> Result<(StaleBatchFence, OffsetIndex, Offset)> {
+        let Some(newest_snapshot) = self.open_newest()? else { return Ok(Default::default()) };
+        let mut raft_state = newest_snapshot.snapshot.read_raft_state()?;
+        raft_state.offset_index.remove_below_index(self.history_floor());
+        Ok((raft_state.fence, raft_state.offset_index, raft_state.summary.id.end_offset))
     }
 
     /// Removes snapshots that the log does not reach back to, except the newest one: this node stopped when
@@ -269,7 +294,9 @@ impl SnapshotStore {
     pub(crate) fn open_newest(&self) -> Result<Option<RaftSnapshot>> {
         let retained_snapshots = lock(&self.0.retained_snapshots);
         let open_snapshot = |newest_pair: &SnapshotFilePair| {
-            let snapshot = SnapshotFiles::open(&self.0.directory, &newest_pair.summary)?;
+            let checkpoint = Some(Arc::clone(&newest_pair.checkpoint));
+            let snapshot =
+                SnapshotFiles::open_with(&self.0.directory, &newest_pair.summary, checkpoint)?;
             Ok(Snapshot { meta: newest_pair.summary.snapshot_meta(), snapshot })
         };
         retained_snapshots.newest_snapshots.last().map(open_snapshot).transpose()
@@ -363,8 +390,7 @@ impl SnapshotStore {
         let mut state = file_pair::load_state(files, &raft_state)?;
         if !is_local {
             // This node lacks the entries between the older snapshots and this one.
-            let existing_snapshots: Vec<_> =
-                lock(&self.0.retained_snapshots).iter().cloned().collect();
+            let existing_snapshots = self.intact_snapshots();
             let new_snapshot = SnapshotFilePair::from_received(
                 &self.0.directory,
                 files,
@@ -384,16 +410,20 @@ impl SnapshotStore {
         Ok(state)
     }
 
-    /// Writes a snapshot of this state, unless there is a newer one by then. Blocks.
+    /// Writes a snapshot of this state, unless there is a newer one by then, and deletes damaged ones. Blocks.
     fn build_snapshot(&self, state: &AppliedState) -> Result<()> {
-        let existing_snapshots: Vec<_> = lock(&self.0.retained_snapshots).iter().cloned().collect();
+        let existing_snapshots = self.intact_snapshots();
         if existing_snapshots.iter().any(|pair| pair.summary.last_id == state.last_applied_id) {
+            self.delete_damaged_snapshots();
             return Ok(());
         }
-        let obsolete = self.add_and_trim(
-            SnapshotFilePair::write(&self.0.directory, state, &existing_snapshots)?,
-            &state.offset_index,
-        );
+        let new_snapshot = SnapshotFilePair::write(&self.0.directory, state, &existing_snapshots)?;
+        let obsolete = if self.would_mix_downloads(&new_snapshot) {
+            // It is written again until those downloads have failed.
+            vec![new_snapshot]
+        } else {
+            self.add_and_trim(new_snapshot, &state.offset_index)
+        };
         self.publish_snapshots();
         self.delete_snapshots(&obsolete);
         Ok(())
@@ -409,18 +439,20 @@ impl SnapshotStore {
         let _guard = self.0.floor_lock.blocking_lock();
         let now = self.0.clock.ticks();
         let retained_snapshots = &mut *lock(&self.0.retained_snapshots);
-        let newest_snapshots = &mut retained_snapshots.newest_snapshots;
-        if newest_snapshots.last().is_some_and(|last_pair| {
+        if retained_snapshots.newest_snapshots.last().is_some_and(|last_pair| {
             last_pair.summary.last_index() > new_snapshot.summary.last_index()
         }) {
             return vec![new_snapshot];
         }
-        newest_snapshots.push(new_snapshot);
+        retained_snapshots.newest_snapshots.push(new_snapshot);
+        let mut obsolete = self.remove_damaged_snapshots(retained_snapshots);
+        let newest_snapshots = &mut retained_snapshots.newest_snapshots;
         let surplus = newest_snapshots.len().saturating_sub(RETAINED_MIN);
         let is_unused = |pair: &&SnapshotFilePair| !pair.checkpoint.is_being_downloaded(now);
         let count = newest_snapshots.iter().take(surplus).take_while(is_unused).count();
         retained_snapshots.history_snapshots.extend(newest_snapshots.drain(..count));
-        retained_snapshots.remove_unneeded_bases(index, self.history_floor())
+        obsolete.extend(retained_snapshots.remove_unneeded_bases(index, self.history_floor()));
+        obsolete
     }
 
     /// Deletes snapshots that are neither kept nor published.

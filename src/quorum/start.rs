@@ -11,6 +11,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
 use super::apply::committed_log_reader::StoredLogHistory;
+use super::apply::damage_repair::DamageRepair;
 use super::apply::images_awaiting_commit::ProposedImages;
 use super::apply::leader_barrier::{Leadership, QuorumEventSender};
 use super::apply::log_retention::LogRetention;
@@ -121,6 +122,7 @@ impl Quorum {
         tasks.extend(raft_environment.spawn_background_tasks(&raft, &voter_manager, &quorum_check));
         tasks.extend(raft_environment.spawn_leadership_tasks(&raft, &leadership_transfer));
         tasks.extend(raft_environment.spawn_comparisons(&raft, &leadership_transfer));
+        tasks.push(raft_environment.spawn_damage_repair(&raft));
         tasks.extend(raft_environment.bootstrap_or_join(&raft, initial_members));
         let inner = QuorumInner {
             leadership_transfer,
@@ -248,6 +250,7 @@ impl RaftEnvironment {
         );
         let id = self.identities.local_key().node_id;
         let log = self.store.log.clone();
+        let network = log.stream_restarts().wrap(network);
         let raft = Raft::new(id, config, network, log, state_machine).await;
         raft.map_err(|error| match self.fault_handler.sentence() {
             Some(message) => anyhow::anyhow!("{message}"),
@@ -445,6 +448,17 @@ impl RaftEnvironment {
             self.fault_handler.spawn_vital("the comparison of clocks", clock_task),
             self.fault_handler.spawn_vital("the comparison of states", state_task),
         ]
+    }
+
+    fn spawn_damage_repair(&self, raft: &Raft<TypeConfig, StateMachine>) -> JoinHandle<()> {
+        let repair = DamageRepair {
+            raft: raft.clone(),
+            snapshots: self.snapshots.clone(),
+            history: self.history.clone(),
+            log: self.store.log.clone(),
+            findings: self.identities.connection_security().findings().clone(),
+        };
+        self.fault_handler.spawn_vital("the repair of damaged storage", repair.run())
     }
 
     /// Starts the tasks that make this node a member.

@@ -8,7 +8,6 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use anyhow::{Context, Result, ensure};
-use bytes::Bytes;
 use fjall::Keyspace;
 use imbl::Vector;
 
@@ -22,6 +21,7 @@ use crate::quorum::applied_state::AppliedState;
 use crate::quorum::encoding::raft_values;
 use crate::quorum::log::offset_index::{IndexedBatch, OffsetIndex};
 use crate::quorum::log::store_layout;
+use crate::quorum::log::unreadable_entries::{self, UnreadableEntryReport};
 use crate::quorum::openraft_types::{BatchEntry, EntryPayload};
 use crate::quorum::snapshot::RetainedStates;
 use crate::records::batch::Batch;
@@ -34,6 +34,7 @@ struct StoredLogHistoryInner {
     log_keyspace: Keyspace,
     retained_states: RetainedStates,
     log_end: Mutex<AppliedLogEnd>,
+    unreadable_entries: UnreadableEntryReport,
 }
 
 /// Number of runs of entries whose exact end offset is kept.
@@ -55,7 +56,13 @@ impl StoredLogHistory {
             log_keyspace,
             retained_states,
             log_end: Mutex::default(),
+            unreadable_entries: UnreadableEntryReport::default(),
         }))
+    }
+
+    /// The entries that could not be read.
+    pub(crate) fn unreadable_entries(&self) -> &UnreadableEntryReport {
+        &self.0.unreadable_entries
     }
 
     /// Sets the state that was published last.
@@ -123,13 +130,13 @@ impl StoredLogHistory {
         };
         let range = store_layout::log_key(from.entry_index)..=store_layout::log_key(applied_index);
         for (expected, item) in (from.entry_index..).zip(self.0.log_keyspace.range(range)) {
-            let (key, value) = item.into_inner().context("cannot read the log")?;
-            let index = store_layout::log_index(&key).context("the log has an invalid key")?;
+            let (entry, _) = unreadable_entries::decode_item(&self.0.log_keyspace, expected, item)
+                .inspect_err(|error| self.0.unreadable_entries.report(error))?;
+            let index = entry.log_id.index;
             ensure!(index == expected, "entry {expected} is missing in the log");
             if log_end.offset_index.is_void_batch(index) {
                 continue;
             }
-            let entry = raft_values::decode_entry(index, Bytes::copy_from_slice(&value))?;
             if let EntryPayload::Normal(change) = entry.payload
                 && !visit(change)?
             {

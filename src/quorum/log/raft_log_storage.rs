@@ -4,6 +4,9 @@
 //! are in the cache. Only entries that fjall has are removed from it. All operations use only memory, except
 //! [`RaftLogStorage::save_vote`], which waits for the disk, and reads of older entries, which are limited by
 //! [`READ_BYTES_MAX`].
+//!
+//! An entry that cannot be read ends the node only if the node has to apply it. If a follower needs it,
+//! `apply/damage_repair.rs` has a snapshot sent instead.
 
 use std::cmp::Ordering;
 use std::collections::VecDeque;
@@ -11,9 +14,9 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
-use bytes::Bytes;
+use anyhow::{Result, anyhow};
 use fjall::Keyspace;
 use futures::Stream;
 use openraft::raft::AppendEntriesRequest;
@@ -21,8 +24,10 @@ use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use openraft::{OptionalSend, entry::RaftEntry};
 
 use super::group_commit::StoreOperation;
-use super::quorum_state::HardState;
+use super::quorum_state::{HardState, REJOIN_ADVICE};
 use super::store_layout;
+use super::stream_restarts::StreamRestarts;
+use super::unreadable_entries::{self, UnreadableEntry, UnreadableEntryReport};
 use super::writer::LogWriter;
 use crate::locks::lock;
 use crate::quorum::encoding::log_format_version::LogFormatVersion;
@@ -35,6 +40,8 @@ pub(crate) const CACHE_BYTES_MAX: usize = 8 * 1024 * 1024;
 const READ_BYTES_MAX: usize = 1024 * 1024;
 /// Memory for an entry beside its payload.
 const ENTRY_OVERHEAD: usize = 128;
+/// The pause before replication tries an unreadable entry again.
+const UNREADABLE_RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The log. Clones share one state.
 #[derive(Clone)]
@@ -46,6 +53,8 @@ struct RaftLogInner {
     log_format: LogFormatVersion,
     cache_bytes_max: usize,
     cache: Mutex<RaftLogCache>,
+    unreadable_entries: UnreadableEntryReport,
+    stream_restarts: StreamRestarts,
 }
 
 /// The state of the store at start.
@@ -98,12 +107,24 @@ impl RaftLog {
             log_format,
             cache_bytes_max,
             cache: Mutex::new(memory),
+            unreadable_entries: UnreadableEntryReport::default(),
+            stream_restarts: StreamRestarts::default(),
         }))
     }
 
     /// The thread that writes the log.
     pub(crate) fn writer(&self) -> &LogWriter {
         &self.0.writer
+    }
+
+    /// The entries that replication could not read.
+    pub(crate) fn unreadable_entries(&self) -> &UnreadableEntryReport {
+        &self.0.unreadable_entries
+    }
+
+    /// Ends the streams that replicate this log.
+    pub(crate) fn stream_restarts(&self) -> &StreamRestarts {
+        &self.0.stream_restarts
     }
 
     /// The formats of this node.
@@ -237,21 +258,22 @@ impl RaftLog {
         bytes_max: usize,
         entries: &mut Vec<LogEntry>,
     ) -> Result<bool> {
+        let keyspace = &self.0.keyspace;
+        let mut items = keyspace.range(store_layout::log_key(start)..store_layout::log_key(end));
         let mut bytes = 0;
-        let mut next_index = start;
-        for item in self.0.keyspace.range(store_layout::log_key(start)..store_layout::log_key(end))
-        {
-            let (key, value) = item.into_inner().context("cannot read the log")?;
-            let index = store_layout::log_index(&key).context("the log has an invalid key")?;
-            ensure!(index == next_index, "entry {next_index} is missing before {index} in the log");
-            entries.push(raft_values::decode_entry(index, Bytes::copy_from_slice(&value))?);
-            next_index += 1;
-            bytes += value.len();
+        for index in start..end {
+            let item =
+                items.next().map(|item| unreadable_entries::decode_item(keyspace, index, item));
+            let (entry, stored_bytes) = item
+                .transpose()?
+                .filter(|(entry, _)| entry.log_id.index == index)
+                .ok_or_else(|| UnreadableEntry::new(keyspace, index, &anyhow!("it is missing")))?;
+            entries.push(entry);
+            bytes += stored_bytes;
             if bytes >= bytes_max {
-                return Ok(next_index == end);
+                return Ok(index + 1 == end);
             }
         }
-        ensure!(next_index == end, "entries {next_index} to {} are missing in the log", end - 1);
         Ok(true)
     }
 }
@@ -322,7 +344,7 @@ fn range_bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
 }
 
 fn io_error(error: anyhow::Error) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("{error:#}"))
+    io::Error::new(io::ErrorKind::InvalidData, format!("{error:#}. {REJOIN_ADVICE}"))
 }
 
 impl RaftLogReader<TypeConfig> for RaftLog {
@@ -334,8 +356,15 @@ impl RaftLogReader<TypeConfig> for RaftLog {
         self.read_entries(start, end, usize::MAX).map_err(io_error)
     }
 
+    /// Only replication calls this. openraft stops after an error, and sends a heartbeat after an empty result.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<LogEntry>> {
-        self.read_entries(start, end, READ_BYTES_MAX).map_err(io_error)
+        let error = match self.read_entries(start, end, READ_BYTES_MAX) {
+            Ok(entries) => return Ok(entries),
+            Err(error) => error.downcast::<UnreadableEntry>().map_err(io_error)?,
+        };
+        self.0.unreadable_entries.report(&error);
+        tokio::time::sleep(UNREADABLE_RETRY_DELAY).await;
+        Ok(Vec::new())
     }
 
     async fn entries_stream<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(

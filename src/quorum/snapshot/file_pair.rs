@@ -31,11 +31,17 @@ pub(super) struct SnapshotFilePair {
 impl SnapshotFilePair {
     /// Opens a snapshot in this directory.
     pub(super) fn open(directory: &Path, summary: SnapshotSummary) -> Result<Self> {
-        let checkpoint = Arc::new(feed::Snapshot::open(directory, summary.id)?);
+        let checkpoint = feed::Snapshot::open(directory, summary.id)?;
+        let checkpoint = Arc::new(checkpoint.with_written_checksum(summary.checkpoint_checksum));
         let state_file = directory.join(summary.raft_state_file_name());
         let state_file = fs::metadata(&state_file)
             .with_context(|| format!("cannot read {}", state_file.display()))?;
         Ok(Self { summary, checkpoint, raft_state_bytes: state_file.len() })
+    }
+
+    /// Whether a read has found one of its files damaged.
+    pub(super) fn is_damaged(&self) -> bool {
+        self.checkpoint.damage().is_some()
     }
 
     /// Size of both files.
@@ -48,7 +54,7 @@ impl SnapshotFilePair {
         self.summary.last_id.map_or(0, |last_id| last_id.index + 1)
     }
 
-    /// Writes this state. `existing_pairs` are the snapshots in this directory. Blocks.
+    /// Writes this state. `existing_pairs` are the intact snapshots in this directory. Blocks.
     pub(super) fn write(
         directory: &Path,
         state: &AppliedState,
@@ -82,7 +88,7 @@ impl SnapshotFilePair {
         Self::commit(directory, raft_state, same_id)
     }
 
-    /// Gives received files their final names. `existing_pairs` are the snapshots in this directory. Blocks.
+    /// Gives received files their final names. `existing_pairs` are the intact snapshots in this directory. Blocks.
     pub(super) fn from_received(
         directory: &Path,
         files: &SnapshotFiles,

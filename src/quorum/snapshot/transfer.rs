@@ -6,15 +6,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
-use bytes::{Bytes, BytesMut};
-use futures::stream::{self, Stream, StreamExt};
+use bytes::Bytes;
+use futures::stream::{self, Stream, StreamExt, TryStreamExt};
 use openraft::storage::Snapshot;
 use tokio::task::spawn_blocking;
 
 use super::raft_state_file::{RaftStateFile, SnapshotSummary};
 use crate::feed::deletable_file::DeletableFile;
 use crate::feed::metadata_log::MetadataLog;
-use crate::feed::snapshot_file::SnapshotId;
+use crate::feed::snapshot_file::{self, CHUNK_BYTES_MAX, SnapshotId};
 use crate::files::TEMP_SUFFIX;
 use crate::quorum::divergence::{LogOutline, LogPosition};
 use crate::quorum::encoding::peer_messages::SnapshotStep;
@@ -25,7 +25,7 @@ use crate::quorum::openraft_types::{CommittedLeaderId, Member, SnapshotMeta, Vot
 pub(crate) type RaftSnapshot = Snapshot<CommittedLeaderId, u64, Member, SnapshotFiles>;
 
 /// Number of bytes in one step.
-const CHUNK_BYTES: usize = 1024 * 1024;
+const CHUNK_BYTES: usize = CHUNK_BYTES_MAX;
 
 /// Both files of a snapshot, opened, so that they stay readable after they were replaced. Clones share the
 /// files.
@@ -39,6 +39,8 @@ struct SnapshotFilesInner {
     paths: [PathBuf; 2],
     /// They were received from a peer, and do not have their final names yet.
     are_temporary: bool,
+    /// The checkpoint with verified reads, if these files may be sent to a peer.
+    verified_checkpoint: Option<Arc<snapshot_file::Snapshot>>,
 }
 
 impl Drop for SnapshotFilesInner {
@@ -53,13 +55,27 @@ impl Drop for SnapshotFilesInner {
 impl SnapshotFiles {
     /// Opens a snapshot in this directory.
     pub(super) fn open(directory: &Path, summary: &SnapshotSummary) -> Result<Self> {
+        Self::open_with(directory, summary, None)
+    }
+
+    /// The same. With `verified_checkpoint` it can be sent to a peer.
+    pub(super) fn open_with(
+        directory: &Path,
+        summary: &SnapshotSummary,
+        verified_checkpoint: Option<Arc<snapshot_file::Snapshot>>,
+    ) -> Result<Self> {
         let paths = [summary.raft_state_file_name(), summary.id.file_name()]
             .map(|name| directory.join(name));
         let open_file = |path: &Path| {
             File::open(path).with_context(|| format!("cannot open {}", path.display()))
         };
         let files = [open_file(&paths[0])?, open_file(&paths[1])?].map(DeletableFile::from);
-        Ok(Self(Arc::new(SnapshotFilesInner { files, paths, are_temporary: false })))
+        Ok(Self(Arc::new(SnapshotFilesInner {
+            files,
+            paths,
+            are_temporary: false,
+            verified_checkpoint,
+        })))
     }
 
     /// Creates files for a snapshot from a peer. Each transfer has its own, since openraft may still be
@@ -74,7 +90,12 @@ impl SnapshotFiles {
             file.with_context(|| format!("cannot create {}", path.display()))
         };
         let files = [create(&paths[0])?, create(&paths[1])?].map(DeletableFile::from);
-        Ok(Self(Arc::new(SnapshotFilesInner { files, paths, are_temporary: true })))
+        Ok(Self(Arc::new(SnapshotFilesInner {
+            files,
+            paths,
+            are_temporary: true,
+            verified_checkpoint: None,
+        })))
     }
 
     /// Reads the Raft state file. Blocks.
@@ -103,37 +124,51 @@ impl SnapshotFiles {
         self.0.are_temporary
     }
 
-    /// All steps that a leader with this vote sends.
+    /// All steps that a leader with this vote sends. They hold only verified bytes: a damaged file ends them with
+    /// an error, and withdraws the snapshot.
     pub(crate) fn transfer_steps(
         self,
         vote: Vote,
         meta: SnapshotMeta,
     ) -> Result<impl Stream<Item = Result<SnapshotStep>>> {
-        let length = |file: &File| file.metadata().map(|metadata| metadata.len());
-        let lengths = [length(&self.0.files[0])?, length(&self.0.files[1])?];
-        let chunks = lengths.into_iter().enumerate().flat_map(|(file, length)| {
-            let positions = (0..length).step_by(CHUNK_BYTES);
-            positions.map(move |position| {
-                (file, position, CHUNK_BYTES.min((length - position) as usize))
-            })
-        });
-        let chunks = stream::iter(chunks).then(move |chunk| self.clone().read_chunk(chunk));
-        let begin = stream::iter([Ok(SnapshotStep::Begin { vote, meta, file_sizes: lengths })]);
-        Ok(begin.chain(chunks).chain(stream::iter([Ok(SnapshotStep::End { vote })])))
+        let checkpoint = self.0.verified_checkpoint.clone();
+        let checkpoint = checkpoint.context("the snapshot is not open for a transfer")?;
+        let steps = async move {
+            let verified_checkpoint = Arc::clone(&checkpoint);
+            let raft_state = spawn_blocking(move || self.verify_for_transfer(&verified_checkpoint));
+            let raft_state = raft_state.await??;
+            let file_sizes = [raft_state.len() as u64, checkpoint.bytes()];
+            let raft_state_steps = (0..raft_state.len()).step_by(CHUNK_BYTES).map(move |start| {
+                let bytes = raft_state.slice(start..raft_state.len().min(start + CHUNK_BYTES));
+                Ok(SnapshotStep::Chunk { file_index: 0, position: start as u64, bytes })
+            });
+            let checkpoint_steps = stream::iter((0..checkpoint.bytes()).step_by(CHUNK_BYTES))
+                .then(move |position| Self::read_chunk(Arc::clone(&checkpoint), position));
+            anyhow::Ok(
+                stream::iter([Ok(SnapshotStep::Begin { vote, meta, file_sizes })])
+                    .chain(stream::iter(raft_state_steps))
+                    .chain(checkpoint_steps)
+                    .chain(stream::iter([Ok(SnapshotStep::End { vote })])),
+            )
+        };
+        Ok(stream::once(steps).try_flatten())
     }
 
-    async fn read_chunk(self, (file, position, size): (usize, u64, usize)) -> Result<SnapshotStep> {
-        let read_bytes = move || -> Result<Bytes> {
-            let mut chunk = BytesMut::zeroed(size);
-            let file = self.0.files.get(file).context("there are two files")?;
-            file.read_exact_at(&mut chunk, position).context("cannot read the snapshot")?;
-            Ok(chunk.freeze())
-        };
-        Ok(SnapshotStep::Chunk {
-            file_index: file,
-            position,
-            bytes: spawn_blocking(read_bytes).await??,
-        })
+    /// Verifies both files, and returns the bytes of the Raft state file. Blocks.
+    fn verify_for_transfer(&self, checkpoint: &snapshot_file::Snapshot) -> Result<Bytes> {
+        checkpoint.read_at(0, 0)?;
+        let raft_state = read_whole_file(&self.0.files[0])
+            .and_then(|bytes| RaftStateFile::decode(bytes.clone()).map(|_| bytes));
+        let raft_state = raft_state.with_context(|| self.0.paths[0].display().to_string());
+        raft_state.map_err(|error| checkpoint.withdraw(&error))
+    }
+
+    async fn read_chunk(
+        checkpoint: Arc<snapshot_file::Snapshot>,
+        position: u64,
+    ) -> Result<SnapshotStep> {
+        let bytes = spawn_blocking(move || checkpoint.read_at(position, CHUNK_BYTES)).await??;
+        Ok(SnapshotStep::Chunk { file_index: 1, position, bytes })
     }
 
     /// Checks both files against the length and the checksum. Blocks.

@@ -1,8 +1,17 @@
 //! Tests nodes that start from a snapshot: their own, or one that a leader sent them.
 
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use yakt::controller::{ProposalOutcome, RaftClient};
+use yakt::ids::ConfigKind;
+use yakt::records::{ConfigRecord, Record};
 use yakt::settings::Settings;
 
-use super::cluster::{Cluster, topic_names, with_long_election_timeout, with_many_snapshots};
+use super::cluster::{
+    Cluster, sleep_briefly, topic_names, with_long_election_timeout, with_many_snapshots,
+};
 use super::node::Decider;
 
 #[test]
@@ -106,9 +115,111 @@ fn lagging_node_catches_up_by_snapshot() {
 fn node_fails_if_snapshot_cannot_be_written() {
     let (mut cluster, lagging_node) = cluster_with_lagging_node();
     let blocked_path = cluster.nodes[lagging_node].directory.path().join("received-0.yakt.tmp");
-    std::fs::create_dir(&blocked_path).unwrap();
+    fs::create_dir(&blocked_path).unwrap();
     cluster.start_node(lagging_node);
     let (runtime, node) = cluster.node(lagging_node);
     let message = runtime.block_on(node.quorum.fault().raised());
     assert!(message.contains(blocked_path.to_str().unwrap()), "{message}");
+}
+
+fn files_below(directory: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+    paths.flat_map(|path| if path.is_dir() { files_below(&path) } else { vec![path] }).collect()
+}
+
+fn overwrite_bytes(path: &Path, position: usize) {
+    File::options().write(true).open(path).unwrap().write_all_at(b"rot", position as u64).unwrap();
+}
+
+#[test]
+fn lagging_node_gets_a_new_snapshot_instead_of_a_damaged_one() {
+    for extension in ["checkpoint", "yakt"] {
+        let (mut cluster, lagging_node) = cluster_with_lagging_node();
+        let leader = cluster.wait_for_leader().0;
+        let (runtime, node) = cluster.node(leader);
+        let snapshot_id = runtime.block_on(node.quorum.take_snapshot()).unwrap();
+        let directory = cluster.nodes[leader].directory.path().to_owned();
+        let files = fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path());
+        let path = files.filter(|path| path.extension().is_some_and(|it| it == extension)).max();
+        let path = path.unwrap();
+        let intact_bytes = fs::read(&path).unwrap();
+        overwrite_bytes(&path, intact_bytes.len() / 2);
+        // Nothing is written any more, so the new snapshot has the id of the damaged one.
+        cluster.start_node(lagging_node);
+        cluster.assert_converged(615);
+        let published_state = cluster.node(lagging_node).1.state_receiver.borrow().clone();
+        assert_eq!(published_state.latest_snapshot(), Some(snapshot_id));
+        assert!(fs::read(&path).unwrap() == intact_bytes, "{extension}");
+    }
+}
+
+/// The table of this node's store that holds this text, and the position in it, as soon as there is one.
+fn wait_for_table_with(directory: &Path, text: &str) -> (PathBuf, usize) {
+    let find_in = |path: PathBuf| {
+        let bytes = fs::read(&path).ok()?;
+        // Each value repeats its text over many pages.
+        let is_in_page = |page: &usize| {
+            let start = bytes.get(*page..page + 2 * text.len()).unwrap_or_default();
+            start.windows(text.len()).any(|window| window == text.as_bytes())
+        };
+        Some((path, (0..bytes.len()).step_by(4_096).find(is_in_page)?))
+    };
+    for _ in 0..12_000 {
+        let mut tables = files_below(&directory.join("raft/keyspaces")).into_iter();
+        if let Some(location) = tables.find_map(find_in) {
+            return location;
+        }
+        sleep_briefly();
+    }
+    panic!("no table holds {text}");
+}
+
+#[test]
+fn lagging_node_gets_a_snapshot_instead_of_an_unreadable_entry() {
+    const BATCHES: usize = 40;
+    const RECORDS: usize = 16;
+    let adjust = |settings: &mut Settings| {
+        settings.metadata_log_max_record_bytes_between_snapshots = 1 << 30;
+        with_long_election_timeout(settings);
+    };
+    let mut cluster = Cluster::with_settings(3, adjust).start_nodes();
+    let (leader, epoch, image) = cluster.wait_for_newer_leader(0);
+    let mut decider = Decider::new(epoch, image);
+    cluster.commit_topics(leader, &mut decider, &topic_names("a", 1));
+    cluster.assert_converged(1);
+    let lagging_node = (leader + 1) % 3;
+    cluster.kill_node(lagging_node);
+    // 19 MB: the store writes two tables, and the first entries leave the cache.
+    let (runtime, node) = cluster.node(leader);
+    for number in 0..BATCHES {
+        let record = Record::from(ConfigRecord {
+            resource_type: ConfigKind::Topic as i8,
+            resource_name: "a0".to_owned(),
+            name: "key".to_owned(),
+            value: Some(format!("<batch {number:02}>").repeat(3_000)),
+        });
+        node.quorum.propose(decider.decide(&vec![record; RECORDS]));
+        assert_eq!(runtime.block_on(node.wait_for_outcomes(1))[0].1, ProposalOutcome::Applied);
+    }
+    let directory = cluster.nodes[leader].directory.path().to_owned();
+    // The first table is in use when the second one is written.
+    wait_for_table_with(&directory, "<batch 25>");
+    let (table, position) = wait_for_table_with(&directory, "<batch 10>");
+    overwrite_bytes(&table, position);
+
+    cluster.start_node(lagging_node);
+    let end_offset = (1 + BATCHES * RECORDS) as i64;
+    cluster.assert_converged(end_offset);
+    let (runtime, node) = cluster.node(lagging_node);
+    runtime.block_on(node.wait_until(|state| state.snapshots_loaded == 1));
+    let leader_node = cluster.node(leader).1;
+    assert_eq!(leader_node.quorum.fault().sentence(), None);
+    let published_state = leader_node.state_receiver.borrow().clone();
+    assert_eq!((published_state.quorum.epoch, published_state.log_start()), (epoch, end_offset));
+    let history = published_state.log.history().unwrap();
+    let error = history.read(1 + 10 * RECORDS as i64, 1).unwrap_err().to_string();
+    assert!(
+        error.contains(&format!("store {} cannot", directory.join("raft").display())),
+        "{error}"
+    );
 }
