@@ -86,6 +86,8 @@ use membership::add_remove_voters::VoterManager;
 pub use membership::bootstrap_check::voters_with_log;
 pub use offline::committed_state::{OfflineStore, accept_loss, is_empty, known_directory};
 pub use offline::import_log::import_log;
+pub(crate) use offline::replay::{LeftOutRecords, ReplayFallback};
+pub(crate) use offline::unapplied_log::read_committed_batches;
 pub use offline::whole_log::OfflineLog;
 use openraft_types::{TypeConfig, term_to_epoch};
 use peer_server::PeerServer;

@@ -41,16 +41,23 @@ pub(super) fn run_dump(args: &DumpArgs) -> anyhow::Result<()> {
     let local_settings =
         if location.is_some() { Default::default() } else { load_settings(None, &[])? };
     let command_config = args.command_config.as_deref();
+    let mut lines = Lines::new();
+    let mut print_batch =
+        |batch: Batch| batch_json(&batch)?.into_iter().try_for_each(|line| lines.write_line(line));
+    if args.log
+        && let Some(result) =
+            MetadataSource::read_stopped_log(location, &local_settings, &mut print_batch)
+    {
+        lines.flush()?;
+        return result;
+    }
     let source = if args.log {
         block_on_multi_thread(MetadataSource::open_log(location, command_config, &local_settings))??
     } else {
         block_on_multi_thread(MetadataSource::open(location, command_config, &local_settings))??
     };
-    let mut lines = Lines::new();
     let result = if args.log || source.is_file() {
-        source.batches(0, &mut |logged| {
-            batch_json(&logged.batch)?.into_iter().try_for_each(|line| lines.write_line(line))
-        })
+        source.batches(0, &mut |logged| print_batch(logged.batch))
     } else {
         source.image().and_then(|image| {
             let level = image.features().metadata_version().unwrap_or(METADATA_VERSION_MIN);

@@ -63,11 +63,18 @@ fn format_plan(plan: &RecoveryPlan) -> String {
         "Cluster {}. Copies of its metadata log, the newest first:",
         best_copy.owner.cluster_id
     )];
-    lines.extend(plan.copies.iter().enumerate().map(|(index, copy)| {
+    for (index, copy) in plan.copies.iter().enumerate() {
         let selected_mark = if index == plan.chosen { "; selected" } else { "" };
-        format!("  {}{selected_mark}", format_copy(copy))
-    }));
+        lines.push(format!("  {}{selected_mark}", format_copy(copy)));
+        lines.extend(format_fallback(copy).iter().map(|line| format!("    {line}")));
+    }
     lines.extend(plan.unusable.iter().map(|reason| format!("  Not usable: {reason}")));
+    lines.extend(format_left_out_offsets(plan).map(|offsets| {
+        format!(
+            "The records at {offsets} would be lost, although they may have been acknowledged. Another copy may \
+             have them in a log that applies: name it with --from."
+        )
+    }));
     lines.push(format_missing_records(plan));
     if !plan.unseen_brokers.is_empty() {
         lines.push(format!(
@@ -110,6 +117,43 @@ fn format_copy(copy: &LogCopy) -> String {
     )
 }
 
+/// How a copy that cannot be applied was read.
+fn format_fallback(copy: &LogCopy) -> Vec<String> {
+    let Some(fallback) = copy.fallback() else { return Vec::new() };
+    let skipped_line = |path: &PathBuf| {
+        format!("The snapshot {} is not used: the log does not apply to it.", path.display())
+    };
+    let mut lines: Vec<_> = fallback.skipped_snapshots.iter().map(skipped_line).collect();
+    let used_snapshot = fallback.used_snapshot_end.map(|offset| {
+        format!("The snapshot at offset {offset} is used. The history before it stays in the old files only.")
+    });
+    lines.extend(used_snapshot);
+    let Some(records) = &fallback.left_out else {
+        lines.push("The whole log applies to an older state. No record is left out.".to_owned());
+        return lines;
+    };
+    let counts: Vec<_> =
+        records.counts.iter().map(|(name, count)| format!("{count} {name}")).collect();
+    lines.push(format!(
+        "Offsets {} to {} are left out: {}.",
+        records.first_offset,
+        records.end_offset - 1,
+        counts.join(", ")
+    ));
+    lines.push(format!("The first of them applies to no snapshot: {}.", records.cause));
+    lines.push(format!(
+        "To see them: yakt dump --log {}",
+        quote_shell_argument(copy.directory.display())
+    ));
+    lines
+}
+
+/// The offsets that the recovered log lacks because they cannot be applied.
+fn format_left_out_offsets(plan: &RecoveryPlan) -> Option<String> {
+    let last_offset = plan.left_out()?.end_offset - 1;
+    Some(format!("offsets {} to {last_offset}", plan.best().end.end_offset))
+}
+
 fn format_topic(topic: &MissingTopic) -> String {
     let name = &topic.name;
     let id = base64(topic.topic_id);
@@ -120,9 +164,11 @@ fn format_topic(topic: &MissingTopic) -> String {
 fn format_missing_records(plan: &RecoveryPlan) -> String {
     let voter_ids: Vec<_> = plan.found_voters().map(|voter| voter.id).collect();
     if voter_ids.len() > plan.voters.len() / 2 {
-        return "Copies of a majority of the controllers were found. If none of them is a backup, no acknowledged \
-                records are missing."
-            .to_owned();
+        let other = if plan.left_out().is_some() { "other " } else { "" };
+        return format!(
+            "Copies of a majority of the controllers were found. If none of them is a backup, no {other}acknowledged \
+             records are missing."
+        );
     }
     let missing_voters =
         plan.voters.iter().map(|voter| voter.id).filter(|id| !voter_ids.contains(id));
@@ -166,5 +212,8 @@ fn format_recovery_result(plan: &RecoveryPlan) -> String {
             format_ids("controller", others.into_iter())
         )
     };
-    format!("This node is the only controller now. Start it.{others}")
+    let left_out = format_left_out_offsets(plan)
+        .map(|offsets| format!(" The records at {offsets} were left out."))
+        .unwrap_or_default();
+    format!("This node is the only controller now. Start it.{left_out}{others}")
 }

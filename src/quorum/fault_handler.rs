@@ -8,6 +8,15 @@ use futures::FutureExt;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+/// The part of a fault's message that says that a committed batch does not fit the state.
+const APPLY_FAULT: &str = "the records cannot be applied";
+/// The remedy for that fault, which every restart would meet again.
+pub(super) const APPLY_ADVICE: &str = "Keep this directory. If a majority of the other controllers has a \
+ leader (yakt status), rename it, format a new one with the same cluster id and \
+ --no-initial-controllers, and start this node. Otherwise stop all controllers and run `yakt \
+ recover` with the properties file of one: it tries the older snapshots, and shows what would be \
+ left out before it changes anything. `yakt dump --log` prints the records.";
+
 /// Raised if the node could lose acknowledged data when it continues: after a failed write, or if the log
 /// cannot be applied. Only the first message is kept. The process ends with it.
 #[derive(Clone, Debug)]
@@ -18,7 +27,10 @@ impl FaultHandler {
         Self(Arc::new(watch::Sender::new(None)))
     }
 
-    pub(super) fn raise_fault(&self, message: String) {
+    pub(super) fn raise_fault(&self, mut message: String) {
+        if message.contains(APPLY_FAULT) && !message.contains(APPLY_ADVICE) {
+            message = format!("{message}. {APPLY_ADVICE}");
+        }
         let is_first = self.0.send_if_modified(|fault| {
             let is_first = fault.is_none();
             if is_first {

@@ -2,4 +2,6 @@
 
 pub(super) mod committed_state;
 pub(super) mod import_log;
+pub(super) mod replay;
+pub(super) mod unapplied_log;
 pub(super) mod whole_log;

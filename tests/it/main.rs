@@ -9,6 +9,7 @@ mod binary;
 mod cli;
 mod command_permissions;
 mod controller_listeners;
+mod damaged_storage;
 mod decisions;
 mod escaped_output;
 mod fetches;

@@ -1,10 +1,12 @@
 //! What will not work under a configuration, found before it does not: by looks alone, at this machine and at the
-//! other controllers. Nothing is written, and a node that runs is not disturbed.
+//! other controllers. A node that runs is not disturbed. The log of a stopped node is opened and applied, as
+//! by `yakt dump`; nothing else is written.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use rustix::fs::{Access, access, statfs};
 use rustix::process::{Resource, geteuid, getrlimit};
@@ -18,7 +20,7 @@ use crate::format::{check_owner, directories, directory_locks, kafka_start_guard
 use crate::ids::{Millis, is_loopback};
 use crate::node::certificate_reload::{EXPIRY_WARNING_MS, expiry_warning};
 use crate::node::disk_space;
-use crate::quorum::Quorum;
+use crate::quorum::{OfflineLog, Quorum};
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
 use crate::settings::listeners::join;
@@ -103,6 +105,9 @@ pub async fn examine(settings: &Settings, file: Option<&Path>) -> Vec<Finding> {
         check_service_paths(&mut findings, settings);
     }
     let pid = directory_locks::lock_owner(&settings.metadata_log_dir);
+    if pid.is_none() {
+        check_log(&mut findings, settings).await;
+    }
     check_ports(&mut findings, settings, pid).await;
     check_host_names(&mut findings, settings).await;
     check_open_files(&mut findings);
@@ -190,6 +195,28 @@ fn check_directory(findings: &mut Findings, settings: &Settings, directory: &Pat
     if let Some((_, description)) = VOLATILE_FILE_SYSTEMS.iter().find(|(number, _)| *number == kind)
     {
         findings.add_warning(CATEGORY, format!("{path_text} is in {description}"));
+    }
+}
+
+/// Whether the log of a stopped node can be read and applied, as a start has to.
+async fn check_log(findings: &mut Findings, settings: &Settings) {
+    const CATEGORY: &str = "log";
+    let directory = &settings.metadata_log_dir;
+    let Some(owner) = OfflineLog::store_owner(directory) else { return };
+    if owner != geteuid().as_raw() {
+        let owner = user_name(owner);
+        return findings
+            .add_warning(CATEGORY, format!("it is checked only for its owner, {owner}"));
+    }
+    let check = async {
+        let _lock = directory_locks::LockedDirectory::take(directory)?;
+        OfflineLog::check(directory, settings.log_format, Arc::new(SystemClock::new())).await
+    };
+    match check.await {
+        Ok(end_offset) => {
+            findings.add_passed(CATEGORY, format!("it applies up to its end, offset {end_offset}"))
+        }
+        Err(error) => findings.add_error(CATEGORY, format!("{error:#}").trim_end_matches('.')),
     }
 }
 

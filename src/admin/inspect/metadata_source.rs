@@ -29,7 +29,7 @@ use crate::format::directory_locks::{LockedDirectory, lock_owner};
 use crate::format::meta_properties::MetaProperties;
 use crate::ids::Offset;
 use crate::image::Image;
-use crate::quorum::{OfflineStore, Quorum};
+use crate::quorum::{self, OfflineStore, Quorum};
 use crate::records::batch::Batch;
 use crate::security::ConnectionSecurity;
 use crate::settings::{Settings, parse_properties};
@@ -165,19 +165,35 @@ impl MetadataSource {
         Quorum::has_log(directory) && lock_owner(directory).is_none()
     }
 
+    /// Passes the batches of a stopped node to `on_batch` without applying them. `None` if this location, as for
+    /// [`Self::open`], is no stopped node. Blocks.
+    pub(crate) fn read_stopped_log(
+        location: Option<&str>,
+        local_settings: &Settings,
+        on_batch: &mut dyn FnMut(Batch) -> Result<()>,
+    ) -> Option<Result<()>> {
+        let settings = match location.map(|text| (text, Path::new(text))) {
+            None => local_settings.clone(),
+            Some((_, path)) if path.is_dir() => directory_settings(path).ok()?,
+            Some((text, path)) if ClusterAddress::is_path(text) && !Self::is_log_path(path) => {
+                Self::check_properties_file(path).ok()?;
+                Settings::from_given(kafka_client::read_properties(path).ok()?).ok()?
+            }
+            Some(_) => return None,
+        };
+        Self::is_stopped(&settings).then(|| {
+            let _lock = stopped_node::lock_directory(&settings)?;
+            quorum::read_committed_batches(&settings, Arc::new(SystemClock::new()), on_batch)
+        })
+    }
+
     async fn open_directory(path: &Path) -> Result<Self> {
         let log_dir = path.join(LOG_DIRECTORY);
         if !Quorum::has_log(path) {
             let folder = if log_dir.is_dir() { &log_dir } else { path };
             return Ok(Self(MetadataSourceKind::Folder(KafkaLog::find(folder)?)));
         }
-        let meta = MetaProperties::read(path)?;
-        let meta = meta.with_context(|| format!("{} has no meta.properties", path.display()))?;
-        let settings = Settings {
-            node_id: meta.node_id,
-            metadata_log_dir: path.to_owned(),
-            ..Settings::default()
-        };
+        let settings = directory_settings(path)?;
         if let Some(process) = lock_owner(path) {
             bail!(
                 "process {process} uses {}: name the address of that node instead",
@@ -293,6 +309,13 @@ impl MetadataSource {
             store.close();
         }
     }
+}
+
+/// The settings of the node that this metadata directory belongs to, as far as reading needs them.
+fn directory_settings(path: &Path) -> Result<Settings> {
+    let meta = MetaProperties::read(path)?;
+    let meta = meta.with_context(|| format!("{} has no meta.properties", path.display()))?;
+    Ok(Settings { node_id: meta.node_id, metadata_log_dir: path.to_owned(), ..Settings::default() })
 }
 
 fn apply_batch(image: &mut Image, batch: &Batch) -> Result<()> {

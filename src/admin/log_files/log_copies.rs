@@ -18,7 +18,7 @@ use crate::format::meta_properties;
 use crate::format::meta_properties::MetaProperties;
 use crate::ids::{BrokerId, Epoch, TopicId, Voter, listed};
 use crate::image::Image;
-use crate::quorum::{self, OfflineLog, Quorum};
+use crate::quorum::{self, OfflineLog, Quorum, ReplayFallback};
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
 use crate::time_and_random::SystemClock;
@@ -60,6 +60,16 @@ pub struct MissingTopic {
 impl LogCopy {
     /// Reads a metadata directory. Its controller must not run; a broker may.
     pub async fn read(settings: &Settings, directory: &Path) -> Result<Self, UnreadableCopy> {
+        Self::read_with(settings, directory, false).await
+    }
+
+    /// The same. With `may_fall_back`, a controller's log that cannot be applied is read as far as possible: see
+    /// [`Self::fallback`].
+    pub(crate) async fn read_with(
+        settings: &Settings,
+        directory: &Path,
+        may_fall_back: bool,
+    ) -> Result<Self, UnreadableCopy> {
         let path = directory.display();
         if !Quorum::has_log(directory) {
             return Self::read_kafka_copy(directory);
@@ -70,7 +80,8 @@ impl LogCopy {
             let owner =
                 owner.with_context(|| format!("{path} has no {}", meta_properties::FILE))?;
             let clock = Arc::new(SystemClock::new());
-            let offline_log = OfflineLog::read(directory, settings.log_format, clock).await;
+            let offline_log =
+                OfflineLog::read_with(directory, settings.log_format, clock, may_fall_back).await;
             anyhow::Ok((owner, offline_log.with_context(|| path.to_string())?))
         };
         let (owner, offline_log) = read_future.await.map_err(UnreadableCopy::Damaged)?;
@@ -130,6 +141,14 @@ impl LogCopy {
     pub fn published(&self) -> Option<&PublishedState> {
         match &self.log {
             CopiedLog::Yakt { offline_log, .. } => Some(offline_log.published()),
+            CopiedLog::Kafka { .. } => None,
+        }
+    }
+
+    /// What was skipped or left out because the log cannot be applied.
+    pub(crate) fn fallback(&self) -> Option<&ReplayFallback> {
+        match &self.log {
+            CopiedLog::Yakt { offline_log, .. } => offline_log.fallback(),
             CopiedLog::Kafka { .. } => None,
         }
     }

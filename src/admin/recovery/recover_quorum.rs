@@ -7,6 +7,9 @@
 //! (`rules/epoch_jump.rs`). `meta.properties` lists the old voters with their directory ids, and
 //! `quorum/peers/identity_check.rs` refuses them on these directories. They rejoin with empty ones.
 //!
+//! A controller's log that cannot be applied counts as far as it can be (`quorum/offline/replay.rs`). The plan shows
+//! what that leaves out.
+//!
 //! The new directory is complete before the old files are moved away, and the exchange consists of renames only. If it
 //! is interrupted, the next call finishes it.
 
@@ -29,7 +32,7 @@ use crate::format::directory_locks::LockedDirectory;
 use crate::format::meta_properties;
 use crate::format::meta_properties::MetaProperties;
 use crate::ids::{BrokerId, Epoch, SKIPPED_EPOCHS, Uuid, Voter};
-use crate::quorum::{self, Quorum};
+use crate::quorum::{self, LeftOutRecords, Quorum};
 use crate::settings::Settings;
 use crate::time_and_random::{Clock, SystemClock};
 
@@ -72,7 +75,7 @@ impl RecoveryPlan {
         let directories =
             Some(&local_dir).filter(|local_dir| Quorum::has_log(local_dir)).into_iter().chain(from);
         for directory in directories {
-            match LogCopy::read(&settings, directory).await {
+            match LogCopy::read_with(&settings, directory, true).await {
                 Ok(copy) => copies.push(copy),
                 Err(UnreadableCopy::InUse(error)) => return Err(error),
                 Err(UnreadableCopy::Damaged(error)) => unusable.push(format!("{error:#}")),
@@ -127,12 +130,20 @@ impl RecoveryPlan {
         self.voters.iter().filter(move |voter| is_found(voter.id))
     }
 
+    /// The records that some copy has after the end of the chosen one, and that cannot be applied.
+    pub(crate) fn left_out(&self) -> Option<&LeftOutRecords> {
+        let left_out = self.copies.iter().filter_map(|copy| copy.fallback()?.left_out.as_ref());
+        let longest = left_out.max_by_key(|records| records.end_offset);
+        longest.filter(|records| records.end_offset > self.best().end.end_offset)
+    }
+
     /// A code for exactly this plan, with which the operator confirms it.
     pub fn code(&self) -> String {
         let copies =
             self.copies.iter().map(|copy| (&copy.directory, &copy.owner, copy.end, copy.epoch));
         let copies: Vec<_> = copies.collect();
-        let text = format!("{copies:?} {} {:?} {:?}", self.chosen, self.voters, self.lacks);
+        let mut text = format!("{copies:?} {} {:?} {:?}", self.chosen, self.voters, self.lacks);
+        text.extend(self.left_out().map(|records| format!("{records:?}")));
         format!("{:08x}", xxh3_64(text.as_bytes()) >> 32)
     }
 

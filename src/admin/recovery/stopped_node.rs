@@ -88,6 +88,9 @@ pub async fn accept_loss(mut settings: Settings) -> Result<String> {
     let mut message = quorum::accept_loss(&settings)?;
     drop(lock);
     let plan = RecoveryPlan::plan(settings, &[], None).await?;
+    if let Some(fallback) = plan.best().fallback() {
+        bail!("{}. Run yakt recover, which shows what can be kept", fallback.cause);
+    }
     if plan.best().image().features().metadata_version().is_some()
         && let Some(old_files) = plan.execute().await?
     {

@@ -1,37 +1,27 @@
 //! Reads the whole log of a stopped node, committed or not, and its hard state. Operators use it to choose
 //! between several copies.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use anyhow::{Context, Result};
-use bytes::Bytes;
-use futures::stream;
-use openraft::storage::RaftStateMachine;
-use tokio::sync::mpsc;
+use anyhow::{Result, anyhow, bail};
 
+use super::replay::{LogReplay, ReplayFallback, ReplayedLog, message_without_advice};
+use super::unapplied_log::open_contents;
 use crate::feed::PublishedState;
 use crate::feed::record_origin::LoggedBatch;
 use crate::feed::snapshot_file::SnapshotId;
 use crate::ids::{Epoch, Offset};
 use crate::image::Image;
-use crate::quorum::apply::committed_log_reader::StoredLogHistory;
-use crate::quorum::apply::images_awaiting_commit::ProposedImages;
-use crate::quorum::apply::leader_barrier::Leadership;
-use crate::quorum::apply::state_machine::StateMachine;
-use crate::quorum::encoding::raft_values;
-use crate::quorum::fault_handler::FaultHandler;
 use crate::quorum::log::open_store::LogStoreContents;
 use crate::quorum::log::quorum_state;
 use crate::quorum::log::quorum_state::REJOIN_ADVICE;
 use crate::quorum::log::store_layout;
-use crate::quorum::openraft_types::{log_term, term_to_epoch};
-use crate::quorum::publisher::Publisher;
+use crate::quorum::openraft_types::{LogId, log_term, term_to_epoch};
 use crate::quorum::snapshot::SnapshotStore;
 use crate::time_and_random::Clock;
 
-/// Number of entries that are applied at once.
-const ENTRIES_MAX: usize = 4_096;
 /// Number of bytes that are read at once.
 const READ_BYTES_MAX: usize = 1024 * 1024;
 
@@ -43,6 +33,7 @@ pub struct OfflineLog {
     pub end: SnapshotId,
     /// Why the node itself would refuse to start with this log.
     pub startup_error: Option<String>,
+    fallback: Option<ReplayFallback>,
     image: Image,
     published_state: Arc<PublishedState>,
     snapshots: SnapshotStore,
@@ -53,9 +44,43 @@ impl OfflineLog {
     /// Reads the metadata directory of a node that is not running, with entries of formats up to `newest_format`.
     /// The error says what is damaged.
     pub async fn read(directory: &Path, newest_format: u8, clock: Arc<dyn Clock>) -> Result<Self> {
-        let result = read_offline_log(directory, newest_format, clock).await;
-        // The caller decides what to do with the node.
-        result.map_err(|error| anyhow::anyhow!("{}", message_without_advice(&error)))
+        Self::read_with(directory, newest_format, clock, false).await
+    }
+
+    /// The same. With `may_fall_back`, a log that cannot be applied to its newest snapshot is read from an older one,
+    /// or only up to the batch that fails. The caller must show [`Self::fallback`] to the operator.
+    pub(crate) async fn read_with(
+        directory: &Path,
+        newest_format: u8,
+        clock: Arc<dyn Clock>,
+        may_fall_back: bool,
+    ) -> Result<Self> {
+        let result = read_offline_log(directory, newest_format, clock, may_fall_back).await;
+        result.map_err(|error| anyhow!("{}", message_without_advice(&error)))
+    }
+
+    /// Returns the end offset of the log if a node can start with it. The error has the cause and the remedy.
+    pub(crate) async fn check(
+        directory: &Path,
+        newest_format: u8,
+        clock: Arc<dyn Clock>,
+    ) -> Result<Offset> {
+        let log = read_offline_log(directory, newest_format, clock, false).await?;
+        // An empty store needs no file with a vote.
+        if let Some(startup_error) = log.startup_error.filter(|_| log.epoch > 0) {
+            bail!("{startup_error}. {REJOIN_ADVICE}");
+        }
+        Ok(log.end.end_offset)
+    }
+
+    /// The user who owns the store in this metadata directory. Opening a store can create files in it.
+    pub(crate) fn store_owner(directory: &Path) -> Option<u32> {
+        directory.join(store_layout::STORE_DIR).metadata().ok().map(|metadata| metadata.uid())
+    }
+
+    /// What was skipped or left out because the log cannot be applied.
+    pub(crate) fn fallback(&self) -> Option<&ReplayFallback> {
+        self.fallback.as_ref()
     }
 
     /// The state after all records, including an open metadata transaction.
@@ -92,52 +117,24 @@ impl OfflineLog {
     }
 }
 
-fn message_without_advice(error: &anyhow::Error) -> String {
-    format!("{error:#}").replace(REJOIN_ADVICE, "").trim_end_matches(['.', ' ']).to_owned()
-}
-
 async fn read_offline_log(
     directory: &Path,
     newest_format: u8,
     clock: Arc<dyn Clock>,
+    may_fall_back: bool,
 ) -> Result<OfflineLog> {
-    let fault = FaultHandler::new();
-    let snapshots = SnapshotStore::open(directory, Arc::clone(&clock), fault.clone())?;
-    let contents = LogStoreContents::open(directory, snapshots.last_log_id(), newest_format)?;
-    snapshots.set_history_floor(contents.history_floor(snapshots.last_log_id())?);
+    let (contents, snapshots) = open_contents(directory, newest_format, Arc::clone(&clock))?;
+    let replay = LogReplay { directory, contents: &contents, clock };
+    let ReplayedLog { publisher, snapshots, last_id: applied_id, fallback } = if may_fall_back {
+        Box::pin(replay.apply_with_fallback(snapshots)).await?
+    } else {
+        Box::pin(replay.apply(&snapshots, u64::MAX)).await.map_err(|failure| failure.error)?
+    };
 
-    let publisher = Publisher::new(PublishedState::default());
-    let (events, _receiver) = mpsc::unbounded_channel();
-    let leadership = Leadership::new(0, clock, publisher.clone(), events);
-    let history =
-        StoredLogHistory::new(contents.entries_keyspace.clone(), snapshots.retained_states());
-    let mut state_machine = StateMachine::new(
-        ProposedImages::default(),
-        publisher.clone(),
-        leadership,
-        snapshots.clone(),
-        history,
-        fault,
-    );
-    let mut next_index = 0;
-    if let Some(newest_snapshot) = snapshots.open_newest()? {
-        next_index = newest_snapshot.meta.last_log_id.map_or(0, |last_id| last_id.index + 1);
-        state_machine.install_snapshot(&newest_snapshot.meta, newest_snapshot.snapshot).await?;
+    if fallback.is_some() {
+        // The log may not lead from an older snapshot to the one that was used.
+        snapshots.set_history_floor(snapshots.last_log_id().map_or(0, |id| id.index + 1));
     }
-    let mut entries =
-        contents.entries_keyspace.range(store_layout::log_key(next_index)..).map(|item| {
-            let (key, value) = item.into_inner().context("cannot read the log")?;
-            let index = store_layout::log_index(&key).context("the log has an invalid key")?;
-            raft_values::decode_entry(index, Bytes::copy_from_slice(&value))
-        });
-    loop {
-        let group = entries.by_ref().take(ENTRIES_MAX).collect::<Result<Vec<_>>>()?;
-        if group.is_empty() {
-            break;
-        }
-        state_machine.apply(stream::iter(group.into_iter().map(|entry| Ok((entry, None))))).await?;
-    }
-    drop(entries);
 
     let hard_state = quorum_state::read_hard_state(directory);
     let vote = quorum_state::latest_vote(directory, contents.log_state.vote);
@@ -150,18 +147,20 @@ async fn read_offline_log(
                 .map(|error| message_without_advice(&error))
         }
     };
+    let startup_error =
+        startup_error.or_else(|| fallback.as_ref().map(|fallback| fallback.cause.clone()));
     let published_state = publisher.current_state();
     let image = publisher.committed_image();
     let end_offset = image.end_offset();
-    let end = SnapshotId {
-        epoch: last_id.map_or(0, |last_id| term_to_epoch(log_term(&last_id))),
-        end_offset,
-    };
-    let epoch = vote.map_or(0, |vote| term_to_epoch(vote.leader_id.term)).max(end.epoch);
+    let epoch_of = |id: Option<LogId>| id.map_or(0, |id| term_to_epoch(log_term(&id)));
+    let is_cut = fallback.as_ref().is_some_and(|fallback| fallback.left_out.is_some());
+    let end = SnapshotId { epoch: epoch_of(if is_cut { applied_id } else { last_id }), end_offset };
+    let epoch = vote.map_or(0, |vote| term_to_epoch(vote.leader_id.term)).max(epoch_of(last_id));
     Ok(OfflineLog {
         epoch,
         end,
         startup_error,
+        fallback,
         image,
         published_state,
         snapshots,
