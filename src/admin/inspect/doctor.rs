@@ -7,10 +7,12 @@ use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustix::fs::{Access, access, statfs};
 use rustix::process::{Resource, geteuid, getrlimit};
 use tokio::net::lookup_host;
+use tokio::time::{Instant, timeout};
 
 use super::status;
 use crate::client::kafka_client;
@@ -37,6 +39,10 @@ const OPEN_FILES_MIN: u64 = 10_000;
 /// Clocks that differ by more make logs hard to compare, and certificates and tokens expire early or late.
 const CLOCK_SKEW_MS_MAX: Millis = 1_000;
 const CLOCK: &str = "clock";
+/// The time limit for the look-up of a name: resolvers try a server twice, for five seconds each.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(12);
+/// A look-up that takes longer has needed a second attempt, or a distant server.
+const SLOW_LOOKUP_TIME: Duration = Duration::from_secs(1);
 /// Elections fail by chance where the round trip is longer than this part of their time-out.
 const ROUND_TRIPS_MIN: u64 = 10;
 /// File systems in memory, and what a container writes into its own layer: `statfs(2)` has the numbers.
@@ -327,9 +333,20 @@ async fn check_host_names(findings: &mut Findings, settings: &Settings) {
             continue;
         }
         seen_hosts.push(host);
-        let addresses: Vec<SocketAddr> = match lookup_host((host.as_str(), port)).await {
-            Ok(addresses) => addresses.collect(),
-            Err(_) => {
+        let start = Instant::now();
+        let lookup = timeout(LOOKUP_TIMEOUT, lookup_host((host.as_str(), port))).await;
+        if start.elapsed() >= SLOW_LOOKUP_TIME {
+            let took_ms = start.elapsed().as_millis();
+            findings.add_warning(
+                CATEGORY,
+                format!(
+                    "the look-up of {host} took {took_ms} ms: check the DNS servers of this host"
+                ),
+            );
+        }
+        let addresses: Vec<SocketAddr> = match lookup {
+            Ok(Ok(addresses)) => addresses.collect(),
+            Ok(Err(_)) | Err(_) => {
                 findings.add_warning(
                     CATEGORY,
                     format!("{host} does not resolve yet; the node keeps retrying"),
