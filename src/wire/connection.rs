@@ -24,7 +24,7 @@ use bytes::buf::Chain;
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::task::yield_now;
-use tokio::time::sleep;
+use tokio::time::{Sleep, sleep};
 
 use crate::metrics::CloseReason;
 use crate::security;
@@ -49,6 +49,9 @@ pub const OUT_BYTES_MAX: usize = 64 * 1024;
 /// After this many bytes of responses, the task yields to others, because a socket can take megabytes at
 /// once.
 const BYTES_PER_POLL_MAX: usize = 256 * 1024;
+/// A connection closes if it takes no byte of a fetch's records for this time, because other fetches need their memory.
+/// Brokers give up much earlier.
+const FETCH_STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Most bytes read at once.
 const READ_BYTES: usize = 64 * 1024;
 /// Each time that so many bytes of a request have arrived, the connection is not idle.
@@ -78,6 +81,8 @@ pub struct ConnectionTask {
     in_flight: VecDeque<PendingRequest>,
     /// The bytes to send before `write_buffer`: earlier output that ends with a header, and the large body of that response.
     large_response: Option<Chain<Bytes, Bytes>>,
+    /// Runs while `large_response` holds the records of a fetch.
+    stall_timer: Option<Pin<Box<Sleep>>>,
     write_buffer: BytesMut,
     /// Whether TLS has buffered bytes that the socket has not taken yet.
     has_unflushed_bytes: bool,
@@ -108,6 +113,7 @@ impl ConnectionTask {
             read_buffer: FrameBuffer::default(),
             in_flight: VecDeque::new(),
             large_response: None,
+            stall_timer: None,
             write_buffer: BytesMut::new(),
             has_unflushed_bytes: false,
             charged_bytes: 0,
@@ -129,6 +135,7 @@ impl ConnectionTask {
             if written_bytes > 0 {
                 self.session.permit.note_request(self.dispatcher.context.clock.ticks());
             }
+            self.check_stalled_fetch(written_bytes, cx)?;
             sent_bytes = written_bytes.saturating_add(sent_bytes);
             if let Some(reason) = self.close_reason
                 && self.in_flight.is_empty()
@@ -150,6 +157,19 @@ impl ConnectionTask {
                 return Ok(());
             }
         }
+    }
+
+    fn check_stalled_fetch(
+        &mut self,
+        written_bytes: usize,
+        cx: &mut Context<'_>,
+    ) -> Result<(), CloseReason> {
+        self.stall_timer.take_if(|_| self.large_response.is_none());
+        let Some(timer) = &mut self.stall_timer else { return Ok(()) };
+        if written_bytes > 0 {
+            timer.set(sleep(FETCH_STALL_TIMEOUT));
+        }
+        if timer.as_mut().poll(cx).is_ready() { Err(CloseReason::Memory) } else { Ok(()) }
     }
 
     fn unsent_bytes(&self) -> usize {
@@ -312,12 +332,17 @@ impl ConnectionTask {
             let queue_result = finish_result.and_then(|throttle_time| {
                 self.charge_response_memory(
                     response_start,
-                    large_body.as_ref().map_or(0, Bytes::len),
+                    large_body.as_ref().map_or(0, |(body, _)| body.len()),
                     requester,
                 )?;
-                if let Some(body) = large_body {
-                    set_frame_length(&mut self.write_buffer, response_start, body.len());
+                if let Some((body, tail)) = large_body {
+                    let following_bytes = body.len().saturating_add(tail.len());
+                    set_frame_length(&mut self.write_buffer, response_start, following_bytes);
                     self.large_response = Some(self.write_buffer.split().freeze().chain(body));
+                    self.write_buffer.extend_from_slice(&tail);
+                    // Only the records of a fetch have a tail.
+                    self.stall_timer =
+                        (!tail.is_empty()).then(|| Box::pin(sleep(FETCH_STALL_TIMEOUT)));
                 }
                 Ok(throttle_time)
             });

@@ -74,8 +74,17 @@ fn to_api_result(
 pub(super) struct SplitResponse {
     head: Bytes,
     /// Other responses share these bytes, and `feed` counts them until they are dropped.
-    pub(super) records: Bytes,
-    pub(super) tail: Bytes,
+    records: Bytes,
+    tail: Bytes,
+}
+
+impl SplitResponse {
+    /// Takes the records and the tail out of a response of this kind. Only its head is encoded then.
+    pub(super) fn take_records_and_tail(response: &mut dyn AnyResponse) -> Option<(Bytes, Bytes)> {
+        let response: &mut dyn Any = response;
+        let Self { records, tail, .. } = response.downcast_mut()?;
+        Some((std::mem::take(records), std::mem::take(tail)))
+    }
 }
 
 impl AnyResponse for SplitResponse {

@@ -24,6 +24,7 @@ use crate::time_and_random::Ticks;
 
 use super::envelope;
 use super::frame::{ResponseFrameHeader, put_frame};
+use super::metadata_fetch::SplitResponse;
 use super::outcome::RequestOutcome;
 
 /// A request in flight.
@@ -190,18 +191,23 @@ impl PendingRequest {
         }
     }
 
-    /// Takes an encoded body of more than `bytes_max` out of `outcome`, if it ends the frame unchanged. The caller
-    /// sends it after the output of [`Self::finish`], without a copy.
+    /// Takes an encoded body of more than `bytes_max`, or the large records of a fetch, out of `outcome`, if they go
+    /// into the frame unchanged. The caller sends them after the output of [`Self::finish`], without a copy, and then
+    /// the second value, which ends the frame.
     pub(super) fn take_large_body(
         &self,
         outcome: &mut RequestOutcome,
         bytes_max: usize,
-    ) -> Option<Bytes> {
+    ) -> Option<(Bytes, Bytes)> {
         match (&self.response_format, outcome) {
             (
                 ResponseFormat { wrapper: ResponseWrapper::Plain, removed_version: None, .. },
                 RequestOutcome::Body(body),
-            ) if body.len() > bytes_max => Some(std::mem::take(body)),
+            ) if body.len() > bytes_max => Some((std::mem::take(body), Bytes::new())),
+            (
+                ResponseFormat { wrapper: ResponseWrapper::Plain, removed_version: None, .. },
+                RequestOutcome::Answer(response),
+            ) => SplitResponse::take_records_and_tail(&mut **response),
             _ => None,
         }
     }

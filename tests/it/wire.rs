@@ -3,6 +3,7 @@
 mod apis;
 mod bad_input;
 mod many_connections;
+mod many_downloads;
 mod disconnects;
 mod golden;
 mod envelopes;
