@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, Weak};
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use super::metadata_log::{self, MetadataLog};
 use super::snapshot_file::{BLOCK_BYTES, CHUNK_BYTES_MAX, Snapshot};
@@ -38,6 +38,7 @@ pub(super) struct FetchReader {
     disk_reads: Arc<Semaphore>,
     send_turns: Arc<Semaphore>,
     buffers: Arc<Mutex<BTreeMap<BufferKey, Weak<CountedBuffer>>>>,
+    new_buffer: Arc<Notify>,
 }
 
 /// Consecutive whole batches.
@@ -94,6 +95,7 @@ impl Default for FetchReader {
             disk_reads: Arc::new(Semaphore::new(DISK_READS_MAX)),
             send_turns: Arc::new(Semaphore::new(SEND_TURNS_MAX)),
             buffers: Arc::default(),
+            new_buffer: Arc::default(),
         }
     }
 }
@@ -186,16 +188,28 @@ impl FetchReader {
             if let Some(shared_batches) = self.find_batches(key, log) {
                 return Ok(shared_batches);
             }
-            let log = log.clone();
-            let read = move |reader: &Self| reader.read_within(&log, offset, bytes_max, permit);
+            let own_log = log.clone();
+            let read = move |reader: &Self| reader.read_within(&own_log, offset, bytes_max, permit);
             match self.read_disk(read).await? {
                 Ok(batches) => return Ok(batches),
                 Err(needed_bytes) => {
-                    let permits = needed_bytes.min(BUFFER_BYTES_MAX) as u32;
-                    permit =
-                        Some(Arc::clone(&self.buffer_bytes).acquire_many_owned(permits).await?);
+                    permit = Some(tokio::select! {
+                        permit = self.reserve(needed_bytes) => permit?,
+                        shared_batches = self.wait_for_batches(key, log) => return Ok(shared_batches),
+                    });
                 }
             }
+        }
+    }
+
+    /// Waits until another request has read these batches. Then all that wait for them need no memory of their own.
+    async fn wait_for_batches(&self, key: BufferKey, log: &MetadataLog) -> JoinedBatches {
+        loop {
+            let new_buffer = self.new_buffer.notified();
+            if let Some(shared_batches) = self.find_batches(key, log) {
+                return shared_batches;
+            }
+            new_buffer.await;
         }
     }
 
@@ -252,6 +266,11 @@ impl FetchReader {
         }
     }
 
+    async fn reserve(&self, bytes: usize) -> Result<OwnedSemaphorePermit> {
+        let permits = bytes.min(BUFFER_BYTES_MAX) as u32;
+        Ok(Arc::clone(&self.buffer_bytes).acquire_many_owned(permits).await?)
+    }
+
     fn try_reserve(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.buffer_bytes).try_acquire_many_owned(u32::try_from(bytes).ok()?).ok()
     }
@@ -292,6 +311,7 @@ impl FetchReader {
         let buffer = Arc::new(CountedBuffer { bytes, next_offset, _permit: permit });
         buffers.retain(|_, other_buffer| other_buffer.strong_count() > 0);
         buffers.insert(key, Arc::downgrade(&buffer));
+        self.new_buffer.notify_waiters();
         SharedBuffer(buffer)
     }
 }

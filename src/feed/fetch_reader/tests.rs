@@ -104,12 +104,14 @@ async fn only_a_large_batch_from_the_disk_waits_for_memory() {
 
     let without_memory = reader.read_within(&stored_log, 0, MIB, None).unwrap();
     assert_eq!(without_memory.err(), Some(batches[0].len()));
-    let mut from_disk = pin!(reader.read_batches(&stored_log, 0, MIB));
+    let mut from_disk = pin!(join_all((0..10).map(|_| reader.read_batches(&stored_log, 0, MIB))));
     let waited = tokio::time::timeout(std::time::Duration::from_millis(50), &mut from_disk).await;
     assert!(waited.is_err());
     drop(all_memory.split(batches[0].len()));
-    let from_disk = from_disk.await.unwrap();
-    assert_eq!((&from_disk.bytes, reader.buffer_bytes.available_permits()), (&batches[0].0, 0));
+    // The memory for one of them is enough for all.
+    let from_disk = from_disk.await;
+    assert!(from_disk.iter().all(|read| read.as_ref().unwrap().bytes == batches[0].0));
+    assert_eq!(reader.buffer_bytes.available_permits(), 0);
 }
 
 #[tokio::test]
