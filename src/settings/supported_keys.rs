@@ -338,7 +338,7 @@ pub static TABLE: &[SupportedKey] = &[
     SupportedKey::text_key("max.connections.per.ip.overrides", |_, value| listeners::parse_connection_overrides(value).map(drop),
         "other limits for single hosts, as host:count,..."),
     SupportedKey::number_key("max.connection.creation.rate", 0..=INT_MAX, |_, _| (),
-        "maximum number of new connections per second on each Kafka listener"),
+        "maximum number of new client connections per second on each Kafka listener"),
 
     SupportedKey::text_key("yakt.http.listeners", |settings, value| store_parsed_value(&mut settings.yakt_http_listeners, listeners::parse_http(value)),
         "where HTTP binds, as http://host:port or https://host:port,...; empty: no HTTP"),

@@ -43,8 +43,8 @@ const CLOCK: &str = "clock";
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(12);
 /// A look-up that takes longer has needed a second attempt, or a distant server.
 const SLOW_LOOKUP_TIME: Duration = Duration::from_secs(1);
-/// Elections fail by chance where the round trip is longer than this part of their time-out.
-const ROUND_TRIPS_MIN: u64 = 10;
+/// One lost packet can cause an election where fewer round trips than this fit into the election timeout.
+const ROUND_TRIPS_MIN: u64 = 3;
 /// File systems in memory, and what a container writes into its own layer: `statfs(2)` has the numbers.
 const VOLATILE_FILE_SYSTEMS: [(u64, &str); 3] = [
     (0x0102_1994, "memory (tmpfs), and is lost when the host restarts"),
@@ -482,7 +482,7 @@ async fn check_peers(
             None if round_trip * ROUND_TRIPS_MIN > settings.raft_election_max_ms => findings.add_warning(
                 CATEGORY,
                 format!(
-                    "{address} answers after {round_trip} ms: set controller.quorum.election.timeout.ms to ten times the \
+                    "{address} answers after {round_trip} ms: set controller.quorum.election.timeout.ms to three times the \
                      round trip, on all controllers"
                 ),
             ),
