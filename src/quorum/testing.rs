@@ -173,7 +173,7 @@ impl TestNode {
     }
 
     pub(super) fn identities(&self) -> &PeerIdentities {
-        &self.quorum().0.quorum_check.identities
+        &self.quorum().0.quorum_check.latencies.identities
     }
 
     pub(super) fn is_leader(&self) -> bool {
