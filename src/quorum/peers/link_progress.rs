@@ -16,7 +16,7 @@ use crate::locks::lock;
 /// Entries that are overdue for this long are sent again on a new connection. The time doubles with each new connection.
 const RECONNECT_AFTER: Duration = Duration::from_secs(1);
 /// The kernel ends a connection whose data is not acknowledged for this long. The time doubles with each new connection.
-const UNACKNOWLEDGED_TIME_MAX: Duration = Duration::from_millis(1_200);
+const UNACKNOWLEDGED_TIME_MAX: Duration = Duration::from_millis(750);
 /// Both times double at most so many times.
 const DOUBLINGS_MAX: u32 = 4;
 /// After so many connections that the kernel has ended, the size of a request does not explain its delay.

@@ -11,17 +11,18 @@ use std::io;
 use std::pin::pin;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use futures::future::{BoxFuture, Either, select};
 use futures::stream::{BoxStream, Stream, StreamExt};
-use openraft::OptionalSend;
 use openraft::error::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
+use openraft::{AnyError, OptionalSend};
+use rustix::io::Errno;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
 use super::commit_linger;
@@ -308,6 +309,11 @@ struct AppendStream<'s, S> {
     progress_timer: Option<Interval>,
 }
 
+/// The reason for a new connection.
+#[derive(Debug, thiserror::Error)]
+#[error("it responds to heartbeats, but entries do not reach it")]
+struct EntriesOverdue;
+
 struct InFlight {
     correlation_id: i32,
     vote: Vote,
@@ -361,7 +367,7 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStrea
         let result = tokio::select! {
             biased;
             result = self.next_response() => result,
-            () = stall => Err(anyhow!("it responds to heartbeats, but entries do not reach it")),
+            () = stall => Err(EntriesOverdue.into()),
         };
         self.progress_timer = Some(timer);
         result
@@ -371,10 +377,16 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStrea
     fn close(self, error: &anyhow::Error) -> Unreachable<TypeConfig> {
         self.client.connection = None;
         let cause = error.downcast_ref::<io::Error>();
-        if cause.and_then(rustix::io::Errno::from_io_error) == Some(rustix::io::Errno::TIMEDOUT) {
+        let is_dead = cause.and_then(Errno::from_io_error) == Some(Errno::TIMEDOUT);
+        if is_dead {
             self.client.with_link(|link| link.note_dead_connection());
+        } else if !error.is::<EntriesOverdue>() {
+            return self.client.unreachable_error(error);
         }
-        self.client.unreachable_error(error)
+        // The heartbeats tell whether the peer answers.
+        let node = self.client.target_id;
+        tracing::info!("entries are sent to node {node} again on a new connection: {error:#}");
+        Unreachable::new(&AnyError::error(format!("{error:#}")))
     }
 
     /// The next response; `None` when all requests have one and no more follow.
