@@ -1,13 +1,16 @@
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::*;
 use crate::controller::{Proposal, RaftClient};
 use crate::ids::{BrokerId, Uuid};
+use crate::quorum::OfflineLog;
 use crate::quorum::encoding::byte_reader::ByteReader;
 use crate::quorum::encoding::peer_messages::{self, PeerStatus, TRANSFER_LEADER};
 use crate::quorum::testing::{TestNode, TestQuorum, wait_until};
 use crate::records::batch::Batch;
 use crate::records::{FeatureLevelRecord, NoOpRecord, PartitionRecord, Record, TopicRecord};
+use crate::settings::Settings;
 use crate::time_and_random::SystemClock;
 
 const YEAR_MS: i64 = 365 * 86_400_000;
@@ -212,4 +215,21 @@ async fn records_are_found_by_time_after_the_log_has_returned_from_the_future() 
         node.start().await;
     }
     quorum.stop_all().await;
+}
+
+#[tokio::test]
+async fn snapshots_of_the_first_release_give_the_hash_of_their_log() {
+    let directory = tempfile::tempdir().unwrap();
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/released/one.tar.gz");
+    let mut tar = std::process::Command::new("tar");
+    assert!(tar.args(["-xzf", archive]).current_dir(&directory).status().unwrap().success());
+    let (path, format) = (directory.path().join("3000/data"), Settings::default().log_format);
+    let stored = OfflineLog::read(&path, format, Arc::new(SystemClock::new())).await.unwrap();
+    assert!(stored.published().snapshots_loaded > 0);
+    let mut replayed = Image::default();
+    for logged in stored.log(0).map(Result::unwrap) {
+        replayed.apply_batch(&logged.batch, &logged.sessionless).unwrap();
+    }
+    assert_eq!(replayed.end_offset(), 152);
+    assert_eq!(replayed.state_hash().unwrap(), stored.image().state_hash().unwrap());
 }
