@@ -178,10 +178,10 @@ impl FetchReader {
     async fn read_stored_batches(
         &self,
         log: &MetadataLog,
-        offset: Offset,
+        mut offset: Offset,
         bytes_max: usize,
     ) -> Result<JoinedBatches> {
-        let key = BufferKey::Batches { offset, bytes_max };
+        let mut key = BufferKey::Batches { offset, bytes_max };
         let mut permit = None;
         // The second round has a permit for the first batch, and is the last one.
         loop {
@@ -192,7 +192,10 @@ impl FetchReader {
             let read = move |reader: &Self| reader.read_within(&own_log, offset, bytes_max, permit);
             match self.read_disk(read).await? {
                 Ok(batches) => return Ok(batches),
-                Err(needed_bytes) => {
+                Err((base_offset, needed_bytes)) => {
+                    // Requests for all offsets within that batch wait for one buffer.
+                    offset = base_offset;
+                    key = BufferKey::Batches { offset, bytes_max };
                     permit = Some(tokio::select! {
                         permit = self.reserve(needed_bytes) => permit?,
                         shared_batches = self.wait_for_batches(key, log) => return Ok(shared_batches),
@@ -213,15 +216,15 @@ impl FetchReader {
         }
     }
 
-    /// Reads as many stored batches as there is memory for. The inner error is the size of the first batch, if
-    /// there is no memory for it and no `awaited_permit`. Blocks.
+    /// Reads as many stored batches as there is memory for. The inner error is the base offset and the size of the
+    /// first batch, if there is no memory for it and no `awaited_permit`. Blocks.
     fn read_within(
         &self,
         log: &MetadataLog,
         offset: Offset,
         bytes_max: usize,
         awaited_permit: Option<OwnedSemaphorePermit>,
-    ) -> Result<Result<JoinedBatches, usize>> {
+    ) -> Result<Result<JoinedBatches, (Offset, usize)>> {
         let key = BufferKey::Batches { offset, bytes_max };
         if let Some(shared_batches) = self.find_batches(key, log) {
             return Ok(Ok(shared_batches));
@@ -234,13 +237,15 @@ impl FetchReader {
         if total_bytes(&batches) <= SMALL_READ_BYTES {
             return Ok(Ok(JoinedBatches::of(&batches)));
         }
+        let base_offset = batches.first().map_or(offset, Batch::base_offset);
+        let key = BufferKey::Batches { offset: base_offset, bytes_max };
         if let Some(permit) = self.try_reserve(total_bytes(&batches)) {
             return Ok(Ok(self.share_batches(key, &batches, permit)));
         }
         let first_batch = batches.get(..1).unwrap_or_default();
         Ok(match total_bytes(first_batch) {
             ..=SMALL_READ_BYTES => Ok(JoinedBatches::of(first_batch)),
-            needed_bytes => Err(needed_bytes),
+            needed_bytes => Err((base_offset, needed_bytes)),
         })
     }
 

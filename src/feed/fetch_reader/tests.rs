@@ -103,8 +103,9 @@ async fn only_a_large_batch_from_the_disk_waits_for_memory() {
     assert_eq!(from_memory.bytes.as_ptr(), batches[0].0.as_ptr());
 
     let without_memory = reader.read_within(&stored_log, 0, MIB, None).unwrap();
-    assert_eq!(without_memory.err(), Some(batches[0].len()));
-    let mut from_disk = pin!(join_all((0..10).map(|_| reader.read_batches(&stored_log, 0, MIB))));
+    assert_eq!(without_memory.err(), Some((0, batches[0].len())));
+    let mut from_disk =
+        pin!(join_all((0..10).map(|offset| reader.read_batches(&stored_log, offset, MIB))));
     let waited = tokio::time::timeout(std::time::Duration::from_millis(50), &mut from_disk).await;
     assert!(waited.is_err());
     drop(all_memory.split(batches[0].len()));
