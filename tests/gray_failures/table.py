@@ -100,6 +100,8 @@ def main() -> int:
         for subject in subjects:
             run_rows(folder, subject, args.only, effort, args.parallel or args.quick)
     problems = report(folder, args.only, subjects, QUICK_MARGIN_SECONDS if args.quick else 0)
+    if args.quick:
+        print(f"\nThis is the quick form, in which each time may exceed its goal by {QUICK_MARGIN_SECONDS} s.")
     for problem in problems:
         note(f"{problem}; logs are in {folder}")
     return 1 if problems else 0
