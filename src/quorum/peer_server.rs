@@ -37,6 +37,7 @@ pub(super) struct PeerServer(Arc<PeerServerInner>);
 struct PeerServerInner {
     raft: Raft<TypeConfig, StateMachine>,
     replication_receiver: ReplicationReceiver,
+    lease: LeaderLease,
     identities: PeerIdentities,
     log: RaftLog,
     log_format: LogFormatVersion,
@@ -63,8 +64,8 @@ impl PeerServer {
                 raft.clone(),
                 directory,
                 identities.divergence().clone(),
-                lease,
             ),
+            lease,
             raft,
             identities,
             log_format: log.log_format().clone(),
@@ -185,6 +186,7 @@ impl PeerServer {
         if server.log.contradicts_committed(&request) {
             return Ok(self.refuse_as_diverged(header));
         }
+        server.lease.renew(request.vote);
         let Ok(response) = server.replication_receiver.append_entries(request).await else {
             return Ok(self.refusal_response(PeerStatus::Stopping, header));
         };
@@ -207,9 +209,8 @@ impl PeerServer {
         if status != PeerStatus::Accepted {
             return Ok(self.refusal_response(status, header));
         }
-        let (lease, is_pre_vote) =
-            (server.replication_receiver.lease(), key == peer_messages::PRE_VOTE);
-        let response = lease.answer_vote_request(&server.raft, request, is_pre_vote).await;
+        let is_pre_vote = key == peer_messages::PRE_VOTE;
+        let response = server.lease.answer_vote_request(&server.raft, request, is_pre_vote).await;
         let Ok(response) = response else {
             return Ok(self.refusal_response(PeerStatus::Stopping, header));
         };
@@ -306,7 +307,7 @@ impl PeerServer {
     /// Notes that the leader with this vote has named a successor.
     fn end_lease(&self, vote: Vote) {
         if self.is_plausible_vote(&vote) {
-            self.0.replication_receiver.lease().end(vote, LeaseEnd::Transfer);
+            self.0.lease.end(vote, LeaseEnd::Transfer);
         }
     }
 

@@ -19,7 +19,6 @@ use tokio::task::spawn_blocking;
 use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::divergence::{Divergence, OtherLog};
 use crate::quorum::encoding::peer_messages::SnapshotStep;
-use crate::quorum::leadership::leader_lease::LeaderLease;
 use crate::quorum::openraft_types::{LogId, TypeConfig, Vote};
 use crate::quorum::snapshot::{IncomingSnapshot, RaftSnapshot};
 
@@ -34,7 +33,6 @@ pub(crate) struct ReplicationReceiver {
     /// Number of transfers that have begun.
     transfer_count: AtomicU64,
     divergence: Divergence,
-    lease: LeaderLease,
 }
 
 impl ReplicationReceiver {
@@ -42,7 +40,6 @@ impl ReplicationReceiver {
         raft: Raft<TypeConfig, StateMachine>,
         snapshot_directory: PathBuf,
         divergence: Divergence,
-        lease: LeaderLease,
     ) -> Self {
         let append_lock = RwLock::default();
         let incoming_snapshot = Mutex::default();
@@ -54,13 +51,7 @@ impl ReplicationReceiver {
             incoming_snapshot,
             transfer_count,
             divergence,
-            lease,
         }
-    }
-
-    /// The lease that the requests of a leader renew.
-    pub(crate) fn lease(&self) -> &LeaderLease {
-        &self.lease
     }
 
     /// The newest vote of this node.
@@ -134,7 +125,6 @@ impl ReplicationReceiver {
         &self,
         request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendEntriesResponse<TypeConfig>> {
-        self.lease.renew(request.vote);
         let _guard = self.append_lock.read().await;
         self.raft.append_entries(request).await.context("raft has stopped")
     }
@@ -257,7 +247,6 @@ mod tests {
             raft.clone(),
             local_dir.path().to_owned(),
             Divergence::default(),
-            LeaderLease::new(&Settings::default()),
         );
         let snapshots = SnapshotStore::open(leader_dir.path(), clock, FaultHandler::new()).unwrap();
         let snapshot = async |brokers, last: LogId| {
