@@ -91,7 +91,8 @@ mod tests {
         let silent_idle_from = activity.idle_from().unwrap();
         activity.note_read();
         assert!(activity.idle_from().unwrap() > silent_idle_from + Duration::from_secs(2));
-        let steps: [(fn(&ConnectionActivity), bool); 8] = [
+        type Step = fn(&ConnectionActivity);
+        let steps: [(Step, bool); 8] = [
             (ConnectionActivity::note_request, false),
             (ConnectionActivity::note_read, false),
             (ConnectionActivity::note_write, false),

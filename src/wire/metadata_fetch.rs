@@ -89,7 +89,7 @@ impl SplitResponse {
 
 impl AnyResponse for SplitResponse {
     fn append_to(&self, out: &mut BytesMut, _version: i16) -> anyhow::Result<()> {
-        out.reserve(self.head.len() + self.records.len() + self.tail.len());
+        out.reserve([self.head.len(), self.records.len(), self.tail.len()].into_iter().sum());
         [&self.head, &self.records, &self.tail].iter().for_each(|part| out.extend_from_slice(part));
         Ok(())
     }
@@ -117,9 +117,9 @@ fn split_if_large<R: AnyResponse>(
     // the metadata log, because a Fetch names it by its topic id.
     let (mut head, longer_body) = (encode_with(b"")?, encode_with(b"x")?);
     let length_position = head.iter().zip(&longer_body).position(|(left, right)| left != right)?;
-    let tail = Bytes::copy_from_slice(head.get(length_position + 1..)?);
+    let tail = Bytes::copy_from_slice(head.get(length_position.checked_add(1)?..)?);
     head.truncate(length_position);
-    varint::put(&mut head, records.len() as u64 + 1);
+    varint::put(&mut head, (records.len() as u64).saturating_add(1));
     Some(Box::new(SplitResponse { head: head.freeze(), records, tail }))
 }
 
