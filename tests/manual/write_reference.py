@@ -195,6 +195,7 @@ CONDITIONAL_METRICS = [
     "| `yakt_acls` | gauge |  | Number of ACLs; only with an authorizer |",
     "| `yakt_authorizations_total` | counter | answer | Authorization decisions of this node, by result; only with an authorizer |",
     "| `yakt_certificate_end_seconds` | gauge |  | Earliest expiry of this node's certificates, in seconds since 1970; only with TLS |",
+    "| `yakt_peer_round_trip_seconds` | gauge | peer | The round trip to each other controller that has answered recently; not on a single node |",
 ]
 
 
