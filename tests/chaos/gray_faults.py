@@ -1,17 +1,25 @@
 """Injects gray faults, in which something is slow or half broken, and derives the time within which writes must resume."""
 
+import contextlib
+import json
 import random
+import socket
+import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
 import cluster as clusters
 
-from harness import network, shim
+from harness import network, observer, shim, snapshot_herd
+from harness.namespaces import on_host
+from harness.progress import note, until
 
 LOOKUP_SECONDS = (0.3, 1.0, 5.0)
 ROUND_TRIP_MS = (100, 150, 300)
 SYNC_SECONDS = (0.15, 0.4, 1.0)
 PACKET_BYTES_MAX = 1_400
+# Fewer than the usual limit of open files.
+FETCHING_BROKERS = 300
 # A node reads the quotas once a second.
 QUOTA_SECONDS = 1.5
 
@@ -27,6 +35,7 @@ HEALED_SECONDS = HUNG_DISK_SECONDS + MARGIN_SECONDS
 # The names of the methods of `GrayFaults`. The quota comes first, because setting it is a write.
 CONDITIONS = (
     "connection_quotas",
+    "brokers_fetch_snapshot",
     "slow_dns",
     "failing_dns",
     "long_round_trips",
@@ -56,7 +65,7 @@ class GrayFaults:
         self.detection_seconds = self.step_seconds = 0.0
         self.has_working_majority = True
 
-    def begin(self, names: Sequence[str], note: Callable[[str], None]) -> None:
+    def begin(self, names: Sequence[str]) -> None:
         for name in sorted(names, key=NAMES.index):
             note(f"{name} ({getattr(self, name)()})")
 
@@ -73,6 +82,30 @@ class GrayFaults:
         self.cluster.set_broker_defaults({"max.connections.per.ip": "0", "max.connections.per.ip.overrides": overrides})
         time.sleep(QUOTA_SECONDS)
         return "the addresses of the nodes are not admitted"
+
+    def brokers_fetch_snapshot(self) -> str:
+        """The transfers run beside the other faults, which may end them."""
+
+        def take_snapshot() -> tuple[int, int] | None:
+            with contextlib.suppress(OSError), self.leader.open("/v1/snapshots", {}) as response:
+                snapshot = json.load(response)
+                return snapshot["end_offset"], snapshot["epoch"]
+            return None
+
+        snapshot = until("the leader has a snapshot", take_snapshot)
+        epoch = until("the leader describes the quorum", lambda: observer.describe_quorum(self.leader.kafka))[1]
+        # From the leader's host, because the network program cannot carry so much.
+        with on_host(self.leader.host):
+            address = (network.address(self.leader.host), clusters.KAFKA_PORT)
+            connections = [socket.create_connection(address) for _ in range(FETCHING_BROKERS)]
+
+        def fetch() -> None:
+            note(f"{snapshot_herd.fetch_all(connections, epoch, snapshot)} brokers have the snapshot")
+            for connection in connections:
+                connection.close()
+
+        threading.Thread(target=fetch, daemon=True).start()
+        return f"{FETCHING_BROKERS} from {self.leader.id}"
 
     def slow_dns(self) -> str:
         seconds = self.rng.choice(LOOKUP_SECONDS)

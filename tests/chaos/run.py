@@ -148,7 +148,7 @@ class Run:
         leader = self.wait(RECOVERY_SECONDS, "a node leads", self.cluster.leader)
         faults = gray_faults.GrayFaults(self.cluster, leader, self.gray_rng)
         self.expect_writes(None)
-        faults.begin(names, note)
+        faults.begin(names)
         begun, limit = time.monotonic(), faults.resume_seconds()
         self.expect_writes(limit, ", ".join(names))
         # Without a majority there is only the status to judge, for which stalls of this machine count.

@@ -9,10 +9,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-import snapshot_herd
 from gray_cluster import BROKERS, CLIENT_HOST, NODES, OUTAGE_SECONDS, PORT, REQUEST_SECONDS, GrayCluster, others
 
-from harness import frames, network, observer, shim, topic_requests
+from harness import frames, network, observer, shim, snapshot_herd, topic_requests
 from harness.namespaces import on_host
 from harness.progress import note, until
 
