@@ -82,6 +82,7 @@ impl Quorum {
         let voter_manager = VoterManager::new(
             raft.clone(),
             raft_environment.identities.clone(),
+            raft_environment.links.clone(),
             log,
             Arc::clone(&raft_environment.settings),
         );

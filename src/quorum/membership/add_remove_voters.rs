@@ -29,6 +29,7 @@ use crate::quorum::peers::configured_addresses::local_member;
 use crate::quorum::peers::connect;
 use crate::quorum::peers::hello;
 use crate::quorum::peers::identity_check::PeerIdentities;
+use crate::quorum::peers::link_progress::PeerLinks;
 use crate::quorum::peers::peer_connection::PeerConnection;
 use crate::refusal::{self, Refusal};
 use crate::settings::Settings;
@@ -54,12 +55,14 @@ impl VoterManager {
     pub(crate) fn new(
         raft: Raft<TypeConfig, StateMachine>,
         identities: PeerIdentities,
+        links: PeerLinks,
         log: RaftLog,
         settings: Arc<Settings>,
     ) -> Self {
         let time_limit = settings.controller_quorum_request_timeout_ms.unsigned_abs();
         let changes = MembershipChanges::new(
             raft,
+            links,
             identities.local_key().node_id,
             Duration::from_millis(time_limit),
         );

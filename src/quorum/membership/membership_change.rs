@@ -16,9 +16,10 @@ use tokio::time;
 
 use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::openraft_types::{Member, Membership, StoredMembership, TypeConfig};
+use crate::quorum::peers::link_progress::PeerLinks;
 use crate::refusal::{self, Refusal};
 
-/// A learner that has not caught up after this time is removed.
+/// A learner that has come no closer to the leader for this time is removed.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
 /// A learner that is at most this many entries behind has caught up.
 const LAG_MAX: u64 = 64;
@@ -38,6 +39,7 @@ pub(crate) type MembershipChangeLock = OwnedMutexGuard<()>;
 #[derive(Clone)]
 pub(crate) struct MembershipChanges {
     raft: Raft<TypeConfig, StateMachine>,
+    links: PeerLinks,
     /// This node.
     local_id: u64,
     /// How long Kafka waits for a change of the voters.
@@ -48,10 +50,11 @@ pub(crate) struct MembershipChanges {
 impl MembershipChanges {
     pub(crate) fn new(
         raft: Raft<TypeConfig, StateMachine>,
+        links: PeerLinks,
         local_id: u64,
         time_limit: Duration,
     ) -> Self {
-        Self { raft, local_id, time_limit, change_lock: Arc::default() }
+        Self { raft, links, local_id, time_limit, change_lock: Arc::default() }
     }
 
     /// Begins a change by this leader, unless another one is in progress. It waits for periodic checks, which
@@ -205,16 +208,12 @@ impl MembershipChanges {
         Ok(true)
     }
 
-    /// Makes a learner a voter when it has caught up, or removes it after a time limit. A silent learner
+    /// Makes a learner a voter when it has caught up, or removes it if it makes no progress. A silent learner
     /// stays, and becomes a voter when it answers again, since it cannot know that it would have to ask.
     async fn promote_learner(&self, id: u64) -> Result<()> {
-        let result = time::timeout(CATCH_UP_TIMEOUT, self.wait_for_catch_up(id)).await;
-        match result {
-            Ok(result) => result?,
-            Err(_) => {
-                self.remove_member(id).await?;
-                bail!("node {id} does not catch up and is removed");
-            }
+        if !self.wait_for_catch_up(id).await? {
+            self.remove_member(id).await?;
+            bail!("node {id} does not catch up and is removed");
         }
         self.change_members(ChangeMembers::AddVoterIds(BTreeSet::from([id])), true).await
     }
@@ -228,9 +227,10 @@ impl MembershipChanges {
         last_ack_time.is_some_and(|last_ack_time| last_ack_time.elapsed() <= LEARNER_TIMEOUT)
     }
 
-    /// Waits until a learner's log is close to the leader's end.
-    async fn wait_for_catch_up(&self, id: u64) -> Result<()> {
+    /// Waits until a learner's log is close to the leader's end. `false`: it makes no progress.
+    async fn wait_for_catch_up(&self, id: u64) -> Result<bool> {
         let started_at = time::Instant::now();
+        let mut progress = CatchUpProgress::new(started_at);
         loop {
             ensure!(
                 started_at.elapsed() <= LEARNER_TIMEOUT || self.is_responsive(id),
@@ -247,7 +247,12 @@ impl MembershipChanges {
                     .map(|match_index| match_index.index);
                 let last_index = metrics.last_log_index.unwrap_or_default();
                 if match_index.is_some_and(|match_index| match_index + LAG_MAX >= last_index) {
-                    return Ok(());
+                    return Ok(true);
+                }
+                let lag = match_index.map_or(u64::MAX, |match_index| last_index - match_index);
+                let snapshot_bytes = self.links.with_link(id, |link| link.snapshot_bytes);
+                if progress.has_stopped(lag, snapshot_bytes, time::Instant::now()) {
+                    return Ok(false);
                 }
             }
             time::sleep(PROGRESS_INTERVAL).await;
@@ -257,6 +262,29 @@ impl MembershipChanges {
     async fn change_members(&self, change: ChangeMembers<u64, Member>, retain: bool) -> Result<()> {
         self.raft.change_membership(change, retain).await.context("the membership")?;
         Ok(())
+    }
+}
+
+/// The best that a learner has reached. A transfer that begins again is no progress until it gets further.
+struct CatchUpProgress {
+    lag_min: u64,
+    snapshot_bytes_max: u64,
+    advanced_at: time::Instant,
+}
+
+impl CatchUpProgress {
+    fn new(now: time::Instant) -> Self {
+        Self { lag_min: u64::MAX, snapshot_bytes_max: 0, advanced_at: now }
+    }
+
+    /// Notes the learner's position, and returns whether it has not advanced for [`CATCH_UP_TIMEOUT`].
+    fn has_stopped(&mut self, lag: u64, snapshot_bytes: u64, now: time::Instant) -> bool {
+        if lag < self.lag_min || snapshot_bytes > self.snapshot_bytes_max {
+            self.advanced_at = now;
+        }
+        self.lag_min = self.lag_min.min(lag);
+        self.snapshot_bytes_max = self.snapshot_bytes_max.max(snapshot_bytes);
+        now - self.advanced_at > CATCH_UP_TIMEOUT
     }
 }
 

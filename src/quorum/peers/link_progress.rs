@@ -37,6 +37,8 @@ pub(crate) struct Link {
     /// When the first and the last of the heartbeats were sent that it has answered without a gap.
     answered_heartbeats: Option<(Instant, Instant)>,
     awaited_entries: Option<AwaitedEntries>,
+    /// The bytes of the current snapshot transfer that it has acknowledged; 0 if there is none.
+    pub(crate) snapshot_bytes: u64,
 }
 
 /// The oldest request with entries that has no response. It outlives its connection.

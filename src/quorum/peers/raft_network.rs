@@ -249,6 +249,10 @@ impl PeerClient {
         while let Some(step) = steps.next().await.transpose()? {
             peer_vote = self.send_snapshot_step(&step).await?;
             check_vote(&peer_vote, &vote)?;
+            self.with_link(|link| match &step {
+                SnapshotStep::Chunk { bytes, .. } => link.snapshot_bytes += bytes.len() as u64,
+                SnapshotStep::Begin { .. } | SnapshotStep::End { .. } => link.snapshot_bytes = 0,
+            });
             if peer_vote > vote {
                 break;
             }

@@ -9,7 +9,12 @@ async fn leader_with_unfinished_removal(quorum: &mut TestQuorum) -> (MembershipC
     for node in &quorum.nodes {
         node.stop_background_tasks().await;
     }
-    let changes = MembershipChanges::new(leader.raft().clone(), leader.id(), Duration::ZERO);
+    let changes = MembershipChanges::new(
+        leader.raft().clone(),
+        PeerLinks::default(),
+        leader.id(),
+        Duration::ZERO,
+    );
     wait_until("the membership is committed", || changes.committed_membership().is_some()).await;
     let nodes = changes.effective_membership();
     let nodes: BTreeMap<_, _> = nodes.nodes().map(|(id, member)| (*id, member.clone())).collect();
@@ -51,4 +56,17 @@ async fn new_address_of_a_removed_voter_does_not_add_it_again() {
     assert_eq!(changes.effective_membership().membership().get_node(&removed), None);
     drop(changes);
     quorum.stop_all().await;
+}
+
+#[test]
+fn learner_is_given_up_only_without_progress() {
+    let start = time::Instant::now();
+    let mut progress = CatchUpProgress::new(start);
+    // A long snapshot transfer, then entries, then a lag that grows and a transfer that begins again.
+    let positions =
+        [(u64::MAX, 10, 9), (u64::MAX, 20, 18), (900, 0, 27), (950, 0, 36), (990, 15, 38)];
+    let results = positions.map(|(lag, snapshot_bytes, minutes)| {
+        progress.has_stopped(lag, snapshot_bytes, start + Duration::from_secs(60 * minutes))
+    });
+    assert_eq!(results, [false, false, false, false, true]);
 }
