@@ -175,7 +175,7 @@ impl HealthMonitor {
     }
 
     fn fetch_count(&self) -> u64 {
-        self.metrics.api(ApiKey::Fetch as i16).requests.get()
+        self.fetch_server.misdirected_fetch_count()
     }
 
     /// The other nodes that have reported a Fetch within this time.

@@ -15,6 +15,7 @@ use super::fetch_reader::FetchReader;
 use super::fetch_snapshot;
 use super::observers::Observers;
 use crate::ids::{DivergedBroker, Epoch, ReplicaState};
+use crate::metrics::Counter;
 use crate::refusal;
 use crate::time_and_random::{Clock, Ticks};
 
@@ -24,6 +25,8 @@ pub struct FetchServer {
     published_state: watch::Receiver<Arc<PublishedState>>,
     observers: Arc<Observers>,
     reader: FetchReader,
+    /// The requests of unfenced brokers that have arrived while another node led.
+    misdirected_fetches: Arc<Counter>,
     clock: Arc<dyn Clock>,
     cluster_id: Arc<str>,
     fetch_timeout_ms: i64,
@@ -41,6 +44,7 @@ impl FetchServer {
             published_state,
             observers: Arc::default(),
             reader: FetchReader::default(),
+            misdirected_fetches: Arc::default(),
             clock,
             cluster_id: cluster_id.into(),
             fetch_timeout_ms,
@@ -50,6 +54,11 @@ impl FetchServer {
     /// The id of the cluster.
     pub fn cluster_id(&self) -> &str {
         &self.cluster_id
+    }
+
+    /// How often unfenced brokers have asked this node while another one led.
+    pub(crate) fn misdirected_fetch_count(&self) -> u64 {
+        self.misdirected_fetches.get()
     }
 
     /// The observers that fetch from this node.
@@ -136,6 +145,11 @@ impl FetchServer {
         ctx.awaited_snapshot_end =
             published_state.awaited_snapshots.awaited_end_offset(replica.0, ctx.now);
         let (decision, error) = fetch::decide_fetch(request, published_state, &ctx);
+        let is_unfenced =
+            || published_state.image.broker(replica.0).is_some_and(|broker| !broker.fenced);
+        if error.is_none() && !published_state.quorum.leads() && is_unfenced() {
+            self.misdirected_fetches.inc();
+        }
         let partition = request.topics.first().and_then(|topic| topic.partitions.first());
         let Some(partition) = partition.filter(|_| replica.0.0 >= 0) else {
             return (decision, error);

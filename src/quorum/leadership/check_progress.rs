@@ -154,12 +154,13 @@ impl ProgressCheck {
         if let Some(observation) = self.report(FindingKind::SlowDisk, observation) {
             tracing::warn!("the disk of this node is slow: {observation}");
         }
-        let sync_time = running_time.max(sustained_time);
-        if !is_leader || sync_time <= STALL_TIME_MAX {
+        // Only while this node syncs do the responses of the others tell how fast they sync.
+        if !is_leader || running_time <= STALL_TIME_MAX {
             return;
         }
         let is_faster = |id| {
-            self.links.with_link(id, |link| link.response_time()) * FASTER_DISK_FACTOR < sync_time
+            self.links.with_link(id, |link| link.response_time()) * FASTER_DISK_FACTOR
+                < running_time
         };
         let reason = "its disk is much slower than those of the other voters";
         self.leadership_transfer.resign_for(reason, Electorate::Others, is_faster).await;

@@ -46,7 +46,7 @@ use crate::time_and_random::{Clock, Ticks};
 
 /// How often the leader checks; a small part of any reasonable fetch timeout.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// Slow disks extend the contact by no more than this, unless a majority answers requests that need no sync.
+/// Slow disks extend the contact by no more than this, unless a majority has answered requests that need no sync within this time.
 const UNCONFIRMED_ALLOWANCE_MAX: Duration = Duration::from_secs(3);
 /// The leader counts as up to date while its own disk is behind by no more than this.
 const OWN_LAG_MS_MAX: Millis = 250;
@@ -122,8 +122,8 @@ impl QuorumCheck {
         let response_time = |id: &u64| self.links.with_link(*id, |link| link.response_time());
         let response_time = voters.iter().map(response_time).max().unwrap_or_default();
         let allowance = self.latencies.round_time().max(response_time * 2);
-        let round_trips = identities.round_trips();
-        let answering_count = voters.iter().filter(|id| round_trips.contains_key(id)).count();
+        let has_answered = |id: &&u64| identities.has_answered(**id, UNCONFIRMED_ALLOWANCE_MAX);
+        let answering_count = voters.iter().filter(has_answered).count();
         let has_majority = 2 * (answering_count + 1) > voters.len() + 1;
         if has_majority { allowance } else { allowance.min(UNCONFIRMED_ALLOWANCE_MAX) }
     }

@@ -16,6 +16,7 @@ use super::leader_lease::{LeaderLease, LeaseEnd};
 use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::latencies::Latencies;
 use crate::quorum::log::raft_log_storage::RaftLog;
+use crate::quorum::membership::skip_used_terms;
 use crate::quorum::openraft_types::{TypeConfig, Vote};
 use crate::quorum::peers::identity_check::PeerIdentities;
 use crate::time_and_random::RandomSource;
@@ -28,6 +29,10 @@ const TURNS_PER_HEARTBEAT: u32 = 4;
 const QUICK_ATTEMPTS_MAX: u32 = 12;
 /// The pause between later attempts, unless a round of turns is longer.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// The longest pause between two attempts. The sync that made a turn long may have been the last slow one.
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(4);
+/// A leader that has resigned leaves the election to the others for this long.
+const SUCCESSION_TIME: Duration = Duration::from_secs(5);
 /// A turn doubles at most so many times.
 const DOUBLINGS_MAX: u32 = 7;
 /// Doubling makes no turn longer than this.
@@ -92,7 +97,7 @@ impl ElectionTimer {
             // The log has a vote as soon as it is being written; openraft's metrics have it only when it is on the disk.
             let vote = self.log.vote();
             let leader = self.lease.leader_vote();
-            let (start, lease_end) = self.lease.election_start(self.latencies.round_trip());
+            let (start, lease_end) = self.lease.election_start(&self.latencies);
             let has_leader = start > now && campaign.election_began_at.is_none();
             if std::mem::replace(&mut last_leader, leader) != leader || has_leader {
                 campaign = Campaign::default();
@@ -103,8 +108,13 @@ impl ElectionTimer {
             let mut wake_at = now + CHECK_INTERVAL;
             let is_leader =
                 self.raft.server_metrics().borrow_watched().state == ServerState::Leader;
-            if is_leader || !self.identities.can_become_candidate() {
+            if !self.identities.can_become_candidate() {
                 // There is nothing to do.
+            } else if is_leader {
+                let has_resigned = lease_end.is_some() && vote == leader;
+                if has_resigned && now > start + SUCCESSION_TIME + self.latencies.round_time() {
+                    self.end_own_term(vote).await?;
+                }
             } else if self.identities.other_voters().is_empty() {
                 self.elect_single_voter(unused_vote.take()).await?;
             } else {
@@ -149,6 +159,13 @@ impl ElectionTimer {
         Ok(())
     }
 
+    /// A leader that has resigned remains openraft's leader until it sees a later term, and so could never be elected again. It may be
+    /// the only voter that can win. The vote in the next term names no node, and gives way to any leader of that term.
+    async fn end_own_term(&self, vote: Option<Vote>) -> Result<()> {
+        let (Some(vote), Some(last_log_id)) = (vote, self.log.last_log_id()) else { return Ok(()) };
+        skip_used_terms::skip_past_term(&self.raft, vote.leader_id.term + 1, last_log_id).await
+    }
+
     /// The only voter needs no turn. A vote for itself belongs to a running election, unless it is `initial_vote`.
     async fn elect_single_voter(&self, initial_vote: Option<Vote>) -> Result<()> {
         let local_id = self.identities.local_key().node_id;
@@ -188,7 +205,7 @@ impl Campaign {
             (Some(attempted_at), _) => {
                 let is_quick = self.attempt_count < QUICK_ATTEMPTS_MAX;
                 let pause_min = if is_quick { Duration::ZERO } else { RETRY_PAUSE };
-                attempted_at + pause_min.max(single_turn * turns.voter_count)
+                attempted_at + (single_turn * turns.voter_count).clamp(pause_min, RETRY_PAUSE_MAX)
             }
             (None, Some(began_at)) => {
                 let jitter = turn * self.jitter_percent / 200;
@@ -244,5 +261,6 @@ mod tests {
         assert_eq!(next_attempts(&campaign, start, 0, 0), [32, 32]);
         (1..QUICK_ATTEMPTS_MAX).for_each(|_| campaign.note_attempt(start));
         assert_eq!(next_attempts(&campaign, start, 0, 0), [250, 250]);
+        assert_eq!(next_attempts(&campaign, start, 3_000, 0), [4_000, 4_000]);
     }
 }

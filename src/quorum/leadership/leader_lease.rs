@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use crate::locks::lock;
 use crate::quorum::apply::state_machine::StateMachine;
+use crate::quorum::latencies::Latencies;
 use crate::quorum::openraft_types::{TypeConfig, Vote};
 use crate::settings::Settings;
 
@@ -96,9 +97,10 @@ impl LeaderLease {
     }
 
     /// From when this node may ask for votes, unless it hears the leader before; and why the lease ended early.
-    pub(crate) fn election_start(&self, round_trip: Duration) -> (Instant, Option<LeaseEnd>) {
+    pub(crate) fn election_start(&self, latencies: &Latencies) -> (Instant, Option<LeaseEnd>) {
+        let (round_trip, round_time) = (latencies.round_trip(), latencies.round_time());
         let state = lock(&self.0.state);
-        (state.election_start(round_trip), state.end.map(|(reason, _)| reason))
+        (state.election_start(round_trip, round_time), state.end.map(|(reason, _)| reason))
     }
 
     /// How many leaders were replaced within this time, because they had become silent.
@@ -124,9 +126,13 @@ impl LeaderLease {
         is_pre_vote: bool,
     ) -> Result<VoteResponse<TypeConfig>> {
         if is_pre_vote || !request.leadership_transfer {
+            let stored_vote = raft.server_metrics().borrow_watched().vote;
             // This changes nothing, and returns the vote and the last entry once earlier votes are on the disk.
             let mut response = raft.pre_vote(request.clone()).await.context("raft has stopped")?;
-            response.vote_granted = !self.has_leader(raft, response.vote)
+            // A pre-vote that has waited for the sync of a vote would end the election that this vote is about to decide.
+            let is_outdated = is_pre_vote && response.vote.leader_id != stored_vote.leader_id;
+            response.vote_granted = !is_outdated
+                && !self.has_leader(raft, response.vote)
                 && request.last_log_id >= response.last_log_id
                 && request.vote >= response.vote;
             if is_pre_vote || !response.vote_granted {
@@ -205,11 +211,11 @@ impl LeaseState {
         self.leader_vote.is_some() && self.end.is_none() && now - self.heard_at <= self.lease_time
     }
 
-    fn election_start(&self, round_trip: Duration) -> Instant {
+    fn election_start(&self, round_trip: Duration, round_time: Duration) -> Instant {
         match self.end {
             Some((LeaseEnd::Crash, ended_at)) => ended_at,
             // The successor goes first.
-            Some((LeaseEnd::Transfer, ended_at)) => ended_at + self.lease_time / 2 + round_trip,
+            Some((LeaseEnd::Transfer, ended_at)) => ended_at + self.lease_time / 2 + round_time,
             // A node that has just started cannot disturb a leader, because the others refuse its pre-votes.
             None if self.leader_vote.is_none() => self.heard_at + self.lease_time / 2,
             None => self.heard_at + self.timeout() + round_trip,
@@ -254,7 +260,7 @@ mod tests {
         }
 
         fn election_start_ms(&self) -> u128 {
-            (self.state.election_start(ROUND_TRIP) - self.start).as_millis()
+            (self.state.election_start(ROUND_TRIP, 4 * ROUND_TRIP) - self.start).as_millis()
         }
     }
 
@@ -279,7 +285,7 @@ mod tests {
         lease.renew(5, 600);
         assert!(lease.state.is_valid(lease.at(600)));
         lease.end(5, LeaseEnd::Transfer, 700);
-        assert_eq!(lease.election_start_ms(), 980);
+        assert_eq!(lease.election_start_ms(), 1_070);
     }
 
     #[test]

@@ -53,9 +53,10 @@ impl SyncTimes {
         lock(&self.state).running_since.map_or(Duration::ZERO, |start| start.elapsed())
     }
 
-    /// The time that the next sync is expected to take: that of the last one, or of the running one if that is longer.
+    /// The time that the next sync is expected to take: that of the running one, or what the last two took at least.
     pub(crate) fn expected_time(&self) -> Duration {
-        self.recent_durations()[0].max(self.running_time())
+        let [last, previous, ..] = self.recent_durations();
+        last.min(previous).max(self.running_time())
     }
 
     /// The time that each of the last few syncs took at least.
@@ -80,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn single_slow_sync_is_expected_again_but_not_sustained() {
+    fn single_slow_sync_is_not_expected_again() {
         let times = SyncTimes::default();
         let now = Instant::now();
         let sync = |ms| {
@@ -88,7 +89,7 @@ mod tests {
             (times.expected_time().as_millis(), times.sustained_time().as_millis())
         };
         let results = [1, 900, 700, 800, 2].map(sync);
-        assert_eq!(results, [(1, 0), (900, 0), (700, 1), (800, 700), (2, 2)]);
+        assert_eq!(results, [(0, 0), (1, 0), (700, 1), (700, 700), (2, 2)]);
         assert_eq!(times.metrics().sync_time.count(), 5);
     }
 

@@ -20,6 +20,8 @@ use crate::quorum::openraft_types::TypeConfig;
 
 /// A request without a response is repeated after so many heartbeat intervals.
 const REPEAT_HEARTBEATS: u32 = 2;
+/// Most copies on one connection. A node stops reading at 64 requests without a response, and would not notice a closed connection.
+const COPIES_MAX: u32 = 48;
 /// A second connection is opened after so many heartbeat intervals at the earliest. After a lost packet TCP retries in growing
 /// intervals, and a new connection is faster.
 const STALLED_HEARTBEATS: u32 = 4;
@@ -80,14 +82,19 @@ impl PeerClient {
         };
         let sent_at = Instant::now();
         let correlation = connection.send_request(peer_messages::APPEND, write_request).await?;
-        loop {
+        let mut copy_count = 1;
+        let body = loop {
             let response = connection.receive_response(correlation);
-            if let Ok(body) = timeout(interval * REPEAT_HEARTBEATS, response).await {
-                let body = body?;
-                self.with_link(|link| link.note_response_time(sent_at.elapsed()));
-                return Ok((connection, body));
+            match timeout(interval * REPEAT_HEARTBEATS, response).await {
+                Ok(body) => break body?,
+                Err(_) if copy_count == COPIES_MAX => {}
+                Err(_) => {
+                    connection.send_request(peer_messages::APPEND, write_request).await?;
+                    copy_count += 1;
+                }
             }
-            connection.send_request(peer_messages::APPEND, write_request).await?;
-        }
+        };
+        self.with_link(|link| link.note_response_time(sent_at.elapsed()));
+        Ok((connection, body))
     }
 }

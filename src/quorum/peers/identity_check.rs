@@ -457,6 +457,13 @@ impl PeerIdentities {
         round_trips.insert(node, (round_trip, Instant::now()));
     }
 
+    /// Whether this node has answered a request that needs no disk within this time.
+    pub(crate) fn has_answered(&self, node: u64, time_limit: Duration) -> bool {
+        lock(&self.0.round_trips)
+            .get(&node)
+            .is_some_and(|(_, ended_at)| ended_at.elapsed() <= time_limit)
+    }
+
     /// The last round trip to each node that has answered recently.
     pub(crate) fn round_trips(&self) -> BTreeMap<u64, Duration> {
         let round_trips = lock(&self.0.round_trips);

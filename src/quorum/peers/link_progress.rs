@@ -73,7 +73,7 @@ impl Link {
 
     /// Notes the time of a response. A long time is forgotten gradually, since not every heartbeat waits for a sync.
     pub(super) fn note_response_time(&mut self, time: Duration) {
-        self.response_time = time.max(self.response_time * 7 / 8);
+        self.response_time = time.max(self.response_time * 31 / 32);
     }
 
     /// Notes the response to a heartbeat that was sent at this time.

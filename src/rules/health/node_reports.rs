@@ -15,7 +15,7 @@ pub(crate) struct NodeReport {
     /// What it has found wrong with itself.
     #[serde(default)]
     pub(crate) findings: Vec<NodeFinding>,
-    /// Whether it has answered a Fetch since its last report. Brokers send those to a follower while they look for the leader.
+    /// Whether it has answered the Fetch of an unfenced broker since its last report. Brokers send those to a follower while they look for the leader.
     #[serde(default)]
     pub(crate) has_answered_fetch: bool,
 }

@@ -1,9 +1,10 @@
 //! Tests quorums whose links are long or half broken, with the default times.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use yakt::controller::RaftClient;
+use yakt::controller::{QuorumEvent, RaftClient};
 
 use super::cluster::{Cluster, topic_names, with_long_election_timeout};
 use super::node::Decider;
@@ -57,4 +58,28 @@ fn forgotten_connections_are_replaced_without_an_election() {
     cluster.commit_topics(leader, &mut decider, &topic_names("b", 1));
     cluster.assert_converged(2);
     assert_eq!(cluster.wait_for_leader(), (leader, epoch));
+}
+
+/// Its log is the longest, and no entry reaches the only other voter that runs.
+#[test]
+fn resigned_leader_can_be_elected_again() {
+    let mut cluster = Cluster::start_all(3);
+    let (leader, epoch, image) = cluster.wait_for_newer_leader(0);
+    let mut decider = Decider::new(epoch, image);
+    cluster.commit_topics(leader, &mut decider, &topic_names("a", 1));
+    cluster.assert_converged(1);
+    let follower = (leader + 1) % 3;
+    let blocks_appends = Arc::clone(&cluster.nodes[follower].link.should_block_appends);
+    blocks_appends.store(true, Ordering::Relaxed);
+    cluster.kill_node((leader + 2) % 3);
+    let (runtime, node) = cluster.node(leader);
+    node.quorum.propose(decider.topic_proposal("b"));
+    runtime.block_on(async {
+        while !matches!(node.next_event().await, QuorumEvent::OutOfContact { .. }) {}
+        node.quorum.resign(epoch);
+        node.wait_until(|state| state.quorum.epoch > epoch && state.quorum.leads()).await;
+    });
+    blocks_appends.store(false, Ordering::Relaxed);
+    let (_, _, image) = cluster.wait_for_newer_leader(epoch);
+    assert_eq!(image.end_offset(), 2);
 }
