@@ -160,7 +160,9 @@ def what_prometheus_says(folder, program):
     assert not complaints, complaints
     names = set(re.findall("^([a-z_]+)", page, re.MULTILINE))
     rules = (HERE / "alerts.yml").read_text()
-    asked = set(re.findall("(?:kafka|yakt)_[a-z_]+", rules)) - {"yakt_certificate_end_seconds"}
+    # A single node without TLS has neither of these.
+    conditional = {"yakt_certificate_end_seconds", "yakt_peer_round_trip_seconds"}
+    asked = set(re.findall("(?:kafka|yakt)_[a-z_]+", rules)) - conditional
     assert asked <= names, f"rules use metrics that are not exported: {asked - names}"
     node.terminate()
     assert node.wait(TIMEOUT_S) == 0
