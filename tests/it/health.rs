@@ -58,6 +58,10 @@ fn all_nodes_report_offline_controller() {
     };
     let mut nodes: Vec<_> = roots.iter().zip(three_voter_configs().0).map(start).collect();
     nodes.iter().for_each(Node::wait_until_ready);
+    nodes[1].wait_for_response_text("/metrics", "\nyakt_peer_round_trip_seconds{peer=\"");
+    let metrics = nodes[1].http_get("/metrics");
+    let syncs = metrics.lines().find_map(|line| line.strip_prefix("yakt_log_syncs_total "));
+    assert!(syncs.is_some_and(|count| count != "0"), "{syncs:?}");
     nodes.remove(0).kill();
     nodes.iter().for_each(|node| assert_problems_reported(node, &["offline_controllers"]));
 }
