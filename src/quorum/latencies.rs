@@ -10,6 +10,10 @@ use super::peers::identity_check::PeerIdentities;
 const SYNCS_PER_ROUND: u32 = 3;
 /// A connection, a pre-vote and a vote take a round trip each, and one more is the margin.
 const ROUND_TRIPS_PER_ROUND: u32 = 4;
+/// From a vote until the winner's first request: two syncs of the voter, two of the winner, and one as the margin.
+const SYNCS_PER_ELECTION: u32 = 5;
+/// The vote and that request take a round trip each.
+const ROUND_TRIPS_PER_ELECTION: u32 = 2;
 /// A longer round trip is taken for a pause of a process. On a link that really is longer, failed elections lengthen the turns.
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(400);
 /// A disk that hangs extends no time limit by more than this.
@@ -30,7 +34,16 @@ impl Latencies {
 
     /// The time for one round of the protocol: until a candidate's request reaches the voters, or a write is committed.
     pub(crate) fn round_time(&self) -> Duration {
-        let syncs = self.sync_times.expected_time() * SYNCS_PER_ROUND;
-        (syncs + self.round_trip() * ROUND_TRIPS_PER_ROUND).min(ROUND_TIME_MAX)
+        self.time_for(SYNCS_PER_ROUND, ROUND_TRIPS_PER_ROUND)
+    }
+
+    /// The time after a vote within which this node hears the winner, if there is one.
+    pub(crate) fn election_time(&self) -> Duration {
+        self.time_for(SYNCS_PER_ELECTION, ROUND_TRIPS_PER_ELECTION)
+    }
+
+    fn time_for(&self, syncs: u32, round_trips: u32) -> Duration {
+        let time = self.sync_times.expected_time() * syncs + self.round_trip() * round_trips;
+        time.min(ROUND_TIME_MAX)
     }
 }

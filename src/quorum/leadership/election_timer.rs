@@ -63,6 +63,8 @@ struct Turns {
     base_length: Duration,
     /// [`Latencies::round_time`].
     round_time: Duration,
+    /// [`Latencies::election_time`].
+    election_time: Duration,
 }
 
 /// What has happened since this node last had a leader.
@@ -143,6 +145,7 @@ impl ElectionTimer {
             voter_count: other_voters.len() as u32 + 1,
             base_length: self.heartbeat_interval / TURNS_PER_HEARTBEAT,
             round_time: self.latencies.round_time(),
+            election_time: self.latencies.election_time(),
         }
     }
 
@@ -197,8 +200,10 @@ impl Campaign {
     /// When this node asks for pre-votes next, if it may do so from `start` on. An election gets at least `time_min`.
     fn next_attempt(&self, start: Instant, turns: Turns, time_min: Duration) -> Instant {
         let single_turn = turns.base_length + turns.round_time;
-        let doubled_turn = single_turn * (1 << self.election_count.min(DOUBLINGS_MAX));
-        let turn = doubled_turn.min(DOUBLED_TURN_MAX).max(single_turn);
+        let doubled = |time: Duration, count: u32| {
+            (time * (1 << count.min(DOUBLINGS_MAX))).min(DOUBLED_TURN_MAX).max(time)
+        };
+        let turn = doubled(single_turn, self.election_count);
         // The first voter waits for a part of a turn, until the others have ended their leases.
         let first_turn = start + single_turn * turns.rank + turns.base_length / 4;
         let later_turn = match (self.attempted_at, self.election_began_at) {
@@ -208,8 +213,10 @@ impl Campaign {
                 attempted_at + (single_turn * turns.voter_count).clamp(pause_min, RETRY_PAUSE_MAX)
             }
             (None, Some(began_at)) => {
-                let jitter = turn * self.jitter_percent / 200;
-                began_at + time_min.max(turn * 2) + turn * turns.rank + jitter
+                let first_time = turns.base_length * TURNS_PER_HEARTBEAT + turns.election_time;
+                let election_time = doubled(first_time, self.election_count.saturating_sub(1));
+                let jitter = turn * self.jitter_percent / 800;
+                began_at + time_min.max(election_time) + turn * turns.rank + jitter
             }
             (None, None) => first_turn,
         };
@@ -229,6 +236,7 @@ mod tests {
                 voter_count: 2,
                 base_length: Duration::from_millis(16),
                 round_time: Duration::from_millis(round_ms),
+                election_time: Duration::from_millis(round_ms),
             };
             (campaign.next_attempt(start, turns, Duration::from_millis(min_ms)) - start).as_millis()
         })
@@ -247,11 +255,11 @@ mod tests {
         campaign.note_election(start, 0);
         assert_eq!(next_attempts(&campaign, start, 0, 0), [64, 96]);
         assert_eq!(next_attempts(&campaign, start, 0, 500), [500, 532]);
-        assert_eq!(next_attempts(&campaign, start, 484, 500), [2_000, 3_000]);
+        assert_eq!(next_attempts(&campaign, start, 484, 500), [548, 1_548]);
         campaign.note_election(start, 50);
-        assert_eq!(next_attempts(&campaign, start, 0, 0), [144, 208]);
+        assert_eq!(next_attempts(&campaign, start, 0, 0), [132, 196]);
         (0..100).for_each(|_| campaign.note_election(start, 0));
-        assert_eq!(next_attempts(&campaign, start, 484, 0), [16_000, 24_000]);
+        assert_eq!(next_attempts(&campaign, start, 484, 0), [8_000, 16_000]);
     }
 
     #[test]

@@ -101,6 +101,7 @@ async fn wait_for_crash(identities: &PeerIdentities, leader: u64, heartbeat: Dur
         addresses.extend(accepted_address.clone().filter(|address| !addresses.contains(address)));
         let mut idle_connection = None;
         for address in addresses {
+            let attempted_at = Instant::now();
             match open_idle_connection(identities, leader, &member, &address).await {
                 Ok(connection) => {
                     accepted_address = Some(address);
@@ -110,6 +111,8 @@ async fn wait_for_crash(identities: &PeerIdentities, leader: u64, heartbeat: Dur
                 Err(error) => {
                     let has_accepted = accepted_address.as_ref() == Some(&address);
                     if has_accepted && is_connection_refused(&error) {
+                        // The turns of the election follow from the newest round trip.
+                        identities.record_round_trip(leader, attempted_at.elapsed());
                         return;
                     }
                 }
