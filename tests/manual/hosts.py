@@ -17,13 +17,14 @@ NETWORK = "10.33.0"
 OWN_DIRECTORIES = ("etc", "home", "root")
 TIMEOUT_SECONDS = 60
 
-# What the last command of a block leaves in the environment is there for the next, on each host.
+# What the last command of a block leaves in the environment is there for the next, on each host. The file is replaced
+# at once, because a server that has just been started may be reading it.
 SHELL = """
 set -a; . {session}
 cd /root
 {command}
 status=$?
-export -p | grep -vE ' (PWD|OLDPWD|SHLVL|_)=' >{session}
+export -p | grep -vE ' (PWD|OLDPWD|SHLVL|_)=' >{session}.new && mv {session}.new {session}
 exit $status
 """
 
