@@ -181,7 +181,7 @@ impl TestNode {
     }
 }
 
-/// Waits for something that comes by itself.
+/// Polls until the condition is true, and panics after a timeout.
 pub(super) async fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     let poll = async {
         while !condition() {

@@ -254,7 +254,7 @@ impl NameResolver {
     }
 }
 
-/// Changes a state in a way that nobody waits for.
+/// Updates the state without notifying the tasks that wait for a look-up.
 fn update_silently(state: &watch::Sender<HostState>, update: impl FnOnce(&mut HostState)) {
     state.send_if_modified(|state| {
         update(state);

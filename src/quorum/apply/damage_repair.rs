@@ -64,7 +64,8 @@ impl DamageRepair {
         reports.into_iter().filter_map(|report| report.take()).max_by_key(|entry| entry.index)
     }
 
-    /// Takes the next step. Clears `unreadable_index` when nobody needs that entry. Fails if raft has stopped.
+    /// Requests a snapshot if one is needed. Once a snapshot covers the unreadable entry, purges the log up to that snapshot and
+    /// clears `unreadable_index`. An error means that raft has stopped.
     async fn repair(&self, unreadable_index: &mut Option<u64>) -> Result<()> {
         let newest_index = self.snapshots.last_log_id().map(|id| id.index);
         if self.snapshots.has_damaged_snapshot() || *unreadable_index > newest_index {

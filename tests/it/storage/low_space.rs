@@ -36,7 +36,7 @@ async fn history_gives_way_before_the_disk_is_full() {
         return;
     };
     let mut settings = standalone_settings(&disk.path().join("log"));
-    // No snapshot is due by itself, and raft keeps all these entries.
+    // The size of the log triggers no snapshot, and raft retains all entries of this test.
     settings.metadata_log_max_record_bytes_between_snapshots = 1 << 30;
     let mut node = Node::start(settings.clone()).await;
     let (epoch, image) = node.wait_for_leadership().await;
