@@ -17,6 +17,7 @@ mod hand_back;
 mod maintenance;
 mod history_source;
 mod moves;
+mod observe;
 mod policy;
 mod migrate_in_place;
 mod admit_diverged_broker;
@@ -109,6 +110,11 @@ enum Command {
     /// Without options, shows the rules, the topics that violate them, and the protected topics. The active controller
     /// refuses requests that violate a rule with POLICY_VIOLATION, also those of super users.
     Policy(policy::PolicyArgs),
+    /// Serve the console, health, metrics and history of a cluster whose controllers are Apache Kafka's.
+    ///
+    /// Follows their metadata log, and changes nothing in the cluster. It needs ClusterAction and Describe on the cluster.
+    /// The history is kept in ./yakt-observer, and contains credentials.
+    Observe(observe::ObserveArgs),
     /// Print metadata changes as they happen, with the user who made them.
     Tail(tail::TailArgs),
     /// Print the metadata state or log as JSON, one record per line, without secrets.
@@ -314,6 +320,7 @@ fn run_command(command: Option<Command>, log: &StderrLog) -> anyhow::Result<Exit
         Some(Command::ReplicationFactor(args)) => return moves::run_replication_factor(&args),
         Some(Command::Moves(args)) => return moves::run_moves(&args),
         Some(Command::Policy(args)) => policy::run_policy(&args)?,
+        Some(Command::Observe(args)) => observe::run_observe(&args, log)?,
         Some(Command::Tail(args)) => tail::run_tail(&args)?,
         Some(Command::Dump(args)) => dump::run_dump(&args)?,
         Some(Command::Diff(args)) => return diff::run_diff(&args, log),

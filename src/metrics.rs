@@ -3,6 +3,7 @@
 //! page reads them there.
 
 pub(crate) mod node_findings;
+pub(crate) mod observer_report;
 pub(crate) mod quorum_metrics;
 
 use std::collections::BTreeMap;
@@ -50,6 +51,8 @@ pub struct Metrics {
     policy_violations: Mutex<PolicyViolationCounts>,
     /// What this node has found wrong with itself.
     pub(crate) findings: NodeFindings,
+    /// Only `yakt observe` fills it.
+    pub(crate) observer: Mutex<observer_report::ObserverReport>,
     /// Sync times and round trips.
     pub(crate) quorum: Arc<QuorumMetrics>,
 

@@ -10,6 +10,7 @@
 mod broker_sizes;
 pub(crate) mod certificate_reload;
 pub(crate) mod disk_space;
+pub(crate) mod observer;
 mod watch_old_controllers;
 mod unreached_leader;
 mod wait_for_broker_shutdown;

@@ -5,9 +5,11 @@ mod doctor;
 mod metadata_source;
 mod watch_changes;
 mod export;
+pub(crate) mod observe;
 
 pub use doctor::{Finding, Severity, examine};
 pub use export::{Export, export, export_with_warnings};
 pub use metadata_source::MetadataSource;
 pub use status::{ClusterStatus, QuorumStatus, VoterStatus, status, status_over_http};
+pub(crate) use status::{observer_report_over_http, status_and_observer_report};
 pub use watch_changes::{ChangeQuery, ChangesEnd, WatchEvent};

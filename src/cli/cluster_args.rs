@@ -62,10 +62,16 @@ impl ClusterArgs {
                     .await
             });
         }
-        let file = self.config.clone().or_else(|| self.at.as_ref().map(PathBuf::from));
+        let file = self.file();
         let local_settings =
             if file.is_some() { Settings::default() } else { load_settings(None, &[])? };
         BootstrapControllers::find(None, file.as_deref(), command_config, &local_settings)
+    }
+
+    /// The properties file, if one is named.
+    pub(super) fn file(&self) -> Option<PathBuf> {
+        let argument = self.at.as_ref().filter(|_| self.addresses().is_none());
+        self.config.clone().or_else(|| argument.map(PathBuf::from))
     }
 
     fn addresses(&self) -> Option<&str> {

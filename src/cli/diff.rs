@@ -97,6 +97,11 @@ fn compare_states(args: &DiffArgs) -> anyhow::Result<bool> {
                 ))??;
                 None
             }
+            HistorySource::Apache(controllers) => {
+                let source =
+                    block_on_multi_thread(MetadataSource::from_apache_controllers(&controllers))??;
+                Some(load_images_from_log(&source, since_option, until_option)?)
+            }
             HistorySource::Log(source) => {
                 let states = load_images_from_log(&source, since_option, until_option);
                 source.close();

@@ -22,6 +22,8 @@ pub(super) enum HistorySource {
     Http(Box<HttpClient>),
     /// Files, or a copy of the log of running controllers.
     Log(MetadataSource),
+    /// Apache's controllers, whose log can be copied and followed.
+    Apache(BootstrapControllers),
 }
 
 impl HistorySource {
@@ -91,6 +93,9 @@ impl HistorySource {
         command_config: Option<&Path>,
         settings: &Settings,
     ) -> Result<Self> {
+        if controllers.are_apache().await? {
+            return Ok(Self::Apache(controllers));
+        }
         let cause = match controllers.find_http_client(command_config, settings).await {
             Ok(client) => return Ok(Self::Http(Box::new(client))),
             Err(cause) => cause,

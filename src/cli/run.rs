@@ -193,21 +193,21 @@ fn cluster_id(args: &RunArgs, settings: &Settings) -> anyhow::Result<Option<Stri
 
 /// Runs the node to its end, and abandons threads that do not end. The node has closed its store by then, and
 /// other writes of these threads can be interrupted at any moment.
-fn run_and_shut_down<T>(runtime: Runtime, node: impl Future<Output = T>) -> T {
+pub(super) fn run_and_shut_down<T>(runtime: Runtime, node: impl Future<Output = T>) -> T {
     let result = runtime.block_on(node);
     runtime.shutdown_timeout(THREAD_SHUTDOWN_TIMEOUT);
     result
 }
 
 /// A full disk behind standard output, or a closed one, does not stop the node.
-fn print_or_warn(text: &str) {
+pub(super) fn print_or_warn(text: &str) {
     if let Err(error) = print_line(text) {
         tracing::warn!("{error:#}");
     }
 }
 
 /// Sends logs to standard error. The returned function applies a changed log level.
-fn start_logging(settings: &Settings, log: StderrLog) -> Box<dyn Fn(&Settings)> {
+pub(super) fn start_logging(settings: &Settings, log: StderrLog) -> Box<dyn Fn(&Settings)> {
     let on_terminal = io::IsTerminal::is_terminal(&io::stderr());
     log.set_json(settings.yakt_log_is_json);
     let subscriber =

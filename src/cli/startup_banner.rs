@@ -71,7 +71,7 @@ fn local_broker_commands(broker: &LocalBroker, cluster: &str, servers: &str) -> 
 }
 
 /// The address of the console on the first HTTP listener; `None` if it is off.
-fn console_url(started_node: &StartedNode<'_>) -> Option<String> {
+pub(super) fn console_url(started_node: &StartedNode<'_>) -> Option<String> {
     let settings = started_node.settings;
     let listener = settings.yakt_http_listeners.first().filter(|_| settings.yakt_http_console)?;
     let address = started_node.http.first()?;

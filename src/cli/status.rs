@@ -10,6 +10,7 @@ use super::{block_on, print_line};
 use crate::admin::inspect::{self, ClusterStatus, QuorumStatus, VoterStatus};
 use crate::describe::many;
 use crate::ids::{BrokerId, listed};
+use crate::metrics::observer_report::ObserverReport;
 use crate::rules::health::HealthProblem;
 
 /// Exit status if there are problems; 1 means that no controller answered.
@@ -29,17 +30,30 @@ pub(super) struct StatusArgs {
 /// Prints the state of the cluster. The exit status is 0 if it is healthy, 2 if not, and 1 if no controller
 /// answers.
 pub(super) fn run_status(args: &StatusArgs) -> anyhow::Result<ExitCode> {
-    let status = match args.cluster_options.http_client()? {
-        Some(client) => block_on(inspect::status_over_http(&client))??,
-        None => block_on(inspect::status(&args.cluster_options.bootstrap_controllers()?))??,
+    let (status, observer) = match args.cluster_options.http_client()? {
+        Some(client) => (
+            block_on(inspect::status_over_http(&client))??,
+            block_on(inspect::observer_report_over_http(&client))??,
+        ),
+        None => block_on(inspect::status_and_observer_report(
+            &args.cluster_options.bootstrap_controllers()?,
+        ))??,
     };
-    print_line(&if args.json { format_json(&status)? } else { format_status(&status) })?;
+    let observer = observer.as_ref();
+    print_line(&if args.json {
+        format_json(&status, observer)?
+    } else {
+        format_status(&status, observer)
+    })?;
     let is_healthy = status.health.problems.is_empty();
     Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::from(EXIT_UNHEALTHY) })
 }
 
 /// The fields of `/v1/health`, and what the screen shows.
-fn format_json(status: &ClusterStatus) -> anyhow::Result<String> {
+fn format_json(
+    status: &ClusterStatus,
+    observer: Option<&ObserverReport>,
+) -> anyhow::Result<String> {
     let quorum = status.quorum.as_ref().map(|quorum| {
         let voters = quorum.voters.iter().map(|voter| {
             json!({"id": voter.id.0, "address": voter.address, "lag": voter.lag, "behind_ms": voter.behind_ms})
@@ -53,7 +67,7 @@ fn format_json(status: &ClusterStatus) -> anyhow::Result<String> {
     let brokers =
         status.brokers.iter().map(|(id, is_fenced)| json!({"id": id.0, "fenced": is_fenced}));
     let health = &status.health;
-    let document = json!({
+    let mut document = json!({
         "status": health.status(),
         "node_id": health.node_id,
         "is_complete": health.is_complete,
@@ -65,17 +79,19 @@ fn format_json(status: &ClusterStatus) -> anyhow::Result<String> {
         "topics": status.topics,
         "partitions": status.partitions,
     });
+    if let Some(observer) = observer {
+        document["observer"] = serde_json::to_value(observer)?;
+    }
     Ok(serde_json::to_string_pretty(&document)?)
 }
 
 /// The status as text, on one screen.
-fn format_status(status: &ClusterStatus) -> String {
+fn format_status(status: &ClusterStatus, observer: Option<&ObserverReport>) -> String {
     let mut text = format!("Cluster     {}\n", status.cluster_id);
     text += &match &status.quorum {
         Some(quorum) => format_quorum(quorum),
         None => "Quorum      no leader\n".to_owned(),
     };
-    text += &format_brokers(&status.brokers);
     let ClusterStatus {
         topics,
         partitions,
@@ -85,10 +101,16 @@ fn format_status(status: &ClusterStatus) -> String {
         ..
     } = status;
     let topics = many(*topics, "topic");
-    text += &format!(
-        "Partitions  {partitions} in {topics}; {leaderless_count} without a leader, {under_replicated_count} with \
+    if observer.is_some_and(|report| report.confirmed_at.is_none()) && status.brokers.is_empty() {
+        text += "Brokers     unknown: only a leader sends the metadata log\n";
+    } else {
+        text += &format_brokers(&status.brokers);
+        text += &format!(
+            "Partitions  {partitions} in {topics}; {leaderless_count} without a leader, {under_replicated_count} with \
          replicas out of sync\n"
-    );
+        );
+    }
+    text.extend(observer.map(format_observer_report));
     text.extend(health.moves.iter().map(|moves| format!("Moves       {moves}\n")));
     if health.problems.is_empty() {
         return text + "Cluster is healthy.";
@@ -103,6 +125,30 @@ fn format_status(status: &ClusterStatus) -> String {
             names = format!(": {names}{more}");
         }
         text += &format!("\n  {:8}  {summary}{names}\n            {hint}", severity.name());
+    }
+    text
+}
+
+/// The lines about a cluster whose controllers are Apache's.
+pub(super) fn format_observer_report(report: &ObserverReport) -> String {
+    let mut text =
+        "Observed    from the metadata log, which has neither authors nor heartbeats\n".to_owned();
+    text.extend(
+        report
+            .gap
+            .map(|gap| format!("History     has a gap from offset {} to {}\n", gap.from, gap.to)),
+    );
+    if report.confirmed_at.is_none() {
+        return text;
+    }
+    text += match report.migration_obstacles.as_slice() {
+        [] => "Migration   no obstacles found: see docs/migrate.md\n",
+        _ => "Migration   not possible yet: see docs/migrate.md\n",
+    };
+    for (kind, findings) in
+        [("Obstacle", &report.migration_obstacles), ("Warning", &report.migration_warnings)]
+    {
+        text.extend(findings.iter().map(|finding| format!("            {kind}: {finding}.\n")));
     }
     text
 }
@@ -193,7 +239,7 @@ mod tests {
             Brokers     2 of 2 are alive
             Partitions  12 in 2 topics; 0 without a leader, 0 with replicas out of sync
             Cluster is healthy."#]]
-        .assert_eq(&format_status(&status));
+        .assert_eq(&format_status(&status, None));
 
         let quorum = status.quorum.as_mut().unwrap();
         quorum.voters[1] = voter_status(2, 70, Some(12_000));
@@ -219,13 +265,14 @@ mod tests {
                         Start the broker. If it is lost permanently, replace its replicas with `yakt decommission`.
               warning   2 controllers are behind the leader: 2, 3
                         Wait until the controller has caught up. If it does not, check its disk and its log."#]]
-        .assert_eq(&format_status(&status));
-        let json: serde_json::Value = serde_json::from_str(&format_json(&status).unwrap()).unwrap();
+        .assert_eq(&format_status(&status, None));
+        let json: serde_json::Value =
+            serde_json::from_str(&format_json(&status, None).unwrap()).unwrap();
         assert_eq!((&json["status"], &json["quorum"]["leader"]), (&json!("critical"), &json!(1)));
         assert_eq!(json["problems"][2]["name"], "fenced_brokers");
 
         let leaderless_status = ClusterStatus::default().with_health(None);
-        let text = format_status(&leaderless_status);
+        let text = format_status(&leaderless_status, None);
         assert!(
             text.contains("Quorum      no leader\n") && text.contains("metadata writes"),
             "{text}"

@@ -1,6 +1,7 @@
 //! `yakt tail`: prints each change with its origin as it happens, one per line.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
 use serde_json::Value;
@@ -8,13 +9,19 @@ use serde_json::Value;
 use super::block_on_multi_thread;
 use super::history_source::{HistorySource, TimeOption, print_warning};
 use super::stdout_lines::{Lines, wait_until_closed};
+use crate::admin::inspect::observe::QuorumFollower;
 use crate::admin::inspect::{ChangeQuery, ChangesEnd, MetadataSource, WatchEvent};
 use crate::client::http_client::HttpClient;
+use crate::client::kafka_client::BootstrapControllers;
 use crate::describe::ResourceNames;
 use crate::http::{ChangeFilter, OffsetOrTime, matching_audit_entries};
 use crate::ids::Stamp;
+use crate::image::Image;
 use crate::records::batch::Batch;
 use crate::time_and_random::utc;
+
+/// An election of Apache's controllers takes less time, and causes no warning.
+const SILENCE_WARNING_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
 pub(super) struct TailArgs {
@@ -122,6 +129,7 @@ pub(super) fn run_tail(args: &TailArgs) -> anyhow::Result<()> {
     let location = args.at.as_deref().or(args.config.as_deref());
     match block_on_multi_thread(HistorySource::open(location, args.command_config.as_deref()))?? {
         HistorySource::Http(client) => tail_node(args, &client, &mut printer),
+        HistorySource::Apache(controllers) => tail_apache(args, &controllers, &mut printer),
         HistorySource::Log(source) => {
             let result = tail_log(args, &source, &mut printer);
             source.close();
@@ -154,6 +162,65 @@ fn tail_node(args: &TailArgs, client: &HttpClient, printer: &mut Printer) -> any
     block_on_multi_thread(async {
         tokio::select! {
             result = client.read_changes(&query, &mut on_event) => result,
+            () = wait_until_closed() => Ok(()),
+        }
+    })?
+}
+
+/// Prints the past from a copy of the log, and then follows the leader.
+fn tail_apache(
+    args: &TailArgs,
+    controllers: &BootstrapControllers,
+    printer: &mut Printer,
+) -> anyhow::Result<()> {
+    let mut image = Image::default();
+    if args.since.is_some() || args.until.is_some() {
+        let source = block_on_multi_thread(MetadataSource::from_apache_controllers(controllers))??;
+        tail_log(args, &source, printer)?;
+        printer.stdout_lines.flush()?;
+        if args.until.is_some() {
+            return Ok(());
+        }
+        image = source.image()?;
+    }
+    let filter = ChangeFilter::from_query(&args.filter.query())?;
+    let follow = Box::pin(async {
+        let mut follower = QuorumFollower::in_memory(controllers, image);
+        if args.since.is_none() {
+            follower.catch_up().await?;
+        }
+        print_warning(
+            "following Apache Kafka's controllers, whose log does not say who made a change",
+        );
+        loop {
+            let mut state = follower.image().clone();
+            let batches = match follower.next_batches(Some(SILENCE_WARNING_TIME)).await {
+                Err(error) if !follower.has_stopped() => {
+                    print_warning(&format!(
+                        "connection to the controllers lost ({error:#}): reconnecting"
+                    ));
+                    follower.next_batches(None).await?
+                }
+                batches => batches?,
+            };
+            if batches.is_empty() && follower.image().end_offset() > state.end_offset() {
+                print_warning(
+                    "changes made in between are no longer available: continuing with new ones",
+                );
+            }
+            let names = ResourceNames::new(follower.image().clone());
+            for batch in batches {
+                let entries =
+                    matching_audit_entries(&batch.clone().into(), &names, &filter, Some(&state))?;
+                entries.iter().try_for_each(|entry| printer.print_entry(entry))?;
+                state.apply_batch(&batch, &[])?;
+            }
+            printer.stdout_lines.flush()?;
+        }
+    });
+    block_on_multi_thread(async {
+        tokio::select! {
+            result = follow => result,
             () = wait_until_closed() => Ok(()),
         }
     })?

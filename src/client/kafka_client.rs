@@ -8,17 +8,20 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::{BufMut, Bytes, BytesMut};
+use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::metadata_response::MetadataResponseBroker;
 use kafka_protocol::messages::{
-    ApiVersionsRequest, MetadataRequest, MetadataResponse, RequestHeader, ResponseHeader,
+    ApiVersionsRequest, DescribeClusterRequest, MetadataRequest, MetadataResponse, RequestHeader,
+    ResponseHeader,
 };
 use kafka_protocol::protocol::{
     Decodable, HeaderVersion, Request, encode_request_header_into_buffer,
 };
 use tokio::time::Instant;
 
+use super::log_fetcher::{CONTROLLERS, check_error_code};
 use super::read_kubernetes_secrets;
-use crate::ids::{COMMAND_CLIENT_ID, Endpoint};
+use crate::ids::{ApiKey, COMMAND_CLIENT_ID, Endpoint};
 use crate::security::ConnectionSecurity;
 use crate::settings::listener_security::ListenerSecurityKeys;
 use crate::settings::listeners::{join, parse_servers};
@@ -38,6 +41,8 @@ const CLOSED: &str =
     "it closed the connection; it may require TLS or authentication (--command-config)";
 /// Version of Metadata requests: the first that can name no topics and prevent their creation.
 pub(crate) const METADATA_VERSION: i16 = 12;
+/// The first version of DescribeQuorum with the addresses of the voters; Kafka 3.9 added it.
+pub(crate) const DESCRIBE_QUORUM_OF_3_9: i16 = 2;
 
 /// The controllers of a cluster, and how to connect to them.
 #[derive(Debug)]
@@ -72,6 +77,27 @@ impl BootstrapControllers {
             None => listener_security::of_broker(&properties).map_err(anyhow::Error::msg)?,
         };
         Ok(Self { servers, security: ConnectionSecurity::to_dial(listener, &keys)? })
+    }
+
+    /// Whether the first controller that answers is one of Apache's.
+    pub(crate) async fn are_apache(&self) -> Result<bool> {
+        self.send_to_any_controller(async |mut client| client.is_apache_controller().await).await
+    }
+
+    /// The cluster id. `None`: Apache's controller refuses it to a user without Alter on the cluster, or has a
+    /// `metadata.version` below 3.7.
+    pub(crate) async fn cluster_id_if_allowed(&self) -> Result<Option<String>> {
+        use ResponseError::{ClusterAuthorizationFailed, UnsupportedVersion};
+        self.send_to_any_controller(async |mut client| {
+            let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS);
+            let response = client.send(1, &request).await?;
+            match ResponseError::try_from_code(response.error_code) {
+                Some(ClusterAuthorizationFailed | UnsupportedVersion) => Ok(None),
+                _ => check_error_code(response.error_code)
+                    .map(|()| Some(response.cluster_id.to_string())),
+            }
+        })
+        .await
     }
 
     /// Asks the controllers one after another until one of them answers.
@@ -197,8 +223,34 @@ impl KafkaClient {
         Ok(shortest_time)
     }
 
+    /// Whether this is one of Apache's controllers. They do not offer Metadata, and log an error for each request that they
+    /// do not offer. It fails for those before Kafka 3.9.
+    pub(crate) async fn is_apache_controller(&mut self) -> Result<bool> {
+        let apis = self.send(0, &ApiVersionsRequest::default()).await?.api_keys;
+        let find = |key: ApiKey| apis.iter().find(|api| api.api_key == key as i16);
+        let Some(describe_quorum) = find(ApiKey::DescribeQuorum) else { return Ok(false) };
+        let is_apache = find(ApiKey::Metadata).is_none();
+        ensure!(
+            !is_apache || describe_quorum.max_version >= DESCRIBE_QUORUM_OF_3_9,
+            "the controller at {} is older than Kafka 3.9: upgrade the controllers and brokers first",
+            self.address
+        );
+        Ok(is_apache)
+    }
+
     /// The cluster id, and the address of the active controller, if there is one.
     pub(crate) async fn describe_cluster(&mut self) -> Result<(String, Option<(String, u16)>)> {
+        if self.is_apache_controller().await? {
+            let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS);
+            let response = self.send(1, &request).await?;
+            check_error_code(response.error_code)
+                .context("Apache's controller did not describe the cluster")?;
+            let leader =
+                response.brokers.iter().find(|node| node.broker_id == response.controller_id);
+            let leader =
+                leader.map(|node| (node.host.to_string(), u16::try_from(node.port).unwrap_or(0)));
+            return Ok((response.cluster_id.to_string(), leader));
+        }
         let request = MetadataRequest::default()
             .with_topics(Some(Vec::new()))
             .with_allow_auto_topic_creation(false);

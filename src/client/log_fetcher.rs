@@ -28,7 +28,7 @@ const FETCH_BYTES: i32 = 8 * 1024 * 1024;
 /// The leader answers after this time even without new records. This shows that nothing is missing.
 const WAIT_MS: i32 = 100;
 /// Endpoint type of controllers in DescribeCluster.
-const CONTROLLERS: i8 = 2;
+pub(super) const CONTROLLERS: i8 = 2;
 
 /// The result of one Fetch request.
 #[derive(Debug)]
@@ -142,7 +142,26 @@ pub(crate) async fn fetch_as_consumer(
 ) -> Result<FetchedLog> {
     let mut request = fetch_request(epoch, end);
     request.replica_state.replica_id = consumer;
-    let mut response = leader.send(&request, 17).await?;
+    send_fetch(leader, &request, end).await
+}
+
+/// The same without a replica id. A leader of another cluster than this one refuses it.
+pub(crate) async fn fetch_from_cluster(
+    cluster_id: Option<&str>,
+    leader: &mut LeaderConnection,
+    end: SnapshotId,
+) -> Result<FetchedLog> {
+    let request =
+        fetch_request(leader.epoch, end).with_cluster_id(cluster_id.map(|id| id.to_owned().into()));
+    send_fetch(&mut leader.connection, &request, end).await
+}
+
+async fn send_fetch(
+    leader: &mut ControllerConnection,
+    request: &FetchRequest,
+    end: SnapshotId,
+) -> Result<FetchedLog> {
+    let mut response = leader.send(request, 17).await?;
     check_error_code(response.error_code).context("it refused the fetch request")?;
     let high_watermark = response_partition(&response)?.high_watermark;
     let partition = &mut response.responses[0].partitions[0];
@@ -229,9 +248,18 @@ pub(crate) async fn download_snapshot(
     }
 }
 
-fn check_error_code(code: i16) -> Result<()> {
+pub(super) fn check_error_code(code: i16) -> Result<()> {
     match ResponseError::try_from_code(code) {
         None => Ok(()),
+        Some(error @ ResponseError::ClusterAuthorizationFailed) => bail!(
+            "{error:?} ({code}): this user lacks a permission on the cluster; reading the metadata log needs \
+             ClusterAction and Describe"
+        ),
+        Some(error @ ResponseError::InconsistentClusterId) => {
+            bail!(
+                "{error:?} ({code}): it belongs to another cluster than the one that was read before"
+            )
+        }
         Some(error) => bail!("{error:?} ({code})"),
     }
 }

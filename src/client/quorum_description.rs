@@ -4,8 +4,9 @@ use anyhow::{Context, Result, bail, ensure};
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, TopicName};
 
+use super::log_fetcher::check_error_code;
 use super::single_controller_connection::ControllerConnection;
-use crate::ids::{BrokerId, Endpoint, Epoch, METADATA_TOPIC, Voter};
+use crate::ids::{BrokerId, Endpoint, Epoch, METADATA_TOPIC, Millis, Offset, ReplicaState, Voter};
 use crate::security::ConnectionSecurity;
 
 pub(crate) type HostAndPort = (String, u16);
@@ -18,6 +19,12 @@ pub(crate) struct QuorumDescription {
     pub(crate) voters: Vec<Voter>,
     /// Voters that have not fetched from the leader for [`INACTIVE_TIMEOUT_MS`], or never.
     pub(crate) inactive_voters: Vec<BrokerId>,
+    /// All records before this offset are committed; -1: a new leader does not know it yet.
+    pub(crate) high_watermark: Offset,
+    /// The positions of voters and observers, with times of the leader's clock.
+    pub(crate) replicas: Vec<ReplicaState>,
+    /// The time of the description by that clock.
+    pub(crate) leader_time: Millis,
 }
 
 /// A follower that runs sends several requests in this time.
@@ -60,7 +67,7 @@ pub(crate) async fn describe_quorum(
 }
 
 fn parse_quorum(response: &DescribeQuorumResponse) -> Result<QuorumDescription> {
-    ensure!(response.error_code == 0, "error {}", response.error_code);
+    check_error_code(response.error_code).context("it did not describe the quorum")?;
     let partition = response.topics.first().and_then(|topic| topic.partitions.first());
     let partition = partition.context("its response does not contain the metadata log")?;
     ensure!(partition.error_code == 0 && partition.leader_id.0 >= 0, "it does not lead");
@@ -85,7 +92,18 @@ fn parse_quorum(response: &DescribeQuorumResponse) -> Result<QuorumDescription> 
     let is_inactive = |time: i64| time < now.saturating_sub(INACTIVE_TIMEOUT_MS);
     let inactive_voters =
         partition.current_voters.iter().filter(|voter| is_inactive(voter.last_fetch_timestamp));
+    let replicas = partition.current_voters.iter().chain(&partition.observers);
+    let replicas = replicas.map(|replica| ReplicaState {
+        id: replica.replica_id,
+        directory_id: replica.replica_directory_id,
+        end_offset: replica.log_end_offset,
+        last_fetch_ms: replica.last_fetch_timestamp,
+        last_caught_up_ms: replica.last_caught_up_timestamp,
+    });
     Ok(QuorumDescription {
+        high_watermark: partition.high_watermark,
+        replicas: replicas.collect(),
+        leader_time: now,
         leader: partition.leader_id,
         epoch: partition.leader_epoch,
         voters: voters.collect(),

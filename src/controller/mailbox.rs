@@ -1,5 +1,7 @@
 //! The queues of requests that this node decides as the leader.
 
+pub(crate) mod read_only_controller;
+
 use std::sync::{Arc, Mutex};
 
 use tokio::sync::{mpsc, oneshot};

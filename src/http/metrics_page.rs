@@ -101,7 +101,8 @@ fn add_controller_metrics(
     let static_voters_ignored = !context.settings.controller_quorum_voters.is_empty()
         && image.features().kraft_version() >= 1;
     let gauges = [
-        ("ActiveControllerCount", f64::from(u8::from(quorum.active))),
+        // An observer has the view of the leader, and the node id -1.
+        ("ActiveControllerCount", f64::from(u8::from(quorum.active && quorum.node_id >= 0))),
         ("ActiveBrokerCount", count(|broker| !broker.fenced)),
         ("FencedBrokerCount", count(|broker| broker.fenced)),
         ("ControlledShutdownBrokerCount", count(|broker| broker.in_controlled_shutdown)),

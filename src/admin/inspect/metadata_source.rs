@@ -13,6 +13,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result, bail, ensure};
 use hyper::Method;
 
+use super::observe::{ObserverDirectory, QuorumFollower};
 use crate::admin::log_files::kafka_log::KafkaLog;
 use crate::admin::migration::log_copy_writer::LogCopyWriter;
 use crate::admin::migration::log_follower::LogFollower;
@@ -220,6 +221,9 @@ impl MetadataSource {
 
     /// Copies the log of the leader among these controllers, from its last snapshot on.
     pub async fn from_controllers(controllers: BootstrapControllers) -> Result<Self> {
+        if controllers.are_apache().await? {
+            return Self::from_apache_controllers(&controllers).await;
+        }
         let BootstrapControllers { mut servers, security } = controllers;
         let mut leader = None;
         for server in &servers {
@@ -232,6 +236,22 @@ impl MetadataSource {
         servers.splice(0..0, leader);
         let (log, _directory) = copy_leader_log(&security, &servers).await?;
         Ok(Self(MetadataSourceKind::Copied { log, _directory }))
+    }
+
+    /// The same for Apache's controllers, which also send records that are not committed.
+    pub(crate) async fn from_apache_controllers(
+        controllers: &BootstrapControllers,
+    ) -> Result<Self> {
+        let temporary = TemporaryDirectory::new()?;
+        let settings = Settings {
+            metadata_log_dir: temporary.0.clone(),
+            metadata_log_max_record_bytes_between_snapshots: u64::MAX,
+            ..Settings::default()
+        };
+        let directory = ObserverDirectory::open(Arc::new(settings), None)?;
+        Box::new(QuorumFollower::with_directory(controllers, directory)?).catch_up().await?;
+        let log = KafkaLog::find(&temporary.0.join(LOG_DIRECTORY))?;
+        Ok(Self(MetadataSourceKind::Copied { log, _directory: temporary }))
     }
 
     /// The state at the end of the log.

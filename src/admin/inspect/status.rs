@@ -10,11 +10,13 @@ use kafka_protocol::messages::{
 };
 use serde_json::Value;
 
+use super::observe::status_from_log;
 use crate::api::{COUNTS_TAG, decode_counts};
 use crate::client::http_client::HttpClient;
 use crate::client::kafka_client::{BootstrapControllers, KafkaClient};
 use crate::controller::cluster_health_monitor::{self, DESCRIBE_QUORUM_VERSION};
 use crate::ids::{BrokerId, Epoch, Millis, NO_BROKER, Offset};
+use crate::metrics::observer_report::ObserverReport;
 use crate::rules::health::ClusterHealth;
 use crate::security::ConnectionSecurity;
 use crate::settings::listeners::join;
@@ -82,7 +84,33 @@ impl VoterStatus {
 
 /// Asks these controllers for the state of the cluster.
 pub async fn status(controllers: &BootstrapControllers) -> Result<ClusterStatus> {
-    controllers.send_to_any_controller(async |client| fetch_status(client, controllers).await).await
+    Ok(status_and_observer_report(controllers).await?.0)
+}
+
+/// The same, with a report if they are Apache's controllers.
+pub(crate) async fn status_and_observer_report(
+    controllers: &BootstrapControllers,
+) -> Result<(ClusterStatus, Option<ObserverReport>)> {
+    let status = controllers.send_to_any_controller(async |mut client| {
+        if client.is_apache_controller().await? {
+            return Ok(None);
+        }
+        fetch_status(client, controllers).await.map(Some)
+    });
+    match status.await? {
+        Some(status) => Ok((status, None)),
+        None => Box::pin(status_from_log(controllers))
+            .await
+            .map(|(status, report)| (status, Some(report))),
+    }
+}
+
+/// The report of this HTTP listener, if it is an observer's.
+pub(crate) async fn observer_report_over_http(
+    client: &HttpClient,
+) -> Result<Option<ObserverReport>> {
+    let mut cluster = client.request_json(Method::GET, "/v1/cluster").await?;
+    Ok(cluster.get_mut("observer").map(Value::take).map(serde_json::from_value).transpose()?)
 }
 
 /// The same from the HTTP listener of one node.
@@ -110,7 +138,7 @@ pub async fn status_over_http(client: &HttpClient) -> Result<ClusterStatus> {
         Some(leader) => Some(QuorumStatus {
             leader: BrokerId(leader.try_into()?),
             epoch: number(&quorum, "term")?.try_into()?,
-            is_by_leader: quorum["role"] == "leader",
+            is_by_leader: quorum["role"] == "leader" || cluster["observer"].is_object(),
             now: 0,
             voters: list(&quorum, "voters").iter().map(voter).collect::<Result<_>>()?,
         }),

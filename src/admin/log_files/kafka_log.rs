@@ -136,7 +136,7 @@ impl KafkaLog {
 }
 
 /// The segments in a folder, oldest first. Those that Kafka is about to delete have another suffix.
-fn list_segments(folder: &Path) -> Result<Vec<(Offset, PathBuf)>> {
+pub(crate) fn list_segments(folder: &Path) -> Result<Vec<(Offset, PathBuf)>> {
     let mut segments = Vec::new();
     let listing = fs::read_dir(folder);
     for entry in listing.with_context(|| format!("cannot list {}", folder.display()))? {

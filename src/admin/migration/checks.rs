@@ -1,7 +1,12 @@
 //! Checks before a migration from Apache's controllers: what prevents it, and what the operator should know.
 
+use super::log_follower::FOLLOWED_VOTERS_MIN;
 use super::supported_clusters;
 use crate::admin::log_files::kafka_quorum_copies::KafkaQuorumCopies;
+use crate::client::quorum_description::QuorumDescription;
+use crate::ids::listed;
+use crate::image::Image;
+use crate::rules::kafka_3_9;
 use crate::settings::Settings;
 use crate::sockets::is_this_machine;
 
@@ -44,6 +49,34 @@ pub fn check_migration(copies: &KafkaQuorumCopies, settings: &Settings) -> Migra
     }
 }
 
+/// The findings for a running cluster. There are no settings of a new node yet, so the warnings say what they need.
+pub(crate) fn check_observed_cluster(
+    image: &Image,
+    zookeeper_state: Option<i8>,
+    quorum: &QuorumDescription,
+) -> MigrationFindings {
+    let voter_ids = quorum.voters.iter().map(|voter| voter.id);
+    let combined_ids: Vec<_> = voter_ids.filter(|id| image.broker(*id).is_some()).collect();
+    let warnings = [
+        (!combined_ids.is_empty()).then(|| {
+            format!("these controllers are brokers, too, and need `yakt split` and a restart: {}", listed(combined_ids))
+        }),
+        (quorum.voters.len() < FOLLOWED_VOTERS_MIN).then(|| {
+            "take-over --follow needs three or more controllers: name their directories with --from".to_owned()
+        }),
+        (image.acl_count() > 0).then(|| "the cluster has ACLs, so YAKt needs authorizer.class.name".to_owned()),
+        image.delegation_tokens().next().map(|_| {
+            "the cluster has delegation tokens, so YAKt needs delegation.token.secret.key".to_owned()
+        }),
+        kafka_3_9::upgrade_warning(image),
+    ];
+    MigrationFindings {
+        running: Vec::new(),
+        obstacles: supported_clusters::unsupported_reasons_in_state(image, Ok(zookeeper_state)),
+        warnings: warnings.into_iter().flatten().collect(),
+    }
+}
+
 /// Without the copies of a majority it is unknown what was committed.
 fn check_majority(copies: &KafkaQuorumCopies) -> Option<String> {
     let voters = copies.voters();
@@ -56,7 +89,7 @@ fn check_majority(copies: &KafkaQuorumCopies) -> Option<String> {
     let copy_count =
         copies.copies.iter().map(|copy| &copy.owner.node_id).filter(|id| is_voter(id)).count();
     let majority_size = voters.len() / 2 + 1;
-    let names = || crate::ids::listed(voters.iter().copied());
+    let names = || listed(voters.iter().copied());
     (copy_count < majority_size && !copies.is_complete).then(|| {
         format!(
             "the voters are {}, and {copy_count} of their directories are named: {majority_size} are needed to find all committed \

@@ -34,6 +34,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
 const QUIET_PERIOD: Duration = Duration::from_secs(1);
 /// Interval between searches for a leader.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Fewest voters for `take-over --follow`.
+pub(super) const FOLLOWED_VOTERS_MIN: usize = 3;
 
 /// Copies the log of a running quorum.
 pub struct LogFollower<'a> {
@@ -98,7 +100,7 @@ impl<'a> LogFollower<'a> {
     /// warnings.
     pub async fn check_voters(&mut self) -> Result<Vec<String>> {
         ensure!(
-            self.quorum.voters.len() > 2,
+            self.quorum.voters.len() >= FOLLOWED_VOTERS_MIN,
             "--follow needs three or more controllers, not {}: stop them, and name their directories with --from",
             self.quorum.voters.len()
         );

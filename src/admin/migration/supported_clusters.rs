@@ -5,12 +5,14 @@ use anyhow::Result;
 use kafka_protocol::messages::ApiVersionsRequest;
 
 use crate::admin::log_files::kafka_quorum_copies::KafkaQuorumCopies;
+use crate::client::kafka_client::DESCRIBE_QUORUM_OF_3_9;
 use crate::client::quorum_description::HostAndPort;
 use crate::client::single_controller_connection::ControllerConnection;
 use crate::features::{KRAFT_VERSION, METADATA_VERSION, METADATA_VERSION_MIN, gate};
 use crate::ids::{ApiKey, listed};
 use crate::image::{BrokerRegistration, Image};
 use crate::records::Record;
+use crate::records::batch::Batch;
 use crate::security::ConnectionSecurity;
 use crate::settings::listeners::join;
 
@@ -18,16 +20,22 @@ use crate::settings::listeners::join;
 const MIGRATION: i8 = 1;
 /// `ZkMigrationState.PRE_MIGRATION`: the metadata is only in ZooKeeper.
 const PRE_MIGRATION: i8 = 2;
-/// The first version of DescribeQuorum with the addresses of the voters; Kafka 3.9 added it.
-const DESCRIBE_QUORUM_OF_3_9: i16 = 2;
 
 /// The reasons why YAKt cannot continue this cluster. Reads its log again, so it blocks.
 pub(super) fn unsupported_reasons(copies: &KafkaQuorumCopies) -> Vec<String> {
-    let zookeeper = match zookeeper_migration_state(copies) {
+    unsupported_reasons_in_state(&copies.image, zookeeper_migration_state(copies))
+}
+
+/// The same for an image, and the state of its migration from ZooKeeper.
+pub(super) fn unsupported_reasons_in_state(
+    image: &Image,
+    zookeeper_state: Result<Option<i8>>,
+) -> Vec<String> {
+    let zookeeper = match zookeeper_state {
         Ok(state) => state.and_then(unfinished_zookeeper_migration),
         Err(error) => Some(format!("cannot read the state of the ZooKeeper migration: {error:#}")),
     };
-    [zookeeper, check_broker_versions(&copies.image), check_metadata_version(&copies.image)]
+    [zookeeper, check_broker_versions(image), check_metadata_version(image)]
         .into_iter()
         .flatten()
         .collect()
@@ -36,23 +44,37 @@ pub(super) fn unsupported_reasons(copies: &KafkaQuorumCopies) -> Vec<String> {
 /// The last ZkMigrationStateRecord of the newest copy that has one. The image does not keep it, so a backup has none.
 /// The flag `isMigratingZkBroker` is no substitute: a broker that was retired during the migration keeps it.
 fn zookeeper_migration_state(copies: &KafkaQuorumCopies) -> Result<Option<i8>> {
-    if copies.image.features().metadata_version() > Some(gate::KAFKA_3_9) {
+    if !has_zookeeper_records(&copies.image) {
         return Ok(None);
     }
     for copy in &copies.copies {
-        let mut state = None;
-        for batch in copy.log.first_state_batches()?.chain(copy.log.batches()) {
-            for record in batch?.decode()? {
-                if let Record::ZkMigrationState(record) = record {
-                    state = Some(record.zk_migration_state);
-                }
-            }
-        }
+        let state =
+            last_zookeeper_state(copy.log.first_state_batches()?.chain(copy.log.batches()))?;
         if state.is_some() {
             return Ok(state);
         }
     }
     Ok(None)
+}
+
+/// Whether a cluster with this image can be in a migration from ZooKeeper.
+pub(crate) fn has_zookeeper_records(image: &Image) -> bool {
+    image.features().metadata_version() <= Some(gate::KAFKA_3_9)
+}
+
+/// The state in the last ZkMigrationStateRecord of these batches.
+pub(crate) fn last_zookeeper_state(
+    batches: impl Iterator<Item = Result<Batch>>,
+) -> Result<Option<i8>> {
+    let mut state = None;
+    for batch in batches {
+        for record in batch?.decode()? {
+            if let Record::ZkMigrationState(record) = record {
+                state = Some(record.zk_migration_state);
+            }
+        }
+    }
+    Ok(state)
 }
 
 fn unfinished_zookeeper_migration(state: i8) -> Option<String> {

@@ -27,6 +27,8 @@ use crate::http::response;
 use crate::http::response::{HttpError, JsonReply};
 use crate::http::site_check::check_host_name;
 use crate::ids::{Millis, Offset, ReplicaState, Stamp, Uuid};
+use crate::locks::lock;
+use crate::metrics::observer_report::ObserverReport;
 use crate::refusal;
 
 /// Bytes of a snapshot to read at a time.
@@ -212,6 +214,10 @@ pub(crate) struct ClusterJson {
     not_preferred_partitions: usize,
     /// Finalized features, by name.
     features: Vec<FeatureJson>,
+    /// Only from `yakt observe`: the age of its state, the gap in its history, and what prevents a migration.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    observer: Option<ObserverReport>,
 }
 
 /// `GET /v1/cluster`.
@@ -244,6 +250,7 @@ pub(crate) async fn get_cluster(
         reassigning_partitions: image.reassigning().count(),
         not_preferred_partitions: counts.not_preferred,
         features: features.collect(),
+        observer: (state.quorum.node_id < 0).then(|| lock(&context.metrics.observer).clone()),
     };
     JsonReply::at_image_end(image, body)
 }

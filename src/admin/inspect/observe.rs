@@ -1,0 +1,124 @@
+//! Reads a cluster whose controllers are Apache's. `yakt observe` follows their log for as long as it runs; the other
+//! commands read it once.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `quorum_follower` | fetches the committed records, and applies them |
+//! | `observer_publisher` | the `PublishedState` of an observer, and its age |
+//! | `observer_directory` | the directory of `yakt observe`: its owner, snapshots, gaps |
+//! | `observed_log` | the segments in it, as the history for HTTP |
+
+mod observed_log;
+mod observer_directory;
+mod observer_publisher;
+mod quorum_follower;
+
+use std::sync::{Arc, Mutex};
+
+use anyhow::{Context, Result};
+
+pub(crate) use self::observer_directory::ObserverDirectory;
+use self::quorum_follower::NoLeader;
+pub(crate) use self::quorum_follower::QuorumFollower;
+use super::status::{ClusterStatus, QuorumStatus, VoterStatus};
+use crate::client::kafka_client::BootstrapControllers;
+use crate::client::quorum_description::{HostAndPort, voter_address};
+use crate::controller::leader_router::LeaderRouter;
+use crate::controller::read_context::view;
+use crate::feed::PublishedState;
+use crate::ids::{NO_BROKER, Voter};
+use crate::image::Image;
+use crate::locks::lock;
+use crate::metrics::observer_report::ObserverReport;
+use crate::node::observer::start_read_only_router;
+use crate::rules::Caller;
+use crate::rules::health::{self, ClusterCondition};
+use crate::settings::Settings;
+use crate::settings::listeners::join;
+
+/// Stands for the cluster id where the controllers do not tell it.
+pub(crate) const UNKNOWN_CLUSTER_ID: &str = "unknown";
+
+/// The state that this process has read last, with the addresses. A command that waits fetches only what is new.
+static LAST_STATE: Mutex<Option<(Vec<HostAndPort>, Image)>> = Mutex::new(None);
+
+/// Reads the state of these controllers, and keeps it current while `ask` uses a controller that cannot write.
+pub(crate) async fn ask_read_only_controller<T>(
+    controllers: &BootstrapControllers,
+    ask: impl AsyncFnOnce(LeaderRouter) -> Result<T>,
+) -> Result<T> {
+    let last_state =
+        lock(&LAST_STATE).take().filter(|(servers, _)| *servers == controllers.servers);
+    let image = last_state.map(|(_, image)| image).unwrap_or_default();
+    let mut follower = Box::new(QuorumFollower::in_memory(controllers, image));
+    follower.catch_up().await?;
+    let publisher = follower.publisher().clone();
+    let cluster_id = UNKNOWN_CLUSTER_ID.to_owned();
+    let settings = Arc::new(Settings { node_id: NO_BROKER, cluster_id, ..Settings::default() });
+    let (router, _) = start_read_only_router(publisher.subscribe(), settings, publisher.clock());
+    let result = tokio::select! {
+        result = Box::pin(ask(router)) => result,
+        error = follower.follow() => Err(error),
+        () = publisher.watch_age() => unreachable!("it has no end"),
+    };
+    *lock(&LAST_STATE) = Some((controllers.servers.clone(), follower.image().clone()));
+    result
+}
+
+/// The status of a cluster from its log. Without a leader, only that is known.
+pub(super) async fn status_from_log(
+    controllers: &BootstrapControllers,
+) -> Result<(ClusterStatus, ObserverReport)> {
+    let mut follower = Box::new(QuorumFollower::in_memory(controllers, Image::default()));
+    let result = follower.catch_up().await;
+    let (state, report) = (follower.publisher().current_state(), follower.publisher().report());
+    let cluster_id = controllers.cluster_id_if_allowed().await.ok().flatten();
+    let cluster_id = cluster_id.unwrap_or_else(|| UNKNOWN_CLUSTER_ID.to_owned());
+    let status = ClusterStatus { cluster_id, ..ClusterStatus::default() };
+    match result {
+        Err(error) if error.is::<NoLeader>() => return Ok((status.with_health(None), report)),
+        result => result?,
+    }
+    let now = report.confirmed_at.context("the leader has not confirmed the state")?;
+    let settings = Settings { node_id: NO_BROKER, ..Settings::default() };
+    let health = health::evaluate(&ClusterCondition {
+        view: view(&state, &settings, &Caller::internal(), 0),
+        replicas: &state.quorum.replicas,
+        diverged_brokers: &[],
+        refused_brokers: &[],
+        divergence: None,
+        nodes: &[],
+        now,
+        leading_ms: follower.leading_ms(),
+    });
+    let counts = state.image.counts();
+    let status = ClusterStatus {
+        quorum: quorum_status(&state),
+        brokers: state.image.brokers().map(|broker| (broker.id, broker.fenced)).collect(),
+        topics: counts.topics,
+        partitions: counts.partitions,
+        leaderless: counts.leaderless,
+        under_replicated: counts.under_replicated,
+        health,
+        ..status
+    };
+    Ok((status, report))
+}
+
+fn quorum_status(state: &PublishedState) -> Option<QuorumStatus> {
+    let quorum = &state.quorum;
+    let leader = quorum.replicas.iter().find(|row| Some(row.id) == quorum.leader)?;
+    let now = leader.last_fetch_ms;
+    let voter_status = |voter: &Voter| {
+        let row = quorum.replicas.iter().find(|row| voter.is_replica(row));
+        let caught_up_time = row.map(|row| row.last_caught_up_ms).filter(|time| *time >= 0);
+        VoterStatus {
+            id: voter.id,
+            address: voter_address(voter).ok().map(|(host, port)| join(&host, port)),
+            lag: (leader.end_offset - row.map_or(0, |row| row.end_offset.max(0))).max(0),
+            behind_ms: caught_up_time.map(|time| (now - time).max(0)),
+        }
+    };
+    let voters = quorum.voters.iter().map(voter_status).collect();
+    Some(QuorumStatus { leader: leader.id, epoch: quorum.epoch, is_by_leader: true, now, voters })
+}

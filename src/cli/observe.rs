@@ -1,0 +1,133 @@
+//! `yakt observe`: the console, health, metrics and history of a cluster whose controllers are Apache's.
+
+use std::sync::Arc;
+
+use anyhow::{Context, Result};
+use clap::Args;
+use rustix::fs::Mode;
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::cluster_args::ClusterArgs;
+use super::nonblocking_stderr::StderrLog;
+use super::run::{print_or_warn, run_and_shut_down, start_logging};
+use super::startup_banner::console_url;
+use super::status::format_observer_report;
+use super::{kafka_config_keys, worker_threads};
+use crate::admin::inspect::observe::{ObserverDirectory, QuorumFollower, UNKNOWN_CLUSTER_ID};
+use crate::client::kafka_client::{BootstrapControllers, read_properties};
+use crate::client::read_kubernetes_secrets;
+use crate::describe::many;
+use crate::ids::NO_BROKER;
+use crate::node::StartedNode;
+use crate::node::observer::start_observer_http;
+use crate::settings::Settings;
+use crate::settings::suggestions::KafkaKeys;
+
+/// With an authorizer, the ACLs of the cluster apply to HTTP callers from other machines.
+const DEFAULTS: [&str; 2] = [
+    "log.dirs=yakt-observer",
+    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+];
+/// The keys of a properties file that apply to the observer, too: the log does not have their values.
+const INHERITED_KEYS: [&str; 2] = ["min.insync.replicas", "unclean.leader.election.enable"];
+
+#[derive(Debug, Args)]
+pub(super) struct ObserveArgs {
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    /// Set a key of the observer, such as yakt.http.listeners, or metadata.log.dir instead of ./yakt-observer.
+    #[arg(long = "override", value_name = "KEY=VALUE")]
+    overrides: Vec<String>,
+    /// The cluster id. Without it the first start asks the controllers, which needs Alter on the cluster.
+    #[arg(long)]
+    cluster_id: Option<String>,
+}
+
+/// Runs until SIGTERM or SIGINT.
+pub(super) fn run_observe(args: &ObserveArgs, log: &StderrLog) -> Result<()> {
+    let settings = observer_settings(args)?;
+    let controllers = args.cluster.bootstrap_controllers()?;
+    let runtime = worker_threads::start_node_workers()?;
+    drop(start_logging(&settings, log.clone()));
+    // The log holds credentials.
+    rustix::process::umask(Mode::RWXG | Mode::RWXO);
+    run_and_shut_down(runtime, async {
+        let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
+        let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
+        tokio::select! {
+            result = Box::pin(observe(&controllers, settings, args.cluster_id.clone())) => result,
+            _ = terminate.recv() => Ok(()),
+            _ = interrupt.recv() => Ok(()),
+        }
+    })
+}
+
+/// The environment has no effect: on the host of a broker, its variables name the broker's directories.
+fn observer_settings(args: &ObserveArgs) -> Result<Settings> {
+    let properties = args.cluster.file().map(|file| read_properties(&file)).transpose()?;
+    let properties = properties.unwrap_or_default();
+    let inherited =
+        INHERITED_KEYS.iter().filter_map(|key| Some(format!("{key}={}", properties.get(*key)?)));
+    let keys =
+        DEFAULTS.map(str::to_owned).into_iter().chain(inherited).chain(args.overrides.clone());
+    let settings = Settings::load(
+        None,
+        [],
+        &keys.collect::<Vec<_>>(),
+        KafkaKeys(&kafka_config_keys()),
+        &read_kubernetes_secrets::read_object,
+    )?;
+    Ok(Settings { node_id: NO_BROKER, ..settings })
+}
+
+async fn observe(
+    controllers: &BootstrapControllers,
+    mut settings: Settings,
+    mut cluster_id: Option<String>,
+) -> Result<()> {
+    // An observer that has a history serves it also while no controller answers.
+    let is_new = !ObserverDirectory::exists(&settings.metadata_log_dir);
+    if is_new {
+        controllers.are_apache().await?;
+        if cluster_id.is_none() {
+            cluster_id = controllers.cluster_id_if_allowed().await?;
+        }
+    }
+    let directory = ObserverDirectory::open(Arc::new(settings.clone()), cluster_id)?;
+    directory.cluster_id().unwrap_or(UNKNOWN_CLUSTER_ID).clone_into(&mut settings.cluster_id);
+    let settings = Arc::new(settings);
+    let mut follower =
+        QuorumFollower::with_directory(controllers, directory).with_context(|| {
+            format!("cannot read the history in {}", settings.metadata_log_dir.display())
+        })?;
+    let publisher = follower.publisher().clone();
+    let (published, clock, metrics) =
+        (publisher.subscribe(), publisher.clock(), publisher.metrics());
+    let http = start_observer_http(published, Arc::clone(&settings), clock, metrics).await?;
+    let age_watcher = publisher.clone();
+    tokio::spawn(async move { age_watcher.watch_age().await });
+    let started =
+        StartedNode { settings: &settings, kafka: &[], http: http.addresses(), voters: &[] };
+    print_or_warn(&format!(
+        "YAKt observes cluster {}, and changes nothing in it.\n  Console  {}\n  History  {}",
+        settings.cluster_id,
+        console_url(&started).as_deref().unwrap_or("off"),
+        settings.metadata_log_dir.display()
+    ));
+    while publisher.report().confirmed_at.is_none() {
+        follower.next_batches(None).await?;
+    }
+    let counts = follower.image().counts();
+    print_or_warn(&format!(
+        "{}Ready: {}, {}, {}.",
+        format_observer_report(&publisher.report()),
+        many(follower.image().brokers().len(), "broker"),
+        many(counts.topics, "topic"),
+        many(counts.partitions, "partition")
+    ));
+    let error = follower.follow().await;
+    tracing::error!(
+        "{error:#}. The observer serves its last state and its history until it is stopped"
+    );
+    std::future::pending().await
+}

@@ -1,0 +1,30 @@
+//! What `yakt observe` knows beside the metadata: the age of its state, the gap in its history, and whether the cluster
+//! could migrate.
+
+use serde::{Deserialize, Serialize};
+
+use crate::ids::{Millis, Offset};
+
+/// The field `observer` of `/v1/cluster` and of `yakt status --json`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ObserverReport {
+    /// The state has everything that was committed at this time; `None`: no leader has confirmed it since the start.
+    pub(crate) confirmed_at: Option<Millis>,
+    /// Why the state may be outdated; `None`: it is current.
+    pub(crate) stale_reason: Option<String>,
+    /// The newest gap in the history.
+    pub(crate) gap: Option<HistoryGap>,
+    /// What prevents a migration to YAKt.
+    pub(crate) migration_obstacles: Vec<String>,
+    /// What a migration needs attention for.
+    pub(crate) migration_warnings: Vec<String>,
+}
+
+/// Records that the controllers had deleted before the observer fetched them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct HistoryGap {
+    /// The offset of the first missing record.
+    pub(crate) from: Offset,
+    /// The offset after the last one.
+    pub(crate) to: Offset,
+}
