@@ -11,6 +11,7 @@
 //! "This node" is the controller that decides, so all voters should have the same file.
 
 pub mod alter;
+pub(crate) mod broker_values;
 pub mod created_topic_configs;
 pub mod validate;
 pub mod values;
