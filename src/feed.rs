@@ -17,6 +17,7 @@ pub(crate) mod deletable_file;
 pub mod metadata_log;
 pub mod diverged_brokers;
 
+mod foreign_brokers;
 mod stale_state_guard;
 mod leader_check;
 mod published_state;

@@ -2,6 +2,7 @@
 //! that the published state has anyway (brokers, topics, offsets, leader) are not counted again: the metrics
 //! page reads them there.
 
+pub(crate) mod broker_listeners;
 pub(crate) mod node_findings;
 pub(crate) mod observer_report;
 pub(crate) mod quorum_metrics;
@@ -14,6 +15,7 @@ use crate::ids::BrokerId;
 pub use crate::ids::close_reason::CloseReason;
 use crate::locks::lock;
 use crate::time_and_random::Ticks;
+use broker_listeners::BrokerListeners;
 use node_findings::NodeFindings;
 use quorum_metrics::QuorumMetrics;
 
@@ -53,6 +55,8 @@ pub struct Metrics {
     pub(crate) findings: NodeFindings,
     /// Only `yakt observe` fills it.
     pub(crate) observer: Mutex<observer_report::ObserverReport>,
+    /// Which listeners of brokers accept connections.
+    pub(crate) broker_listeners: BrokerListeners,
     /// Sync times and round trips.
     pub(crate) quorum: Arc<QuorumMetrics>,
 

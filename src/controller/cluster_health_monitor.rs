@@ -5,6 +5,8 @@
 //! DescribeQuorum. Kafka's clients and older releases ignore that field, and the request needs the permission that it
 //! needs in Kafka. `yakt status` asks in the same way.
 
+mod event_reader;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -16,6 +18,7 @@ use kafka_protocol::protocol::{Decodable, Encodable};
 use serde::Serialize;
 use tokio::sync::watch;
 
+use self::event_reader::read_events;
 use super::kafka_request::KafkaRequest;
 use super::large_reads::{LargeReadQueue, SMALL_READ_ITEMS_MAX};
 use super::leader_router::LeaderRouter;
@@ -27,7 +30,9 @@ use crate::ids::{ApiKey, BrokerId, Epoch, METADATA_TOPIC};
 use crate::locks::lock;
 use crate::metrics::Metrics;
 use crate::rules::Caller;
-use crate::rules::health::{self, ClusterCondition, ClusterHealth, NodeCondition, NodeReport};
+use crate::rules::health::{
+    self, BrokerEvidence, ClusterCondition, ClusterHealth, NodeCondition, NodeReport, RecentEvents,
+};
 use crate::rules::moves::intent::MoveIntent;
 use crate::rules::moves::summary::OperationKind;
 use crate::rules::policy::{PolicyCache, TopicPolicy};
@@ -42,6 +47,10 @@ pub const DESCRIBE_QUORUM_VERSION: i16 = 2;
 const EXCHANGE_INTERVAL: Duration = Duration::from_secs(5);
 /// How often a node looks for a reason to report before its time: a new finding, a new leader, or a broker that looks for the leader.
 const CHANGE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// A question about the health waits no longer than this for the first response of each voter.
+const CONFIRMATION_WAIT_MS_MAX: i64 = 1_000;
+/// How often it looks for these responses.
+const CONFIRMATION_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Longest wait for the leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(4);
 /// A condition or a list that is older than this does not count any more.
@@ -77,6 +86,16 @@ struct HealthState {
     latest_health: Option<ExchangedHealth>,
     /// The term in which this node leads, and since when.
     leader_since: Option<(Epoch, Ticks)>,
+    /// What the log has shown lately.
+    events: Arc<RecentEvents>,
+}
+
+impl HealthState {
+    /// For how long this node has known that it leads in this term.
+    fn leading_ms(&mut self, epoch: Epoch, now: Ticks) -> i64 {
+        self.leader_since.take_if(|(known_epoch, _)| *known_epoch != epoch);
+        now.ms_since(self.leader_since.get_or_insert((epoch, now)).1)
+    }
 }
 
 /// The health that an exchange resulted in. It does not outlive the leader.
@@ -112,13 +131,39 @@ impl HealthMonitor {
     /// Exchanges conditions with the leader as long as the node runs.
     pub async fn run(self: Arc<Self>, leader: LeaderRouter) {
         self.move_service.get_or_init(|| Arc::clone(&leader.moves));
+        tokio::join!(self.exchange_conditions(&leader), self.follow_log());
+    }
+
+    /// Keeps the recent events up to date.
+    async fn follow_log(&self) {
+        let mut before = Arc::clone(&self.published_state.borrow());
+        loop {
+            tokio::time::sleep(CHANGE_CHECK_INTERVAL).await;
+            let after = Arc::clone(&self.published_state.borrow());
+            let before = std::mem::replace(&mut before, Arc::clone(&after));
+            if before.log.end() == after.log.end() {
+                continue;
+            }
+            let mut events = Arc::clone(&lock(&self.state).events);
+            let read = self.evaluation_queue.run(move || {
+                read_events(Arc::make_mut(&mut events), &before, &after);
+                events
+            });
+            if let Ok(events) = read.await {
+                lock(&self.state).events = events;
+            }
+        }
+    }
+
+    async fn exchange_conditions(&self, leader: &LeaderRouter) {
         loop {
             let state_before = self.current_state();
             let leader_id = state_before.quorum.leader;
             let epoch = state_before.quorum.epoch;
             drop(state_before);
             let finding_kinds = self.metrics.findings.kinds();
-            let health = self.ask(&leader).await;
+            let health = self.ask_once(leader).await;
+            let is_provisional = health.has_unconfirmed_controllers();
             let received_at = self.clock.ticks();
             lock(&self.state).latest_health =
                 Some(ExchangedHealth { received_at, leader: leader_id, epoch, health });
@@ -128,6 +173,7 @@ impl HealthMonitor {
                     let has_new_fetches = leader.is_leader_remote()
                         && self.fetch_count() != lock(&self.state).reported_fetch_count;
                     if has_new_fetches
+                        || is_provisional
                         || self.current_state().quorum.epoch != epoch
                         || self.metrics.findings.kinds() != finding_kinds
                     {
@@ -141,6 +187,37 @@ impl HealthMonitor {
 
     /// The health of the cluster as the leader judges it, or as far as this node knows it if no leader answers.
     pub async fn ask(&self, leader: &LeaderRouter) -> ClusterHealth {
+        let started_at = self.clock.ticks();
+        loop {
+            let health = self.ask_once(leader).await;
+            if !health.has_unconfirmed_controllers()
+                || self.clock.ticks().ms_since(started_at) >= CONFIRMATION_WAIT_MS_MAX
+            {
+                return health;
+            }
+            tokio::time::sleep(CONFIRMATION_CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Gives the voters a moment to respond to a new leader before a client gets the health. A node that reports does not
+    /// wait, because its forwarded requests share the connection.
+    pub(crate) async fn wait_before_answer(&self, report: &[u8]) {
+        while report == b"null" && self.awaits_voters() {
+            tokio::time::sleep(CONFIRMATION_CHECK_INTERVAL).await;
+        }
+    }
+
+    fn awaits_voters(&self) -> bool {
+        let quorum = self.published_state.borrow().quorum.clone();
+        let responding_voters =
+            quorum.replicas.iter().filter(|row| quorum.has_vote(row) && row.last_fetch_ms >= 0);
+        quorum.active
+            && quorum.voters.len() > responding_voters.count().max(1)
+            && lock(&self.state).leading_ms(quorum.epoch, self.clock.ticks())
+                < CONFIRMATION_WAIT_MS_MAX
+    }
+
+    async fn ask_once(&self, leader: &LeaderRouter) -> ClusterHealth {
         let fetch_count = self.fetch_count();
         let reported_count =
             std::mem::replace(&mut lock(&self.state).reported_fetch_count, fetch_count);
@@ -267,27 +344,31 @@ impl HealthMonitor {
             let valid_conditions = reported_conditions
                 .filter(|(received_at, _)| ticks.ms_since(*received_at) <= AGE_MS_MAX);
             reports.extend(valid_conditions.map(|(_, report)| report.clone()));
-            let term_start = state.leader_since.filter(|(epoch, _)| *epoch == quorum.epoch);
-            let (_, leader_since) =
-                *state.leader_since.insert(term_start.unwrap_or((quorum.epoch, ticks)));
-            leading_ms = ticks.ms_since(leader_since);
+            leading_ms = state.leading_ms(quorum.epoch, ticks);
         }
+        let events = Arc::clone(&state.events);
         drop(state);
         reports.sort_by_key(|report| report.condition.node_id);
         reports.dedup_by_key(|report| report.condition.node_id);
         let nodes: Vec<_> = reports.iter().map(|report| report.condition.clone()).collect();
         let mut replicas = quorum.replicas.as_ref().clone();
         replicas.extend(self.fetch_server.observer_rows(quorum.epoch));
-        let mut health = health::evaluate(&ClusterCondition {
-            view: view(&published_state, &self.settings, &Caller::internal(), 0),
+        let mut refusals = BTreeMap::from_iter(self.metrics.refused_brokers(ticks));
+        refusals
+            .extend(reports.iter().flat_map(|it| it.refused_brokers(&self.settings.cluster_id)));
+        let caller = Caller::internal();
+        let cluster = ClusterCondition {
+            view: view(&published_state, &self.settings, &caller, 0),
             replicas: &replicas,
             diverged_brokers: &self.fetch_server.observers().diverged_brokers().all(),
-            refused_brokers: &self.metrics.refused_brokers(ticks),
+            refused_brokers: &refusals.into_iter().collect::<Vec<_>>(),
             divergence: published_state.divergence.as_deref(),
             nodes: &nodes,
             now: self.clock.now(),
             leading_ms,
-        });
+        };
+        let evidence = BrokerEvidence { events, ..self.evidence_of_leader(&published_state) };
+        let mut health = health::evaluate_with_evidence(&cluster, &evidence);
         health.add_findings(&reports);
         if let Some(moves) = self.move_service.get().filter(|_| quorum.active) {
             health.add_log_dir_paths(&moves.failed_dir_paths(&health.failed_dirs));
@@ -302,6 +383,23 @@ impl HealthMonitor {
             }
         }
         self.with_policy_problems(health)
+    }
+
+    /// What the connections of the brokers show. Only the leader has them.
+    fn evidence_of_leader(&self, published_state: &PublishedState) -> BrokerEvidence {
+        let is_active = published_state.quorum.active;
+        let silent_listeners = self.metrics.broker_listeners.silent_listeners(|id, epoch| {
+            is_active && published_state.image.broker(id).is_some_and(|it| it.epoch == epoch)
+        });
+        let (ticks, now) = (self.clock.ticks(), self.clock.now());
+        let heartbeats = self.metrics.heartbeats().into_iter();
+        BrokerEvidence {
+            heartbeat_times: heartbeats
+                .map(|(id, time)| (id, now - ticks.ms_since(time)))
+                .collect(),
+            silent_listeners,
+            ..BrokerEvidence::default()
+        }
     }
 
     fn with_policy_problems(&self, mut health: ClusterHealth) -> ClusterHealth {
@@ -323,7 +421,15 @@ impl HealthMonitor {
             certificate_ends_ms: self.metrics.certificate_ends_ms.get(),
             old_controller_leads: self.metrics.old_controllers_active.get() > 0,
         };
-        NodeReport { condition, findings: self.metrics.findings.all(), has_answered_fetch: false }
+        let published_state = Arc::clone(&self.published_state.borrow());
+        let foreign_brokers =
+            self.fetch_server.foreign_brokers().current(&published_state.image, self.clock.ticks());
+        NodeReport {
+            condition,
+            findings: self.metrics.findings.all(),
+            has_answered_fetch: false,
+            foreign_brokers: foreign_brokers.into_iter().map(|(id, name)| (id.0, name)).collect(),
+        }
     }
 
     fn current_state(&self) -> Arc<PublishedState> {

@@ -13,6 +13,7 @@ use super::PublishedState;
 use super::fetch::{self, FetchContext, FetchError};
 use super::fetch_reader::FetchReader;
 use super::fetch_snapshot;
+use super::foreign_brokers::ForeignBrokers;
 use super::observers::Observers;
 use crate::ids::{DivergedBroker, Epoch, ReplicaState};
 use crate::metrics::Counter;
@@ -27,6 +28,7 @@ pub struct FetchServer {
     reader: FetchReader,
     /// The requests of unfenced brokers that have arrived while another node led.
     misdirected_fetches: Arc<Counter>,
+    foreign_brokers: Arc<ForeignBrokers>,
     clock: Arc<dyn Clock>,
     cluster_id: Arc<str>,
     fetch_timeout_ms: i64,
@@ -45,6 +47,7 @@ impl FetchServer {
             observers: Arc::default(),
             reader: FetchReader::default(),
             misdirected_fetches: Arc::default(),
+            foreign_brokers: Arc::default(),
             clock,
             cluster_id: cluster_id.into(),
             fetch_timeout_ms,
@@ -59,6 +62,11 @@ impl FetchServer {
     /// How often unfenced brokers have asked this node while another one led.
     pub(crate) fn misdirected_fetch_count(&self) -> u64 {
         self.misdirected_fetches.get()
+    }
+
+    /// The brokers of other clusters that fetch from this node.
+    pub(crate) fn foreign_brokers(&self) -> &ForeignBrokers {
+        &self.foreign_brokers
     }
 
     /// The observers that fetch from this node.
@@ -149,6 +157,10 @@ impl FetchServer {
             || published_state.image.broker(replica.0).is_some_and(|broker| !broker.fenced);
         if error.is_none() && !published_state.quorum.leads() && is_unfenced() {
             self.misdirected_fetches.inc();
+        }
+        if error == Some(FetchError::OtherCluster) && replica.0.0 >= 0 {
+            let cluster_id = request.cluster_id.as_deref().unwrap_or_default();
+            self.foreign_brokers.note(replica.0, cluster_id, &published_state.image, ctx.now);
         }
         let partition = request.topics.first().and_then(|topic| topic.partitions.first());
         let Some(partition) = partition.filter(|_| replica.0.0 >= 0) else {

@@ -488,6 +488,13 @@ fn write_cluster_metrics(
     });
     let help = "Objects with a problem, by the name of the problem, as /v1/health lists them";
     page.add_metric("yakt_problems", "gauge", help, problems);
+    let broker_problems = health.problems.iter().filter(|problem| problem.object_type == "broker");
+    let named_brokers = broker_problems.flat_map(|problem| {
+        let name = label_pair("name", &problem.name);
+        problem.objects.iter().map(move |id| (format!("{},{name}", label_pair("broker", id)), 1.0))
+    });
+    let help = "1 for each broker that a problem names, which are its first ten";
+    page.add_metric("yakt_broker_problems", "gauge", help, named_brokers);
     let counts = image.counts();
     let partitions = [
         ("leaderless", counts.leaderless),

@@ -73,6 +73,9 @@ impl QuorumApi {
         published_state: &PublishedState,
     ) -> Option<DescribeQuorumResponse> {
         let request: DescribeQuorumRequest = kafka_request.request()?;
+        if let Some(report) = request.unknown_tagged_fields.get(&HEALTH_TAG) {
+            self.health_monitor.wait_before_answer(report).await;
+        }
         let mut replicas = self.quorum.replicas();
         replicas.extend(self.fetch_server.observer_rows(published_state.quorum.epoch));
         let quorum = QuorumView { replicas: Arc::new(replicas), ..published_state.quorum.clone() };

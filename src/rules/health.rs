@@ -3,10 +3,13 @@
 //!
 //! The names are stable, because scripts and alerts use them: [`known_problems`] gives all of them.
 
+mod broker_faults;
+mod broker_problems;
 mod evaluation;
 mod node_reports;
 mod partition_problems;
 mod problem_kinds;
+mod recent_events;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,6 +23,8 @@ use crate::rules::moves::report::{MoveState, MovesReport, count_text};
 use crate::rules::moves::summary::OperationKind;
 use crate::rules::policy::{TopicPolicy, outdated_voters};
 
+pub(crate) use broker_faults::BrokerEvidence;
+pub(crate) use evaluation::evaluate_with_evidence;
 pub use evaluation::{
     ClusterCondition, DISK_LOW_BYTES, NodeCondition, evaluate, low_disk_bytes, max_items_evaluated,
 };
@@ -28,6 +33,7 @@ pub use partition_problems::FailedLogDirs;
 use partition_problems::failed_dirs_hint;
 use problem_kinds::KINDS;
 pub use problem_kinds::known_problems;
+pub(crate) use recent_events::RecentEvents;
 
 /// Most objects that a problem names.
 pub const NAMED_MAX: usize = 10;
@@ -63,9 +69,9 @@ pub struct HealthProblem {
     pub count: usize,
     /// What is wrong, as a sentence without its full stop.
     pub summary: String,
-    /// What to do, in one or two sentences.
+    /// What to do, in a few sentences.
     pub hint: Cow<'static, str>,
-    /// What the objects are: `partition`, `topic`, `broker`, `controller`, `operation` or `rule`.
+    /// What the objects are: `partition`, `topic`, `broker`, `rack`, `controller`, `operation` or `rule`.
     pub object_type: Cow<'static, str>,
     /// The first few of them: `topic-0` for a partition, else an id or a name.
     pub objects: Vec<String>,
@@ -111,6 +117,17 @@ impl HealthProblem {
         let nodes: Vec<_> = nodes.into_iter().map(|id| id.0.to_string()).collect();
         Self::new(name, nodes.len(), nodes)
     }
+
+    /// The same problem with a hint of these sentences. Empty ones are left out.
+    fn with_hint(self, sentences: impl IntoIterator<Item = String>) -> Self {
+        let sentences: Vec<_> = sentences.into_iter().filter(|it| !it.is_empty()).collect();
+        Self { hint: sentences.join(" ").into(), ..self }
+    }
+}
+
+/// Whether this is the view of `yakt observe`, which is no member of the quorum.
+fn is_observer(view: &ReadContext<'_>) -> bool {
+    view.quorum.node_id < 0
 }
 
 impl ClusterHealth {
@@ -118,6 +135,11 @@ impl ClusterHealth {
     pub fn status(&self) -> &'static str {
         let worst_severity = self.problems.iter().map(|problem| problem.severity).max();
         worst_severity.map_or("healthy", ProblemSeverity::name)
+    }
+
+    /// Whether a new leader still waits for the first response of a voter.
+    pub(crate) fn has_unconfirmed_controllers(&self) -> bool {
+        self.problems.iter().any(|problem| problem.name == "unconfirmed_controllers")
     }
 
     /// Adds the problem that this node cannot reach the leader.
@@ -164,7 +186,7 @@ impl ClusterHealth {
         let problems = [
             HealthProblem::from_nodes(
                 "policy_not_supported",
-                outdated_voters(view).unwrap_or_default(),
+                outdated_voters(view).filter(|_| !is_observer(view)).unwrap_or_default(),
             ),
             HealthProblem::new("unreadable_policy", rules.len(), rules),
         ];

@@ -37,6 +37,8 @@ use super::context::WireContext;
 const PROBE_DELAYS: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(100)];
 /// An attempt that takes longer proves nothing.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+/// A listener that has accepted connections counts as silent if an attempt takes longer. A lost SYN is sent again after 1 s and 3 s.
+const SILENT_LISTENER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Looking up the host of a listener may take this long. A resolver waits 5 s for each name server that is down.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
 /// A broker with more listeners is not watched.
@@ -149,6 +151,7 @@ impl BrokerWatch {
         let listeners = listeners_at_address(&self.resolver, from, &end_points).await;
         let Some(mut stream) = connect_to_listeners(&listeners).await else {
             lock(&self.connections).set_listeners(broker, epoch, Vec::new());
+            self.look_for_silent_listener(broker, epoch, &listeners).await;
             return tracing::debug!(
                 "the listeners of broker {} at {from} do not all accept connections of this controller: if its \
                  process ends, it is fenced after broker.session.timeout.ms",
@@ -156,6 +159,7 @@ impl BrokerWatch {
             );
         };
         lock(&self.connections).set_listeners(broker, epoch, listeners);
+        self.context.metrics.broker_listeners.note(broker, epoch, None);
         let (sender, replacement_signal) = oneshot::channel();
         lock(&self.idle_connections).insert(broker, sender);
         let mut byte = [0];
@@ -167,6 +171,26 @@ impl BrokerWatch {
             _ = replacement_signal => return,
         }
         lock(&self.idle_connections).retain(|_, sender| !sender.is_closed());
+    }
+
+    /// Tells the health of the cluster which listener has failed. One that has never answered may be closed to controllers on purpose.
+    async fn look_for_silent_listener(
+        &self,
+        broker: BrokerId,
+        epoch: BrokerEpoch,
+        listeners: &[SocketAddr],
+    ) {
+        let known_listeners = &self.context.metrics.broker_listeners;
+        if !known_listeners.have_accepted(broker, epoch) {
+            return;
+        }
+        for listener in listeners {
+            let attempt = timeout(SILENT_LISTENER_TIMEOUT, TcpStream::connect(*listener)).await;
+            if !matches!(attempt, Ok(Ok(_))) {
+                return known_listeners.note(broker, epoch, Some(*listener));
+            }
+        }
+        known_listeners.note(broker, epoch, None);
     }
 
     /// Reports that a broker has closed its last connection at `closed_at`, and again if its process has ended.

@@ -41,7 +41,7 @@ struct ProblemJson {
     summary: String,
     /// What to do.
     hint: String,
-    /// What the objects are: `partition`, `topic`, `broker`, `controller`, `operation` or `rule`.
+    /// What the objects are: `partition`, `topic`, `broker`, `rack`, `controller`, `operation` or `rule`.
     object_type: String,
     /// The first few of them: `topic-0` for a partition, else an id or a name. Topics that the caller may not describe are left out.
     objects: Vec<String>,

@@ -173,7 +173,12 @@ impl QuorumCheck {
                 self.leadership.report_out_of_contact(epoch);
             }
             let rows = self.replica_states();
-            if checks % CHECKS_PER_PUBLISH == 0 {
+            // The health of the cluster waits for the first response of each voter.
+            let responding_count =
+                |rows: &[ReplicaState]| rows.iter().filter(|row| row.last_fetch_ms >= 0).count();
+            if checks % CHECKS_PER_PUBLISH == 0
+                || responding_count(&rows) != responding_count(&state.quorum.replicas)
+            {
                 self.publisher.edit_state(|published_state| {
                     if published_state.quorum.active {
                         published_state.quorum.replicas = Arc::new(rows);

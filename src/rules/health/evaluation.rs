@@ -4,8 +4,11 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::broker_faults::BrokerEvidence;
+use super::broker_problems::BrokerProblems;
 use super::partition_problems::PartitionProblems;
-use super::{ClusterHealth, HealthProblem};
+use super::problem_kinds::KINDS;
+use super::{ClusterHealth, HealthProblem, is_observer};
 use crate::ids::{BrokerId, DivergedBroker, Millis, ReplicaState, Voter};
 use crate::image::Image;
 use crate::rules::maintenance::demotions::Demotions;
@@ -60,12 +63,22 @@ pub struct ClusterCondition<'a> {
 
 /// Judges the health of a cluster.
 pub fn evaluate(cluster: &ClusterCondition<'_>) -> ClusterHealth {
+    evaluate_with_evidence(cluster, &BrokerEvidence::default())
+}
+
+/// The same, with what a running node has observed of the brokers.
+pub(crate) fn evaluate_with_evidence(
+    cluster: &ClusterCondition<'_>,
+    evidence: &BrokerEvidence,
+) -> ClusterHealth {
     let quorum = cluster.view.quorum;
     let node_id = quorum.node_id;
     let is_complete = quorum.active;
     let partitions = PartitionProblems::from_context(&cluster.view);
-    let failed_dirs = partitions.failed_dirs.clone();
-    let problems = find_problems(cluster, partitions);
+    let mut problems = find_problems(cluster, &partitions);
+    problems.extend(BrokerProblems::find(cluster, &partitions, evidence));
+    problems.sort_by_key(|problem| KINDS.iter().position(|kind| kind.name == problem.name));
+    let failed_dirs = partitions.failed_dirs;
     let mut health = ClusterHealth { node_id, is_complete, problems, moves: None, failed_dirs };
     health.add_log_dir_paths(&BTreeMap::new());
     health
@@ -79,27 +92,28 @@ pub fn max_items_evaluated(image: &Image) -> usize {
     partitions + if kafka_3_9::may_block_upgrade(image) { counts.topics } else { 0 }
 }
 
-/// All problems of the cluster, in the order of their kinds: the most urgent ones first.
+/// The problems that [`BrokerProblems`] does not find.
 fn find_problems(
     cluster: &ClusterCondition<'_>,
-    partitions: PartitionProblems,
+    partitions: &PartitionProblems,
 ) -> Vec<HealthProblem> {
     let ClusterCondition { view, nodes, .. } = cluster;
     let image = view.image;
-    let brokers = image.brokers().filter(|broker| broker.fenced).map(|broker| broker.id);
     let diverged_broker =
         cluster.diverged_brokers.iter().map(|diverged_broker| diverged_broker.broker);
     let is_migrated = image.features().handed_over_by().is_some();
     let blocking_topics =
         if is_migrated { Vec::new() } else { kafka_3_9::topics_blocking_upgrade(image) };
-    let no_leader = view.quorum.leader.is_none() && !is_migrated;
+    let no_leader = view.quorum.leader.is_none() && !is_migrated && !is_observer(view);
+    let divergence_name = if is_observer(view) { "stale_observer" } else { "diverged_controllers" };
     let problems = [
         HealthProblem::new("no_leader", usize::from(no_leader), []),
-        HealthProblem::new("diverged_controllers", usize::from(cluster.divergence.is_some()), [])
-            .map(|problem| HealthProblem {
+        HealthProblem::new(divergence_name, usize::from(cluster.divergence.is_some()), []).map(
+            |problem| HealthProblem {
                 summary: cluster.divergence.unwrap_or_default().to_owned(),
                 ..problem
-            }),
+            },
+        ),
         HealthProblem::new(
             "old_controllers_active",
             usize::from(nodes.iter().any(|node| node.old_controller_leads)),
@@ -107,20 +121,10 @@ fn find_problems(
         ),
         HealthProblem::from_nodes("diverged_brokers", diverged_broker),
         cluster.refused_brokers_problem(),
-        HealthProblem::from_nodes("brokers_without_metadata", cluster.brokers_without_metadata()),
-        partitions.offline_partitions.into_problem("offline_partitions"),
-        partitions.under_min_isr_partitions.into_problem("under_min_isr_partitions"),
         HealthProblem::from_nodes("failed_log_dirs", partitions.failed_dirs.keys().copied()),
-        partitions.under_replicated_partitions.into_problem("under_replicated_partitions").map(
-            |mut problem| {
-                if !partitions.failed_dirs.is_empty() {
-                    problem.hint += " That does not help those in a failed log directory.";
-                }
-                problem
-            },
-        ),
-        HealthProblem::from_nodes("fenced_brokers", brokers),
         HealthProblem::from_nodes("demoted_brokers", Demotions::of(image).demoted_brokers()),
+        HealthProblem::from_nodes("unconfirmed_controllers", cluster.unconfirmed_voters())
+            .filter(|_| !is_migrated),
         HealthProblem::from_nodes("offline_controllers", cluster.filter_voters(is_unresponsive)),
         HealthProblem::from_nodes("lagging_controllers", cluster.filter_voters(is_lagging)),
         HealthProblem::from_nodes("low_disk_space", cluster.filter_nodes(is_short_of_disk_space)),
@@ -155,20 +159,18 @@ impl ClusterCondition<'_> {
         Some(HealthProblem { hint: hint.into(), ..problem })
     }
 
-    /// Unfenced brokers that have not had the whole metadata log for a while. Brokers that were registered over HTTP
-    /// never read it.
-    fn brokers_without_metadata(&self) -> Vec<BrokerId> {
-        let image = self.view.image;
-        if !self.view.quorum.active || self.leading_ms <= BROKER_FETCH_TIMEOUT_MS {
-            return Vec::new();
-        }
-        let is_caught_up = |id: BrokerId| {
-            let mut rows = self.replicas.iter().filter(|replica| replica.id == id);
-            rows.any(|replica| self.now - replica.last_caught_up_ms <= BROKER_FETCH_TIMEOUT_MS)
+    /// The other voters that have not responded since the election, until they count as offline.
+    fn unconfirmed_voters(&self) -> impl Iterator<Item = BrokerId> {
+        let quorum = self.view.quorum;
+        let is_new_leader =
+            (quorum.active || quorum.leads()) && self.leading_ms <= VOTER_FETCH_TIMEOUT_MS;
+        let has_responded = move |voter: &Voter| {
+            self.replicas.iter().any(|row| voter.is_replica(row) && row.last_fetch_ms >= 0)
         };
-        let unfenced_brokers =
-            image.brokers().filter(|broker| !broker.fenced && !image.is_sessionless(broker.id));
-        unfenced_brokers.map(|broker| broker.id).filter(|id| !is_caught_up(*id)).collect()
+        let voters = quorum.voters.iter().filter(move |voter| {
+            is_new_leader && Some(voter.id) != quorum.leader && !has_responded(voter)
+        });
+        voters.map(|voter| voter.id)
     }
 
     /// The other voters with this property. Empty on a node that does not lead, because it does not know them, and on a new

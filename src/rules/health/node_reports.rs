@@ -6,6 +6,7 @@ use super::problem_kinds::KINDS;
 use super::{ClusterHealth, HealthProblem, NAMED_MAX, NodeCondition};
 use crate::ids::BrokerId;
 use crate::metrics::node_findings::{FindingKind, NodeFinding};
+use crate::text_escaping::escape_line;
 
 /// The report of one node. Older releases send and read only its condition.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,9 +19,26 @@ pub(crate) struct NodeReport {
     /// Whether it has answered the Fetch of an unfenced broker since its last report. Brokers send those to a follower while they look for the leader.
     #[serde(default)]
     pub(crate) has_answered_fetch: bool,
+    /// The brokers that fetch from it with the id of another cluster, with that id. They may never find the leader.
+    #[serde(default)]
+    pub(crate) foreign_brokers: Vec<(i32, String)>,
 }
 
 impl NodeReport {
+    /// Its foreign brokers, each with the reason and the remedy.
+    pub(crate) fn refused_brokers(&self, cluster_id: &str) -> Vec<(BrokerId, String)> {
+        let refusal = |(broker, foreign_id): &(i32, String)| {
+            let reason = format!(
+                "It has the cluster id {}, but this cluster has {cluster_id}. If it belongs to another cluster, correct the \
+                 addresses of its controllers. If it has no data, empty its directories and format them with \
+                 `kafka-storage.sh format -t {cluster_id}`. Do not edit meta.properties: it would discard its partitions.",
+                escape_line(foreign_id)
+            );
+            (BrokerId(*broker), reason)
+        };
+        self.foreign_brokers.iter().map(refusal).collect()
+    }
+
     fn has_finding(&self, problem: &str) -> bool {
         self.findings.iter().any(|finding| finding.problem == problem)
     }
@@ -78,7 +96,7 @@ mod tests {
         };
         let condition = NodeCondition { node_id, ..NodeCondition::default() };
         let findings = findings.iter().map(finding).collect();
-        NodeReport { condition, findings, has_answered_fetch: false }
+        NodeReport { condition, findings, ..NodeReport::default() }
     }
 
     #[test]

@@ -15,20 +15,36 @@ use super::{HealthProblem, NAMED_MAX};
 /// The ids of the failed log directories that have replicas, by broker.
 pub type FailedLogDirs = BTreeMap<BrokerId, BTreeSet<Uuid>>;
 
+/// A leader and one of its followers.
+pub(super) type ReplicationLink = (BrokerId, BrokerId);
+
 /// The partitions with problems, counted.
 #[derive(Default)]
 pub(super) struct PartitionProblems {
     /// They have no leader.
     pub(super) offline_partitions: NamedPartitions,
+    /// The number of offline partitions that wait for each broker.
+    pub(super) awaited_brokers: BTreeMap<BrokerId, usize>,
     /// They have a leader, but fewer replicas in sync than `min.insync.replicas`.
-    pub(super) under_min_isr_partitions: NamedPartitions,
+    pub(super) under_min_isr: MissingReplicas,
     /// Some replicas are out of sync.
-    pub(super) under_replicated_partitions: NamedPartitions,
+    pub(super) under_replicated: MissingReplicas,
     pub(super) failed_dirs: FailedLogDirs,
 }
 
-/// A number of partitions, and the names of the first ones.
+/// Partitions with replicas that are out of sync, and the brokers of these replicas.
 #[derive(Default)]
+pub(super) struct MissingReplicas {
+    pub(super) partitions: NamedPartitions,
+    /// The brokers that are fenced, shutting down or not registered.
+    pub(super) absent_brokers: BTreeSet<BrokerId>,
+    pub(super) brokers_with_failed_dirs: BTreeSet<BrokerId>,
+    /// The other brokers, each with the leaders that it does not keep up with.
+    pub(super) links: BTreeSet<ReplicationLink>,
+}
+
+/// A number of partitions, and the names of the first ones.
+#[derive(Clone, Default)]
 pub(super) struct NamedPartitions {
     count: usize,
     names: Vec<String>,
@@ -59,16 +75,19 @@ impl PartitionProblems {
         for partition in view.image.partitions() {
             if partition.leader().is_none() {
                 problems.offline_partitions.add(partition);
+                for broker in awaited_brokers(view, partition) {
+                    *problems.awaited_brokers.entry(broker).or_default() += 1;
+                }
             }
             for (broker, id) in offline_replicas(view.image, partition) {
                 problems.failed_dirs.entry(broker).or_default().insert(id);
             }
             if partition.is_under_replicated() {
-                problems.under_replicated_partitions.add(partition);
+                problems.under_replicated.add(partition);
                 if partition.leader().is_some()
                     && is_under_min_isr(partition, min_isr(partition.topic_name()))
                 {
-                    problems.under_min_isr_partitions.add(partition);
+                    problems.under_min_isr.add(partition);
                 }
             }
         }
@@ -104,15 +123,43 @@ fn is_under_min_isr(partition: PartitionView<'_>, min_isr: i32) -> bool {
     partition.isr_count() < min_isr
 }
 
-impl NamedPartitions {
+/// The brokers that are down, and whose return gives this offline partition a leader.
+fn awaited_brokers(view: &ReadContext<'_>, partition: PartitionView<'_>) -> Vec<BrokerId> {
+    let mut brokers = [partition.isr().to_vec(), partition.elr().to_vec()].concat();
+    if brokers.is_empty() {
+        brokers = partition.replicas().to_vec();
+    }
+    brokers.retain(|id| view.image.broker(*id).is_none_or(|broker| !broker.is_active()));
+    brokers
+}
+
+impl MissingReplicas {
     fn add(&mut self, partition: PartitionView<'_>) {
+        self.partitions.add(partition);
+        let image = partition.image();
+        let is_missing =
+            |id: &BrokerId| !partition.is_in_sync(*id) && !partition.adding().contains(id);
+        for id in partition.replicas().iter().copied().filter(is_missing) {
+            if image.broker(id).is_none_or(|broker| !broker.is_active()) {
+                self.absent_brokers.insert(id);
+            } else if offline_replicas(image, partition).any(|(broker, _)| broker == id) {
+                self.brokers_with_failed_dirs.insert(id);
+            } else {
+                self.links.extend(partition.leader().map(|leader| (leader, id)));
+            }
+        }
+    }
+}
+
+impl NamedPartitions {
+    pub(super) fn add(&mut self, partition: PartitionView<'_>) {
         self.count += 1;
         if self.names.len() < NAMED_MAX {
             self.names.push(format!("{}-{}", partition.topic_name(), partition.index()));
         }
     }
 
-    pub(super) fn into_problem(self, name: &str) -> Option<HealthProblem> {
-        HealthProblem::new(name, self.count, self.names)
+    pub(super) fn to_problem(&self, name: &str) -> Option<HealthProblem> {
+        HealthProblem::new(name, self.count, self.names.iter().cloned())
     }
 }

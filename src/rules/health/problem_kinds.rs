@@ -8,6 +8,7 @@ pub(super) struct ProblemKind {
     pub(super) severity: ProblemSeverity,
     pub(super) object_type: &'static str,
     pub(super) summary: &'static str,
+    /// The hint where nothing more is known; empty if every problem of this kind gets its own.
     pub(super) hint: &'static str,
 }
 
@@ -37,6 +38,13 @@ pub(super) const KINDS: &[ProblemKind] = {
             "controller",
             "This node cannot reach the leader",
             "Other nodes may still reach it. Check the network between this node and the leader, and the leader's log.",
+        ),
+        problem_kind(
+            "stale_observer",
+            Critical,
+            "controller",
+            "The observer does not follow the controllers",
+            "What it shows may be outdated. Check that the controllers run, and that the observer reaches them.",
         ),
         problem_kind(
             "stalled_commits",
@@ -87,7 +95,7 @@ pub(super) const KINDS: &[ProblemKind] = {
             Critical,
             "broker",
             "{n} alive, but does not read the metadata log",
-            "It serves outdated metadata, and does not know new topics. See its log.",
+            "",
         ),
         problem_kind(
             "offline_partitions",
@@ -102,6 +110,49 @@ pub(super) const KINDS: &[ProblemKind] = {
             "partition",
             "{n} below min.insync.replicas",
             "Producers with acks=all are refused. Start the brokers that have the other replicas.",
+        ),
+        problem_kind(
+            "partitions_of_dropped_brokers",
+            Critical,
+            "partition",
+            "{n} led by a broker that other leaders have dropped",
+            "",
+        ),
+        problem_kind(
+            "isolated_leaders",
+            Warning,
+            "broker",
+            "{n} leading partitions, but healthy followers cannot fetch from it",
+            "",
+        ),
+        problem_kind(
+            "dropped_brokers",
+            Warning,
+            "broker",
+            "{n} running, but dropped from the ISRs of other leaders",
+            "",
+        ),
+        problem_kind(
+            "flapping_brokers",
+            Warning,
+            "broker",
+            "{n} flapping: fenced three times within 10 minutes",
+            "",
+        ),
+        problem_kind(
+            "unreachable_brokers",
+            Warning,
+            "broker",
+            "{n} sending heartbeats, but a listener no longer accepts connections",
+            "",
+        ),
+        problem_kind("offline_racks", Warning, "rack", "{n} down", ""),
+        problem_kind(
+            "unclean_elections",
+            Warning,
+            "partition",
+            "{n} affected by a recent unclean leader election",
+            "Acknowledged records may be lost: inform the owners of the topics. `yakt tail` shows the elections. This problem ends 10 minutes after the last one.",
         ),
         problem_kind(
             "failed_log_dirs",
@@ -172,6 +223,13 @@ pub(super) const KINDS: &[ProblemKind] = {
             "controller",
             "{n} seeing frequent elections",
             "Check the controllers for pauses, lack of CPU and packet loss, or raise controller.quorum.election.timeout.ms.",
+        ),
+        problem_kind(
+            "unconfirmed_controllers",
+            Warning,
+            "controller",
+            "{n} in an unknown state: the new leader has had no response yet",
+            "Ask again in 5 s, and stop no other controller meanwhile.",
         ),
         problem_kind(
             "offline_controllers",

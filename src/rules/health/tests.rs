@@ -228,7 +228,9 @@ fn offline_and_lagging_controllers_are_reported() {
         ["offline_controllers 1: 3001", "lagging_controllers 1: 3002"]
     );
     let new_leader = problems_after_edit(&cluster, |state| state.replicas = rows[..1].to_vec());
-    assert_eq!(new_leader, [], "a new leader has not heard from all");
+    assert_eq!(format_problems(&new_leader), ["unconfirmed_controllers 2: 3001 3002"]);
+    let new_leader = problems_after_edit(&cluster, |state| state.replicas[2].last_fetch_ms = -1);
+    assert_eq!(format_problems(&new_leader), ["unconfirmed_controllers 1: 3002"]);
     let timed_out_problems = problems_after_edit(&cluster, |state| {
         state.replicas = rows[..1].to_vec();
         state.leadership_duration_ms = VOTER_FETCH_TIMEOUT_MS + 1;
@@ -237,6 +239,9 @@ fn offline_and_lagging_controllers_are_reported() {
 
     let mut follower = healthy_cluster();
     follower.quorum.active = false;
+    let before_barrier = problems_after_edit(&follower, |state| state.replicas.clear());
+    assert_eq!(format_problems(&before_barrier), ["unconfirmed_controllers 2: 3001 3002"]);
+    follower.quorum.leader = Some(BrokerId(3001));
     assert_eq!(
         problems_after_edit(&follower, |state| state.replicas.clear()),
         [],

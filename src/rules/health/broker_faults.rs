@@ -1,0 +1,133 @@
+//! Finds the brokers that are at fault, and those that run although they are fenced.
+//!
+//! A leader removes a follower from the ISR whether the fault is its own or the follower's. So a drop is attributed to the
+//! broker that takes part in more drops. Idle partitions keep their ISRs, so no rule can ask for all partitions of a broker.
+
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use super::ClusterCondition;
+use super::evaluation::BROKER_FETCH_TIMEOUT_MS;
+use super::partition_problems::ReplicationLink;
+use super::recent_events::RecentEvents;
+use crate::ids::{BrokerId, Millis};
+use crate::image::BrokerRegistration;
+
+/// A fenced broker runs if a heartbeat or a Fetch has arrived within this time. Heartbeats are 2 s apart by default.
+pub(super) const CONTACT_AGE_MS_MAX: Millis = 5_000;
+
+/// What a node knows of the brokers beside the image. Each part can be empty.
+#[derive(Default)]
+pub(crate) struct BrokerEvidence {
+    /// What the log has shown.
+    pub(crate) events: Arc<RecentEvents>,
+    /// The time of the newest heartbeat of each broker.
+    pub(crate) heartbeat_times: BTreeMap<BrokerId, Millis>,
+    /// The brokers whose heartbeats show that their metadata stands still.
+    pub(crate) stalled_brokers: Vec<BrokerId>,
+    /// For each such broker, a listener that has accepted connections and no longer does.
+    pub(crate) silent_listeners: BTreeMap<BrokerId, SocketAddr>,
+}
+
+/// The brokers of a cluster, by their faults.
+#[derive(Default)]
+pub(super) struct BrokerFaults {
+    /// Unfenced brokers whose metadata is outdated.
+    pub(super) without_metadata: BTreeSet<BrokerId>,
+    /// Leaders that have dropped followers without a fault, with these followers.
+    pub(super) isolated_leaders: BTreeMap<BrokerId, BTreeSet<BrokerId>>,
+    /// Followers that their leaders have dropped, with these leaders.
+    pub(super) dropped_followers: BTreeMap<BrokerId, BTreeSet<BrokerId>>,
+    /// Drops that either broker can have caused.
+    pub(super) broken_links: BTreeSet<ReplicationLink>,
+    pub(super) flapping: BTreeSet<BrokerId>,
+    /// Brokers that cannot register.
+    pub(super) refused: BTreeSet<BrokerId>,
+    /// Fenced brokers whose processes send requests.
+    pub(super) running_fenced: BTreeSet<BrokerId>,
+}
+
+impl BrokerFaults {
+    /// Judges the brokers. Each of the `links` has a follower that is out of sync.
+    pub(super) fn find(
+        cluster: &ClusterCondition<'_>,
+        evidence: &BrokerEvidence,
+        links: &BTreeSet<ReplicationLink>,
+    ) -> Self {
+        let image = cluster.view.image;
+        let is_active = |id: &BrokerId| image.broker(*id).is_some_and(|broker| broker.is_active());
+        let stalled_brokers = evidence.stalled_brokers.iter().copied().filter(is_active);
+        let diverged_brokers = cluster.diverged_brokers.iter().map(|diverged| diverged.broker);
+        let refused_brokers = cluster.refused_brokers.iter().map(|refusal| refusal.0);
+        let fenced_brokers = image.brokers().filter(|broker| broker.fenced);
+        let running_fenced = fenced_brokers.filter(|broker| has_contact(cluster, evidence, broker));
+        let mut faults = Self {
+            without_metadata: stalled_brokers.chain(brokers_without_fetches(cluster)).collect(),
+            flapping: evidence.events.flapping_brokers(cluster.now).into_iter().collect(),
+            refused: diverged_brokers.chain(refused_brokers).collect(),
+            running_fenced: running_fenced.map(|broker| broker.id).collect(),
+            ..Self::default()
+        };
+        let is_drop =
+            |link: &ReplicationLink| evidence.events.has_dropped(image, *link, cluster.now);
+        faults.attribute_drops(&links.iter().copied().filter(is_drop).collect::<Vec<_>>());
+        faults
+    }
+
+    fn attribute_drops(&mut self, drops: &[ReplicationLink]) {
+        let (mut follower_counts, mut leader_counts) = (BTreeMap::new(), BTreeMap::new());
+        // A follower without metadata does not know whom to fetch from, so its drops say nothing about its leaders.
+        let (explained_drops, drops): (Vec<ReplicationLink>, Vec<ReplicationLink>) =
+            drops.iter().partition(|(_, follower)| self.without_metadata.contains(follower));
+        for (leader, follower) in explained_drops {
+            self.dropped_followers.entry(follower).or_default().insert(leader);
+        }
+        for (leader, follower) in &drops {
+            *follower_counts.entry(*leader).or_insert(0_usize) += 1;
+            *leader_counts.entry(*follower).or_insert(0_usize) += 1;
+        }
+        for (leader, follower) in drops {
+            match follower_counts.get(&leader).cmp(&leader_counts.get(&follower)) {
+                Ordering::Greater => {
+                    self.isolated_leaders.entry(leader).or_default().insert(follower)
+                }
+                Ordering::Less => {
+                    self.dropped_followers.entry(follower).or_default().insert(leader)
+                }
+                Ordering::Equal => self.broken_links.insert((leader, follower)),
+            };
+        }
+    }
+}
+
+/// Whether a request of this broker has arrived lately, and after it was fenced or registered.
+fn has_contact(
+    cluster: &ClusterCondition<'_>,
+    evidence: &BrokerEvidence,
+    broker: &BrokerRegistration,
+) -> bool {
+    let rows = cluster.replicas.iter().filter(|replica| replica.id == broker.id);
+    let heartbeat_time = evidence.heartbeat_times.get(&broker.id).copied();
+    let mut times = rows.map(|replica| replica.last_fetch_ms).chain(heartbeat_time);
+    // The last requests of a broker that has shut down can follow its fencing.
+    !broker.in_controlled_shutdown
+        && times.any(|time| time > broker.stamp.time && cluster.now - time <= CONTACT_AGE_MS_MAX)
+}
+
+/// Unfenced brokers that have not had the whole metadata log for a while. Brokers that were registered over HTTP
+/// never read it.
+fn brokers_without_fetches(cluster: &ClusterCondition<'_>) -> Vec<BrokerId> {
+    let image = cluster.view.image;
+    if !cluster.view.quorum.active || cluster.leading_ms <= BROKER_FETCH_TIMEOUT_MS {
+        return Vec::new();
+    }
+    let is_caught_up = |id: BrokerId| {
+        let mut rows = cluster.replicas.iter().filter(|replica| replica.id == id);
+        rows.any(|replica| cluster.now - replica.last_caught_up_ms <= BROKER_FETCH_TIMEOUT_MS)
+    };
+    let unfenced_brokers =
+        image.brokers().filter(|broker| !broker.fenced && !image.is_sessionless(broker.id));
+    unfenced_brokers.map(|broker| broker.id).filter(|id| !is_caught_up(*id)).collect()
+}
