@@ -14,7 +14,7 @@
 //! | [`recovery`] | `recover`, `let-go`, `strays`; checks of a directory before a start |
 //! | [`inspect`] | `status`, `doctor`, `dump`, `diff`, `tail`, `export` |
 
-mod send_to_leader;
+pub(crate) mod send_to_leader;
 pub mod replica_dirs;
 pub mod maintenance;
 pub mod backup;

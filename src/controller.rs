@@ -13,6 +13,7 @@
 //! | [`large_reads`] | the threads for reads whose cost grows with the cluster |
 //! | [`cluster_health_monitor`] | the problems of the cluster, exchanged between the nodes |
 //! | [`move_service`] | the task of decommissions and rebalances |
+//! | [`operation`] | the one path of YAKt's own operations: authorize, preview, commit, report |
 //! | [`maintenance_command`] | the responses to `yakt can-stop` and `yakt demote` |
 //! | [`policy_command`] [`policy_log`] | the responses to `yakt policy`; the log of violations |
 //! | [`event_loop`] | waits for events, runs steps, carries out their effects |
@@ -36,7 +37,8 @@ pub mod forwarded_request_codec;
 mod batch_accumulator;
 mod event_loop_metrics;
 mod operator_log;
-mod maintenance_command;
+pub(crate) mod operation;
+pub(crate) mod maintenance_command;
 mod policy_command;
 mod policy_log;
 pub mod refusal_log;

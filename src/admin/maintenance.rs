@@ -1,9 +1,50 @@
 //! Planned changes of a running cluster: partition moves, topic policies, and stops of nodes.
 
-mod moves;
-mod nodes;
-mod policy;
+use anyhow::Result;
 
-pub use moves::change_moves;
-pub use nodes::{change_demotions, fetch_stop_report};
-pub use policy::change_policy;
+use crate::admin::send_to_leader::send_operation;
+use crate::api::yakt_only::{MaintenanceAction, MaintenanceRequest, MovesRequest, PolicyRequest};
+use crate::client::kafka_client::BootstrapControllers;
+use crate::controller::maintenance_command::{CanStop, Demote};
+use crate::rules::maintenance::demotion_report::DemotionReport;
+use crate::rules::maintenance::stop_check::StopReport;
+use crate::rules::moves::report::MovesReport;
+use crate::rules::policy::report::PolicyReport;
+
+/// Sends the request to the leader. Returns its report, and the obstacle that prevents the request, if any.
+pub async fn change_moves(
+    controllers: &BootstrapControllers,
+    request: MovesRequest,
+) -> Result<(MovesReport, Option<String>)> {
+    send_operation(controllers, &request).await.map(|outcome| (outcome.report, outcome.refusal))
+}
+
+/// Sends the request to the leader, and returns its report.
+pub async fn change_policy(
+    controllers: &BootstrapControllers,
+    request: PolicyRequest,
+) -> Result<PolicyReport> {
+    send_operation(controllers, &request).await
+}
+
+/// Whether these nodes can be stopped, as the leader reports it.
+pub async fn fetch_stop_report(
+    controllers: &BootstrapControllers,
+    nodes: &[i32],
+) -> Result<StopReport> {
+    let (nodes, action) = (nodes.to_vec(), MaintenanceAction::CanStop);
+    let request = MaintenanceRequest { nodes, action, is_dry_run: false, is_command: true };
+    send_operation(controllers, &CanStop(request)).await
+}
+
+/// Shows or changes the demotion of these brokers.
+pub async fn change_demotions(
+    controllers: &BootstrapControllers,
+    brokers: &[i32],
+    action: MaintenanceAction,
+    is_dry_run: bool,
+) -> Result<DemotionReport> {
+    let request =
+        MaintenanceRequest { nodes: brokers.to_vec(), action, is_dry_run, is_command: true };
+    send_operation(controllers, &Demote(request)).await
+}

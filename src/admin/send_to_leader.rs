@@ -1,16 +1,21 @@
-//! Sends one of YAKt's own write requests to the leader, from a process that is not a node of the quorum.
+//! Sends one of YAKt's own requests or operations to the leader, from a process that is not a node of the quorum.
 
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
+use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
+use serde::Serialize;
 
 use crate::api::yakt_only::{YaktRequest, YaktResponse};
 use crate::client::kafka_client::BootstrapControllers;
 use crate::controller::forwarded_request_codec::{
-    CHANGE_KEY, COMMAND_VERSION, put_change, take_done,
+    CHANGE_KEY, COMMAND_VERSION, UNKNOWN_REQUEST, decode_report, encode_change, named_operation,
+    take_done,
 };
+use crate::controller::operation::Operation;
 use crate::quorum;
+use crate::refusal::{self, Refusal};
 use crate::rules::{Caller, CallerKind};
 use crate::sockets::host_name;
 
@@ -18,17 +23,30 @@ use crate::sockets::host_name;
 const ROUNDS_MAX: usize = 40;
 const RETRY_BACKOFF: Duration = Duration::from_millis(250);
 
-/// Asks for the cluster id and the leader, and sends the request there first.
+/// Lets the leader carry out an operation, and returns its report.
+pub(crate) async fn send_operation<O: Operation>(
+    controllers: &BootstrapControllers,
+    operation: &O,
+) -> Result<O::Report> {
+    let (controllers, cluster_id) = with_leader_first(controllers).await?;
+    let change = named_operation(operation);
+    match send_change(&controllers, &cluster_id, &change, decode_report::<O>).await {
+        Err(error)
+            if error.downcast_ref::<Refusal>()
+                == Some(&refusal::unsupported_version(UNKNOWN_REQUEST)) =>
+        {
+            bail!("the active controller runs an older release: {}. Upgrade it", O::OLDER_LEADER)
+        }
+        result => result.map(|(_, report)| report),
+    }
+}
+
+/// Finds the leader, and sends the request there first.
 pub(crate) async fn send_to_cluster(
     controllers: &BootstrapControllers,
     change: &YaktRequest,
 ) -> Result<YaktResponse> {
-    let cluster = controllers
-        .send_to_any_controller(async |mut client| client.describe_cluster().await)
-        .await;
-    let (cluster_id, leader) = cluster.context("no controller answers")?;
-    let servers = leader.into_iter().chain(controllers.servers.iter().cloned()).collect();
-    let controllers = BootstrapControllers { servers, security: controllers.security.clone() };
+    let (controllers, cluster_id) = with_leader_first(controllers).await?;
     send_to_leader(&controllers, &cluster_id, change).await
 }
 
@@ -38,9 +56,32 @@ pub(crate) async fn send_to_leader(
     cluster_id: &str,
     change: &YaktRequest,
 ) -> Result<YaktResponse> {
+    send_change(controllers, cluster_id, change, |body| Ok(YaktResponse::of(take_done(body)?.1)?))
+        .await
+}
+
+/// The servers with the leader before them, and the cluster id.
+async fn with_leader_first(
+    controllers: &BootstrapControllers,
+) -> Result<(BootstrapControllers, String)> {
+    let cluster = controllers
+        .send_to_any_controller(async |mut client| client.describe_cluster().await)
+        .await;
+    let (cluster_id, leader) = cluster.context("no controller answers")?;
+    let servers = leader.into_iter().chain(controllers.servers.iter().cloned()).collect();
+    Ok((BootstrapControllers { servers, security: controllers.security.clone() }, cluster_id))
+}
+
+/// `decode` fails with a [`Refusal`] if the server has refused the request.
+async fn send_change<T>(
+    controllers: &BootstrapControllers,
+    cluster_id: &str,
+    change: &impl Serialize,
+    decode: fn(Bytes) -> Result<T>,
+) -> Result<T> {
     // Only leaders of older releases read this caller. Newer ones use the user of the connection.
     let caller = Caller::new(CallerKind::TrustedClient, host_name());
-    let request = put_change(cluster_id, &caller, change)?;
+    let request = encode_change(cluster_id, &caller, change)?;
     let security = &controllers.security;
     let mut last_error = anyhow!("no controller address was given");
     for _ in 0..ROUNDS_MAX {
@@ -55,14 +96,14 @@ pub(crate) async fn send_to_leader(
                 &request,
             )
             .await;
-            match reply.and_then(take_done).map(|(_, result)| YaktResponse::of(result)) {
-                Ok(Ok(response)) => return Ok(response),
-                Ok(Err(refusal)) if refusal.code == ResponseError::NotController => {
+            match reply.and_then(decode).map_err(anyhow::Error::downcast::<Refusal>) {
+                Ok(response) => return Ok(response),
+                Err(Ok(refusal)) if refusal.code == ResponseError::NotController => {
                     has_follower = true;
                     last_error = anyhow!("{host}:{port} does not lead: {}", refusal.text);
                 }
-                Ok(Err(refusal)) => bail!("{}", refusal.text),
-                Err(error) => {
+                Err(Ok(refusal)) => return Err(refusal.into()),
+                Err(Err(error)) => {
                     last_error = error
                         .context(format!("{host}:{port} does not answer for cluster {cluster_id}"));
                 }

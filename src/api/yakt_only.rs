@@ -15,7 +15,7 @@ mod create_empty_topic;
 mod migrate_to_kafka;
 mod admit_diverged_broker;
 mod add_remove_replicas;
-mod required_acls;
+pub(crate) mod required_acls;
 mod dry_run;
 mod register_sessionless_broker;
 mod restore_scram_credential;

@@ -14,15 +14,18 @@
 //! result, then the response body of that API and version. The body is missing where the leader would have
 //! closed the client's connection.
 //!
-//! A [`YaktRequest`] ([`CHANGE_KEY`]) and its [`YaktResponse`] are JSON. In version 0 a controller sends it for the caller
-//! that the JSON names. In [`COMMAND_VERSION`] a command sends it, and the caller is the user of the connection. Older
+//! A [`YaktRequest`] or an operation ([`CHANGE_KEY`]) and its response are JSON. In version 0 a controller sends it for the
+//! caller that the JSON names. In [`COMMAND_VERSION`] a command sends it, and the caller is the user of the connection. Older
 //! releases ignore the version, and accept both from controllers and principals with ClusterAction only.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::operation::Operation;
 use crate::api::yakt_only::{YaktRequest, YaktResponse};
 use crate::api::{ApiResult, EncodedResponse};
 use crate::ids::{ApiKey, Offset};
@@ -60,9 +63,9 @@ struct ForwardedChange<C> {
 
 /// The JSON of the response: the result, and the end offset from which an image holds it.
 #[derive(Serialize, Deserialize)]
-struct ForwardedChangeResult {
+struct ForwardedChangeResult<R> {
     offset: Offset,
-    done: YaktResponse,
+    done: R,
 }
 
 /// Encodes a forwarded [`YaktRequest`].
@@ -70,6 +73,20 @@ pub fn put_change(
     cluster_id: &str,
     caller: &Caller,
     change: &YaktRequest,
+) -> Result<Bytes, Refusal> {
+    encode_change(cluster_id, caller, change)
+}
+
+/// An operation as a change for [`encode_change`].
+pub(crate) fn named_operation<O: Operation>(operation: &O) -> BTreeMap<&'static str, &O> {
+    BTreeMap::from([(operation.name(), operation)])
+}
+
+/// Encodes a [`YaktRequest`] or a [`named_operation`].
+pub(crate) fn encode_change(
+    cluster_id: &str,
+    caller: &Caller,
+    change: &impl Serialize,
 ) -> Result<Bytes, Refusal> {
     let forwarded_change = ForwardedChange {
         cluster_id: cluster_id.to_owned(),
@@ -81,12 +98,12 @@ pub fn put_change(
     serde_json::to_vec(&forwarded_change).map(Bytes::from).map_err(|_| refusal::internal())
 }
 
-/// Decodes what [`put_change`] wrote. `None` if it is for another cluster.
-pub(super) fn decode_change(
+/// Decodes what [`encode_change`] wrote. `None` if it is for another cluster.
+pub(super) fn decode_change<C: DeserializeOwned>(
     body: &[u8],
     cluster_id: &str,
-) -> Option<Result<(YaktRequest, Caller), Refusal>> {
-    let Ok(forwarded_change) = serde_json::from_slice::<ForwardedChange<YaktRequest>>(body) else {
+) -> Option<Result<(C, Caller), Refusal>> {
+    let Ok(forwarded_change) = serde_json::from_slice::<ForwardedChange<C>>(body) else {
         // A newer follower can send changes that this node does not know. The connection stays open, because
         // it also carries other requests.
         return Some(Err(refusal::unsupported_version(UNKNOWN_REQUEST)));
@@ -110,8 +127,24 @@ pub(super) fn encode_result(
 
 /// Decodes what [`encode_result`] wrote.
 pub fn take_done(response: Bytes) -> anyhow::Result<(Offset, ApiResult)> {
-    let ForwardedChangeResult { offset, done: result } = serde_json::from_slice(&response)?;
-    Ok((offset, Ok(Box::new(result))))
+    let ForwardedChangeResult::<YaktResponse> { offset, done } = serde_json::from_slice(&response)?;
+    Ok((offset, Ok(Box::new(done))))
+}
+
+/// Encodes the report of an operation.
+pub(super) fn encode_report(name: &str, report: &impl Serialize, offset: Offset) -> Option<Bytes> {
+    let done = BTreeMap::from([(name, report)]);
+    serde_json::to_vec(&ForwardedChangeResult { offset, done }).ok().map(Bytes::from)
+}
+
+/// Decodes the response to an operation. If the leader has refused it, the error is a [`Refusal`].
+pub(crate) fn decode_report<O: Operation>(response: Bytes) -> anyhow::Result<(Offset, O::Report)> {
+    if let Ok((_, result)) = take_done(response.clone()) {
+        YaktResponse::of(result)?;
+    }
+    let ForwardedChangeResult::<BTreeMap<String, O::Report>> { offset, mut done } =
+        serde_json::from_slice(&response)?;
+    Ok((offset, done.remove(O::REPORT_NAME).ok_or_else(refusal::internal)?))
 }
 
 /// Encodes a forwarded Kafka request.

@@ -12,24 +12,27 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready as when_ready};
 use std::time::Duration;
 
+use anyhow::Context as _;
 use bytes::Bytes;
 use futures::FutureExt;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::DescribeQuorumRequest;
+use serde::Serialize;
 use tokio::sync::{oneshot, watch};
 
 use super::mailbox::Mailbox;
-use super::maintenance_command::MaintenanceCommand;
-use super::move_service::{LocalController, MoveService};
+use super::move_service::{LocalController, MoveService, not_leader_refusal};
+use super::operation::{AnyOperation, Operation};
 use super::quorum_controller::{RequestResult, RequestTimes};
 use super::read_context::view;
-use super::{BoxedFuture, ChangeSource, forwarded_request_codec, policy_command};
+use super::{BoxedFuture, ChangeSource, forwarded_request_codec};
+use crate::api::yakt_only::required_acls::check_cluster_permissions;
 use crate::api::yakt_only::{YaktRequest, YaktResponse};
 use crate::api::{AnyWriteRequest, ApiResult};
 use crate::feed::PublishedState;
 use crate::ids::{ApiKey, Offset};
 use crate::refusal::{self, Refusal};
-use crate::rules::Caller;
+use crate::rules::{Caller, ReadContext};
 use crate::settings::Settings;
 
 #[doc(hidden)]
@@ -152,76 +155,71 @@ impl LeaderRouter {
     /// The same as [`Self::write`] for changes that no Kafka request can express. The response is a
     /// [`YaktResponse`].
     pub fn change(&self, change: YaktRequest, caller: Caller) -> WriteReply {
-        let published_state = Arc::clone(&self.published.borrow());
-        if published_state.quorum.active {
+        let is_operation = matches!(
+            change,
+            YaktRequest::Moves(_) | YaktRequest::Policy(_) | YaktRequest::Maintenance(_)
+        );
+        if !is_operation && self.published.borrow().quorum.active {
             return self.submit_local_change(change, caller);
         }
-        // The leader may know a topic that this node has not applied yet.
-        let is_unknown_topic = matches!(&change, YaktRequest::CreatePartition(request) if published_state.image.topic(request.topic_id).is_none());
-        let precheck = if !self.is_leader_remote() {
-            Err(if published_state.is_transferred() {
-                refusal::quorum_handed_over()
-            } else {
-                refusal::not_controller(published_state.quorum.leader)
-            })
-        } else if is_unknown_topic {
-            Ok(())
-        } else {
-            // The leader checks the ACLs, but leaders of older versions trust their followers, so this node
-            // checks them too.
-            change.check(&view(&published_state, &self.settings, &caller, 0))
+        let response = self.send_change(&change, &caller, is_operation, |view| match &change {
+            // The leader may know a topic that this node has not applied yet.
+            YaktRequest::CreatePartition(request)
+                if view.image.topic(request.topic_id).is_none() =>
+            {
+                Ok(())
+            }
+            _ => change.check(view),
+        });
+        self.await_leader_response(Box::new(change), response, forwarded_request_codec::take_done)
+    }
+
+    /// Lets the leader carry out an operation. Returns the end offset from which an image holds its result, and its report.
+    pub(crate) async fn send_operation<O: Operation>(
+        &self,
+        operation: &O,
+        caller: &Caller,
+    ) -> Result<(Offset, O::Report), Refusal> {
+        let change = forwarded_request_codec::named_operation(operation);
+        let response = self.send_change(&change, caller, operation.is_slow(), |view| {
+            check_cluster_permissions(view, operation.permissions())
+        });
+        let decode = forwarded_request_codec::decode_report::<O>;
+        await_applied(self.published.clone(), response, decode).await
+    }
+
+    /// The encoded response of the leader, which may be this node.
+    fn send_change(
+        &self,
+        change: &impl Serialize,
+        caller: &Caller,
+        is_slow: bool,
+        authorize: impl FnOnce(&ReadContext<'_>) -> Result<(), Refusal>,
+    ) -> BoxedFuture<anyhow::Result<Bytes>> {
+        let state = Arc::clone(&self.published.borrow());
+        let precheck = match (state.quorum.active, self.is_leader_remote()) {
+            (true, _) => Ok(()),
+            // The leader checks the ACLs, but leaders of older versions trust their followers.
+            (false, true) => authorize(&view(&state, &self.settings, caller, 0)),
+            (false, false) => Err(not_leader_refusal(&state)),
         };
         let body = precheck.and_then(|()| {
-            forwarded_request_codec::put_change(&self.settings.cluster_id, &caller, &change)
+            forwarded_request_codec::encode_change(&self.settings.cluster_id, caller, change)
         });
+        let key = forwarded_request_codec::CHANGE_KEY;
         match body {
-            Ok(body) => {
-                let key = forwarded_request_codec::CHANGE_KEY;
-                let response = match &change {
-                    // A plan can take seconds.
-                    YaktRequest::Moves(request) if !request.is_read() => {
-                        self.remote_leader.send_unordered(key, body)
-                    }
-                    // So can a report, and the wait for the voters.
-                    YaktRequest::Maintenance(_) => self.remote_leader.send_unordered(key, body),
-                    _ => self.remote_leader.send(key, body),
-                };
-                self.await_leader_response(
-                    Box::new(change),
-                    response,
-                    forwarded_request_codec::take_done,
-                )
+            Err(refusal) => Box::pin(ready(Err(refusal.into()))),
+            Ok(body) if state.quorum.active => {
+                let router = self.clone();
+                Box::pin(async move { router.answer_follower(&body).await.context("no response") })
             }
-            Err(refusal) => WriteReply::Remote(Box::pin(ready(refusal_result(&change, refusal)))),
+            Ok(body) if is_slow => self.remote_leader.send_unordered(key, body),
+            Ok(body) => self.remote_leader.send(key, body),
         }
     }
 
     fn submit_local_change(&self, change: YaktRequest, caller: Caller) -> WriteReply {
         let source = if change.is_command() { ChangeSource::Command } else { ChangeSource::Http };
-        if let YaktRequest::Moves(request) = change {
-            let moves = Arc::clone(&self.moves);
-            let controller = self.local_controller();
-            let response =
-                async move { moves.handle_request(&controller, request, caller, source).await };
-            return WriteReply::Remote(Box::pin(response));
-        }
-        if let YaktRequest::Maintenance(request) = change {
-            let controller = self.local_controller();
-            let caller = caller.into();
-            let command = MaintenanceCommand { controller, request, caller, source };
-            return WriteReply::Remote(Box::pin(command.handle()));
-        }
-        if let YaktRequest::Policy(request) = &change
-            && let Some(listing) = request.listing.clone()
-        {
-            let response = policy_command::handle_policy_request(
-                self.local_controller(),
-                request.clone(),
-                listing,
-                caller,
-            );
-            return WriteReply::Remote(Box::pin(response));
-        }
         WriteReply::Local(self.mailbox.submit(Box::new(change), caller.into(), source, 0))
     }
 
@@ -288,15 +286,22 @@ impl LeaderRouter {
         self.decide_encoded_request(body, None).await
     }
 
-    /// Decides a [`YaktRequest`] for `sender`, or without one for the caller that the request names. `None` if it is for
-    /// another cluster.
+    /// Decides a [`YaktRequest`] or carries out an operation for `sender`, or without one for the caller that the request
+    /// names. `None` if it is for another cluster.
     pub async fn decide_encoded_request(
         &self,
         body: &[u8],
         sender: Option<Caller>,
     ) -> Option<Bytes> {
+        let cluster_id = &self.settings.cluster_id;
+        if let Ok((operation, named_caller)) =
+            forwarded_request_codec::decode_change::<AnyOperation>(body, cluster_id)?
+        {
+            let source = if sender.is_some() { ChangeSource::Command } else { ChangeSource::Http };
+            return operation.run(self, sender.unwrap_or(named_caller), source).await;
+        }
         let (result, offset) =
-            match forwarded_request_codec::decode_change(body, &self.settings.cluster_id)? {
+            match forwarded_request_codec::decode_change::<YaktRequest>(body, cluster_id)? {
                 Ok((change, _))
                     if !change.is_open_to_clients()
                         && sender.as_ref().is_some_and(|caller| !caller.is_trusted()) =>
@@ -322,32 +327,38 @@ impl LeaderRouter {
         response: BoxedFuture<anyhow::Result<Bytes>>,
         decode: fn(Bytes) -> anyhow::Result<(Offset, ApiResult)>,
     ) -> WriteReply {
-        let mut published_state = self.published.clone();
+        let result = await_applied(self.published.clone(), response, decode);
         WriteReply::Remote(Box::pin(async move {
-            match response.await.and_then(decode) {
+            match result.await {
                 Ok((offset, result)) => {
-                    let applied_future =
-                        published_state.wait_for(|state| state.image.end_offset() >= offset);
-                    let _ = tokio::time::timeout(APPLY_TIMEOUT, applied_future).await;
                     RequestResult { result, offset, times: RequestTimes::default() }
                 }
-                Err(error) => {
-                    tracing::debug!(%error, "the leader does not answer a write");
-                    let refusal = error.downcast().unwrap_or_else(|_| refusal::outcome_unknown());
-                    refusal_result(&*request, refusal)
+                Err(refusal) => {
+                    let response = request.refuse(&refusal);
+                    let times = RequestTimes::default();
+                    RequestResult { result: Err((refusal, response)), offset: 0, times }
                 }
             }
         }))
     }
 }
 
+async fn await_applied<T: Send>(
+    mut published_state: watch::Receiver<Arc<PublishedState>>,
+    response: BoxedFuture<anyhow::Result<Bytes>>,
+    decode: fn(Bytes) -> anyhow::Result<(Offset, T)>,
+) -> Result<(Offset, T), Refusal> {
+    let (offset, result) = response.await.and_then(decode).map_err(|error| {
+        tracing::debug!(%error, "the leader does not accept a write");
+        error.downcast().unwrap_or_else(|_| refusal::outcome_unknown())
+    })?;
+    let applied_future = published_state.wait_for(|state| state.image.end_offset() >= offset);
+    let _ = tokio::time::timeout(APPLY_TIMEOUT, applied_future).await;
+    Ok((offset, result))
+}
+
 /// Whether this DescribeQuorum request has YAKt's tagged field. Kafka defines none.
 fn is_health_request(kafka_request: &KafkaRequest) -> bool {
     let request = kafka_request.request::<DescribeQuorumRequest>();
     request.is_some_and(|request| !request.unknown_tagged_fields.is_empty())
-}
-
-fn refusal_result(request: &dyn AnyWriteRequest, refusal: Refusal) -> RequestResult {
-    let response = request.refuse(&refusal);
-    RequestResult { result: Err((refusal, response)), offset: 0, times: RequestTimes::default() }
 }

@@ -9,18 +9,19 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::sync::watch;
+use serde::{Deserialize, Serialize};
+use tokio::sync::{OwnedMutexGuard, watch};
 use tokio::time::sleep;
 
 use super::large_reads::LargeReadQueue;
 use super::mailbox::Mailbox;
-use super::quorum_controller::{RequestResult, RequestTimes};
+use super::operation::{Operation, OperationRun};
 use super::read_context::view;
 use super::{BackgroundTask, BoxedFuture, ChangeSource};
+use crate::api::yakt_only::required_acls::ClusterPermissions;
 use crate::api::yakt_only::{MovesAction, MovesRequest, YaktRequest, YaktResponse};
-use crate::api::{AnyResponse, AnyWriteRequest};
 use crate::feed::PublishedState;
-use crate::ids::{BrokerId, Epoch, Millis, Offset, listed};
+use crate::ids::{BrokerId, Epoch, Millis, listed};
 use crate::image::Image;
 use crate::locks::lock;
 use crate::refusal::{self, Refusal};
@@ -65,7 +66,7 @@ pub struct MoveService {
     clock: Arc<dyn Clock>,
     size_source: Option<Box<dyn SizeSource>>,
     /// With its term. It is locked for a whole round or request, so that each sees the result of the previous one.
-    scheduler: tokio::sync::Mutex<(Epoch, MoveScheduler)>,
+    scheduler: Arc<tokio::sync::Mutex<(Epoch, MoveScheduler)>>,
     /// Locked while brokers are asked.
     size_query_lock: tokio::sync::Mutex<()>,
     /// With the time at which the last broker had responded.
@@ -173,103 +174,6 @@ impl MoveService {
         }
     }
 
-    /// Answers a request on the leader.
-    pub(super) async fn handle_request(
-        &self,
-        controller: &LocalController,
-        request: MovesRequest,
-        caller: Caller,
-        source: ChangeSource,
-    ) -> RequestResult {
-        let (result, offset) =
-            match self.execute_request(controller, &request, caller, source).await {
-                Ok((response, offset)) => (Ok(Box::new(response) as Box<dyn AnyResponse>), offset),
-                Err(refusal) => {
-                    let response = YaktRequest::Moves(request).refuse(&refusal);
-                    (Err((refusal, response)), 0)
-                }
-            };
-        RequestResult { result, offset, times: RequestTimes::default() }
-    }
-
-    async fn execute_request(
-        &self,
-        controller: &LocalController,
-        request: &MovesRequest,
-        caller: Caller,
-        source: ChangeSource,
-    ) -> Result<(YaktResponse, Offset), Refusal> {
-        let respond = |report, refusal| YaktResponse::Moves { report: Box::new(report), refusal };
-        let (published_state, change) =
-            (leader_state(controller)?, YaktRequest::Moves(request.clone()));
-        change.check(&view(&published_state, &controller.settings, &caller, 0))?;
-        if request.is_read() {
-            // A read never waits, because followers forward it in one order with their writes.
-            let latest_report = self.current_report(&published_state).map(Arc::unwrap_or_clone);
-            return Ok((
-                respond(
-                    latest_report
-                        .unwrap_or_else(|| report_before_first_round(&published_state.image)),
-                    None,
-                ),
-                0,
-            ));
-        }
-        check_voter_releases(
-            &view(&published_state, &controller.settings, &caller, 0),
-            &request.action,
-        )?;
-        let (is_start, intent) =
-            (request.action.begins_operation(), request.intent(&published_state.image)?);
-        let sizes = self.replica_sizes_if_needed(&intent, &published_state.image, is_start).await;
-        let mut guard = self.scheduler.lock().await;
-        let published_state = leader_state(controller)?;
-        let (epoch, intent) =
-            (published_state.quorum.epoch, request.intent(&published_state.image)?);
-        let mut trial_scheduler =
-            if guard.0 == epoch { guard.1.clone() } else { MoveScheduler::default() };
-        if is_start {
-            trial_scheduler.discard_plan();
-        }
-        let (trial_scheduler, _, mut report) = self
-            .schedule_moves(controller, published_state, trial_scheduler, intent, sizes)
-            .await?;
-        report.throttle = request.throttle.unwrap_or(report.throttle);
-        let refusal = match &request.action {
-            MovesAction::Decommission { brokers, is_forced: false, .. } => trial_scheduler
-                .obstacles()
-                .iter()
-                .find(|obstacle| brokers.contains(&obstacle.broker.0))
-                .map(|obstacle| obstacle.text.clone()),
-            MovesAction::ChangeReplicationFactor { topics, is_forced: false, .. } => {
-                let obstacle = trial_scheduler
-                    .factor_obstacles()
-                    .iter()
-                    .find(|(topic, _)| topics.contains(topic));
-                obstacle.map(|(_, text)| text.clone())
-            }
-            _ => None,
-        };
-        if request.is_dry_run || refusal.is_some() {
-            if matches!(request.action, MovesAction::ChangeReplicationFactor { .. }) {
-                // A refusal by min.insync.replicas or a topic policy comes first, and only a decision knows the policies.
-                let check =
-                    YaktRequest::Moves(MovesRequest { is_dry_run: true, ..request.clone() });
-                submit_request(controller, Box::new(check), caller, source).await?;
-            }
-            return Ok((respond(report, refusal), 0));
-        }
-        let offset = submit_request(controller, Box::new(change), caller, source).await?;
-        // The plan of the response is the one that is carried out.
-        *guard = (epoch, trial_scheduler);
-        self.publish_report(epoch, Arc::new(report.clone()));
-        let published_state = Arc::clone(&controller.published.borrow());
-        Ok((
-            respond(report.corrected_report(&published_state.image).unwrap_or(report), None),
-            offset,
-        ))
-    }
-
     /// One round, if this node leads.
     async fn run_round(&self, controller: &LocalController) -> Result<(), Refusal> {
         let mut guard = self.scheduler.lock().await;
@@ -301,7 +205,8 @@ impl MoveService {
             let removed_brokers = round
                 .should_free_broker_ids
                 .then(|| listed(round.intent.removed_brokers.iter().copied()));
-            submit_request(controller, Box::new(round), caller, source).await?;
+            let reply = controller.mailbox.submit(Box::new(round), caller.into(), source, 0).await;
+            YaktResponse::of(reply.map_err(|_| refusal::outcome_unknown())?.result)?;
             let is_done = || stored_epochs(&controller.published.borrow().image).is_empty();
             if let Some(brokers) = removed_brokers.filter(|_| is_done()) {
                 tracing::info!(
@@ -390,12 +295,118 @@ impl MoveService {
     }
 }
 
+/// The report of a [`MovesRequest`].
+#[derive(Serialize, Deserialize)]
+pub(crate) struct MovesOutcome {
+    /// The state after the request.
+    pub(crate) report: MovesReport,
+    /// The obstacle because of which the request is not carried out.
+    pub(crate) refusal: Option<String>,
+}
+
+impl Operation for MovesRequest {
+    type Report = MovesOutcome;
+    /// The locked scheduler, and the one that replaces it. A read has none.
+    type Plan = Option<(OwnedMutexGuard<(Epoch, MoveScheduler)>, (Epoch, MoveScheduler))>;
+    const REPORT_NAME: &'static str = "Moves";
+    const OLDER_LEADER: &'static str = "it does not know this kind of move";
+
+    fn name(&self) -> &'static str {
+        "Moves"
+    }
+    fn permissions(&self) -> ClusterPermissions {
+        self.required_acls()
+    }
+    fn writes(&self) -> bool {
+        !self.is_dry_run && !self.is_read()
+    }
+    fn is_slow(&self) -> bool {
+        !self.is_read()
+    }
+
+    async fn preview(run: &OperationRun<Self>) -> Result<(MovesOutcome, Self::Plan), Refusal> {
+        let (request, service) = (&*run.operation, &run.router.moves);
+        let controller = &run.router.local_controller();
+        let state = leader_state(controller)?;
+        if request.is_read() {
+            // A read never waits, because followers forward it in one order with their writes.
+            let report = service.current_report(&state).map(Arc::unwrap_or_clone);
+            let report = report.unwrap_or_else(|| report_before_first_round(&state.image));
+            return Ok((MovesOutcome { report, refusal: None }, None));
+        }
+        check_voter_releases(&view(&state, &controller.settings, &run.caller, 0), &request.action)?;
+        let (is_start, intent) = (request.action.begins_operation(), request.intent(&state.image)?);
+        let sizes = service.replica_sizes_if_needed(&intent, &state.image, is_start).await;
+        let guard = Arc::clone(&service.scheduler).lock_owned().await;
+        let state = leader_state(controller)?;
+        let (epoch, intent) = (state.quorum.epoch, request.intent(&state.image)?);
+        let mut trial_scheduler =
+            if guard.0 == epoch { guard.1.clone() } else { MoveScheduler::default() };
+        if is_start {
+            trial_scheduler.discard_plan();
+        }
+        let (trial_scheduler, _, mut report) =
+            service.schedule_moves(controller, state, trial_scheduler, intent, sizes).await?;
+        report.throttle = request.throttle.unwrap_or(report.throttle);
+        let refusal = match &request.action {
+            MovesAction::Decommission { brokers, is_forced: false, .. } => trial_scheduler
+                .obstacles()
+                .iter()
+                .find(|obstacle| brokers.contains(&obstacle.broker.0))
+                .map(|obstacle| obstacle.text.clone()),
+            MovesAction::ChangeReplicationFactor { topics, is_forced: false, .. } => {
+                let obstacle = trial_scheduler
+                    .factor_obstacles()
+                    .iter()
+                    .find(|(topic, _)| topics.contains(topic));
+                obstacle.map(|(_, text)| text.clone())
+            }
+            _ => None,
+        };
+        if (request.is_dry_run || refusal.is_some())
+            && matches!(request.action, MovesAction::ChangeReplicationFactor { .. })
+        {
+            // A refusal by min.insync.replicas or a topic policy comes first, and only a decision knows the policies.
+            run.submit(YaktRequest::Moves(Self { is_dry_run: true, ..request.clone() })).await?;
+        }
+        Ok((MovesOutcome { report, refusal }, Some((guard, (epoch, trial_scheduler)))))
+    }
+
+    fn obstacle(outcome: &MovesOutcome) -> Option<String> {
+        let reason = outcome.refusal.as_ref()?;
+        Some(format!("{reason}. Nothing was changed; force=true begins with the others."))
+    }
+
+    async fn commit(
+        run: &OperationRun<Self>,
+        MovesOutcome { report, .. }: MovesOutcome,
+        plan: Self::Plan,
+    ) -> Result<MovesOutcome, Refusal> {
+        let (mut guard, scheduler) = plan.ok_or_else(refusal::internal)?;
+        run.submit(YaktRequest::Moves(Self::clone(&run.operation))).await?;
+        // The plan of the response is the one that is carried out.
+        *guard = scheduler;
+        run.router.moves.publish_report(guard.0, Arc::new(report.clone()));
+        let state = Arc::clone(&run.router.published.borrow());
+        let report = report.corrected_report(&state.image).unwrap_or(report);
+        Ok(MovesOutcome { report, refusal: None })
+    }
+}
+
 /// The published state, if this node leads.
-fn leader_state(controller: &LocalController) -> Result<Arc<PublishedState>, Refusal> {
+pub(super) fn leader_state(controller: &LocalController) -> Result<Arc<PublishedState>, Refusal> {
     let published_state = Arc::clone(&controller.published.borrow());
     match published_state.quorum.active && !published_state.is_transferred() {
         true => Ok(published_state),
-        false => Err(refusal::not_controller(published_state.quorum.leader)),
+        false => Err(not_leader_refusal(&published_state)),
+    }
+}
+
+/// The response of a node that does not lead.
+pub(super) fn not_leader_refusal(state: &PublishedState) -> Refusal {
+    match state.is_transferred() {
+        true => refusal::quorum_handed_over(),
+        false => refusal::not_controller(state.quorum.leader),
     }
 }
 
@@ -433,18 +444,6 @@ fn report_before_first_round(image: &Image) -> MovesReport {
         is_rebalancing: intent.rebalance.is_some(),
         ..report
     }
-}
-
-/// Lets the controller decide, and returns the end offset from which an image holds the result.
-async fn submit_request(
-    controller: &LocalController,
-    request: Box<dyn AnyWriteRequest>,
-    caller: Caller,
-    source: ChangeSource,
-) -> Result<Offset, Refusal> {
-    let reply = controller.mailbox.submit(request, caller.into(), source, 0).await;
-    let reply = reply.map_err(|_| refusal::outcome_unknown())?;
-    YaktResponse::of(reply.result).map(|_| reply.offset)
 }
 
 #[cfg(test)]

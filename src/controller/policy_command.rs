@@ -1,75 +1,50 @@
-//! Answers `yakt policy` on the active controller. The report reads all topics, so it is made from the published image in a
-//! queue for large reads; only the records of a change pass the controller's queue.
+//! The operation of `yakt policy` and of the changes in `/v1/policy`.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 
-use super::ChangeSource;
 use super::large_reads::LargeReadQueue;
-use super::move_service::LocalController;
-use super::quorum_controller::{RequestResult, RequestTimes};
-use super::read_context::view;
-use crate::api::yakt_only::{PolicyRequest, YaktRequest, YaktResponse};
-use crate::api::{AnyResponse, AnyWriteRequest};
-use crate::ids::Offset;
-use crate::refusal::{self, Refusal};
-use crate::rules::Caller;
-use crate::rules::policy::report::PolicyListing;
+use super::operation::{Operation, OperationRun};
+use crate::api::yakt_only::required_acls::ClusterPermissions;
+use crate::api::yakt_only::{PolicyRequest, YaktRequest};
+use crate::refusal::Refusal;
+use crate::rules::policy::report::PolicyReport;
 
 static REPORT_QUEUE: LazyLock<LargeReadQueue> =
     LazyLock::new(|| LargeReadQueue::new("policy-reports"));
 
-/// The report, once the change, if there is one, is committed.
-pub(super) async fn handle_policy_request(
-    controller: LocalController,
-    request: PolicyRequest,
-    listing: PolicyListing,
-    caller: Caller,
-) -> RequestResult {
-    let (result, offset) = match execute_policy_request(&controller, request, listing, caller).await
-    {
-        Ok((response, offset)) => (Ok(Box::new(response) as Box<dyn AnyResponse>), offset),
-        Err(refusal) => {
-            let response = YaktRequest::Nothing.refuse(&refusal);
-            (Err((refusal, response)), 0)
-        }
-    };
-    RequestResult { result, offset, times: RequestTimes::default() }
-}
+impl Operation for PolicyRequest {
+    type Report = PolicyReport;
+    type Plan = ();
+    const REPORT_NAME: &'static str = "Policy";
+    const OLDER_LEADER: &'static str = "rules and protection are not enforced while it leads";
 
-async fn execute_policy_request(
-    controller: &LocalController,
-    request: PolicyRequest,
-    listing: PolicyListing,
-    caller: Caller,
-) -> Result<(YaktResponse, Offset), Refusal> {
-    let caller = Arc::new(caller);
-    // This checks the permissions and the leadership, and waits until earlier writes are committed.
-    let dry_run = PolicyRequest { is_dry_run: true, ..request.clone() };
-    submit_policy_change(controller, dry_run, &caller).await?;
-    let preview = {
-        let published_state = Arc::clone(&controller.published.borrow());
-        let request = request.clone();
-        let caller = Arc::clone(&caller);
-        let settings = Arc::clone(&controller.settings);
-        move || request.preview(&view(&published_state, &settings, &caller, 0), &listing)
-    };
-    let report = REPORT_QUEUE.run(preview).await??;
-    let offset = if request.is_read() {
-        0
-    } else {
-        submit_policy_change(controller, request, &caller).await?
-    };
-    Ok((YaktResponse::Policy(Box::new(report)), offset))
-}
+    fn name(&self) -> &'static str {
+        "Policy"
+    }
+    fn permissions(&self) -> ClusterPermissions {
+        self.required_acls()
+    }
+    fn writes(&self) -> bool {
+        !self.is_read()
+    }
+    fn is_slow(&self) -> bool {
+        self.listing.as_ref().is_some_and(|listing| listing.topic.is_none())
+    }
 
-async fn submit_policy_change(
-    controller: &LocalController,
-    request: PolicyRequest,
-    caller: &Arc<Caller>,
-) -> Result<Offset, Refusal> {
-    let request = Box::new(YaktRequest::Policy(request));
-    let reply =
-        controller.mailbox.submit(request, Arc::clone(caller), ChangeSource::Command, 0).await;
-    let reply = reply.map_err(|_| refusal::outcome_unknown())?;
-    YaktResponse::of(reply.result).map(|_| reply.offset)
+    async fn preview(run: &OperationRun<Self>) -> Result<(PolicyReport, ()), Refusal> {
+        // Followers of older releases make their own report.
+        let Some(listing) = run.operation.listing.clone() else { return Ok(Default::default()) };
+        // The report must know the topics that were just created.
+        run.submit(YaktRequest::Nothing).await?;
+        let report = run.read(&REPORT_QUEUE, move |request, view| request.preview(view, &listing));
+        Ok((report.await??, ()))
+    }
+
+    async fn commit(
+        run: &OperationRun<Self>,
+        preview: PolicyReport,
+        (): (),
+    ) -> Result<PolicyReport, Refusal> {
+        run.submit(YaktRequest::Policy(Self::clone(&run.operation))).await.map(|_| preview)
+    }
 }

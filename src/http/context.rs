@@ -11,12 +11,15 @@ use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, To
 use kafka_protocol::protocol::{Decodable, Encodable};
 use tokio::sync::watch;
 
-use super::response::{HttpError, WriteError};
+use super::auth::authorization::HttpCaller;
+use super::response::{HttpError, JsonReply, WriteError};
+use crate::api::yakt_only::required_acls::{ClusterPermissions, check_cluster_permissions};
 use crate::api::yakt_only::{DryRunRequest, DryRunResult, YaktRequest, YaktResponse};
 use crate::controller::BoxedFuture;
 use crate::controller::cluster_health_monitor::HealthMonitor;
 use crate::controller::leader_router::{KafkaRequest, LeaderRouter};
 use crate::controller::mailbox::ControllerHandle;
+use crate::controller::operation::Operation;
 use crate::feed::PublishedState;
 use crate::feed::delayed_fetch::FetchServer;
 use crate::feed::snapshot_file::SnapshotId;
@@ -147,12 +150,46 @@ impl HttpContext {
     ) -> Result<(YaktResponse, Arc<PublishedState>), WriteError> {
         let result = tokio::time::timeout(WRITE_TIMEOUT, self.leader.change(change, caller)).await;
         let reply = result.ok().flatten().ok_or_else(refusal::outcome_unknown)?;
-        let response = YaktResponse::of(reply.result)?;
+        Ok((YaktResponse::of(reply.result)?, self.state_with(reply.offset)?))
+    }
+
+    /// The current state, if it includes the write with this end offset.
+    fn state_with(&self, offset: Offset) -> Result<Arc<PublishedState>, WriteError> {
         let state = self.current_state();
-        if state.image.end_offset() < reply.offset {
-            return Err(WriteError::Behind(reply.offset));
+        if state.image.end_offset() < offset { Err(WriteError::Behind(offset)) } else { Ok(state) }
+    }
+
+    /// Refuses a client that may not write, or lacks one of these permissions. A route calls it before it reads its
+    /// parameters or its body.
+    pub(super) fn authorize_change(
+        &self,
+        client: &HttpCaller,
+        permissions: ClusterPermissions,
+    ) -> Result<(), HttpError> {
+        super::legacy::endpoints::check_may_write(client)?;
+        let state = self.current_state();
+        Ok(check_cluster_permissions(&client.read_context(&state, &self.settings), permissions)?)
+    }
+
+    /// Lets the leader carry out an operation, and returns its report once this node has applied the change. An obstacle
+    /// that prevents the change is a 409.
+    pub(super) async fn send_operation<O: Operation>(
+        &self,
+        operation: O,
+        client: &HttpCaller,
+    ) -> Result<JsonReply<O::Report>, HttpError> {
+        let result = self.leader.send_operation(&operation, &client.caller);
+        let result = tokio::time::timeout(WRITE_TIMEOUT, result).await;
+        let (offset, report) = match result.unwrap_or_else(|_| Err(refusal::outcome_unknown())) {
+            Err(refusal) if !operation.writes() && refusal == refusal::outcome_unknown() => {
+                return Err(unavailable_error(refusal.into()));
+            }
+            result => result?,
+        };
+        match O::obstacle(&report).filter(|_| operation.writes()) {
+            Some(obstacle) => Err(HttpError::new(StatusCode::CONFLICT, obstacle)),
+            None => Ok(JsonReply::at_image_end(&self.state_with(offset)?.image, report)),
         }
-        Ok((response, state))
     }
 
     /// Asks the leader what a request would do. Nothing is written, even if this fails.

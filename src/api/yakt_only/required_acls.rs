@@ -1,15 +1,54 @@
 //! The ACLs that these requests need: the same as for the corresponding Kafka requests.
 
-use super::{PolicyAction, SessionlessStatus, YaktRequest};
+use super::{
+    MaintenanceRequest, MovesRequest, PolicyAction, PolicyRequest, SessionlessStatus, YaktRequest,
+};
 use crate::ids::ApiKey;
 use crate::refusal::Refusal;
 use crate::rules::ReadContext;
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 
+/// Operations on the cluster, each with the Kafka API that needs it.
+pub(crate) type ClusterPermissions = &'static [(ApiKey, AclOperation)];
+
+const DESCRIBE_CLUSTER: ClusterPermissions = &[(ApiKey::DescribeCluster, AclOperation::Describe)];
+const ALTER_CONFIGS: (ApiKey, AclOperation) =
+    (ApiKey::IncrementalAlterConfigs, AclOperation::AlterConfigs);
+/// Moves are reassignments with throttles.
+pub(crate) const CHANGE_MOVES: ClusterPermissions =
+    &[(ApiKey::AlterPartitionReassignments, AclOperation::Alter), ALTER_CONFIGS];
+/// AlterConfigs alone would let everyone who tunes brokers end a protection.
+pub(crate) const CHANGE_POLICY: ClusterPermissions =
+    &[(ApiKey::IncrementalAlterConfigs, AclOperation::Alter), ALTER_CONFIGS];
+/// A demotion is a configuration with elections.
+pub(crate) const CHANGE_DEMOTIONS: ClusterPermissions =
+    &[(ApiKey::ElectLeaders, AclOperation::Alter), ALTER_CONFIGS];
+
+impl MovesRequest {
+    pub(crate) fn required_acls(&self) -> ClusterPermissions {
+        match self.is_read() {
+            true => &[(ApiKey::ListPartitionReassignments, AclOperation::Describe)],
+            false => CHANGE_MOVES,
+        }
+    }
+}
+
+impl PolicyRequest {
+    pub(crate) fn required_acls(&self) -> ClusterPermissions {
+        if self.action == PolicyAction::Show { DESCRIBE_CLUSTER } else { CHANGE_POLICY }
+    }
+}
+
+impl MaintenanceRequest {
+    pub(crate) fn required_acls(&self) -> ClusterPermissions {
+        if self.is_read() { DESCRIBE_CLUSTER } else { CHANGE_DEMOTIONS }
+    }
+}
+
 impl YaktRequest {
     /// Checks the caller's permissions.
     pub fn check(&self, view: &ReadContext<'_>) -> Result<(), Refusal> {
-        use AclOperation::{Alter, AlterConfigs, ClusterAction, Create, Describe};
+        use AclOperation::{Alter, ClusterAction, Create, Describe};
         let cluster = |api, operation| check_permission(view, api, operation, AclResource::Cluster);
         match self {
             // A dry run is authorized like its request, when that is decided.
@@ -25,24 +64,9 @@ impl YaktRequest {
             // The same permission as for changing the voters one by one.
             Self::MigrateToKafka(_) => cluster(ApiKey::AddRaftVoter, Alter),
             Self::MoveReplicas(_) => cluster(ApiKey::AlterPartitionReassignments, Alter),
-            Self::Moves(request) if request.is_read() => {
-                cluster(ApiKey::ListPartitionReassignments, Describe)
-            }
-            // Moves are reassignments with throttles.
-            Self::Moves(_) => cluster(ApiKey::AlterPartitionReassignments, Alter)
-                .and_then(|()| cluster(ApiKey::IncrementalAlterConfigs, AlterConfigs)),
-            Self::Policy(request) if request.action == PolicyAction::Show => {
-                cluster(ApiKey::DescribeCluster, Describe)
-            }
-            // AlterConfigs alone would let everyone who tunes brokers end a protection.
-            Self::Policy(_) => cluster(ApiKey::IncrementalAlterConfigs, Alter)
-                .and_then(|()| cluster(ApiKey::IncrementalAlterConfigs, AlterConfigs)),
-            Self::Maintenance(request) if request.is_read() => {
-                cluster(ApiKey::DescribeCluster, Describe)
-            }
-            // A demotion is a configuration with elections.
-            Self::Maintenance(_) => cluster(ApiKey::ElectLeaders, Alter)
-                .and_then(|()| cluster(ApiKey::IncrementalAlterConfigs, AlterConfigs)),
+            Self::Moves(request) => check_cluster_permissions(view, request.required_acls()),
+            Self::Policy(request) => check_cluster_permissions(view, request.required_acls()),
+            Self::Maintenance(request) => check_cluster_permissions(view, request.required_acls()),
             Self::RestoreTopic(_) => cluster(ApiKey::CreateTopics, Alter),
             Self::RestoreScramCredential(_) => cluster(ApiKey::AlterUserScramCredentials, Alter),
             Self::CreateTopic(request) => {
@@ -75,6 +99,17 @@ impl YaktRequest {
             }
         }
     }
+}
+
+/// Refuses a caller that lacks one of these permissions, and names it.
+pub(crate) fn check_cluster_permissions(
+    view: &ReadContext<'_>,
+    permissions: ClusterPermissions,
+) -> Result<(), Refusal> {
+    let mut permissions = permissions.iter().copied();
+    permissions.try_for_each(|(api, operation)| {
+        check_permission(view, api, operation, AclResource::Cluster)
+    })
 }
 
 /// Refuses an operation that the caller may not perform, and names the missing permission.

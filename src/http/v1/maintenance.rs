@@ -6,19 +6,19 @@ use std::sync::Arc;
 
 use axum::Extension;
 use axum::extract::{Path, Query, State};
-use axum::http::{Method, StatusCode, Uri};
+use axum::http::{Method, Uri};
 use serde::Deserialize;
 
 use super::dry_run::DryRun;
 use super::moves::EmptyBody;
-use crate::api::yakt_only::{MaintenanceAction, MaintenanceRequest, YaktRequest, YaktResponse};
+use crate::api::yakt_only::required_acls::CHANGE_DEMOTIONS;
+use crate::api::yakt_only::{MaintenanceAction, MaintenanceRequest};
+use crate::controller::maintenance_command::{CanStop, Demote};
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::CheckedExtractor;
-use crate::http::legacy::endpoints::check_may_write;
 use crate::http::query_parameters::{Parameter, ParameterKind};
 use crate::http::response::{HttpError, JsonReply};
-use crate::refusal;
 use crate::rules::maintenance::demotion_report::DemotionReport;
 use crate::rules::maintenance::stop_check::StopReport;
 use crate::text_normalization::list;
@@ -51,14 +51,8 @@ pub(crate) async fn get_stop_report(
     Extension(client): Client,
     CheckedExtractor(Path(ids)): CheckedExtractor<Path<String>>,
 ) -> Result<JsonReply<StopReport>, HttpError> {
-    let request =
-        YaktRequest::Maintenance(maintenance_request(parse_ids(&ids)?, MaintenanceAction::CanStop));
-    match context.read_at_leader(request, client.caller.clone()).await? {
-        (YaktResponse::StopCheck(report), state) => {
-            Ok(JsonReply::at_image_end(&state.image, *report))
-        }
-        _ => Err(refusal::internal().into()),
-    }
+    let request = maintenance_request(parse_ids(&ids)?, MaintenanceAction::CanStop);
+    context.send_operation(CanStop(request), &client).await
 }
 
 /// `GET /v1/brokers/{id}/demote`.
@@ -67,12 +61,8 @@ pub(crate) async fn get_demotion(
     Extension(client): Client,
     CheckedExtractor(Path(ids)): CheckedExtractor<Path<String>>,
 ) -> DemotionReply {
-    send_demotion_request(
-        &context,
-        &client,
-        maintenance_request(parse_ids(&ids)?, MaintenanceAction::Show),
-    )
-    .await
+    let request = maintenance_request(parse_ids(&ids)?, MaintenanceAction::Show);
+    context.send_operation(Demote(request), &client).await
 }
 
 /// `POST` and `DELETE /v1/brokers/{id}/demote`.
@@ -84,11 +74,7 @@ pub(crate) async fn change_demotion(
     uri: Uri,
     body: Result<EmptyBody, HttpError>,
 ) -> DemotionReply {
-    check_may_write(&client)?;
-    // All changes need the same permissions. They are checked before the parameters, as on other routes.
-    let any_change =
-        YaktRequest::Maintenance(maintenance_request(Vec::new(), MaintenanceAction::Demote));
-    any_change.check(&client.read_context(&context.current_state(), &context.settings))?;
+    context.authorize_change(&client, CHANGE_DEMOTIONS)?;
     body?;
     let to_bad_request = |rejection| HttpError::bad_request(format!("{rejection}."));
     let Query(query) = Query::<DemoteQuery>::try_from_uri(&uri).map_err(to_bad_request)?;
@@ -103,28 +89,7 @@ pub(crate) async fn change_demotion(
     };
     let request =
         MaintenanceRequest { is_dry_run, ..maintenance_request(parse_ids(&ids)?, action) };
-    send_demotion_request(&context, &client, request).await
-}
-
-async fn send_demotion_request(
-    context: &HttpContext,
-    client: &HttpCaller,
-    request: MaintenanceRequest,
-) -> DemotionReply {
-    let writes = !request.is_dry_run && !request.is_read();
-    let request = YaktRequest::Maintenance(request);
-    let caller = client.caller.clone();
-    let (response, state) = if writes {
-        context.submit_write(request, caller).await?
-    } else {
-        context.read_at_leader(request, caller).await?
-    };
-    let YaktResponse::Demotion(report) = response else { return Err(refusal::internal().into()) };
-    if let Some(refusal) = report.refusal().filter(|_| writes) {
-        let text = format!("{}. Nothing was changed.", refusal.reasons.join(". "));
-        return Err(HttpError::new(StatusCode::CONFLICT, text));
-    }
-    Ok(JsonReply::at_image_end(&state.image, *report))
+    context.send_operation(Demote(request), &client).await
 }
 
 fn maintenance_request(nodes: Vec<i32>, action: MaintenanceAction) -> MaintenanceRequest {

@@ -7,11 +7,11 @@ use axum::extract::{Query, State};
 use serde::Deserialize;
 
 use super::moves::send_to_leader;
-use crate::api::yakt_only::{MovesAction, MovesRequest, YaktRequest};
+use crate::api::yakt_only::required_acls::CHANGE_MOVES;
+use crate::api::yakt_only::{MovesAction, MovesRequest};
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::CheckedExtractor;
-use crate::http::legacy::endpoints::check_may_write;
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::{HttpError, JsonReply};
 use crate::rules::moves::report::MovesReport;
@@ -30,7 +30,7 @@ pub(crate) async fn get_move_plan(
     Extension(client): Extension<Arc<HttpCaller>>,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<PlanQuery>>,
 ) -> Result<JsonReply<MovesReport>, HttpError> {
-    check_may_write(&client)?;
+    context.authorize_change(&client, CHANGE_MOVES)?;
     let action = match query.decommission.map(|id| id.parse()) {
         None => MovesAction::Rebalance(Vec::new()),
         Some(Ok(id)) => MovesAction::Decommission {
@@ -44,7 +44,5 @@ pub(crate) async fn get_move_plan(
         }
     };
     let request = MovesRequest { action, throttle: None, is_dry_run: true, is_command: false };
-    YaktRequest::Moves(request.clone())
-        .check(&client.read_context(&context.current_state(), &context.settings))?;
     send_to_leader(&context, &client, request).await
 }

@@ -7,18 +7,17 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::body::HttpBody;
 use axum::extract::{FromRequest, Path, Query, Request, State};
-use axum::http::{Method, StatusCode, Uri};
+use axum::http::{Method, Uri};
 use serde::Deserialize;
 
 use super::dry_run::DryRun;
-use crate::api::yakt_only::{MovesAction, MovesRequest, YaktRequest, YaktResponse};
+use crate::api::yakt_only::required_acls::CHANGE_MOVES;
+use crate::api::yakt_only::{MovesAction, MovesRequest};
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::CheckedExtractor;
-use crate::http::legacy::endpoints::check_may_write;
 use crate::http::query_parameters::{Parameter, ParameterKind};
 use crate::http::response::{HttpError, JsonReply};
-use crate::refusal;
 use crate::rules::moves::report::{MovesReport, parse_throttle};
 use crate::text_normalization::list;
 
@@ -292,24 +291,14 @@ async fn submit_moves_action(
     uri: &Uri,
     action: impl FnOnce(&MovesQuery) -> Result<MovesAction, HttpError>,
 ) -> MovesReply {
-    check_may_write(client)?;
-    // All changes need the same permissions. They are checked before the parameters, as on other routes.
-    let mut request = MovesRequest {
-        action: MovesAction::Pause,
-        throttle: None,
-        is_dry_run: false,
-        is_command: false,
-    };
-    YaktRequest::Moves(request.clone())
-        .check(&client.read_context(&context.current_state(), &context.settings))?;
+    context.authorize_change(client, CHANGE_MOVES)?;
     let to_bad_request = |rejection| HttpError::bad_request(format!("{rejection}."));
     let Query(query) = Query::<MovesQuery>::try_from_uri(uri).map_err(to_bad_request)?;
-    request.is_dry_run =
-        Query::<DryRun>::try_from_uri(uri).map_err(to_bad_request)?.is_requested()?;
+    let is_dry_run = Query::<DryRun>::try_from_uri(uri).map_err(to_bad_request)?.is_requested()?;
     let throttle = query.throttle.as_deref().map(parse_throttle).transpose();
-    request.throttle =
+    let throttle =
         throttle.map_err(|reason| HttpError::bad_request(format!("throttle: {reason}.")))?;
-    request.action = action(&query)?;
+    let request = MovesRequest { action: action(&query)?, throttle, is_dry_run, is_command: false };
     query.check_parameter_names(&request.action)?;
     send_to_leader(context, client, request).await
 }
@@ -319,20 +308,6 @@ pub(super) async fn send_to_leader(
     client: &HttpCaller,
     request: MovesRequest,
 ) -> MovesReply {
-    let writes = !request.is_dry_run && !request.is_read();
-    let change = YaktRequest::Moves(request);
-    let caller = client.caller.clone();
-    let (response, state) = if writes {
-        context.submit_write(change, caller).await?
-    } else {
-        context.read_at_leader(change, caller).await?
-    };
-    match response {
-        YaktResponse::Moves { refusal: Some(reason), .. } if writes => Err(HttpError::new(
-            StatusCode::CONFLICT,
-            format!("{reason}. Nothing was changed; force=true begins with the others."),
-        )),
-        YaktResponse::Moves { report, .. } => Ok(JsonReply::at_image_end(&state.image, *report)),
-        _ => Err(refusal::internal().into()),
-    }
+    let JsonReply { body, stamp } = context.send_operation(request, client).await?;
+    Ok(JsonReply { body: body.report, stamp })
 }

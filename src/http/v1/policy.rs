@@ -1,4 +1,4 @@
-//! `/v1/policy` and `/v1/topics/{name}/protection`. This node makes the reports; the leader only stores changes.
+//! `/v1/policy` and `/v1/topics/{name}/protection`. Any node shows the policy; the leader answers changes.
 
 use std::sync::Arc;
 
@@ -11,13 +11,13 @@ use serde::Deserialize;
 use super::describe_brokers_acls_users::parse_limit;
 use super::dry_run::DryRun;
 use super::moves::EmptyBody;
-use crate::api::yakt_only::{PolicyAction, PolicyRequest, YaktRequest};
+use crate::api::yakt_only::required_acls::CHANGE_POLICY;
+use crate::api::yakt_only::{PolicyAction, PolicyRequest};
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::{CheckedExtractor, read_body};
 use crate::http::history::state_at::RequestedState;
 use crate::http::history::work_queue::{ITEMS_PER_ELEMENT, ListQueue};
-use crate::http::legacy::endpoints::check_may_write;
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::{HttpError, JsonReply};
 use crate::image::{Image, TopicView};
@@ -81,80 +81,52 @@ fn listing_item_count(image: &Image, listing: &PolicyListing) -> usize {
 pub(crate) async fn replace_policy(
     State(context): State<HttpContext>,
     Extension(client): Client,
-    Extension(queue): Extension<ListQueue>,
     CheckedExtractor(Query(dry_run)): CheckedExtractor<Query<DryRun>>,
     request: Request,
 ) -> PolicyReply {
-    check_permissions(&context, &client)?;
+    context.authorize_change(&client, CHANGE_POLICY)?;
     let text = file::decode(&read_body(request).await?).map_err(HttpError::bad_request)?;
-    submit_policy_action(&context, client, queue, PolicyAction::Replace(text), None, &dry_run).await
+    submit_policy_action(&context, &client, PolicyAction::Replace(text), None, &dry_run).await
 }
 
 /// `DELETE /v1/policy`.
 pub(crate) async fn clear_policy(
     State(context): State<HttpContext>,
     Extension(client): Client,
-    Extension(queue): Extension<ListQueue>,
     CheckedExtractor(Query(dry_run)): CheckedExtractor<Query<DryRun>>,
     body: Result<EmptyBody, HttpError>,
 ) -> PolicyReply {
-    check_permissions(&context, &client)?;
+    context.authorize_change(&client, CHANGE_POLICY)?;
     body?;
-    submit_policy_action(&context, client, queue, PolicyAction::Clear, None, &dry_run).await
+    submit_policy_action(&context, &client, PolicyAction::Clear, None, &dry_run).await
 }
 
 /// `PUT` and `DELETE /v1/topics/{name}/protection`.
 pub(crate) async fn change_topic_protection(
     State(context): State<HttpContext>,
     Extension(client): Client,
-    Extension(queue): Extension<ListQueue>,
     CheckedExtractor(Path(topic)): CheckedExtractor<Path<String>>,
     CheckedExtractor(Query(dry_run)): CheckedExtractor<Query<DryRun>>,
     method: Method,
     body: Result<EmptyBody, HttpError>,
 ) -> PolicyReply {
-    check_permissions(&context, &client)?;
+    context.authorize_change(&client, CHANGE_POLICY)?;
     body?;
     let action = match method {
         Method::DELETE => PolicyAction::Unprotect(vec![topic.clone()]),
         _ => PolicyAction::Protect(vec![topic.clone()]),
     };
-    submit_policy_action(&context, client, queue, action, Some(topic), &dry_run).await
-}
-
-/// All changes need the same permissions. They are checked before the body, as on other routes.
-fn check_permissions(context: &HttpContext, client: &HttpCaller) -> Result<(), HttpError> {
-    check_may_write(client)?;
-    let request = PolicyRequest { action: PolicyAction::Clear, is_dry_run: false, listing: None };
-    Ok(YaktRequest::Policy(request)
-        .check(&client.read_context(&context.current_state(), &context.settings))?)
+    submit_policy_action(&context, &client, action, Some(topic), &dry_run).await
 }
 
 async fn submit_policy_action(
     context: &HttpContext,
-    client: Arc<HttpCaller>,
-    ListQueue(queue): ListQueue,
+    client: &HttpCaller,
     action: PolicyAction,
     topic: Option<String>,
     dry_run: &DryRun,
 ) -> PolicyReply {
-    let request = PolicyRequest { action, is_dry_run: dry_run.is_requested()?, listing: None };
-    // The report must know the topics that were just created through another node.
-    context.catch_up_with_leader().await?;
-    let state = context.current_state();
-    let caller = client.caller.clone();
-    let preview = {
-        let request = request.clone();
-        let state = Arc::clone(&state);
-        let settings = Arc::clone(&context.settings);
-        let listing = PolicyListing { topic, skip: 0, limit: LISTED_MAX };
-        move || Ok(request.preview(&client.read_context(&state, &settings), &listing))
-    };
-    let report = queue.run(preview).await??;
-    let state = if request.is_dry_run {
-        state
-    } else {
-        context.submit_write(YaktRequest::Policy(request), caller).await?.1
-    };
-    Ok(JsonReply::at_image_end(&state.image, report))
+    let listing = Some(PolicyListing { topic, skip: 0, limit: LISTED_MAX });
+    let request = PolicyRequest { action, is_dry_run: dry_run.is_requested()?, listing };
+    context.send_operation(request, client).await
 }
