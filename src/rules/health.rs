@@ -235,4 +235,6 @@ impl ClusterHealth {
 }
 
 #[cfg(test)]
+mod broker_tests;
+#[cfg(test)]
 mod tests;

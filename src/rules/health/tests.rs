@@ -319,6 +319,16 @@ fn diverged_logs_are_reported() {
 }
 
 #[test]
+fn observer_that_is_cut_off_reports_only_that() {
+    let mut cluster = healthy_cluster();
+    (cluster.quorum.node_id, cluster.quorum.leader, cluster.quorum.active) = (-1, None, false);
+    let problems =
+        problems_after_edit(&cluster, |state| state.divergence_reason = Some("It is 9 s old"));
+    assert_eq!(format_problems(&problems), ["stale_observer 1: "]);
+    assert_eq!(problems[0].summary, "It is 9 s old");
+}
+
+#[test]
 fn problem_names_are_unique_valid_labels() {
     let names: Vec<_> = known_problems().map(|(name, _)| name).collect();
     let distinct: BTreeSet<_> = names.iter().collect();

@@ -1,0 +1,255 @@
+//! Which broker the problems name, and what their hints advise.
+
+use std::sync::Arc;
+
+use expect_test::{Expect, expect};
+
+use super::broker_faults::CONTACT_AGE_MS_MAX;
+use super::recent_events::{DROP_AGE_MS_MIN, RECENT_MS};
+use super::*;
+use crate::ids::ConfigResource;
+use crate::records::batch::Batch;
+use crate::records::{BrokerRegistrationChangeRecord, PartitionChangeRecord, Record};
+use crate::rules::broker_changes::change_of;
+use crate::rules::test_cluster::{TestCluster, broker_ids, topic_id};
+
+/// A cluster whose log is read as a node reads it.
+struct WatchedCluster {
+    cluster: TestCluster,
+    evidence: BrokerEvidence,
+}
+
+impl WatchedCluster {
+    /// Brokers 1 to 4. Partitions 0 to 2 of `t` are led by brokers 1 to 3; `idle` never changes its ISR.
+    fn new() -> Self {
+        let cluster = TestCluster::new()
+            .with_racks(&["a", "b", "b", "c"])
+            .with_topic("t", &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]])
+            .with_topic("idle", &[&[4, 1]])
+            .with_config(ConfigResource::topic("t"), "min.insync.replicas", "2");
+        Self { cluster, evidence: BrokerEvidence::default() }
+    }
+
+    fn commit(&mut self, record: impl Into<Record>, is_requested: bool) {
+        let records = [record.into()];
+        let image = &self.cluster.image;
+        let version = image.features().metadata_version().unwrap();
+        let batch =
+            Batch::build(image.end_offset(), 1, self.cluster.now, version, &records).unwrap();
+        let events = Arc::make_mut(&mut self.evidence.events);
+        events.note_batch(&batch, image, |_| is_requested);
+        self.cluster.write_records(records);
+        events.forget_outdated(&self.cluster.image);
+    }
+
+    fn set_isr(&mut self, index: i32, isr: &[i32], elr: &[i32]) {
+        self.commit(isr_change(index, isr, elr), true);
+    }
+
+    fn set_fenced(&mut self, id: i32, fenced: i8, is_requested: bool) {
+        let change = change_of(self.cluster.image.broker(BrokerId(id)).unwrap());
+        self.commit(BrokerRegistrationChangeRecord { fenced, ..change }, is_requested);
+    }
+
+    fn problems(&self) -> Vec<HealthProblem> {
+        let condition = ClusterCondition {
+            view: self.cluster.decision_context(0).view,
+            replicas: &[],
+            diverged_brokers: &[],
+            refused_brokers: &[],
+            divergence: None,
+            nodes: &[],
+            now: self.cluster.now,
+            leading_ms: 0,
+        };
+        evaluate_with_evidence(&condition, &self.evidence).problems
+    }
+
+    fn names(&self) -> Vec<String> {
+        let line = |it: &HealthProblem| format!("{} {}", it.name, it.objects.join(","));
+        self.problems().iter().map(line).collect()
+    }
+
+    fn hint(&self, name: &str) -> String {
+        self.problems().into_iter().find(|it| it.name == name).unwrap().hint.into_owned()
+    }
+
+    fn assert_problems(&self, expected: Expect) {
+        let text =
+            |it: &HealthProblem| format!("{} {}\n  {}\n", it.name, it.objects.join(","), it.hint);
+        expected.assert_eq(&self.problems().iter().map(text).collect::<String>());
+    }
+}
+
+fn isr_change(index: i32, isr: &[i32], elr: &[i32]) -> PartitionChangeRecord {
+    PartitionChangeRecord {
+        topic_id: topic_id("t"),
+        partition_id: index,
+        isr: Some(broker_ids(isr)),
+        eligible_leader_replicas: Some(broker_ids(elr)),
+        ..PartitionChangeRecord::default()
+    }
+}
+
+#[test]
+fn leader_that_drops_all_followers_is_named() {
+    let mut watched = WatchedCluster::new();
+    watched.set_isr(0, &[1], &[2, 3]);
+    assert_eq!(
+        watched.names(),
+        ["under_min_isr_partitions t-0", "under_replicated_partitions t-0"]
+    );
+    watched.cluster.advance_clocks(DROP_AGE_MS_MIN);
+    watched.assert_problems(expect![[r#"
+        under_min_isr_partitions t-0
+          Producers with acks=all are refused. Broker 1 runs, but is at fault: see its own problem.
+        isolated_leaders 1
+          Broker 1 has dropped brokers 2, 3 from its ISRs. Check the network to its listener for replication. Move the leaders away from broker 1 with `yakt demote 1 --yes`. That can lose records that were written with acks=1.
+        under_replicated_partitions t-0
+          Replicas are out of sync. Broker 1 runs, but is at fault: see its own problem.
+    "#]]);
+    watched.set_isr(0, &[1], &[]);
+    let hint = watched.hint("isolated_leaders");
+    assert!(
+        hint.ends_with("Do not stop it: it has the only complete replica of 1 partition."),
+        "{hint}"
+    );
+    watched.set_isr(0, &[1, 2, 3], &[]);
+    assert_eq!(watched.problems(), []);
+}
+
+#[test]
+fn broker_that_leaders_drop_is_named_with_the_partitions_that_it_leads() {
+    let mut watched = WatchedCluster::new();
+    watched.set_isr(1, &[2, 3], &[]);
+    watched.cluster.advance_clocks(DROP_AGE_MS_MIN);
+    watched.assert_problems(expect![[r#"
+        under_replicated_partitions t-1
+          Replicas are out of sync. Replication fails between brokers that run: leader 2 has dropped broker 1. Check the network between them, their disks and their load.
+    "#]]);
+    watched.set_isr(2, &[3, 2], &[]);
+    watched.cluster.advance_clocks(DROP_AGE_MS_MIN);
+    watched.assert_problems(expect![[r#"
+        partitions_of_dropped_brokers t-0
+          They may take no writes, although their replicas are in sync. Move the leaders away from broker 1 with `yakt demote 1 --yes`.
+        dropped_brokers 1
+          Broker 1 was dropped by brokers 2, 3, and leads 1 partition. Move the leaders away from broker 1 with `yakt demote 1 --yes`. Check its disks, its network and its load.
+        under_replicated_partitions t-1,t-2
+          Replicas are out of sync. Broker 1 runs, but is at fault: see its own problem.
+    "#]]);
+    // Cut off in both directions, it is still the only one at fault.
+    watched.set_isr(0, &[1], &[2, 3]);
+    watched.cluster.advance_clocks(DROP_AGE_MS_MIN);
+    assert_eq!(watched.names()[2..4], ["isolated_leaders 1", "dropped_brokers 1"]);
+}
+
+#[test]
+fn leader_is_not_blamed_for_followers_whose_metadata_stands_still() {
+    let mut watched = WatchedCluster::new();
+    watched.evidence.stalled_brokers = broker_ids(&[2, 3]);
+    watched.set_isr(0, &[1], &[2, 3]);
+    watched.cluster.advance_clocks(DROP_AGE_MS_MIN);
+    let expected = [
+        "brokers_without_metadata 2,3",
+        "under_min_isr_partitions t-0",
+        "partitions_of_dropped_brokers t-1,t-2",
+        "dropped_brokers 2,3",
+        "under_replicated_partitions t-0",
+    ];
+    assert_eq!(watched.names(), expected);
+}
+
+#[test]
+fn restarted_broker_is_advised_by_its_state_and_is_not_blamed() {
+    let mut watched = WatchedCluster::new();
+    watched.set_isr(1, &[2, 3], &[]);
+    watched.set_isr(2, &[3, 2], &[]);
+    watched.evidence.heartbeat_times.insert(BrokerId(1), watched.cluster.now);
+    watched.set_fenced(1, 1, false);
+    let advice = |watched: &WatchedCluster| {
+        watched.hint("under_replicated_partitions").replace("Replicas are out of sync. ", "")
+    };
+    let start = "Start broker 1, or restore its connection to the controllers.";
+    assert_eq!(advice(&watched), start, "the heartbeat preceded the crash");
+    watched.cluster.advance_clocks(1);
+    watched.evidence.heartbeat_times.insert(BrokerId(1), watched.cluster.now);
+    let wait = "Broker 1 runs, and is starting or stopping. If that lasts, see its log.";
+    assert_eq!([advice(&watched), watched.hint("fenced_brokers")], [wait, wait]);
+    watched.cluster.advance_clocks(CONTACT_AGE_MS_MAX + 1);
+    assert_eq!(advice(&watched), start);
+    watched.set_fenced(1, -1, true);
+    watched.cluster.advance_clocks(DROP_AGE_MS_MIN);
+    assert_eq!(watched.names(), ["under_replicated_partitions t-1,t-2"]);
+    assert!(advice(&watched).starts_with("Broker 1 runs: wait until it has caught up."));
+}
+
+#[test]
+fn broker_flaps_after_three_failures_until_it_is_stopped_or_stable() {
+    let mut watched = WatchedCluster::new();
+    let fence_and_return = |watched: &mut WatchedCluster, is_requested| {
+        watched.set_fenced(1, 1, is_requested);
+        watched.set_fenced(1, -1, true);
+        watched.cluster.advance_clocks(30_000);
+        watched.problems().len()
+    };
+    let requests = [true, true, true, false, false, false, false, true, false, false, false];
+    let counts = requests.map(|is_requested| fence_and_return(&mut watched, is_requested));
+    assert_eq!(counts, [0, 0, 0, 0, 0, 1, 1, 0, 0, 0, 1]);
+    assert!(watched.hint("flapping_brokers").contains("Stop broker 1 if `yakt can-stop 1` agrees"));
+    watched.set_fenced(1, 1, false);
+    assert!(watched.hint("fenced_brokers").starts_with("Broker 1 has a problem of its own."));
+    watched.cluster.advance_clocks(RECENT_MS);
+    assert_eq!(watched.names(), ["fenced_brokers 1"]);
+}
+
+#[test]
+fn offline_partitions_name_the_broker_that_they_wait_for() {
+    let mut watched = WatchedCluster::new();
+    watched.commit(PartitionChangeRecord { leader: -1, ..isr_change(0, &[], &[3]) }, false);
+    watched.set_fenced(2, 1, false);
+    assert!(!watched.names().contains(&"offline_racks b".to_owned()));
+    watched.set_fenced(3, 1, false);
+    watched.assert_problems(expect![[r#"
+        offline_partitions t-0
+          Clients can neither read nor write. 1 partition waits for broker 3. Start broker 3, or restore its connection to the controllers. If a broker does not return, `yakt elect` shows the candidates and what an election could lose.
+        offline_racks b
+          Check the power and the network of brokers 2, 3. Stop no broker of another rack meanwhile.
+        under_replicated_partitions t-0
+          Replicas are out of sync. Start brokers 2, 3, or restore their connection to the controllers.
+        fenced_brokers 2,3
+          Start brokers 2, 3, or restore their connection to the controllers. If a broker is lost permanently, run `yakt elect`, and then replace its replicas with `yakt decommission`.
+    "#]]);
+    // Apache's controllers carry out no command of YAKt.
+    watched.cluster.quorum.node_id = -1;
+    assert!(watched.problems().iter().all(|problem| !problem.hint.contains("`yakt")));
+}
+
+#[test]
+fn unclean_election_is_shown_for_ten_minutes() {
+    let mut watched = WatchedCluster::new();
+    watched.commit(PartitionChangeRecord { leader: 2, ..isr_change(0, &[1, 2, 3], &[]) }, true);
+    assert_eq!(watched.problems(), []);
+    let election = isr_change(1, &[3], &[]);
+    watched
+        .commit(PartitionChangeRecord { leader: 3, leader_recovery_state: 1, ..election }, false);
+    watched.commit(
+        PartitionChangeRecord { leader_recovery_state: 0, ..isr_change(1, &[3, 1, 2], &[]) },
+        true,
+    );
+    watched.cluster.advance_clocks(RECENT_MS);
+    assert_eq!(watched.names(), ["unclean_elections t-1"]);
+    watched.cluster.advance_clocks(1);
+    assert_eq!(watched.problems(), []);
+}
+
+#[test]
+fn silent_listener_of_an_active_broker_is_named() {
+    let mut watched = WatchedCluster::new();
+    watched.evidence.silent_listeners.insert(BrokerId(1), "127.0.0.1:9001".parse().unwrap());
+    watched.assert_problems(expect![[r#"
+        unreachable_brokers 1
+          Broker 1: 127.0.0.1:9001. Check the firewalls. Clients may be cut off, too. Move the leaders away from broker 1 with `yakt demote 1 --yes`.
+    "#]]);
+    watched.set_fenced(1, 1, true);
+    assert_eq!(watched.names(), ["fenced_brokers 1"]);
+}

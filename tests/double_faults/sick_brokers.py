@@ -1,0 +1,287 @@
+"""Gives stock brokers faults that leave them running, carries out the remedy that `yakt status` prints, and counts the records.
+
+sick_brokers.py all | NAME,...
+
+It runs inside the namespaces of scripts/suites/double-faults. Brokers 2 and 3 share a rack.
+"""
+
+import itertools
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+import hosts
+from confluent_kafka import KafkaError, Message, Producer
+from confluent_kafka.admin import NewTopic
+
+from harness import clients, network
+from harness.namespaces import Net
+from harness.node import random_cluster_id, run_yakt
+from harness.progress import note, say, until
+from harness.stock import RUN, StockCluster, format_node
+
+ASSIGNMENT = [list(it) for it in itertools.permutations((1, 2, 3))]
+RACKS = {1: "north", 2: "south", 3: "south"}
+# Kafka's default of the session, and a third of its default for followers.
+SETTINGS = {"broker.session.timeout.ms": None, "replica.lag.time.max.ms": 10_000}
+ORDERS_BYTES = 4096
+
+
+class PartitionWriter(threading.Thread):
+    """Writes numbered records with acks=all to one partition. It has a producer of its own, so no other partition delays it."""
+
+    def __init__(self, servers: str, topic: str, partition: int) -> None:
+        super().__init__(daemon=True)
+        self.topic, self.partition, self.stopping = topic, partition, threading.Event()
+        self.acknowledged: set[int] = set()
+        limits = {"message.timeout.ms": 5000, "socket.timeout.ms": 5000, "topic.metadata.refresh.interval.ms": 3000}
+        self.producer = Producer({"bootstrap.servers": servers, "acks": "all", **limits, **clients.QUIET})
+
+    def run(self) -> None:
+        for number in itertools.count():
+            on_delivery = partial(self.note_delivery, number)
+            self.producer.produce(self.topic, str(number), partition=self.partition, on_delivery=on_delivery)
+            self.producer.flush(6)
+            if self.stopping.wait(0.25):
+                return
+
+    def note_delivery(self, number: int, error: KafkaError | None, _message: Message) -> None:
+        if error is None:
+            self.acknowledged.add(number)
+
+
+class Trial:
+    """One topic with its writers, and what an operator can see and do."""
+
+    def __init__(self, cluster: StockCluster, topic: str) -> None:
+        self.cluster, self.topic = cluster, topic
+        config = {"min.insync.replicas": 2}
+        new_topic = NewTopic(topic, len(ASSIGNMENT), replica_assignment=ASSIGNMENT, config=config)
+        clients.create(cluster.at_brokers, new_topic, len(ASSIGNMENT))
+        self.writers = [PartitionWriter(cluster.at_brokers, topic, index) for index in range(len(ASSIGNMENT))]
+        for writer in self.writers:
+            writer.start()
+        self.await_writes()
+
+    def await_writes(self) -> None:
+        """Returns when every partition has acknowledged ten more records."""
+        goals = {writer: len(writer.acknowledged) + 10 for writer in self.writers}
+        until("all partitions take writes", lambda: all(len(it.acknowledged) >= goal for it, goal in goals.items()))
+
+    def problems(self) -> dict[str, dict]:
+        status = json.loads(run_yakt("status", self.cluster.at_controllers, "--json").stdout)
+        problems = {problem["name"]: problem for problem in status["problems"]}
+        for id in self.brokers_to_start(" ".join(problem["hint"] for problem in problems.values())):
+            server = self.cluster.brokers[id]
+            assert not server.is_started() or server.paused or not server.find_in_log(server.start_pattern), (
+                f"the status advises to start broker {id}, which runs: {problems}"
+            )
+        return problems
+
+    def await_problem(self, name: str, objects: list[str] | None = None) -> str:
+        """Waits until the problem names exactly these objects, and returns its hint."""
+
+        def find_hint() -> str | None:
+            problem = self.problems().get(name)
+            return problem["hint"] if problem and objects in (None, sorted(problem["objects"])) else None
+
+        hint = until(f"the status has {name} of {objects}", find_hint, pause=1)
+        note(run_yakt("status", self.cluster.at_controllers).stdout)
+        return hint
+
+    def run_command(self, hint: str) -> None:
+        """Runs the first command in a hint."""
+        self.run_yakt(*re.findall(r"`yakt ([^`]+)`", hint)[0].split())
+
+    def run_yakt(self, *words: str) -> None:
+        done = run_yakt(*words[:2], self.cluster.at_controllers, *words[2:])
+        note(f"yakt {' '.join(words)}: {done.stdout}")
+        assert done.returncode == 0, f"yakt {' '.join(words)} failed: {done.stdout}{done.stderr}"
+
+    @staticmethod
+    def brokers_to_start(hint: str) -> list[int]:
+        return [int(id) for ids in re.findall(r"Start brokers? (\d+(?:, \d+)*)", hint) for id in ids.split(", ")]
+
+    def start(self, brokers: list[int]) -> None:
+        for id in brokers:
+            self.cluster.brokers[id].start(wait=False)
+        self.cluster.await_brokers()
+
+    def await_in_sync(self) -> None:
+        until("all replicas are in sync", lambda: "under_replicated_partitions" not in self.problems(), pause=1)
+
+    def finish(self) -> tuple[int, int]:
+        """Waits for a healthy cluster. Returns the numbers of lost and of acknowledged records."""
+        until("the cluster is healthy", lambda: not self.problems(), pause=1)
+        self.await_writes()
+        for writer in self.writers:
+            writer.stopping.set()
+        for writer in self.writers:
+            writer.join()
+        stored = clients.read_all(self.cluster.at_brokers, self.topic, **{"enable.auto.commit": False})
+        lost = sum(len(it.acknowledged - set(map(int, stored[it.partition]))) for it in self.writers)
+        clients.delete_topic(self.cluster.at_brokers, self.topic)
+        return lost, sum(len(it.acknowledged) for it in self.writers)
+
+
+def drop_at_listener(trial: Trial, broker: int, from_hosts: list[int]) -> None:
+    """Drops the packets of these hosts to the listener of a broker, and no others."""
+    port = trial.cluster.broker_addresses[broker].rpartition(":")[2]
+    rules = "".join(f"ip saddr {network.address(host)} tcp dport {port} drop\n" for host in from_hosts)
+    ruleset = f"flush ruleset\ntable ip faults {{\nchain input {{\ntype filter hook input priority 0\n{rules}}}\n}}\n"
+    subprocess.run(
+        [*hosts.command_prefix(hosts.broker_host(broker)), "nft", "-f", "-"], input=ruleset, text=True, check=True
+    )
+
+
+def hang(folder: str) -> None:
+    """Makes this folder hang; with an empty name, none. The brokers have the file mapped, so it is written in place."""
+    with open(Path(RUN, "hanging-folder"), "r+b") as file:
+        file.write((folder and os.path.realpath(folder) + "/").encode().ljust(ORDERS_BYTES, b"\0"))
+
+
+def metadata_dir(cluster: StockCluster, broker: int) -> str:
+    return cluster.disk(f"metadata-{broker}")
+
+
+def isolated_leader(trial: Trial) -> None:
+    """The followers cannot reach broker 1."""
+    drop_at_listener(trial, 1, [hosts.broker_host(2), hosts.broker_host(3)])
+    hint = trial.await_problem("isolated_leaders", ["1"])
+    assert "dropped_brokers" not in trial.problems()
+    trial.run_command(hint)
+    trial.await_writes()
+    drop_at_listener(trial, 1, [])
+    trial.run_yakt("demote", "1", "--cancel")
+
+
+def hanging_disk(trial: Trial) -> None:
+    """The data disk of broker 1 hangs."""
+    hang(trial.cluster.disk(1))
+    hint = trial.await_problem("dropped_brokers", ["1"])
+    trial.await_problem("partitions_of_dropped_brokers", [f"{trial.topic}-0", f"{trial.topic}-1"])
+    trial.run_command(hint)
+    trial.await_writes()
+    hang("")
+    trial.run_yakt("demote", "1", "--cancel")
+
+
+def stale_metadata(trial: Trial) -> None:
+    """The metadata disk of broker 1 hangs."""
+    hang(metadata_dir(trial.cluster, 1))
+    trial.run_command(trial.await_problem("brokers_without_metadata", ["1"]))
+    trial.await_writes()
+    trial.cluster.brokers[1].kill()
+    hang("")
+    trial.start([1])
+    trial.run_yakt("demote", "1", "--cancel")
+
+
+def flapping(trial: Trial) -> None:
+    """Broker 1 pauses three times until it is fenced."""
+    for _ in range(3):
+        assert "flapping_brokers" not in trial.problems()
+        trial.cluster.brokers[1].pause()
+        until("broker 1 is fenced", lambda: "fenced_brokers" in trial.problems(), pause=1)
+        trial.cluster.brokers[1].resume()
+        trial.cluster.settle()
+        time.sleep(3)
+        trial.await_in_sync()
+    hint = trial.await_problem("flapping_brokers", ["1"])
+    assert "Stop broker 1 if" in hint
+    trial.run_command(hint)
+    trial.cluster.brokers[1].terminate()
+    trial.await_writes()
+    trial.start([1])
+
+
+def silent_listener(trial: Trial) -> None:
+    """The clients and the controller cannot reach broker 1, but the other brokers can."""
+    # The controller checks the listeners of a broker at its first heartbeat after it is unfenced.
+    time.sleep(3)
+    drop_at_listener(trial, 1, [0, hosts.CONTROLLER_HOST])
+    trial.run_command(trial.await_problem("unreachable_brokers", ["1"]))
+    trial.await_writes()
+    drop_at_listener(trial, 1, [])
+    trial.run_yakt("demote", "1", "--cancel")
+
+
+def other_cluster_id(trial: Trial) -> None:
+    """Broker 1 gets new disks, which are formatted with another cluster id."""
+    cluster, server = trial.cluster, trial.cluster.brokers[1]
+
+    def format_disks(cluster_id: str) -> None:
+        for folder in (cluster.disk(1), metadata_dir(cluster, 1)):
+            shutil.rmtree(folder)
+        format_node(server.command[-1], cluster_id, os.environ)
+
+    server.terminate()
+    format_disks(random_cluster_id())
+    server.start(wait=False)
+    hint = trial.await_problem("refused_brokers", ["1"])
+    assert not trial.brokers_to_start(trial.problems()["fenced_brokers"]["hint"])
+    server.kill()
+    format_disks(re.findall(r"`kafka-storage.sh format -t ([^`]+)`", hint)[0])
+    trial.start([1])
+
+
+def rack_down(trial: Trial) -> None:
+    """Brokers 2 and 3 crash, and then broker 1, which has the newest records, is stopped."""
+    for id in (2, 3):
+        trial.cluster.brokers[id].kill()
+    assert "brokers 2, 3" in trial.await_problem("offline_racks", ["south"])
+    trial.cluster.brokers[1].terminate()
+    trial.start([2, 3])
+    hint = trial.await_problem("offline_partitions")
+    assert trial.brokers_to_start(hint) == [1], hint
+    trial.start([1])
+
+
+CASES: dict[str, Callable[[Trial], None]] = {
+    case.__name__.replace("_", "-"): case
+    for case in (isolated_leader, hanging_disk, stale_metadata, flapping, silent_listener, other_cluster_id, rack_down)
+}
+
+
+def start_cluster(cluster: StockCluster) -> None:
+    library, orders = Path(RUN, "hanging_disk.so"), Path(RUN, "hanging-folder")
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, Path(__file__).with_name("hanging_disk.c")], check=True)
+    orders.write_bytes(bytes(ORDERS_BYTES))
+    for addresses in (cluster.controller_addresses, cluster.broker_addresses):
+        for id, address in addresses.items():
+            host = hosts.broker_host(id) if id in RACKS else hosts.CONTROLLER_HOST
+            addresses[id] = address.replace("127.0.0.1", network.address(host))
+            preload = ["env", f"LD_PRELOAD={library}", f"HANGING_FOLDER={orders}"] if id in RACKS else []
+            cluster.command_prefixes[id] = [*hosts.command_prefix(host), *preload]
+    cluster.at_controllers = ",".join(cluster.controller_addresses.values())
+    cluster.at_brokers = ",".join(cluster.broker_addresses.values())
+    cluster.add_controllers(**SETTINGS)
+    for id, rack in RACKS.items():
+        cluster.add_broker(id, wait=False, broker_rack=rack, metadata_log_dir=metadata_dir(cluster, id), **SETTINGS)
+    cluster.await_brokers()
+
+
+def main(names: str) -> None:
+    cases = CASES if names == "all" else {name: CASES[name] for name in names.split(",")}
+    _net = Net(seed=0, hosts=hosts.broker_host(max(RACKS)))
+    with StockCluster("sick-brokers", 1, len(RACKS)) as cluster:
+        start_cluster(cluster)
+        for name, case in cases.items():
+            note(f"{name}, {time.strftime('%T')}: {case.__doc__}")
+            trial = Trial(cluster, name)
+            case(trial)
+            lost, acknowledged = trial.finish()
+            say(f"{name}: {lost} of {acknowledged} acknowledged records are lost")
+            assert lost == 0
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
