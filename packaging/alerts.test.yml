@@ -169,3 +169,20 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: a }
             exp_annotations: { summary: "The active controller of a changes often: see yakt status" }
+
+  - name: a broker that is fenced for a moment, again and again
+    interval: 1m
+    input_series:
+      - { series: 'yakt_brokers{state="fenced", job="a", instance="1"}', values: "0 1 0 1 0 1 0 1 0 1 0" }
+      - { series: 'yakt_problems{name="flapping_brokers", severity="warning", job="a", instance="1"}', values: "0x4 1x5" }
+      - { series: 'yakt_broker_problems{broker="1", name="flapping_brokers", job="a", instance="1"}', values: "_x5 1x5" }
+      - { series: 'yakt_broker_problems{broker="1", name="flapping_brokers", job="a", instance="2"}', values: "_x5 1x5" }
+      - { series: 'yakt_broker_problems{broker="2", name="demoted_brokers", job="a", instance="1"}', values: "1x10" }
+    alert_rule_test:
+      - { alertname: KafkaBrokerIsAtFault, eval_time: 4m, exp_alerts: [] }
+      - { alertname: KafkaClusterHasProblem, eval_time: 8m, exp_alerts: [] }
+      - alertname: KafkaBrokerIsAtFault
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a, broker: "1", name: flapping_brokers }
+            exp_annotations: { summary: "Broker 1 is among the flapping_brokers: yakt status has the remedy" }

@@ -78,6 +78,15 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} brokers are fenced and do not serve clients"
+      - alert: KafkaBrokerIsAtFault
+        expr: |
+          max by (job, cluster, namespace, broker, name) (
+            yakt_broker_problems{name=~"isolated_leaders|dropped_brokers|flapping_brokers|unreachable_brokers"}
+          ) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Broker {{ $labels.broker }} is among the {{ $labels.name }}: yakt status has the remedy"
       - alert: KafkaBrokerIsDemoted
         expr: max by (job, cluster, namespace) (yakt_problems{name="demoted_brokers"}) > 0
         for: 6h
@@ -102,7 +111,8 @@ groups:
             yakt_problems{
               name!~"offline_partitions|under_replicated_partitions|fenced_brokers|demoted_brokers",
               name!~"no_leader|offline_controllers|lagging_controllers|old_controllers_active",
-              name!~"diverged_brokers|blocked_moves|low_disk_space|expiring_certificates"
+              name!~"diverged_brokers|blocked_moves|low_disk_space|expiring_certificates",
+              name!~"isolated_leaders|dropped_brokers|flapping_brokers|unreachable_brokers|unclean_elections"
             }
           ) > 0
         for: 1m

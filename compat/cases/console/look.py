@@ -45,7 +45,7 @@ QUESTIONS: list[tuple[str, list[Step], str, str, str]] = [
 QUESTIONS_WHILE_DOWN: list[tuple[str, list[Step], str, str, str]] = [
     ("which topics have no spare replica", ["Topics", "No spare replica"], r"evil.*payments\.events.*single.*3 topics", "/v1/topics?state=no_spare_replica", '"total":3'),
     ("which partitions are offline", ["Partitions", "Offline"], r"single.*offline", "/v1/partitions?state=offline", "single"),
-    ("which replica is out of sync", ["Topics", "orders"], r"102 \(out of sync\)", "/v1/partitions?topic=orders", '"isr":[101]'),
+    ("which replica is out of sync", ["Topics", "orders"], r"102 \(down\)", "/v1/partitions?topic=orders", '"isr":[101]'),
     ("which broker is down since when", ["Brokers"], r"102.*down \(fenced\) since \d.*south\s+0\s+–\s+5\s+–\s+5", "/v1/brokers?q=fenced", '"changed_at"'),
 ]
 
@@ -249,7 +249,7 @@ def a_broker_that_comes_back_leaves_no_false_problem(look: Look) -> None:
     expect(look.main().locator(".problems")).not_to_contain_text("1 broker is down")
     # The number of brokers and their ids come from one answer.
     shown = [text for text in look.page.evaluate("[...shown]") if "down (fenced)" in text]
-    assert shown and all(re.match(r"1 broker is down \(fenced\)\s*104", text) for text in shown), shown
+    assert shown and all(re.match(r"1 broker is down \(fenced\)\s*broker 104", text) for text in shown), shown
     # A single replica never reports the end of its recovery.
     look.go("topics/alone-on-104")
     look.sees(r"alone-on-104\s+healthy.*unclean leader election")
@@ -319,7 +319,7 @@ def a_controller_that_dies_is_a_problem(look: Look) -> None:
     look.cluster.kill(dying)
     look.sees(rf"{dying}\s+down")
     look.go("")
-    look.sees(rf"1 controller is down[^\n]*\s+{dying}")
+    look.sees(rf"1 controller is down[^\n]*\s+controller {dying}")
     # Without a majority there is no active controller, and the page goes on.
     other = next(node for node in CONTROLLERS[1:] if node != dying)
     look.cluster.kill(other)

@@ -4,6 +4,7 @@ import { address, link } from "./address.js";
 import { RecentChanges } from "./changes_list.js";
 import { exactly, hostAndPort, many, number, roughly, when } from "./format.js";
 import { Maintenance } from "./maintenance.js";
+import { Problems } from "./overview.js";
 import { BrokerPartitions } from "./partitions.js";
 import {
   Answer,
@@ -22,20 +23,40 @@ import {
 import { html, useAddress, useRead } from "./request.js";
 import { Settings } from "./settings.js";
 
+/** The problems that say more about a broker than its registration does, and how its state names them. */
+const FAULTS = /** @type {Record<string, string>} */ ({
+  refused_brokers: "refused",
+  brokers_without_metadata: "outdated metadata",
+  isolated_leaders: "followers cannot reach it",
+  dropped_brokers: "dropped by its leaders",
+  flapping_brokers: "flapping",
+  unreachable_brokers: "listener does not answer",
+});
+
+/** Returns a function that gives the problems of `FAULTS` that name a broker. The past has none. */
+function useFaults() {
+  const { at } = useAddress();
+  const problems = /** @type {any[]} */ (useRead(at === null ? "/v1/health" : null).data?.problems ?? []);
+  return (/** @type {number | string} */ id) =>
+    problems.filter((it) => it.name in FAULTS && it.objects.includes(String(id)));
+}
+
 /**
  * @param {any} it
+ * @param {any[]} faults
  * @returns {[import("./parts.js").Level, string]}
  */
-function state(it) {
+function state(it, faults) {
+  if (faults.length > 0) return ["bad", [state(it, [])[1], ...faults.map((fault) => FAULTS[fault.name])].join(", ")];
   if (it.in_controlled_shutdown && !it.fenced) return ["attention", "shutting down"];
   if (it.status === "INIT") return ["attention", "starting (fenced)"];
   if (it.demoted) return it.fenced ? ["bad", "down (fenced), demoted"] : ["attention", "up, demoted"];
   return it.fenced ? ["bad", "down (fenced)"] : ["good", "up"];
 }
 
-/** @param {{ broker: any }} props */
-function BrokerState({ broker }) {
-  const [is, text] = state(broker);
+/** @param {{ broker: any, faults: any[] }} props */
+function BrokerState({ broker, faults }) {
+  const [is, text] = state(broker, faults);
   const since = broker.changed_at;
   const ago = address.now.at === null ? `(${roughly(Date.now() - since)})` : "";
   return html`<${State} is=${is}>${text}<//> <span class="note" title=${exactly(since)}>${broker.fenced && html`since ${when(since)} <span class="together">${ago}</span>`}</span>`;
@@ -78,6 +99,7 @@ const addresses = (broker) => broker.endpoints.map(hostAndPort).join(", ");
 export function Brokers() {
   const { query } = useAddress();
   const read = useRead("/v1/brokers");
+  const faultsOf = useFaults();
   const [words, wanted] = [(query.get("q") ?? "").toLowerCase(), query.get("state")];
   return html`
     <h1>Brokers</h1>
@@ -99,8 +121,8 @@ export function Brokers() {
         {
           label: "State",
           sort: "state",
-          value: (row) => state(row)[1],
-          cell: (row) => html`<${BrokerState} broker=${row} />`,
+          value: (row) => state(row, faultsOf(row.id))[1],
+          cell: (row) => html`<${BrokerState} broker=${row} faults=${faultsOf(row.id)} />`,
         },
         { label: "Rack", sort: "rack", value: (row) => row.rack ?? "", cell: (row) => unbroken(row.rack ?? "–") },
         ...countAndSkew("Leader", up),
@@ -136,6 +158,7 @@ export function Brokers() {
 export function Broker({ id }) {
   const read = useRead("/v1/brokers");
   const it = read.data?.brokers.find((/** @type {any} */ broker) => String(broker.id) === id);
+  const faults = useFaults()(id);
   const history = html`<${RecentChanges} query=${{ action: "broker", key: id }} limit=${50} none="This node's log has no events of this broker." />`;
   const settings = html`
     <${Settings} route=${`/v1/brokers/${id}/configs`} own="DYNAMIC_BROKER_CONFIG" />
@@ -144,9 +167,10 @@ export function Broker({ id }) {
   return html`
     <${Heading} screen="Brokers" title=${`Broker ${id}`}>${
       it !== undefined &&
-      html`<span><${BrokerState} broker=${it} /></span>
+      html`<span><${BrokerState} broker=${it} faults=${faults} /></span>
       <span class="actions"><a href=${link("moves", "plan", { decommission: id })}>Show the plan for removing it</a></span>`
     }<//>
+    ${faults.length > 0 && html`<${Problems} problems=${faults} />`}
     <${Answer} read=${read}>${() => {
       if (it === undefined) {
         return html`<p class="band" role="alert">Broker ${id} is not registered.</p><h2>History</h2>${history}`;

@@ -17,7 +17,7 @@ export function Overview({ cluster, health }) {
     <h1>Overview</h1>
     ${at === null && html`<${Answer} read=${health}>${(/** @type {any} */ found) => html`<${Health} health=${found} cluster=${it} />`}<//>`}
     <${Answer} read=${cluster}>${() => html`
-      <${Figures} cluster=${it} voters=${voters?.length} />
+      <${Figures} cluster=${it} voters=${voters?.length} problems=${health.data?.problems ?? []} />
       ${it.controller === null && at === null && html`<p class="note">Without an active controller, these figures are the last known state.</p>`}
       ${it.brokers === 0 && it.controller !== null && at === null && html`<${FirstBroker} cluster=${it.cluster_id} voters=${voters ?? []} />`}
     `}<//>
@@ -26,8 +26,9 @@ export function Overview({ cluster, health }) {
     ${it !== null && html`<p class="note">Cluster id ${it.cluster_id}, metadata.version ${it.metadata_version ?? "not set"}</p>`}`;
 }
 
-/** @param {{ cluster: any, voters?: number }} props */
-function Figures({ cluster: it, voters }) {
+/** @param {{ cluster: any, voters?: number, problems: any[] }} props */
+function Figures({ cluster: it, voters, problems }) {
+  const votersDown = problems.find((problem) => problem.name === "offline_controllers")?.count ?? 0;
   const down = it.brokers - it.live_brokers;
   const cards = [
     [
@@ -42,7 +43,11 @@ function Figures({ cluster: it, voters }) {
     [
       "Controllers",
       voters,
-      it.controller === null ? html`<${State} is="bad">none is active<//>` : `node ${it.controller} is active`,
+      it.controller === null
+        ? html`<${State} is="bad">none is active<//>`
+        : votersDown > 0
+          ? html`<${State} is="attention">${number(votersDown)} down<//>`
+          : `node ${it.controller} is active`,
     ],
     ["Topics", it.topics],
     ["Partitions", it.partitions],
@@ -75,6 +80,7 @@ const LISTS = /** @type {Record<string, string>} */ ({
   under_min_isr_partitions: link("partitions", "", { state: "under_min_isr" }),
   under_replicated_partitions: link("partitions", "", { state: "under_replicated" }),
   fenced_brokers: link("brokers", "", { state: "down" }),
+  offline_racks: link("brokers", "", { state: "down" }),
   blocked_moves: link("moves"),
 });
 
@@ -95,7 +101,7 @@ export function HealthState({ health: { status, problems }, cluster }) {
 function causesFirst(problems) {
   const first = problems.findIndex((it) => it.object_type === "partition");
   if (first < 0) return problems;
-  const isBroker = (/** @type {any} */ it) => Number(it.object_type === "broker");
+  const isBroker = (/** @type {any} */ it) => Number(["broker", "rack"].includes(it.object_type));
   return [...problems.slice(0, first), ...problems.slice(first).toSorted((a, b) => isBroker(b) - isBroker(a))];
 }
 
@@ -109,9 +115,12 @@ const withCommands = (text) => text.split("`").map((part, nth) => (nth % 2 === 1
 function Health({ health, cluster }) {
   const { problems } = health;
   const sentence = html`<p class="verdict"><${HealthState} health=${health} cluster=${cluster} /></p>`;
-  if (problems.length === 0) return sentence;
+  return problems.length === 0 ? sentence : html`${sentence}<${Problems} problems=${problems} />`;
+}
+
+/** @param {{ problems: any[] }} props */
+export function Problems({ problems }) {
   return html`
-    ${sentence}
     <ul class="problems">${causesFirst(problems).map((/** @type {any} */ problem) => {
       const lists = { partition: "partitions", broker: "brokers", controller: "controllers", rule: "policy" };
       const list = LISTS[problem.name] ?? link(lists[/** @type {"broker"} */ (problem.object_type)] ?? "");
@@ -130,8 +139,14 @@ function Health({ health, cluster }) {
  * @param {{ problem: { object_type: string, objects: string[] } }} props
  */
 function ProblemObjects({ problem: { object_type: kind, objects } }) {
-  if (kind === "broker") return objects.map((id, nth) => html`${nth > 0 && ", "}<${BrokerLink} id=${id} />`);
-  if (kind !== "partition") return objects.join(", ");
+  if (kind !== "partition") {
+    // A bare id would read as a count.
+    const noun =
+      ["broker", "controller", "rack"].includes(kind) && objects.length > 0
+        ? `${kind}${objects.length > 1 ? "s" : ""} `
+        : "";
+    return html`${noun}${objects.map((id, nth) => html`${nth > 0 && ", "}${kind === "broker" ? html`<${BrokerLink} id=${id} />` : id}`)}`;
+  }
   const topics = Map.groupBy(objects, (name) => name.replace(/-\d+$/, ""));
   return [...topics].map(([topic, names], nth) => {
     const numbers = names.map((name) => name.slice(topic.length + 1)).join(",");

@@ -22,27 +22,34 @@ const ROLES = /** @type {const} */ ([
   ["out_of_sync", "Out of sync"],
 ]);
 
-/** @param {any} it */
-function replicas(it) {
+/**
+ * @param {any} it
+ * @param {number[]} down  the brokers that are fenced
+ */
+function replicas(it, down) {
   return it.replicas.map((/** @type {number} */ id, /** @type {number} */ nth) => {
     const notes = [];
     if (it.adding.includes(id)) notes.push("being added");
-    else if (!it.isr.includes(id)) notes.push("out of sync");
+    if (down.includes(id)) notes.push("down");
+    else if (!it.adding.includes(id) && !it.isr.includes(id)) notes.push("out of sync");
     if (it.removing.includes(id)) notes.push("being removed");
-    return html`${nth > 0 && ", "}<${BrokerLink} id=${id} />${notes.length > 0 && html` <span class="together ${notes.includes("out of sync") ? "attention" : "why"}">(${notes.join(", ")})</span>`}`;
+    return html`${nth > 0 && ", "}<${BrokerLink} id=${id} />${notes.length > 0 && html` <span class="together ${notes.includes("out of sync") || notes.includes("down") ? "attention" : "why"}">(${notes.join(", ")})</span>`}`;
   });
 }
 
-/** @type {import("./parts.js").Column[]} */
-const COLUMNS = [
+/**
+ * @param {number[]} down
+ * @returns {import("./parts.js").Column[]}
+ */
+const columns = (down) => [
   { label: "Partition", isNumber: true, cell: (it) => it.partition },
   { label: "State", cell: (it) => html`<${PartitionState} states=${it.states} />` },
   { label: "Leader", cell: (it) => (it.leader === null ? "none" : html`<${BrokerLink} id=${it.leader} />`) },
-  { label: "Replicas", cell: replicas },
+  { label: "Replicas", cell: (it) => replicas(it, down) },
   { label: "ISR", cell: (it) => unbroken(it.isr.join(", ") || "–") },
 ];
-/** @type {import("./parts.js").Column[]} */
-const WITH_TOPIC = [{ label: "Topic", cell: (it) => html`<${TopicLink} name=${it.topic} />` }, ...COLUMNS];
+/** @type {import("./parts.js").Column} */
+const TOPIC_COLUMN = { label: "Topic", cell: (it) => html`<${TopicLink} name=${it.topic} />` };
 
 /**
  * The partitions that match, with the filters of the address.
@@ -59,12 +66,17 @@ export function PartitionTable({ query, none }) {
   }
   const size = Object.keys(query).length === 0 ? PAGE_ROWS : SECTION_ROWS;
   const rows = useRead(`/v1/partitions?${asked}&limit=${size}&from=${page * size}`);
+  const lacksReplicas = rows.data?.partitions.some(
+    (/** @type {any} */ it) => it.leader === null || it.isr.length < it.replicas.length,
+  );
+  const brokers = /** @type {any[]} */ (useRead(lacksReplicas ? "/v1/brokers" : null).data?.brokers ?? []);
+  const shown = columns(brokers.filter((it) => it.fenced).map((it) => it.id));
   return html`
     <${Answer} read=${rows}>${(/** @type {any} */ it) =>
       it.total === 0
         ? html`<p class="none">${none}</p>`
         : html`
-        <${Table} label="Partitions" columns=${"topic" in query ? COLUMNS : WITH_TOPIC} rows=${it.partitions}
+        <${Table} label="Partitions" columns=${"topic" in query ? shown : [TOPIC_COLUMN, ...shown]} rows=${it.partitions}
           keyOf=${(/** @type {any} */ row) => `${row.topic}-${row.partition}`} />
         <${Pages} total=${it.total} size=${size} what="partition" csv=${`/v1/partitions?${asked}`} />`}<//>`;
 }
