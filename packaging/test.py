@@ -160,8 +160,8 @@ def what_prometheus_says(folder, program):
     assert not complaints, complaints
     names = set(re.findall("^([a-z_]+)", page, re.MULTILINE))
     rules = (HERE / "alerts.yml").read_text()
-    # A single node without TLS has neither of these.
-    conditional = {"yakt_certificate_end_seconds", "yakt_peer_round_trip_seconds"}
+    # A single node without TLS and without brokers has none of these.
+    conditional = {"yakt_broker_problems", "yakt_certificate_end_seconds", "yakt_peer_round_trip_seconds"}
     asked = set(re.findall("(?:kafka|yakt)_[a-z_]+", rules)) - conditional
     assert asked <= names, f"rules use metrics that are not exported: {asked - names}"
     node.terminate()

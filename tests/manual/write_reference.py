@@ -194,6 +194,7 @@ class SampleNode(Node):
 CONDITIONAL_METRICS = [
     "| `yakt_acls` | gauge |  | Number of ACLs; only with an authorizer |",
     "| `yakt_authorizations_total` | counter | answer | Authorization decisions of this node, by result; only with an authorizer |",
+    "| `yakt_broker_problems` | gauge | broker, name | 1 for each broker that a problem names, which are its first ten; only while there is one |",
     "| `yakt_certificate_end_seconds` | gauge |  | Earliest expiry of this node's certificates, in seconds since 1970; only with TLS |",
     "| `yakt_peer_round_trip_seconds` | gauge | peer | The round trip to each other controller that has answered recently; not on a single node |",
 ]
