@@ -25,6 +25,10 @@ impl BackgroundCommand {
         Ok(Self { process: Process::spawn_with_log(command, log)?, started_at: Instant::now() })
     }
 
+    pub(crate) fn pid(&self) -> u32 {
+        self.process.id()
+    }
+
     /// Waits for these words.
     pub(crate) async fn wait_for_output(&mut self, expected: &str) -> Result<()> {
         while !self.output()?.contains(expected) {

@@ -203,4 +203,8 @@ pub(crate) static TABLE: &[Figure] = &[
     Figure::without_preference("can_stop.333", "The same for 333 of the brokers, ms", 0),
     Figure::without_preference("can_stop.create.p50", "CreateTopics while the latter is repeated, 1 in flight: p50, times that without it", 2),
     Figure::without_preference("can_stop.create.p99", "The same, p99", 2),
+    Figure::without_preference("observe.ready", "`yakt observe` at this controller, 1,000,000 partitions: from exec to ready, s", 1),
+    Figure::without_preference("observe.resume", "The same after kill -9, s", 1),
+    Figure::without_preference("observe.rss", "The same: peak resident memory of the observer, MB", 0),
+    Figure::without_preference("observe.change.max", "The same: from a CreateTopics request to its event at the observer, longest of 50, ms", 0),
 ];

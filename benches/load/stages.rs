@@ -13,6 +13,7 @@ mod load;
 mod tls_load;
 mod maintenance;
 mod moves;
+mod observe;
 mod policy;
 mod propagate;
 mod restart;
@@ -87,6 +88,8 @@ pub(crate) enum Stage {
     Policy,
     /// can-stop with 1,000 brokers and a million partitions, and writes beside it
     CanStop,
+    /// yakt observe follows a controller with a million partitions
+    Observe,
 }
 
 impl Stage {
@@ -120,6 +123,7 @@ impl Stage {
                     | Self::Fencing
                     | Self::Failover
                     | Self::BrokerCrash
+                    | Self::Observe
             )
     }
 
@@ -212,6 +216,7 @@ async fn measure_stage(
         Stage::Moves => moves::measure_partition_moves(env, workload, results).await,
         Stage::Policy => policy::measure_policy(env, workload, results).await,
         Stage::CanStop => maintenance::measure_maintenance_checks(env, workload, results).await,
+        Stage::Observe => observe::measure_observer(subject, env, workload, results).await,
         Stage::Idle
         | Stage::Past
         | Stage::Deltas

@@ -1,18 +1,24 @@
 //! Sends one of YAKt's own requests or operations to the leader, from a process that is not a node of the quorum.
+//!
+//! Apache's controllers know none of them. There, reads and dry runs are answered from their log, and writes are refused.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
 use serde::Serialize;
 
+use super::inspect::observe::ask_read_only_controller;
 use crate::api::yakt_only::{YaktRequest, YaktResponse};
 use crate::client::kafka_client::BootstrapControllers;
 use crate::controller::forwarded_request_codec::{
     CHANGE_KEY, COMMAND_VERSION, UNKNOWN_REQUEST, decode_report, encode_change, named_operation,
     take_done,
 };
+use crate::controller::leader_router::LeaderRouter;
+use crate::controller::mailbox::read_only_controller::write_refusal;
 use crate::controller::operation::Operation;
 use crate::quorum;
 use crate::refusal::{self, Refusal};
@@ -28,7 +34,13 @@ pub(crate) async fn send_operation<O: Operation>(
     controllers: &BootstrapControllers,
     operation: &O,
 ) -> Result<O::Report> {
-    let (controllers, cluster_id) = with_leader_first(controllers).await?;
+    let Some((controllers, cluster_id)) = with_leader_first(controllers).await? else {
+        ensure!(!operation.writes(), write_refusal());
+        let caller = Caller::new(CallerKind::TrustedClient, host_name());
+        let ask =
+            async |router: LeaderRouter| Ok(router.send_operation(operation, &caller).await?.1);
+        return ask_read_only_controller(controllers, ask).await;
+    };
     let change = named_operation(operation);
     match send_change(&controllers, &cluster_id, &change, decode_report::<O>).await {
         Err(error)
@@ -46,8 +58,9 @@ pub(crate) async fn send_to_cluster(
     controllers: &BootstrapControllers,
     change: &YaktRequest,
 ) -> Result<YaktResponse> {
-    let (controllers, cluster_id) = with_leader_first(controllers).await?;
-    send_to_leader(&controllers, &cluster_id, change).await
+    let (controllers, cluster_id) =
+        with_leader_first(controllers).await?.ok_or_else(write_refusal)?;
+    send_change(&controllers, &cluster_id, change, decode_response).await
 }
 
 /// Tries the servers one after another until the leader decides the request.
@@ -56,20 +69,36 @@ pub(crate) async fn send_to_leader(
     cluster_id: &str,
     change: &YaktRequest,
 ) -> Result<YaktResponse> {
-    send_change(controllers, cluster_id, change, |body| Ok(YaktResponse::of(take_done(body)?.1)?))
-        .await
+    // A restore sends a request for each topic, so a process checks only until it has met one of YAKt's controllers.
+    static HAS_MET_YAKT: AtomicBool = AtomicBool::new(false);
+    if !HAS_MET_YAKT.load(Ordering::Relaxed)
+        && let Ok(are_apache) = controllers.are_apache().await
+    {
+        ensure!(!are_apache, write_refusal());
+        HAS_MET_YAKT.store(true, Ordering::Relaxed);
+    }
+    send_change(controllers, cluster_id, change, decode_response).await
 }
 
-/// The servers with the leader before them, and the cluster id.
+fn decode_response(body: Bytes) -> Result<YaktResponse> {
+    Ok(YaktResponse::of(take_done(body)?.1)?)
+}
+
+/// The servers with the leader before them, and the cluster id. `None`: they are Apache's controllers.
 async fn with_leader_first(
     controllers: &BootstrapControllers,
-) -> Result<(BootstrapControllers, String)> {
-    let cluster = controllers
-        .send_to_any_controller(async |mut client| client.describe_cluster().await)
-        .await;
-    let (cluster_id, leader) = cluster.context("no controller answers")?;
+) -> Result<Option<(BootstrapControllers, String)>> {
+    let cluster = controllers.send_to_any_controller(async |mut client| {
+        if client.is_apache_controller().await? {
+            return Ok(None);
+        }
+        client.describe_cluster().await.map(Some)
+    });
+    let Some((cluster_id, leader)) = cluster.await.context("no controller answers")? else {
+        return Ok(None);
+    };
     let servers = leader.into_iter().chain(controllers.servers.iter().cloned()).collect();
-    Ok((BootstrapControllers { servers, security: controllers.security.clone() }, cluster_id))
+    Ok(Some((BootstrapControllers { servers, security: controllers.security.clone() }, cluster_id)))
 }
 
 /// `decode` fails with a [`Refusal`] if the server has refused the request.

@@ -19,6 +19,7 @@ use crate::controller::BoxedFuture;
 use crate::controller::cluster_health_monitor::HealthMonitor;
 use crate::controller::leader_router::{KafkaRequest, LeaderRouter};
 use crate::controller::mailbox::ControllerHandle;
+use crate::controller::mailbox::read_only_controller::write_refusal;
 use crate::controller::operation::Operation;
 use crate::feed::PublishedState;
 use crate::feed::delayed_fetch::FetchServer;
@@ -141,6 +142,17 @@ impl HttpContext {
         LeaderView::from_response(&response)
     }
 
+    /// In `yakt observe`, refuses every write, and a request for the leader while the state is outdated.
+    fn check_observer(&self, writes: bool) -> Result<(), Refusal> {
+        let state = self.current_state();
+        match &state.divergence {
+            _ if state.quorum.node_id >= 0 => Ok(()),
+            _ if writes => Err(write_refusal()),
+            Some(age) => Err(Refusal::new(ResponseError::NotController, format!("{age}."))),
+            None => Ok(()),
+        }
+    }
+
     /// Sends a write to the leader, and waits until this node has applied it. Returns the result, and a state
     /// that includes it.
     pub(super) async fn submit_write(
@@ -148,6 +160,9 @@ impl HttpContext {
         change: YaktRequest,
         caller: Caller,
     ) -> Result<(YaktResponse, Arc<PublishedState>), WriteError> {
+        let is_read =
+            matches!(change, YaktRequest::Nothing | YaktRequest::Ready | YaktRequest::DryRun(_));
+        self.check_observer(!is_read)?;
         let result = tokio::time::timeout(WRITE_TIMEOUT, self.leader.change(change, caller)).await;
         let reply = result.ok().flatten().ok_or_else(refusal::outcome_unknown)?;
         Ok((YaktResponse::of(reply.result)?, self.state_with(reply.offset)?))
@@ -178,6 +193,7 @@ impl HttpContext {
         operation: O,
         client: &HttpCaller,
     ) -> Result<JsonReply<O::Report>, HttpError> {
+        self.check_observer(operation.writes())?;
         let result = self.leader.send_operation(&operation, &client.caller);
         let result = tokio::time::timeout(WRITE_TIMEOUT, result).await;
         let (offset, report) = match result.unwrap_or_else(|_| Err(refusal::outcome_unknown())) {

@@ -24,6 +24,7 @@ mod migrate_in_place;
 mod maintenance;
 mod manual;
 mod model;
+mod observe;
 mod old_paths;
 mod policy;
 mod quorum;

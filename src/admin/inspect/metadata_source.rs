@@ -249,7 +249,8 @@ impl MetadataSource {
             ..Settings::default()
         };
         let directory = ObserverDirectory::open(Arc::new(settings), None)?;
-        Box::new(QuorumFollower::with_directory(controllers, directory)?).catch_up().await?;
+        let mut follower = Box::new(QuorumFollower::with_directory(controllers, directory)?);
+        follower.catch_up().await?;
         let log = KafkaLog::find(&temporary.0.join(LOG_DIRECTORY))?;
         Ok(Self(MetadataSourceKind::Copied { log, _directory: temporary }))
     }

@@ -34,7 +34,7 @@ const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(10);
 /// The response to every write.
 pub(crate) fn write_refusal() -> Refusal {
     refusal::invalid_request(
-        "Nothing was changed: Apache Kafka's controllers lead this cluster, and YAKt only reads from them. This change \
+        "Nothing was changed: Apache Kafka's controllers lead this cluster, and YAKt only reads from them. This request \
          needs YAKt's controllers: see docs/migrate.md.",
     )
 }
