@@ -44,6 +44,8 @@ pub struct LeaderSoftState {
     /// Brokers with an unfinished plan, with or without a session, and the failed directories if the plan is
     /// about those.
     plans: BTreeMap<BrokerId, (PlanKind, Vec<Uuid>)>,
+    /// The end offset of the log with all proposed batches; `None` until the controller has noted it.
+    log_end_offset: Option<Offset>,
     producer_id_block: Option<ProducerIdBlock>,
     mutation_buckets: QuotaBuckets,
     /// The log positions of brokers.
@@ -54,6 +56,8 @@ pub struct LeaderSoftState {
     pub(crate) racks: CachedValue<RacksMark, Racks>,
     /// The compiled rules for topics.
     pub(crate) policy_cache: PolicyCache,
+    /// What the brokers have reported of their files, while a topic is protected.
+    pub(crate) broker_files: std::sync::Arc<super::configs::broker_values::ReportedFiles>,
 }
 
 /// The session of one broker.
@@ -65,6 +69,8 @@ struct BrokerSession {
     /// The same, also after the session is over.
     last_contact_at: Ticks,
     metadata_offset: Offset,
+    /// Its newest heartbeat that this leader has decided.
+    last_report: Option<BrokerReport>,
     /// The offset of its newest Fetch that was reported. Fetches are reported only after a crash.
     fetch_offset: Offset,
     shutdown_offset: Option<Offset>,
@@ -74,6 +80,18 @@ struct BrokerSession {
     is_stopping: bool,
     /// Its process has ended since its newest heartbeat, without a controlled shutdown.
     has_crashed: bool,
+}
+
+/// What a heartbeat shows of a broker's metadata.
+#[derive(Clone, Copy, Debug)]
+struct BrokerReport {
+    received_at: Ticks,
+    /// The last offset that the broker has applied. It is never beyond the log of that time.
+    applied_offset: Offset,
+    /// The first heartbeat that reported this offset although the log was longer, on the clock that excludes pauses.
+    behind_since: Option<Ticks>,
+    /// The time from that heartbeat to this one.
+    standstill_ms: i64,
 }
 
 impl LeaderSoftState {
@@ -123,7 +141,7 @@ impl LeaderSoftState {
                 if self.brokers.get(&broker).is_none_or(|session| session.epoch != epoch) {
                     self.register_broker(broker, epoch);
                 }
-                self.update_session(broker, |session| session.metadata_offset = metadata_offset);
+                self.note_report(broker, received_at, metadata_offset);
                 self.touch(broker, epoch, received_at);
             }
             SoftStateChange::SessionOver { broker } => self.set_last_contact(broker, None),
@@ -220,6 +238,28 @@ impl LeaderSoftState {
     /// The offset in the newest heartbeat of this broker; -1 if this leader has decided none.
     pub fn metadata_offset(&self, broker: BrokerId) -> Option<Offset> {
         self.brokers.get(&broker).map(|session| session.metadata_offset)
+    }
+
+    /// Notes the end offset of the log, with which the following heartbeats are compared.
+    pub(crate) fn note_log_end(&mut self, end_offset: Offset) {
+        self.log_end_offset = Some(end_offset);
+    }
+
+    /// Whether a heartbeat of this broker shows that it has applied this offset, and has arrived at this time or later.
+    pub(crate) fn has_reported_since(
+        &self,
+        broker: BrokerId,
+        offset: Offset,
+        time: Option<Ticks>,
+    ) -> bool {
+        self.last_report(broker).is_some_and(|report| {
+            report.applied_offset >= offset && time.is_none_or(|time| report.received_at >= time)
+        })
+    }
+
+    /// For how long the heartbeats of this broker have reported the same offset although the log was longer.
+    pub(crate) fn metadata_standstill_ms(&self, broker: BrokerId) -> i64 {
+        self.last_report(broker).map_or(0, |report| report.standstill_ms)
     }
 
     /// Whether a heartbeat or a Fetch shows that one of these records is the last that this broker has received.
@@ -348,6 +388,28 @@ impl LeaderSoftState {
         &self.mutation_buckets
     }
 
+    fn last_report(&self, broker: BrokerId) -> Option<BrokerReport> {
+        self.brokers.get(&broker)?.last_report
+    }
+
+    fn note_report(&mut self, broker: BrokerId, received_at: Ticks, metadata_offset: Offset) {
+        let last_offset = self.log_end_offset.map_or(metadata_offset, |end_offset| end_offset - 1);
+        let time = Ticks(received_at.0.saturating_sub(self.paused_us));
+        self.update_session(broker, |session| {
+            let is_unchanged = session.metadata_offset == metadata_offset;
+            let earlier_report = session.last_report.filter(|_| is_unchanged);
+            let behind_since = (metadata_offset < last_offset)
+                .then(|| earlier_report.and_then(|report| report.behind_since).unwrap_or(time));
+            session.metadata_offset = metadata_offset;
+            session.last_report = Some(BrokerReport {
+                received_at,
+                applied_offset: metadata_offset.min(last_offset),
+                behind_since,
+                standstill_ms: behind_since.map_or(0, |since| time.ms_since(since)),
+            });
+        });
+    }
+
     fn register_broker(&mut self, broker: BrokerId, epoch: BrokerEpoch) {
         let same_epoch = self.brokers.get(&broker).is_some_and(|session| session.epoch == epoch);
         let contact = self.brokers.get(&broker).and_then(|session| session.session_contact_at);
@@ -391,6 +453,7 @@ impl BrokerSession {
             session_contact_at: None,
             last_contact_at: NO_CONTACT,
             metadata_offset: -1,
+            last_report: None,
             fetch_offset: 0,
             shutdown_offset: None,
             is_shutdown_allowed: false,

@@ -5,14 +5,18 @@
 //!
 //! | file | contents |
 //! |---|---|
+//! | [`broker_reliability`] | whether a broker can be counted on |
+//! | [`protected_replicas`] | the same condition for the removal of a protected topic's replica |
 //! | [`demotions`] | the demoted brokers, as cluster-wide broker configurations |
 //! | [`leader_transfer`] | the task that moves leadership off demoted brokers, and back after a cancellation |
 //! | [`stop_check`] | whether nodes can be stopped |
 //! | [`demotion_report`] | what commands and HTTP show of a demotion |
 
+pub(crate) mod broker_reliability;
 pub mod demotion_report;
 pub mod demotions;
 pub mod leader_transfer;
+pub(crate) mod protected_replicas;
 pub mod stop_check;
 #[cfg(test)]
 mod tests;

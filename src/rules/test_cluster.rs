@@ -340,6 +340,7 @@ impl TestCluster {
         let apply_result =
             self.image.apply_records(base, epoch, now, &records, sessionless_brokers);
         apply_result.expect("what is decided can be applied");
+        self.soft_state.note_log_end(self.image.end_offset());
         self.records.extend(records);
     }
 }

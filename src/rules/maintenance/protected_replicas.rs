@@ -1,0 +1,81 @@
+//! A reassignment removes a replica of a protected topic only when the replicas that stay can be counted on.
+//!
+//! Kafka completes a reassignment at once if the replicas that stay are in the ISR, even if their hosts have just failed.
+//! The removed replicas then delete the only copies. Here such a reassignment stays in progress until the brokers that stay
+//! have reported, and [`DeferredRemovals`] completes it. Any controller can continue, because that state is Kafka's own.
+
+use super::broker_reliability::{RequestMark, check_broker};
+use crate::ids::BrokerId;
+use crate::image::{Image, PartitionView, TopicView};
+use crate::records::Record;
+use crate::rules::leader_eligibility::LeaderEligibility;
+use crate::rules::moves::PartitionKey;
+use crate::rules::partition_change::{Election, PartitionChange};
+use crate::rules::periodic_tasks::ELECTIONS_PER_RUN_MAX;
+use crate::rules::policy::TopicPolicy;
+use crate::rules::{Decision, DecisionContext, reassignment};
+
+/// Whether this change may complete the reassignment of its partition, if Kafka's rules allow that.
+pub(crate) fn may_complete_reassignment(
+    ctx: &DecisionContext<'_>,
+    topic: TopicView<'_>,
+    change: &PartitionChange<'_>,
+) -> bool {
+    if change.removing.is_empty() || !is_protected(ctx, topic) {
+        return true;
+    }
+    let partition = change.partition;
+    let mut remaining_isr = change.isr.iter().filter(|id| !change.removing.contains(id));
+    // A replica that joins the ISR has just fetched all records.
+    if remaining_isr.clone().any(|id| !partition.isr.contains(id)) {
+        return true;
+    }
+    let stored_partition = topic.partition(partition.index);
+    let request_offset = stored_partition
+        .filter(|stored_partition| *stored_partition.removing() == *change.removing)
+        .map_or(ctx.image.end_offset(), |stored_partition| stored_partition.stamp().offset);
+    remaining_isr.all(|id| check_broker(ctx, *id, RequestMark::stored_at(request_offset)).is_ok())
+}
+
+/// Whether a name or an enforced rule protects this topic.
+pub(crate) fn is_protected(ctx: &DecisionContext<'_>, topic: TopicView<'_>) -> bool {
+    TopicPolicy::from_cache(&ctx.view, &ctx.soft_state.policy_cache)
+        .is_some_and(|policy| policy.is_protected(topic.name()))
+}
+
+/// The partitions whose reassignments only wait for the reports of brokers.
+#[derive(Debug)]
+pub(crate) struct DeferredRemovals(Vec<PartitionKey>);
+
+impl DeferredRemovals {
+    /// Those of this image that do not wait for one of the brokers that are `is_doubted`, up to the limit of one decision.
+    /// It reads all partitions that are being reassigned.
+    pub(crate) fn find(image: &Image, is_doubted: impl Fn(BrokerId) -> bool) -> Self {
+        let is_due = |partition: &PartitionView<'_>| {
+            let (adding, removing) = (partition.adding(), partition.removing());
+            reassignment::complete(&partition.replicas(), adding, removing, &partition.isr())
+                .is_some_and(|end| !end.isr.iter().any(|id| is_doubted(*id)))
+        };
+        let partitions = image.reassigning().filter(is_due).take(ELECTIONS_PER_RUN_MAX);
+        Self(partitions.map(|partition| (partition.topic_id(), partition.index())).collect())
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The records that complete those whose brokers have reported, or whose topics are no longer protected.
+    pub(crate) fn decide(&self, ctx: &DecisionContext<'_>) -> Decision<()> {
+        // While a broker's log has diverged, the stored ISRs may be outdated.
+        if !ctx.soft_state.is_followed(ctx.image) {
+            return Decision::answer(());
+        }
+        let eligibility = LeaderEligibility::of(ctx);
+        let complete = |(topic, index): &PartitionKey| {
+            let view = ctx.image.partition(*topic, *index).filter(|view| view.is_reassigning())?;
+            let edit = |change: &mut PartitionChange<'_>| change.election = Election::Online;
+            eligibility.change(view.topic(), &view.to_owned(), edit).map(Record::from)
+        };
+        Decision::write(self.0.iter().filter_map(complete).collect(), ())
+    }
+}
