@@ -14,11 +14,13 @@
 //! | [`file`](mod@file) | the properties file |
 //! | `rule` `values` | a rule and its fields; ranges, allowed values and units |
 //! | `violations` | the one function that compares a topic with the rules |
+//! | `protection` | whether a change can make a broker delete records, by the values that each broker applies |
 //! | [`guard`] | what a decision calls before it changes a topic |
 //! | [`report`] | rules, violating topics and protected topics, for commands and HTTP |
 
 pub mod file;
 pub mod guard;
+mod protection;
 pub mod report;
 mod rule;
 mod values;
@@ -119,6 +121,15 @@ impl TopicPolicy {
         self.rules.iter().any(|rule| {
             rule.is_protecting && rule.mode == PolicyMode::Warn && rule.applies_to_topic(&matches)
         })
+    }
+
+    /// Whether a topic can be protected, in any mode.
+    pub(crate) fn has_protection(&self) -> bool {
+        let has_names = |config: &ConfigurationImage| {
+            config.entries_with_prefix(PROTECTED_PREFIX).next().is_some()
+        };
+        self.rules.iter().any(|rule| rule.is_protecting)
+            || self.cluster_config.as_ref().is_some_and(has_names)
     }
 
     /// Whether this topic is protected by name.

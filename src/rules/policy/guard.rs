@@ -7,14 +7,16 @@ use std::sync::Arc;
 
 use kafka_protocol::error::ResponseError;
 
-use super::values::{CLEANUP_POLICY, TopicDefaultValues, TopicValues, is_retention_key};
-use super::violations::{PROTECTED_KEYS, TopicShape, Violation, may_delete_records};
+use super::protection::{ProtectionCheck, UnsafeChange};
+use super::values::{CLEANUP_POLICY, PolicyValue, TopicDefaultValues, TopicValues};
+use super::violations::{TopicShape, Violation};
 use super::{PolicyMode, TopicPolicy};
-use crate::ids::{ConfigKind, ConfigResource};
+use crate::ids::{BrokerId, ConfigKind, ConfigResource};
 use crate::image::TopicView;
 use crate::records::Record;
 use crate::refusal::Refusal;
-use crate::rules::configs::{Overrides, cluster_defaults};
+use crate::rules::configs::broker_values::ReportedFiles;
+use crate::rules::configs::{MIN_INSYNC_REPLICAS, Overrides};
 use crate::rules::{Decision, DecisionContext, ReadContext, SoftStateChange, reassignment};
 
 /// A refusal names further violations until it has this length, and then only their number.
@@ -52,6 +54,9 @@ pub struct NewTopicShape<'a> {
 pub struct PolicyGuard<'a> {
     read_context: ReadContext<'a>,
     policy: Option<Arc<TopicPolicy>>,
+    broker_files: &'a ReportedFiles,
+    /// Made when it is first needed.
+    protection: Option<ProtectionCheck<'a>>,
     /// The partitions that the request has created so far.
     added_partition_count: usize,
     /// For a protected key, the first protected topic that gets its value from the brokers' defaults.
@@ -65,6 +70,8 @@ impl<'a> PolicyGuard<'a> {
         Self {
             read_context: ctx.view,
             policy: TopicPolicy::from_cache(&ctx.view, &ctx.soft_state.policy_cache),
+            broker_files: &ctx.soft_state.broker_files,
+            protection: None,
             added_partition_count: 0,
             inheriting_topics: BTreeMap::new(),
             violations: BTreeMap::new(),
@@ -91,7 +98,7 @@ impl<'a> PolicyGuard<'a> {
                 configs,
                 default_flags,
             };
-            policy.report_violations(name, None, Some(shape_after), report);
+            policy.report_violations(name, None, shape_after, report);
             if partitions > Some(0) {
                 policy.report_total_violations(name, total, report);
             }
@@ -118,7 +125,7 @@ impl<'a> PolicyGuard<'a> {
             };
             let shape_before = shape(topic.partition_count(), current_replica_count);
             let shape_after = shape(topic.partition_count() + count, Some(replication_factor));
-            policy.report_violations(topic.name(), Some(shape_before), Some(shape_after), report);
+            policy.report_violations(topic.name(), Some(shape_before), shape_after, report);
             policy.report_total_violations(topic.name(), total, report);
         })
     }
@@ -136,16 +143,34 @@ impl<'a> PolicyGuard<'a> {
         replicas_after: usize,
     ) -> Result<(), Refusal> {
         let shape =
-            |count| Some(TopicShape { replication_factor: Some(count), ..TopicShape::default() });
+            |count| TopicShape { replication_factor: Some(count), ..TopicShape::default() };
         self.check_rules(|policy, report| {
-            policy.report_violations(topic, shape(replicas_before), shape(replicas_after), report)
+            policy.report_violations(topic, Some(shape(replicas_before)), shape(replicas_after), report)
         })
+    }
+
+    /// Checks the brokers that a reassignment adds to a partition of a protected topic. Each applies its own defaults, and
+    /// as a leader makes all replicas delete what it has deleted.
+    pub(crate) fn check_new_replicas(
+        &mut self,
+        topic: &str,
+        replicas: &[BrokerId],
+        target: &[BrokerId],
+    ) -> Result<(), Refusal> {
+        if !self.is_guarded(topic) {
+            return Ok(());
+        }
+        let protection = self.protection();
+        let new_brokers = target.iter().filter(|id| !replicas.contains(id));
+        let changes = new_brokers.flat_map(|id| protection.replica_changes(topic, replicas, *id));
+        let changes: Vec<_> = changes.collect();
+        changes.iter().try_for_each(|change| self.check_inherited_change(topic, change))
     }
 
     /// Checks the deletion of a topic.
     pub fn check_deletion(&mut self, topic: &str) -> Result<(), Refusal> {
         self.check_rules(|policy, report| {
-            policy.report_violations(topic, Some(TopicShape::default()), None, report)
+            policy.report_protection(topic, None, report)
         })
     }
 
@@ -167,37 +192,19 @@ impl<'a> PolicyGuard<'a> {
             };
         }
         match resource.kind {
-            ConfigKind::Topic => self.check_rules(|policy, report| {
-                let (old_values, new_values) = (
-                    topic_values(existing_overrides, &policy.defaults),
-                    topic_values(&resulting_overrides, &policy.defaults),
-                );
-                policy.report_violations(
-                    &resource.name,
-                    Some(shape_from_configs(&old_values)),
-                    Some(shape_from_configs(&new_values)),
-                    report,
-                );
-            }),
-            ConfigKind::Broker => {
-                let view = self.read_context;
-                let no_overrides = Overrides::new();
-                let cluster = cluster_defaults(view.image);
-                let defaults = |layer| {
-                    if resource.name.is_empty() {
-                        TopicDefaultValues::new(&view, &no_overrides, layer)
-                    } else {
-                        TopicDefaultValues::new(&view, layer, &cluster)
-                    }
-                };
-                self.check_defaults(
-                    &policy,
-                    &defaults(existing_overrides),
-                    &defaults(&resulting_overrides),
-                    topics,
-                )
+            ConfigKind::Topic => {
+                self.check_topic_configs(&resource.name, existing_overrides, &resulting_overrides)
             }
-            ConfigKind::Group | ConfigKind::ClientMetrics => Ok(()),
+            ConfigKind::Broker if policy.has_protection() => {
+                for change in self.protection().default_changes(resource, &resulting_overrides) {
+                    if let Some(topic) = self.find_inheriting_topic(&policy, change.key, topics) {
+                        self.check_inherited_change(topic, &change)?;
+                    }
+                }
+                self.protection().accept_defaults(resource, &resulting_overrides);
+                Ok(())
+            }
+            ConfigKind::Broker | ConfigKind::Group | ConfigKind::ClientMetrics => Ok(()),
         }
     }
 
@@ -218,63 +225,91 @@ impl<'a> PolicyGuard<'a> {
         if validate_only { decision } else { self.save_in(decision) }
     }
 
-    /// Checks a change of the brokers' defaults. Only protection applies to it: a lower `log.retention.ms` deletes the
-    /// records of every topic without a retention of its own.
-    fn check_defaults(
+    fn check_topic_configs(
+        &mut self,
+        name: &str,
+        before: &Overrides<'_>,
+        after: &Overrides<'_>,
+    ) -> Result<(), Refusal> {
+        let topic = self.read_context.image.topic_by_name(name);
+        let unsafe_changes = match topic {
+            Some(topic) if self.is_guarded(name) => {
+                self.protection().topic_changes(topic, before, after)
+            }
+            _ => Vec::new(),
+        };
+        self.check_rules(|policy, report| {
+            for change in &unsafe_changes {
+                policy.report_protection(name, Some(change), report);
+            }
+            let (old_values, new_values) =
+                (topic_values(before, &policy.defaults), topic_values(after, &policy.defaults));
+            let (old_shape, new_shape) =
+                (shape_from_configs(&old_values), shape_from_configs(&new_values));
+            policy.report_violations(name, Some(old_shape), new_shape, &mut |violation| {
+                if violation.field_name() != MIN_INSYNC_REPLICAS
+                    || !topic.is_some_and(|topic| is_min_isr_of_smallest_partition(topic, &new_values))
+                {
+                    report(violation);
+                }
+            });
+        })
+    }
+
+    /// The first protected topic for which this key has an effect, and comes from the brokers' defaults. Only protection
+    /// applies to changes of those. The request also changes `changed_topics`, and may delete their own values.
+    fn find_inheriting_topic(
         &mut self,
         policy: &TopicPolicy,
-        defaults_before: &TopicDefaultValues,
-        defaults_after: &TopicDefaultValues,
+        key: &'static str,
         changed_topics: &BTreeSet<&str>,
-    ) -> Result<(), Refusal> {
-        let (old_values, new_values) =
-            (TopicValues::new([], defaults_before), TopicValues::new([], defaults_after));
-        let image = self.read_context.image;
-        for key in PROTECTED_KEYS {
-            let values = old_values.value_by_name(key).zip(new_values.value_by_name(key));
-            if !values
-                .is_some_and(|(old_value, new_value)| may_delete_records(key, old_value, new_value))
-            {
-                continue;
-            }
-            let inherits = |topic: &&str| {
-                let topic_value = |key| image.config_value(&ConfigResource::topic(*topic), key);
-                let is_only_compacted =
-                    topic_value(CLEANUP_POLICY).is_some_and(|policy| !policy.contains("delete"));
-                // The same request may delete the topic's own values.
-                changed_topics.contains(topic)
-                    || (topic_value(key).is_none() && !(is_retention_key(key) && is_only_compacted))
-            };
-            let find = || {
-                let names = || image.topics().map(TopicView::name);
-                let enforced_topic =
-                    names().filter(|name| policy.is_protected(name)).find(inherits);
-                enforced_topic.or_else(|| {
-                    names().filter(|name| policy.warns_of_deletion(name)).find(inherits)
-                })
-            };
-            let Some(topic) = *self.inheriting_topics.entry(key).or_insert_with(find) else {
-                continue;
-            };
-            self.check_rules(|policy, report| {
-                policy.report_violations(
-                    topic,
-                    Some(shape_from_configs(&old_values)),
-                    Some(shape_from_configs(&new_values)),
-                    &mut |violation| {
-                        if violation.protected_key() == Some(key) {
-                            report(violation);
-                        }
-                    },
-                );
-            })
-            .map_err(|refusal| {
-                let remedy =
-                    format!("Or set {key} on the topic, which takes it from the brokers' default.");
-                Refusal { text: format!("{} {remedy}", refusal.text).into(), ..refusal }
-            })?;
+    ) -> Option<&'a str> {
+        if let Some(topic) = self.inheriting_topics.get(key) {
+            return *topic;
         }
-        Ok(())
+        let image = self.read_context.image;
+        let protection = self.protection();
+        let brokers: Vec<_> = image.brokers().map(|broker| broker.id).collect();
+        let has_effect_by_default = protection.has_effect(key, None, &brokers);
+        let inherits = |topic: &&str| {
+            let own_value = |key| image.config_value(&ConfigResource::topic(*topic), key);
+            let has_effect = || match own_value(CLEANUP_POLICY) {
+                None => has_effect_by_default,
+                own_policy => protection.has_effect(key, own_policy, &[]),
+            };
+            changed_topics.contains(topic) || (own_value(key).is_none() && has_effect())
+        };
+        let names = || image.topics().map(TopicView::name);
+        let enforced_topic = names().filter(|name| policy.is_protected(name)).find(inherits);
+        let topic = enforced_topic
+            .or_else(|| names().filter(|name| policy.warns_of_deletion(name)).find(inherits));
+        self.inheriting_topics.insert(key, topic);
+        topic
+    }
+
+    /// Checks an unsafe change of a value that this topic takes from the brokers.
+    fn check_inherited_change(&mut self, topic: &str, change: &UnsafeChange) -> Result<(), Refusal> {
+        let result =
+            self.check_rules(|policy, report| policy.report_protection(topic, Some(change), report));
+        // While a file is unknown, protection refuses that remedy too.
+        let remedy = change.is_certain().then(|| {
+            format!(" Or set {} on the topic, which takes it from the brokers' default.", change.key)
+        });
+        result.map_err(|refusal| Refusal {
+            text: format!("{}{}", refusal.text, remedy.unwrap_or_default()).into(),
+            ..refusal
+        })
+    }
+
+    /// Whether this topic is protected, in any mode.
+    fn is_guarded(&self, topic: &str) -> bool {
+        let policy = self.policy.as_ref();
+        policy.is_some_and(|policy| policy.is_protected(topic) || policy.warns_of_deletion(topic))
+    }
+
+    fn protection(&mut self) -> &mut ProtectionCheck<'a> {
+        self.protection
+            .get_or_insert_with(|| ProtectionCheck::new(&self.read_context, self.broker_files))
     }
 
     fn total_partitions_after_adding(&self, partitions: usize) -> usize {
@@ -320,6 +355,15 @@ impl<'a> PolicyGuard<'a> {
         );
         Err(Refusal { code: ResponseError::PolicyViolation, text: messages.join(" ").into() })
     }
+}
+
+/// Whether `min.insync.replicas` is the number of replicas of the topic's smallest partition. Brokers require no more of that
+/// partition anyway, and it accepts writes during a copy only with this value. So rules allow it for the repair of old topics.
+fn is_min_isr_of_smallest_partition(topic: TopicView<'_>, values: &TopicValues<'_>) -> bool {
+    let sizes = topic.partitions().map(|partition| reassignment::target_replicas(partition).len());
+    sizes.min().is_some_and(|size| {
+        values.value_by_name(MIN_INSYNC_REPLICAS) == Some(&PolicyValue::Number(size as f64))
+    })
 }
 
 fn topic_values<'a>(

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::rule::TOPICS;
 use super::values::TopicValues;
 use super::violations::{TopicShape, Violation};
 use super::{
@@ -158,6 +159,12 @@ impl PolicyReport {
             .map(|image_before| entry_changes(image_before, image_after))
             .unwrap_or_default();
         report.warnings = policy_warnings(&ReadContext { image: image_after, ..*view }, &policy);
+        if listing.topic.is_none() {
+            let unused_rules = report.rules.iter().filter(|rule| rule.topic_count == 0);
+            let warnings = unused_rules.filter_map(|rule| unused_rule_warning(view, &policy, rule));
+            let warnings: Vec<_> = warnings.collect();
+            report.warnings.extend(warnings);
+        }
         let is_missing = |topic: &&str| {
             image_after.topic_by_name(topic).is_none()
                 && authorizer.may_also(AclOperation::Describe, AclResource::Topic(topic))
@@ -194,13 +201,13 @@ fn check_topic_rules(
         configs: Some(&configs),
         ..TopicShape::default()
     };
-    policy.report_violations(topic.name(), None, Some(shape), on_violation);
+    policy.report_violations(topic.name(), None, shape, on_violation);
     if max_replicas != min_replicas {
         let shape =
-            |replication_factor| Some(TopicShape { replication_factor, ..TopicShape::default() });
+            |replication_factor| TopicShape { replication_factor, ..TopicShape::default() };
         policy.report_violations(
             topic.name(),
-            shape(min_replicas),
+            Some(shape(min_replicas)),
             shape(max_replicas),
             on_violation,
         );
@@ -335,11 +342,56 @@ fn entry_changes(image_before: &Image, image_after: &Image) -> Vec<PolicyEntryCh
     changed_keys.map(change).collect()
 }
 
+/// The warning for a rule that applies to no topic. One that only sets limits may be meant for future topics, so it gets a
+/// warning only if its expression looks like a pattern of the shell.
+fn unused_rule_warning(
+    view: &ReadContext<'_>,
+    policy: &TopicPolicy,
+    rule: &RuleReport,
+) -> Option<String> {
+    let name = &rule.name;
+    let is_protecting = policy.rules.iter().find(|rule| *rule.name == **name)?.is_protecting;
+    let hint = rule.fields.get(TOPICS).and_then(|pattern| {
+        let suggestion = wildcards_as_expression(pattern);
+        (suggestion != *pattern).then(|| {
+            format!(" {name}.{TOPICS}={pattern} is a regular expression. Did you mean {suggestion}?")
+        })
+    });
+    if !is_protecting && hint.is_none() {
+        return None;
+    }
+    let verb = if is_protecting { "protects" } else { "applies to" };
+    let scope = if view.settings.authorizer_is_set { " that you may describe" } else { "" };
+    Some(format!("Rule {name} {verb} no topic{scope}.{}", hint.unwrap_or_default()))
+}
+
+/// The expression with `.*` for each `*` that repeats a character of a name.
+fn wildcards_as_expression(pattern: &str) -> String {
+    let mut expression = String::new();
+    for c in pattern.chars() {
+        let mut previous = expression.chars().rev();
+        let follows_literal = match (previous.next(), previous.next()) {
+            (Some(last), Some('\\')) => matches!(last, '.' | '-'),
+            (Some(last), _) => last.is_ascii_alphanumeric() || matches!(last, '-' | '_'),
+            (None, _) => false,
+        };
+        if c == '*' && (follows_literal || expression.ends_with("[.]")) {
+            expression.push('.');
+        }
+        expression.push(c);
+    }
+    expression
+}
+
 fn policy_warnings(view: &ReadContext<'_>, policy: &TopicPolicy) -> Vec<String> {
     if !super::has_policy(view.image) {
         return Vec::new();
     }
     let releases = match outdated_voters(view) {
+        // The state was read from Apache's controllers.
+        _ if view.quorum.node_id < 0 => {
+            Some("Apache Kafka's controllers enforce neither rules nor protection.".to_owned())
+        }
         Some(voters) if voters.is_empty() => None,
         Some(voters) => {
             let is_leading = view.quorum.leader.is_some_and(|leader| voters.contains(&leader));

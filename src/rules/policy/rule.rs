@@ -12,7 +12,7 @@ use super::values::{self, AllowedValues};
 use crate::rules::config_keys::TOPIC;
 use crate::settings::suggestions::closest_name;
 
-const TOPICS: &str = "topics";
+pub(super) const TOPICS: &str = "topics";
 const EXCEPT: &str = "except";
 pub(super) const NAME: &str = "name";
 pub(super) const PARTITIONS: &str = "partitions";

@@ -53,6 +53,11 @@ impl PolicyValue {
         }
     }
 
+    /// Whether it is this text, or a list with it.
+    pub(super) fn has_element(&self, text: &str) -> bool {
+        matches!(self, Self::Texts(elements) if elements.iter().any(|element| element == text))
+    }
+
     /// The value for a message, with the unit of the field.
     pub(super) fn display_text(&self, field: &str) -> String {
         match self {
@@ -135,8 +140,7 @@ impl<'a> TopicValues<'a> {
 
     /// Whether `cleanup.policy` includes `delete`. Otherwise the retention has no effect.
     pub(super) fn has_delete_policy(&self) -> bool {
-        let policy = self.value_by_name(CLEANUP_POLICY);
-        matches!(policy, Some(PolicyValue::Texts(policies)) if policies.iter().any(|policies| policies == "delete"))
+        self.value_by_name(CLEANUP_POLICY).is_some_and(|policy| policy.has_element("delete"))
     }
 }
 

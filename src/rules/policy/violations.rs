@@ -1,20 +1,14 @@
 //! Compares a topic, before and after a change, with the rules. Every API and every report uses
-//! [`TopicPolicy::report_violations`].
+//! [`TopicPolicy::report_violations`], and for what protection forbids [`TopicPolicy::report_protection`].
 
 use std::fmt;
 use std::sync::Arc;
 
+use super::protection::UnsafeChange;
 use super::rule::{self, LimitedField, PolicyMode, PolicyRule};
-use super::values::{
-    self, AllowedValues, CLEANUP_POLICY, PolicyValue, RETENTION_BYTES, RETENTION_MS, TopicValues,
-};
+use super::values::{AllowedValues, PolicyValue, TopicValues};
 use super::{PROTECTED_BY_NAME, TopicPolicy};
 use crate::rules::topic_names;
-
-/// The keys with which a change can make brokers delete records of a protected topic.
-pub(super) const PROTECTED_KEYS: [&str; 4] =
-    [CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS, REMOTE_STORAGE];
-const REMOTE_STORAGE: &str = "remote.storage.enable";
 
 /// What rules see of a topic. A part that is `None` on both sides of a change is not compared.
 #[derive(Clone, Copy, Default)]
@@ -43,11 +37,7 @@ enum ViolationCause<'a> {
         allowed_values: &'a AllowedValues,
     },
     Deletion,
-    ProtectedKey {
-        key: &'static str,
-        value_before: &'a PolicyValue,
-        value_after: &'a PolicyValue,
-    },
+    ProtectedKey(&'a UnsafeChange),
     TotalPartitions {
         partition_count: usize,
         max_partitions: usize,
@@ -55,31 +45,41 @@ enum ViolationCause<'a> {
 }
 
 impl TopicPolicy {
-    /// Reports each violation of a change. Without `shape_before` the topic is new, or is checked as it is; without `shape_after` it
-    /// is deleted. A value that violated a rule before may stay, or come nearer to what is allowed.
+    /// Reports an unsafe change of this topic, or with `None` its deletion, once for each reason why it is protected.
+    pub(super) fn report_protection(
+        &self,
+        topic: &str,
+        change: Option<&UnsafeChange>,
+        report: &mut dyn FnMut(Violation<'_>),
+    ) {
+        let matches = self.patterns.matches(topic.as_bytes());
+        let rules =
+            self.rules.iter().filter(|rule| rule.is_protecting && rule.applies_to_topic(&matches));
+        let by_name = self.is_protected_by_name(topic).then_some(None);
+        for rule in by_name.into_iter().chain(rules.map(Some)) {
+            let cause = change.map_or(ViolationCause::Deletion, ViolationCause::ProtectedKey);
+            report(Violation { rule, topic, cause });
+        }
+    }
+
+    /// Reports each limit that a change violates. Without `shape_before` the topic is new, or is checked as it is. A value that
+    /// violated a rule before may stay, or come nearer to what is allowed.
     pub(super) fn report_violations(
         &self,
         topic: &str,
         shape_before: Option<TopicShape<'_>>,
-        shape_after: Option<TopicShape<'_>>,
+        shape_after: TopicShape<'_>,
         report: &mut dyn FnMut(Violation<'_>),
     ) {
+        if is_exempt_topic(topic) {
+            return;
+        }
         let matches = self.patterns.matches(topic.as_bytes());
         let (old_values, new_values) =
-            (shape_before.map(ShapeValues::new), shape_after.map(ShapeValues::new));
-        if shape_before.is_some() && self.is_protected_by_name(topic) {
-            check_protection(shape_before, shape_after, &mut |cause| {
-                report(Violation { rule: None, topic, cause })
-            });
-        }
-        let is_exempt = is_exempt_topic(topic);
+            (shape_before.map(ShapeValues::new), ShapeValues::new(shape_after));
         for rule in self.rules.iter().filter(|rule| rule.applies_to_topic(&matches)) {
             let mut report =
                 |cause: ViolationCause<'_>| report(Violation { rule: Some(rule), topic, cause });
-            if rule.is_protecting {
-                check_protection(shape_before, shape_after, &mut report);
-            }
-            let Some(new_values) = new_values.as_ref().filter(|_| !is_exempt) else { continue };
             if let Some((pattern, text)) = &rule.name_pattern
                 && shape_before.is_none()
                 && !matches.matched(*pattern)
@@ -136,44 +136,6 @@ fn is_exempt_topic(topic: &str) -> bool {
     topic_names::is_internal(topic) || topic == "__remote_log_metadata"
 }
 
-/// Reports what a protected topic does not allow.
-fn check_protection(
-    shape_before: Option<TopicShape<'_>>,
-    shape_after: Option<TopicShape<'_>>,
-    report: &mut dyn FnMut(ViolationCause<'_>),
-) {
-    let Some(shape_before) = shape_before else { return };
-    let Some(shape_after) = shape_after else { return report(ViolationCause::Deletion) };
-    let Some((old_values, new_values)) = shape_before.configs.zip(shape_after.configs) else {
-        return;
-    };
-    for key in PROTECTED_KEYS {
-        if let Some((value_before, value_after)) =
-            old_values.value_by_name(key).zip(new_values.value_by_name(key))
-            && may_delete_records(key, value_before, value_after)
-        {
-            report(ViolationCause::ProtectedKey { key, value_before, value_after });
-        }
-    }
-}
-
-/// Whether this change of one of the [`PROTECTED_KEYS`] can make brokers delete records.
-pub(super) fn may_delete_records(
-    key: &str,
-    value_before: &PolicyValue,
-    value_after: &PolicyValue,
-) -> bool {
-    match (value_before, value_after) {
-        (PolicyValue::Number(number_before), PolicyValue::Number(number_after)) => {
-            number_after < number_before
-        }
-        _ if key == REMOTE_STORAGE => {
-            value_before != value_after && value_after.display_text(key) == "false"
-        }
-        _ => value_before != value_after,
-    }
-}
-
 /// A shape in the form that rules compare.
 struct ShapeValues<'a> {
     shape: TopicShape<'a>,
@@ -227,16 +189,8 @@ impl Violation<'_> {
         match self.cause {
             ViolationCause::Name(_) => rule::NAME,
             ViolationCause::Value { field, .. } => field.name(),
-            ViolationCause::Deletion | ViolationCause::ProtectedKey { .. } => rule::PROTECT,
+            ViolationCause::Deletion | ViolationCause::ProtectedKey(_) => rule::PROTECT,
             ViolationCause::TotalPartitions { .. } => rule::TOTAL_PARTITIONS,
-        }
-    }
-
-    /// The key whose change the protection forbids.
-    pub(super) fn protected_key(&self) -> Option<&'static str> {
-        match self.cause {
-            ViolationCause::ProtectedKey { key, .. } => Some(key),
-            _ => None,
         }
     }
 
@@ -270,13 +224,8 @@ impl fmt::Display for Violation<'_> {
                 write!(f, "{topic} is protected, and cannot be deleted.")?;
                 self.write_remedy(f)
             }
-            ViolationCause::ProtectedKey { key, value_before: before, value_after: after } => {
-                let verb = if values::is_retention_key(key) { "lowered" } else { "changed" };
-                let (before, after) = (before.display_text(key), after.display_text(key));
-                write!(
-                    f,
-                    "{topic} is protected, and its {key} cannot be {verb} from {before} to {after}."
-                )?;
+            ViolationCause::ProtectedKey(change) => {
+                write!(f, "{topic} is protected, and {change}")?;
                 self.write_remedy(f)
             }
             ViolationCause::TotalPartitions { partition_count: total, max_partitions: max }
