@@ -12,7 +12,7 @@ mod auth;
 mod v1;
 mod history;
 mod legacy;
-mod broker_configs;
+pub(crate) mod broker_configs;
 mod console;
 mod console_script;
 mod context;

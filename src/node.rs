@@ -7,6 +7,7 @@
 //! failed write, a log that cannot be applied) the process ends at once, because it could lose acknowledged
 //! data.
 
+mod broker_files;
 mod broker_sizes;
 pub(crate) mod certificate_reload;
 pub(crate) mod disk_space;
@@ -225,7 +226,12 @@ fn start_controller(
     let (controller, handle) =
         ControllerLoop::new(core, Arc::clone(&clock), Arc::new(quorum.clone()), events);
     let quorum_clock = quorum.clock();
+    let (file_sender, broker_files) = watch::channel(Arc::default());
+    let file_reports =
+        broker_files::report_broker_files(state_receiver.clone(), Arc::clone(settings), file_sender);
+    quorum.fault().spawn_vital("the requests for the files of brokers", file_reports);
     let controller = controller
+        .with_broker_files(broker_files)
         .with_clock_check(move || quorum_clock.is_reliable())
         .with_metrics(Arc::clone(&metrics))
         .with_observers(Arc::clone(fetch_server.observers()));

@@ -6,6 +6,7 @@ pub mod fetch_cluster_state;
 pub(super) mod deleted_topics;
 pub(super) mod remaining_replicas;
 mod restore;
+mod stop_effects;
 
 pub(crate) use deleted_topics::DeletedTopics;
 pub(crate) use remaining_replicas::RecordsToSave;

@@ -169,6 +169,7 @@ impl<'a> Reassignments<'a> {
             ));
         }
         self.policy_guard.check_replica_change(topic.name(), size, target.len())?;
+        self.policy_guard.check_new_replicas(topic.name(), &partition.replicas, target)?;
         Ok(self.eligibility.reassign(topic, partition, target))
     }
 

@@ -20,6 +20,7 @@ use crate::feed::observers::Observers;
 use crate::locks::lock;
 use crate::metrics::Metrics;
 use crate::rules::block_registration_on_divergence::BrokerLogPositions;
+use crate::rules::configs::broker_values::ReportedFiles;
 use crate::rules::mutation_quota::QuotaBuckets;
 use crate::rules::{BrokerFetch, DisconnectedBroker};
 use crate::time_and_random::Clock;
@@ -42,6 +43,7 @@ pub struct ControllerLoop {
     broker_fetches: mpsc::Receiver<BrokerFetch>,
     mutation_quotas: Arc<Mutex<QuotaBuckets>>,
     observers: Arc<Observers>,
+    broker_files: Option<tokio::sync::watch::Receiver<Arc<ReportedFiles>>>,
     /// Whether `QuorumController` was notified of diverged brokers.
     has_reported_divergence: bool,
     loop_metrics: ControllerMetrics,
@@ -88,6 +90,7 @@ impl ControllerLoop {
                 broker_fetches,
                 mutation_quotas: mutations,
                 observers: Arc::default(),
+                broker_files: None,
                 has_reported_divergence: false,
                 loop_metrics,
                 operator_log: OperatorLog::default(),
@@ -106,6 +109,15 @@ impl ControllerLoop {
     /// Sets the observers that report diverged brokers.
     pub fn with_observers(mut self, observers: Arc<Observers>) -> Self {
         self.observers = observers;
+        self
+    }
+
+    /// Lets decisions see what brokers have reported of their files.
+    pub(crate) fn with_broker_files(
+        mut self,
+        files: tokio::sync::watch::Receiver<Arc<ReportedFiles>>,
+    ) -> Self {
+        self.broker_files = Some(files);
         self
     }
 
@@ -218,6 +230,9 @@ impl ControllerLoop {
 
     fn process_requests(&mut self, mut requests: Vec<QueuedRequest>) {
         self.step_broker_logs(&requests);
+        if let Some(files) = &self.broker_files {
+            self.controller.set_broker_files(files.borrow().clone());
+        }
         requests
             .iter_mut()
             .for_each(|queued_request| self.loop_metrics.record_dequeue(queued_request));

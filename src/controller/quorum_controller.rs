@@ -51,6 +51,7 @@ use crate::ids::{BrokerId, Epoch, QuorumView};
 use crate::image::Image;
 use crate::records::Record;
 use crate::refusal;
+use crate::rules::configs::broker_values::ReportedFiles;
 use crate::rules::{Caller, DecisionContext, LeaderSoftState, ReadContext, crashed_brokers};
 use crate::settings::Settings;
 use crate::time_and_random::{RandomSource, Ticks};
@@ -161,6 +162,13 @@ impl QuorumController {
             next_proposal_id: 1,
         };
         Self { node, leader: None }
+    }
+
+    /// Sets what the next decisions know of the files of brokers.
+    pub(super) fn set_broker_files(&mut self, files: Arc<ReportedFiles>) {
+        if let Some(leader) = &mut self.leader {
+            leader.soft_state.broker_files = files;
+        }
     }
 
     pub(super) fn node_id(&self) -> BrokerId {

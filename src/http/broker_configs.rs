@@ -160,6 +160,17 @@ fn broker_value_if_known(
     Some((value.map(|text| canonical(key, &text)), resolved_value.source))
 }
 
+impl BrokerFile {
+    /// The value of each topic key that this broker applies where nothing is set dynamically.
+    pub(crate) fn topic_defaults(&self) -> BTreeMap<&'static str, String> {
+        let layers = ConfigLayers { given: self.values().collect(), ..ConfigLayers::default() };
+        let entry = |key: &'static ConfigKey| {
+            Some((key.name, broker_value_if_known(key, &layers, Some(self))?.0?))
+        };
+        config_keys::TOPIC.iter().filter_map(entry).collect()
+    }
+}
+
 impl InheritedValue {
     /// The value for this topic, and why it is only assumed. `self` is the inherited value of the key `name`.
     pub(crate) fn value_for_topic<'a>(

@@ -74,7 +74,7 @@ fn is_usable(broker: &BrokerRegistration) -> bool {
 }
 
 /// Whether a directory of this broker takes new replicas.
-pub(super) fn has_uncordoned_dirs(broker: &BrokerRegistration) -> bool {
+pub(crate) fn has_uncordoned_dirs(broker: &BrokerRegistration) -> bool {
     let Some(cordoned_dirs) = &broker.cordoned_log_dirs else {
         return true;
     };

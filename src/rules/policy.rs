@@ -123,15 +123,6 @@ impl TopicPolicy {
         })
     }
 
-    /// Whether a topic can be protected, in any mode.
-    pub(crate) fn has_protection(&self) -> bool {
-        let has_names = |config: &ConfigurationImage| {
-            config.entries_with_prefix(PROTECTED_PREFIX).next().is_some()
-        };
-        self.rules.iter().any(|rule| rule.is_protecting)
-            || self.cluster_config.as_ref().is_some_and(has_names)
-    }
-
     /// Whether this topic is protected by name.
     pub fn is_protected_by_name(&self, topic: &str) -> bool {
         self.cluster_config
@@ -143,6 +134,13 @@ impl TopicPolicy {
 /// Whether the image has a rule or a protected topic.
 pub fn has_policy(image: &Image) -> bool {
     image.config(&ConfigResource::cluster()).is_some_and(has_policy_keys)
+}
+
+/// Whether a topic is protected by name, or a rule has the field `protect`.
+pub(crate) fn may_protect_topics(image: &Image) -> bool {
+    let is_protect = |key: &str| key.split_once('.').is_some_and(|(_, field)| field == rule::PROTECT);
+    topics_protected_by_name(image).next().is_some()
+        || entries_with_prefix(image, RULE_PREFIX).any(|(key, _)| is_protect(key))
 }
 
 fn has_policy_keys(config: &ConfigurationImage) -> bool {

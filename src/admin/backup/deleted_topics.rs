@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context, Result};
 
 use super::fetch_cluster_state::{ChangeObserver, ClusterState, ReadFrom};
+use super::stop_effects::StopEffects;
 use crate::client::kafka_client::BootstrapControllers;
 use crate::ids::{BrokerId, ConfigResource, PartitionIndex, Stamp, TopicId, base64};
 use crate::image::{ChangedObject, DeletedObject, Image, ObjectKinds, Partition, TopicView};
@@ -47,6 +48,8 @@ pub(crate) enum BrokerTransition {
     Registered,
     Unfenced,
     Fenced,
+    /// A decommission does that as soon as the broker is stopped, if the deletion has emptied it.
+    Unregistered,
 }
 
 /// What the log has shown so far.
@@ -58,6 +61,8 @@ pub(crate) struct DeletedTopics {
     topics: BTreeMap<TopicId, DeletedTopic>,
     /// Since the first deletion, in the order of the log.
     broker_transitions: Vec<(Stamp, BrokerId, BrokerTransition)>,
+    /// For the last state that was read.
+    pub(super) stop_effects: StopEffects,
 }
 
 /// Whether these values of `--topic` name the topic or its id.
@@ -100,7 +105,24 @@ impl DeletedTopics {
         let state =
             ClusterState::read_with_observer(security, servers, from, Some(&mut deleted_topics))
                 .await;
-        Ok((state.context("cannot read the cluster metadata")?, deleted_topics))
+        let state = state.context("cannot read the cluster metadata")?;
+        deleted_topics.note_last_state(&state.image);
+        Ok((state, deleted_topics))
+    }
+
+    /// Notes what depends on the state after the last batch.
+    pub(crate) fn note_last_state(&mut self, image: &Image) {
+        if !self.topics.is_empty() {
+            self.stop_effects = StopEffects::of(image);
+        }
+    }
+
+    /// The brokers with listeners that were unregistered after this record. They may have registered again.
+    pub(super) fn unregistered_brokers(&self, start_stamp: Stamp) -> impl Iterator<Item = BrokerId> {
+        self.broker_transitions.iter().filter_map(move |(stamp, broker, transition)| {
+            (*transition == BrokerTransition::Unregistered && stamp.offset > start_stamp.offset)
+                .then_some(*broker)
+        })
     }
 
     /// The last deletion of this topic. It may have been restored since.
@@ -173,6 +195,13 @@ impl DeletedTopics {
     }
 
     fn add_transitions(&mut self, image_before: &Image, image_after: &Image) {
+        let stamp = Stamp { offset: image_after.end_offset() - 1, time: image_after.last_time() };
+        let unregistered_brokers = image_before.brokers().filter(|broker| {
+            !broker.end_points.is_empty() && image_after.broker(broker.id).is_none()
+        });
+        self.broker_transitions.extend(
+            unregistered_brokers.map(|broker| (stamp, broker.id, BrokerTransition::Unregistered)),
+        );
         for current_broker in
             image_after.brokers().filter(|broker| broker.stamp.offset >= image_before.end_offset())
         {

@@ -9,9 +9,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::deleted_topics::{BrokerTransition, DeletedTopic, DeletedTopics};
+use super::stop_effects::{AffectedCounts, StopEffects};
 use crate::api::yakt_only::{RestoreTopic, RestoredPartition};
 use crate::ids::{BrokerId, ConfigResource, Millis, TopicId};
 use crate::image::{Image, Partition};
+use crate::rules::new_partitions::has_uncordoned_dirs;
 
 /// How long a running broker keeps the files of a deleted topic.
 pub(crate) const DELETE_DELAY: &str = "log.segment.delete.delay.ms";
@@ -38,11 +40,12 @@ pub(crate) enum ReplicaFiles {
     Removed,
 }
 
-/// The replicas of one deleted topic on all registered brokers.
+/// The replicas of one deleted topic on all brokers that are registered, or were at any time since the deletion.
 #[derive(Debug)]
 pub(crate) struct RemainingReplicas<'a> {
     pub(crate) topic: &'a DeletedTopic,
     image: &'a Image,
+    stop_effects: &'a StopEffects,
     files: BTreeMap<BrokerId, ReplicaFiles>,
     /// The brokers that were started since the deletion.
     restarted_brokers: BTreeSet<BrokerId>,
@@ -59,6 +62,8 @@ pub(crate) struct RecordsToSave {
     pub(crate) stopped_brokers: BTreeSet<BrokerId>,
     /// The time until the first of the running brokers removes them; `None` if none does.
     pub(crate) until_removal_ms: Option<Millis>,
+    /// The partitions of other topics that suffer while the running brokers are stopped.
+    pub(crate) affected_partitions: AffectedCounts,
 }
 
 /// The delay of a broker. `static_delay` is the value in a broker's properties file, which controllers do not see.
@@ -82,27 +87,36 @@ impl<'a> RemainingReplicas<'a> {
     /// The replicas at the time `now`, when the cluster is in the state `image`.
     pub(crate) fn new(
         topic: &'a DeletedTopic,
-        history: &DeletedTopics,
+        history: &'a DeletedTopics,
         image: &'a Image,
         now: Millis,
         delay_in_file: Option<Millis>,
     ) -> Self {
-        let mut remaining_replicas =
-            Self { topic, image, files: BTreeMap::new(), restarted_brokers: BTreeSet::new() };
+        let mut remaining_replicas = Self {
+            topic,
+            image,
+            stop_effects: &history.stop_effects,
+            files: BTreeMap::new(),
+            restarted_brokers: BTreeSet::new(),
+        };
         // A broker without a listener was registered for placement only, and has no records.
-        for broker in image.brokers().filter(|broker| !broker.end_points.is_empty()) {
+        let registered_brokers =
+            image.brokers().filter(|broker| !broker.end_points.is_empty()).map(|broker| broker.id);
+        let unregistered_brokers =
+            topic.deletion_stamp.into_iter().flat_map(|stamp| history.unregistered_brokers(stamp));
+        for id in registered_brokers.chain(unregistered_brokers) {
             let Some(deletion_stamp) = topic.deletion_stamp else {
                 // Each stopped broker may have been offline at the deletion.
-                remaining_replicas
-                    .files
-                    .extend((!broker.is_active()).then_some((broker.id, ReplicaFiles::Stray)));
+                if !remaining_replicas.is_active(id) {
+                    remaining_replicas.files.insert(id, ReplicaFiles::Stray);
+                }
                 continue;
             };
-            let delay_ms = delete_delay_ms(image, broker.id, delay_in_file);
-            let transitions = history.broker_transitions(broker.id, deletion_stamp);
+            let delay_ms = delete_delay_ms(image, id, delay_in_file);
+            let transitions = history.broker_transitions(id, deletion_stamp);
             let transitions: Vec<_> =
                 transitions.map(|(stamp, transition)| (stamp.time, transition)).collect();
-            let was_unfenced = topic.unfenced_brokers.contains(&broker.id);
+            let was_unfenced = topic.unfenced_brokers.contains(&id);
             let files = files_after_transitions(
                 deletion_stamp.time,
                 was_unfenced,
@@ -110,10 +124,10 @@ impl<'a> RemainingReplicas<'a> {
                 delay_ms,
                 now,
             );
-            remaining_replicas.files.insert(broker.id, files);
+            remaining_replicas.files.insert(id, files);
             if transitions.iter().any(|(_, transition)| *transition == BrokerTransition::Registered)
             {
-                remaining_replicas.restarted_brokers.insert(broker.id);
+                remaining_replicas.restarted_brokers.insert(id);
             }
         }
         remaining_replicas
@@ -135,22 +149,39 @@ impl<'a> RemainingReplicas<'a> {
         replicas.filter(|id| self.replica_files(*id) != ReplicaFiles::Removed).collect()
     }
 
-    /// The best of them: one that was in sync, then one that is among `chosen_brokers`, then the one that stopped last.
+    /// The best of them: one that was in sync, then no unfinished copy, then one that is stopped or among `chosen_brokers`,
+    /// then the one that stopped last.
     pub(crate) fn best_source_broker(
         &self,
         partition: &Partition,
         chosen_brokers: &BTreeSet<BrokerId>,
     ) -> Option<BrokerId> {
-        let holders =
-            self.brokers_with_records(partition).into_iter().filter_map(|id| self.image.broker(id));
-        let best_broker = holders.max_by_key(|broker| {
-            let is_in_sync = was_in_sync(partition, broker.id);
-            let is_convenient =
-                is_in_sync && (chosen_brokers.contains(&broker.id) || !broker.is_active());
-            let stop_offset = if broker.is_active() { -1 } else { broker.stamp.offset };
-            (is_in_sync, is_convenient, stop_offset, partition.leader == Some(broker.id))
-        });
-        best_broker.map(|broker| broker.id)
+        self.equally_good_brokers(partition, chosen_brokers).first().copied()
+    }
+
+    /// The best ones, which differ only in whether they led the partition. The leader is the first.
+    fn equally_good_brokers(
+        &self,
+        partition: &Partition,
+        chosen_brokers: &BTreeSet<BrokerId>,
+    ) -> Vec<BrokerId> {
+        let rank = |id: &BrokerId| {
+            let is_in_sync = was_in_sync(partition, *id);
+            let is_finished = is_in_sync || !partition.adding.contains(id);
+            let is_convenient = is_in_sync && (chosen_brokers.contains(id) || !self.is_active(*id));
+            let stop_offset = match self.image.broker(*id) {
+                Some(broker) if broker.is_active() => -1,
+                Some(broker) => broker.stamp.offset,
+                None => 0,
+            };
+            (is_in_sync, is_finished, is_convenient, stop_offset)
+        };
+        let mut brokers = self.brokers_with_records(partition);
+        let best_rank = brokers.iter().map(rank).max();
+        brokers.retain(|id| Some(rank(id)) == best_rank);
+        brokers.sort_by_key(|id| partition.leader == Some(*id));
+        brokers.reverse();
+        brokers
     }
 
     /// Whether `holder` serves the best remaining records of the partition as soon as it starts.
@@ -169,21 +200,33 @@ impl<'a> RemainingReplicas<'a> {
         now: Millis,
     ) -> Option<RecordsToSave> {
         let mut chosen_brokers = BTreeSet::new();
+        // A broker that is the only choice for one partition often has others too.
+        let mut partitions = partitions.to_vec();
+        partitions.sort_by_cached_key(|partition| {
+            self.equally_good_brokers(partition, &BTreeSet::new()).len()
+        });
         for partition in partitions {
-            let best_broker = self.best_source_broker(partition, &chosen_brokers);
+            let candidates = self.equally_good_brokers(partition, &chosen_brokers);
+            if candidates.iter().any(|id| chosen_brokers.contains(id)) {
+                continue;
+            }
+            let effect_with =
+                |id: &BrokerId| self.stop_effects.of_stopping(&(&chosen_brokers | &[*id].into()));
+            let best_broker = candidates.into_iter().min_by_key(effect_with);
             chosen_brokers.extend(best_broker);
         }
         let removals = chosen_brokers.iter().filter_map(|id| match self.replica_files(*id) {
             ReplicaFiles::RemovedAt(time) => Some(time.saturating_sub(now).max(0)),
             _ => None,
         });
-        let (running_brokers, stopped_brokers) =
+        let (running_brokers, stopped_brokers): (BTreeSet<BrokerId>, BTreeSet<BrokerId>) =
             chosen_brokers.iter().partition(|id| self.is_active(**id));
         let topic_name = self.topic.name.clone();
         let topic_id = self.topic.id;
         let records = RecordsToSave {
             topic_name,
             topic_id,
+            affected_partitions: self.stop_effects.of_stopping(&running_brokers),
             running_brokers,
             stopped_brokers,
             until_removal_ms: removals.min(),
@@ -200,16 +243,20 @@ impl<'a> RemainingReplicas<'a> {
         is_complete: bool,
     ) -> RestoredPartition {
         let may_follow = |id: BrokerId| {
-            holder.is_some()
-                && self.image.broker(id).is_some()
-                && (is_complete || self.replica_files(id) == ReplicaFiles::Removed)
+            holder.is_some() && (is_complete || self.replica_files(id) == ReplicaFiles::Removed)
         };
-        // During a reassignment the list has both the old and the new replicas.
-        let target =
-            partition.replicas.iter().copied().filter(|id| !partition.removing.contains(id));
+        // During a reassignment the list has both the old and the new replicas. The partition gets those that the holder
+        // is among, so that it keeps its replication factor.
+        let is_old = holder.is_some_and(|id| partition.removing.contains(&id));
+        let omitted_replicas = if is_old { &partition.adding } else { &partition.removing };
+        let target = partition.replicas.iter().copied().filter(|id| !omitted_replicas.contains(id));
+        let takes_replicas = |id| self.image.broker(id).is_some_and(has_uncordoned_dirs);
         // A stopped broker that is left out keeps its replica as a stray one.
         let mut replicas: Vec<_> = target
-            .filter(|id| Some(*id) == holder || self.is_active(*id) || may_follow(*id))
+            .filter(|id| {
+                Some(*id) == holder
+                    || (takes_replicas(*id) && (self.is_active(*id) || may_follow(*id)))
+            })
             .collect();
         if holder.is_some_and(|id| !replicas.contains(&id)) {
             replicas.extend(holder);
@@ -252,7 +299,7 @@ fn files_after_transitions(
     delay_ms: Millis,
     now: Millis,
 ) -> ReplicaFiles {
-    use BrokerTransition::{Fenced, Registered, Unfenced};
+    use BrokerTransition::{Fenced, Registered, Unfenced, Unregistered};
     use ReplicaFiles::{RemovalInterrupted, Removed, RemovedAt, Stray, Unchanged};
     let state_at = |files, time: Millis| match files {
         RemovedAt(removal_time) if time > removal_time.saturating_add(UNCERTAINTY_MS) => {
@@ -269,7 +316,7 @@ fn files_after_transitions(
     for (time, transition) in transitions {
         files = match (state_at(files, *time), transition) {
             (Unchanged, Registered) => Stray,
-            (RemovedAt(_), Fenced | Registered) => RemovalInterrupted,
+            (RemovedAt(_), Fenced | Registered | Unregistered) => RemovalInterrupted,
             (Unchanged | RemovalInterrupted, Unfenced) => removal_from(*time),
             (files, _) => files,
         };

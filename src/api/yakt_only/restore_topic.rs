@@ -8,6 +8,9 @@
 //!
 //! A partition with records waits for a replica that has them. Its topic therefore allows no unclean elections, which
 //! would elect an empty replica.
+//!
+//! The broker with the records may be cordoned, or unregistered: a decommission does that to a stopped broker that the
+//! deletion has emptied. The decommission then continues, and moves the restored replicas away.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +18,7 @@ use kafka_protocol::error::ResponseError;
 use serde::{Deserialize, Serialize};
 
 use super::{YaktResponse, broker_ids};
+use crate::api::broker_registration::check_broker_id;
 use crate::api::{check_record_count, create_topics};
 use crate::ids::{
     BrokerId, ConfigResource, Epoch, METADATA_TOPIC_ID, NO_BROKER, PARTITION_INDEX_MAX,
@@ -26,6 +30,7 @@ use crate::rules::config_keys;
 use crate::rules::configs::alter::{self, ConfigChanges};
 use crate::rules::configs::{ConfigLayers, Overrides, UNCLEAN_LEADER_ELECTION_ENABLE, overrides};
 use crate::rules::leader_eligibility::is_active;
+use crate::rules::moves::intent::MoveIntent;
 use crate::rules::{Decision, DecisionContext, new_partitions};
 
 /// The restored epochs are this much higher than the last known ones. The replicas may have seen later
@@ -50,7 +55,7 @@ pub struct RestoreTopic {
 pub struct RestoredPartition {
     /// Its index.
     pub index: PartitionIndex,
-    /// Registered brokers, the preferred leader first.
+    /// The preferred leader first. Those that are not `holders` must be registered.
     pub replicas: Vec<i32>,
     /// The replicas that have all remaining records, the intended leader first. They may be fenced: the first
     /// that becomes available leads. Empty if no records remain; then all replicas must be available, because
@@ -87,6 +92,7 @@ impl RestoreTopic {
         if has_records {
             records.extend(self.disable_unclean_elections(ctx, existing_topic.is_some()));
         }
+        records.extend(resume_decommissions(ctx, &missing_partitions));
         let mut created_indexes = BTreeSet::new();
         for partition in missing_partitions {
             if !created_indexes.insert(partition.index) {
@@ -159,8 +165,18 @@ impl RestoredPartition {
             return Err(refusal::invalid_request("A partition's id cannot be negative."));
         }
         let replicas = broker_ids(&self.replicas);
-        new_partitions::check_assignment(ctx, &replicas, None)?;
         let mut isr = broker_ids(&self.holders);
+        // A holder needs no place for a new replica.
+        isr.iter().try_for_each(|holder| check_broker_id(ctx, *holder))?;
+        let new_replicas: Vec<_> = replicas.iter().copied().filter(|id| !isr.contains(id)).collect();
+        if isr.is_empty() || !new_replicas.is_empty() {
+            new_partitions::check_assignment(ctx, &new_replicas, None)?;
+        }
+        if [&replicas, &isr].iter().any(|ids| BTreeSet::from_iter(ids.iter()).len() < ids.len()) {
+            return Err(new_partitions::assignment(format!(
+                "A broker is named twice for partition {index}."
+            )));
+        }
         if let Some(non_replica) = isr.iter().find(|id| !replicas.contains(id)) {
             return Err(new_partitions::assignment(format!(
                 "Broker {} is listed with records of partition {index}, but is not one of its \
@@ -195,6 +211,21 @@ impl RestoredPartition {
             ..new_partitions::placed(ctx, topic_id, index, replicas)
         })
     }
+}
+
+/// The records with which a finished decommission continues, if its broker has records of these partitions.
+fn resume_decommissions(
+    ctx: &DecisionContext<'_>,
+    partitions: &[&RestoredPartition],
+) -> Vec<Record> {
+    let mut intent = MoveIntent::of(ctx.image);
+    let removed_count = intent.removed_brokers.len();
+    for holder in partitions.iter().flat_map(|partition| broker_ids(&partition.holders)) {
+        if intent.removed_brokers.remove(&holder) {
+            intent.decommissions.entry(holder).or_default();
+        }
+    }
+    if intent.removed_brokers.len() < removed_count { intent.records(ctx.image) } else { Vec::new() }
 }
 
 /// The absent broker might have records, and would truncate them to follow a leader without any.
@@ -347,6 +378,35 @@ mod tests {
             let refusal = request.decide(&fixture.decision_context(0)).expect_err("it is refused");
             assert_eq!(refusal.code, code, "{refusal}");
         }
+    }
+
+    #[test]
+    fn holder_may_be_cordoned_or_unregistered_and_stays_decommissioned() {
+        let mut fixture = TestCluster::new().with_brokers(2);
+        let broker = fixture.image.broker(BrokerId(2)).expect("it is there");
+        let cordon = crate::records::BrokerRegistrationChangeRecord {
+            broker_id: broker.id,
+            broker_epoch: broker.epoch,
+            cordoned_log_dirs: Some(broker.log_dirs.clone()),
+            ..Default::default()
+        };
+        fixture.write_records([cordon]);
+        let intent = MoveIntent { removed_brokers: [BrokerId(7)].into(), ..MoveIntent::default() };
+        fixture.write_records(intent.records(&fixture.image));
+        let decide = |fixture: &TestCluster, partitions| {
+            restore_request("old", partitions).decide(&fixture.decision_context(0))
+        };
+        for (replicas, holders) in [([1, 2], [1]), ([1, 7], [1]), ([7, 7], [7]), ([1, -1], [-1])] {
+            assert!(decide(&fixture, vec![restored_partition(0, &replicas, &holders)]).is_err());
+        }
+        let partitions =
+            vec![restored_partition(0, &[7, 1], &[7]), restored_partition(1, &[2], &[2])];
+        let decision = decide(&fixture, partitions).expect("it may");
+        fixture.apply_decision(decision);
+        assert_eq!(partition_state(&fixture, 0), (None, vec![7], 1_007, 1_009));
+        assert_eq!(partition_state(&fixture, 1).0, Some(2));
+        let intent = MoveIntent::of(&fixture.image);
+        assert!(intent.is_leaving(BrokerId(7)) && intent.paused.is_none(), "{intent:?}");
     }
 
     #[test]

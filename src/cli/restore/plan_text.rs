@@ -23,6 +23,7 @@ pub(super) fn format_records_to_save(topics: &[RecordsToSave]) -> Vec<String> {
         running_brokers,
         stopped_brokers,
         until_removal_ms: left_ms,
+        affected_partitions,
     } in topics.iter().take(SHOWN_MAX)
     {
         lines.push(match left_ms {
@@ -37,6 +38,15 @@ pub(super) fn format_records_to_save(topics: &[RecordsToSave]) -> Vec<String> {
         if !running_brokers.is_empty() {
             let urgency = if left_ms.is_some() { " now" } else { "" };
             lines.push(format!("  Stop {}{urgency}.", format_brokers(running_brokers)));
+        }
+        for (count, effect) in [
+            (affected_partitions.offline, "offline"),
+            (affected_partitions.under_min_isr, "below min.insync.replicas"),
+        ] {
+            if count > 0 {
+                let partitions = many(count, "partition");
+                lines.push(format!("  During the stop, {partitions} of other topics will be {effect}."));
+            }
         }
         let is_unique = topics.iter().filter(|topic| topic.topic_name == *name).count() == 1;
         let topic = if is_unique { name.clone() } else { base64(*topic_id).to_string() };

@@ -30,6 +30,8 @@ const CALLER_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(2);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(120);
 
+const NO_RESPONSE_YET: &str = "it has not responded yet";
+
 type FileResult = Result<Arc<BrokerFile>, String>;
 
 /// The latest request to a broker.
@@ -84,11 +86,26 @@ impl BrokerFileCache {
                 Err(reason) => Err(reason.to_owned()),
                 Ok(attempt) => timeout_at(attempt.started_at + CALLER_TIMEOUT, attempt.result)
                     .await
-                    .unwrap_or_else(|_| Err("it has not responded yet".to_owned())),
+                    .unwrap_or_else(|_| Err(NO_RESPONSE_YET.to_owned())),
             };
             files.insert(id, file);
         }
         files
+    }
+
+    /// The files of these registered brokers, without waiting for any. It starts the requests that are due.
+    pub(crate) fn files_so_far(
+        &self,
+        image: &Image,
+        is_selected: impl Fn(&BrokerRegistration) -> bool,
+    ) -> BrokerFiles {
+        lock(&self.attempts).retain(|id, _| image.broker(*id).is_some());
+        let file = |broker: &BrokerRegistration| -> FileResult {
+            let attempt = self.get_or_start_attempt(broker, image).map_err(str::to_owned)?;
+            attempt.result.peek().cloned().unwrap_or_else(|| Err(NO_RESPONSE_YET.to_owned()))
+        };
+        let brokers = image.brokers().filter(|broker| is_selected(broker));
+        brokers.map(|broker| (broker.id, file(broker))).collect()
     }
 
     /// The request for this registration, which starts if it is due; or the reason why there is none.

@@ -37,14 +37,19 @@ pub(crate) struct BrokerValues<'a> {
 
 impl<'a> BrokerValues<'a> {
     pub(crate) fn of(view: &ReadContext<'a>) -> Self {
-        let image = view.image;
-        let config = |id| Some((id, image.config(&ConfigResource::broker(id))?));
         let ConfigLayers { given, is_kafka_3_9, .. } = ConfigLayers::of(view);
+        let local_file = ConfigLayers { given, is_kafka_3_9, ..ConfigLayers::default() };
+        Self { local_file, ..Self::without_file(view.image) }
+    }
+
+    /// The same for a command, which has no file of a node.
+    pub(crate) fn without_file(image: &'a Image) -> Self {
+        let config = |id| Some((id, image.config(&ConfigResource::broker(id))?));
         Self {
             image,
             cluster_config: image.config(&ConfigResource::cluster()),
             broker_configs: image.brokers().filter_map(|broker| config(broker.id)).collect(),
-            local_file: ConfigLayers { given, is_kafka_3_9, ..ConfigLayers::default() },
+            local_file: ConfigLayers::default(),
         }
     }
 

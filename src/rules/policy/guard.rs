@@ -195,7 +195,7 @@ impl<'a> PolicyGuard<'a> {
             ConfigKind::Topic => {
                 self.check_topic_configs(&resource.name, existing_overrides, &resulting_overrides)
             }
-            ConfigKind::Broker if policy.has_protection() => {
+            ConfigKind::Broker => {
                 for change in self.protection().default_changes(resource, &resulting_overrides) {
                     if let Some(topic) = self.find_inheriting_topic(&policy, change.key, topics) {
                         self.check_inherited_change(topic, &change)?;
@@ -204,7 +204,7 @@ impl<'a> PolicyGuard<'a> {
                 self.protection().accept_defaults(resource, &resulting_overrides);
                 Ok(())
             }
-            ConfigKind::Broker | ConfigKind::Group | ConfigKind::ClientMetrics => Ok(()),
+            ConfigKind::Group | ConfigKind::ClientMetrics => Ok(()),
         }
     }
 

@@ -81,7 +81,7 @@ impl fmt::Display for UnsafeChange {
             (AppliedValue::Unknown(_, reason), _) | (_, AppliedValue::Unknown(_, reason)) => {
                 write!(
                     f,
-                    "its {key} cannot be changed from {before} to {after}: that file is unknown ({reason})."
+                    "its {key} cannot be changed from {before} to {after}. The broker has not reported its file: {reason}."
                 )
             }
             (_, AppliedValue::Known(value, broker)) => {
@@ -283,7 +283,7 @@ impl<'a> ProtectionCheck<'a> {
         match file.map(|file| file.values.as_ref().map(|values| values.get(key.name))) {
             Some(Ok(Some(text))) => known(text, own_source),
             Some(Err(reason)) => unknown(reason),
-            Some(Ok(None)) | None => unknown("the broker has not reported it yet"),
+            Some(Ok(None)) | None => unknown("it has not responded yet"),
         }
     }
 }

@@ -18,7 +18,8 @@ use kafka_protocol::protocol::StrBytes;
 use super::report::{PolicyListing, PolicyReport};
 use super::*;
 use crate::api::yakt_only::{PolicyAction, PolicyRequest, YaktRequest};
-use crate::rules::SoftStateChange;
+use crate::rules::configs::broker_values::ReportedFile;
+use crate::rules::{SoftStateChange, config_keys};
 use crate::rules::test_cluster::{TestCluster, broker_ids, topic_id};
 
 const TOPIC: i8 = 2;
@@ -427,7 +428,190 @@ fn protected_cluster() -> TestCluster {
         "p.topics=prod[.].*|__consumer_offsets\np.except=.*-changelog\np.protect=true",
     );
     change_policy(&mut cluster, PolicyAction::Protect(vec!["named".to_owned()])).unwrap();
+    (1..=4).for_each(|id| report_file(&mut cluster, id, ""));
     cluster
+}
+
+/// Lets a broker report Kafka's defaults, except for these `TOPIC_KEY=VALUE`.
+fn report_file(cluster: &mut TestCluster, id: i32, spec: &'static str) {
+    let defaults = config_keys::TOPIC.iter().filter_map(|key| Some((key.name, key.default?)));
+    let entries = defaults.chain(spec.split_whitespace().filter_map(|word| word.split_once('=')));
+    let file = ReportedFile {
+        broker_epoch: cluster.image.broker(BrokerId(id)).unwrap().epoch,
+        values: Ok(entries.map(|(key, value)| (key, value.to_owned())).collect()),
+    };
+    Arc::make_mut(&mut cluster.soft_state.broker_files).insert(BrokerId(id), file);
+}
+
+/// Four brokers whose files are unknown, and the protected topic `t` on brokers 1 and 2, with these `KEY=VALUE`.
+fn cluster_with_protected_topic(spec: &str) -> TestCluster {
+    let mut cluster = TestCluster::new().with_brokers(4).with_topic("t", &[&[1, 2]]);
+    assert_eq!(cluster.alter_configs(TOPIC, "t", spec), OK);
+    set_rules(cluster, "p.protect=true")
+}
+
+#[test]
+fn omitted_key_is_judged_by_the_files_of_the_topics_brokers() {
+    let mut cluster = cluster_with_protected_topic("retention.ms=604800000");
+    cluster.settings.given.insert("log.retention.hours".to_owned(), "9999".to_owned());
+    assert_eq!(
+        cluster.replace_configs(TOPIC, "t", "max.message.bytes=2000000"),
+        "Rule p: t is protected, and its retention.ms cannot be changed from 604800000 (7d) to the value in the file of \
+         broker 1. The broker has not reported its file: it has not responded yet. To allow it, add the topic to p.except \
+         with yakt policy."
+    );
+    report_file(&mut cluster, 1, "");
+    report_file(&mut cluster, 2, "retention.ms=5000");
+    assert_contains(
+        cluster.alter_configs(TOPIC, "t", "retention.ms"),
+        "cannot be lowered from 604800000 (7d) to 5000 (5s), the default of broker 2.",
+    );
+    report_file(&mut cluster, 2, "retention.ms=-1");
+    let known_files = cluster.soft_state.broker_files.clone();
+    let files = Arc::make_mut(&mut cluster.soft_state.broker_files);
+    files.get_mut(&BrokerId(2)).unwrap().broker_epoch -= 1;
+    assert_contains(cluster.alter_configs(TOPIC, "t", "retention.ms"), "file of broker 2");
+    cluster.soft_state.broker_files = known_files;
+    assert_eq!(cluster.alter_configs(TOPIC, "t", "retention.ms"), OK, "3 and 4 have no replica");
+    assert_contains(
+        cluster.alter_configs(TOPIC, "t", "retention.ms=2592000000"),
+        "cannot be lowered from -1 (unlimited) to 2592000000 (30d).",
+    );
+}
+
+#[test]
+fn unknown_file_allows_only_changes_that_are_safe_with_any_value() {
+    let mut cluster = cluster_with_protected_topic("cleanup.policy=compact,delete delete.retention.ms=0");
+    for (kind, name, spec) in [
+        (TOPIC, "t", "retention.ms=2592000000"),
+        (TOPIC, "t", "cleanup.policy"),
+        (BROKER, "", "log.retention.ms=2592000000"),
+        (BROKER, "2", "log.cleaner.min.compaction.lag.ms=5"),
+    ] {
+        assert_contains(cluster.alter_configs(kind, name, spec), "has not reported its file");
+    }
+    for (kind, name, spec) in [
+        (TOPIC, "t", "segment.ms=5 delete.retention.ms unclean.leader.election.enable=false"),
+        (TOPIC, "t", "retention.bytes=-1"),
+        (BROKER, "3", "log.retention.ms=2592000000"),
+        (BROKER, "", "log.cleaner.min.compaction.lag.ms=9223372036854775807"),
+        (TOPIC, "t", "retention.ms=-1"),
+    ] {
+        assert_eq!(cluster.alter_configs(kind, name, spec), OK, "{spec}");
+    }
+}
+
+#[test]
+fn protection_covers_compaction_and_unclean_elections() {
+    let mut cluster =
+        cluster_with_protected_topic("cleanup.policy=compact min.compaction.lag.ms=31536000000");
+    (1..=4).for_each(|id| report_file(&mut cluster, id, ""));
+    assert_contains(
+        cluster.replace_configs(TOPIC, "t", "cleanup.policy=compact"),
+        "min.compaction.lag.ms cannot be lowered from 31536000000 (365d) to 0",
+    );
+    let controller = cluster.settings.node_id.0.to_string();
+    let unclean = "unclean.leader.election.enable=true";
+    for (kind, name, spec, text) in [
+        (TOPIC, "t", "delete.retention.ms=0", "lowered from 86400000 (1d) to 0."),
+        (BROKER, "", "log.cleaner.delete.retention.ms=0", "lowered from 86400000 (1d) to 0."),
+        (TOPIC, "t", unclean, "changed from false to true."),
+        (BROKER, "", unclean, "changed from false to true."),
+        (BROKER, controller.as_str(), unclean, "changed from false to true."),
+    ] {
+        assert_contains(cluster.alter_configs(kind, name, spec), text);
+    }
+    assert_eq!(cluster.alter_configs(BROKER, "1", unclean), OK, "brokers elect no leaders");
+    let mut uncompacted_cluster = protected_cluster();
+    assert_eq!(uncompacted_cluster.alter_configs(TOPIC, "named", "delete.retention.ms=0"), OK);
+    assert_eq!(uncompacted_cluster.alter_configs(BROKER, "", "log.cleaner.delete.retention.ms=0"), OK);
+}
+
+#[test]
+fn each_broker_has_its_own_layers() {
+    let with_default = |cluster: TestCluster, resource, value| {
+        cluster.with_config(resource, "log.retention.ms", value)
+    };
+    let broker = |id| ConfigResource::broker(BrokerId(id));
+    let cluster = cluster_with_protected_topic("retention.ms=9000");
+    let controller = broker(cluster.settings.node_id.0);
+    let cluster = with_default(cluster, controller, "-1");
+    let cluster = with_default(cluster, ConfigResource::cluster(), "9000");
+    let mut cluster = with_default(cluster, broker(2), "5000");
+    assert_contains(cluster.alter_configs(TOPIC, "t", "retention.ms"), "the default of broker 2");
+    assert_eq!(cluster.alter_configs(BROKER, "2", "log.retention.ms=9000"), OK);
+    assert_eq!(cluster.alter_configs(TOPIC, "t", "retention.ms"), OK);
+    assert_contains(cluster.alter_configs(BROKER, "", "log.retention.ms=1"), "from 9000 (9s) to 1.");
+    assert_contains(cluster.replace_configs(BROKER, "", "min.insync.replicas=1"), "file of broker 1");
+    assert_contains(cluster.alter_configs(BROKER, "", "log.retention.ms=soon"), "file of broker 1");
+
+    // Either change alone leaves all brokers at 9000.
+    for id in ["1", "3", "4"] {
+        assert_eq!(cluster.alter_configs(BROKER, id, "log.retention.ms=9000"), OK);
+    }
+    let changes = [("", "log.retention.ms=1"), ("1", "log.retention.ms")];
+    for order in [[0, 1], [1, 0]] {
+        let resources =
+            order.map(|index: usize| alter_configs_resource(BROKER, changes[index].0, changes[index].1));
+        let request = IncrementalAlterConfigsRequest::default()
+            .with_resources(resources.to_vec())
+            .with_validate_only(true);
+        let results = cluster.send_request(&request, 1).responses;
+        assert_eq!([results[0].error_code, results[1].error_code], [0, 44]);
+    }
+}
+
+#[test]
+fn replica_is_not_assigned_to_a_broker_that_keeps_less() {
+    let mut cluster = cluster_with_protected_topic("segment.ms=5000");
+    for (id, spec) in [(1, "retention.ms=-1"), (3, ""), (4, "retention.ms=-1")] {
+        report_file(&mut cluster, id, spec);
+    }
+    assert_contains(
+        cluster.reassign_partition("t", Some(&[1, 3])),
+        "from -1 (unlimited) to 604800000 (7d), the default of broker 3.",
+    );
+    assert_eq!(cluster.reassign_partition("t", Some(&[1, 2, 4])), OK);
+    report_file(&mut cluster, 2, "retention.ms=-1");
+    assert_eq!(cluster.alter_configs(TOPIC, "t", "retention.ms=-1"), OK);
+    assert_eq!(cluster.reassign_partition("t", Some(&[1, 2, 3, 4])), OK);
+}
+
+#[test]
+fn rules_allow_the_min_isr_that_a_repair_needs() {
+    let cluster = TestCluster::new()
+        .with_brokers(3)
+        .with_topic("old", &[&[1], &[1, 2]])
+        .with_topic("new", &[&[1, 2, 3]])
+        .with_config(ConfigResource::cluster(), "min.insync.replicas", "2");
+    let mut cluster = set_rules(cluster, &example_rules());
+    assert_contains(cluster.alter_configs(TOPIC, "new", "min.insync.replicas=1"), "at least 2");
+    assert_eq!(cluster.alter_configs(TOPIC, "old", "min.insync.replicas=1"), OK);
+    let violations = preview_policy(&cluster, PolicyAction::Show).violations;
+    assert!(violations.iter().any(|violation| violation.field == "min.insync.replicas"));
+    assert_eq!(cluster.alter_configs(TOPIC, "old", "min.insync.replicas"), OK);
+}
+
+#[test]
+fn rule_without_topics_gets_a_warning() {
+    let cluster = TestCluster::new().with_brokers(1).with_topic("prod-eu", &[&[1]]);
+    for (rules, warning) in [
+        (
+            "p.topics=prod-*\np.protect=true",
+            "Rule p protects no topic. p.topics=prod-* is a regular expression. Did you mean prod-.*?",
+        ),
+        ("p.topics=prod[.].*\np.protect=true", "Rule p protects no topic."),
+        ("p.except=prod.*\np.protect=true", "Rule p protects no topic."),
+        (
+            "p.topics=a*|b[.]*|c[0-9]*\np.partitions=1",
+            "Rule p applies to no topic. p.topics=a*|b[.]*|c[0-9]* is a regular expression. Did you mean a.*|b[.].*|c[0-9]*?",
+        ),
+        ("p.topics=future.*\np.partitions=1", ""),
+        ("p.topics=prod-.*\np.protect=true", ""),
+    ] {
+        let report = preview_policy(&cluster, PolicyAction::Replace(rules.to_owned()));
+        assert_eq!(report.warnings.concat(), warning);
+    }
 }
 
 #[test]
@@ -646,7 +830,7 @@ fn invalid_entry_is_reported_and_others_apply() {
 
 #[test]
 fn voter_without_policy_support_is_reported() {
-    let mut cluster = TestCluster::new().with_brokers(1);
+    let mut cluster = TestCluster::new().with_brokers(1).with_topic("t", &[&[1]]);
     let older_voter = crate::ids::Voter { id: BrokerId(7), ..cluster.quorum.voters[0].clone() };
     cluster.quorum.voters = vec![cluster.quorum.voters[0].clone(), older_voter].into();
     let register = |cluster: &mut TestCluster, name: &str| {

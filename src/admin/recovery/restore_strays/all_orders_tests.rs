@@ -41,6 +41,8 @@ enum Step {
     /// A kill that loses records which were not flushed.
     PowerLoss(i32),
     Start(i32),
+    /// As a decommission does with a stopped broker without replicas.
+    Unregister(i32),
     /// Running brokers remove the directories that end in `-delete`.
     Wait,
 }
@@ -70,6 +72,9 @@ struct ModelCluster {
     controller: TestCluster,
     deleted_topics: DeletedTopics,
     brokers: BTreeMap<i32, ModelBroker>,
+    /// The last registrations of the brokers that are unregistered.
+    unregistered_brokers: BTreeMap<i32, RegisterBrokerRecord>,
+    decommissioned_broker: Option<i32>,
     has_lost_power: bool,
     steps: Vec<Step>,
 }
@@ -84,6 +89,8 @@ impl Clone for ModelCluster {
             controller,
             deleted_topics: history.clone(),
             brokers: brokers.clone(),
+            unregistered_brokers: self.unregistered_brokers.clone(),
+            decommissioned_broker: self.decommissioned_broker,
             has_lost_power: *has_lost_power,
             steps: steps.clone(),
         }
@@ -105,6 +112,8 @@ impl ModelCluster {
             controller,
             deleted_topics: DeletedTopics::default(),
             brokers,
+            unregistered_brokers: BTreeMap::new(),
+            decommissioned_broker: None,
             has_lost_power: false,
             steps: Vec::new(),
         }
@@ -167,6 +176,12 @@ impl ModelCluster {
             Step::Restore | Step::Wait => true,
             Step::Strays(id) | Step::Start(id) => !self.brokers[&id].is_running,
             Step::Stop(id) | Step::Kill(id) => self.brokers[&id].is_running,
+            Step::Unregister(id) => {
+                self.decommissioned_broker == Some(id)
+                    && !self.brokers[&id].is_running
+                    && !self.unregistered_brokers.contains_key(&id)
+                    && self.controller.image.replica_count(BrokerId(id)) == 0
+            }
             // After the restoration, a power loss is the same as for any other topic.
             Step::PowerLoss(id) => {
                 self.brokers[&id].is_running && !self.has_lost_power && self.partition().is_none()
@@ -191,6 +206,11 @@ impl ModelCluster {
                 self.stop_broker(id, false);
             }
             Step::Start(id) => self.start_broker(id),
+            Step::Unregister(id) => {
+                let record = self.controller.image.broker(BrokerId(id)).unwrap().to_record();
+                self.unregistered_brokers.insert(id, record);
+                self.change_broker(id, |_, broker| BrokerChangePlan::unregister(broker));
+            }
             Step::Wait => {
                 self.controller.advance_clocks(LONG_MS);
                 self.brokers
@@ -210,6 +230,17 @@ impl ModelCluster {
 
     fn start_broker(&mut self, id: i32) {
         let is_clean = self.broker(id).is_clean_shutdown;
+        if let Some(record) = self.unregistered_brokers.remove(&id) {
+            self.change_metadata(|cluster| {
+                let broker_epoch = cluster.image.end_offset();
+                cluster.write_records([RegisterBrokerRecord {
+                    broker_epoch,
+                    incarnation_id: Uuid::from_u128(1 << 64 | broker_epoch as u128),
+                    in_controlled_shutdown: false,
+                    ..record
+                }]);
+            });
+        } else {
         self.change_broker(id, |cluster, broker| {
             let broker_epoch = cluster.image.end_offset();
             let incarnation_id = Uuid::from_u128(1 << 64 | broker_epoch as u128);
@@ -221,6 +252,7 @@ impl ModelCluster {
             };
             BrokerChangePlan::restart(&cluster.decision_context(0), record, is_clean)
         });
+        }
         self.change_broker(id, |_, broker| BrokerChangePlan::unfence(broker));
         let is_assigned =
             self.partition().is_some_and(|partition| partition.replicas.contains(&BrokerId(id)));
@@ -345,6 +377,9 @@ impl ModelCluster {
             if self.broker(id).is_running {
                 self.run_step(Step::Stop(id));
             }
+            if self.can_run_step(Step::Unregister(id)) {
+                self.run_step(Step::Unregister(id));
+            }
             self.steps.push(Step::Strays(id));
             let strays = self.run_strays_command(id, false);
             for stray in &strays {
@@ -468,7 +503,7 @@ fn explore_states(cluster: ModelCluster, steps_max: usize) -> bool {
     };
     let steps =
         cluster.brokers.keys().copied().flat_map(broker_steps).chain([Step::Restore, Step::Wait]);
-    let steps: Vec<_> = steps.collect();
+    let steps: Vec<_> = steps.chain(cluster.decommissioned_broker.map(Step::Unregister)).collect();
     let mut seen_states = BTreeSet::from([cluster.state_key()]);
     let mut is_exhausted = true;
     let mut queue = VecDeque::from([(cluster, 0)]);
@@ -546,4 +581,69 @@ fn two_replicas_keep_records_with_unclean_elections() {
         "true",
     );
     assert!(explore_states(cluster_after_deletion(controller, 2, &[]), usize::MAX));
+}
+
+/// The replica on broker 1 moves to broker 2, which has half of the records, when the topic is deleted.
+fn cluster_after_deletion_during_decommission(controller: TestCluster) -> ModelCluster {
+    let mut cluster = ModelCluster::new(controller, 1);
+    cluster.controller.add_broker(2, None);
+    let partition = cluster.partition().unwrap();
+    cluster.change_metadata(|cluster| {
+        let topic = cluster.image.topic(topic_id("t")).unwrap();
+        let record = LeaderEligibility::of(&cluster.decision_context(0)).reassign(
+            topic,
+            &partition,
+            &[BrokerId(2)],
+        );
+        cluster.write_records(record);
+    });
+    cluster.decommissioned_broker = Some(1);
+    let mut cluster = cluster.delete_topic();
+    let copy = ModelBroker {
+        is_running: true,
+        deleted_record_count: Some(RECORDS / 2),
+        ..ModelBroker::default()
+    };
+    cluster.brokers.insert(2, copy);
+    cluster
+}
+
+#[test]
+fn deletion_during_a_decommission_is_undone_in_every_interleaving() {
+    for controller in [cluster_with_elr, cluster_without_elr] {
+        explore_states(cluster_after_deletion_during_decommission(controller()), max_step_count());
+    }
+}
+
+#[test]
+fn unfinished_copy_is_not_preferred_to_an_unregistered_broker() {
+    let mut cluster = cluster_after_deletion_during_decommission(cluster_with_elr());
+    [Step::Stop(1), Step::Unregister(1), Step::Stop(2)].into_iter().for_each(|step| cluster.run_step(step));
+    assert_eq!(cluster.restore_plan().records_to_save[0].stopped_brokers, [BrokerId(1)].into());
+    let state = cluster.run_strays_command(2, false).remove(0).state;
+    assert!(matches!(state, StrayState::Incomplete { others, .. } if others == [BrokerId(1)]));
+    cluster.run_step(Step::Strays(1));
+    assert_eq!(cluster.partition().unwrap().replicas, [BrokerId(1)]);
+}
+
+#[test]
+fn restore_names_the_broker_whose_stop_affects_least() {
+    let brokers_to_stop = |other_partitions: &[&[i32]], min_isr| {
+        let mut cluster = ModelCluster::new(TestCluster::new(), 3);
+        cluster.controller = cluster.controller.with_topic("other", other_partitions).with_config(
+            ConfigResource::topic("other"),
+            MIN_INSYNC_REPLICAS,
+            min_isr,
+        );
+        let mut cluster = cluster.delete_topic();
+        cluster.deleted_topics.note_last_state(&cluster.controller.image);
+        let records = cluster.restore_plan().records_to_save.remove(0);
+        let ids: Vec<_> = records.running_brokers.iter().map(|id| id.0).collect();
+        (ids, records.affected_partitions.offline, records.affected_partitions.under_min_isr)
+    };
+    assert_eq!(brokers_to_stop(&[&[1, 2, 3]], "2"), (vec![1], 0, 0), "the leader");
+    assert_eq!(brokers_to_stop(&[&[1], &[3]], "1"), (vec![2], 0, 0));
+    assert_eq!(brokers_to_stop(&[&[1, 2]], "2"), (vec![3], 0, 0));
+    assert_eq!(brokers_to_stop(&[&[1], &[3], &[2, 3], &[2, 1]], "2"), (vec![2], 0, 2));
+    assert_eq!(brokers_to_stop(&[&[1], &[1], &[2], &[2], &[3]], "1"), (vec![3], 1, 0));
 }
