@@ -227,8 +227,11 @@ fn start_controller(
         ControllerLoop::new(core, Arc::clone(&clock), Arc::new(quorum.clone()), events);
     let quorum_clock = quorum.clock();
     let (file_sender, broker_files) = watch::channel(Arc::default());
-    let file_reports =
-        broker_files::report_broker_files(state_receiver.clone(), Arc::clone(settings), file_sender);
+    let file_reports = broker_files::report_broker_files(
+        state_receiver.clone(),
+        Arc::clone(settings),
+        file_sender,
+    );
     quorum.fault().spawn_vital("the requests for the files of brokers", file_reports);
     let controller = controller
         .with_broker_files(broker_files)

@@ -11,6 +11,7 @@ use super::history_source::{HistorySource, TimeOption, print_warning};
 use super::stdout_lines::{Lines, wait_until_closed};
 use crate::admin::inspect::observe::QuorumFollower;
 use crate::admin::inspect::{ChangeQuery, ChangesEnd, MetadataSource, WatchEvent};
+use crate::client::cluster_address::ClusterAddress;
 use crate::client::http_client::HttpClient;
 use crate::client::kafka_client::BootstrapControllers;
 use crate::describe::ResourceNames;
@@ -23,14 +24,14 @@ use crate::time_and_random::utc;
 /// An election of Apache's controllers takes less time, and causes no warning.
 const SILENCE_WARNING_TIME: Duration = Duration::from_secs(5);
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(super) struct TailArgs {
-    /// An address or the properties file of a node; or a controller's directory or a .log file of Kafka's, which is
-    /// printed to its end. By default the node that the environment variables configure, or a node with default
-    /// settings on this machine.
+    /// An address of a node, which is followed; or a controller's directory or a .log file of Kafka's, which is printed
+    /// to its end. A properties file without a filter means -c FILE --until now. By default the node that the
+    /// environment variables configure, or a node with default settings on this machine.
     #[arg(value_name = "HOST:PORT,...|FILE|DIR")]
     at: Option<String>,
-    /// The node's properties file.
+    /// The properties file of the node to follow.
     #[arg(short, long, value_name = "FILE", conflicts_with = "at")]
     config: Option<String>,
     /// Start at a time like 10m, yesterday or '2026-11-24 08:10' (UTC unless it has a zone), or at an offset of the log.
@@ -50,7 +51,7 @@ pub(super) struct TailArgs {
     filter: FilterArgs,
 }
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Filters (a* matches a prefix, *a* a part)")]
 struct FilterArgs {
     /// Only these actions, like topic.delete or config.
@@ -124,6 +125,18 @@ impl FilterArgs {
 
 /// Prints changes until it is stopped; those of a file or of a stopped node to their end.
 pub(super) fn run_tail(args: &TailArgs) -> anyhow::Result<()> {
+    let mut args = args.clone();
+    // Scripts rely on the end of `yakt tail FILE`. No release has had both that end and filters.
+    let is_properties_file = |at: &str| {
+        ClusterAddress::is_path(at) && !MetadataSource::is_log_path(std::path::Path::new(at))
+    };
+    if args.at.as_deref().is_some_and(is_properties_file)
+        && args.until.is_none()
+        && args.filter.parameters().next().is_none()
+    {
+        args.until = Some(TimeOption::parse("now").map_err(anyhow::Error::msg)?);
+    }
+    let args = &args;
     args.since.iter().chain(&args.until).for_each(TimeOption::warn_about_default_zone);
     let mut printer = Printer { stdout_lines: Lines::new(), is_json: args.json };
     let location = args.at.as_deref().or(args.config.as_deref());

@@ -77,6 +77,7 @@ pub(super) const TOPICS: &CsvFormat = &CsvFormat {
         "retention_ms",
         "states",
         "config",
+        "assumed",
     ],
 };
 /// `/v1/partitions`.
@@ -209,10 +210,7 @@ impl CsvFormat {
             let nested_rows =
                 self.nested_list_key.and_then(|nested_rows| row[nested_rows].as_array());
             for element in nested_rows.map_or(single_row, Vec::as_slice) {
-                // A cell has no room for a mark, so it says `broker default` in place of an assumed value.
-                let column_value = |name: &&str| {
-                    [&row["assumed"], element, row].into_iter().find_map(|object| object.get(name))
-                };
+                let column_value = |name: &&str| element.get(name).or_else(|| row.get(name));
                 writer.write_record(
                     self.columns.iter().map(|name| format_cell(name, column_value(name))),
                 )?;

@@ -32,7 +32,9 @@ pub(super) async fn report_broker_files(
         let image = &state.image;
         let known_files = sender.borrow().clone();
         let is_known = |id, epoch| {
-            known_files.get(&id).is_some_and(|file| file.broker_epoch == epoch && file.values.is_ok())
+            known_files
+                .get(&id)
+                .is_some_and(|file| file.broker_epoch == epoch && file.values.is_ok())
         };
         let mut changed_files = Vec::new();
         for (id, result) in cache.files_so_far(image, |broker| !is_known(broker.id, broker.epoch)) {

@@ -138,7 +138,8 @@ pub fn has_policy(image: &Image) -> bool {
 
 /// Whether a topic is protected by name, or a rule has the field `protect`.
 pub(crate) fn may_protect_topics(image: &Image) -> bool {
-    let is_protect = |key: &str| key.split_once('.').is_some_and(|(_, field)| field == rule::PROTECT);
+    let is_protect =
+        |key: &str| key.split_once('.').is_some_and(|(_, field)| field == rule::PROTECT);
     topics_protected_by_name(image).next().is_some()
         || entries_with_prefix(image, RULE_PREFIX).any(|(key, _)| is_protect(key))
 }

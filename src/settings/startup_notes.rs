@@ -30,6 +30,7 @@ impl Settings {
         }
         self.notes.extend(self.notes_on_authorization());
         self.notes.extend(self.note_on_encoding());
+        self.notes.extend(self.note_on_quota_callback());
         let uppercase_notes: Vec<String> = self.notes_on_uppercase_listeners().collect();
         self.notes.extend(uppercase_notes);
         let unused_keys =
@@ -52,6 +53,17 @@ impl Settings {
         let new_notes = https_notes.filter(|note| !self.notes.contains(note)).cloned();
         self.notes.extend(new_notes.collect::<Vec<_>>());
         self.notes.extend(formation_checks::unknown_keys_message(&self.given, kafka_keys));
+    }
+
+    fn note_on_quota_callback(&self) -> Option<String> {
+        match self.given.get("client.quota.callback.class")?.trim() {
+            // Strimzi writes its plug-in to the files of controllers, too. It limits only requests to brokers.
+            "" | "io.strimzi.kafka.quotas.StaticQuotaCallback" => None,
+            class => Some(format!(
+                "client.quota.callback.class={class} is ignored, since YAKt cannot run Java classes. Brokers can keep it. \
+                 Controllers apply the controller_mutation_rate that kafka-configs has set"
+            )),
+        }
     }
 
     /// Names the keys whose values look like UTF-8. The values may be secret.

@@ -170,15 +170,6 @@ fn reject_policy_class(class: &str) -> Result<(), String> {
     }
 }
 
-fn reject_quota_callback(class: &str) -> Result<(), String> {
-    match class {
-        // Strimzi writes its plug-in to the files of controllers, too. It limits only requests to brokers.
-        "" | "io.strimzi.kafka.quotas.StaticQuotaCallback" => Ok(()),
-        _ => Err("it must be empty, since YAKt cannot run Java classes. Brokers can keep it. Without it, controllers \
-                  apply the controller_mutation_rate that kafka-configs has set".to_owned()),
-    }
-}
-
 fn store_parsed_value<T>(field: &mut T, parse_result: Result<T, String>) -> Result<(), String> {
     *field = parse_result?;
     Ok(())
@@ -313,8 +304,8 @@ pub static TABLE: &[SupportedKey] = &[
         "must be empty: YAKt cannot run a Java class that decides which topics are created; use yakt policy"),
     SupportedKey::text_key("alter.config.policy.class.name", |_, value| reject_policy_class(value),
         "must be empty: YAKt cannot run a Java class that decides which configurations are altered; use yakt policy"),
-    SupportedKey::text_key("client.quota.callback.class", |_, value| reject_quota_callback(value),
-        "must be empty, or Strimzi's StaticQuotaCallback, which concerns only brokers: YAKt cannot run Java classes"),
+    SupportedKey::text_key("client.quota.callback.class", |_, _| Ok(()),
+        "ignored with a warning, since YAKt cannot run Java classes; controllers apply controller_mutation_rate"),
     SupportedKey::text_key("delegation.token.secret.key", |settings, value| {
         settings.delegation_token_secret_key = Some(value.as_bytes().to_vec().into());
         if value.is_empty() { Err("it must not be empty".to_owned()) } else { Ok(()) }

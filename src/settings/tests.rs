@@ -287,16 +287,13 @@ fn policy_class_is_rejected() {
 }
 
 #[test]
-fn only_strimzi_quota_callback_is_accepted() {
-    let error = load_settings("client.quota.callback.class=com.example.Mine", &[], &[])
-        .expect_err("refused");
-    assert!(error.to_string().contains("com.example.Mine: it must be empty"), "{error}");
-    load_settings(
-        "client.quota.callback.class=io.strimzi.kafka.quotas.StaticQuotaCallback",
-        &[],
-        &[],
-    )
-    .expect("valid");
+fn quota_callback_is_ignored_with_a_note() {
+    let notes = |class: &str| {
+        let text = format!("client.quota.callback.class={class}");
+        load_settings(&text, &[], &[]).expect("valid").notes.concat()
+    };
+    assert!(notes("com.example.Mine").contains("com.example.Mine is ignored"));
+    assert_eq!(notes("io.strimzi.kafka.quotas.StaticQuotaCallback"), "");
 }
 
 #[test]

@@ -118,7 +118,10 @@ impl DeletedTopics {
     }
 
     /// The brokers with listeners that were unregistered after this record. They may have registered again.
-    pub(super) fn unregistered_brokers(&self, start_stamp: Stamp) -> impl Iterator<Item = BrokerId> {
+    pub(super) fn unregistered_brokers(
+        &self,
+        start_stamp: Stamp,
+    ) -> impl Iterator<Item = BrokerId> {
         self.broker_transitions.iter().filter_map(move |(stamp, broker, transition)| {
             (*transition == BrokerTransition::Unregistered && stamp.offset > start_stamp.offset)
                 .then_some(*broker)

@@ -168,7 +168,8 @@ impl RestoredPartition {
         let mut isr = broker_ids(&self.holders);
         // A holder needs no place for a new replica.
         isr.iter().try_for_each(|holder| check_broker_id(ctx, *holder))?;
-        let new_replicas: Vec<_> = replicas.iter().copied().filter(|id| !isr.contains(id)).collect();
+        let new_replicas: Vec<_> =
+            replicas.iter().copied().filter(|id| !isr.contains(id)).collect();
         if isr.is_empty() || !new_replicas.is_empty() {
             new_partitions::check_assignment(ctx, &new_replicas, None)?;
         }
@@ -225,7 +226,11 @@ fn resume_decommissions(
             intent.decommissions.entry(holder).or_default();
         }
     }
-    if intent.removed_brokers.len() < removed_count { intent.records(ctx.image) } else { Vec::new() }
+    if intent.removed_brokers.len() < removed_count {
+        intent.records(ctx.image)
+    } else {
+        Vec::new()
+    }
 }
 
 /// The absent broker might have records, and would truncate them to follow a leader without any.

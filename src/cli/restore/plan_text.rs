@@ -45,7 +45,9 @@ pub(super) fn format_records_to_save(topics: &[RecordsToSave]) -> Vec<String> {
         ] {
             if count > 0 {
                 let partitions = many(count, "partition");
-                lines.push(format!("  During the stop, {partitions} of other topics will be {effect}."));
+                lines.push(format!(
+                    "  During the stop, {partitions} of other topics will be {effect}."
+                ));
             }
         }
         let is_unique = topics.iter().filter(|topic| topic.topic_name == *name).count() == 1;

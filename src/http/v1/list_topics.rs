@@ -102,8 +102,7 @@ struct TopicJson {
     /// `cleanup.policy` as it applies.
     #[schema(required = true)]
     cleanup_policy: Option<String>,
-    /// Those of the three fields before whose value is not known, each with the reason. CSV has the reason in place of the
-    /// value.
+    /// Those of the three fields before whose value is not known, each with the reason.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(required = false)]
     assumed: BTreeMap<&'static str, Assumption>,

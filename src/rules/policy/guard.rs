@@ -142,10 +142,14 @@ impl<'a> PolicyGuard<'a> {
         replicas_before: usize,
         replicas_after: usize,
     ) -> Result<(), Refusal> {
-        let shape =
-            |count| TopicShape { replication_factor: Some(count), ..TopicShape::default() };
+        let shape = |count| TopicShape { replication_factor: Some(count), ..TopicShape::default() };
         self.check_rules(|policy, report| {
-            policy.report_violations(topic, Some(shape(replicas_before)), shape(replicas_after), report)
+            policy.report_violations(
+                topic,
+                Some(shape(replicas_before)),
+                shape(replicas_after),
+                report,
+            )
         })
     }
 
@@ -169,9 +173,7 @@ impl<'a> PolicyGuard<'a> {
 
     /// Checks the deletion of a topic.
     pub fn check_deletion(&mut self, topic: &str) -> Result<(), Refusal> {
-        self.check_rules(|policy, report| {
-            policy.report_protection(topic, None, report)
-        })
+        self.check_rules(|policy, report| policy.report_protection(topic, None, report))
     }
 
     /// Checks the ConfigRecords for one resource. `topics` are all topics whose configuration the request changes.
@@ -248,7 +250,8 @@ impl<'a> PolicyGuard<'a> {
                 (shape_from_configs(&old_values), shape_from_configs(&new_values));
             policy.report_violations(name, Some(old_shape), new_shape, &mut |violation| {
                 if violation.field_name() != MIN_INSYNC_REPLICAS
-                    || !topic.is_some_and(|topic| is_min_isr_of_smallest_partition(topic, &new_values))
+                    || !topic
+                        .is_some_and(|topic| is_min_isr_of_smallest_partition(topic, &new_values))
                 {
                     report(violation);
                 }
@@ -288,12 +291,19 @@ impl<'a> PolicyGuard<'a> {
     }
 
     /// Checks an unsafe change of a value that this topic takes from the brokers.
-    fn check_inherited_change(&mut self, topic: &str, change: &UnsafeChange) -> Result<(), Refusal> {
-        let result =
-            self.check_rules(|policy, report| policy.report_protection(topic, Some(change), report));
+    fn check_inherited_change(
+        &mut self,
+        topic: &str,
+        change: &UnsafeChange,
+    ) -> Result<(), Refusal> {
+        let result = self
+            .check_rules(|policy, report| policy.report_protection(topic, Some(change), report));
         // While a file is unknown, protection refuses that remedy too.
         let remedy = change.is_certain().then(|| {
-            format!(" Or set {} on the topic, which takes it from the brokers' default.", change.key)
+            format!(
+                " Or set {} on the topic, which takes it from the brokers' default.",
+                change.key
+            )
         });
         result.map_err(|refusal| Refusal {
             text: format!("{}{}", refusal.text, remedy.unwrap_or_default()).into(),

@@ -173,7 +173,8 @@ impl<'a> ProtectionCheck<'a> {
 
     /// Lets the rest of the request see an accepted change of defaults.
     pub(super) fn accept_defaults(&mut self, resource: &ConfigResource, after: &Overrides<'_>) {
-        let entries = protected_keys().filter_map(|key| after.get_key_value(key.behind.first()?.name));
+        let entries =
+            protected_keys().filter_map(|key| after.get_key_value(key.behind.first()?.name));
         let entries = entries.map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         self.changed_defaults.insert(resource.name.clone(), entries.collect());
     }
@@ -208,7 +209,12 @@ impl<'a> ProtectionCheck<'a> {
     }
 
     /// Whether this key can have an effect on one of these nodes, for a topic with this `cleanup.policy` of its own.
-    pub(super) fn has_effect(&self, key: &str, own_policy: Option<&str>, nodes: &[BrokerId]) -> bool {
+    pub(super) fn has_effect(
+        &self,
+        key: &str,
+        own_policy: Option<&str>,
+        nodes: &[BrokerId],
+    ) -> bool {
         let needed_policy = match key {
             _ if is_retention_key(key) => "delete",
             _ if COMPACTION_KEYS.contains(&key) => "compact",

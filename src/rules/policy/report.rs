@@ -203,8 +203,7 @@ fn check_topic_rules(
     };
     policy.report_violations(topic.name(), None, shape, on_violation);
     if max_replicas != min_replicas {
-        let shape =
-            |replication_factor| TopicShape { replication_factor, ..TopicShape::default() };
+        let shape = |replication_factor| TopicShape { replication_factor, ..TopicShape::default() };
         policy.report_violations(
             topic.name(),
             Some(shape(min_replicas)),
@@ -354,7 +353,9 @@ fn unused_rule_warning(
     let hint = rule.fields.get(TOPICS).and_then(|pattern| {
         let suggestion = wildcards_as_expression(pattern);
         (suggestion != *pattern).then(|| {
-            format!(" {name}.{TOPICS}={pattern} is a regular expression. Did you mean {suggestion}?")
+            format!(
+                " {name}.{TOPICS}={pattern} is a regular expression. Did you mean {suggestion}?"
+            )
         })
     });
     if !is_protecting && hint.is_none() {

@@ -19,8 +19,8 @@ use super::report::{PolicyListing, PolicyReport};
 use super::*;
 use crate::api::yakt_only::{PolicyAction, PolicyRequest, YaktRequest};
 use crate::rules::configs::broker_values::ReportedFile;
-use crate::rules::{SoftStateChange, config_keys};
 use crate::rules::test_cluster::{TestCluster, broker_ids, topic_id};
+use crate::rules::{SoftStateChange, config_keys};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
@@ -481,7 +481,8 @@ fn omitted_key_is_judged_by_the_files_of_the_topics_brokers() {
 
 #[test]
 fn unknown_file_allows_only_changes_that_are_safe_with_any_value() {
-    let mut cluster = cluster_with_protected_topic("cleanup.policy=compact,delete delete.retention.ms=0");
+    let mut cluster =
+        cluster_with_protected_topic("cleanup.policy=compact,delete delete.retention.ms=0");
     for (kind, name, spec) in [
         (TOPIC, "t", "retention.ms=2592000000"),
         (TOPIC, "t", "cleanup.policy"),
@@ -524,7 +525,10 @@ fn protection_covers_compaction_and_unclean_elections() {
     assert_eq!(cluster.alter_configs(BROKER, "1", unclean), OK, "brokers elect no leaders");
     let mut uncompacted_cluster = protected_cluster();
     assert_eq!(uncompacted_cluster.alter_configs(TOPIC, "named", "delete.retention.ms=0"), OK);
-    assert_eq!(uncompacted_cluster.alter_configs(BROKER, "", "log.cleaner.delete.retention.ms=0"), OK);
+    assert_eq!(
+        uncompacted_cluster.alter_configs(BROKER, "", "log.cleaner.delete.retention.ms=0"),
+        OK
+    );
 }
 
 #[test]
@@ -541,8 +545,14 @@ fn each_broker_has_its_own_layers() {
     assert_contains(cluster.alter_configs(TOPIC, "t", "retention.ms"), "the default of broker 2");
     assert_eq!(cluster.alter_configs(BROKER, "2", "log.retention.ms=9000"), OK);
     assert_eq!(cluster.alter_configs(TOPIC, "t", "retention.ms"), OK);
-    assert_contains(cluster.alter_configs(BROKER, "", "log.retention.ms=1"), "from 9000 (9s) to 1.");
-    assert_contains(cluster.replace_configs(BROKER, "", "min.insync.replicas=1"), "file of broker 1");
+    assert_contains(
+        cluster.alter_configs(BROKER, "", "log.retention.ms=1"),
+        "from 9000 (9s) to 1.",
+    );
+    assert_contains(
+        cluster.replace_configs(BROKER, "", "min.insync.replicas=1"),
+        "file of broker 1",
+    );
     assert_contains(cluster.alter_configs(BROKER, "", "log.retention.ms=soon"), "file of broker 1");
 
     // Either change alone leaves all brokers at 9000.
@@ -551,8 +561,8 @@ fn each_broker_has_its_own_layers() {
     }
     let changes = [("", "log.retention.ms=1"), ("1", "log.retention.ms")];
     for order in [[0, 1], [1, 0]] {
-        let resources =
-            order.map(|index: usize| alter_configs_resource(BROKER, changes[index].0, changes[index].1));
+        let resources = order
+            .map(|index: usize| alter_configs_resource(BROKER, changes[index].0, changes[index].1));
         let request = IncrementalAlterConfigsRequest::default()
             .with_resources(resources.to_vec())
             .with_validate_only(true);

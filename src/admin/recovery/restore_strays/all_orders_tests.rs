@@ -241,17 +241,17 @@ impl ModelCluster {
                 }]);
             });
         } else {
-        self.change_broker(id, |cluster, broker| {
-            let broker_epoch = cluster.image.end_offset();
-            let incarnation_id = Uuid::from_u128(1 << 64 | broker_epoch as u128);
-            let record = RegisterBrokerRecord {
-                broker_epoch,
-                incarnation_id,
-                in_controlled_shutdown: false,
-                ..broker.to_record()
-            };
-            BrokerChangePlan::restart(&cluster.decision_context(0), record, is_clean)
-        });
+            self.change_broker(id, |cluster, broker| {
+                let broker_epoch = cluster.image.end_offset();
+                let incarnation_id = Uuid::from_u128(1 << 64 | broker_epoch as u128);
+                let record = RegisterBrokerRecord {
+                    broker_epoch,
+                    incarnation_id,
+                    in_controlled_shutdown: false,
+                    ..broker.to_record()
+                };
+                BrokerChangePlan::restart(&cluster.decision_context(0), record, is_clean)
+            });
         }
         self.change_broker(id, |_, broker| BrokerChangePlan::unfence(broker));
         let is_assigned =
@@ -618,7 +618,9 @@ fn deletion_during_a_decommission_is_undone_in_every_interleaving() {
 #[test]
 fn unfinished_copy_is_not_preferred_to_an_unregistered_broker() {
     let mut cluster = cluster_after_deletion_during_decommission(cluster_with_elr());
-    [Step::Stop(1), Step::Unregister(1), Step::Stop(2)].into_iter().for_each(|step| cluster.run_step(step));
+    [Step::Stop(1), Step::Unregister(1), Step::Stop(2)]
+        .into_iter()
+        .for_each(|step| cluster.run_step(step));
     assert_eq!(cluster.restore_plan().records_to_save[0].stopped_brokers, [BrokerId(1)].into());
     let state = cluster.run_strays_command(2, false).remove(0).state;
     assert!(matches!(state, StrayState::Incomplete { others, .. } if others == [BrokerId(1)]));
