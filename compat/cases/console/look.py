@@ -183,7 +183,7 @@ def values_of_brokers_are_reported_or_called_their_default(look: Look) -> None:
     look.sees(r"single\s+healthy\s+1\s+1\s+\S+( default)?\s+broker default\s+broker default")
     look.page.get_by_text("The configuration file of 3 brokers is unknown").click()
     look.sees("Broker 101, 102, 103: it was registered over HTTP")
-    assert "broker default,broker default" in look.cluster.request("/v1/topics?q=single&format=csv")
+    assert "cleanup_policy=broker default retention_ms=broker default" in look.cluster.request("/v1/topics?q=single&format=csv")
     look.go("topics/single")
     look.sees(r"Retention\s+broker default")
     look.go("changes?topic=%3Dorders&action=config")
