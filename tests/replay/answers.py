@@ -15,7 +15,9 @@ VARYING = re.compile(
 # Fields with sentences for people. Their words may change. `text` of a change is compared, because CSV has values nowhere else.
 PROSE = re.compile(r"(.*_)?(message|summary|remedy|reasons?|warnings?|notes?|obstacles?|error|detail|title|hint)")
 # Metrics that depend only on the metadata.
-STABLE_METRICS = re.compile(r"kafka_controller_kafkacontroller_(global|offline|active|fenced|preferred).*", re.IGNORECASE)
+STABLE_METRICS = re.compile(
+    r"kafka_controller_kafkacontroller_(global|offline|active|fenced|preferred).*", re.IGNORECASE
+)
 TIME = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d(:\d\d(\.\d+)?)?Z?")
 RANDOM_ID = re.compile(r"(?<![\w-])(?=[\w-]*[A-Z0-9])[\w-]{21}[AQgw](?![\w-])")
 

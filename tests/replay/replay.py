@@ -52,7 +52,9 @@ class Replay(Cluster):
     def set_up(self) -> None:
         node = self.declare_controller(NODE, SETTINGS)
         self.write("node", self.controller_properties(NODE) | SETTINGS)
-        self.write("rules", {"all.name": "[a-z]+", "all.replication.factor": "2..", "p.topics": "log.*", "p.protect": "true"})
+        self.write(
+            "rules", {"all.name": "[a-z]+", "all.replication.factor": "2..", "p.topics": "log.*", "p.protect": "true"}
+        )
         for name, more in [("other", {}), ("plug-in", {"client.quota.callback.class": "com.example.Quotas"})]:
             changes = {"controller.quorum.voters": None, "controller.quorum.bootstrap.servers": self.closed}
             self.write(name, self.controller_properties(NODE) | changes | {"log.dirs": self.disk(name)} | more)
@@ -110,7 +112,12 @@ class Replay(Cluster):
         return names | {it["incarnation_id"]: f"<broker {it['id']}>" for it in brokers}
 
     def run_steps(self, steps: list[str]) -> Answers:
-        names = {self.kafka: "<kafka>", self.http[NODE]: "<http>", self.closed: "<closed>", str(self.folder): "<folder>"}
+        names = {
+            self.kafka: "<kafka>",
+            self.http[NODE]: "<http>",
+            self.closed: "<closed>",
+            str(self.folder): "<folder>",
+        }
         names |= self.names_of_ids()
         results = []
         for step in steps:

@@ -17,7 +17,11 @@ from harness.progress import TIMEOUT_SECONDS, note, say, until
 DAY = 86_400_000
 RECORDS = 500
 RETENTION_IN_FILE = {1: 365 * DAY, 2: 365 * DAY, 3: 1000}
-FILE = BROKER | {"log.segment.delete.delay.ms": 3_600_000, "log.cleaner.backoff.ms": 500, "auto.create.topics.enable": "false"}
+FILE = BROKER | {
+    "log.segment.delete.delay.ms": 3_600_000,
+    "log.cleaner.backoff.ms": 500,
+    "auto.create.topics.enable": "false",
+}
 COMPACTED = {"cleanup.policy": "compact", "segment.ms": "500"}
 
 
