@@ -81,7 +81,7 @@ impl Quorum {
         let log_format = log.log_format().clone();
         let voter_manager = VoterManager::new(
             raft.clone(),
-            raft_environment.identities.clone(),
+            raft_environment.latencies(),
             raft_environment.links.clone(),
             log,
             Arc::clone(&raft_environment.settings),

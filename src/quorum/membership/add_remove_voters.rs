@@ -17,12 +17,13 @@ use kafka_protocol::error::ResponseError;
 use openraft::Raft;
 use tokio::time;
 
-use super::membership_change::{MembershipChanges, has_voter};
-use super::peer_status_exchange;
+use super::membership_change::{MembershipChanges, has_voter, unchanged_voters_error};
+use super::peer_status_exchange::{self, REQUEST_TIMEOUT};
 use crate::ids::{BrokerId, Endpoint, Uuid, Voter};
 use crate::locks::lock;
 use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::encoding::peer_messages::{PeerStatus, ReplicaKey};
+use crate::quorum::latencies::Latencies;
 use crate::quorum::log::raft_log_storage::RaftLog;
 use crate::quorum::openraft_types::{Member, Membership, TypeConfig, raft_node_id};
 use crate::quorum::peers::configured_addresses::local_member;
@@ -54,23 +55,20 @@ pub(crate) struct VoterManager {
 impl VoterManager {
     pub(crate) fn new(
         raft: Raft<TypeConfig, StateMachine>,
-        identities: PeerIdentities,
+        latencies: Latencies,
         links: PeerLinks,
         log: RaftLog,
         settings: Arc<Settings>,
     ) -> Self {
         let time_limit = settings.controller_quorum_request_timeout_ms.unsigned_abs();
-        let changes = MembershipChanges::new(
-            raft,
-            links,
-            identities.local_key().node_id,
-            Duration::from_millis(time_limit),
-        );
+        let identities = latencies.identities.clone();
+        let changes =
+            MembershipChanges::new(raft, links, latencies, Duration::from_millis(time_limit));
         Self { changes, identities, log, settings, unresponsive_members: Arc::default() }
     }
 
-    /// AddRaftVoter: the checks that need raft, then both steps of the change. A change that takes longer
-    /// than `controller.quorum.request.timeout.ms` continues, but the request fails with REQUEST_TIMED_OUT.
+    /// AddRaftVoter: the checks that need raft, then both steps of the change. A change that takes too long
+    /// continues, but the request fails with REQUEST_TIMED_OUT ([`MembershipChanges::run_with_timeout`]).
     pub(crate) async fn add_voter(&self, voter: Voter) -> Result<(), Refusal> {
         let guard = self.changes.begin_change().await?;
         let id = raft_node_id(voter.id);
@@ -91,17 +89,13 @@ impl VoterManager {
             return Err(refusal::voters_not_ready());
         }
         let member = Member::from(&voter);
-        let manager = self.clone();
-        let change = async move {
-            let connect_attempt = PeerConnection::open(
-                manager.identities.connection_security(),
-                &member,
-                manager.changes.time_limit,
-            );
-            let identity_check = manager.check_identity(id, &member, connect_attempt).await;
-            identity_check.with_context(|| format!("node {id} cannot become a voter"))?;
-            manager.changes.make_voter(id, member).await
-        };
+        let security = self.identities.connection_security();
+        let connect_attempt = PeerConnection::open(security, &member, REQUEST_TIMEOUT);
+        self.check_identity(id, &member, connect_attempt).await.map_err(|error| {
+            unchanged_voters_error(&format!("node {id} cannot become a voter: {error:#}"))
+        })?;
+        let changes = self.changes.clone();
+        let change = async move { changes.make_voter(id, member).await };
         self.changes.run_with_timeout(guard, change).await
     }
 
@@ -184,7 +178,7 @@ impl VoterManager {
              quorum. Move that directory away, and start the node with an empty one"
         );
         let mut connection = connect_attempt.await?;
-        connection.time_limit = self.changes.time_limit;
+        connection.time_limit = REQUEST_TIMEOUT;
         let (peer_reply, hello) =
             hello::send_hello(&self.identities, &mut connection, id, member, "").await?;
         ensure!(peer_reply.status == PeerStatus::Accepted, "its status is {:?}", peer_reply.status);
@@ -311,7 +305,7 @@ impl VoterManager {
                     &self.identities,
                     *id,
                     member.clone(),
-                    self.changes.time_limit,
+                    REQUEST_TIMEOUT,
                 );
                 self.check_identity(*id, &reported_member, connect_attempt).await
             };

@@ -15,6 +15,7 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time;
 
 use crate::quorum::apply::state_machine::StateMachine;
+use crate::quorum::latencies::Latencies;
 use crate::quorum::openraft_types::{Member, Membership, StoredMembership, TypeConfig};
 use crate::quorum::peers::link_progress::PeerLinks;
 use crate::refusal::{self, Refusal};
@@ -29,6 +30,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(20);
 const LEARNER_TIMEOUT: Duration = Duration::from_secs(5);
 /// A leader with a majority gets its confirmation within this time, even if the answers wait for a slow sync.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
+/// A new voter takes three commits, a connection with a login, and the search for the end of its log.
+const ROUNDS_PER_CHANGE: u32 = 5;
 /// Periodic checks hold the lock no longer than this.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 
@@ -42,8 +45,9 @@ pub(crate) struct MembershipChanges {
     links: PeerLinks,
     /// This node.
     local_id: u64,
+    latencies: Latencies,
     /// How long Kafka waits for a change of the voters.
-    pub(crate) time_limit: Duration,
+    time_limit: Duration,
     change_lock: Arc<Mutex<()>>,
 }
 
@@ -51,10 +55,11 @@ impl MembershipChanges {
     pub(crate) fn new(
         raft: Raft<TypeConfig, StateMachine>,
         links: PeerLinks,
-        local_id: u64,
+        latencies: Latencies,
         time_limit: Duration,
     ) -> Self {
-        Self { raft, links, local_id, time_limit, change_lock: Arc::default() }
+        let local_id = latencies.identities.local_key().node_id;
+        Self { raft, links, local_id, latencies, time_limit, change_lock: Arc::default() }
     }
 
     /// Begins a change by this leader, unless another one is in progress. It waits for periodic checks, which
@@ -97,7 +102,7 @@ impl MembershipChanges {
             && self.effective_membership().membership().get_node(&self.local_id).is_some()
     }
 
-    /// Runs a change to its end, but waits only as long as Kafka does.
+    /// Runs a change to its end, but waits only as long as Kafka does, plus the time that the measured round trips and syncs need.
     pub(crate) async fn run_with_timeout<F: Future<Output = Result<()>> + Send + 'static>(
         &self,
         guard: MembershipChangeLock,
@@ -115,7 +120,8 @@ impl MembershipChanges {
             drop(guard);
             result
         });
-        match time::timeout(self.time_limit, task).await {
+        let time_limit = self.time_limit + self.latencies.round_time() * ROUNDS_PER_CHANGE;
+        match time::timeout(time_limit, task).await {
             Ok(Ok(result)) => result,
             Ok(Err(_)) => Err(unknown_outcome_error("the change was aborted")),
             Err(_) => Err(timeout_error("The change of the voters is still in progress.")),
@@ -135,7 +141,7 @@ impl MembershipChanges {
         if new_membership.is_some_and(|new_membership| {
             has_same_voters(old_membership, new_membership.membership())
         }) {
-            timeout_error(format!("The voters were not changed: {reason}."))
+            unchanged_voters_error(&reason)
         } else {
             unknown_outcome_error(&reason)
         }
@@ -303,6 +309,11 @@ fn has_same_voters(old_membership: &Membership, new_membership: &Membership) -> 
 /// The error for a change that took too long.
 fn timeout_error(reason: impl Into<Cow<'static, str>>) -> Refusal {
     Refusal::new(ResponseError::RequestTimedOut, reason)
+}
+
+/// The error for a change that has certainly had no effect.
+pub(super) fn unchanged_voters_error(reason: &str) -> Refusal {
+    timeout_error(format!("The voters were not changed: {reason}."))
 }
 
 /// The error for a change whose outcome is unknown here.

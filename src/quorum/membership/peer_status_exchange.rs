@@ -43,7 +43,7 @@ use crate::quorum::peers::{connect, hello};
 const EXCHANGE_INTERVAL: Duration = Duration::from_secs(2);
 /// Time limit for a connection, and for each answer. A connection with TLS and SCRAM takes about seven round trips, and the answer
 /// to Hello can wait for two syncs. A member that does not answer counts as one that reads only [`OLDEST`].
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// After this many failed connections in a row a follower reports that to its leader, and logs it.
 const FAILURES_BEFORE_REPORT: u32 = 3;

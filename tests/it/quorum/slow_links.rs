@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use yakt::controller::{QuorumEvent, RaftClient};
+use yakt::ids::{Endpoint, Voter};
 
 use super::cluster::{Cluster, topic_names, with_long_election_timeout};
 use super::node::Decider;
@@ -24,6 +25,24 @@ fn distant_quorum_elects_confirms_its_leader_and_fails_over() {
     cluster.kill_node(leader);
     let (_, _, image) = cluster.wait_for_newer_leader(epoch);
     assert_eq!(image.end_offset(), 2);
+}
+
+#[test]
+fn distant_voter_is_added_and_removed_without_a_timeout() {
+    let mut cluster = Cluster::with_settings(2, with_long_election_timeout);
+    let (id, host, port) = cluster.nodes[0].settings.controller_quorum_voters.pop().unwrap();
+    cluster.nodes[1].settings.controller_quorum_voters.clear();
+    cluster.nodes[1].link.round_trip_time = Some(Duration::from_millis(300));
+    let directory_id = cluster.nodes[1].settings.directory_id;
+    let mut cluster = cluster.start_nodes();
+    let (leader, ..) = cluster.wait_for_newer_leader(0);
+    let endpoints = vec![Endpoint { name: "CONTROLLER".to_owned(), host, port }];
+    let (runtime, node) = cluster.node(leader);
+    runtime.block_on(async {
+        node.quorum.add_voter(Voter { id, directory_id, endpoints }).await.unwrap();
+        node.wait_until(|state| state.quorum.voters.len() == 2).await;
+        node.quorum.remove_voter(id, directory_id).await.unwrap();
+    });
 }
 
 #[test]

@@ -1,4 +1,5 @@
 use super::*;
+use crate::quorum::log::sync_times::SyncTimes;
 use crate::quorum::openraft_types::EntryPayload;
 use crate::quorum::testing::{TestQuorum, wait_until};
 
@@ -12,7 +13,7 @@ async fn leader_with_unfinished_removal(quorum: &mut TestQuorum) -> (MembershipC
     let changes = MembershipChanges::new(
         leader.raft().clone(),
         PeerLinks::default(),
-        leader.id(),
+        Latencies { sync_times: SyncTimes::default(), identities: leader.identities().clone() },
         Duration::ZERO,
     );
     wait_until("the membership is committed", || changes.committed_membership().is_some()).await;
