@@ -40,13 +40,14 @@ CONDITIONS = (
     "failing_dns",
     "long_round_trips",
     "slow_syncs",
+    "one_follower_syncs_slowly",
     "forgotten_connections",
     "large_packets_dropped",
     "leaders_disk_hangs",
     "all_disks_hang",
 )
 # Many conditions show only when a new leader is needed.
-LEADER_FAILURES = ("leader_is_killed", "leader_is_silent")
+LEADER_FAILURES = ("leader_is_killed", "leader_is_silent", "leader_is_isolated")
 NAMES = CONDITIONS + LEADER_FAILURES
 
 
@@ -128,6 +129,13 @@ class GrayFaults:
         self.step_seconds += seconds
         return f"{seconds} s"
 
+    def one_follower_syncs_slowly(self) -> str:
+        """The other voters measure fast syncs, and must still wait for its vote."""
+        follower = self.rng.choice([node for node in self.cluster.nodes if node is not self.leader])
+        follower.shim.change(sync_longer_seconds=max(SYNC_SECONDS))
+        self.step_seconds += max(SYNC_SECONDS)
+        return f"{follower.id}, {max(SYNC_SECONDS)} s"
+
     def forgotten_connections(self) -> str:
         self.add_rules(self.cluster.nodes, forget_connections=True)
         self.expect_detection(STALLED_LEADER_SECONDS)
@@ -155,6 +163,14 @@ class GrayFaults:
     def leader_is_silent(self) -> str:
         if self.leader.is_started():
             self.leader.pause()
+        self.expect_detection(SILENT_LEADER_SECONDS)
+        return str(self.leader.id)
+
+    def leader_is_isolated(self) -> str:
+        """Clients and brokers still reach it."""
+        others = [node.host for node in self.cluster.nodes if node is not self.leader]
+        self.rules += network.rules(others, [self.leader.host], cut=True)
+        self.add_rules([self.leader], cut=True)
         self.expect_detection(SILENT_LEADER_SECONDS)
         return str(self.leader.id)
 

@@ -7,15 +7,26 @@ use yakt::controller::{ProposalOutcome, RaftClient};
 use yakt::records::{ConfigRecord, Record};
 
 use super::mount::Mount;
-use crate::binary::start_standalone;
+use crate::binary::{start_standalone, successful_stdout, yakt_command};
 use crate::quorum::node::{Decider, Node, TIMEOUT};
 use crate::quorum::standalone_settings;
+use crate::requests::create_topic_request;
 
 const MIB: u64 = 1 << 20;
 
 fn free_bytes(disk: &Path) -> u64 {
     let disk = rustix::fs::statvfs(disk).unwrap();
     disk.f_bavail * disk.f_frsize
+}
+
+/// Waits until a node has taken its reserve on a disk of 100 MiB.
+async fn wait_for_reserve(disk: &Mount) {
+    let reservation = async {
+        while free_bytes(&disk.path()) > 90 * MIB {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, reservation).await.expect("space is reserved");
 }
 
 /// Commits a batch of about 1 MB that leaves a small state.
@@ -82,14 +93,37 @@ async fn node_starts_on_a_full_disk_with_its_reserve() {
     let directory = tempfile::tempdir().unwrap();
     let config = format!("log.dirs={}", disk.path().join("data").display());
     let node = start_standalone(directory.path(), "info", &config);
-    let wait_for_reserve = async {
-        while free_bytes(&disk.path()) > 90 * MIB {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, wait_for_reserve).await.expect("space is reserved");
+    wait_for_reserve(&disk).await;
     node.kill();
     assert!(disk.run_command("! cat /dev/zero >$AT/other"), "100 MiB have no end");
     let node = start_standalone(directory.path(), "info", &config);
     node.wait_for_log("is full, so this node starts with its reserve of 10 MiB");
+}
+
+/// The node cannot write the replacement, so it ends, as after any failed write. Its reserve lets it start again.
+#[tokio::test]
+async fn damaged_snapshot_on_a_full_disk_loses_nothing() {
+    let Some(mut disk) = Mount::new("mount -t tmpfs -o size=100m tmpfs $AT") else {
+        return;
+    };
+    let directory = tempfile::tempdir().unwrap();
+    let config = format!("log.dirs={}", disk.path().join("data").display());
+    let node = start_standalone(directory.path(), "info", &config);
+    let broker = r#"{"type":"metadata","name":"RegisterBrokerRecord","fields":{"brokerId":1}}"#;
+    assert!(node.http_request("POST", "/register_broker", broker).starts_with("HTTP/1.1 200"));
+    node.send_request(&create_topic_request("orders", 2, 1), 7);
+    assert!(node.http_request("POST", "/v1/snapshots", "").starts_with("HTTP/1.1 200"));
+    wait_for_reserve(&disk).await;
+    let snapshot = "$(ls $AT/data/0*.checkpoint | tail -n 1)";
+    let damage = format!("printf damaged | dd of={snapshot} bs=1 seek=200 conv=notrunc");
+    assert!(disk.run_command(&damage));
+    assert!(disk.run_command("! cat /dev/zero >$AT/other"), "100 MiB have no end");
+    let dump = |address: &str| yakt_command(directory.path(), &["dump", address]).output().unwrap();
+    assert!(!dump(node.kafka_address()).status.success(), "the damaged snapshot is not handed out");
+    node.wait_for_log("No space left on device");
+    node.kill();
+
+    let node = start_standalone(directory.path(), "info", &config);
+    assert_eq!(node.get_json("/v1/cluster")["partitions"], 2);
+    assert!(successful_stdout(dump(node.kafka_address())).contains("orders"));
 }
