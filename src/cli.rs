@@ -61,7 +61,7 @@ const LICENSES: &str = include_str!("../THIRD-PARTY-LICENSES");
 /// The Kafka control plane as one small binary. Without a command it starts one controller, with its data in
 /// ./yakt-data, and prints the commands that start a broker.
 #[derive(Debug, Parser)]
-#[command(name = "yakt", version)]
+#[command(name = "yakt", version = crate::build_info::RELEASE_AND_COMMIT)]
 struct CommandLine {
     #[command(subcommand)]
     command: Option<Command>,
@@ -418,7 +418,13 @@ fn load_settings(file: Option<&Path>, overrides: &[String]) -> anyhow::Result<Se
     )
 }
 
-/// The same for what only works on directories, and needs no certificates and logins.
+/// The settings of a node inside another program: the built-in defaults, and these `key=value` pairs.
+pub(crate) fn load_settings_without_environment(properties: &[String]) -> anyhow::Result<Settings> {
+    let keys = kafka_config_keys();
+    Settings::load(None, [], properties, KafkaKeys(&keys), &read_kubernetes_secrets::read_object)
+}
+
+/// [`load_settings`] for what only works on directories, and needs no certificates and logins.
 fn load_offline_settings(file: Option<&Path>) -> anyhow::Result<Settings> {
     Settings::load_offline(
         file,

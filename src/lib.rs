@@ -35,6 +35,7 @@
     reason = "the developers' book is built with --document-private-items"
 )]
 
+mod build_info;
 pub mod ids;
 pub mod text_normalization;
 pub mod text_escaping;

@@ -11,5 +11,5 @@ pub use doctor::{Finding, Severity, examine};
 pub use export::{Export, export, export_with_warnings};
 pub use metadata_source::MetadataSource;
 pub use status::{ClusterStatus, QuorumStatus, VoterStatus, status, status_over_http};
-pub(crate) use status::{observer_report_over_http, status_and_observer_report};
+pub(crate) use status::{StatusDetails, details_over_http, status_with_details};
 pub use watch_changes::{ChangeQuery, ChangesEnd, WatchEvent};

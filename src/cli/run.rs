@@ -213,7 +213,7 @@ pub(super) fn start_logging(settings: &Settings, log: StderrLog) -> Box<dyn Fn(&
     let subscriber =
         tracing_subscriber::fmt().with_env_filter(log_filter(settings)).with_writer(log);
     // A reload fails only if the subscriber is gone.
-    if settings.yakt_log_is_json {
+    let change_filter: Box<dyn Fn(&Settings)> = if settings.yakt_log_is_json {
         let subscriber = subscriber.json().flatten_event(true).with_filter_reloading();
         let handle = subscriber.reload_handle();
         subscriber.init();
@@ -223,7 +223,9 @@ pub(super) fn start_logging(settings: &Settings, log: StderrLog) -> Box<dyn Fn(&
         let handle = subscriber.reload_handle();
         subscriber.init();
         Box::new(move |settings| handle.reload(log_filter(settings)).unwrap_or_default())
-    }
+    };
+    tracing::info!("YAKt {} starts", crate::build_info::RELEASE_AND_COMMIT);
+    change_filter
 }
 
 /// The log filter of `RUST_LOG`, else of `yakt.log`.

@@ -1,5 +1,6 @@
 //! `yakt status`: shows whether quorum, brokers and partitions are healthy, on one screen.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use clap::Args;
@@ -7,11 +8,12 @@ use serde_json::json;
 
 use super::cluster_args::ClusterArgs;
 use super::{block_on, print_line};
-use crate::admin::inspect::{self, ClusterStatus, QuorumStatus, VoterStatus};
+use crate::admin::inspect::{self, ClusterStatus, QuorumStatus, StatusDetails, VoterStatus};
 use crate::describe::many;
 use crate::ids::{BrokerId, listed};
 use crate::metrics::observer_report::ObserverReport;
 use crate::rules::health::HealthProblem;
+use crate::text_escaping::escape_line;
 
 /// Exit status if there are problems; 1 means that no controller answered.
 const EXIT_UNHEALTHY: u8 = 2;
@@ -30,20 +32,19 @@ pub(super) struct StatusArgs {
 /// Prints the state of the cluster. The exit status is 0 if it is healthy, 2 if not, and 1 if no controller
 /// answers.
 pub(super) fn run_status(args: &StatusArgs) -> anyhow::Result<ExitCode> {
-    let (status, observer) = match args.cluster_options.http_client()? {
+    let (status, details) = match args.cluster_options.http_client()? {
         Some(client) => (
             block_on(inspect::status_over_http(&client))??,
-            block_on(inspect::observer_report_over_http(&client))??,
+            block_on(inspect::details_over_http(&client))??,
         ),
-        None => block_on(inspect::status_and_observer_report(
-            &args.cluster_options.bootstrap_controllers()?,
-        ))??,
+        None => {
+            block_on(inspect::status_with_details(&args.cluster_options.bootstrap_controllers()?))??
+        }
     };
-    let observer = observer.as_ref();
     print_line(&if args.json {
-        format_json(&status, observer)?
+        format_json(&status, &details)?
     } else {
-        format_status(&status, observer)
+        format_status(&status, &details)
     })?;
     let is_healthy = status.health.problems.is_empty();
     Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::from(EXIT_UNHEALTHY) })
@@ -52,11 +53,17 @@ pub(super) fn run_status(args: &StatusArgs) -> anyhow::Result<ExitCode> {
 /// The fields of `/v1/health`, and what the screen shows.
 fn format_json(
     status: &ClusterStatus,
-    observer: Option<&ObserverReport>,
+    StatusDetails { observer, versions }: &StatusDetails,
 ) -> anyhow::Result<String> {
     let quorum = status.quorum.as_ref().map(|quorum| {
         let voters = quorum.voters.iter().map(|voter| {
-            json!({"id": voter.id.0, "address": voter.address, "lag": voter.lag, "behind_ms": voter.behind_ms})
+            json!({
+                "id": voter.id.0,
+                "address": voter.address,
+                "lag": voter.lag,
+                "behind_ms": voter.behind_ms,
+                "version": versions.get(&voter.id.0),
+            })
         });
         json!({
             "leader": quorum.leader.0,
@@ -86,10 +93,11 @@ fn format_json(
 }
 
 /// The status as text, on one screen.
-fn format_status(status: &ClusterStatus, observer: Option<&ObserverReport>) -> String {
+fn format_status(status: &ClusterStatus, details: &StatusDetails) -> String {
+    let observer = details.observer.as_ref();
     let mut text = format!("Cluster     {}\n", status.cluster_id);
     text += &match &status.quorum {
-        Some(quorum) => format_quorum(quorum),
+        Some(quorum) => format_quorum(quorum) + &format_versions(quorum, details),
         None => "Quorum      no leader\n".to_owned(),
     };
     let ClusterStatus {
@@ -151,6 +159,22 @@ pub(super) fn format_observer_report(report: &ObserverReport) -> String {
         text.extend(findings.iter().map(|finding| format!("            {kind}: {finding}.\n")));
     }
     text
+}
+
+/// One line with the voters of each version. Apache's controllers and releases before 0.3.0 do not tell versions.
+fn format_versions(quorum: &QuorumStatus, details: &StatusDetails) -> String {
+    if details.versions.is_empty() {
+        return String::new();
+    }
+    let mut voters_by_version: BTreeMap<&str, Vec<BrokerId>> = BTreeMap::new();
+    for voter in &quorum.voters {
+        let version = details.versions.get(&voter.id.0).map_or("unknown", String::as_str);
+        voters_by_version.entry(version).or_default().push(voter.id);
+    }
+    let groups = voters_by_version
+        .iter()
+        .map(|(version, ids)| format!("{} on {}", escape_line(version), format_ids(ids)));
+    format!("Version     {}\n", groups.collect::<Vec<_>>().join("; "))
 }
 
 fn format_quorum(quorum: &QuorumStatus) -> String {
@@ -239,7 +263,12 @@ mod tests {
             Brokers     2 of 2 are alive
             Partitions  12 in 2 topics; 0 without a leader, 0 with replicas out of sync
             Cluster is healthy."#]]
-        .assert_eq(&format_status(&status, None));
+        .assert_eq(&format_status(&status, &StatusDetails::default()));
+
+        let versions = [(1, "0.3.0 (commit 1)".to_owned()), (3, "0.3.0 (commit 1)".to_owned())];
+        let details = StatusDetails { observer: None, versions: versions.into() };
+        let text = format_status(&status, &details);
+        assert!(text.contains("\nVersion     0.3.0 (commit 1) on 1, 3; unknown on 2\n"), "{text}");
 
         let quorum = status.quorum.as_mut().unwrap();
         quorum.voters[1] = voter_status(2, 70, Some(12_000));
@@ -265,14 +294,15 @@ mod tests {
                         Start the broker. If it is lost permanently, replace its replicas with `yakt decommission`.
               warning   2 controllers are behind the leader: 2, 3
                         Wait until the controller has caught up. If it does not, check its disk and its log."#]]
-        .assert_eq(&format_status(&status, None));
+        .assert_eq(&format_status(&status, &StatusDetails::default()));
         let json: serde_json::Value =
-            serde_json::from_str(&format_json(&status, None).unwrap()).unwrap();
+            serde_json::from_str(&format_json(&status, &StatusDetails::default()).unwrap())
+                .unwrap();
         assert_eq!((&json["status"], &json["quorum"]["leader"]), (&json!("critical"), &json!(1)));
         assert_eq!(json["problems"][2]["name"], "fenced_brokers");
 
         let leaderless_status = ClusterStatus::default().with_health(None);
-        let text = format_status(&leaderless_status, None);
+        let text = format_status(&leaderless_status, &StatusDetails::default());
         assert!(
             text.contains("Quorum      no leader\n") && text.contains("metadata writes"),
             "{text}"

@@ -15,7 +15,7 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, TopicName};
 use kafka_protocol::protocol::{Decodable, Encodable};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use self::event_reader::read_events;
@@ -24,6 +24,7 @@ use super::large_reads::{LargeReadQueue, SMALL_READ_ITEMS_MAX};
 use super::leader_router::LeaderRouter;
 use super::move_service::MoveService;
 use super::read_context::view;
+use crate::build_info::RELEASE_AND_COMMIT;
 use crate::feed::PublishedState;
 use crate::feed::delayed_fetch::FetchServer;
 use crate::ids::{ApiKey, BrokerId, Epoch, METADATA_TOPIC};
@@ -58,6 +59,25 @@ const AGE_MS_MAX: i64 = 20_000;
 /// Most nodes whose conditions are kept: far more than a quorum has.
 const NODES_MAX: usize = 100;
 
+/// The release and commit of each controller that has reported lately, by node id.
+pub(crate) type ControllerVersions = BTreeMap<i32, String>;
+
+/// What a response has under [`HEALTH_TAG`]. Older releases send and read only the health.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct HealthAnswer {
+    #[serde(flatten)]
+    pub(crate) health: ClusterHealth,
+    #[serde(default)]
+    pub(crate) versions: ControllerVersions,
+}
+
+impl HealthAnswer {
+    /// `None`: the node runs an older release.
+    pub(crate) fn from_response(response: &DescribeQuorumResponse) -> Option<Self> {
+        serde_json::from_slice(response.unknown_tagged_fields.get(&HEALTH_TAG)?).ok()
+    }
+}
+
 /// Judges the health of the cluster, on any node. Clones share their state.
 #[derive(Clone)]
 pub struct HealthMonitor {
@@ -82,6 +102,8 @@ struct HealthState {
     fetch_report_times: BTreeMap<i32, Ticks>,
     /// The number of Fetch requests that this node had answered at its last report.
     reported_fetch_count: u64,
+    /// The versions in the last answer of a leader, and when it came.
+    leader_versions: Option<(Ticks, ControllerVersions)>,
     /// The result of the last exchange.
     latest_health: Option<ExchangedHealth>,
     /// The term in which this node leads, and since when.
@@ -245,7 +267,10 @@ impl HealthMonitor {
             return health;
         };
         match decode_health(body) {
-            Some(health) => self.with_policy_problems(health),
+            Some(HealthAnswer { health, versions }) => {
+                lock(&self.state).leader_versions = Some((self.clock.ticks(), versions));
+                self.with_policy_problems(health)
+            }
             // A leader of an older release sends none.
             None => self.run_evaluation(Self::evaluate).await,
         }
@@ -328,7 +353,25 @@ impl HealthMonitor {
         }
         let mut health = self.evaluate();
         health.hide_topics(&view(&self.current_state(), &self.settings, caller, 0));
-        serde_json::to_vec(&health).ok().map(Bytes::from)
+        let answer = HealthAnswer { health, versions: self.controller_versions() };
+        serde_json::to_vec(&answer).ok().map(Bytes::from)
+    }
+
+    /// The version of this node, and those that it has heard of lately from the others or from its leader.
+    pub(crate) fn controller_versions(&self) -> ControllerVersions {
+        let now = self.clock.ticks();
+        let state = lock(&self.state);
+        let is_recent = |time: &Ticks| now.ms_since(*time) <= AGE_MS_MAX;
+        let from_leader = state.leader_versions.clone().filter(|(time, _)| is_recent(time));
+        let leader_time = from_leader.as_ref().map(|(time, _)| *time);
+        let mut versions = from_leader.map(|(_, versions)| versions).unwrap_or_default();
+        for (id, (time, report)) in &state.node_conditions {
+            if is_recent(time) && Some(*time) >= leader_time {
+                versions.insert(*id, report.version.as_deref().unwrap_or("0.2.0").to_owned());
+            }
+        }
+        versions.insert(self.settings.node_id.0, RELEASE_AND_COMMIT.to_owned());
+        versions
     }
 
     /// The health as far as this node knows it.
@@ -428,6 +471,7 @@ impl HealthMonitor {
             condition,
             findings: self.metrics.findings.all(),
             has_answered_fetch: false,
+            version: Some(RELEASE_AND_COMMIT.to_owned()),
             foreign_brokers: foreign_brokers.into_iter().map(|(id, name)| (id.0, name)).collect(),
         }
     }
@@ -462,13 +506,15 @@ fn health_request(report: &NodeReport) -> Bytes {
 }
 
 /// The health in the body of a DescribeQuorum response, if it has any.
-fn decode_health(mut body: Bytes) -> Option<ClusterHealth> {
-    health_of(&DescribeQuorumResponse::decode(&mut body, DESCRIBE_QUORUM_VERSION).ok()?)
+fn decode_health(mut body: Bytes) -> Option<HealthAnswer> {
+    HealthAnswer::from_response(
+        &DescribeQuorumResponse::decode(&mut body, DESCRIBE_QUORUM_VERSION).ok()?,
+    )
 }
 
 /// The health in a DescribeQuorum response. `None`: the node runs an older release.
 pub fn health_of(response: &DescribeQuorumResponse) -> Option<ClusterHealth> {
-    serde_json::from_slice(response.unknown_tagged_fields.get(&HEALTH_TAG)?).ok()
+    HealthAnswer::from_response(response).map(|answer| answer.health)
 }
 
 #[cfg(test)]

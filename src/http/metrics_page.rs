@@ -32,6 +32,7 @@ use axum::response::IntoResponse;
 use super::HttpContext;
 use super::auth::authorization::HttpCaller;
 use super::legacy::endpoints::quorum_role;
+use crate::build_info;
 use crate::features::FEATURES;
 use crate::feed::PublishedState;
 use crate::ids::{ApiKey, BrokerId, Offset};
@@ -467,11 +468,12 @@ fn write_cluster_metrics(
 ) {
     let image = &published_state.image;
     let quorum = &published_state.quorum;
-    let version = label_pair("version", env!("CARGO_PKG_VERSION"));
+    let version = [("version", build_info::RELEASE), ("commit", build_info::COMMIT)];
+    let version = version.map(|(name, value)| label_pair(name, value)).join(",");
     page.add_metric(
         "yakt_build_info",
         "gauge",
-        "1, with the version of this node",
+        "1, with the version and the commit of this node",
         [(version, 1.0)],
     );
     let states = [("fenced", 10), ("stopping", 20), ("alive", 30)];

@@ -45,6 +45,7 @@ mod takeover_from_kafka_3;
 mod tidy;
 mod partition_transitions;
 mod handwritten_input;
+mod version;
 mod wire;
 
 use testkit::ports;

@@ -7,6 +7,7 @@ use std::process::Command;
 
 /// The top-level modules that every module may use.
 const BASE_MODULES: &[&str] = &[
+    "build_info",
     "ids",
     "text_normalization",
     "text_escaping",
@@ -86,6 +87,7 @@ const RESERVED: &[(&str, &[&str])] = &[
 
 /// Which top-level modules each one may import, besides [`BASE_MODULES`] and itself. ARCHITECTURE.md says why.
 const MAY_IMPORT: &[(&str, &[&str])] = &[
+    ("build_info", &[]),
     ("ids", &[]),
     ("text_normalization", &[]),
     ("text_escaping", &[]),
@@ -171,7 +173,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
 ];
 
 /// These modules connect the others, so they may import everything.
-const WIRING_MODULES: &[&str] = &["cli", "main", "lib", "old_paths"];
+const WIRING_MODULES: &[&str] = &["cli", "embedded", "main", "lib", "old_paths"];
 
 #[test]
 fn modules_import_only_allowed_modules() {

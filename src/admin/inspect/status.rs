@@ -14,7 +14,9 @@ use super::observe::status_from_log;
 use crate::api::{COUNTS_TAG, decode_counts};
 use crate::client::http_client::HttpClient;
 use crate::client::kafka_client::{BootstrapControllers, KafkaClient};
-use crate::controller::cluster_health_monitor::{self, DESCRIBE_QUORUM_VERSION};
+use crate::controller::cluster_health_monitor::{
+    self, ControllerVersions, DESCRIBE_QUORUM_VERSION, HealthAnswer,
+};
 use crate::ids::{BrokerId, Epoch, Millis, NO_BROKER, Offset};
 use crate::metrics::observer_report::ObserverReport;
 use crate::rules::health::ClusterHealth;
@@ -82,35 +84,46 @@ impl VoterStatus {
     }
 }
 
-/// Asks these controllers for the state of the cluster.
-pub async fn status(controllers: &BootstrapControllers) -> Result<ClusterStatus> {
-    Ok(status_and_observer_report(controllers).await?.0)
+/// What `yakt status` shows beside a [`ClusterStatus`].
+#[derive(Debug, Default)]
+pub(crate) struct StatusDetails {
+    /// Present if the controllers are Apache's.
+    pub(crate) observer: Option<ObserverReport>,
+    pub(crate) versions: ControllerVersions,
 }
 
-/// The same, with a report if they are Apache's controllers.
-pub(crate) async fn status_and_observer_report(
+/// Asks these controllers for the state of the cluster.
+pub async fn status(controllers: &BootstrapControllers) -> Result<ClusterStatus> {
+    Ok(status_with_details(controllers).await?.0)
+}
+
+/// The same, with its details.
+pub(crate) async fn status_with_details(
     controllers: &BootstrapControllers,
-) -> Result<(ClusterStatus, Option<ObserverReport>)> {
+) -> Result<(ClusterStatus, StatusDetails)> {
     let status = controllers.send_to_any_controller(async |mut client| {
         if client.is_apache_controller().await? {
             return Ok(None);
         }
         fetch_status(client, controllers).await.map(Some)
     });
-    match status.await? {
-        Some(status) => Ok((status, None)),
-        None => Box::pin(status_from_log(controllers))
-            .await
-            .map(|(status, report)| (status, Some(report))),
+    if let Some((status, versions)) = status.await? {
+        return Ok((status, StatusDetails { observer: None, versions }));
     }
+    let (status, report) = Box::pin(status_from_log(controllers)).await?;
+    Ok((status, StatusDetails { observer: Some(report), ..StatusDetails::default() }))
 }
 
-/// The report of this HTTP listener, if it is an observer's.
-pub(crate) async fn observer_report_over_http(
-    client: &HttpClient,
-) -> Result<Option<ObserverReport>> {
+/// The details from the HTTP listener of one node.
+pub(crate) async fn details_over_http(client: &HttpClient) -> Result<StatusDetails> {
     let mut cluster = client.request_json(Method::GET, "/v1/cluster").await?;
-    Ok(cluster.get_mut("observer").map(Value::take).map(serde_json::from_value).transpose()?)
+    let observer = cluster.get_mut("observer").map(Value::take).map(serde_json::from_value);
+    let quorum = client.request_json(Method::GET, "/v1/quorum").await?;
+    let version = |voter: &Value| {
+        Some((i32::try_from(voter["id"].as_i64()?).ok()?, voter["version"].as_str()?.to_owned()))
+    };
+    let versions = quorum["voters"].as_array().into_iter().flatten().filter_map(version).collect();
+    Ok(StatusDetails { observer: observer.transpose()?, versions })
 }
 
 /// The same from the HTTP listener of one node.
@@ -196,7 +209,7 @@ impl ClusterStatus {
 async fn fetch_status(
     mut client: KafkaClient,
     BootstrapControllers { servers, security }: &BootstrapControllers,
-) -> Result<ClusterStatus> {
+) -> Result<(ClusterStatus, ControllerVersions)> {
     let (cluster_id, leader) = client.describe_cluster().await?;
     let mut status = ClusterStatus { cluster_id, ..ClusterStatus::default() };
     let health = match leader {
@@ -217,7 +230,8 @@ async fn fetch_status(
     let brokers = brokers.brokers.iter().filter(|broker| !voters.contains(&broker.broker_id));
     status.brokers = brokers.map(|broker| (broker.broker_id, broker.is_fenced)).collect();
     count_partitions(&mut client, &mut status).await?;
-    Ok(status.with_health(health))
+    let (health, versions) = health.map(|answer| (answer.health, answer.versions)).unzip();
+    Ok((status.with_health(health), versions.unwrap_or_default()))
 }
 
 /// Asks the leader, because only it knows the positions of the voters. Also tries the other addresses,
@@ -227,7 +241,7 @@ async fn describe_at_leader(
     client: &mut KafkaClient,
     leader: &(String, u16),
     servers: &[(String, u16)],
-) -> Result<(QuorumStatus, Option<ClusterHealth>)> {
+) -> Result<(QuorumStatus, Option<HealthAnswer>)> {
     if let (Some(quorum), health) = describe_quorum_and_health(client).await? {
         return Ok((quorum, health));
     }
@@ -253,10 +267,10 @@ pub(crate) async fn describe_quorum(client: &mut KafkaClient) -> Result<Option<Q
 /// The same, with the health of the cluster. `None`: the node runs an older release.
 async fn describe_quorum_and_health(
     client: &mut KafkaClient,
-) -> Result<(Option<QuorumStatus>, Option<ClusterHealth>)> {
+) -> Result<(Option<QuorumStatus>, Option<HealthAnswer>)> {
     let request = cluster_health_monitor::describe_quorum(None);
     let response = client.send(DESCRIBE_QUORUM_VERSION, &request).await?;
-    Ok((parse_quorum(&response)?, cluster_health_monitor::health_of(&response)))
+    Ok((parse_quorum(&response)?, HealthAnswer::from_response(&response)))
 }
 
 fn parse_quorum(response: &DescribeQuorumResponse) -> Result<Option<QuorumStatus>> {

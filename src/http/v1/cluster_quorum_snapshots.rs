@@ -71,6 +71,9 @@ struct ReplicaJson {
     /// How long ago it responded last, in milliseconds; null where this node does not know.
     #[schema(required = true)]
     silent_ms: Option<i64>,
+    /// The release and the commit of a voter; absent if it has not reported them lately.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<String>,
 }
 
 /// `GET /v1/quorum`.
@@ -103,6 +106,7 @@ pub(crate) async fn get_quorum(
         lag_ms: quorum.active.then_some(0),
         since_fetch_ms: Some(0),
     };
+    let versions = context.health.controller_versions();
     let voters = quorum.voters.iter().map(|voter| {
         let reported_position =
             replicas.iter().find(|replica| voter.is_replica(replica)).map(replica_position);
@@ -110,7 +114,11 @@ pub(crate) async fn get_quorum(
             voter.id.0 == quorum.node_id && (quorum.active || reported_position.is_none());
         let position = if is_local { Some(own_position) } else { reported_position };
         let endpoint = voter.endpoints.first().map(EndpointJson::from);
-        replica_json(voter.id.0, voter.directory_id, endpoint, position, end)
+        let version = versions.get(&voter.id.0).cloned();
+        ReplicaJson {
+            version,
+            ..replica_json(voter.id.0, voter.directory_id, endpoint, position, end)
+        }
     });
     let observers = replicas.iter().filter(|observer| !quorum.has_vote(observer));
     let observers = observers.map(|observer| {
@@ -172,6 +180,7 @@ fn replica_json(
     let end_offset = position.map(|position| position.end_offset);
     ReplicaJson {
         id,
+        version: None,
         directory_id: json_views::id(directory_id),
         endpoint,
         end_offset,

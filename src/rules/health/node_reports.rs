@@ -22,6 +22,9 @@ pub(crate) struct NodeReport {
     /// The brokers that fetch from it with the id of another cluster, with that id. They may never find the leader.
     #[serde(default)]
     pub(crate) foreign_brokers: Vec<(i32, String)>,
+    /// Its release and commit. Releases before 0.3.0 send none.
+    #[serde(default)]
+    pub(crate) version: Option<String>,
 }
 
 impl NodeReport {
