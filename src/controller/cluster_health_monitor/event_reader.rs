@@ -18,7 +18,7 @@ pub(super) fn read_events(
 ) {
     // A node that has received a snapshot lacks the log before it.
     for batch in after.log.slice(before.log.end(), READ_BYTES_MAX).unwrap_or_default() {
-        events.note_batch(&batch, &before.image, |offset| {
+        events.note_batch(&batch, [&before.image, &after.image], |offset| {
             source_of_record(&after.log, offset).is_some_and(|source| {
                 !matches!(
                     source,

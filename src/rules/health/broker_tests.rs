@@ -32,13 +32,13 @@ impl WatchedCluster {
 
     fn commit(&mut self, record: impl Into<Record>, is_requested: bool) {
         let records = [record.into()];
-        let image = &self.cluster.image;
+        let image = self.cluster.image.clone();
         let version = image.features().metadata_version().unwrap();
         let batch =
             Batch::build(image.end_offset(), 1, self.cluster.now, version, &records).unwrap();
         let events = Arc::make_mut(&mut self.evidence.events);
-        events.note_batch(&batch, image, |_| is_requested);
         self.cluster.write_records(records);
+        events.note_batch(&batch, [&image, &self.cluster.image], |_| is_requested);
         events.forget_outdated(&self.cluster.image);
     }
 

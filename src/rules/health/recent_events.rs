@@ -37,12 +37,12 @@ pub(crate) struct RecentEvents {
 }
 
 impl RecentEvents {
-    /// Notes a batch that was committed after `image_before`. `is_requested` tells whether a request caused the record
-    /// at an offset.
+    /// Notes a batch that was committed between two images. `is_requested` tells whether a request caused the record at
+    /// an offset.
     pub(crate) fn note_batch(
         &mut self,
         batch: &Batch,
-        image_before: &Image,
+        images: [&Image; 2],
         is_requested: impl Fn(Offset) -> bool,
     ) {
         if batch.is_control() {
@@ -54,7 +54,7 @@ impl RecentEvents {
             if raw_record.value.get(1).is_some_and(|kind| RECORD_TYPES.contains(kind))
                 && let Ok(record) = Record::decode(raw_record.value)
             {
-                self.note_record(&record, stamp, image_before, &is_requested);
+                self.note_record(&record, stamp, images, &is_requested);
             }
         }
     }
@@ -63,13 +63,11 @@ impl RecentEvents {
         &mut self,
         record: &Record,
         stamp: Stamp,
-        image_before: &Image,
+        images @ [image_before, _]: [&Image; 2],
         is_requested: impl Fn(Offset) -> bool,
     ) {
         match record {
-            Record::PartitionChange(change) => {
-                self.note_partition_change(change, stamp, image_before)
-            }
+            Record::PartitionChange(change) => self.note_partition_change(change, stamp, images),
             Record::BrokerRegistrationChange(change) if change.fenced == 1 => {
                 let broker = image_before.broker(change.broker_id);
                 let is_stopping = broker.is_some_and(|broker| broker.in_controlled_shutdown);
@@ -91,11 +89,12 @@ impl RecentEvents {
         &mut self,
         change: &PartitionChangeRecord,
         stamp: Stamp,
-        image_before: &Image,
+        images @ [image_before, _]: [&Image; 2],
     ) {
-        let Some(partition) = image_before.partition(change.topic_id, change.partition_id) else {
-            return;
-        };
+        let [before, after] = images.map(|it| it.partition(change.topic_id, change.partition_id));
+        let Some(partition) = before.or(after) else { return };
+        // A partition that is newer than the first image began with its replicas in sync.
+        let isr_before = before.map_or_else(|| partition.replicas(), |before| before.isr());
         // No other replica can have had more records than the only one.
         if change.leader >= 0 && change.leader_recovery_state == 1 && partition.replica_count() > 1
         {
@@ -112,7 +111,7 @@ impl RecentEvents {
         else {
             return;
         };
-        for follower in partition.isr().iter().filter(|member| !isr.contains(member)) {
+        for follower in isr_before.iter().filter(|member| !isr.contains(member)) {
             let pair = (leader, *follower);
             if self.drops.len() < DROPS_MAX || self.drops.contains_key(&pair) {
                 let drop = self.drops.entry(pair).or_insert(stamp);
