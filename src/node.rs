@@ -8,7 +8,10 @@
 //! data.
 
 mod broker_files;
+mod broker_requests;
 mod broker_sizes;
+mod replica_log_client;
+mod replica_log_queries;
 pub(crate) mod certificate_reload;
 pub(crate) mod disk_space;
 pub(crate) mod observer;
@@ -233,11 +236,17 @@ fn start_controller(
         file_sender,
     );
     quorum.fault().spawn_vital("the requests for the files of brokers", file_reports);
-    let controller = controller
+    let mut controller = controller
         .with_broker_files(broker_files)
         .with_clock_check(move || quorum_clock.is_reliable())
         .with_metrics(Arc::clone(&metrics))
         .with_observers(Arc::clone(fetch_server.observers()));
+    if let Some((queries, logs)) =
+        replica_log_queries::ReplicaLogQueries::new(settings, state_receiver.clone(), &clock)
+    {
+        controller = controller.with_replica_logs(logs);
+        quorum.fault().spawn_vital("the queries of replica logs", queries.run());
+    }
     quorum.fault().spawn_vital("the controller", controller.run());
     let epoch_raiser = raise_epoch_above_seen(
         quorum.clone(),

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | [`placement`] [`new_partitions`] | placement of new replicas |
 //! | [`partition_change`] [`leader_eligibility`] [`reassignment`] | changes of a partition, and elections |
+//! | [`offline_partitions`] [`replica_logs`] | elections that compare the logs of the replicas |
 //! | [`broker_changes`] | changes of all partitions of a broker |
 //! | [`leader_soft_state`] [`mutation_quota`] | heartbeats, sessions and quota balances |
 //! | [`broker_crash_detection`] | whether the process of a broker has ended |
@@ -36,6 +37,8 @@ pub mod config_keys;
 pub mod configs;
 pub mod partition_change;
 pub mod leader_eligibility;
+pub(crate) mod offline_partitions;
+pub mod replica_logs;
 pub mod block_registration_on_divergence;
 pub mod leader_soft_state;
 pub mod cached_value;

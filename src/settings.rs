@@ -270,7 +270,17 @@ pub const ANONYMOUS: &str = "User:ANONYMOUS";
 /// Kafka's default segment size for the topics of the coordinators.
 const SEGMENT_BYTES: i32 = 100 * 1024 * 1024;
 
+/// The key that turns off YAKt's rules for partitions without a complete replica.
+const LOG_COMPARISON_KEY: &str = "yakt.log.comparison.enable";
+
 impl Settings {
+    /// `yakt.log.comparison.enable`: whether elections consider lost directories and compare logs. If not, they are Kafka's.
+    pub(crate) fn compares_logs(&self) -> bool {
+        self.given
+            .get(LOG_COMPARISON_KEY)
+            .is_none_or(|value| !value.trim().eq_ignore_ascii_case("false"))
+    }
+
     /// Whether the first controller listener authenticates its clients. Where it does not, brokers and other controllers are
     /// [`ANONYMOUS`], and Kafka accepts none of them unless `super.users` has that.
     pub fn authenticates(&self) -> bool {

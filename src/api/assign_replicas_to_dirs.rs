@@ -4,6 +4,8 @@
 //! leaves the ISR and the leadership of these partitions
 //! (`ReplicationControlManager.handleAssignReplicasToDirs`, 4.3.1). Assignments that do not fit into one
 //! decision get an error; brokers send them again (`AssignmentsManager`, 4.3.1).
+//!
+//! A replica that moves from a directory that is not online has lost its records (`rules/offline_partitions.rs`).
 
 use std::collections::BTreeSet;
 
@@ -18,6 +20,7 @@ use crate::image::BrokerRegistration;
 use crate::records::Record;
 use crate::refusal::{self, Refusal};
 use crate::rules::leader_eligibility::{LeaderEligibility, is_online, metadata_version};
+use crate::rules::offline_partitions::is_directory_replaced;
 use crate::rules::partition_change::Election;
 use crate::rules::{Decision, DecisionContext, RECORDS_PER_DECISION_MAX, broker_changes};
 
@@ -100,6 +103,9 @@ impl Assignment<'_> {
         let record = self.eligibility.change(topic, &partition, |change| {
             change.directory = Some((self.broker.id, directory));
             change.election = Election::Online;
+            if is_directory_replaced(self.ctx, &partition, self.broker.id, directory) {
+                change.replace_directory(self.broker.id);
+            }
         });
         self.records.extend(record.map(Record::from));
         if has_failed {

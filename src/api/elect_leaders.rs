@@ -3,6 +3,8 @@
 //! If all partitions are requested, those that need no election are omitted from the response. If a partition
 //! is listed twice, both results are based on its state before the request. Version 0 supports only preferred
 //! elections (`ReplicationControlManager.electLeaders`, 4.3.1).
+//!
+//! An unclean election takes the running replica with the best log (`rules/offline_partitions.rs`).
 
 use std::any::Any;
 
@@ -17,6 +19,7 @@ use crate::image::PartitionView;
 use crate::records::{PartitionChangeRecord, Record};
 use crate::refusal::{self, Refusal};
 use crate::rules::leader_eligibility::LeaderEligibility;
+use crate::rules::offline_partitions::logs_are_awaited;
 use crate::rules::partition_change::Election;
 use crate::rules::{Decision, DecisionContext, RECORDS_PER_DECISION_MAX};
 
@@ -28,9 +31,10 @@ impl WriteRequest for ElectLeadersRequest {
         }
         let mut elections = RequestedElections {
             ctx,
-            eligibility: LeaderEligibility::of(ctx),
+            eligibility: LeaderEligibility::of(ctx).on_request(),
             election_type: parse_election_type(self.election_type)?,
             records: Vec::new(),
+            awaits_logs: false,
         };
         let results = match &self.topic_partitions {
             Some(requested_topics) => requested_topics
@@ -39,6 +43,9 @@ impl WriteRequest for ElectLeadersRequest {
                 .collect::<Result<_, _>>()?,
             None => elections.elect_all_partitions()?,
         };
+        if elections.awaits_logs {
+            return Err(logs_are_awaited());
+        }
         let response = ElectLeadersResponse::default().with_replica_election_results(results);
         Ok(Decision::write(elections.records, response))
     }
@@ -94,6 +101,8 @@ struct RequestedElections<'a> {
     eligibility: LeaderEligibility<'a>,
     election_type: Election,
     records: Vec<Record>,
+    /// Whether an unclean election needs answers of brokers that are expected soon.
+    awaits_logs: bool,
 }
 
 impl RequestedElections<'_> {
@@ -147,12 +156,14 @@ impl RequestedElections<'_> {
         Ok(topics)
     }
 
-    fn elect_leader(&self, view: PartitionView<'_>) -> Result<PartitionChangeRecord, Refusal> {
+    fn elect_leader(&mut self, view: PartitionView<'_>) -> Result<PartitionChangeRecord, Refusal> {
         if !needs_election(view, self.election_type) {
             let text = "Leader election not needed for topic partition.";
             return Err(Refusal::new(ResponseError::ElectionNotNeeded, text));
         }
         let partition = view.to_owned();
+        self.awaits_logs |=
+            self.election_type == Election::Unclean && self.eligibility.awaits_logs(&partition);
         let record = self.eligibility.change(view.topic(), &partition, |change| {
             change.election = self.election_type;
         });

@@ -59,12 +59,23 @@ impl BrokerConnector {
         Ok(security)
     }
 
-    /// Connects to the configured listener, or to the first one with the protocol of the client configuration.
+    /// Connects to the listener of [`find_listener`](Self::find_listener).
     pub(crate) async fn connect(
         &self,
         listeners: &[BrokerEndpoint],
         security: &ConnectionSecurity,
     ) -> Result<KafkaClient> {
+        let endpoint = self.find_listener(listeners, security)?;
+        KafkaClient::connect(security, &(endpoint.host.clone(), endpoint.port)).await
+    }
+
+    /// The configured listener. Otherwise it is one with the protocol of the client configuration: that of
+    /// `inter.broker.listener.name` if this node's configuration has the key, or else the first.
+    pub(crate) fn find_listener<'a>(
+        &self,
+        listeners: &'a [BrokerEndpoint],
+        security: &ConnectionSecurity,
+    ) -> Result<&'a BrokerEndpoint> {
         let listener_security = security.at("");
         let protocol = match (listener_security.sasl.is_some(), listener_security.tls.is_some()) {
             (false, false) => "PLAINTEXT",
@@ -73,14 +84,17 @@ impl BrokerConnector {
             (true, true) => "SASL_SSL",
         };
         let name = self.settings.yakt_moves_listener_name.as_deref();
-        let matching_listener = listeners.iter().find(|listener| {
+        let matching_listeners = listeners.iter().filter(|listener| {
             security_protocol(listener.security_protocol) == Some(protocol)
                 && name.is_none_or(|name| listener.name.eq_ignore_ascii_case(name))
         });
-        let endpoint = matching_listener.with_context(|| {
+        let inter_broker_name = self.settings.given.get("inter.broker.listener.name");
+        let listener = matching_listeners.min_by_key(|listener| {
+            !inter_broker_name.is_some_and(|name| listener.name.eq_ignore_ascii_case(name.trim()))
+        });
+        listener.with_context(|| {
             let name_suffix = name.map(|name| format!(" named {name}")).unwrap_or_default();
             format!("it has no {protocol} listener{name_suffix}; name a client configuration in yakt.moves.client.config")
-        })?;
-        KafkaClient::connect(security, &(endpoint.host.clone(), endpoint.port)).await
+        })
     }
 }

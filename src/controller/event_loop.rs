@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use crate::controller::event_loop_metrics::ControllerMetrics;
 use crate::controller::mailbox::{
@@ -22,6 +22,7 @@ use crate::metrics::Metrics;
 use crate::rules::block_registration_on_divergence::BrokerLogPositions;
 use crate::rules::configs::broker_values::ReportedFiles;
 use crate::rules::mutation_quota::QuotaBuckets;
+use crate::rules::replica_logs::ReplicaLogs;
 use crate::rules::{BrokerFetch, DisconnectedBroker};
 use crate::time_and_random::Clock;
 
@@ -42,6 +43,8 @@ pub struct ControllerLoop {
     broker_disconnects: mpsc::Receiver<DisconnectedBroker>,
     broker_fetches: mpsc::Receiver<BrokerFetch>,
     mutation_quotas: Arc<Mutex<QuotaBuckets>>,
+    /// Without a sender, nothing asks brokers about their logs.
+    replica_logs: watch::Receiver<Arc<ReplicaLogs>>,
     observers: Arc<Observers>,
     broker_files: Option<tokio::sync::watch::Receiver<Arc<ReportedFiles>>>,
     /// Whether `QuorumController` was notified of diverged brokers.
@@ -89,6 +92,7 @@ impl ControllerLoop {
                 broker_disconnects,
                 broker_fetches,
                 mutation_quotas: mutations,
+                replica_logs: watch::channel(Arc::default()).1,
                 observers: Arc::default(),
                 broker_files: None,
                 has_reported_divergence: false,
@@ -130,6 +134,13 @@ impl ControllerLoop {
         self
     }
 
+    /// Lets elections compare the logs that this channel reports.
+    pub(crate) fn with_replica_logs(mut self, logs: watch::Receiver<Arc<ReplicaLogs>>) -> Self {
+        self.controller.set_replica_logs(Arc::clone(&logs.borrow()), self.clock.ticks());
+        self.replica_logs = logs;
+        self
+    }
+
     /// Runs until every [`ControllerHandle`] is gone or the quorum has stopped.
     pub async fn run(mut self) {
         let mut from_brokers = Vec::new();
@@ -153,6 +164,10 @@ impl ControllerLoop {
                     if count == 0 { return }
                     self.process_heartbeats();
                     self.process_requests(std::mem::take(&mut from_brokers));
+                }
+                Ok(()) = self.replica_logs.changed() => {
+                    let logs = Arc::clone(&self.replica_logs.borrow_and_update());
+                    self.controller.set_replica_logs(logs, self.clock.ticks());
                 }
                 () = timer => {
                     let has_slices = self.controller.busy();

@@ -52,6 +52,7 @@ use crate::image::Image;
 use crate::records::Record;
 use crate::refusal;
 use crate::rules::configs::broker_values::ReportedFiles;
+use crate::rules::replica_logs::ReplicaLogs;
 use crate::rules::{Caller, DecisionContext, LeaderSoftState, ReadContext, crashed_brokers};
 use crate::settings::Settings;
 use crate::time_and_random::{RandomSource, Ticks};
@@ -79,6 +80,8 @@ struct LocalNode {
     /// The caller of background work.
     task_caller: Caller,
     next_proposal_id: u64,
+    /// `None` if nothing asks brokers about their logs.
+    replica_logs: Option<Arc<ReplicaLogs>>,
 }
 
 /// The controller during a step in which this node leads.
@@ -105,6 +108,10 @@ struct LeaderState {
     /// After a background task failed, none is started until then.
     tasks_paused_until: Ticks,
     refusal_log: RefusalLog<BrokerId>,
+    /// Requests for unclean elections that wait for the answers of brokers.
+    requests_awaiting_logs: Vec<QueuedRequest>,
+    /// When they are decided again.
+    retry_awaiting_at: Ticks,
 }
 
 impl QuorumController {
@@ -160,6 +167,7 @@ impl QuorumController {
             bootstrap_records,
             task_caller,
             next_proposal_id: 1,
+            replica_logs: None,
         };
         Self { node, leader: None }
     }
@@ -169,6 +177,17 @@ impl QuorumController {
         if let Some(leader) = &mut self.leader {
             leader.soft_state.broker_files = files;
         }
+    }
+
+    /// Sets what brokers have answered about the logs of offline partitions. From the first call on, elections without a
+    /// complete replica wait for such answers. The elections follow with the next [`ControllerEvent::Tick`].
+    pub fn set_replica_logs(&mut self, logs: Arc<ReplicaLogs>, now: Ticks) {
+        if let Some(leader) = &mut self.leader {
+            leader.soft_state.replica_logs = Some(Arc::clone(&logs));
+            leader.schedule.request_leaderless_elections(now);
+            leader.retry_awaiting_at = now;
+        }
+        self.node.replica_logs = Some(logs);
     }
 
     pub(super) fn node_id(&self) -> BrokerId {
@@ -207,7 +226,8 @@ impl QuorumController {
         let task =
             fence.into_iter().chain(leader.schedule.next_due_time(leader.may_begin_slice())).min();
         let task = task.map(|deadline| deadline.max(leader.tasks_paused_until));
-        task.into_iter().chain(step_deadline).min()
+        let retry = (!leader.requests_awaiting_logs.is_empty()).then_some(leader.retry_awaiting_at);
+        task.into_iter().chain(step_deadline).chain(retry).min()
     }
 
     /// Whether the next slice of a multi-batch operation can be decided now, so that a
@@ -327,6 +347,7 @@ impl LeaderState {
         let mut waiting_requests: Vec<WaitingRequest> =
             responses.map(|(waiting_requests, _)| waiting_requests).collect();
         waiting_requests.extend(self.operations.cancel_all(&mut self.soft_state));
+        waiting_requests.extend(self.requests_awaiting_logs.drain(..).map(WaitingRequest::from));
         waiting_requests
     }
 }

@@ -66,6 +66,8 @@ impl DueTask {
 pub(super) struct TaskSchedule {
     /// Due at the begin of leadership, and after a broker was unfenced.
     next_leaderless_election: Option<(Ticks, PartitionCursor)>,
+    /// Whether that task begins again when it has reached the last partition.
+    should_repeat_leaderless_election: bool,
     /// Whether a broker was unfenced in this step.
     has_unfenced_broker: bool,
     /// Due only while a broker is demoted or returning.
@@ -103,6 +105,7 @@ impl TaskSchedule {
             ),
             internal_topics_task: PeriodicTask::new(INTERNAL_TOPICS_INTERVAL_MS, now),
             no_op_task: PeriodicTask::new(settings.metadata_max_idle_interval_ms, now),
+            should_repeat_leaderless_election: false,
             has_unfenced_broker: false,
         }
     }
@@ -118,6 +121,14 @@ impl TaskSchedule {
     pub(super) fn on_broker_unfenced(&mut self, now: Ticks) {
         self.has_unfenced_broker = true;
         self.next_leaderless_election = Some((now, PartitionCursor::default()));
+    }
+
+    /// Checks all partitions without a leader soon. A check that has begun continues first, so that frequent calls do not
+    /// keep it from the last partitions.
+    pub(super) fn request_leaderless_elections(&mut self, now: Ticks) {
+        let (_, cursor) =
+            self.next_leaderless_election.get_or_insert((now, PartitionCursor::default()));
+        self.should_repeat_leaderless_election |= *cursor != PartitionCursor::default();
     }
 
     /// The task that a step runs at its end if it unfenced a broker, so that all elections are in one batch,
@@ -137,6 +148,10 @@ impl TaskSchedule {
         next_cursor: Option<PartitionCursor>,
         now: Ticks,
     ) {
+        let next_cursor = next_cursor.or_else(|| {
+            std::mem::take(&mut self.should_repeat_leaderless_election)
+                .then(PartitionCursor::default)
+        });
         self.next_leaderless_election =
             next_cursor.map(|cursor| (now.plus_ms(RESCHEDULE_DELAY_MS), cursor));
     }

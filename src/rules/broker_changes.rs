@@ -16,7 +16,7 @@ use kafka_protocol::error::ResponseError;
 use super::leader_eligibility::LeaderEligibility;
 use super::maintenance::demotions::Demotions;
 use super::{BrokerChangePlan, Decision, DecisionContext, PlanKind, SoftStateChange};
-use crate::ids::{BrokerEpoch, BrokerId, Uuid};
+use crate::ids::{BrokerEpoch, BrokerId, Uuid, directory};
 use crate::image::{self, BrokerRegistration, Partition, PartitionView, TopicView};
 use crate::records::{
     BrokerRegistrationChangeRecord, PartitionChangeRecord, Record, RegisterBrokerRecord,
@@ -102,7 +102,8 @@ pub fn slice(
             cursor.position = view.next();
             if plan.affects_partition(view, cursor.is_elr_phase) {
                 view.copy_to(&mut partition);
-                if let Some(change) = plan.partition_change(&eligibility, view.topic(), &partition)
+                if let Some(change) =
+                    plan.partition_change(ctx, &eligibility, view.topic(), &partition)
                 {
                     records.push(change.into());
                 }
@@ -169,9 +170,20 @@ impl BrokerChangePlan {
         is_clean: bool,
     ) -> Self {
         let (broker, epoch) = (record.broker_id, record.broker_epoch);
-        let is_unclean = ctx.image.features().elr_enabled() && !is_clean;
+        let tracks_shutdowns = ctx.image.features().elr_enabled() || can_compare_logs(ctx);
+        let has_only_new_dirs = ctx.settings.compares_logs()
+            && ctx.image.broker(broker).is_some_and(|previous| {
+                !previous.log_dirs.is_empty()
+                    && !previous.log_dirs.iter().any(|id| record.log_dirs.contains(id))
+            });
+        let is_unclean = tracks_shutdowns && !is_clean;
         let kind = if is_unclean { PlanKind::UncleanRestart } else { PlanKind::Fence };
         let mut plan = Self::new(broker, kind, record);
+        if has_only_new_dirs {
+            // Replicas with the id of a former directory are offline until the broker assigns them again. Those without an
+            // id would count as online.
+            plan.directories = vec![directory::UNASSIGNED, directory::MIGRATING];
+        }
         plan.live.push(SoftStateChange::Registered { broker, epoch });
         plan
     }
@@ -213,21 +225,30 @@ impl BrokerChangePlan {
     fn affects_partition(&self, partition: PartitionView<'_>, is_elr_phase: bool) -> bool {
         match self.kind {
             PlanKind::Unfence => partition.leader().is_none(),
-            PlanKind::DirectoriesOffline => {
-                let replicas = partition.replicas();
-                let directories = partition.directories();
-                let mut assignments = replicas.iter().zip(&*directories);
-                assignments.any(|(id, directory)| {
-                    *id == self.broker && self.directories.contains(directory)
-                })
-            }
+            PlanKind::DirectoriesOffline => self.has_replica_in_directories(partition),
             _ if is_elr_phase => partition.elr().contains(&self.broker),
-            _ => partition.is_in_sync(self.broker),
+            _ if partition.is_in_sync(self.broker) => true,
+            // A member of the ELR gets its record in the next phase.
+            _ => {
+                !self.directories.is_empty()
+                    && partition.leader().is_none()
+                    && self.has_replica_in_directories(partition)
+                    && !(self.kind.leaves_elr() && partition.elr().contains(&self.broker))
+            }
         }
+    }
+
+    fn has_replica_in_directories(&self, partition: PartitionView<'_>) -> bool {
+        let replicas = partition.replicas();
+        let directories = partition.directories();
+        let mut assignments = replicas.iter().zip(&*directories);
+        assignments
+            .any(|(id, directory)| *id == self.broker && self.directories.contains(directory))
     }
 
     fn partition_change(
         &self,
+        ctx: &DecisionContext<'_>,
         eligibility: &LeaderEligibility<'_>,
         topic: TopicView<'_>,
         partition: &Partition,
@@ -239,6 +260,19 @@ impl BrokerChangePlan {
             if self.kind.leaves_elr() {
                 change.unclean_shutdown = Some(self.broker);
             }
+            if self.kind == PlanKind::DirectoriesOffline || partition.replicas.len() == 1 {
+                return;
+            }
+            let dir = partition.directory(self.broker);
+            if (change.isr.is_empty() || partition.leader.is_none())
+                && dir.is_some_and(|dir| self.directories.contains(&dir))
+            {
+                change.replace_directory(self.broker);
+            }
+            // Without ELR the broker stays in the ISR, so only this state shows that its log may be incomplete.
+            change.recovering |= self.kind == PlanKind::UncleanRestart
+                && change.isr.is_empty()
+                && !ctx.image.features().elr_enabled();
         })
     }
 
@@ -265,6 +299,10 @@ impl BrokerChangePlan {
         }
         PlanSlice { records, live: soft_state_changes, next: None }
     }
+}
+
+fn can_compare_logs(ctx: &DecisionContext<'_>) -> bool {
+    ctx.settings.compares_logs() && ctx.soft_state.replica_logs.is_some()
 }
 
 impl PlanKind {

@@ -5,7 +5,9 @@ use std::cell::{Cell, OnceCell};
 
 use super::configs::{ConfigLayers, overrides};
 use super::maintenance::demotions::Demotions;
-use super::partition_change::{Election, ElectionContext, PartitionChange};
+use super::maintenance::{broker_reliability, protected_replicas};
+use super::offline_partitions::{Candidates, UncleanElection};
+use super::partition_change::{AddedRules, Election, ElectionContext, PartitionChange};
 use super::placement::directory_of;
 use super::{DecisionContext, reassignment};
 use crate::features;
@@ -21,6 +23,11 @@ pub struct LeaderEligibility<'a> {
     demotions: Demotions<'a>,
     leaving_broker: Option<BrokerId>,
     unfencing_broker: Option<BrokerId>,
+    /// The only broker that can lead, because an operator has chosen it.
+    chosen_broker: Option<BrokerId>,
+    /// Whether an ElectLeaders request asks for the elections.
+    is_requested: bool,
+    compares_logs: bool,
     /// Whether brokers and directories that wait for their removal from ISRs can still lead.
     should_ignore_plans: bool,
     /// The configuration layers below the topics, read when a first partition needs them.
@@ -49,6 +56,9 @@ impl<'a> LeaderEligibility<'a> {
             demotions: Demotions::of(ctx.view.image),
             leaving_broker: None,
             unfencing_broker: None,
+            chosen_broker: None,
+            is_requested: false,
+            compares_logs: ctx.settings.compares_logs(),
             should_ignore_plans: false,
             config_layers: OnceCell::new(),
             last_topic: Cell::new(None),
@@ -74,6 +84,23 @@ impl<'a> LeaderEligibility<'a> {
         self
     }
 
+    /// Elects this broker in a partition without a leader, whatever its log has, and no other.
+    pub(super) fn only(mut self, broker: BrokerId) -> Self {
+        self.chosen_broker = Some(broker);
+        self
+    }
+
+    /// For the elections of an ElectLeaders request.
+    pub(crate) fn on_request(mut self) -> Self {
+        self.is_requested = true;
+        self
+    }
+
+    /// Whether an unclean election of this partition without a leader has to wait for the answers of brokers.
+    pub(crate) fn awaits_logs(&self, partition: &Partition) -> bool {
+        self.compares_logs && Candidates::of(self.ctx, self, partition).awaits_answers()
+    }
+
     /// The record for a change of a partition of this topic, or `None` if nothing changes. `edit` sets the
     /// target. An unclean election is possible if the topic allows it.
     pub fn change(
@@ -86,14 +113,39 @@ impl<'a> LeaderEligibility<'a> {
         let mut change = PartitionChange::of(partition);
         change.election = if config.unclean { Election::Unclean } else { Election::Online };
         edit(&mut change);
-        change.record(&ElectionContext {
+        let unclean = match change.election {
+            Election::Unclean if self.is_requested => UncleanElection::Requested,
+            Election::Unclean => UncleanElection::Configured,
+            _ => UncleanElection::Forbidden,
+        };
+        let choose_leader = |target: &Partition| match self.chosen_broker {
+            Some(broker) => self.is_running(broker, target).then_some(broker),
+            None => Candidates::of(self.ctx, self, target).choose_leader(unclean),
+        };
+        let has_choice =
+            self.chosen_broker.is_some() || (self.compares_logs && change.replicas.len() > 1);
+        let rules = AddedRules {
+            may_complete_reassignment: protected_replicas::may_complete_reassignment(
+                self.ctx, topic, &change,
+            ),
+            is_stalled: &|broker| broker_reliability::is_metadata_stalled(self.ctx, broker),
+            choose_leader: if has_choice { Some(&choose_leader) } else { None },
+        };
+        let is_marked = |broker| partition.directory(broker) == Some(directory::REPLACED);
+        let acceptable = |broker| {
+            self.chosen_broker.is_none_or(|chosen| chosen == broker)
+                && self.is_running(broker, partition)
+                && !(has_choice && is_marked(broker))
+        };
+        let ctx = ElectionContext {
             metadata_version: self.metadata_version,
             elr: self.is_elr_enabled,
             min_isr: config.min_isr,
-            acceptable: &|broker| self.can_lead(broker, partition),
+            acceptable: &acceptable,
             is_demoted: &|broker| self.demotions.is_demoted(broker),
             default_directory: &|broker| default_directory(self.ctx.image, broker),
-        })
+        };
+        change.record_with(&ctx, &rules)
     }
 
     /// The record for a reassignment to these replicas, or `None` if they are the current ones. It never
@@ -127,7 +179,8 @@ impl<'a> LeaderEligibility<'a> {
         }
     }
 
-    fn can_lead(&self, broker: BrokerId, partition: &Partition) -> bool {
+    /// Whether the broker of this replica is active, and its directory online.
+    pub(super) fn is_running(&self, broker: BrokerId, partition: &Partition) -> bool {
         if self.leaving_broker == Some(broker) {
             return false;
         }
@@ -136,7 +189,8 @@ impl<'a> LeaderEligibility<'a> {
         };
         let soft_state = self.ctx.soft_state;
         let is_failing = |id| !self.should_ignore_plans && soft_state.is_failing(broker, id);
-        let is_online = |id| is_online(registration, id) && !is_failing(id);
+        let is_online =
+            |id| id == directory::REPLACED || (is_online(registration, id) && !is_failing(id));
         let is_active = if self.should_ignore_plans {
             registration.is_active()
         } else {
@@ -207,7 +261,8 @@ pub(super) fn offline_replicas<'a>(
     };
     (0..candidates).filter_map(move |index| {
         let id = partition.replicas()[index];
-        let directory = *partition.directories().get(index)?;
+        let directory =
+            *partition.directories().get(index).filter(|id| **id != directory::REPLACED)?;
         image
             .broker(id)
             .filter(|broker| broker.is_active() && !is_online(broker, directory))
@@ -271,7 +326,7 @@ mod tests {
         partition.directories[2] = Uuid::from_u128(777);
         let ctx = fixture.decision_context(0);
         let eligible_flags = |eligibility: &LeaderEligibility<'_>| {
-            [1, 2, 3, 4, 9].map(|id| eligibility.can_lead(BrokerId(id), &partition))
+            [1, 2, 3, 4, 9].map(|id| eligibility.is_running(BrokerId(id), &partition))
         };
         let default_flags = eligible_flags(&LeaderEligibility::of(&ctx));
         assert_eq!(default_flags, [true, false, false, true, false]);

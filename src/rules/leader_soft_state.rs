@@ -56,6 +56,8 @@ pub struct LeaderSoftState {
     pub(crate) racks: CachedValue<RacksMark, Racks>,
     /// The compiled rules for topics.
     pub(crate) policy_cache: PolicyCache,
+    /// What brokers have answered about offline partitions; `None` if this node does not ask them.
+    pub(crate) replica_logs: Option<std::sync::Arc<super::replica_logs::ReplicaLogs>>,
     /// What the brokers have reported of their files, while a topic is protected.
     pub(crate) broker_files: std::sync::Arc<super::configs::broker_values::ReportedFiles>,
 }

@@ -20,7 +20,7 @@ use std::borrow::Cow;
 
 use super::reassignment::{self, list_difference};
 use crate::features::gate;
-use crate::ids::{BrokerId, NO_BROKER, Uuid};
+use crate::ids::{BrokerId, NO_BROKER, Uuid, directory};
 use crate::image::Partition;
 use crate::image::partition::NO_LEADER_CHANGE;
 use crate::records::PartitionChangeRecord;
@@ -79,6 +79,20 @@ pub struct ElectionContext<'a> {
     pub default_directory: &'a dyn Fn(BrokerId) -> Uuid,
 }
 
+/// What YAKt adds to Kafka's rules for one change.
+#[derive(Clone, Copy)]
+pub(super) struct AddedRules<'a> {
+    /// Whether a reassignment completes as soon as Kafka's rule allows it.
+    pub(super) may_complete_reassignment: bool,
+    /// Whether the metadata of this broker stands still. It then leads only if no other replica is in sync.
+    pub(super) is_stalled: &'a dyn Fn(BrokerId) -> bool,
+    /// Chooses the leader of this target state if no complete replica can lead. `None`: Kafka's choice applies.
+    pub(super) choose_leader: Option<&'a LeaderChooser<'a>>,
+}
+
+/// See [`AddedRules::choose_leader`].
+pub(super) type LeaderChooser<'a> = dyn Fn(&Partition) -> Option<BrokerId> + 'a;
+
 impl<'a> PartitionChange<'a> {
     /// A target without changes.
     pub fn of(partition: &'a Partition) -> Self {
@@ -102,15 +116,49 @@ impl<'a> PartitionChange<'a> {
         }
     }
 
+    /// Notes that this replica has lost its directory, so that it is not in sync and not eligible. If the partition has no
+    /// leader, the replica is marked.
+    pub(crate) fn replace_directory(&mut self, broker: BrokerId) {
+        self.leave_isr(broker);
+        self.unclean_shutdown = Some(broker);
+        if self.partition.leader.is_none_or(|leader| leader == broker) {
+            self.directory = Some((broker, directory::REPLACED));
+        }
+    }
+
     /// The record for this target; `None` if nothing changes.
-    pub fn record(mut self, ctx: &ElectionContext<'_>) -> Option<PartitionChangeRecord> {
+    pub fn record(self, ctx: &ElectionContext<'_>) -> Option<PartitionChangeRecord> {
+        let rules = AddedRules {
+            may_complete_reassignment: true,
+            is_stalled: &|_| false,
+            choose_leader: None,
+        };
+        self.record_with(ctx, &rules)
+    }
+
+    /// The same with YAKt's rules.
+    pub(super) fn record_with(
+        mut self,
+        ctx: &ElectionContext<'_>,
+        rules: &AddedRules<'_>,
+    ) -> Option<PartitionChangeRecord> {
         let current_partition = self.partition;
         let mut record = empty_change_record(current_partition);
 
-        self.complete_reassignment();
+        if rules.may_complete_reassignment {
+            self.complete_reassignment();
+        }
         let mut elr = self.target_elr(ctx);
 
-        let election_result = self.elect_leader(&elr, ctx);
+        let mut election_result = self.elect_leader(&elr, ctx, rules);
+        if let Some(choose_leader) = rules.choose_leader
+            && self.needs_comparison(&election_result)
+        {
+            let leader = choose_leader(&self.target_without_leader(&elr, ctx));
+            if leader != election_result.leader {
+                election_result = ElectionResult { leader, is_unclean: leader.is_some() };
+            }
+        }
         if election_result.leader != current_partition.leader {
             let isr_of_one = election_result.leader.as_slice();
             if contains_all(&elr, isr_of_one) && election_result.leader.is_some() {
@@ -152,7 +200,7 @@ impl<'a> PartitionChange<'a> {
         if ctx.elr {
             self.update_last_known_elr(&mut record);
         }
-        self.write_assignment(&mut record, ctx);
+        self.write_assignment(&mut record, election_result.leader.is_some(), ctx);
         if self.recovering != current_partition.recovering {
             record.leader_recovery_state = i8::from(self.recovering);
         }
@@ -199,7 +247,37 @@ impl<'a> PartitionChange<'a> {
         self.partition.replicas.contains(&replica) && self.replicas.contains(&replica)
     }
 
-    fn elect_leader(&self, elr: &[BrokerId], ctx: &ElectionContext<'_>) -> ElectionResult {
+    /// Whether Kafka's result may be a leader that lacks records, or none although a comparison could give one.
+    fn needs_comparison(&self, result: &ElectionResult) -> bool {
+        let is_offline = self.partition.leader.is_none();
+        match result.leader {
+            Some(_) if result.is_unclean => true,
+            Some(_) => is_offline && self.recovering && !self.isr.is_empty(),
+            None => is_offline,
+        }
+    }
+
+    /// The partition as it is if this change elects no leader.
+    fn target_without_leader(&self, elr: &[BrokerId], ctx: &ElectionContext<'_>) -> Partition {
+        let isr = if self.isr.is_empty() && !ctx.elr { &self.partition.isr[..] } else { &self.isr };
+        Partition {
+            replicas: self.replicas.to_vec(),
+            directories: self.replicas.iter().map(|id| self.replica_directory(*id, ctx)).collect(),
+            isr: isr.to_vec(),
+            elr: if ctx.elr { elr.to_vec() } else { Vec::new() },
+            leader: None,
+            recovering: self.recovering,
+            ..self.partition.clone()
+        }
+    }
+
+    fn elect_leader(
+        &self,
+        elr: &[BrokerId],
+        ctx: &ElectionContext<'_>,
+        rules: &AddedRules<'_>,
+    ) -> ElectionResult {
+        let rank = |replica: BrokerId| ((rules.is_stalled)(replica), (ctx.is_demoted)(replica));
         let in_sync = |replica: &BrokerId| {
             let candidates: &[BrokerId] = if self.isr.is_empty() { elr } else { &self.isr };
             candidates.contains(replica) && (ctx.acceptable)(*replica)
@@ -215,16 +293,15 @@ impl<'a> PartitionChange<'a> {
             Election::Online | Election::Unclean => None,
         };
         if let Some(leader) =
-            preferred_leader.filter(|replica| in_sync(replica) && !(ctx.is_demoted)(*replica))
+            preferred_leader.filter(|replica| in_sync(replica) && rank(*replica) == (false, false))
         {
             return clean_result(leader);
         }
         if let Some(leader) = self.partition.leader.filter(|leader| in_sync(leader)) {
             return clean_result(leader);
         }
-        let candidates = || self.replicas.iter().filter(|replica| in_sync(replica));
-        let non_demoted_replica = candidates().find(|replica| !(ctx.is_demoted)(**replica));
-        if let Some(leader) = non_demoted_replica.or_else(|| candidates().next()) {
+        let candidates = self.replicas.iter().filter(|replica| in_sync(replica));
+        if let Some(leader) = candidates.min_by_key(|replica| rank(**replica)) {
             return clean_result(*leader);
         }
         // No remaining replica certainly has all records. The last leader has the most, so it can lead again
@@ -262,14 +339,26 @@ impl<'a> PartitionChange<'a> {
         }
     }
 
-    fn write_assignment(&self, record: &mut PartitionChangeRecord, ctx: &ElectionContext<'_>) {
+    fn write_assignment(
+        &self,
+        record: &mut PartitionChangeRecord,
+        has_leader: bool,
+        ctx: &ElectionContext<'_>,
+    ) {
         let current_partition = self.partition;
+        // The mark ends when the replica can copy from a leader. A broker with several directories then reports the right
+        // one again, because it sees that the assignment has changed.
+        let has_mark_to_clear =
+            has_leader && current_partition.directories.contains(&directory::REPLACED);
+        let target_directory = |replica: &BrokerId| match self.replica_directory(*replica, ctx) {
+            directory::REPLACED if has_leader => (ctx.default_directory)(*replica),
+            directory => directory,
+        };
         let replicas_change = *self.replicas != *current_partition.replicas;
         if ctx.metadata_version >= gate::DIRECTORIES
-            && (replicas_change || self.directory.is_some())
+            && (replicas_change || self.directory.is_some() || has_mark_to_clear)
         {
-            let directories: Vec<Uuid> =
-                self.replicas.iter().map(|replica| self.replica_directory(*replica, ctx)).collect();
+            let directories: Vec<Uuid> = self.replicas.iter().map(target_directory).collect();
             if directories != current_partition.directories {
                 record.directories = Some(directories);
             }

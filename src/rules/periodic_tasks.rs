@@ -6,6 +6,7 @@
 
 use super::broker_changes::PARTITIONS_PER_SLICE_MAX;
 use super::leader_eligibility::{LeaderEligibility, is_active};
+use super::offline_partitions::may_need_comparison;
 use super::partition_change::Election;
 use super::{
     BrokerChangePlan, Decision, DecisionContext, SoftStateChange, broker_changes, delegation_tokens,
@@ -68,7 +69,9 @@ pub fn elect_leaderless(
     let needs_election = |eligibility: &LeaderEligibility<'_>, partition: PartitionView<'_>| {
         partition.leader().is_none()
             && (can_elect_clean_leader(ctx, partition)
-                || can_elect_unclean_leader(ctx, eligibility, partition))
+                || can_elect_unclean_leader(ctx, eligibility, partition)
+                || (may_need_comparison(partition)
+                    && has_active_broker(ctx, &partition.replicas())))
     };
     elect_leaders(ctx, from, None, needs_election)
 }

@@ -345,6 +345,8 @@ pub static TABLE: &[SupportedKey] = &[
     }, "name of the cluster in the web console, such as production; unset: the cluster id"),
     SupportedKey::flag_key("yakt.crash.detection.enable", |settings, value| settings.yakt_crash_detection_enable = value,
         "whether a broker is fenced, and a leader is replaced, as soon as its process has ended, and not after a timeout"),
+    SupportedKey::flag_key(super::LOG_COMPARISON_KEY, |_, _| {},
+        "whether logs are compared before a replica that may lack records is elected, and one with a new directory waits; false: elect as Kafka does"),
     SupportedKey::number_key("yakt.moves.max", 1..=200, |settings, value| settings.yakt_moves_max = value as usize,
         "most partitions that a decommission or a rebalance moves at one time"),
     SupportedKey::number_key("yakt.moves.max.per.broker", 1..=200, |settings, value| settings.yakt_moves_max_per_broker = value as usize,
@@ -354,7 +356,7 @@ pub static TABLE: &[SupportedKey] = &[
     SupportedKey::number_key("yakt.moves.broker.timeout.ms", 1_000..=LONG_MAX, |settings, value| settings.yakt_moves_broker_timeout_ms = value,
         "how long moves wait for a broker that is down, before they are planned without it; how long the id of a decommissioned broker stays reserved"),
     SupportedKey::flag_key("yakt.moves.sizes", |settings, value| settings.yakt_moves_sizes = value,
-        "ask brokers for the sizes of replicas and for free space during moves, and for their configuration files; false: connect to no broker, and balance by count"),
+        "ask brokers for the sizes of replicas and for free space during moves, for their configuration files, and for the logs of offline partitions; false: connect to no broker, and balance by count"),
     SupportedKey::text_key("yakt.moves.client.config", |settings, value| {
         settings.yakt_moves_client_config = (!value.is_empty()).then(|| PathBuf::from(value));
         Ok(())

@@ -33,3 +33,33 @@ pub static CONFIGS_RESPONSE: MessageSchema = MessageSchema::of(ApiKey::DescribeC
         ]),
     ]),
 ]);
+
+/// The response of ListOffsets, version 6.
+#[rustfmt::skip]
+pub(crate) static LIST_OFFSETS_RESPONSE: MessageSchema = MessageSchema::of(ApiKey::ListOffsets, 6, &[
+    int32("throttle_time_ms"),
+    structs("topics", &[
+        string("name"),
+        structs("partitions", &[
+            int32("partition_index"), int16("error_code"), int64("timestamp"), int64("offset"), int32("leader_epoch"),
+        ]),
+    ]),
+]);
+
+/// The response of Fetch, version 13.
+#[rustfmt::skip]
+pub(crate) static FETCH_RESPONSE: MessageSchema = MessageSchema::of(ApiKey::Fetch, 12, &[
+    int32("throttle_time_ms"), int16("error_code"), int32("session_id"),
+    structs("responses", &[
+        uuid("topic_id"),
+        structs("partitions", &[
+            int32("partition_index"), int16("error_code"), int64("high_watermark"), int64("last_stable_offset"),
+            int64("log_start_offset"),
+            structure("diverging_epoch", &[int32("epoch"), int64("end_offset")]).tag(0),
+            structure("current_leader", &[int32("leader_id"), int32("leader_epoch")]).tag(1),
+            structure("snapshot_id", &[int64("end_offset"), int32("epoch")]).tag(2),
+            structs("aborted_transactions", &[int64("producer_id"), int64("first_offset")]).nullable(),
+            int32("preferred_read_replica"), bytes("records").nullable(),
+        ]),
+    ]),
+]);

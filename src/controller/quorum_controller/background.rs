@@ -22,6 +22,7 @@ impl ActiveController<'_> {
             return;
         }
         self.write_voters();
+        self.retry_requests_awaiting_logs();
         self.run_next_slice();
         self.run_background_tasks();
     }

@@ -84,6 +84,8 @@ impl QuorumController {
             last_step_at: now.ticks,
             tasks_paused_until: now.ticks,
             refusal_log: RefusalLog::default(),
+            requests_awaiting_logs: Vec::new(),
+            retry_awaiting_at: now.ticks,
         });
     }
 
@@ -125,6 +127,7 @@ impl QuorumController {
 impl ActiveController<'_> {
     /// Writes the first records of a term. Repeated after a resync, for those that were not committed.
     pub(super) fn begin_term(&mut self) {
+        self.leader.soft_state.replica_logs.clone_from(&self.node.replica_logs);
         self.leader.schedule.reschedule_demotion_check(&self.leader.ahead_image, self.now.ticks);
         if self.leader.ahead_image.last_epoch() == self.leader.epoch {
             self.write_voters();

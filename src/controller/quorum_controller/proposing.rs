@@ -42,6 +42,8 @@ impl ActiveController<'_> {
                 }
                 if records.iter().any(is_unfence_record) {
                     self.leader.schedule.on_broker_unfenced(self.now.ticks);
+                } else if records.iter().any(marks_replaced_directory) {
+                    self.leader.schedule.request_leaderless_elections(self.now.ticks);
                 }
             }
             Err(Rejected::Unencodable(error)) if is_first => {
@@ -114,6 +116,12 @@ impl ActiveController<'_> {
         }
         self.begin_resync();
     }
+}
+
+/// Whether the record makes a replica available again in a new directory.
+fn marks_replaced_directory(record: &Record) -> bool {
+    let Record::PartitionChange(change) = record else { return false };
+    change.directories.as_ref().is_some_and(|ids| ids.contains(&crate::ids::directory::REPLACED))
 }
 
 fn is_unfence_record(record: &Record) -> bool {

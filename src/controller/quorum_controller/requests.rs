@@ -8,7 +8,13 @@ use super::{ActiveController, QueuedRequest};
 use crate::controller::{ChangeSource, RecordOrigin};
 use crate::records::NoOpRecord;
 use crate::refusal::{self, Refusal};
+use crate::rules::offline_partitions::logs_are_awaited;
 use crate::rules::{Decision, SoftStateChange};
+
+/// Most requests that wait for the answers of brokers. Further ones fail with a retriable error.
+const AWAITING_REQUESTS_MAX: usize = 64;
+/// They are decided again after new answers, and otherwise after this time, which also applies their timeouts.
+const AWAITING_RETRY_MS: i64 = 500;
 
 impl ActiveController<'_> {
     pub(super) fn on_request(&mut self, queued_request: QueuedRequest) {
@@ -24,6 +30,15 @@ impl ActiveController<'_> {
                 }
             }
             _ => self.decide(queued_request),
+        }
+    }
+
+    /// Decides the requests again that wait for the answers of brokers, if that is due.
+    pub(super) fn retry_requests_awaiting_logs(&mut self) {
+        if self.leader.retry_awaiting_at <= self.now.ticks {
+            for queued_request in std::mem::take(&mut self.leader.requests_awaiting_logs) {
+                self.on_request(queued_request);
+            }
         }
     }
 
@@ -63,6 +78,13 @@ impl ActiveController<'_> {
             }
         }
         match result {
+            Err(refusal)
+                if refusal.text == logs_are_awaited().text
+                    && self.leader.requests_awaiting_logs.len() < AWAITING_REQUESTS_MAX =>
+            {
+                self.leader.retry_awaiting_at = self.now.ticks.plus_ms(AWAITING_RETRY_MS);
+                self.leader.requests_awaiting_logs.push(queued_request);
+            }
             Err(refusal) => self.defer_response(queued_request.into(), Err(refusal)),
             Ok(decision) => {
                 let origin = RecordOrigin {
@@ -110,6 +132,7 @@ impl ActiveController<'_> {
             }
             return false;
         }
+        self.leader.soft_state.note_log_end(self.leader.ahead_image.end_offset());
         for change in soft_state_changes {
             match &change {
                 SoftStateChange::Mutations { owner, bucket } => {

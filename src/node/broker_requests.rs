@@ -1,0 +1,55 @@
+//! Requests to brokers whose responses are checked: for their form, and for who has sent them.
+
+use anyhow::{Context, Result, bail, ensure};
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::DescribeConfigsRequest;
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::protocol::{Decodable, Request};
+
+use crate::api::message_schemas::{CONFIGS_RESPONSE, MessageSchema, check_response};
+use crate::client::kafka_client::KafkaClient;
+use crate::ids::{BrokerId, ConfigKind};
+
+const DESCRIBE_CONFIGS_VERSION: i16 = 4;
+/// Most memory that one response of [`send_checked`] may take when it is decoded.
+const DECODED_BYTES_MAX: usize = 64 << 20;
+
+/// Checks that this broker is at the other end of the connection, and not another one behind the same address. A broker
+/// refuses DescribeConfigs for any other id. Returns `false` if the controller's principal may not ask.
+pub(super) async fn check_identity(client: &mut KafkaClient, id: BrokerId) -> Result<bool> {
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(ConfigKind::Broker as i8)
+        .with_resource_name(id.0.to_string().into())
+        .with_configuration_keys(Some(vec!["process.roles".into()]));
+    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+    let response =
+        send_checked(client, &CONFIGS_RESPONSE, DESCRIBE_CONFIGS_VERSION, &request).await?;
+    let result = response.results.first().context("its response is empty")?;
+    match ResponseError::try_from_code(result.error_code) {
+        Some(ResponseError::ClusterAuthorizationFailed) => return Ok(false),
+        Some(ResponseError::InvalidRequest) => {
+            bail!("another broker answers at {}", client.address)
+        }
+        Some(error) => bail!("DescribeConfigs failed: {error}"),
+        None => {}
+    }
+    // A YAKt node also responds for registered brokers, without their files.
+    let mut roles = result.configs.iter().filter_map(|config| config.value.as_deref());
+    ensure!(roles.any(|roles| roles.contains("broker")), "{} is not a broker", client.address);
+    Ok(true)
+}
+
+/// Sends a request, and checks the response against its schema before it is decoded: the decoder reserves memory for any
+/// length that a response claims.
+pub(super) async fn send_checked<R: Request>(
+    client: &mut KafkaClient,
+    schema: &MessageSchema,
+    version: i16,
+    request: &R,
+) -> Result<R::Response> {
+    let mut body = client.send_without_decoding(version, request).await?;
+    let decoded_bytes =
+        check_response(schema, version, &body).context("its response is invalid")?;
+    ensure!(decoded_bytes <= DECODED_BYTES_MAX, "its response is too large");
+    R::Response::decode(&mut body, version)
+}
