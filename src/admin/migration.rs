@@ -13,7 +13,7 @@
 //! | `remove_controller_role` | makes a broker of a combined server |
 
 pub mod checks;
-pub(super) mod supported_clusters;
+mod supported_clusters;
 pub mod log_follower;
 pub mod log_copy_writer;
 pub(super) mod unfinished;

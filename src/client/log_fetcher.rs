@@ -255,6 +255,9 @@ pub(super) fn check_error_code(code: i16) -> Result<()> {
             "{error:?} ({code}): this user lacks a permission on the cluster; reading the metadata log needs \
              ClusterAction and Describe"
         ),
+        Some(error @ ResponseError::MismatchedEndpointType) => {
+            bail!("{error:?} ({code}): this is the listener of a broker; name that of a controller")
+        }
         Some(error @ ResponseError::InconsistentClusterId) => {
             bail!(
                 "{error:?} ({code}): it belongs to another cluster than the one that was read before"

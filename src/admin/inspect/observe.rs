@@ -4,11 +4,13 @@
 //! | file | contents |
 //! |---|---|
 //! | `quorum_follower` | fetches the committed records, and applies them |
+//! | `observed_state` | the image that follows from them |
 //! | `observer_publisher` | the `PublishedState` of an observer, and its age |
 //! | `observer_directory` | the directory of `yakt observe`: its owner, snapshots, gaps |
 //! | `observed_log` | the segments in it, as the history for HTTP |
 
 mod observed_log;
+mod observed_state;
 mod observer_directory;
 mod observer_publisher;
 mod quorum_follower;

@@ -58,14 +58,12 @@ fn zookeeper_migration_state(copies: &KafkaQuorumCopies) -> Result<Option<i8>> {
 }
 
 /// Whether a cluster with this image can be in a migration from ZooKeeper.
-pub(crate) fn has_zookeeper_records(image: &Image) -> bool {
+fn has_zookeeper_records(image: &Image) -> bool {
     image.features().metadata_version() <= Some(gate::KAFKA_3_9)
 }
 
 /// The state in the last ZkMigrationStateRecord of these batches.
-pub(crate) fn last_zookeeper_state(
-    batches: impl Iterator<Item = Result<Batch>>,
-) -> Result<Option<i8>> {
+fn last_zookeeper_state(batches: impl Iterator<Item = Result<Batch>>) -> Result<Option<i8>> {
     let mut state = None;
     for batch in batches {
         for record in batch?.decode()? {

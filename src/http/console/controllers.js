@@ -32,12 +32,15 @@ function state(it, quorum) {
 export function Controllers() {
   const { at } = useAddress();
   const quorum = useRead("/v1/quorum");
+  const unled = useRead("/v1/cluster").data?.observer
+    ? html`<${State} is="bad">Active controller: unknown<//>. The observer does not reach one.`
+    : html`<${State} is="bad">Active controller: none<//>. Metadata writes are unavailable; brokers keep running with the metadata they have.`;
   return html`
     <h1>Controllers</h1>
     <${Answer} read=${quorum}>${(/** @type {any} */ it) => html`
       <p class="sentence">${
         it.leader === null
-          ? html`<${State} is="bad">Active controller: none<//>. Metadata writes are unavailable; brokers keep running with the metadata they have.`
+          ? unled
           : html`<${State} is="good">Active controller: ${it.leader}<//> in <span title=${ABOUT_EPOCH}>epoch ${it.term}</span>.`
       }
         ${it.voters.length === 1 && " A single controller tolerates no failure: add two controllers."}</p>

@@ -130,11 +130,14 @@ function Status({ health, cluster }) {
     return html`<p class="status" role="status"><span class="state bad">${text}</span></p>`;
   }
   const isLed = quorum?.leader !== null;
+  // An observer without a leader is cut off, and does not know whether there is one.
+  const isObserver = quorum?.node === -1;
+  const unled = isObserver ? "not up to date" : "active controller: none";
   return html`
     <p class="status" role="status">
       ${isLed && health !== null && html`<a href=${link("")}><${HealthState} health=${health} cluster=${cluster} /></a>`}
-      ${isLed ? html`<span class="wide">active controller: ${quorum?.leader}</span>` : html`<span class="state bad">active controller: none</span>`}
-      <span class="wide">this node: ${quorum?.node}</span></p>`;
+      ${isLed ? html`<span class="wide">active controller: ${quorum?.leader}</span>` : html`<span class="state bad">${unled}</span>`}
+      <span class="wide">${isObserver ? "observer" : `this node: ${quorum?.node}`}</span></p>`;
 }
 
 const Keys = () => html`

@@ -18,12 +18,28 @@ export function Overview({ cluster, health }) {
     ${at === null && html`<${Answer} read=${health}>${(/** @type {any} */ found) => html`<${Health} health=${found} cluster=${it} />`}<//>`}
     <${Answer} read=${cluster}>${() => html`
       <${Figures} cluster=${it} voters=${voters?.length} problems=${health.data?.problems ?? []} />
-      ${it.controller === null && at === null && html`<p class="note">Without an active controller, these figures are the last known state.</p>`}
+      ${it.controller === null && at === null && html`<p class="note">Without ${it.observer ? "contact to " : ""}an active controller, these figures are the last known state.</p>`}
       ${it.brokers === 0 && it.controller !== null && at === null && html`<${FirstBroker} cluster=${it.cluster_id} voters=${voters ?? []} />`}
     `}<//>
+    ${it?.observer && at === null && html`<${Observer} report=${it.observer} />`}
     <h2>Recent changes</h2>
     <${RecentChanges} query=${{}} limit=${10} none="No changes yet." />
     ${it !== null && html`<p class="note">Cluster id ${it.cluster_id}, metadata.version ${it.metadata_version ?? "not set"}</p>`}`;
+}
+
+/**
+ * What `yakt observe` cannot know, and whether the cluster could migrate.
+ * @param {{ report: any }} props
+ */
+function Observer({ report: { confirmed_at, gap, migration_obstacles: obstacles, migration_warnings: warnings } }) {
+  const findings = [...obstacles.map((/** @type {string} */ it) => `Obstacle: ${it}.`)];
+  findings.push(...warnings.map((/** @type {string} */ it) => `Warning: ${it}.`));
+  return html`
+    <h2>Observer</h2>
+    <p class="note">YAKt only reads the metadata log of this cluster. The log has neither the authors of changes nor the heartbeats of brokers.
+      ${gap !== null && ` The history has a gap from offset ${gap.from} to ${gap.to}, and begins after it.`}</p>
+    ${confirmed_at !== null && html`<p>Migration to YAKt: ${obstacles.length > 0 ? "not possible yet" : "no obstacles found"}.</p>`}
+    ${findings.map((text) => html`<p class="note">${withCommands(text)}</p>`)}`;
 }
 
 /** @param {{ cluster: any, voters?: number, problems: any[] }} props */
@@ -44,7 +60,7 @@ function Figures({ cluster: it, voters, problems }) {
       "Controllers",
       voters,
       it.controller === null
-        ? html`<${State} is="bad">none is active<//>`
+        ? html`<${State} is="bad">${it.observer ? "not reached" : "none is active"}<//>`
         : votersDown > 0
           ? html`<${State} is="attention">${number(votersDown)} down<//>`
           : `node ${it.controller} is active`,

@@ -1,7 +1,5 @@
 //! Groups the log by origin: consecutive records with the same origin are one entry.
 
-use std::borrow::Cow;
-
 use anyhow::Result;
 use serde_json::Value;
 
@@ -58,6 +56,9 @@ pub(super) fn batch_audit_entries(
             }
         },
     )?;
+    if logged_batch.origins.is_empty() {
+        entries.iter_mut().for_each(|entry| entry.because = None);
+    }
     entries.retain(|entry| filter.matches_entry(entry));
     Ok(entries)
 }
@@ -81,6 +82,12 @@ pub(super) fn describe_by_origin(
     mut visit: impl FnMut(OriginChanges<'_>),
 ) -> Result<()> {
     let LoggedBatch { batch, origins, .. } = logged_batch;
+    // Apache's logs do not have origins.
+    let unknown_origin = origins.is_empty().then(|| {
+        let count = u32::try_from(batch.record_count()).unwrap_or(0);
+        [(count, RecordOrigin::background_task(BackgroundTask::Unknown))]
+    });
+    let origins = unknown_origin.as_ref().map_or(origins.as_slice(), |origin| origin.as_slice());
     if !origins.iter().any(|(_, origin)| is_selected(origin)) {
         return Ok(());
     }
@@ -121,7 +128,7 @@ pub(super) fn describe_by_origin(
     Ok(())
 }
 
-/// The entries of a batch, in the format of `/v1/audit`. Apache's logs do not have origins.
+/// The entries of a batch, in the format of `/v1/audit`.
 pub fn audit_entries(logged_batch: &LoggedBatch, names: &ResourceNames) -> Result<Vec<Value>> {
     matching_audit_entries(logged_batch, names, &ChangeFilter::default(), None)
 }
@@ -133,19 +140,6 @@ pub(crate) fn matching_audit_entries(
     filter: &ChangeFilter,
     image_before: Option<&Image>,
 ) -> Result<Vec<Value>> {
-    let has_origins = !logged_batch.origins.is_empty();
-    let count = u32::try_from(logged_batch.batch.record_count()).unwrap_or(0);
-    let without_origin = || LoggedBatch {
-        origins: vec![(count, RecordOrigin::background_task(BackgroundTask::Unknown))],
-        ..logged_batch.clone()
-    };
-    let logged_batch =
-        if has_origins { Cow::Borrowed(logged_batch) } else { Cow::Owned(without_origin()) };
-    let entries = batch_audit_entries(&logged_batch, names, filter, image_before)?.into_iter().map(
-        |mut entry| {
-            entry.because = entry.because.filter(|_| has_origins);
-            Ok(serde_json::to_value(entry)?)
-        },
-    );
-    entries.collect()
+    let entries = batch_audit_entries(logged_batch, names, filter, image_before)?;
+    entries.into_iter().map(|entry| Ok(serde_json::to_value(entry)?)).collect()
 }

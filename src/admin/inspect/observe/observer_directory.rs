@@ -15,15 +15,14 @@ use anyhow::{Context, Result, ensure};
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::observed_log::ObservedLog;
-use crate::admin::migration::supported_clusters::{has_zookeeper_records, last_zookeeper_state};
+use super::observed_state::ObservedState;
 use crate::admin::migration::unfinished::OBSERVER_MARKER;
 use crate::feed::metadata_log::{LogHistory, MetadataLog};
-use crate::feed::snapshot_file::{self, SnapshotId};
+use crate::feed::snapshot_file::SnapshotId;
 use crate::files::{create_directory, rename_file, temp_path, write_durably};
 use crate::format::bootstrap_checkpoint::LOG_DIRECTORY;
 use crate::format::directory_locks::LockedDirectory;
 use crate::ids::Millis;
-use crate::image::Image;
 use crate::metrics::observer_report::HistoryGap;
 use crate::records::batch::Batch;
 use crate::settings::{Settings, parse_properties};
@@ -104,44 +103,34 @@ impl ObserverDirectory {
         MetadataLog::new(self.log.end_offset(), self.log.epoch_starts(), self.log.clone())
     }
 
-    /// The state at the end of the log, with that of a migration from ZooKeeper. Blocks.
-    pub(super) fn last_state(&self) -> Result<(Image, Option<i8>)> {
-        let end = self.log.end_offset();
-        let mut image = self.log.state(-1, end)?.context("the log has no snapshot")?;
-        let mut zookeeper_state = None;
-        if let Some(snapshot) =
-            self.log.snapshots().last().filter(|_| has_zookeeper_records(&image))
-        {
-            zookeeper_state = last_zookeeper_state(snapshot_file::read(snapshot.path())?)?;
+    /// The state at the end of the log. Blocks.
+    pub(super) fn last_state(&self) -> Result<ObservedState> {
+        let snapshot = self.log.snapshots().pop();
+        let state = snapshot.map(|snapshot| ObservedState::load(snapshot.path(), snapshot.id()));
+        let mut state = state.transpose()?.unwrap_or_default();
+        while state.image.end_offset() < self.log.end_offset() {
+            let batches = self.log.read(state.image.end_offset(), READ_BYTES)?;
+            batches.iter().try_for_each(|batch| state.apply_batch(batch))?;
         }
-        while image.end_offset() < end {
-            let batches = self.log.read(image.end_offset(), READ_BYTES)?;
-            batches.iter().try_for_each(|batch| image.apply_batch(batch, &[]))?;
-            if has_zookeeper_records(&image) {
-                zookeeper_state =
-                    last_zookeeper_state(batches.into_iter().map(Ok))?.or(zookeeper_state);
-            }
-        }
-        Ok((image, zookeeper_state))
+        Ok(state)
     }
 
-    /// Appends the batches that have led to this image, all or none. A snapshot that is due is written in the background.
+    /// Appends the batches that have led to this state, all or none. A snapshot that is due is written in the background.
     pub(super) fn append(
         &mut self,
         batches: &[Batch],
-        image: &Image,
-        zookeeper_state: Option<i8>,
+        state: &ObservedState,
         now: Millis,
     ) -> Result<()> {
         let is_due = self.log.is_snapshot_due(batches, &self.settings)
-            && image.open_transaction().is_none()
+            && state.image.open_transaction().is_none()
             && self.snapshot_task.as_ref().is_none_or(JoinHandle::is_finished);
         self.log.append(batches, is_due)?;
         if is_due {
-            let (log, image) = (Arc::clone(&self.log), image.clone());
+            let (log, state) = (Arc::clone(&self.log), state.clone());
             let settings = Arc::clone(&self.settings);
             self.snapshot_task = Some(spawn_blocking(move || {
-                let result = log.write_snapshot(&image, zookeeper_state);
+                let result = log.write_snapshot(&state.image, state.zookeeper_state);
                 if let Err(error) = result.and(log.delete_old_history(&settings, now)) {
                     tracing::warn!("cannot write a snapshot or delete old history: {error:#}");
                 }

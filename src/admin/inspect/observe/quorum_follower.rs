@@ -13,15 +13,15 @@ use kafka_protocol::error::ResponseError;
 use rustix::fs::{MemfdFlags, memfd_create};
 use tokio::time::{Instant, sleep};
 
+use super::observed_state::ObservedState;
 use super::observer_directory::ObserverDirectory;
 use super::observer_publisher::{LOADING, ObserverPublisher};
 use crate::admin::migration::checks::check_observed_cluster;
-use crate::admin::migration::supported_clusters::{has_zookeeper_records, last_zookeeper_state};
 use crate::client::kafka_client::BootstrapControllers;
 use crate::client::log_fetcher::{self, FetchedNext, LeaderConnection};
 use crate::client::quorum_description::{HostAndPort, QuorumDescription, describe_quorum};
 use crate::feed::metadata_log::MetadataLog;
-use crate::feed::snapshot_file::{self, SnapshotId};
+use crate::feed::snapshot_file::SnapshotId;
 use crate::ids::{Millis, Offset};
 use crate::image::{ApplyError, Image};
 use crate::records::batch::Batch;
@@ -56,12 +56,7 @@ pub(crate) struct QuorumFollower {
     security: ConnectionSecurity,
     /// The addresses that the user has given.
     servers: Vec<HostAndPort>,
-    /// It includes an open metadata transaction.
-    image: Image,
-    /// The state of a migration from ZooKeeper, which the image does not keep.
-    zookeeper_state: Option<i8>,
-    /// The log time at which the last epoch began, if that is in the records that were fetched.
-    epoch_start_time: Option<Millis>,
+    state: ObservedState,
     directory: Option<ObserverDirectory>,
     publisher: ObserverPublisher,
     leader: Option<LeaderConnection>,
@@ -84,9 +79,7 @@ impl QuorumFollower {
             security: controllers.security.clone(),
             servers: controllers.servers.clone(),
             publisher: ObserverPublisher::new(&image, log),
-            image,
-            zookeeper_state: None,
-            epoch_start_time: None,
+            state: ObservedState { image, ..ObservedState::default() },
             directory: None,
             leader: None,
             pending_description: None,
@@ -103,13 +96,9 @@ impl QuorumFollower {
         controllers: &BootstrapControllers,
         directory: ObserverDirectory,
     ) -> Result<Self> {
-        let (image, zookeeper_state) = directory.last_state()?;
-        let gap = directory.gap();
-        let follower = Self {
-            zookeeper_state,
-            directory: Some(directory),
-            ..Self::in_memory(controllers, image)
-        };
+        let (state, gap) = (directory.last_state()?, directory.gap());
+        let without_directory = Self::in_memory(controllers, state.image.clone());
+        let follower = Self { state, directory: Some(directory), ..without_directory };
         follower.publisher.edit_report(|report| report.gap = gap);
         follower.publish_commit();
         Ok(follower)
@@ -121,7 +110,7 @@ impl QuorumFollower {
 
     /// The state after all batches that were returned.
     pub(crate) fn image(&self) -> &Image {
-        &self.image
+        &self.state.image
     }
 
     /// Whether the last error is one that no repetition can end.
@@ -131,7 +120,7 @@ impl QuorumFollower {
 
     /// For how long the leader has led, by the times in its log.
     pub(super) fn leading_ms(&self) -> Millis {
-        self.image.last_time() - self.epoch_start_time.unwrap_or_default()
+        self.state.image.last_time() - self.state.epoch_start_time.unwrap_or_default()
     }
 
     /// Returns when the leader has confirmed the state. Fails if no leader answers for some seconds.
@@ -200,8 +189,10 @@ impl QuorumFollower {
             self.pending_description =
                 (description.high_watermark >= 0).then_some((description, requested_at));
         }
-        let end =
-            SnapshotId { epoch: self.image.last_epoch(), end_offset: self.image.end_offset() };
+        let end = SnapshotId {
+            epoch: self.state.image.last_epoch(),
+            end_offset: self.state.image.end_offset(),
+        };
         let cluster_id = self.directory.as_ref().and_then(ObserverDirectory::cluster_id);
         let response = log_fetcher::fetch_from_cluster(cluster_id, &mut leader, end).await?;
         let batches = match response.outcome {
@@ -253,6 +244,7 @@ impl QuorumFollower {
         }
         // The log of a static quorum does not name its voters.
         for node in self
+            .state
             .image
             .controllers()
             .filter(|node| voters.is_empty() || state.quorum.is_voter(node.id))
@@ -278,29 +270,20 @@ impl QuorumFollower {
         if batches.is_empty() {
             return Ok(batches);
         }
-        let mut image = self.image.clone();
-        let mut epoch_start_time = self.epoch_start_time;
+        let mut state = self.state.clone();
         for (index, batch) in batches.iter().enumerate() {
-            if batch.epoch() > image.last_epoch() {
-                epoch_start_time = Some(batch.time());
-            }
-            if let Err(error) = image.apply_batch(batch, &[]) {
+            if let Err(error) = state.apply_batch(batch) {
                 if index == 0 {
-                    return Err(cannot_apply(self.image.end_offset(), &error.into()));
+                    return Err(cannot_apply(self.state.image.end_offset(), &error));
                 }
                 batches.truncate(index);
                 return self.apply_batches(batches);
             }
         }
-        if has_zookeeper_records(&image) {
-            let state = last_zookeeper_state(batches.iter().cloned().map(Ok))?;
-            self.zookeeper_state = state.or(self.zookeeper_state);
-        }
         if let Some(directory) = &mut self.directory {
-            let now = self.publisher.clock().now();
-            directory.append(&batches, &image, self.zookeeper_state, now)?;
+            directory.append(&batches, &state, self.publisher.clock().now())?;
         }
-        (self.image, self.epoch_start_time) = (image, epoch_start_time);
+        self.state = state;
         self.publish_commit();
         Ok(batches)
     }
@@ -330,23 +313,19 @@ impl QuorumFollower {
             () = log_progress => {}
             result = download => result.context("the leader's snapshot")?,
         }
-        let image = snapshot_file::load(&path, id, None).map_err(|error| {
+        let state = ObservedState::load(&path, id).map_err(|error| {
             if error.is::<ApplyError>() {
-                cannot_apply(self.image.end_offset(), &error)
+                cannot_apply(self.state.image.end_offset(), &error)
             } else {
                 error
             }
         })?;
-        let mut zookeeper_state = None;
-        if has_zookeeper_records(&image) {
-            zookeeper_state = last_zookeeper_state(snapshot_file::read(&path)?)?;
-        }
         if let Some(directory) = &mut self.directory {
             file.sync_all()?;
             directory.continue_after_download(id).await?;
             self.publisher.edit_report(|report| report.gap = directory.gap());
         }
-        (self.image, self.zookeeper_state, self.epoch_start_time) = (image, zookeeper_state, None);
+        self.state = state;
         self.publish_commit();
         Ok(())
     }
@@ -354,13 +333,13 @@ impl QuorumFollower {
     fn publish_commit(&self) {
         let log = match &self.directory {
             Some(directory) => directory.metadata_log(),
-            None => MetadataLog::without_records(self.image.end_offset(), []),
+            None => MetadataLog::without_records(self.state.image.end_offset(), []),
         };
-        self.publisher.publish_commit(&self.image, log);
+        self.publisher.publish_commit(&self.state.image, log);
     }
 
     fn confirm_if_caught_up(&mut self) {
-        let (end, now) = (self.image.end_offset(), Instant::now());
+        let (end, now) = (self.state.image.end_offset(), Instant::now());
         let was_current = self.publisher.current_state().quorum.active;
         let Some((description, requested_at)) = self.pending_description.take() else { return };
         if end < description.high_watermark {
@@ -373,8 +352,11 @@ impl QuorumFollower {
         }
         if now >= self.next_migration_check || !was_current {
             self.next_migration_check = now + MIGRATION_CHECK_INTERVAL;
-            let findings =
-                check_observed_cluster(self.image.visible(), self.zookeeper_state, &description);
+            let findings = check_observed_cluster(
+                self.state.image.visible(),
+                self.state.zookeeper_state,
+                &description,
+            );
             self.publisher.edit_report(|report| {
                 report.migration_obstacles = findings.obstacles;
                 report.migration_warnings = findings.warnings;
