@@ -18,6 +18,7 @@ mod maintenance;
 mod history_source;
 mod moves;
 mod observe;
+mod elect;
 mod policy;
 mod migrate_in_place;
 mod admit_diverged_broker;
@@ -89,6 +90,11 @@ enum Command {
     /// A demoted broker stays in sync, and leads only where no other replica is in sync. Exit status: 0 done, 2 the brokers
     /// cannot be stopped or the time of --wait is over, 1 error.
     Demote(maintenance::DemoteArgs),
+    /// Show the candidates of partitions without a leader, and elect the best one. That can lose records.
+    ///
+    /// Use it when a broker that partitions wait for does not return. Without --yes, it shows the end of each replica's log
+    /// and what could be lost. Exit status: 0 done, 2 a partition stays offline after --yes, 1 error.
+    Elect(elect::ElectArgs),
     /// Move all replicas off brokers, so that they can be removed.
     ///
     /// Shows what would move, how long it takes and what prevents it. With --yes, the active controller carries it
@@ -314,6 +320,7 @@ fn run_command(command: Option<Command>, log: &StderrLog) -> anyhow::Result<Exit
         Some(Command::Status(args)) => return status::run_status(&args),
         Some(Command::Doctor { node }) => return doctor::run_doctor(&node),
         Some(Command::CanStop(args)) => return maintenance::run_can_stop(&args),
+        Some(Command::Elect(args)) => return elect::run_elect(&args),
         Some(Command::Demote(args)) => return maintenance::run_demote(&args),
         Some(Command::Decommission(args)) => return moves::run_decommission(&args),
         Some(Command::Rebalance(args)) => return moves::run_rebalance(&args),

@@ -15,6 +15,7 @@
 //! | [`move_service`] | the task of decommissions and rebalances |
 //! | [`operation`] | the one path of YAKt's own operations: authorize, preview, commit, report |
 //! | [`maintenance_command`] | the responses to `yakt can-stop` and `yakt demote` |
+//! | [`elect_command`] | the responses to `yakt elect` |
 //! | [`policy_command`] [`policy_log`] | the responses to `yakt policy`; the log of violations |
 //! | [`event_loop`] | waits for events, runs steps, carries out their effects |
 //! | [`batch_accumulator`] | the record batch of a step |
@@ -39,6 +40,7 @@ mod event_loop_metrics;
 mod operator_log;
 pub(crate) mod operation;
 pub(crate) mod maintenance_command;
+mod elect_command;
 mod policy_command;
 mod policy_log;
 pub mod refusal_log;

@@ -48,6 +48,7 @@ use crate::rules::authorize::AclOperation::{Alter, ClusterAction, Describe, Desc
 use crate::rules::maintenance::demotion_report::DemotionReport;
 use crate::rules::maintenance::stop_check::StopReport;
 use crate::rules::moves::report::MovesReport;
+use crate::rules::offline_partitions::election_plan::ElectReport;
 use crate::rules::policy::report::PolicyReport;
 use crate::security::{ListenerSecurity, TokenValidator};
 use crate::settings::Settings;
@@ -253,6 +254,15 @@ fn all_routes() -> Vec<Route> {
             .with_description("Cancels the demotion: the broker is elected where it is the preferred leader, as soon as it is in sync.")
             .with_query::<v1::dry_run::DryRun>()
             .with_response_type::<DemotionReport>(),
+        Route::get("/v1/elect", Cluster(ApiKey::DescribeCluster, Describe), get(v1::elect::elect_leaders))
+            .with_description("The partitions without a leader: their candidates, the ends of their logs, and what an election could lose.")
+            .with_parameters(v1::elect::SELECTION)
+            .with_response_type::<ElectReport>(),
+        Route::post("/v1/elect", Each("Alter on the cluster"), post(v1::elect::elect_leaders))
+            .with_description("Elects the best running replica of each partition without a leader. That can lose acknowledged records.")
+            .with_parameters(v1::elect::SELECTION)
+            .with_query::<v1::dry_run::DryRun>()
+            .with_response_type::<ElectReport>(),
         Route::get("/v1/moves", Cluster(ApiKey::ListPartitionReassignments, Describe), get(v1::moves::get_moves))
             .with_description("The state of the controller's moves: brokers, partitions, progress, why anything waits, and the last result.")
             .with_response_type::<MovesReport>(),

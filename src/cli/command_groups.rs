@@ -13,7 +13,10 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Topic policies", &["policy"]),
     ("Broker maintenance", &["can-stop", "demote"]),
     ("Partition moves", &["decommission", "rebalance", "replication-factor", "moves"]),
-    ("Backup and recovery", &["backup", "restore", "strays", "recover", "let-go", "accept-loss"]),
+    (
+        "Backup and recovery",
+        &["backup", "restore", "elect", "strays", "recover", "let-go", "accept-loss"],
+    ),
     (
         "Migration",
         &["take-over", "hand-back", "migrate-in-place", "split", "broker-only", "export"],

@@ -140,7 +140,7 @@ fn refusal_reasons(report: &StopReport) -> Option<String> {
 }
 
 /// A closed standard output does not change the exit status, because scripts stop a node after a 0.
-fn print_outcome(text: &str, is_success: bool) -> anyhow::Result<ExitCode> {
+pub(super) fn print_outcome(text: &str, is_success: bool) -> anyhow::Result<ExitCode> {
     match print_line(text) {
         Err(error) if !error.is::<StdoutClosed>() => Err(error),
         _ => Ok(if is_success { ExitCode::SUCCESS } else { ExitCode::from(EXIT_REFUSED) }),

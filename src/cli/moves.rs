@@ -1,6 +1,6 @@
 //! `yakt decommission`, `yakt rebalance`, `yakt replication-factor` and `yakt moves`.
 
-mod report_text;
+pub(super) mod report_text;
 mod wait;
 
 use std::process::ExitCode;

@@ -25,6 +25,7 @@ use crate::api::yakt_only::{
 };
 use crate::api::{AnyResponse, AnyWriteRequest};
 use crate::refusal::{self, Refusal};
+use crate::rules::offline_partitions::election_plan::ElectRequest;
 use crate::rules::{Caller, Decision, DecisionContext, ReadContext};
 
 /// A request with a report. It is sent as the JSON `{name: request}`, and answered with `{REPORT_NAME: report}`.
@@ -77,6 +78,7 @@ pub(crate) trait Operation: Serialize + Send + Sync + Sized + 'static {
 pub(super) enum AnyOperation {
     Moves(MovesRequest),
     Policy(PolicyRequest),
+    Elect(ElectRequest),
     Maintenance(MaintenanceRequest),
 }
 
@@ -95,6 +97,7 @@ impl AnyOperation {
                 run_operation(request, router, caller, source).await
             }
             Self::Policy(request) => run_operation(request, router, caller, source).await,
+            Self::Elect(request) => run_operation(request, router, caller, source).await,
             Self::Maintenance(request) if request.action == MaintenanceAction::CanStop => {
                 run_operation(CanStop(request), router, caller, source).await
             }

@@ -5,6 +5,7 @@ pub(super) mod cluster_health;
 pub(super) mod cluster_quorum_snapshots;
 pub(super) mod deltas;
 pub(super) mod dry_run;
+pub(super) mod elect;
 pub(super) mod json_views;
 pub(super) mod kafka_json_codec;
 pub(super) mod describe_topics;

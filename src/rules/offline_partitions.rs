@@ -18,6 +18,8 @@
 //! another directory has the directory [`directory::REPLACED`] until its partition has a leader. Without ELR, a partition
 //! whose last replica in sync has shut down uncleanly is *recovering* before it has a leader.
 
+pub(crate) mod election_plan;
+
 use std::cmp::Reverse;
 
 use kafka_protocol::error::ResponseError;

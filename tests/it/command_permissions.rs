@@ -98,6 +98,8 @@ fn commands_need_the_permissions_of_kafkas_requests() {
         ("moves", for_reads),
         ("policy", for_reads),
         ("can-stop 3000", for_reads),
+        ("elect", for_reads),
+        ("elect --yes", [Some("Alter"), Some("Alter"), None, None, None]),
         ("decommission 1 --yes", for_writes),
         ("demote 1 --yes", for_writes),
         ("replication-factor 3 --topic a --yes", for_writes),

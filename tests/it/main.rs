@@ -21,6 +21,7 @@ mod licenses;
 mod logins;
 mod tail_dump_diff;
 mod migrate_in_place;
+mod elect;
 mod maintenance;
 mod manual;
 mod model;

@@ -11,7 +11,9 @@ use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 /// Operations on the cluster, each with the Kafka API that needs it.
 pub(crate) type ClusterPermissions = &'static [(ApiKey, AclOperation)];
 
-const DESCRIBE_CLUSTER: ClusterPermissions = &[(ApiKey::DescribeCluster, AclOperation::Describe)];
+/// What reports need.
+pub(crate) const DESCRIBE_CLUSTER: ClusterPermissions =
+    &[(ApiKey::DescribeCluster, AclOperation::Describe)];
 const ALTER_CONFIGS: (ApiKey, AclOperation) =
     (ApiKey::IncrementalAlterConfigs, AclOperation::AlterConfigs);
 /// Moves are reassignments with throttles.
@@ -20,6 +22,8 @@ pub(crate) const CHANGE_MOVES: ClusterPermissions =
 /// AlterConfigs alone would let everyone who tunes brokers end a protection.
 pub(crate) const CHANGE_POLICY: ClusterPermissions =
     &[(ApiKey::IncrementalAlterConfigs, AclOperation::Alter), ALTER_CONFIGS];
+/// Kafka requires this for all elections, also for unclean ones.
+pub(crate) const ELECT_LEADERS: ClusterPermissions = &[(ApiKey::ElectLeaders, AclOperation::Alter)];
 /// A demotion is a configuration with elections.
 pub(crate) const CHANGE_DEMOTIONS: ClusterPermissions =
     &[(ApiKey::ElectLeaders, AclOperation::Alter), ALTER_CONFIGS];

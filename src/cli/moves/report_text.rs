@@ -184,7 +184,7 @@ fn format_optional_size(bytes: Option<u64>) -> String {
     bytes.map_or_else(|| "unknown".to_owned(), size_text)
 }
 
-fn format_table<const N: usize>(
+pub(in crate::cli) fn format_table<const N: usize>(
     header: [&str; N],
     rows: impl Iterator<Item = [String; N]>,
 ) -> Vec<String> {
