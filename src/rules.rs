@@ -20,6 +20,7 @@
 //! | [`configs`] [`config_keys`] [`topic_names`] | configurations and valid names |
 //! | [`kafka_3_9`] | brokers of the oldest supported release, and their upgrade |
 //! | [`policy`] | rules for topics, and protection against deletion |
+//! | `stored_features` | where moves, policies and demotions keep their state, and how it is treated |
 //! | [`caller`] [`authorize`] | the sender of a request, and its authorization |
 //! | [`acls`] [`derive_scram_keys`] [`delegation_tokens`] | stored security data |
 //! | [`health`] | the problems of the cluster, for every interface |
@@ -53,6 +54,7 @@ pub mod kafka_3_9;
 pub mod maintenance;
 pub mod moves;
 pub mod policy;
+pub(crate) mod stored_features;
 pub mod reassignment;
 #[cfg(test)]
 pub(crate) mod test_cluster;

@@ -121,7 +121,7 @@ with_defaults! {
         pub raft_election_max_ms: u64 = 1_000,
         /// The newest log format that this node reads, and writes if all nodes read it. No key sets it; tests
         /// do, to simulate another release.
-        pub log_format: u8 = 2,
+        pub log_format: u8 = 3,
         /// `controller.quota.window.num`: the mutation quota of this many windows can be used at once.
         pub controller_quota_window_num: i64 = 11,
         /// `controller.quota.window.size.seconds`.

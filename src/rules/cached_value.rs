@@ -20,6 +20,11 @@ impl<K: PartialEq, T> CachedValue<K, T> {
         *self.0.borrow_mut() = Some((key, Arc::clone(&value)));
         value
     }
+
+    /// Drops the value.
+    pub(crate) fn clear(&self) {
+        self.0.take();
+    }
 }
 
 impl<K, T> Default for CachedValue<K, T> {

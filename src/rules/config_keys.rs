@@ -10,6 +10,7 @@ mod topic_3_9;
 pub use broker::BROKER;
 pub use topic_3_9::{TOPIC_3_9, is_message_format};
 
+use super::stored_features::StoredFeature;
 use crate::ids::{ConfigKind, ConfigResource};
 
 /// The type of a value, with the number that DescribeConfigs uses.
@@ -132,14 +133,12 @@ pub fn is_secret(kind: ConfigKind, key: &str) -> bool {
         && find(BROKER, key).is_none_or(ConfigKey::is_sensitive)
 }
 
-/// The beginnings of the cluster-wide keys that hold the rules for topics, and the topics that are protected by name.
+/// The beginnings of the keys that hold the rules for topics, and the topics that are protected by name.
 pub const POLICY_PREFIXES: [&str; 2] = ["yakt.policy.", "yakt.protected."];
 
 /// Whether this key belongs to the topic policy, so that configuration requests can neither change nor delete it.
 pub fn is_policy_key(resource: &ConfigResource, key: &str) -> bool {
-    resource.kind == ConfigKind::Broker
-        && resource.name.is_empty()
-        && POLICY_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+    StoredFeature::of(resource, key) == Some(StoredFeature::Policy)
 }
 
 const COMPRESSION: &[&str] = &["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"];

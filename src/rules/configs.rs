@@ -20,6 +20,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::config_keys::{self, ConfigKey, ConfigSynonym, TOPIC, TOPIC_3_9};
+use super::stored_features::StoredState;
 use super::{ReadContext, kafka_3_9};
 use crate::ids::ConfigResource;
 use crate::image::Image;
@@ -47,9 +48,15 @@ pub enum ConfigSource {
 /// The dynamic configuration of one resource, by key.
 pub type Overrides<'a> = BTreeMap<&'a str, &'a str>;
 
-/// The dynamic configuration of this resource.
+/// The dynamic configuration of this resource. The defaults for all brokers include the state of moves, policies and
+/// demotions, wherever it is stored, because programs read it there from controllers.
 pub fn overrides<'a>(image: &'a Image, resource: &ConfigResource) -> Overrides<'a> {
-    image.config(resource).into_iter().flat_map(|config| config.iter()).collect()
+    let mut values: Overrides<'a> =
+        image.config(resource).into_iter().flat_map(|config| config.iter()).collect();
+    if *resource == ConfigResource::cluster() {
+        values.extend(StoredState::of(image).entries(""));
+    }
+    values
 }
 
 /// The cluster-wide dynamic defaults. YAKt's own keys are left out: they are no defaults, and topic policies can have

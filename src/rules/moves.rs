@@ -7,7 +7,7 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | [`intent`] | what the operator has requested, as cluster-wide broker configurations |
+//! | [`intent`] | what the operator has requested, as keys of the stored state |
 //! | [`sizes`] | sizes of replicas and free space, as brokers reported them |
 //! | [`planner`] [`planned_move`] `model` | which replica moves where |
 //! | `balance` `balance_topics` `balance_leaders` `unevenness` | the goals of a rebalance, and why one is missed |
@@ -59,6 +59,7 @@ use crate::ids::{BrokerId, ConfigResource, Millis, PartitionIndex, TopicId};
 use crate::image::{Image, PartitionView};
 use crate::records::{ConfigRecord, Record};
 use crate::rules::ReadContext;
+use crate::rules::stored_features::{StoredState, config_record};
 
 use intent::MoveIntent;
 use sizes::ReplicaSizes;
@@ -96,7 +97,7 @@ impl MoveContext<'_> {
 /// reassignments continue.
 pub fn removal_records(image: &Image) -> Vec<Record> {
     let mut records = cancellation_records(image);
-    records.extend(config_change(image, &ConfigResource::cluster(), intent::LAST_OPERATION, None));
+    records.extend(StoredState::of(image).change(intent::LAST_OPERATION, None));
     records
 }
 
@@ -172,12 +173,6 @@ fn config_change(
     key: &str,
     value: Option<String>,
 ) -> Option<Record> {
-    (image.config_value(resource, key) != value.as_deref()).then(|| {
-        Record::from(ConfigRecord {
-            resource_type: resource.kind as i8,
-            resource_name: resource.name.clone(),
-            name: key.to_owned(),
-            value,
-        })
-    })
+    (image.config_value(resource, key) != value.as_deref())
+        .then(|| config_record(resource, key, value))
 }

@@ -1,8 +1,7 @@
 //! Topic policies: rules for names, sizes and configurations of topics, and protection against deletion. They do the
 //! work of Kafka's `CreateTopicPolicy` and `AlterConfigPolicy` classes.
 //!
-//! Rules are stored as cluster-wide broker configurations, which brokers, Apache's controllers, backups and older releases
-//! keep without knowing them. Topic configurations are no place for them: Kafka drops unknown topic keys.
+//! Rules are keys of the stored state (`stored_features`).
 //!
 //! | key | value |
 //! |---|---|
@@ -35,8 +34,9 @@ use super::ReadContext;
 use super::cached_value::CachedValue;
 use super::config_keys::POLICY_PREFIXES;
 use super::configs::{Overrides, cluster_defaults};
+use super::stored_features::{StoredFeature, StoredState};
 use crate::features::gate;
-use crate::ids::{BrokerId, ConfigResource};
+use crate::ids::BrokerId;
 use crate::image::{ConfigurationImage, Image};
 use rule::PolicyRule;
 use values::TopicDefaultValues;
@@ -59,7 +59,7 @@ pub const MIGRATION_WARNING: &str = "this cluster has topic policies or protecte
 /// The lines of a file of rules: `RULE.FIELD` and its value.
 pub type PolicyEntries = BTreeMap<String, String>;
 
-/// The compiled rules, kept until the cluster-wide configuration changes.
+/// The compiled rules, kept until the stored state or a default for all brokers changes.
 pub type PolicyCache = CachedValue<ConfigurationImage, TopicPolicy>;
 
 /// The stored rules, compiled.
@@ -69,8 +69,8 @@ pub struct TopicPolicy {
     /// The expressions of all rules, so that one pass over a name finds all matches.
     patterns: RegexSet,
     defaults: TopicDefaultValues,
-    /// The cluster-wide configuration, which has the names of the protected topics.
-    cluster_config: Option<ConfigurationImage>,
+    /// What it was compiled from. They have the names of the protected topics.
+    configs: [Option<ConfigurationImage>; 2],
     /// Stored entries that this release cannot read, each with the reason. They are not enforced.
     pub unreadable: Vec<(String, String)>,
 }
@@ -88,18 +88,21 @@ impl TopicPolicy {
                 &Overrides::new(),
                 &cluster_defaults(view.image),
             ),
-            cluster_config: view.image.config(&ConfigResource::cluster()).cloned(),
+            configs: StoredState::of(view.image).configs().map(|config| config.cloned()),
             unreadable: errors,
         }
     }
 
     /// The same from a cache. `None` if there is neither a rule nor a protected topic.
     pub fn from_cache(view: &ReadContext<'_>, cache: &PolicyCache) -> Option<Arc<Self>> {
-        let cluster_config = view
-            .image
-            .config(&ConfigResource::cluster())
-            .filter(|config| has_policy_keys(config))?;
-        Some(cache.get(cluster_config.clone(), || Self::of(view)))
+        let configs = StoredState::of(view.image).configs();
+        let key = configs.into_iter().flatten().next().filter(|_| has_policy(view.image))?;
+        let cached_policy = || cache.get(key.clone(), || Self::of(view));
+        // The key is only one of the two configurations.
+        if cached_policy().configs.each_ref().map(Option::as_ref) != configs {
+            cache.clear();
+        }
+        Some(cached_policy())
     }
 
     /// Whether this topic cannot be deleted.
@@ -125,31 +128,22 @@ impl TopicPolicy {
 
     /// Whether this topic is protected by name.
     pub fn is_protected_by_name(&self, topic: &str) -> bool {
-        self.cluster_config
-            .as_ref()
-            .is_some_and(|config| config.get(&protection_key(topic)).is_some())
+        let key = protection_key(topic);
+        self.configs.iter().flatten().any(|config| config.get(&key).is_some())
     }
 }
 
 /// Whether the image has a rule or a protected topic.
 pub fn has_policy(image: &Image) -> bool {
-    image.config(&ConfigResource::cluster()).is_some_and(has_policy_keys)
+    POLICY_PREFIXES.iter().any(|prefix| StoredState::of(image).has_prefix(prefix))
 }
 
 /// Whether a topic is protected by name, or a rule has the field `protect`.
 pub(crate) fn may_protect_topics(image: &Image) -> bool {
     let is_protect =
         |key: &str| key.split_once('.').is_some_and(|(_, field)| field == rule::PROTECT);
-    topics_protected_by_name(image).next().is_some()
+    StoredState::of(image).has_prefix(PROTECTED_PREFIX)
         || entries_with_prefix(image, RULE_PREFIX).any(|(key, _)| is_protect(key))
-}
-
-fn has_policy_keys(config: &ConfigurationImage) -> bool {
-    config
-        .entries_with_prefix(RULE_PREFIX)
-        .chain(config.entries_with_prefix(PROTECTED_PREFIX))
-        .next()
-        .is_some()
 }
 
 /// The key that protects this topic by name.
@@ -185,11 +179,15 @@ pub fn stored_modes(image: &Image) -> BTreeMap<&str, PolicyMode> {
 /// The voters whose release does not enforce rules. `None` if the metadata.version has no registrations of controllers,
 /// so that their releases are unknown.
 pub fn outdated_voters(view: &ReadContext<'_>) -> Option<Vec<BrokerId>> {
-    voters_without_feature(view, SUPPORT_FEATURE)
+    StoredFeature::Policy.outdated_voters(view)
 }
 
 /// The same for any of the features that only YAKt's controllers list.
 pub fn voters_without_feature(view: &ReadContext<'_>, feature: &str) -> Option<Vec<BrokerId>> {
+    // A program that follows Apache's controllers is no node of their quorum, and has nothing to upgrade.
+    if view.quorum.node_id < 0 {
+        return Some(Vec::new());
+    }
     let has_registrations =
         view.image.features().metadata_version() >= Some(gate::CONTROLLER_REGISTRATION);
     let enforces = |id: &BrokerId| {
@@ -203,13 +201,12 @@ pub fn voters_without_feature(view: &ReadContext<'_>, feature: &str) -> Option<V
     has_registrations.then(|| voters.filter(|id| !enforces(id)).collect())
 }
 
-/// The cluster-wide keys with this prefix, without it.
+/// The stored keys with this prefix, without it.
 fn entries_with_prefix<'a>(
     image: &'a Image,
     prefix: &'static str,
 ) -> impl Iterator<Item = (&'a str, &'a str)> {
-    let config = image.config(&ConfigResource::cluster());
-    let entries = config.into_iter().flat_map(move |config| config.entries_with_prefix(prefix));
+    let entries = StoredState::of(image).entries(prefix).into_iter();
     entries.map(move |(key, value)| (&key[prefix.len()..], value))
 }
 

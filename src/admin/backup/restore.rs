@@ -30,9 +30,8 @@ use crate::ids::{BrokerId, ConfigKind, ConfigResource, Millis, base64};
 use crate::image::acls::LITERAL;
 use crate::image::{Image, TopicView};
 use crate::records::{AccessControlEntryRecord, UserScramCredentialRecord};
-use crate::rules::config_keys::is_policy_key;
-use crate::rules::maintenance::demotions::broker_from_key;
 use crate::rules::moves::ConfigsWithoutMoves;
+use crate::rules::stored_features::{StoredFeature, StoredState};
 
 /// Maximum of partitions, or of other entries, in one request: a single decision writes them all.
 const REQUEST_ENTRIES_MAX: usize = 5_000;
@@ -77,6 +76,8 @@ pub struct RestorePlan {
     pub topics: Vec<RestoreTopic>,
     acls: Vec<AccessControlEntryRecord>,
     configs: BTreeMap<ConfigResource, BTreeMap<String, String>>,
+    /// The keys of the stored features that a restore brings back.
+    stored_keys: BTreeMap<String, String>,
     quotas: Vec<EntryData>,
     scram_credentials: Vec<UserScramCredentialRecord>,
     /// What cannot be restored, and why.
@@ -199,6 +200,7 @@ impl RestorePlan {
             topics,
             acls,
             configs,
+            stored_keys,
             quotas,
             scram_credentials: users,
             obstacles: _,
@@ -208,6 +210,7 @@ impl RestorePlan {
         topics.is_empty()
             && acls.is_empty()
             && configs.is_empty()
+            && stored_keys.is_empty()
             && quotas.is_empty()
             && users.is_empty()
     }
@@ -301,14 +304,21 @@ impl RestorePlan {
             }
             let current_value = current_image.config(resource);
             let mut keys = configs.get(resource);
-            // A demotion belongs to a maintenance at the time of the backup.
-            keys.retain(|key, _| broker_from_key(resource, key).is_none());
+            keys.retain(|key, _| StoredFeature::of(resource, key).is_none());
             keys.retain(|key, value| {
                 current_value.and_then(|current_value| current_value.get(key)) != Some(value)
             });
             if !keys.is_empty() {
                 self.configs.insert(resource.clone(), keys);
             }
+        }
+        if selection.includes_topic(None) {
+            let current_state = StoredState::of(current_image);
+            let entries = StoredState::of(backup).entries("").into_iter().filter(|(key, value)| {
+                StoredFeature::of_key(key).is_some_and(|feature| feature.row().is_restored)
+                    && current_state.get(key) != Some(*value)
+            });
+            self.stored_keys.extend(entries.map(|(key, value)| (key.to_owned(), value.to_owned())));
         }
     }
 
@@ -365,9 +375,6 @@ impl RestorePlan {
             )
             .await?;
         }
-        if self.acls.is_empty() && self.configs.is_empty() && self.quotas.is_empty() {
-            return Ok(());
-        }
         let mut client = controllers.send_to_any_controller(async |client| Ok(client)).await?;
         for acls in self.acls.chunks(REQUEST_ENTRIES_MAX) {
             let creations = acls.iter().map(acl_creation).collect();
@@ -378,8 +385,6 @@ impl RestorePlan {
             }
         }
         for (resource, keys) in self.configs {
-            let (policy, keys): (BTreeMap<_, _>, BTreeMap<_, _>) =
-                keys.into_iter().partition(|(key, _)| is_policy_key(&resource, key));
             let configs = keys.iter().map(|(key, value)| {
                 AlterableConfig::default()
                     .with_name(str_bytes(key))
@@ -394,10 +399,10 @@ impl RestorePlan {
             for result in response.responses {
                 check_error_code(result.error_code, result.error_message.as_ref())?;
             }
-            if !policy.is_empty() {
-                let request = YaktRequest::Policy(PolicyRequest::restore(policy));
-                send_to_leader(controllers, cluster_id, &request).await?;
-            }
+        }
+        if !self.stored_keys.is_empty() {
+            let request = YaktRequest::Policy(PolicyRequest::restore(self.stored_keys));
+            send_to_leader(controllers, cluster_id, &request).await?;
         }
         for quotas in self.quotas.chunks(REQUEST_ENTRIES_MAX) {
             let request = AlterClientQuotasRequest::default().with_entries(quotas.to_vec());

@@ -10,14 +10,15 @@ use serde::{Deserialize, Serialize};
 
 use super::YaktResponse;
 use crate::api::check_record_count;
-use crate::ids::{ConfigKind, ConfigResource};
-use crate::records::{ConfigRecord, Record};
+use crate::ids::ConfigResource;
+use crate::records::Record;
 use crate::refusal::{self, Refusal, invalid_request};
 use crate::rules::config_keys::is_policy_key;
 use crate::rules::configs::alter::TEXT_BYTES_MAX;
 use crate::rules::policy::guard::PolicyGuard;
 use crate::rules::policy::report::{PolicyListing, PolicyReport};
 use crate::rules::policy::{self, PolicyEntries, RULE_PREFIX, TopicPolicy, file, protection_key};
+use crate::rules::stored_features::StoredState;
 use crate::rules::{Decision, DecisionContext, ReadContext};
 
 /// Most topics that are protected by name. A rule protects any number.
@@ -47,7 +48,7 @@ pub enum PolicyAction {
     Protect(Vec<String>),
     /// Ends the protection by name of these topics.
     Unprotect(Vec<String>),
-    /// Sets these cluster-wide keys of the policy to their values in a backup, and keeps the others.
+    /// Sets these keys of the policy to their values in a backup, and keeps the others.
     Restore(BTreeMap<String, String>),
 }
 
@@ -103,22 +104,15 @@ impl PolicyRequest {
             PolicyAction::Unprotect(topics) => unprotect_topics(view, topics)?,
             PolicyAction::Restore(keys) => restore_policy(keys)?,
         };
-        let cluster = ConfigResource::cluster();
-        let changes = changes.into_iter();
-        let changes = changes
-            .filter(|(key, value)| view.image.config_value(&cluster, key) != value.as_deref());
-        let record = |(name, value)| {
-            let resource_type = ConfigKind::Broker as i8;
-            let resource_name = String::new();
-            Record::from(ConfigRecord { resource_type, resource_name, name, value })
-        };
-        let records: Vec<_> = changes.map(record).collect();
+        let state = StoredState::of(view.image);
+        let records: Vec<_> =
+            changes.into_iter().filter_map(|(key, value)| state.change(&key, value)).collect();
         check_record_count(&records)?;
         Ok(records)
     }
 }
 
-/// The new values of cluster-wide keys; `None` deletes the key.
+/// The new values of keys; `None` deletes the key.
 type KeyChanges = BTreeMap<String, Option<String>>;
 
 /// An empty file is refused: it is more often the result of a failed command than the wish to delete all rules.

@@ -23,6 +23,7 @@ use crate::features::gate;
 use crate::ids::{BrokerId, Endpoint, Millis, ReplicaState, Voter};
 use crate::image::ControllerRegistration;
 use crate::rules::maintenance::demotions::Demotions;
+use crate::rules::stored_features::StoredState;
 use crate::rules::{Decision, DecisionContext, moves, policy};
 
 /// Most controllers in a request.
@@ -66,19 +67,14 @@ impl MigrateToKafka {
             }
         }
         let is_done = self.is_agreed && obstacles.is_empty();
-        // Apache's controllers complete running reassignments, but would never remove their throttles.
-        let mut records = moves::removal_records(ctx.image);
-        let ends_moves = moves::has_operation(ctx.image);
-        // They do not know demotions, which would take effect again after a later migration to YAKt.
-        let demotions = Demotions::of(ctx.image);
-        records.extend(demotions.brokers().into_iter().filter_map(|id| demotions.remove(id)));
+        let records = StoredState::of(ctx.image).migration_records();
         let decision = Decision::answer(YaktResponse::MigrationToKafka {
             successors,
             obstacles,
             is_done,
-            ends_moves,
+            ends_moves: moves::has_operation(ctx.image),
             has_policy: policy::has_policy(ctx.image),
-            ends_demotions: !demotions.demoted_brokers().is_empty(),
+            ends_demotions: !Demotions::of(ctx.image).demoted_brokers().is_empty(),
         });
         if is_done { Decision { records, new_controllers: voters, ..decision } } else { decision }
     }

@@ -7,6 +7,7 @@ use crate::controller::task_schedule::DueTask;
 use crate::controller::{BackgroundTask, ChangeSource, RecordOrigin};
 use crate::refusal;
 use crate::rules::maintenance::leader_transfer::transfer_leaders;
+use crate::rules::stored_features::StoredState;
 use crate::rules::{
     Decision, DisconnectedBroker, SoftStateChange, crashed_brokers, periodic_tasks,
 };
@@ -23,8 +24,21 @@ impl ActiveController<'_> {
         }
         self.write_voters();
         self.retry_requests_awaiting_logs();
+        self.relocate_stored_state();
         self.run_next_slice();
         self.run_background_tasks();
+    }
+
+    /// Moves the state of moves, policies and demotions to the place that all voters read.
+    fn relocate_stored_state(&mut self) {
+        let records = StoredState::of(&self.leader.ahead_image).relocation_records();
+        let origin = RecordOrigin::background_task(BackgroundTask::Unknown);
+        if !records.is_empty()
+            && self.leader.tasks_paused_until <= self.now.ticks
+            && self.propose_records(&records, &[], &origin).is_err()
+        {
+            self.leader.tasks_paused_until = self.now.ticks.plus_ms(FAILURE_BACKOFF_MS);
+        }
     }
 
     /// After a crash, writes the record that the other brokers must receive (`rules/crashed_brokers.rs`).

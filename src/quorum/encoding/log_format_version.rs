@@ -6,6 +6,9 @@
 //! it, and until then each node can go back to the previous release. Once an entry of a format is in the log, the store
 //! records that (`meta/format`), and older releases refuse to open it.
 //!
+//! Format 3 is encoded like format 2. It keeps away the releases that would overlook the state of moves, policies and
+//! demotions (`rules/stored_features.rs`).
+//!
 //! If a follower cannot read the format that its leader writes, both log the same message, which names the release that
 //! the follower needs.
 

@@ -9,11 +9,10 @@ use super::validate;
 use super::{CORDONED_LOG_DIRS, ConfigLayers, MIN_INSYNC_REPLICAS, Overrides};
 use crate::features::gate;
 use crate::ids::{BrokerId, ConfigKind, ConfigResource};
-use crate::records::{ClearElrRecord, ConfigRecord, Record};
+use crate::records::{ClearElrRecord, Record};
 use crate::refusal::{Refusal, invalid_config};
-use crate::rules::config_keys::{self, is_policy_key};
-use crate::rules::maintenance::demotions::broker_from_key;
-use crate::rules::moves::intent::is_managed_key;
+use crate::rules::config_keys;
+use crate::rules::stored_features::{StoredFeature, config_record};
 use crate::rules::{DecisionContext, RECORDS_PER_DECISION_MAX};
 use crate::text_normalization::list;
 
@@ -54,14 +53,8 @@ pub fn records(
     if !is_new {
         check_resource_exists(ctx, resource)?;
     }
-    let record = |(name, value): (&str, Option<&str>)| {
-        Record::from(ConfigRecord {
-            resource_type: resource.kind as i8,
-            resource_name: resource.name.clone(),
-            name: name.to_owned(),
-            value: value.map(str::to_owned),
-        })
-    };
+    let record =
+        |(key, value): (&str, Option<&str>)| config_record(resource, key, value.map(str::to_owned));
     // Each record repeats the resource name, so all records of a large request might not fit into memory.
     Ok(entries.into_iter().take(RECORDS_PER_DECISION_MAX + 1).map(record).collect())
 }
@@ -76,20 +69,17 @@ fn known_configs<'a>(kind: ConfigKind, old_config: &Overrides<'a>) -> Overrides<
 }
 
 /// Key and value of each record. Unchanged values are skipped, except for brokers, which reload a key even if
-/// its value stays the same (KAFKA-14136).
+/// its value stays the same (KAFKA-14136). A tool may write back the state of a stored feature, or omit it.
 fn changed_entries<'a>(
     resource: &ConfigResource,
     old_config: &Overrides<'_>,
     changes: &'a ConfigChanges<'_>,
 ) -> Vec<(&'a str, Option<&'a str>)> {
     let named_entries = changes.named.iter().map(|(key, value)| (*key, value.as_deref()));
+    let is_protected = |key: &str| StoredFeature::of(resource, key).is_some();
     let is_change = |(key, value): &(&str, Option<&str>)| {
-        resource.kind == ConfigKind::Broker || old_config.get(key).copied() != *value
-    };
-    let is_protected = |key: &str| {
-        is_managed_key(resource, key)
-            || is_policy_key(resource, key)
-            || broker_from_key(resource, key).is_some()
+        (resource.kind == ConfigKind::Broker && !is_protected(key))
+            || old_config.get(key).copied() != *value
     };
     let unnamed_keys = changes.unnamed.iter().filter(|key| !is_protected(key));
     let deleted_entries = unnamed_keys.map(|key| (*key, None));
@@ -118,16 +108,9 @@ fn check_key(
             ));
         }
     }
-    if is_managed_key(resource, key) && old_config.get(key).copied() != value {
-        return Err(invalid_config(format!(
-            "{key} cannot be altered: use yakt decommission, yakt rebalance, yakt replication-factor or yakt moves."
-        )));
-    }
-    if is_policy_key(resource, key) && old_config.get(key).copied() != value {
-        return Err(invalid_config(format!("{key} cannot be altered: use yakt policy.")));
-    }
-    if broker_from_key(resource, key).is_some() && old_config.get(key).copied() != value {
-        return Err(invalid_config(format!("{key} cannot be altered: use yakt demote.")));
+    if let Some(feature) = StoredFeature::of(resource, key) {
+        let commands = feature.row().commands;
+        return Err(invalid_config(format!("{key} cannot be altered: use {commands}.")));
     }
     if is_broker && key == CORDONED_LOG_DIRS {
         check_cordoned_dirs(ctx, old_config, value.unwrap_or_default())?;

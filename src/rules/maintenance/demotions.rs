@@ -1,5 +1,4 @@
-//! The demoted brokers, stored as cluster-wide broker configurations. Brokers, Apache's controllers, backups and older
-//! releases keep these keys without knowing them.
+//! The demoted brokers, as keys of the stored state (`stored_features`).
 //!
 //! | value of `yakt.demoted.ID` | meaning |
 //! |---|---|
@@ -10,9 +9,10 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::ids::{BrokerId, ConfigKind, ConfigResource, Offset, Uuid};
-use crate::image::{ConfigurationImage, Image};
-use crate::records::{ConfigRecord, Record};
+use crate::ids::{BrokerId, ConfigResource, Offset, Uuid};
+use crate::image::Image;
+use crate::records::Record;
+use crate::rules::stored_features::{StoredFeature, StoredState};
 
 /// The beginning of the keys.
 pub const DEMOTION_PREFIX: &str = "yakt.demoted.";
@@ -50,18 +50,16 @@ impl DemotionState {
 /// The demotions of an image.
 #[derive(Clone, Copy)]
 pub struct Demotions<'a> {
-    /// The cluster-wide configuration, if it has a demotion.
-    config: Option<&'a ConfigurationImage>,
+    stored_state: StoredState<'a>,
+    /// Whether there is none, so that an election looks up no key.
+    is_empty: bool,
 }
 
 impl<'a> Demotions<'a> {
     /// Those of this image.
     pub fn of(image: &'a Image) -> Self {
-        let config = image.config(&ConfigResource::cluster());
-        Self {
-            config: config
-                .filter(|config| config.entries_with_prefix(DEMOTION_PREFIX).next().is_some()),
-        }
+        let stored_state = StoredState::of(image);
+        Self { stored_state, is_empty: !stored_state.has_prefix(DEMOTION_PREFIX) }
     }
 
     /// The state of this broker.
@@ -79,11 +77,15 @@ impl<'a> Demotions<'a> {
         self.config_value(broker) == Some(&demotion_value(Some(request_id)))
     }
 
+    /// Whether a request of `--if-can-stop` has demoted this broker.
+    pub(crate) fn has_stop_approval(self, broker: BrokerId) -> bool {
+        self.config_value(broker).is_some_and(|value| value.contains(";request="))
+    }
+
     /// The brokers that are demoted or returning, in the order of their ids.
     pub fn brokers(self) -> Vec<BrokerId> {
-        let keys =
-            self.config.into_iter().flat_map(|config| config.entries_with_prefix(DEMOTION_PREFIX));
-        let mut brokers: Vec<_> = keys.filter_map(|(key, _)| parse_key(key)).collect();
+        let keys = self.stored_state.entries(DEMOTION_PREFIX).into_keys();
+        let mut brokers: Vec<_> = keys.filter_map(parse_key).collect();
         brokers.sort_unstable();
         brokers
     }
@@ -100,33 +102,36 @@ impl<'a> Demotions<'a> {
 
     /// A broker that has read this offset knows all demotions and cancellations.
     pub(super) fn last_change_offset(self) -> Offset {
-        self.config.map_or(0, |config| config.stamp().offset)
+        self.stored_state.offset().filter(|_| !self.is_empty).unwrap_or(0)
     }
 
     /// The record that demotes a broker, unless it is demoted.
     pub fn demotion_record(self, broker: BrokerId, request_id: Option<Uuid>) -> Option<Record> {
-        (!self.is_demoted(broker)).then(|| config_record(broker, Some(demotion_value(request_id))))
+        self.change(broker, Some(demotion_value(request_id))).filter(|_| !self.is_demoted(broker))
     }
 
     /// The record that cancels the demotion of a broker, if it is demoted.
     pub fn cancel(self, broker: BrokerId) -> Option<Record> {
-        self.is_demoted(broker).then(|| config_record(broker, Some(RETURNING.to_owned())))
+        self.change(broker, Some(RETURNING.to_owned())).filter(|_| self.is_demoted(broker))
     }
 
     /// The record that deletes the key of a broker, if it has one. No leader returns because of it.
     pub fn remove(self, broker: BrokerId) -> Option<Record> {
-        self.config_value(broker).map(|_| config_record(broker, None))
+        self.change(broker, None)
+    }
+
+    fn change(self, broker: BrokerId, value: Option<String>) -> Option<Record> {
+        self.stored_state.change(&demotion_key(broker), value)
     }
 
     fn config_value(self, broker: BrokerId) -> Option<&'a str> {
-        self.config?.get(&demotion_key(broker))
+        if self.is_empty { None } else { self.stored_state.get(&demotion_key(broker)) }
     }
 }
 
-/// The broker whose demotion this key stores. Configuration requests can neither change nor delete such a key: AlterConfigs
-/// would suffice to move leaders, for which Kafka requires Alter.
+/// The broker whose demotion this key stores.
 pub fn broker_from_key(resource: &ConfigResource, key: &str) -> Option<BrokerId> {
-    parse_key(key).filter(|_| resource.kind == ConfigKind::Broker && resource.name.is_empty())
+    parse_key(key).filter(|_| StoredFeature::of(resource, key).is_some())
 }
 
 /// Whether this record may change a demotion.
@@ -138,16 +143,11 @@ fn demotion_key(broker: BrokerId) -> String {
     format!("{DEMOTION_PREFIX}{}", broker.0)
 }
 
-fn parse_key(text: &str) -> Option<BrokerId> {
+pub(crate) fn parse_key(text: &str) -> Option<BrokerId> {
     let broker = BrokerId(text.strip_prefix(DEMOTION_PREFIX)?.parse().ok()?);
     (demotion_key(broker) == text).then_some(broker)
 }
 
 fn demotion_value(request_id: Option<Uuid>) -> String {
     request_id.map_or_else(|| DEMOTED.to_owned(), |id| format!("{DEMOTED};request={id}"))
-}
-
-fn config_record(broker: BrokerId, value: Option<String>) -> Record {
-    let (resource_type, resource_name) = (ConfigKind::Broker as i8, String::new());
-    ConfigRecord { resource_type, resource_name, name: demotion_key(broker), value }.into()
 }

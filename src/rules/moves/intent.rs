@@ -1,7 +1,4 @@
-//! What the operator has requested, stored as cluster-wide broker configurations.
-//!
-//! Brokers keep keys that they do not know, and Apache's controllers, backups and older releases carry them along. One
-//! resource holds all keys, so that reading them costs one lookup, also for brokers that are no longer registered.
+//! What the operator has requested, as keys of the stored state (`stored_features`).
 //!
 //! | key | value |
 //! |---|---|
@@ -21,23 +18,35 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::config_change;
-use crate::ids::{BrokerEpoch, BrokerId, ConfigKind, ConfigResource, TopicId};
+use crate::ids::{BrokerEpoch, BrokerId, ConfigResource, TopicId};
 use crate::image::{Image, TopicView};
 use crate::records::Record;
+use crate::rules::stored_features::{StoredFeature, StoredState};
 use crate::text_normalization::list;
 
-const DECOMMISSION: &str = "yakt.decommission";
-const EPOCHS: &str = "yakt.decommission.epochs";
-const REBALANCE: &str = "yakt.rebalance";
-const LIMITED_REBALANCE: &str = "yakt.rebalance.limited";
-const FACTORS: &str = "yakt.replication.factor";
-const PAUSED: &str = "yakt.moves.paused";
-const THROTTLE: &str = "yakt.moves.throttle";
+pub(crate) const DECOMMISSION: &str = "yakt.decommission";
+pub(crate) const EPOCHS: &str = "yakt.decommission.epochs";
+pub(crate) const REBALANCE: &str = "yakt.rebalance";
+pub(crate) const LIMITED_REBALANCE: &str = "yakt.rebalance.limited";
+pub(crate) const FACTORS: &str = "yakt.replication.factor";
+pub(crate) const PAUSED: &str = "yakt.moves.paused";
+pub(crate) const THROTTLE: &str = "yakt.moves.throttle";
 /// The cluster-wide rates from before the operation, as `leader/follower`. It exists while the controller's are set.
-pub(super) const SAVED_RATES: &str = "yakt.moves.saved.rates";
+pub(crate) const SAVED_RATES: &str = "yakt.moves.saved.rates";
 /// The summary of the last operation.
-pub(super) const LAST_OPERATION: &str = "yakt.moves.last";
+pub(crate) const LAST_OPERATION: &str = "yakt.moves.last";
+/// All keys of moves.
+pub(crate) const KEYS: [&str; 9] = [
+    DECOMMISSION,
+    EPOCHS,
+    REBALANCE,
+    LIMITED_REBALANCE,
+    FACTORS,
+    PAUSED,
+    THROTTLE,
+    SAVED_RATES,
+    LAST_OPERATION,
+];
 const LEADERS_ONLY: &str = "leaders-only";
 const EXCLUDE: &str = "exclude=";
 const ALL_TOPICS: &str = "*";
@@ -95,7 +104,7 @@ pub struct FactorChange {
 impl MoveIntent {
     /// The stored intent. Entries that this release cannot read are ignored.
     pub fn of(image: &Image) -> Self {
-        let Some(config) = image.config(&ConfigResource::cluster()) else { return Self::default() };
+        let config = StoredState::of(image);
         // Both keys exist if an older release has accepted a rebalance since. That request is the newer one.
         let rebalance = config.get(REBALANCE).or_else(|| config.get(LIMITED_REBALANCE));
         let (rebalance, limits) = rebalance.and_then(parse_rebalance).unzip();
@@ -213,22 +222,19 @@ impl MoveIntent {
             (PAUSED, self.paused.clone().filter(|_| !self.is_idle())),
             (THROTTLE, self.throttle.filter(|_| !self.is_idle()).map(|rate| rate.to_string())),
         ];
-        let cluster = ConfigResource::cluster();
-        values
-            .into_iter()
-            .filter_map(|(key, value)| config_change(image, &cluster, key, value))
-            .collect()
+        let state = StoredState::of(image);
+        values.into_iter().filter_map(|(key, value)| state.change(key, value)).collect()
     }
 }
 
 /// The stored text of the decommissions, to notice a change cheaply.
 pub fn stored_decommissions(image: &Image) -> &str {
-    image.config_value(&ConfigResource::cluster(), DECOMMISSION).unwrap_or_default()
+    StoredState::of(image).get(DECOMMISSION).unwrap_or_default()
 }
 
 /// The stored text of the epochs of decommissioned brokers, to notice a change cheaply.
 pub fn stored_epochs(image: &Image) -> &str {
-    image.config_value(&ConfigResource::cluster(), EPOCHS).unwrap_or_default()
+    StoredState::of(image).get(EPOCHS).unwrap_or_default()
 }
 
 /// Whether this broker is unregistered and has no replicas.
@@ -243,20 +249,7 @@ fn current_epoch(image: &Image, broker: BrokerId) -> BrokerEpoch {
 /// Whether only the controller may change this key. Otherwise AlterConfigs on the cluster would suffice to move
 /// partitions, for which Kafka requires Alter.
 pub fn is_managed_key(resource: &ConfigResource, key: &str) -> bool {
-    resource.kind == ConfigKind::Broker
-        && resource.name.is_empty()
-        && [
-            DECOMMISSION,
-            EPOCHS,
-            REBALANCE,
-            LIMITED_REBALANCE,
-            FACTORS,
-            PAUSED,
-            THROTTLE,
-            SAVED_RATES,
-            LAST_OPERATION,
-        ]
-        .contains(&key)
+    StoredFeature::of(resource, key) == Some(StoredFeature::Moves)
 }
 
 fn parse_epoch(entry: &str) -> Option<(BrokerId, BrokerEpoch)> {
@@ -264,7 +257,7 @@ fn parse_epoch(entry: &str) -> Option<(BrokerId, BrokerEpoch)> {
     Some((BrokerId(broker.parse().ok()?), epoch.parse().ok()?))
 }
 
-fn parse_entry(entry: &str) -> Option<(BrokerId, Decommission)> {
+pub(crate) fn parse_entry(entry: &str) -> Option<(BrokerId, Decommission)> {
     let mut parts = entry.split(';');
     let broker = BrokerId(parts.next()?.parse().ok()?);
     let mut options = Decommission::default();
@@ -285,7 +278,7 @@ fn format_entry((broker, options): (&BrokerId, &Decommission)) -> String {
 }
 
 /// `None` if an option is unknown: without it, the rebalance might move what it must not.
-fn parse_rebalance(text: &str) -> Option<(BTreeSet<String>, RebalanceLimits)> {
+pub(crate) fn parse_rebalance(text: &str) -> Option<(BTreeSet<String>, RebalanceLimits)> {
     let names = |text| list(text).filter(|name| *name != ALL_TOPICS).map(str::to_owned).collect();
     let mut parts = text.split(';');
     let topics = names(parts.next()?);
@@ -311,7 +304,7 @@ fn format_rebalance(topics: &BTreeSet<String>, limits: &RebalanceLimits) -> Stri
     parts.join(";")
 }
 
-fn parse_factor(entry: &str) -> Option<(String, FactorChange)> {
+pub(crate) fn parse_factor(entry: &str) -> Option<(String, FactorChange)> {
     let mut parts = entry.split(':');
     let name = parts.next()?.to_owned();
     let factor = parts.next()?.parse().ok().filter(|factor| *factor > 0)?;

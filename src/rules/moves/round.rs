@@ -13,7 +13,7 @@ use super::rack_spread::ReplicaLocation;
 use super::summary::MoveSummary;
 use super::throttles::{self, ThrottleLists};
 use super::{PartitionKey, partition_key, planner, wait_reasons};
-use crate::ids::{BrokerId, ConfigResource, Offset};
+use crate::ids::{BrokerId, Offset};
 use crate::image::{BrokerRegistration, Image, PartitionView};
 use crate::records::{PartitionChangeRecord, Record};
 use crate::rules::configs::ConfigLayers;
@@ -22,6 +22,7 @@ use crate::rules::maintenance::demotions::Demotions;
 use crate::rules::maintenance::is_responsive;
 use crate::rules::partition_change::{Election, PartitionChange};
 use crate::rules::reassignment::target_replicas;
+use crate::rules::stored_features::StoredState;
 use crate::rules::{BrokerChangePlan, Decision, DecisionContext, broker_changes};
 use crate::settings::Settings;
 
@@ -267,8 +268,7 @@ fn start_move<'a>(
 /// Whether this broker has shown since the operator's request that it runs. A broker whose host has failed stays in the ISR
 /// until its session ends, so a replica that is removed meanwhile may be the only one that is left.
 fn has_read_intent(ctx: &DecisionContext<'_>, broker: BrokerId) -> bool {
-    let intent_offset =
-        ctx.image.config(&ConfigResource::cluster()).map(|config| config.stamp().offset);
+    let intent_offset = StoredState::of(ctx.image).offset();
     ctx.image.is_sessionless(broker)
         || intent_offset
             .is_some_and(|offset| ctx.soft_state.has_received(broker, &(offset..Offset::MAX)))

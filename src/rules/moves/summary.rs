@@ -8,13 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::MoveContext;
 use super::intent::{LAST_OPERATION, MoveIntent};
 use super::notes::{format_brokers, format_names, unusable_broker_notes};
 use super::planned_move::PlannedMove;
-use super::{MoveContext, config_change};
-use crate::ids::{ConfigResource, Millis};
+use crate::ids::Millis;
 use crate::image::Image;
 use crate::records::Record;
+use crate::rules::stored_features::StoredState;
 
 const COMPLETE: &str = "complete";
 const CANCELLED: &str = "cancelled";
@@ -126,7 +127,12 @@ impl OperationKind {
 impl MoveSummary {
     /// The stored summary.
     pub fn of(image: &Image) -> Option<Self> {
-        let mut texts = image.config_value(&ConfigResource::cluster(), LAST_OPERATION)?.split('|');
+        Self::parse(StoredState::of(image).get(LAST_OPERATION)?)
+    }
+
+    /// The summary that this stored value stands for.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let mut texts = text.split('|');
         let mut fields = texts.next()?.split(';');
         Some(Self {
             is_cancelled: fields.next()? == CANCELLED,
@@ -151,7 +157,7 @@ impl MoveSummary {
             "{result};{ended_ms};{seconds};{partitions_moved};{leader_changes};{bytes};{partial}|{operation}"
         );
         let value = self.notes.iter().fold(head, |text, note| text + "|" + note);
-        config_change(image, &ConfigResource::cluster(), LAST_OPERATION, Some(value))
+        StoredState::of(image).change(LAST_OPERATION, Some(value))
     }
 }
 

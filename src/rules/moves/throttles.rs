@@ -19,6 +19,7 @@ use crate::ids::{BrokerId, ConfigKind, ConfigResource, PartitionIndex};
 use crate::image::{Image, Partition, PartitionView};
 use crate::records::Record;
 use crate::rules::configs::alter::TEXT_BYTES_MAX;
+use crate::rules::stored_features::StoredState;
 use crate::text_normalization::list;
 
 /// The rate in bytes per second unless the operator names one: the example of Kafka's manual.
@@ -185,7 +186,7 @@ pub fn marked_partitions(image: &Image) -> BTreeSet<(&str, PartitionIndex)> {
 
 /// Whether the controller's rates are set.
 pub fn has_rates(image: &Image) -> bool {
-    image.config_value(&ConfigResource::cluster(), SAVED_RATES).is_some()
+    StoredState::of(image).get(SAVED_RATES).is_some()
 }
 
 /// The rate of the moves in bytes per second. A cluster-wide rate that an operator has set with Kafka's tools counts,
@@ -213,9 +214,13 @@ pub fn set_rates(image: &Image, rate: u64) -> Vec<Record> {
     let cluster = ConfigResource::cluster();
     let previous_rates =
         RATES.map(|key| image.config_value(&cluster, key).unwrap_or_default()).join("/");
-    let saved_rates = (!has_rates(image)).then_some((SAVED_RATES, previous_rates));
-    let values = saved_rates.into_iter().chain(RATES.map(|key| (key, rate.to_string())));
-    values.filter_map(|(key, value)| config_change(image, &cluster, key, Some(value))).collect()
+    let saved_rates = StoredState::of(image).change(SAVED_RATES, Some(previous_rates));
+    let rates = RATES.map(|key| config_change(image, &cluster, key, Some(rate.to_string())));
+    saved_rates
+        .filter(|_| !has_rates(image))
+        .into_iter()
+        .chain(rates.into_iter().flatten())
+        .collect()
 }
 
 /// The records that make sure that there are rates. They change none that is in effect.
@@ -231,11 +236,12 @@ pub(super) fn missing_rate_records(image: &Image, intent: &MoveIntent) -> Vec<Re
 /// The records that bring back the rates from before the operation.
 pub(super) fn restore_rate_records(image: &Image) -> Vec<Record> {
     let cluster = ConfigResource::cluster();
-    let Some(saved_rates) = image.config_value(&cluster, SAVED_RATES) else { return Vec::new() };
+    let state = StoredState::of(image);
+    let Some(saved_rates) = state.get(SAVED_RATES) else { return Vec::new() };
     let (leader, follower) = saved_rates.split_once('/').unwrap_or_default();
-    let values = RATES.into_iter().zip([leader, follower]).chain([(SAVED_RATES, "")]);
+    let values = RATES.into_iter().zip([leader, follower]);
     let change = |(key, value): (&str, &str)| {
         config_change(image, &cluster, key, (!value.is_empty()).then(|| value.to_owned()))
     };
-    values.filter_map(change).collect()
+    values.filter_map(change).chain(state.change(SAVED_RATES, None)).collect()
 }

@@ -18,6 +18,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::report::{PolicyListing, PolicyReport};
 use super::*;
 use crate::api::yakt_only::{PolicyAction, PolicyRequest, YaktRequest};
+use crate::ids::ConfigResource;
 use crate::rules::configs::broker_values::ReportedFile;
 use crate::rules::test_cluster::{TestCluster, broker_ids, topic_id};
 use crate::rules::{SoftStateChange, config_keys};

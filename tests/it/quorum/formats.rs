@@ -13,8 +13,8 @@ use yakt::time_and_random::SystemClock;
 use super::cluster::{Cluster, sleep_briefly, with_long_election_timeout};
 use super::node::Decider;
 
-const OLD: u8 = 2;
-const NEW: u8 = 3;
+const OLD: u8 = 3;
+const NEW: u8 = 4;
 /// Writing this many topics takes longer than a leader needs to get a response from every node.
 const TOPIC_COUNT: usize = 500;
 /// A leader that could not reach every node retries.
@@ -119,7 +119,7 @@ fn log_format_upgrades_once_all_nodes_support_it() {
         upgrade.try_downgrade(0).err()
     };
     let refusal = (0..ROUNDS_MAX).find_map(|_| downgrade_error()).expect("it is never taken up");
-    assert!(refusal.contains("is of format 3, and this YAKt reads formats up to 2"), "{refusal}");
+    assert!(refusal.contains("is of format 4, and this YAKt reads formats up to 3"), "{refusal}");
     assert!(refusal.contains("start the release that wrote it, or a newer one"), "{refusal}");
 
     // A node that closes a new connection once is not taken for one of the first release.
@@ -140,7 +140,7 @@ fn log_format_upgrades_once_all_nodes_support_it() {
     let directory_id = upgrade.cluster.wipe_directory(2);
     upgrade.cluster.nodes[2].settings.log_format = OLD;
     upgrade.cluster.start_node(2);
-    let reason = "node 3 cannot read the log: it supports log formats 1 to 2";
+    let reason = "node 3 cannot read the log: it supports log formats 1 to 3";
     let is_logged_by_both = || {
         sleep_briefly();
         is_logged(&["ERROR", reason])

@@ -1,0 +1,233 @@
+//! The features that keep state in the metadata log, and the place of that state.
+//!
+//! Kafka's records have no room for it, so it is the configuration of broker 2147483647, which does not exist. Brokers
+//! neither apply nor describe that resource. Backups and Apache's controllers keep it without knowing it.
+//!
+//! Releases before 0.3.0 read the same keys from the defaults for all brokers, and Apache's controllers let an operator
+//! set them only there. So [`StoredState`] reads both places, and the active controller moves each key to the place that
+//! all voters read. A key that is in both has the value of the defaults, which is the later one.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use super::config_keys::POLICY_PREFIXES;
+use super::maintenance::demotions;
+use super::{ReadContext, moves, policy};
+use crate::features::gate;
+use crate::ids::{BrokerId, ConfigResource, Offset};
+use crate::image::{ConfigurationImage, Image};
+use crate::records::{ConfigRecord, Record};
+
+/// The beginning of all keys.
+const KEY_PREFIX: &str = "yakt.";
+/// Controllers that read [`OWN_RESOURCE`] list this feature in their registration. It is never finalized.
+pub(crate) const STORAGE_FEATURE: &str = "yakt.storage.version";
+/// Most bytes that one batch moves. Each key also counts [`RECORD_PAIR_BYTES`], which limits the number of records.
+const RELOCATION_BYTES_MAX: usize = 1024 * 1024;
+const RECORD_PAIR_BYTES: usize = 256;
+
+/// The place of the state once all voters read it.
+pub(crate) static OWN_RESOURCE: LazyLock<ConfigResource> =
+    LazyLock::new(|| ConfigResource::broker(BrokerId(i32::MAX)));
+static DEFAULTS: LazyLock<ConfigResource> = LazyLock::new(ConfigResource::cluster);
+
+/// A feature with stored state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StoredFeature {
+    /// Decommissions, rebalances and changes of the replication factor.
+    Moves,
+    /// Rules for topics, and the topics that are protected by name.
+    Policy,
+    /// Demoted brokers.
+    Demotions,
+}
+
+/// How the state of a feature is treated.
+pub(crate) struct StoredFeatureRow {
+    /// Whether this key belongs to it.
+    has_key: fn(&str) -> bool,
+    /// The commands that change it. Configuration requests cannot: they need only AlterConfigs, and Kafka requires more
+    /// for what these keys do.
+    pub(crate) commands: &'static str,
+    /// Whether `yakt restore --configs` brings it back. An operation belongs to the time of the backup.
+    pub(crate) is_restored: bool,
+    /// Whether `yakt hand-back` deletes it. Apache's controllers ignore it, and it would take effect again after a later
+    /// migration to YAKt.
+    pub(crate) ends_with_migration: bool,
+    /// Controllers that know all its keys list this feature in their registration. It is never finalized.
+    pub(crate) controller_feature: &'static str,
+}
+
+impl StoredFeature {
+    /// All of them.
+    pub(crate) const ALL: [Self; 3] = [Self::Moves, Self::Policy, Self::Demotions];
+
+    /// The table.
+    pub(crate) fn row(self) -> StoredFeatureRow {
+        match self {
+            Self::Moves => StoredFeatureRow {
+                has_key: |key| moves::intent::KEYS.contains(&key),
+                commands: "yakt decommission, yakt rebalance, yakt replication-factor or yakt moves",
+                is_restored: false,
+                ends_with_migration: true,
+                // Its last keys came with the release that has demotions.
+                controller_feature: demotions::DEMOTION_FEATURE,
+            },
+            Self::Policy => StoredFeatureRow {
+                has_key: |key| POLICY_PREFIXES.iter().any(|prefix| key.starts_with(prefix)),
+                commands: "yakt policy",
+                is_restored: true,
+                ends_with_migration: false,
+                controller_feature: policy::SUPPORT_FEATURE,
+            },
+            Self::Demotions => StoredFeatureRow {
+                has_key: |key| demotions::parse_key(key).is_some(),
+                commands: "yakt demote",
+                is_restored: false,
+                ends_with_migration: true,
+                controller_feature: demotions::DEMOTION_FEATURE,
+            },
+        }
+    }
+
+    /// The feature whose state this key is, in either place.
+    pub(crate) fn of(resource: &ConfigResource, key: &str) -> Option<Self> {
+        Self::of_key(key).filter(|_| *resource == *DEFAULTS || *resource == *OWN_RESOURCE)
+    }
+
+    /// The feature that has this key.
+    pub(crate) fn of_key(key: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|feature| (feature.row().has_key)(key))
+    }
+
+    /// The voters whose release does not know it. `None` if their releases are unknown.
+    pub(crate) fn outdated_voters(self, view: &ReadContext<'_>) -> Option<Vec<BrokerId>> {
+        policy::voters_without_feature(view, self.row().controller_feature)
+    }
+}
+
+/// The state of all features in one image. Nothing else reads or writes their keys.
+#[derive(Clone, Copy)]
+pub(crate) struct StoredState<'a> {
+    image: &'a Image,
+    defaults: Option<&'a ConfigurationImage>,
+    own_config: Option<&'a ConfigurationImage>,
+}
+
+impl<'a> StoredState<'a> {
+    /// That of this image.
+    pub(crate) fn of(image: &'a Image) -> Self {
+        Self { image, defaults: image.config(&DEFAULTS), own_config: image.config(&OWN_RESOURCE) }
+    }
+
+    /// The value of a key.
+    pub(crate) fn get(self, key: &str) -> Option<&'a str> {
+        self.configs().into_iter().flatten().find_map(|config| config.get(key))
+    }
+
+    /// Whether a key begins with this prefix.
+    pub(crate) fn has_prefix(self, prefix: &str) -> bool {
+        let mut configs = self.configs().into_iter().flatten();
+        configs.any(|config| config.entries_with_prefix(prefix).next().is_some())
+    }
+
+    /// The keys that begin with this prefix, and their values.
+    pub(crate) fn entries(self, prefix: &str) -> BTreeMap<&'a str, &'a str> {
+        let mut entries = BTreeMap::new();
+        for config in self.configs().into_iter().rev().flatten() {
+            entries.extend(config.entries_with_prefix(prefix));
+        }
+        entries.retain(|key, _| StoredFeature::of_key(key).is_some());
+        entries
+    }
+
+    /// A broker that has read this offset has read the whole state.
+    pub(crate) fn offset(self) -> Option<Offset> {
+        self.configs().into_iter().flatten().map(|config| config.stamp().offset).max()
+    }
+
+    /// The configurations of both places, in descending precedence.
+    pub(crate) fn configs(self) -> [Option<&'a ConfigurationImage>; 2] {
+        [self.defaults, self.own_config]
+    }
+
+    /// The record that sets or deletes a key, unless the key has this value already.
+    pub(crate) fn change(self, key: &str, value: Option<String>) -> Option<Record> {
+        let has_key = |config: Option<&ConfigurationImage>| {
+            config.is_some_and(|config| config.get(key).is_some())
+        };
+        let is_own =
+            !has_key(self.defaults) && (has_key(self.own_config) || self.is_own_resource_read());
+        let resource = if is_own { &*OWN_RESOURCE } else { &*DEFAULTS };
+        (self.get(key) != value.as_deref()).then(|| config_record(resource, key, value))
+    }
+
+    /// The records that move keys to the place that all voters read. What exceeds one batch is left for the next call.
+    pub(crate) fn relocation_records(self) -> Vec<Record> {
+        let (misplaced_config, from, to) = if self.is_own_resource_read() {
+            (self.defaults, &*DEFAULTS, &*OWN_RESOURCE)
+        } else {
+            (self.own_config, &*OWN_RESOURCE, &*DEFAULTS)
+        };
+        let entries =
+            misplaced_config.into_iter().flat_map(|config| config.entries_with_prefix(KEY_PREFIX));
+        let (mut records, mut bytes) = (Vec::new(), 0);
+        for (key, _) in entries.filter(|(key, _)| StoredFeature::of_key(key).is_some()) {
+            let value = self.get(key);
+            bytes += RECORD_PAIR_BYTES + 2 * key.len() + value.map_or(0, str::len);
+            if bytes > RELOCATION_BYTES_MAX {
+                break;
+            }
+            records.push(config_record(to, key, value.map(str::to_owned)));
+            records.push(config_record(from, key, None));
+        }
+        records
+    }
+
+    /// The records that a migration to Apache's controllers writes. These complete running reassignments, but would never
+    /// remove their throttles.
+    pub(crate) fn migration_records(self) -> Vec<Record> {
+        let ends = |key: &&str| {
+            StoredFeature::of_key(key).is_some_and(|feature| feature.row().ends_with_migration)
+        };
+        let keys = self.entries(KEY_PREFIX).into_keys().filter(ends);
+        let mut records: Vec<_> = keys.filter_map(|key| self.change(key, None)).collect();
+        let mut throttle_records = moves::removal_records(self.image);
+        throttle_records.retain(|record| !records.contains(record));
+        records.append(&mut throttle_records);
+        records
+    }
+
+    /// Whether all voters have registered with a release that reads [`OWN_RESOURCE`].
+    fn is_own_resource_read(self) -> bool {
+        let features = self.image.features();
+        let reads = |id| {
+            let registration = self.image.controller(id);
+            registration.is_some_and(|controller| controller.supports(STORAGE_FEATURE).is_some())
+        };
+        features.metadata_version() >= Some(gate::CONTROLLER_REGISTRATION)
+            && !features.voters().is_empty()
+            && features.voters().iter().all(|voter| reads(voter.id))
+    }
+}
+
+/// Whether these records only move keys from one place to the other, which changes no state.
+pub(crate) fn is_relocation(records: &[Record]) -> bool {
+    let is_move = |pair: &[Record]| match pair {
+        [Record::Config(set), Record::Config(deletion)] => {
+            set.name == deletion.name
+                && set.value.is_some()
+                && deletion.value.is_none()
+                && [set, deletion].iter().any(|record| record.resource_name == OWN_RESOURCE.name)
+                && [set, deletion].iter().any(|record| record.resource_name.is_empty())
+        }
+        _ => false,
+    };
+    !records.is_empty() && records.chunks(2).all(is_move)
+}
+
+/// The record that sets or deletes a key of a resource.
+pub(super) fn config_record(resource: &ConfigResource, key: &str, value: Option<String>) -> Record {
+    let (resource_type, resource_name) = (resource.kind as i8, resource.name.clone());
+    ConfigRecord { resource_type, resource_name, name: key.to_owned(), value }.into()
+}
