@@ -156,13 +156,14 @@ fn plan_from_backups(
     }
     let Comparison { backup, backup_state, current_state, deleted_topics: history } = comparison;
     let time = SystemClock::new().now();
-    let plan = RestorePlan::from_backup(
+    let mut plan = RestorePlan::from_backup(
         &backup_state.image,
         &current_state.image,
         &history,
         selection,
         time,
     )?;
+    block_on(plan.skip_refused_configs(controllers))??;
     let directory = backup.directory.display();
     let creation_date = date(backup.taken);
     let mut lines =

@@ -227,7 +227,7 @@ pub(crate) fn is_relocation(records: &[Record]) -> bool {
 }
 
 /// The record that sets or deletes a key of a resource.
-pub(super) fn config_record(resource: &ConfigResource, key: &str, value: Option<String>) -> Record {
+pub(crate) fn config_record(resource: &ConfigResource, key: &str, value: Option<String>) -> Record {
     let (resource_type, resource_name) = (resource.kind as i8, resource.name.clone());
     ConfigRecord { resource_type, resource_name, name: key.to_owned(), value }.into()
 }

@@ -297,6 +297,65 @@ fn rules_survive_a_failover() {
 }
 
 #[test]
+fn restore_names_lost_protections_and_skips_refused_values() {
+    let root = temp_directory();
+    let node = start_node(root.path(), "");
+    let set = |topic, key, value| {
+        let response =
+            node.send_request(&requests::set_config_request(TOPIC, topic, key, value), 1);
+        assert_eq!(response.responses[0].error_code, 0, "{response:?}");
+    };
+    let topics = ["named", "prod.a", "shop"];
+    for topic in topics {
+        assert_eq!(create_topic(&node, topic, 1, 2), 0);
+        set(topic, "retention.ms", "86400000");
+        set(topic, "flush.ms", "5");
+    }
+    assert_eq!(http_request(&node, "PUT", "/v1/policy", &format!("{RULES}prod.mode=warn")).0, 200);
+    run_yakt(root.path(), &node, "backup", &["-o", "kept"]);
+    assert_eq!(http_request(&node, "PUT", "/v1/policy", RULES).0, 200);
+    run_yakt(root.path(), &node, "policy", &["--protect", "named"]);
+    for topic in ["named", "shop"] {
+        set(topic, "retention.ms", "-1");
+        set(topic, "flush.ms", "6");
+    }
+
+    let plan = run_yakt(root.path(), &node, "restore", &["--from", "kept", "--configs"]);
+    for expected in [
+        "To be restored:\n",
+        "  named: flush.ms now 6, becomes 5\n",
+        "  shop: flush.ms now 6, becomes 5; retention.ms now -1, becomes 86400000\n",
+        "These topics lose their protection, and can then be deleted:\n  prod.a\nDifferent",
+        "Not possible:\n  retention.ms of topic named: ",
+    ] {
+        assert!(plan.contains(expected), "{expected} in {plan}");
+    }
+    assert_eq!(delete_topic(&node, "prod.a"), POLICY_VIOLATION);
+
+    // The second run has nothing left but the refused value.
+    for _ in 0..2 {
+        let args = ["restore", node.kafka_address(), "--from", "kept", "--configs", "--yes"];
+        let output = yakt_command(root.path(), &args).output().unwrap();
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(output.status.code(), Some(1), "{stderr}");
+        assert!(stderr.contains("retention.ms of topic named: "), "{stderr}");
+        let values = |topic: &str| {
+            let configs = node.get_json(&format!("/v1/topics/{topic}/configs"));
+            ["flush.ms", "retention.ms"].map(|key| {
+                let mut configs = configs["configs"].as_array().unwrap().iter();
+                configs.find(|config| config["name"] == key).unwrap()["value"].clone()
+            })
+        };
+        assert_eq!(values("named"), ["5", "-1"]);
+        assert_eq!(values("shop"), ["5", "86400000"]);
+    }
+    assert_eq!(
+        (delete_topic(&node, "prod.a"), delete_topic(&node, "named")),
+        (0, POLICY_VIOLATION)
+    );
+}
+
+#[test]
 fn rules_are_restored_from_backup() {
     let root = temp_directory();
     let node = start_node(root.path(), "");

@@ -6,18 +6,17 @@
 //! A topic is not restored while a broker may have its records in renamed directories: the broker would begin an empty
 //! log, and remove them. `yakt strays` restores such a topic (`admin/recovery/restore_strays.rs`).
 
+mod configs;
+#[cfg(test)]
+mod stored_feature_tests;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail, ensure};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::create_acls_request::AclCreation;
-use kafka_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
-use kafka_protocol::messages::{
-    AlterClientQuotasRequest, CreateAclsRequest, IncrementalAlterConfigsRequest,
-};
+use kafka_protocol::messages::{AlterClientQuotasRequest, CreateAclsRequest};
 use kafka_protocol::protocol::StrBytes;
 
 use super::deleted_topics::{DeletedTopic, DeletedTopics};
@@ -78,6 +77,8 @@ pub struct RestorePlan {
     configs: BTreeMap<ConfigResource, BTreeMap<String, String>>,
     /// The keys of the stored features that a restore brings back.
     stored_keys: BTreeMap<String, String>,
+    /// Whether `obstacles` has configurations that the controller refuses.
+    has_refused_configs: bool,
     quotas: Vec<EntryData>,
     scram_credentials: Vec<UserScramCredentialRecord>,
     /// What cannot be restored, and why.
@@ -203,6 +204,7 @@ impl RestorePlan {
             stored_keys,
             quotas,
             scram_credentials: users,
+            has_refused_configs: _,
             obstacles: _,
             holders: _,
             records_to_save: _,
@@ -350,7 +352,8 @@ impl RestorePlan {
         self.scram_credentials.extend(users.map(|credential| credential.value.clone()));
     }
 
-    /// Writes everything in order. What was written before an error stays.
+    /// Writes everything in order. What was written before an error stays. A configuration that the controller refuses
+    /// is an error only after everything else is written.
     pub async fn execute(self, controllers: &BootstrapControllers, cluster_id: &str) -> Result<()> {
         for topic in self.topics {
             // A topic that was created over HTTP may have no partitions.
@@ -384,21 +387,12 @@ impl RestorePlan {
                 check_error_code(result.error_code, result.error_message.as_ref())?;
             }
         }
-        for (resource, keys) in self.configs {
-            let configs = keys.iter().map(|(key, value)| {
-                AlterableConfig::default()
-                    .with_name(str_bytes(key))
-                    .with_value(Some(str_bytes(value)))
-            });
-            let resource = AlterConfigsResource::default()
-                .with_resource_type(resource.kind as i8)
-                .with_resource_name(str_bytes(&resource.name))
-                .with_configs(configs.collect());
-            let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-            let response = client.send(1, &request).await?;
-            for result in response.responses {
-                check_error_code(result.error_code, result.error_message.as_ref())?;
-            }
+        let mut refusals = if self.has_refused_configs { self.obstacles } else { Vec::new() };
+        for (resource, values) in &self.configs {
+            let reason = configs::alter_configs(&mut client, resource, values, false).await?;
+            refusals.extend(
+                reason.map(|reason| format!("{}: {reason}", configs::resource_text(resource))),
+            );
         }
         if !self.stored_keys.is_empty() {
             let request = YaktRequest::Policy(PolicyRequest::restore(self.stored_keys));
@@ -411,6 +405,7 @@ impl RestorePlan {
                 check_error_code(result.error_code, result.error_message.as_ref())?;
             }
         }
+        ensure!(refusals.is_empty(), "{}", refusals.join("; "));
         Ok(())
     }
 }

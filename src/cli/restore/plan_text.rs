@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::admin::backup::{RecordHolder, RecordsToSave, RestorePlan, RestoreSelection};
 use crate::api::yakt_only::RestoreTopic;
-use crate::describe::{ChangeDescription, diff_states, many};
+use crate::describe::{ChangeDescription, diff_states, diff_states_of_one_log, many};
 use crate::ids::{self, BrokerId, Millis, base64};
 use crate::image::Image;
 use crate::text_escaping::escape_line;
@@ -93,7 +93,11 @@ pub(super) fn format_plan(
     let acls =
         backup.iter().flat_map(|image| image.acls()).filter(|image| selection.includes_acl(image));
     let acls: BTreeSet<_> = acls.map(|acl| base64(acl.id).to_string()).collect();
-    let changes = backup.map(|image| diff_states(current_image, image)).unwrap_or_default();
+    let restored_image = plan.image_with_configs(current_image);
+    let config_changes = diff_states_of_one_log(current_image, &restored_image, &|_| true);
+    restored_lines
+        .extend(config_changes.iter().map(|change| format_value_changes(change, "becomes")));
+    let changes = backup.map(|image| diff_states(&restored_image, image)).unwrap_or_default();
     for change in changes.iter().filter(|change| selection.includes_topic(change.topic.as_deref()))
     {
         let ChangeDescription { action, key, text, .. } = change;
@@ -102,18 +106,12 @@ pub(super) fn format_plan(
             "topic.create" if planned_names.contains(key) => {}
             "topic.create" => other_lines.push(strip_prefix("created ")),
             "acl.add" if acls.contains(key) => restored_lines.push(text.clone()),
-            "config.set" if selection.configs => {
-                restored_lines.push(format_value_changes(change, "becomes"))
-            }
             "quota.set" if selection.users => {
                 restored_lines.push(format_value_changes(change, "becomes"))
             }
             "credential.set" if selection.users => restored_lines.push(text.clone()),
             "config.set" | "quota.set" => {
                 other_lines.push(format_value_changes(change, "in the backup"))
-            }
-            "topic.protect" if selection.configs && selection.includes_topic(None) => {
-                restored_lines.push(text.clone())
             }
             "acl.add" | "credential.set" | "topic.protect" | "broker.demote" => {
                 other_lines.push(text.clone())
@@ -126,6 +124,10 @@ pub(super) fn format_plan(
     let mut lines = Vec::new();
     for (title, items) in [
         ("To be restored:", &restored_lines),
+        (
+            "These topics lose their protection, and can then be deleted:",
+            &plan.unprotected_topics(current_image),
+        ),
         ("Different from the backup, and not restored:", &other_lines),
         ("Not possible:", &plan.obstacles),
         ("Created since the backup, and kept:", &new_object_lines),

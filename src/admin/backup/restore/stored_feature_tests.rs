@@ -1,0 +1,294 @@
+//! Asks each row of the table of stored features every question, with its state in either place.
+
+use super::{RestorePlan, RestoreSelection};
+use crate::describe::diff_states;
+use crate::features::gate;
+use crate::ids::{BrokerId, ConfigResource};
+use crate::image::Image;
+use crate::records::{ControllerFeature, RegisterControllerRecord};
+use crate::rules::RECORDS_PER_DECISION_MAX;
+use crate::rules::configs::alter::{self, ConfigChanges};
+use crate::rules::configs::{ConfigLayers, overrides};
+use crate::rules::maintenance::demotions::Demotions;
+use crate::rules::moves::intent::MoveIntent;
+use crate::rules::policy::{PolicyCache, TopicPolicy};
+use crate::rules::stored_features::{
+    OWN_RESOURCE, STORAGE_FEATURE, StoredFeature, StoredState, config_record, is_relocation,
+};
+use crate::rules::test_cluster::{NODE, TestCluster};
+
+/// A key of a feature, and the expected answers.
+struct Example {
+    key: &'static str,
+    value: &'static str,
+    command: &'static str,
+    is_restored: bool,
+    outlasts_migration: bool,
+    is_in_effect: fn(&TestCluster) -> bool,
+}
+
+fn example(feature: StoredFeature) -> Example {
+    match feature {
+        StoredFeature::Moves => Example {
+            key: "yakt.decommission",
+            value: "1",
+            command: "yakt decommission",
+            is_restored: false,
+            outlasts_migration: false,
+            is_in_effect: |cluster| MoveIntent::of(&cluster.image).is_leaving(BrokerId(1)),
+        },
+        StoredFeature::Policy => Example {
+            key: "yakt.protected.a",
+            value: "true",
+            command: "yakt policy",
+            is_restored: true,
+            outlasts_migration: true,
+            is_in_effect: |cluster| TopicPolicy::of(&cluster.decision_context(0)).is_protected("a"),
+        },
+        StoredFeature::Demotions => Example {
+            key: "yakt.demoted.1",
+            value: "true",
+            command: "yakt demote",
+            is_restored: false,
+            outlasts_migration: false,
+            is_in_effect: |cluster| Demotions::of(&cluster.image).is_demoted(BrokerId(1)),
+        },
+    }
+}
+
+fn register_voter(cluster: &mut TestCluster, id: BrokerId, names: &[&str]) {
+    let features = names.iter().map(|name| ControllerFeature {
+        name: (*name).to_owned(),
+        min_supported_version: 0,
+        max_supported_version: 1,
+    });
+    let features = features.collect();
+    cluster.write_records([RegisterControllerRecord {
+        controller_id: id,
+        features,
+        ..Default::default()
+    }]);
+}
+
+/// A cluster whose voter runs this release, or an older one.
+fn new_cluster(is_upgraded: bool) -> TestCluster {
+    let mut cluster = TestCluster::new().with_brokers(2).with_topic("a", &[&[1, 2]]);
+    register_voter(&mut cluster, NODE, if is_upgraded { &[STORAGE_FEATURE] } else { &[] });
+    cluster
+}
+
+fn set(cluster: &mut TestCluster, key: &str, value: Option<&str>) {
+    let record = StoredState::of(&cluster.image).change(key, value.map(str::to_owned));
+    cluster.write_records(record);
+}
+
+/// Returns the number of batches.
+fn relocate(cluster: &mut TestCluster) -> usize {
+    let batches = std::iter::from_fn(|| {
+        let records = StoredState::of(&cluster.image).relocation_records();
+        assert!(records.len() <= RECORDS_PER_DECISION_MAX);
+        assert_eq!(is_relocation(&records), !records.is_empty());
+        (!records.is_empty()).then(|| cluster.write_records(records))
+    });
+    batches.take(100).count()
+}
+
+/// The values of a key among the defaults, and in the place of its own.
+fn places<'a>(image: &'a Image, key: &str) -> [Option<&'a str>; 2] {
+    [&ConfigResource::cluster(), &*OWN_RESOURCE].map(|resource| image.config_value(resource, key))
+}
+
+fn for_each_row_and_place(check: impl Fn(Example, TestCluster)) {
+    for feature in StoredFeature::ALL {
+        for is_upgraded in [false, true] {
+            let (example, mut cluster) = (example(feature), new_cluster(is_upgraded));
+            assert!(!(example.is_in_effect)(&cluster), "{feature:?}");
+            set(&mut cluster, example.key, Some(example.value));
+            assert!((example.is_in_effect)(&cluster), "{feature:?}");
+            let expected =
+                [!is_upgraded, is_upgraded].map(|is_set| is_set.then_some(example.value));
+            assert_eq!(places(&cluster.image, example.key), expected, "{feature:?}");
+            check(example, cluster);
+        }
+    }
+}
+
+#[test]
+fn configuration_requests_read_the_state_and_cannot_change_it() {
+    for_each_row_and_place(|Example { key, value, command, .. }, cluster| {
+        let ctx = cluster.decision_context(0);
+        let alter = |resource: &ConfigResource, changes: ConfigChanges<'_>| {
+            let old_config = overrides(&cluster.image, resource);
+            alter::records(&ctx, resource, &old_config, &changes, &ConfigLayers::of(&ctx), false)
+        };
+        let named = |value: Option<&str>| ConfigChanges {
+            named: [(key, value.map(str::to_owned))].into(),
+            unnamed: Vec::new(),
+        };
+        let defaults = ConfigResource::cluster();
+        assert_eq!(overrides(&cluster.image, &defaults).get(key), Some(&value));
+        for (resource, value) in
+            [(&defaults, None), (&defaults, Some("2")), (&*OWN_RESOURCE, Some("2"))]
+        {
+            let refusal = alter(resource, named(value)).unwrap_err();
+            assert!(refusal.text.contains(&format!("altered: use {command}")), "{refusal}");
+        }
+        assert!(alter(&defaults, named(Some(value))).unwrap().is_empty());
+        let omitted = ConfigChanges { unnamed: vec![key], ..Default::default() };
+        assert!(alter(&defaults, omitted).unwrap().is_empty());
+    });
+}
+
+#[test]
+fn restore_brings_back_only_the_policy() {
+    let selection = RestoreSelection { configs: true, ..RestoreSelection::default() };
+    for_each_row_and_place(|example, backup| {
+        for is_upgraded in [false, true] {
+            let mut cluster = new_cluster(is_upgraded);
+            let plan = RestorePlan::plan(&backup.image, &cluster.image, &selection).unwrap();
+            assert!(plan.configs.is_empty(), "{plan:?}");
+            assert_eq!(plan.is_empty(), !example.is_restored, "{plan:?}");
+            cluster.image = plan.image_with_configs(&cluster.image);
+            assert_eq!((example.is_in_effect)(&cluster), example.is_restored, "{plan:?}");
+            let plan = RestorePlan::plan(&backup.image, &cluster.image, &selection).unwrap();
+            assert!(plan.is_empty(), "{plan:?}");
+        }
+    });
+}
+
+#[test]
+fn migration_to_kafka_keeps_only_the_policy() {
+    for_each_row_and_place(|example, mut cluster| {
+        cluster.write_records(StoredState::of(&cluster.image).migration_records());
+        assert_eq!((example.is_in_effect)(&cluster), example.outlasts_migration, "{}", example.key);
+        assert_eq!(StoredState::of(&cluster.image).has_prefix("yakt."), example.outlasts_migration);
+    });
+}
+
+#[test]
+fn change_is_described_in_words_and_relocation_is_no_change() {
+    for_each_row_and_place(|Example { key, .. }, mut cluster| {
+        let image_with_state = cluster.image.clone();
+        let mut other_cluster = new_cluster(places(&cluster.image, key)[1].is_none());
+        let texts = |from: &Image, to: &Image| {
+            let changes = diff_states(from, to).into_iter();
+            let changes = changes.filter(|change| !change.action.starts_with("controller."));
+            changes.map(|change| change.text).collect::<Vec<_>>()
+        };
+        let [text] = &texts(&other_cluster.image, &image_with_state)[..] else { panic!("{key}") };
+        assert!(!text.contains(key) && !text.contains(&OWN_RESOURCE.name), "{text}");
+        set(&mut other_cluster, key, StoredState::of(&image_with_state).get(key));
+        assert_eq!(texts(&other_cluster.image, &image_with_state), [""; 0]);
+        set(&mut cluster, key, None);
+        assert_eq!(places(&cluster.image, key), [None, None]);
+    });
+}
+
+#[test]
+fn voter_without_the_feature_is_named() {
+    for feature in StoredFeature::ALL {
+        let mut cluster = new_cluster(true);
+        cluster.settings.node_id = BrokerId(3001);
+        assert_eq!(feature.outdated_voters(&cluster.decision_context(0)), Some(vec![NODE]));
+        register_voter(&mut cluster, NODE, &[feature.row().controller_feature]);
+        assert_eq!(feature.outdated_voters(&cluster.decision_context(0)), Some(Vec::new()));
+    }
+}
+
+#[test]
+fn state_follows_the_releases_of_the_voters() {
+    for_each_row_and_place(|Example { key, value, is_in_effect, .. }, cluster| {
+        let mut cluster = cluster.with_config(ConfigResource::cluster(), "yakt.other", "kept");
+        assert_eq!(relocate(&mut cluster), 0);
+        for (features, expected) in [
+            (&[STORAGE_FEATURE][..], [None, Some(value)]),
+            (&[], [Some(value), None]),
+            (&[STORAGE_FEATURE], [None, Some(value)]),
+        ] {
+            register_voter(&mut cluster, NODE, features);
+            assert!(is_in_effect(&cluster), "{key}");
+            relocate(&mut cluster);
+            assert_eq!(places(&cluster.image, key), expected);
+            assert!(is_in_effect(&cluster), "{key}");
+        }
+        assert_eq!(places(&cluster.image, "yakt.other"), [Some("kept"), None]);
+    });
+}
+
+#[test]
+fn state_stays_among_the_defaults_without_registrations() {
+    let mut cluster = TestCluster::at_version(gate::CONTROLLER_REGISTRATION - 1);
+    set(&mut cluster, "yakt.demoted.1", Some("true"));
+    assert_eq!(relocate(&mut cluster), 0);
+    assert_eq!(places(&cluster.image, "yakt.demoted.1"), [Some("true"), None]);
+}
+
+#[test]
+fn value_that_was_set_under_apache_replaces_the_stored_one() {
+    let key = "yakt.policy.all.partitions";
+    for (features, expected) in
+        [(&[STORAGE_FEATURE][..], [None, Some("..2")]), (&[], [Some("..2"), None])]
+    {
+        let mut cluster = new_cluster(true);
+        set(&mut cluster, key, Some("..1"));
+        cluster.write_records([config_record(&ConfigResource::cluster(), key, Some("..2".into()))]);
+        register_voter(&mut cluster, NODE, features);
+        assert_eq!(StoredState::of(&cluster.image).entries("")[key], "..2");
+        assert_eq!(relocate(&mut cluster), 1);
+        assert_eq!(places(&cluster.image, key), expected);
+    }
+}
+
+#[test]
+fn large_state_is_moved_in_batches_and_stays_whole() {
+    let mut cluster = new_cluster(false);
+    let keys = (10_000..15_000).map(|index| format!("yakt.protected.t{index}"));
+    let defaults = ConfigResource::cluster();
+    cluster.write_records(keys.map(|key| config_record(&defaults, &key, Some("true".into()))));
+    register_voter(&mut cluster, NODE, &[STORAGE_FEATURE]);
+    cluster.write_records(StoredState::of(&cluster.image).relocation_records());
+    assert_eq!(places(&cluster.image, "yakt.protected.t10000"), [None, Some("true")]);
+    assert_eq!(places(&cluster.image, "yakt.protected.t14999"), [Some("true"), None]);
+    assert_eq!(StoredState::of(&cluster.image).entries("").len(), 5_000);
+    assert_eq!(relocate(&mut cluster), 1);
+    assert_eq!(cluster.image.config(&OWN_RESOURCE).unwrap().len(), 5_000);
+}
+
+#[test]
+fn cached_policy_follows_both_places() {
+    let mut cluster = new_cluster(true).with_config(ConfigResource::cluster(), "a.b", "c");
+    let cache = PolicyCache::default();
+    let is_protected = |cluster: &TestCluster, topic| {
+        TopicPolicy::from_cache(&cluster.decision_context(0), &cache).unwrap().is_protected(topic)
+    };
+    set(&mut cluster, "yakt.protected.a", Some("true"));
+    assert!(is_protected(&cluster, "a") && !is_protected(&cluster, "b"));
+    set(&mut cluster, "yakt.protected.b", Some("true"));
+    set(&mut cluster, "yakt.protected.a", None);
+    assert!(!is_protected(&cluster, "a") && is_protected(&cluster, "b"));
+}
+
+#[test]
+fn plan_names_the_topics_that_lose_their_protection() {
+    let cluster = |field: &str, value| {
+        let mut cluster = new_cluster(true).with_topic("b", &[&[1]]).with_topic("c", &[&[1]]);
+        for (key, value) in [("topics", "a|b"), ("protect", "true"), (field, value)] {
+            set(&mut cluster, &format!("yakt.policy.p.{key}"), Some(value));
+        }
+        cluster
+    };
+    let mut current = cluster("protect", "true");
+    set(&mut current, "yakt.protected.b", Some("true"));
+    let selection = RestoreSelection { configs: true, ..RestoreSelection::default() };
+    for (field, value, expected) in [
+        ("mode", "warn", &["a"][..]),
+        ("protect", "false", &["a"]),
+        ("except", "a", &["a"]),
+        ("topics", "c", &["a"]),
+        ("topics", "a|c", &[]),
+    ] {
+        let backup = cluster(field, value).image;
+        let plan = RestorePlan::plan(&backup, &current.image, &selection).unwrap();
+        assert_eq!(plan.unprotected_topics(&current.image), expected, "{field}={value}");
+    }
+}
