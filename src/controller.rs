@@ -51,12 +51,22 @@ pub mod voter_requests;
 use std::future::Future;
 use std::pin::Pin;
 
+use crate::describe::ChangeAuthor;
 use crate::ids::{BrokerId, Epoch, Uuid, Voter};
 use crate::image::Image;
 use crate::records::batch::Batch;
 use crate::refusal::Refusal;
 
 pub use crate::feed::record_origin::{BackgroundTask, ChangeSource, RecordOrigin};
+
+/// The author of records with this origin, for their description.
+pub(crate) fn change_author(origin: &RecordOrigin) -> ChangeAuthor {
+    match origin.source {
+        ChangeSource::Http | ChangeSource::Command => ChangeAuthor::Operator,
+        ChangeSource::BackgroundTask(BackgroundTask::PartitionMoves) => ChangeAuthor::MoveTask,
+        _ => ChangeAuthor::Other,
+    }
+}
 
 /// A batch to append to the log, with the image after it.
 #[derive(Clone, Debug)]

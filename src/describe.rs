@@ -7,6 +7,7 @@ mod previous_state;
 mod record_changes;
 pub mod resource_name_format;
 mod state_diff;
+mod stored_state;
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -15,16 +16,18 @@ use rustc_hash::FxHashMap;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::ids::{Offset, TopicId, Uuid};
+use crate::ids::{ConfigResource, Offset, TopicId, Uuid, Voter};
 use crate::image::{ChangedObject, DeletedObject, Image, ObjectKinds};
 use crate::records::control::ControlRecord;
 use crate::records::{AccessControlEntryRecord, Record};
+use crate::rules::stored_features::is_relocation;
 
 use change_group::ChangeGroup;
 pub use change_group::many;
 pub use previous_state::PreviousState;
-use resource_name_format::id;
+use resource_name_format::{config_key, id};
 pub use state_diff::{diff_states, diff_states_of_one_log};
+pub(crate) use stored_state::{ChangeAuthor, is_bookkeeping};
 
 /// All actions.
 pub const ACTIONS: [&str; 36] = [
@@ -97,7 +100,7 @@ pub struct ChangeDescription {
 impl ChangeDescription {
     /// Whether it is a routine change, which is shown only on request.
     pub fn is_routine(&self) -> bool {
-        is_routine(self.action)
+        is_routine(self.action) || is_bookkeeping(self, ChangeAuthor::Other)
     }
 }
 
@@ -154,6 +157,14 @@ impl ResourceNames {
 
 /// Describes control records.
 pub fn describe_control_records(records: &[ControlRecord]) -> Vec<ChangeDescription> {
+    describe_quorum_changes(records, &[])
+}
+
+/// The same with the voters before the records, or with none if they are not known.
+pub(crate) fn describe_quorum_changes(
+    records: &[ControlRecord],
+    old_voters: &[Voter],
+) -> Vec<ChangeDescription> {
     let change = |action, key: String, text| {
         let (topic, values, old_values, defaults) = Default::default();
         ChangeDescription { action, key, topic, text, values, before: old_values, defaults }
@@ -165,13 +176,27 @@ pub fn describe_control_records(records: &[ControlRecord]) -> Vec<ChangeDescript
             Some(change("quorum.leader", leader.to_string(), text))
         }
         ControlRecord::KRaftVoters(voters) => {
-            let voters: Vec<_> = voters.iter().map(|voter| voter.id.0.to_string()).collect();
-            let voters = voters.join(", ");
-            Some(change("quorum.voters", voters.clone(), format!("voters: {voters}")))
+            let ids: Vec<_> = voters.iter().map(|voter| voter.id.0.to_string()).collect();
+            let ids = ids.join(", ");
+            let text = moved_voters_text(old_voters, voters).unwrap_or_else(|| format!("voters: {ids}"));
+            Some(change("quorum.voters", ids, text))
         }
         _ => None,
     });
     descriptions.collect()
+}
+
+/// The new addresses of voters, if the voters are the same as before and one of them has another address.
+fn moved_voters_text(old_voters: &[Voter], voters: &[Voter]) -> Option<String> {
+    let mut texts = Vec::new();
+    for voter in voters {
+        let old_voter = old_voters.iter().find(|old_voter| old_voter.id == voter.id)?;
+        let address = voter.endpoints.first().filter(|new| old_voter.endpoints.first() != Some(new));
+        texts.extend(address.map(|address| {
+            format!("controller {} moved to {}:{}", voter.id.0, address.host, address.port)
+        }));
+    }
+    (voters.len() == old_voters.len() && !texts.is_empty()).then(|| texts.join("; "))
 }
 
 /// Describes these records, in the order in which the changes begin. A broker whose epoch is older than
@@ -191,15 +216,34 @@ pub fn describe_changes(
     names: &ResourceNames,
     previous_state: Option<&mut PreviousState<'_>>,
 ) -> Vec<ChangeDescription> {
+    describe_changes_by(ChangeAuthor::Other, since_offset, records, names, previous_state)
+}
+
+/// The same for records whose author is known.
+pub(crate) fn describe_changes_by(
+    author: ChangeAuthor,
+    since_offset: Offset,
+    records: &[Record],
+    names: &ResourceNames,
+    previous_state: Option<&mut PreviousState<'_>>,
+) -> Vec<ChangeDescription> {
     let mut describer =
-        ChangeDescriber { since_offset, previous_state, ..ChangeDescriber::new(names) };
+        ChangeDescriber { author, since_offset, previous_state, ..ChangeDescriber::new(names) };
+    // This also brings the previous state up to date for later records of the batch.
     records.iter().for_each(|record| describer.add_record(record));
-    describer.into_descriptions()
+    if !is_relocation(records) {
+        return describer.into_descriptions();
+    }
+    let (action, key) = ("config.set", config_key(&ConfigResource::cluster()));
+    let text = stored_state::RELOCATION_TEXT.to_owned();
+    let (topic, values, before, defaults) = Default::default();
+    vec![ChangeDescription { action, key, topic, text, values, before, defaults }]
 }
 
 struct ChangeDescriber<'a, 'b> {
     previous_state: Option<&'a mut PreviousState<'b>>,
     names: &'a ResourceNames,
+    author: ChangeAuthor,
     /// A broker whose epoch is older was registered before.
     since_offset: Offset,
     groups: Vec<ChangeGroup>,
@@ -216,6 +260,7 @@ impl<'a> ChangeDescriber<'a, '_> {
         Self {
             previous_state: None,
             names,
+            author: ChangeAuthor::Other,
             since_offset: 0,
             groups,
             group_indexes,
@@ -225,7 +270,7 @@ impl<'a> ChangeDescriber<'a, '_> {
     }
 
     fn into_descriptions(self) -> Vec<ChangeDescription> {
-        self.groups.into_iter().map(ChangeGroup::into_description).collect()
+        self.groups.into_iter().map(|group| group.into_description(self.author)).collect()
     }
 
     fn get_or_add_group(&mut self, action: &'static str, key: &str) -> &mut ChangeGroup {

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::fmt;
 
 use crate::controller::{BackgroundTask, ChangeSource, Proposal, ProposalOutcome, RecordOrigin};
-use crate::describe::{PreviousState, ResourceNames, describe_changes};
+use crate::describe::{PreviousState, ResourceNames, describe_changes_by};
 use crate::ids::{BrokerId, Epoch, Millis, Offset};
 use crate::image::Image;
 use crate::records::Record;
@@ -252,7 +252,7 @@ impl BatchLogLine {
                 remaining_records.split_at_checked(*count as usize)?;
             let since_offset = if origin.source == ChangeSource::Http { first_offset } else { 0 };
             let changes =
-                describe_changes(since_offset, origin_records, &names, Some(&mut previous_state));
+                describe_changes_by(super::change_author(origin), since_offset, origin_records, &names, Some(&mut previous_state));
             let last_offset = first_offset + i64::from(*count) - 1;
             let mut line = Self {
                 first_offset,

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::ChangeDescription;
 use super::partition_changes::NO_LEADER;
+use super::stored_state::ChangeAuthor;
+use crate::rules::stored_features::StoredFeature;
 
 /// Up to this many partitions are listed one by one.
 const LISTED_PARTITIONS_MAX: usize = 8;
@@ -14,6 +16,8 @@ pub(super) struct ChangeGroup {
     pub(super) resource_key: String,
     pub(super) topic: Option<String>,
     pub(super) text: String,
+    /// The feature whose state its values are.
+    pub(super) stored_feature: Option<StoredFeature>,
     pub(super) new_values: BTreeMap<String, Option<String>>,
     pub(super) old_values: BTreeMap<String, Option<String>>,
     /// Names that are known to have had no value.
@@ -31,6 +35,7 @@ impl ChangeGroup {
             resource_key: key.to_owned(),
             topic: None,
             text: String::new(),
+            stored_feature: None,
             new_values: BTreeMap::new(),
             old_values: BTreeMap::new(),
             previously_unset_names: BTreeSet::new(),
@@ -80,8 +85,10 @@ impl ChangeGroup {
         }
     }
 
-    pub(super) fn into_description(self) -> ChangeDescription {
-        let text = self.format_text();
+    pub(super) fn into_description(self, author: ChangeAuthor) -> ChangeDescription {
+        let is_config = self.action.starts_with("config.");
+        let text = is_config.then(|| self.stored_state_text(author)).flatten();
+        let text = text.unwrap_or_else(|| self.format_text());
         let Self {
             action,
             resource_key: mut key,
@@ -176,7 +183,7 @@ impl ChangeGroup {
     }
 
     /// The old value, if it is known and not secret.
-    fn old_value_suffix(&self, name: &str) -> String {
+    pub(super) fn old_value_suffix(&self, name: &str) -> String {
         let old_value = self.old_values.get(name).and_then(Option::as_deref);
         let old_value =
             old_value.or_else(|| self.previously_unset_names.contains(name).then_some("not set"));
@@ -234,6 +241,6 @@ mod tests {
         [2, 0, 1]
             .into_iter()
             .for_each(|partition| group.add_move(partition, "replicas 1,2".to_owned()));
-        assert_eq!(group.into_description().text, "orders-{0,1,2}: replicas 1,2");
+        assert_eq!(group.into_description(ChangeAuthor::Other).text, "orders-{0,1,2}: replicas 1,2");
     }
 }

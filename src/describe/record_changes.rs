@@ -15,6 +15,7 @@ use crate::rules::acls;
 use crate::rules::config_keys::{is_policy_key, is_secret};
 use crate::rules::maintenance::demotions::{DemotionState, broker_from_key};
 use crate::rules::policy::PROTECTED_PREFIX;
+use crate::rules::stored_features::StoredFeature;
 
 /// How a broker is that is fenced, and one that is not.
 const DOWN: &str = "down (fenced)";
@@ -125,7 +126,7 @@ impl ChangeDescriber<'_, '_> {
             .map(|previous_state| previous_state.replace_config(&resource, &config.name, value));
         self.end_groups_with_value(
             ["config.set", "config.unset"],
-            &config_key(&resource),
+            &config_group_key(&resource, &config.name),
             &config.name,
         );
         let group = self.add_config(&resource, &config.name, value);
@@ -248,9 +249,13 @@ impl ChangeDescriber<'_, '_> {
         let is_new = is_topic && self.group_indexes.contains_key(&("topic.create", name.clone()));
         let group = match (is_new, value) {
             (true, _) => self.get_or_add_group("topic.create", name),
-            (false, Some(_)) => self.get_or_add_group("config.set", &config_key(resource)),
-            (false, None) => self.get_or_add_group("config.unset", &config_key(resource)),
+            (false, Some(_)) => self.get_or_add_group("config.set", &config_group_key(resource, key)),
+            (false, None) => self.get_or_add_group("config.unset", &config_group_key(resource, key)),
         };
+        group.stored_feature = StoredFeature::of(resource, key);
+        if group.stored_feature.is_some() {
+            group.resource_key = config_key(&ConfigResource::cluster());
+        }
         let value = value.filter(|_| !is_secret(*kind, key));
         group.new_values.insert(key.to_owned(), value.map(str::to_owned));
         group.topic = is_topic.then(|| name.clone());
@@ -287,4 +292,9 @@ impl ChangeDescriber<'_, '_> {
         group.text = acls::ReadableAcl(entry).to_string();
         group.topic = (entry.resource_type == acls::TOPIC).then(|| entry.resource_name.clone());
     }
+}
+
+/// What the configuration values of one group have in common. The state of each feature is a group of its own.
+fn config_group_key(resource: &ConfigResource, key: &str) -> String {
+    StoredFeature::of(resource, key).map_or_else(|| config_key(resource), |feature| format!("{feature:?}"))
 }

@@ -20,6 +20,7 @@ use crate::records::{
     UnregisterBrokerRecord, UnregisterControllerRecord,
 };
 use crate::rules::config_keys::is_secret;
+use crate::rules::stored_features::{StoredFeature, StoredState};
 
 /// Maximum number of partitions of a topic with their old and new leader, ISR or directories.
 const VALUES_MAX: usize = 100;
@@ -344,7 +345,7 @@ impl ChangeDescriber<'_, '_> {
             let old_configs = from.config(resource).filter(|_| !is_replaced(resource));
             for (key, value) in current_configs.iter() {
                 let old_value = old_configs.and_then(|old_configs| old_configs.get(key));
-                if old_value != Some(value) {
+                if old_value != Some(value) && StoredFeature::of(resource, key).is_none() {
                     self.diff_config(resource, key, old_value, Some(value));
                 }
             }
@@ -356,9 +357,18 @@ impl ChangeDescriber<'_, '_> {
                 current_configs
                     .and_then(|current_configs: &ConfigurationImage| current_configs.get(key))
                     .is_none()
+                    && StoredFeature::of(resource, key).is_none()
             };
             for (key, value) in old_configs.iter().filter(|(key, _)| is_removed(key)) {
                 self.diff_config(resource, key, Some(value), None);
+            }
+        }
+        // The place of the stored state is no difference.
+        let [old_state, new_state] = [from, to].map(|image| StoredState::of(image).entries(""));
+        for key in old_state.keys().chain(new_state.keys()).collect::<BTreeSet<_>>() {
+            let (old_value, new_value) = (old_state.get(key).copied(), new_state.get(key).copied());
+            if old_value != new_value {
+                self.diff_config(&ConfigResource::cluster(), key, old_value, new_value);
             }
         }
     }

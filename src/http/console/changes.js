@@ -111,7 +111,9 @@ export function OneChange({ offset }) {
   const last = first + entry?.records - 1;
   const [change] = entry?.changes ?? [];
   const withOldValues = difference.data?.changes.find(
-    (/** @type {any} */ it) => it.action === change?.action && it.key === change?.key,
+    (/** @type {any} */ it) => it.action === change?.action &&
+      it.key === change?.key &&
+      Object.keys(change.values).every((name) => name in it.values),
   );
   return html`
     <h1>Change at offset ${offset}</h1>
@@ -149,7 +151,7 @@ export function Differences({ changes, more }) {
   return html`
     <ul class="differences">${outagesFirst.map(
       (change) => html`
-      <li key=${`${change.action} ${change.key}`} class=${isOutage(change) ? "outage" : sign(change.action)}><${ChangeText} change=${change} />${isPartlyOffline(change) && "; some are offline"}</li>`,
+      <li key=${`${change.action} ${change.key} ${change.text}`} class=${isOutage(change) ? "outage" : sign(change.action)}><${ChangeText} change=${change} />${isPartlyOffline(change) && "; some are offline"}</li>`,
     )}</ul>
     ${more > 0 && html`<p>And ${number(more)} more.</p>`}`;
 }

@@ -44,9 +44,14 @@ const NO_REASON = "periodic task of the controller";
 export const reason = ({ because }) => (because === NO_REASON ? null : because);
 
 /** @param {Change} change */
-const hasValues = (change) => /^(config|quota)\./.test(change.action);
+const isSetting = (change) => /^(config|quota)\./.test(change.action);
+/**
+ * Whether it is shown as a list of values. The text for the state of moves and policies says what was done, and names no key.
+ * @param {Change} change
+ */
+const hasValues = (change) => isSetting(change) && Object.keys(change.values).some((name) => change.text.includes(name));
 /** @param {Change} change */
-const hasOldValues = (change) => hasValues(change) || change.action === "partition.move";
+const hasOldValues = (change) => isSetting(change) || ["partition.move", "quorum.voters"].includes(change.action);
 
 /**
  * Reads a part of the audit trail, with one entry for each event. Old values take longer, so they are added when they are

@@ -8,8 +8,13 @@ use super::offset_or_time::MomentJson;
 use crate::controller::{BackgroundTask, ChangeSource, RecordOrigin};
 use crate::describe::ChangeDescription;
 use crate::ids::{Millis, Offset, Stamp};
+use crate::records::Record;
 use crate::records::batch::Batch;
+use crate::records::control::ControlRecord;
+use crate::rules::stored_features::is_relocation;
 
+/// The reason of a new leader epoch if the leader before it is not known.
+pub(super) const ELECTION: &str = "controller election";
 /// Maximum number of changes in a folded entry.
 const CHANGES_MAX: usize = 20;
 /// Longest time between two batches of one event.
@@ -105,15 +110,11 @@ impl EntryJson {
         batch: &Batch,
         offset: Offset,
         records: u32,
-        origin: &RecordOrigin,
+        (origin, cause): (&RecordOrigin, Option<&'static str>),
         mut changes: Vec<ChangeDescription>,
         effects: Option<PartitionEffects>,
     ) -> Self {
         let summary = effects.as_ref().and_then(|effects| effects.summary(&changes));
-        let cause = match origin.source {
-            ChangeSource::BackgroundTask(task) => Some(task_reason(task)),
-            _ => None,
-        };
         let non_empty = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         if changes.len() > CHANGES_MAX {
             // The log has the change of a broker after those of its partitions. It must not be cut off.
@@ -155,10 +156,28 @@ pub(crate) fn api_name(source: ChangeSource) -> Option<String> {
     }
 }
 
-fn task_reason(task: BackgroundTask) -> &'static str {
-    match task {
+/// Why the controller has written these records by itself. `None` if a request has caused them.
+pub(super) fn change_reason(
+    origin: &RecordOrigin,
+    batch: &Batch,
+    records: &[Record],
+    control: &[ControlRecord],
+) -> Option<&'static str> {
+    let ChangeSource::BackgroundTask(task) = origin.source else { return None };
+    Some(match task {
+        BackgroundTask::Unknown if is_relocation(records) => "upgrade or downgrade of controllers",
+        BackgroundTask::Term => match control {
+            _ if batch.base_offset() == 0 => "cluster created",
+            [] if records.iter().any(|record| matches!(record, Record::FeatureLevel(_))) => {
+                "cluster created"
+            }
+            [ControlRecord::KRaftVoters(_), ControlRecord::KRaftVoters(_)] => {
+                "migration to Kafka's controllers"
+            }
+            [] | [ControlRecord::LeaderChange { .. }, ..] => ELECTION,
+            _ => "voters or their addresses changed",
+        },
         BackgroundTask::Unknown => "periodic task of the controller",
-        BackgroundTask::Term => "controller failover",
         BackgroundTask::SilentBroker => "session timeout",
         BackgroundTask::CrashedBroker => "connection lost: process ended",
         BackgroundTask::Leaderless => "partitions had no leader",
@@ -166,8 +185,8 @@ fn task_reason(task: BackgroundTask) -> &'static str {
         BackgroundTask::UncleanElection => "no in-sync replica was left",
         BackgroundTask::ExpiredTokens => "delegation tokens expired",
         BackgroundTask::InternalTopics => "internal topics can have more replicas",
-        BackgroundTask::PartitionMoves => "decommission or rebalance",
+        BackgroundTask::PartitionMoves => "decommission, rebalance or replication factor",
         BackgroundTask::Demotion => "demotion of a broker",
         BackgroundTask::Idle => "periodic no-op record",
-    }
+    })
 }

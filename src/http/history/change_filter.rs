@@ -4,8 +4,8 @@ use axum::extract::Query;
 use serde::Deserialize;
 
 use super::audit_entry::{EntryJson, api_name};
-use crate::controller::{BackgroundTask, ChangeSource, RecordOrigin};
-use crate::describe::{ACTIONS, ChangeDescription, is_routine};
+use crate::controller::{BackgroundTask, ChangeSource, RecordOrigin, change_author};
+use crate::describe::{ACTIONS, ChangeAuthor, ChangeDescription, is_bookkeeping, is_routine};
 use crate::http::extractors::parse_flag;
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::HttpError;
@@ -140,8 +140,8 @@ impl ChangeFilter {
     }
 
     /// Whether this change matches, apart from the search text.
-    pub(crate) fn matches_change(&self, change: &ChangeDescription) -> bool {
-        self.what.matches_change(change)
+    pub(crate) fn matches_change(&self, origin: &RecordOrigin, change: &ChangeDescription) -> bool {
+        self.what.matches_change(change_author(origin), change)
     }
 
     /// Whether changes with this action, of any of these topics, may match. An empty name stands for no topic.
@@ -178,7 +178,7 @@ impl ActionFilter {
 
     /// Whether this change matches, including the search text.
     pub(crate) fn matches_change_and_text(&self, change: &ChangeDescription) -> bool {
-        self.matches_change(change)
+        self.matches_change(ChangeAuthor::Other, change)
             && self.search_text().is_none_or(|search_text| contains_text(change, &search_text))
     }
 
@@ -186,8 +186,9 @@ impl ActionFilter {
         self.q.as_ref().map(|search_text| search_text.to_lowercase())
     }
 
-    fn matches_change(&self, change: &ChangeDescription) -> bool {
+    fn matches_change(&self, author: ChangeAuthor, change: &ChangeDescription) -> bool {
         self.matches_action(change.action)
+            && (self.action.is_some() || self.shows_routine() || !is_bookkeeping(change, author))
             && matches_pattern(&self.key, &change.key)
             && matches_pattern(&self.topic, change.topic.as_deref().unwrap_or_default())
     }
@@ -198,11 +199,12 @@ impl ActionFilter {
             Some(selector) => {
                 selector.split(',').any(|selector| selects_action(selector.trim(), action))
             }
-            None => {
-                !is_routine(action)
-                    || self.routine.as_deref().or(self.chatter.as_deref()) == Some("true")
-            }
+            None => !is_routine(action) || self.shows_routine(),
         }
+    }
+
+    fn shows_routine(&self) -> bool {
+        self.routine.as_deref().or(self.chatter.as_deref()) == Some("true")
     }
 }
 

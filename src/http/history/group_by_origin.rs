@@ -3,17 +3,18 @@
 use anyhow::Result;
 use serde_json::Value;
 
-use super::audit_entry::EntryJson;
+use super::audit_entry::{ELECTION, EntryJson, change_reason};
 use super::change_filter::ChangeFilter;
 use super::committed_log::CommittedLog;
 use super::event_summary::PartitionEffects;
-use crate::controller::{BackgroundTask, ChangeSource, RecordOrigin};
+use crate::controller::{BackgroundTask, ChangeSource, RecordOrigin, change_author};
 use crate::describe;
 use crate::describe::{ChangeDescription, PreviousState, ResourceNames};
 use crate::feed::record_origin::LoggedBatch;
-use crate::ids::Offset;
+use crate::ids::{BrokerId, Offset};
 use crate::image::Image;
 use crate::records::Record;
+use crate::records::control::ControlRecord;
 
 impl CommittedLog {
     /// The entries of a batch that match the filter, in the order of the log.
@@ -22,7 +23,29 @@ impl CommittedLog {
         logged_batch: &LoggedBatch,
         filter: &ChangeFilter,
     ) -> Result<Vec<EntryJson>> {
-        batch_audit_entries(logged_batch, &self.resource_names, filter, None)
+        let mut entries = batch_audit_entries(logged_batch, &self.resource_names, filter, None)?;
+        for entry in entries.iter_mut().filter(|entry| entry.because == Some(ELECTION)) {
+            let leaders = self.leader_at(entry.offset - 1).zip(self.leader_at(entry.offset));
+            entry.because = Some(match leaders {
+                Some((old_leader, leader)) if old_leader != leader => "controller failover",
+                Some(_) => "same controller elected again",
+                None => ELECTION,
+            });
+        }
+        Ok(entries)
+    }
+
+    /// The controller that has written this offset, if the log still has the first record of its epoch, which names it.
+    fn leader_at(&self, offset: Offset) -> Option<BrokerId> {
+        let batch_at = |offset: Offset| {
+            let offset = Some(offset).filter(|offset| *offset >= self.first_offset())?;
+            Some(self.read_batches_with_limit(offset, offset + 1, 1).ok()?.pop()?.batch)
+        };
+        let first_batch = batch_at(self.epoch_start(batch_at(offset)?.epoch())?)?;
+        first_batch.decode_control().ok()?.iter().find_map(|record| match record {
+            ControlRecord::LeaderChange { leader, .. } => Some(*leader),
+            _ => None,
+        })
     }
 }
 
@@ -40,8 +63,8 @@ pub(super) fn batch_audit_entries(
         names,
         image_before,
         is_selected,
-        |OriginChanges { offset, record_count: count, origin, records, mut changes }| {
-            changes.retain(|change| filter.matches_change(change));
+        |OriginChanges { offset, record_count: count, origin, reason, records, mut changes }| {
+            changes.retain(|change| filter.matches_change(origin, change));
             if !changes.is_empty() {
                 let effects =
                     (!filter.selects_resource()).then(|| PartitionEffects::from_records(records));
@@ -49,7 +72,7 @@ pub(super) fn batch_audit_entries(
                     &logged_batch.batch,
                     offset,
                     count,
-                    origin,
+                    (origin, reason),
                     changes,
                     effects,
                 ));
@@ -69,6 +92,7 @@ pub(super) struct OriginChanges<'a> {
     /// Number of records, with control records.
     record_count: u32,
     records: &'a [Record],
+    reason: Option<&'static str>,
     pub(super) origin: &'a RecordOrigin,
     pub(super) changes: Vec<ChangeDescription>,
 }
@@ -94,6 +118,7 @@ pub(super) fn describe_by_origin(
     let records = batch.decode()?;
     let control = batch.decode_control()?;
     let mut previous_state = image_before.map(PreviousState::new);
+    let old_voters = image_before.map_or(&[][..], |image| &image.features().voters()[..]);
     let mut remaining_records = &*records;
     let mut offset = batch.base_offset();
     for (count, origin) in origins {
@@ -104,12 +129,13 @@ pub(super) fn describe_by_origin(
         if !is_selected(origin) && previous_state.is_none() {
             continue;
         }
-        let mut changes = describe::describe_control_records(&control);
+        let mut changes = describe::describe_quorum_changes(&control, old_voters);
         // The registration of a broker with many partitions takes several entries, and its epoch is as old as
         // the first of them.
         let is_http = matches!(origin.source, ChangeSource::Http);
         let since_offset = if is_http { first_offset } else { 0 };
-        changes.extend(describe::describe_changes(
+        changes.extend(describe::describe_changes_by(
+            change_author(origin),
             since_offset,
             origin_records,
             names,
@@ -120,6 +146,7 @@ pub(super) fn describe_by_origin(
                 offset: first_offset,
                 record_count: *count,
                 records: origin_records,
+                reason: change_reason(origin, batch, origin_records, &control),
                 origin,
                 changes,
             });

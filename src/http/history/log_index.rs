@@ -135,7 +135,7 @@ impl LogPart {
             let add = |OriginChanges { origin, changes, .. }: OriginChanges<'_>| {
                 counts.add(
                     logged_batch.batch.time(),
-                    changes.iter().filter(|change| default_filter.matches_change(change)),
+                    changes.iter().filter(|change| default_filter.matches_change(origin, change)),
                 );
                 if origins.len() <= ORIGINS_MAX && !origins.contains(origin) {
                     origins.push(origin.clone());

@@ -68,6 +68,7 @@ impl PreviousValues {
     fn needs_old_values(&self, entry: &EntryJson) -> bool {
         let has_old_value = |change: &ChangeDescription| match change.action {
             "config.set" | "config.unset" | "quota.set" | "quota.unset" | "partition.move" => true,
+            "quorum.voters" => true,
             "topic.delete" | "feature.set" | "partition.leader" | "partition.isr" => {
                 !self.should_fold_entries
             }

@@ -27,8 +27,9 @@ pub const THROTTLE_DEFAULT: u64 = 50_000_000;
 /// The keys of the rates.
 pub(super) const RATES: [&str; 2] =
     ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
-const LEADER_LIST: &str = "leader.replication.throttled.replicas";
-const FOLLOWER_LIST: &str = "follower.replication.throttled.replicas";
+/// The keys of the lists.
+pub(crate) const LEADER_LIST: &str = "leader.replication.throttled.replicas";
+pub(crate) const FOLLOWER_LIST: &str = "follower.replication.throttled.replicas";
 /// The broker id of the entry that marks a move.
 const MARK: i32 = i32::MAX;
 
@@ -169,6 +170,11 @@ pub fn unmark_internal_topic(image: &Image, topic: &str) -> Option<Record> {
 fn parse_entry(entry: &str) -> Option<(PartitionIndex, i32)> {
     let (index, broker) = entry.split_once(':')?;
     Some((index.parse().ok()?, broker.parse().ok()?))
+}
+
+/// Whether this list has the controller's mark for any partition.
+pub(crate) fn has_marked_entry(entries: &str) -> bool {
+    list(entries).filter_map(parse_entry).any(|(_, id)| id == MARK)
 }
 
 /// The partitions with the controller's mark, by topic name. Their reassignments may have ended.

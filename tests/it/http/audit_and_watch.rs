@@ -42,7 +42,7 @@ async fn audit_lists_changes_and_authors_newest_first() {
     assert!(change_texts(&get("principal=User:b*").await).is_empty());
     assert_eq!(change_texts(&get("q=TED%20B&host=127.*").await), ["created b"]);
     let quorum_changes = get("action=quorum").await;
-    assert_eq!(quorum_changes["entries"][0]["because"], "controller failover");
+    assert_eq!(quorum_changes["entries"][0]["because"], "cluster created");
 
     // In pages, both ways.
     for (order, bound_parameter) in [("desc", "to"), ("asc", "from")] {
