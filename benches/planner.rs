@@ -106,12 +106,14 @@ fn measure_planner(
     let (round, _) = scheduler.next_round(&ctx);
     let scheduled_ms = start.elapsed().as_secs_f64() * 1e3;
     let mut soft_state = LeaderSoftState::default();
-    soft_state.apply(SoftStateChange::Heartbeat {
-        broker: BrokerId(0),
-        epoch: 0,
-        at: Ticks(0),
-        metadata_offset: 0,
-    });
+    for broker in view.image.brokers() {
+        soft_state.apply(SoftStateChange::Heartbeat {
+            broker: broker.id,
+            epoch: broker.epoch,
+            at: Ticks(0),
+            metadata_offset: view.image.end_offset() - 1,
+        });
+    }
     let start = Instant::now();
     let decision = round.decide(&DecisionContext {
         view,

@@ -34,7 +34,7 @@ pub async fn fetch_stop_report(
 ) -> Result<StopReport> {
     let (nodes, action) = (nodes.to_vec(), MaintenanceAction::CanStop);
     let request = MaintenanceRequest { nodes, action, is_dry_run: false, is_command: true };
-    send_operation(controllers, &CanStop(request)).await
+    send_operation(controllers, &CanStop(request.into())).await
 }
 
 /// Shows or changes the demotion of these brokers.
@@ -46,5 +46,5 @@ pub async fn change_demotions(
 ) -> Result<DemotionReport> {
     let request =
         MaintenanceRequest { nodes: brokers.to_vec(), action, is_dry_run, is_command: true };
-    send_operation(controllers, &Demote(request)).await
+    send_operation(controllers, &Demote(request.into())).await
 }

@@ -10,8 +10,9 @@ use super::backup::parse_bounded_duration;
 use super::cluster_args::ClusterArgs;
 use super::stdout_lines::{StdoutClosed, escape_strings};
 use super::{block_on, print_line, print_to_stderr};
-use crate::admin::maintenance;
-use crate::api::yakt_only::MaintenanceAction;
+use crate::admin::send_to_leader::send_operation;
+use crate::api::yakt_only::{MaintenanceAction, MaintenanceRequest};
+use crate::controller::maintenance_command::{CanStop, Demote, MaintenanceOrder};
 use crate::describe::many;
 use crate::ids::BrokerId;
 use crate::rules::maintenance::demotion_report::{BrokerDemotion, DemotionReport};
@@ -35,6 +36,9 @@ pub(super) struct CanStopArgs {
     nodes: Vec<i32>,
     #[command(flatten)]
     cluster: ClusterArgs,
+    /// Say no if the stop has a warning, such as for a topic with no more replicas than min.insync.replicas.
+    #[arg(long)]
+    strict: bool,
     /// Wait until they can be stopped, at most for this time, such as 10m.
     #[arg(long, value_name = "TIME", value_parser = parse_bounded_duration)]
     wait: Option<Option<Duration>>,
@@ -60,6 +64,9 @@ pub(super) struct DemoteArgs {
     /// Demote the brokers only if none of them is demoted, and they can be stopped together with all demoted brokers.
     #[arg(long, conflicts_with = "cancel")]
     if_can_stop: bool,
+    /// With --if-can-stop: change nothing if the stop has a warning.
+    #[arg(long, requires = "if_can_stop", conflicts_with = "cancel")]
+    strict: bool,
     /// End the demotion. The brokers are elected where they are the preferred leaders, as soon as they are in sync.
     #[arg(long)]
     cancel: bool,
@@ -78,7 +85,10 @@ pub(super) struct DemoteArgs {
 /// The exit status is 0 if the nodes can be stopped, 2 if not, and 1 if no controller answers.
 pub(super) fn run_can_stop(args: &CanStopArgs) -> anyhow::Result<ExitCode> {
     let controllers = args.cluster.bootstrap_controllers()?;
-    let check = async || maintenance::fetch_stop_report(&controllers, &args.nodes).await;
+    let (nodes, action) = (args.nodes.clone(), MaintenanceAction::CanStop);
+    let request = MaintenanceRequest { nodes, action, is_dry_run: false, is_command: true };
+    let operation = CanStop(MaintenanceOrder { request, is_strict: args.strict });
+    let check = async || send_operation(&controllers, &operation).await;
     let report = block_on(async {
         let first_report = check().await?;
         Polling::new(args.wait).repeat_request(first_report, check, refusal_reasons).await
@@ -100,8 +110,10 @@ pub(super) fn run_demote(args: &DemoteArgs) -> anyhow::Result<ExitCode> {
         _ => MaintenanceAction::Demote,
     };
     let is_dry_run = action == MaintenanceAction::Demote && !args.yes;
-    let send = async |action| {
-        maintenance::change_demotions(&controllers, &args.brokers, action, is_dry_run).await
+    let send = async |action: MaintenanceAction| {
+        let nodes = args.brokers.clone();
+        let request = MaintenanceRequest { nodes, action, is_dry_run, is_command: true };
+        send_operation(&controllers, &Demote(MaintenanceOrder { request, is_strict: args.strict })).await
     };
     let report = block_on(async {
         let poller = Polling::new(args.wait);
@@ -112,13 +124,15 @@ pub(super) fn run_demote(args: &DemoteArgs) -> anyhow::Result<ExitCode> {
         if change_report.refusal().is_some() {
             return anyhow::Ok(change_report);
         }
-        let stop_check = change_report.stop_check.clone();
+        // A warning about the transfer is gone from the report once the leaders have moved.
+        let (stop_check, warnings) = (change_report.stop_check.clone(), change_report.warnings.clone());
         let unsettled_reason = |report: &DemotionReport| {
             (!report.is_settled()).then(|| "The leaders have not moved yet".into())
         };
         let show = async || send(MaintenanceAction::Show).await;
         Ok(DemotionReport {
             stop_check,
+            warnings,
             ..poller.repeat_request(change_report, show, unsettled_reason).await?
         })
     })??;

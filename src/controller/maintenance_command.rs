@@ -3,27 +3,60 @@
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::large_reads::LargeReadQueue;
 use super::operation::{Operation, OperationRun};
 use crate::api::yakt_only::required_acls::ClusterPermissions;
-use crate::api::yakt_only::{MaintenanceRequest, YaktRequest, YaktResponse};
+use crate::api::yakt_only::MaintenanceRequest;
 use crate::feed::PublishedState;
 use crate::refusal::{self, Refusal};
 use crate::rules::maintenance::demotion_report::DemotionReport;
-use crate::rules::maintenance::stop_check::{StopCheck, StopReport};
+use crate::rules::Decision;
+use crate::rules::maintenance::broker_reliability::{BrokerDoubt, BrokerDoubts, RequestMark};
+use crate::rules::maintenance::doubts_for_stop;
+use crate::rules::maintenance::stop_check::{StopCheck, StopReport, is_broker};
 
 /// Longest wait for the other voters, beside two of Raft's heartbeats. The leader publishes their positions once a second.
 const VOTERS_WAIT_MAX: Duration = Duration::from_secs(3);
-const OLDER_LEADER: &str = "it cannot check a stop, and demotions are not enforced while it leads";
+/// Longest wait for the brokers. It covers two of Kafka's heartbeat intervals, because the first heartbeat may be sent before
+/// the broker has applied the newest record. Commands wait ten seconds for a response.
+const BROKERS_WAIT_MAX: Duration = Duration::from_secs(6);
+/// Pause between two looks at the heartbeats.
+const BROKERS_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const OLDER_LEADER: &str =
+    "it does not know --strict, or can neither check a stop nor enforce demotions";
 
 static REPORT_QUEUE: LazyLock<LargeReadQueue> =
     LazyLock::new(|| LargeReadQueue::new("stop-checks"));
 
+/// A request with its options.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct MaintenanceOrder {
+    #[serde(flatten)]
+    pub(crate) request: MaintenanceRequest,
+    /// Whether a warning refuses the stop.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_strict: bool,
+}
+
+impl MaintenanceOrder {
+    /// Older leaders would ignore `is_strict`, and say yes.
+    fn name(&self) -> &'static str {
+        if self.is_strict { "StrictMaintenance" } else { "Maintenance" }
+    }
+}
+
+impl From<MaintenanceRequest> for MaintenanceOrder {
+    fn from(request: MaintenanceRequest) -> Self {
+        Self { request, is_strict: false }
+    }
+}
+
 /// A request with the action `CanStop`.
 #[derive(Serialize)]
-pub(crate) struct CanStop(pub(crate) MaintenanceRequest);
+pub(crate) struct CanStop(pub(crate) MaintenanceOrder);
 
 impl Operation for CanStop {
     type Report = StopReport;
@@ -32,17 +65,18 @@ impl Operation for CanStop {
     const OLDER_LEADER: &'static str = OLDER_LEADER;
 
     fn name(&self) -> &'static str {
-        "Maintenance"
+        self.0.name()
     }
     fn permissions(&self) -> ClusterPermissions {
-        self.0.required_acls()
+        self.0.request.required_acls()
     }
     fn writes(&self) -> bool {
         false
     }
 
     async fn preview(run: &OperationRun<Self>) -> Result<(StopReport, ()), Refusal> {
-        Ok((check_stop(run, &run.operation.0).await?.ok_or_else(refusal::internal)?, ()))
+        let (report, _) = check_stop(run, |Self(order)| order).await?;
+        Ok((report.ok_or_else(refusal::internal)?, ()))
     }
 
     async fn commit(_: &OperationRun<Self>, _: StopReport, (): ()) -> Result<StopReport, Refusal> {
@@ -52,32 +86,32 @@ impl Operation for CanStop {
 
 /// A request with any other action.
 #[derive(Serialize)]
-pub(crate) struct Demote(pub(crate) MaintenanceRequest);
+pub(crate) struct Demote(pub(crate) MaintenanceOrder);
 
 impl Operation for Demote {
     type Report = DemotionReport;
-    type Plan = ();
+    type Plan = RequestMark;
     const REPORT_NAME: &'static str = "Demotion";
     const OLDER_LEADER: &'static str = OLDER_LEADER;
 
     fn name(&self) -> &'static str {
-        "Maintenance"
+        self.0.name()
     }
     fn permissions(&self) -> ClusterPermissions {
-        self.0.required_acls()
+        self.0.request.required_acls()
     }
     fn writes(&self) -> bool {
-        !self.0.is_dry_run && !self.0.is_read()
+        !self.0.request.is_dry_run && !self.0.request.is_read()
     }
 
-    async fn preview(run: &OperationRun<Self>) -> Result<(DemotionReport, ()), Refusal> {
-        let stop_check = check_stop(run, &run.operation.0).await?;
+    async fn preview(run: &OperationRun<Self>) -> Result<(DemotionReport, RequestMark), Refusal> {
+        let (stop_check, arrival) = check_stop(run, |Self(order)| order).await?;
         let can_stop = stop_check.as_ref().is_none_or(|check| check.can_stop);
-        let report = run.read(&REPORT_QUEUE, move |Self(request), view| match can_stop {
-            true => request.preview(view),
-            false => Ok(DemotionReport::of(view, &request.node_ids())),
+        let report = run.read(&REPORT_QUEUE, move |Self(order), view| match can_stop {
+            true => order.request.preview(view),
+            false => Ok(DemotionReport::of(view, &order.request.node_ids())),
         });
-        Ok((DemotionReport { stop_check, ..report.await?? }, ()))
+        Ok((DemotionReport { stop_check, ..report.await?? }, arrival))
     }
 
     fn obstacle(report: &DemotionReport) -> Option<String> {
@@ -87,42 +121,69 @@ impl Operation for Demote {
     async fn commit(
         run: &OperationRun<Self>,
         preview: DemotionReport,
-        (): (),
+        arrival: RequestMark,
     ) -> Result<DemotionReport, Refusal> {
-        let stop_check = match run.submit(YaktRequest::Maintenance(run.operation.0.clone())).await?
-        {
-            YaktResponse::StopCheck(failed_check) => Some(*failed_check),
-            _ => preview.stop_check,
-        };
-        let report = run.read(&REPORT_QUEUE, |Self(request), view| {
-            DemotionReport::of(view, &request.node_ids())
+        let failed_check = run.decide(move |Self(order), ctx| {
+            order.request.change_demotions(ctx, arrival, order.is_strict)
+        });
+        let stop_check = failed_check.await?.or(preview.stop_check);
+        let report = run.read(&REPORT_QUEUE, |Self(order), view| {
+            DemotionReport::of(view, &order.request.node_ids())
         });
         Ok(DemotionReport { stop_check, ..report.await? })
     }
 }
 
-/// The result of the check that the request needs, if it needs one.
+/// The result of the check that the request needs, if it needs one, and when the request arrived.
+///
+/// Brokers and voters that stay must respond after that time. An earlier response proves nothing: the node may have failed
+/// since, or have been stopped by the previous step of a rolling restart.
 async fn check_stop<O: Operation>(
     run: &OperationRun<O>,
-    request: &MaintenanceRequest,
-) -> Result<Option<StopReport>, Refusal> {
-    let request = MaintenanceRequest { is_dry_run: true, ..request.clone() };
-    // This checks the ids, and waits until earlier writes are committed.
-    let YaktResponse::Liveness(liveness) =
-        run.submit(YaktRequest::Maintenance(request.clone())).await?
-    else {
-        return Err(refusal::internal());
-    };
-    // Enough of the voters that stay must respond after the request has arrived. An earlier response proves nothing in a
-    // rolling restart: that voter may have been stopped since.
-    let nodes = request.node_ids();
-    let began = liveness.now;
+    order_of: fn(&O) -> &MaintenanceOrder,
+) -> Result<(Option<StopReport>, RequestMark), Refusal> {
+    let started_at = Instant::now();
+    // This also waits until earlier writes are committed.
+    let first_decision = run.decide(move |operation, ctx| {
+        let request = &order_of(operation).request;
+        request.check_nodes(ctx)?;
+        let needs_brokers = request.needs_stop_check(ctx.image)
+            && request.node_ids().iter().any(|id| is_broker(ctx.image, *id));
+        Ok(Decision::answer((RequestMark::now(ctx), ctx.now, needs_brokers)))
+    });
+    let (arrival, began, needs_brokers) = first_decision.await?;
+    let nodes = order_of(&run.operation).request.node_ids();
     let check = StopCheck { nodes: &nodes, unresponsive_brokers: &[], demoted_brokers: &[], began };
     let heartbeat = Duration::from_millis(run.router.settings.raft_heartbeat_ms);
     let mut published_state = run.router.published.clone();
     let is_enough = |state: &Arc<PublishedState>| !check.is_refused_by_quorum(&state.quorum);
-    let time_limit = VOTERS_WAIT_MAX + 2 * heartbeat;
+    let deadline = Instant::now() + VOTERS_WAIT_MAX + 2 * heartbeat;
     // The report names the voters that have not responded in time.
-    let _ = tokio::time::timeout(time_limit, published_state.wait_for(is_enough)).await;
-    run.read(&REPORT_QUEUE, move |_, view| request.check_stop(view, &liveness)).await
+    let _ = timeout_at(deadline, published_state.wait_for(is_enough)).await;
+    let doubts = match needs_brokers {
+        true => wait_for_brokers(run, arrival, started_at + BROKERS_WAIT_MAX).await?,
+        false => BrokerDoubts::new(),
+    };
+    let report = run.read(&REPORT_QUEUE, move |operation, view| {
+        let order = order_of(operation);
+        order.request.stop_report(view, &doubts, began, order.is_strict)
+    });
+    Ok((report.await?, arrival))
+}
+
+/// The brokers that cannot be counted on, once each other one has reported since `arrival`, or at the deadline.
+async fn wait_for_brokers<O: Operation>(
+    run: &OperationRun<O>,
+    arrival: RequestMark,
+    deadline: Instant,
+) -> Result<BrokerDoubts, Refusal> {
+    loop {
+        let doubts =
+            run.decide(move |_, ctx| Ok(Decision::answer(doubts_for_stop(ctx, arrival)))).await?;
+        let is_waiting = doubts.values().any(|doubt| *doubt == BrokerDoubt::NoReportYet);
+        if !is_waiting || Instant::now() >= deadline {
+            return Ok(doubts);
+        }
+        sleep(BROKERS_POLL_INTERVAL).await;
+    }
 }

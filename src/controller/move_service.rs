@@ -15,18 +15,20 @@ use tokio::time::sleep;
 
 use super::large_reads::LargeReadQueue;
 use super::mailbox::Mailbox;
-use super::operation::{Operation, OperationRun};
+use super::operation::{Operation, OperationRun, decide_in_loop};
 use super::read_context::view;
 use super::{BackgroundTask, BoxedFuture, ChangeSource};
 use crate::api::yakt_only::required_acls::ClusterPermissions;
-use crate::api::yakt_only::{MovesAction, MovesRequest, YaktRequest, YaktResponse};
+use crate::api::yakt_only::{MovesAction, MovesRequest, YaktRequest};
 use crate::feed::PublishedState;
 use crate::ids::{BrokerId, Epoch, Millis, listed};
 use crate::image::Image;
 use crate::locks::lock;
 use crate::refusal::{self, Refusal};
 use crate::rules::health::FailedLogDirs;
+use crate::rules::maintenance::broker_reliability::{BrokerDoubts, RequestMark, broker_doubts};
 use crate::rules::maintenance::demotions::DEMOTION_FEATURE;
+use crate::rules::maintenance::protected_replicas::DeferredRemovals;
 use crate::rules::moves::intent::{MoveIntent, stored_epochs};
 use crate::rules::moves::report::{MoveState, MovesReport};
 use crate::rules::moves::round::MoveRound;
@@ -35,7 +37,7 @@ use crate::rules::moves::sizes::ReplicaSizes;
 use crate::rules::moves::summary::{MoveSummary, OperationKind};
 use crate::rules::moves::{MoveContext, throttles};
 use crate::rules::policy::voters_without_feature;
-use crate::rules::{Caller, ReadContext};
+use crate::rules::{Caller, Decision, DecisionContext, ReadContext};
 use crate::settings::Settings;
 use crate::time_and_random::Clock;
 
@@ -59,6 +61,23 @@ pub struct LocalController {
     pub mailbox: Arc<dyn Mailbox>,
     /// This node's configuration.
     pub settings: Arc<Settings>,
+}
+
+impl LocalController {
+    /// The brokers that cannot be counted on now. It returns when earlier writes are committed.
+    pub(crate) async fn broker_doubts(&self) -> Result<BrokerDoubts, Refusal> {
+        self.decide(|ctx| Decision::answer(broker_doubts(ctx, RequestMark::NONE))).await
+    }
+
+    /// Makes a decision of the controller's own in the event loop.
+    async fn decide<T: Send + 'static>(
+        &self,
+        decide: impl Fn(&DecisionContext<'_>) -> Decision<T> + Send + 'static,
+    ) -> Result<T, Refusal> {
+        let source = ChangeSource::BackgroundTask(BackgroundTask::PartitionMoves);
+        let caller = Caller { principal: Arc::default(), host: String::new(), ..Caller::internal() };
+        decide_in_loop(&*self.mailbox, caller.into(), source, move |ctx| Ok(decide(ctx))).await.1
+    }
 }
 
 /// Carries out decommissions and rebalances while this node leads.
@@ -105,6 +124,9 @@ impl MoveService {
     pub async fn run(self: Arc<Self>, controller: LocalController) {
         let rounds = async {
             loop {
+                if let Err(refusal) = self.complete_deferred_removals(&controller).await {
+                    tracing::trace!("no removal of protected replicas: {}", refusal.text);
+                }
                 if let Err(refusal) = self.run_round(&controller).await {
                     tracing::trace!("no round of moves: {}", refusal.text);
                 }
@@ -174,6 +196,21 @@ impl MoveService {
         }
     }
 
+    /// Completes the reassignments of protected topics that have waited for the reports of brokers, if this node leads.
+    async fn complete_deferred_removals(&self, controller: &LocalController) -> Result<(), Refusal> {
+        let state = leader_state(controller)?;
+        if state.image.reassigning().next().is_none() {
+            return Ok(());
+        }
+        let doubts = controller.broker_doubts().await?;
+        let find = move || DeferredRemovals::find(&state.image, |id| doubts.contains_key(&id));
+        let removals = self.planning_queue.run(find).await?;
+        if removals.is_empty() {
+            return Ok(());
+        }
+        controller.decide(move |ctx| removals.decide(ctx)).await
+    }
+
     /// One round, if this node leads.
     async fn run_round(&self, controller: &LocalController) -> Result<(), Refusal> {
         let mut guard = self.scheduler.lock().await;
@@ -192,6 +229,9 @@ impl MoveService {
             return Ok(());
         }
         let sizes = self.replica_sizes_if_needed(&intent, &published_state.image, false).await;
+        if !intent.is_idle() {
+            guard.1.set_broker_doubts(controller.broker_doubts().await?);
+        }
         let scheduler = std::mem::take(&mut guard.1);
         let (scheduler, round, report) = self
             .schedule_moves(controller, Arc::clone(&published_state), scheduler, intent, sizes)
@@ -199,14 +239,14 @@ impl MoveService {
         let is_idle = scheduler.is_idle(&published_state.image);
         guard.1 = scheduler;
         if !is_idle {
-            let source = ChangeSource::BackgroundTask(BackgroundTask::PartitionMoves);
-            let caller =
-                Caller { principal: Arc::default(), host: String::new(), ..Caller::internal() };
             let removed_brokers = round
                 .should_free_broker_ids
                 .then(|| listed(round.intent.removed_brokers.iter().copied()));
-            let reply = controller.mailbox.submit(Box::new(round), caller.into(), source, 0).await;
-            YaktResponse::of(reply.map_err(|_| refusal::outcome_unknown())?.result)?;
+            let refused_copies = guard.1.refused_copies.clone();
+            let decision = controller.decide(move |ctx| {
+                round.decide(ctx).map(|()| refused_copies.update(ctx, &round.start))
+            });
+            guard.1.refused_copies = decision.await?;
             let is_done = || stored_epochs(&controller.published.borrow().image).is_empty();
             if let Some(brokers) = removed_brokers.filter(|_| is_done()) {
                 tracing::info!(

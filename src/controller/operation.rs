@@ -16,14 +16,16 @@ use super::ChangeSource;
 use super::forwarded_request_codec::{encode_report, encode_result};
 use super::large_reads::LargeReadQueue;
 use super::leader_router::LeaderRouter;
-use super::maintenance_command::{CanStop, Demote};
+use super::maintenance_command::{CanStop, Demote, MaintenanceOrder};
+use super::mailbox::Mailbox;
 use super::move_service::leader_state;
 use super::read_context::view;
 use crate::api::yakt_only::required_acls::{ClusterPermissions, check_cluster_permissions};
 use crate::api::yakt_only::{
-    MaintenanceAction, MaintenanceRequest, MovesRequest, PolicyRequest, YaktRequest, YaktResponse,
+    MaintenanceAction, MovesRequest, PolicyRequest, YaktRequest, YaktResponse,
 };
 use crate::api::{AnyResponse, AnyWriteRequest};
+use crate::ids::Offset;
 use crate::refusal::{self, Refusal};
 use crate::rules::offline_partitions::election_plan::ElectRequest;
 use crate::rules::{Caller, Decision, DecisionContext, ReadContext};
@@ -79,7 +81,8 @@ pub(super) enum AnyOperation {
     Moves(MovesRequest),
     Policy(PolicyRequest),
     Elect(ElectRequest),
-    Maintenance(MaintenanceRequest),
+    #[serde(alias = "StrictMaintenance")]
+    Maintenance(MaintenanceOrder),
 }
 
 impl AnyOperation {
@@ -98,11 +101,11 @@ impl AnyOperation {
             }
             Self::Policy(request) => run_operation(request, router, caller, source).await,
             Self::Elect(request) => run_operation(request, router, caller, source).await,
-            Self::Maintenance(request) if request.action == MaintenanceAction::CanStop => {
-                run_operation(CanStop(request), router, caller, source).await
+            Self::Maintenance(order) if order.request.action == MaintenanceAction::CanStop => {
+                run_operation(CanStop(order), router, caller, source).await
             }
-            Self::Maintenance(request) => {
-                run_operation(Demote(request), router, caller, source).await
+            Self::Maintenance(order) => {
+                run_operation(Demote(order), router, caller, source).await
             }
         }
     }
@@ -159,16 +162,14 @@ impl<O: Operation> OperationRun<O> {
         decide: impl Fn(&O, &DecisionContext<'_>) -> Result<Decision<T>, Refusal> + Send + 'static,
     ) -> Result<T, Refusal> {
         let operation = Arc::clone(&self.operation);
-        let request = Box::new(OperationStep(Box::new(move |ctx| {
+        let step = move |ctx: &DecisionContext<'_>| {
             check_cluster_permissions(&ctx.view, operation.permissions())?;
-            let decision = decide(&operation, ctx)?;
-            Ok(decision.map(|value| Box::new(StepValue(Box::new(value))) as Box<dyn AnyResponse>))
-        })));
-        let reply = self.router.mailbox.submit(request, Arc::clone(&self.caller), self.source, 0);
-        let reply = reply.await.map_err(|_| refusal::outcome_unknown())?;
-        self.decided_offset.store(reply.offset, Ordering::Relaxed);
-        let value = reply.result.map_err(|(refusal, _)| refusal)?.into_any().downcast::<T>();
-        value.map(|value| *value).map_err(|_| refusal::internal())
+            decide(&operation, ctx)
+        };
+        let (offset, result) =
+            decide_in_loop(&*self.router.mailbox, Arc::clone(&self.caller), self.source, step).await;
+        self.decided_offset.store(offset, Ordering::Relaxed);
+        result
     }
 
     /// The same for the decision of a [`YaktRequest`].
@@ -190,6 +191,25 @@ impl<O: Operation> OperationRun<O> {
         };
         queue.run(read_state).await
     }
+}
+
+/// Decides in the event loop. Returns the end offset from which an image holds the result, and the response.
+pub(super) async fn decide_in_loop<T: Send + 'static>(
+    mailbox: &dyn Mailbox,
+    caller: Arc<Caller>,
+    source: ChangeSource,
+    decide: impl Fn(&DecisionContext<'_>) -> Result<Decision<T>, Refusal> + Send + 'static,
+) -> (Offset, Result<T, Refusal>) {
+    let request = Box::new(OperationStep(Box::new(move |ctx| {
+        Ok(decide(ctx)?.map(|value| Box::new(StepValue(Box::new(value))) as Box<dyn AnyResponse>))
+    })));
+    let Ok(reply) = mailbox.submit(request, caller, source, 0).await else {
+        return (0, Err(refusal::outcome_unknown()));
+    };
+    let value = reply.result.map_err(|(refusal, _)| refusal).and_then(|response| {
+        response.into_any().downcast::<T>().map_err(|_| refusal::internal())
+    });
+    (reply.offset, value.map(|value| *value))
 }
 
 type StepResult = Result<Decision<Box<dyn AnyResponse>>, Refusal>;

@@ -13,7 +13,7 @@
 //! | `balance` `balance_topics` `balance_leaders` `unevenness` | the goals of a rebalance, and why one is missed |
 //! | `replication_factor` | which replicas are added or removed |
 //! | `rack_spread` | which moves make the failure of a rack worse |
-//! | [`scheduler`] `wait_reasons` `stalled_copies` | which moves start next, and why others wait |
+//! | [`scheduler`] `wait_reasons` `stalled_copies` `refused_copies` | which moves start next, and why others wait |
 //! | [`round`] [`throttles`] | the records that start moves, and set and remove their throttles |
 //! | [`other_tools`] | reassignments and cancellations of Kafka's tools |
 //! | [`report`] `progress` `notes` | what commands, HTTP and metrics show |
@@ -33,6 +33,7 @@ mod rack_spread;
 pub mod scheduler;
 mod wait_reasons;
 mod stalled_copies;
+mod refused_copies;
 pub mod round;
 pub mod throttles;
 pub mod other_tools;
@@ -48,6 +49,8 @@ mod factor_tests;
 mod fault_tests;
 #[cfg(test)]
 mod limit_tests;
+#[cfg(test)]
+mod maintenance_tests;
 #[cfg(test)]
 mod planner_tests;
 #[cfg(test)]

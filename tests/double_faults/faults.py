@@ -107,6 +107,17 @@ class Faults:
             self.cut_off_silent_hosts()
         self.cluster.brokers[broker].start(wait=False)
 
+    def restart_if_approved(self, broker: int) -> None:
+        """For a broker that must not stop now. Apache's controllers have no check, so there it is restarted."""
+        if ON_YAKT:
+            line = [YAKT, "demote", str(broker), self.cluster.at_controllers, "--if-can-stop"]
+            done = subprocess.run(line, capture_output=True, text=True, timeout=120, check=False)
+            assert done.returncode == 2, f"the stop of broker {broker} is not refused: {done.stdout}{done.stderr}"
+        else:
+            self.stop(broker)
+            self.start(broker)
+            self.await_start(broker)
+
     def crash_controller(self) -> None:
         self.cluster.controllers[self.cluster.wait_for_leader()].kill()
 

@@ -59,6 +59,11 @@ SCENARIOS = [
         loses_last_replica=True,
     ),
     Scenario(
+        "yes-after-silence",
+        "the host of broker 2 fails; 1 s later broker 1 is restarted, if a check allows it; broker 2 gets a new disk",
+        "silence 2, sleep 1, restart_if_approved 1, await_fencing 2, sleep 2, new_disk 2, start 2",
+    ),
+    Scenario(
         "pause-crash",
         "broker 2 is paused; 2 s later broker 1 crashes; 2 s later broker 2 continues; broker 1 returns",
         "pause 2, sleep 2, crash 1, sleep 2, resume 2, start 1",

@@ -86,6 +86,11 @@ class Trial:
             )
         return problems
 
+    def partitions(self) -> list[dict]:
+        """As a broker has them."""
+        described = clients.described(clients.admin(self.cluster.broker_addresses[3]), self.topic)
+        return [{"leader": it.leader, "replicas": it.replicas} for _, it in sorted(described.items())]
+
     def await_problem(self, name: str, objects: list[str] | None = None) -> str:
         """Waits until the problem names exactly these objects, and returns its hint."""
 
@@ -245,9 +250,51 @@ def rack_down(trial: Trial) -> None:
     trial.start([1])
 
 
+def stale_broker(trial: Trial) -> None:
+    """The metadata disk of broker 1 hangs, and broker 2 is to be maintained."""
+    hang(metadata_dir(trial.cluster, 1))
+    time.sleep(1)
+    check = partial(run_yakt, "demote", "2", trial.cluster.at_controllers, "--if-can-stop")
+    assert check().returncode == 2
+    until("the check names the cause", lambda: "(its metadata stands still): broker 1" in check().stdout)
+    trial.run_yakt("demote", "2", "--yes", "--wait", "1m")
+    until("broker 3 has taken over", lambda: [it["leader"] for it in trial.partitions()] == [1, 1, 3, 3, 3, 3], 30)
+    hang("")
+    trial.await_writes()
+    trial.run_yakt("demote", "2", "--cancel")
+
+
+def protected_removal(trial: Trial) -> None:
+    """Just after broker 1 has fallen silent, a tool leaves it the only replica of a protected partition."""
+    cluster, file = trial.cluster, Path(RUN, "reassignment.json")
+
+    def reassign(replicas: list[int]) -> None:
+        file.write_text(json.dumps({"partitions": [{"topic": trial.topic, "partition": 0, "replicas": replicas}]}))
+        options = f"--execute --additional --reassignment-json-file {file}"
+        output = cluster.tools(f"kafka-reassign-partitions --bootstrap-controller {cluster.at_controllers} {options}")
+        assert "Successfully started" in output, output
+
+    assert run_yakt("policy", cluster.at_controllers, "--protect", trial.topic).returncode == 0
+    reassign([1, 2])
+    until("the replica on broker 3 is removed", lambda: trial.partitions()[0]["replicas"] == [1, 2])
+    cluster.brokers[1].pause()
+    reassign([1])
+    until("broker 2 leads", lambda: trial.partitions()[0]["leader"] == 2)
+    reassign([1, 2, 3])
+    cluster.brokers[1].kill()
+    for folder in (cluster.disk(1), metadata_dir(cluster, 1)):
+        shutil.rmtree(folder)
+    format_node(cluster.brokers[1].command[-1], cluster.id, os.environ)
+    trial.start([1])
+    assert run_yakt("policy", cluster.at_controllers, "--unprotect", trial.topic).returncode == 0
+
+
 CASES: dict[str, Callable[[Trial], None]] = {
     case.__name__.replace("_", "-"): case
-    for case in (isolated_leader, hanging_disk, stale_metadata, flapping, silent_listener, other_cluster_id, rack_down)
+    for case in (
+        *(isolated_leader, hanging_disk, stale_metadata, stale_broker, protected_removal),
+        *(flapping, silent_listener, other_cluster_id, rack_down),
+    )
 }
 
 

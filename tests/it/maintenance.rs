@@ -1,7 +1,10 @@
 //! `yakt can-stop` and `yakt demote` on running nodes: commands, HTTP, failover, backups and upgrades.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
+use kafka_protocol::messages::BrokerHeartbeatRequest;
 use serde_json::{Value, json};
 use testkit::node::{Node, three_voter_configs};
 
@@ -111,6 +114,68 @@ fn cli_checks_broker_stop_demotes_and_cancels_demotion() {
     assert_eq!(run_command("demote 101 --cancel --wait 1m"), (0, expected.to_owned()));
     assert_eq!(partition_leaders(&node), [101, 102, 103]);
     assert_eq!(run_command("demote 101 --cancel").0, 0, "it can be repeated");
+}
+
+#[test]
+fn strict_check_refuses_a_stop_with_a_warning() {
+    let root = temp_directory();
+    let node = start_standalone(root.path(), "info", "");
+    populate_cluster(&node);
+    let status = |line| run_yakt(root.path(), &node, line).0;
+    assert_eq!(status("can-stop 101 --strict"), 0);
+    let request = requests::set_config_request(requests::TOPIC, "orders", "min.insync.replicas", "3");
+    assert_eq!(node.send_request(&request, 1).responses[0].error_code, 0);
+    let lines = ["can-stop 101", "can-stop 101 --strict", "demote 101 --if-can-stop --strict", "demote 101 --yes --strict"];
+    assert_eq!(lines.map(status), [0, 2, 2, 1]);
+    let can_stop = |query| node.get_json(&format!("/v1/brokers/101/can-stop?{query}"))["can_stop"].clone();
+    assert_eq!(["strict=false", "strict=true"].map(can_stop), [true, false]);
+    assert_eq!(http_request(&node, "GET", "/v1/brokers/101/can-stop?strict=1", "").0, 400);
+    let demote = |query| http_request(&node, "POST", &format!("/v1/brokers/101/demote?{query}"), "").0;
+    assert_eq!(["strict=true", "if_can_stop=true&strict=true", "if_can_stop=true"].map(demote), [400, 409, 200]);
+}
+
+#[test]
+fn host_that_has_just_failed_gets_no_yes_and_no_protected_partition() {
+    let root = temp_directory();
+    let node = start_standalone(root.path(), "info", "broker.session.timeout.ms=600000\n");
+    let cluster_id = node.get_json("/v1/cluster")["cluster_id"].as_str().unwrap().to_owned();
+    let heartbeats = [101, 102].map(|id| {
+        let registration = requests::broker_registration(id, &cluster_id, yakt::ids::Uuid::from_u128(id as u128));
+        BrokerHeartbeatRequest::default()
+            .with_broker_id(id.into())
+            .with_broker_epoch(node.send_request(&registration, 4).broker_epoch)
+            .with_current_metadata_offset(i64::MAX / 2)
+    });
+    // Runs a command while the first `count` brokers send heartbeats.
+    let run_with_brokers = |count: usize, line: &str| {
+        let is_done = AtomicBool::new(false);
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                while !is_done.load(Ordering::Relaxed) {
+                    heartbeats[..count].iter().for_each(|heartbeat| _ = node.send_request(heartbeat, 1));
+                    std::thread::sleep(Duration::from_millis(50));
+                }
+            });
+            let result = run_yakt(root.path(), &node, line);
+            is_done.store(true, Ordering::Relaxed);
+            result
+        })
+    };
+    heartbeats.iter().for_each(|heartbeat| assert!(!node.send_request(heartbeat, 1).is_fenced));
+    let topic = &node.send_request(&requests::create_topic_request("orders", 1, 2), 7).topics[0];
+    assert_eq!(topic.error_code, 0);
+    let mut protect = yakt_command(root.path(), &["policy", node.kafka_address(), "--protect", "orders"]);
+    successful_stdout(protect.output().unwrap());
+    assert_eq!(run_with_brokers(2, "can-stop 101 --wait 1m").0, 0);
+
+    let fields = json!({"partitionId": 0, "removingReplicas": [101]});
+    let body = json!({"name": "PartitionRecord", "fields": fields}).to_string();
+    assert_eq!(http_request(&node, "POST", "/remove_replica", &body).0, 200);
+    let (status, text) = run_with_brokers(1, "demote 101 --if-can-stop");
+    assert!(status == 2 && text.contains("since the request): broker 102"), "{text}");
+    assert_eq!(node.get_json("/v1/topics/orders")["partitions"][0]["replicas"], json!([102, 101]));
+    node.send_request(&heartbeats[1], 1);
+    node.wait_for_response_text("/v1/topics/orders", "\"replicas\":[102]");
 }
 
 #[test]

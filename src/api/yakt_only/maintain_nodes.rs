@@ -17,11 +17,18 @@ use crate::refusal::{self, Refusal, invalid_request};
 use crate::rules::maintenance::demotion_report::DemotionReport;
 use crate::rules::maintenance::demotions::{DemotionState, Demotions};
 use crate::rules::maintenance::stop_check::{StopCheck, StopReport, is_broker, is_controller};
-use crate::rules::maintenance::unresponsive_brokers;
+use crate::rules::maintenance::broker_reliability::{BrokerDoubt, BrokerDoubts, RequestMark};
+use crate::rules::maintenance::{doubts_for_stop, unresponsive_brokers};
+use crate::rules::moves::intent::MoveIntent;
 use crate::rules::{Decision, DecisionContext, ReadContext};
 
 /// Most nodes in one request.
 const NODES_PER_REQUEST_MAX: usize = 1_000;
+
+const MOVES_WARNING: &str = "The controller is moving partitions, and its next moves can change this answer. `yakt demote \
+    --if-can-stop` keeps them from doing so";
+const OBSERVER_WARNING: &str = "This is advice: Apache Kafka's controllers do not show the heartbeats of brokers, and nothing \
+    keeps another operation from stopping a node at the same time";
 
 /// A request about the maintenance of nodes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -78,29 +85,53 @@ impl MaintenanceRequest {
         view: &ReadContext<'_>,
         liveness: &NodeLiveness,
     ) -> Option<StopReport> {
-        let nodes = self.node_ids();
-        let demotions = Demotions::of(view.image);
-        let demoted_brokers = match self.action {
-            MaintenanceAction::CanStop => Vec::new(),
-            MaintenanceAction::DemoteIfCanStop(request_id)
-                if !nodes.iter().all(|id| demotions.is_demoted_by_request(*id, request_id)) =>
-            {
-                demotions.demoted_brokers()
+        let doubts = liveness.unresponsive.iter().map(|id| (BrokerId(*id), BrokerDoubt::Silent));
+        self.stop_report(view, &doubts.collect(), liveness.now, false)
+    }
+
+    /// Whether this request needs a check. A conditional demotion that is repeated has passed it already.
+    pub(crate) fn needs_stop_check(&self, image: &Image) -> bool {
+        let demotions = Demotions::of(image);
+        match self.action {
+            MaintenanceAction::CanStop => true,
+            MaintenanceAction::DemoteIfCanStop(request_id) => {
+                !self.nodes.iter().all(|id| demotions.is_demoted_by_request(BrokerId(*id), request_id))
             }
-            _ => return None,
+            _ => false,
+        }
+    }
+
+    /// As [`check_stop`](Self::check_stop). Voters count if they have caught up since `began`.
+    pub(crate) fn stop_report(
+        &self,
+        view: &ReadContext<'_>,
+        doubts: &BrokerDoubts,
+        began: Millis,
+        is_strict: bool,
+    ) -> Option<StopReport> {
+        if !self.needs_stop_check(view.image) {
+            return None;
+        }
+        let takes_no_lock = self.action == MaintenanceAction::CanStop;
+        let demoted_brokers =
+            if takes_no_lock { Vec::new() } else { Demotions::of(view.image).demoted_brokers() };
+        let unresponsive_ids: Vec<_> = doubts.keys().copied().collect();
+        let check = StopCheck {
+            nodes: &self.node_ids(),
+            unresponsive_brokers: &unresponsive_ids,
+            demoted_brokers: &demoted_brokers,
+            began,
         };
-        let unresponsive_ids = super::broker_ids(&liveness.unresponsive);
-        let nodes = &nodes;
-        let start_time = liveness.now;
-        Some(
-            StopCheck {
-                nodes,
-                unresponsive_brokers: &unresponsive_ids,
-                demoted_brokers: &demoted_brokers,
-                began: start_time,
-            }
-            .report(view),
-        )
+        let mut report = check.report_with_causes(view, doubts);
+        if takes_no_lock && !report.brokers.is_empty() && may_start_moves(view.image) {
+            report.warnings.push(MOVES_WARNING.to_owned());
+        }
+        if is_strict {
+            report.make_strict();
+        }
+        // `yakt observe` is no member of the quorum.
+        report.warnings.extend((view.quorum.node_id < 0).then(|| OBSERVER_WARNING.to_owned()));
+        Some(report)
     }
 
     /// The demotions as they would be after this request.
@@ -125,18 +156,32 @@ impl MaintenanceRequest {
         self.check_nodes(ctx)?;
         let unresponsive_ids = unresponsive_brokers(ctx).iter().map(|id| id.0).collect();
         let liveness = NodeLiveness { unresponsive: unresponsive_ids, now: ctx.now };
+        let liveness = YaktResponse::Liveness(liveness);
         if self.is_dry_run || self.is_read() {
-            return Ok(Decision::answer(YaktResponse::Liveness(liveness)));
+            return Ok(Decision::answer(liveness));
         }
-        Ok(match self.check_stop(ctx, &liveness).filter(|report| !report.can_stop) {
-            Some(report) => Decision::answer(YaktResponse::StopCheck(Box::new(report))),
-            None => {
-                Decision::write(self.demotion_records(ctx.image), YaktResponse::Liveness(liveness))
-            }
+        let decision = self.change_demotions(ctx, RequestMark::NONE, false)?;
+        Ok(decision.map(|refusal| refusal.map_or(liveness, |report| YaktResponse::StopCheck(Box::new(report)))))
+    }
+
+    /// Makes the change of a request that arrived at `request`. The response is the check that has refused it, if one has.
+    #[doc(hidden)]
+    pub fn change_demotions(
+        &self,
+        ctx: &DecisionContext<'_>,
+        request: RequestMark,
+        is_strict: bool,
+    ) -> Result<Decision<Option<StopReport>>, Refusal> {
+        self.check_nodes(ctx)?;
+        let report = self.stop_report(ctx, &doubts_for_stop(ctx, request), ctx.now, is_strict);
+        Ok(match report.filter(|report| !report.can_stop) {
+            None => Decision::write(self.demotion_records(ctx.image), None),
+            refusal => Decision::answer(refusal),
         })
     }
 
-    fn check_nodes(&self, view: &ReadContext<'_>) -> Result<(), Refusal> {
+    /// Refuses ids that do not fit the action.
+    pub(crate) fn check_nodes(&self, view: &ReadContext<'_>) -> Result<(), Refusal> {
         if !(1..=NODES_PER_REQUEST_MAX).contains(&self.nodes.len()) {
             return Err(invalid_request(format!(
                 "A request must name 1 to {NODES_PER_REQUEST_MAX} nodes."
@@ -182,4 +227,11 @@ impl MaintenanceRequest {
         };
         self.node_ids().into_iter().filter_map(record).collect()
     }
+}
+
+/// Whether the controller may start further moves without a new request.
+fn may_start_moves(image: &Image) -> bool {
+    let intent = MoveIntent::of(image);
+    intent.paused.is_none()
+        && (intent.rebalance.is_some() || !intent.factors.is_empty() || intent.is_emptying(image))
 }

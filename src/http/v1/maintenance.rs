@@ -13,7 +13,7 @@ use super::dry_run::DryRun;
 use super::moves::EmptyBody;
 use crate::api::yakt_only::required_acls::CHANGE_DEMOTIONS;
 use crate::api::yakt_only::{MaintenanceAction, MaintenanceRequest};
-use crate::controller::maintenance_command::{CanStop, Demote};
+use crate::controller::maintenance_command::{CanStop, Demote, MaintenanceOrder};
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::CheckedExtractor;
@@ -24,18 +24,39 @@ use crate::rules::maintenance::stop_check::StopReport;
 use crate::text_normalization::list;
 use crate::time_and_random::RandomSource;
 
-/// The parameter of a demotion.
-pub(crate) const IF_CAN_STOP: &[Parameter] = &[Parameter {
-    name: "if_can_stop",
-    description: "true: only if none of the brokers is demoted, and they can be stopped together with all demoted brokers.",
+const STRICT: Parameter = Parameter {
+    name: "strict",
+    description: "true: a stop that has a warning is refused.",
     kind: ParameterKind::Flag,
-}];
+};
+
+/// The parameter of a check.
+pub(crate) const CAN_STOP: &[Parameter] = &[STRICT];
+
+/// The parameters of a demotion.
+pub(crate) const IF_CAN_STOP: &[Parameter] = &[
+    Parameter {
+        name: "if_can_stop",
+        description: "true: only if none of the brokers is demoted, and they can be stopped together with all demoted brokers.",
+        kind: ParameterKind::Flag,
+    },
+    STRICT,
+];
+
+/// The query of a check.
+#[derive(Deserialize)]
+pub(crate) struct CanStopQuery {
+    #[serde(default)]
+    strict: bool,
+}
 
 /// The parameters of a change. An unknown one is refused: a misspelled `if_can_stop` would look like a yes.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct DemoteQuery {
     if_can_stop: Option<bool>,
+    #[serde(default)]
+    strict: bool,
     #[serde(rename = "dry_run")]
     _dry_run: Option<String>,
     #[serde(rename = "consistent")]
@@ -50,9 +71,10 @@ pub(crate) async fn get_stop_report(
     State(context): State<HttpContext>,
     Extension(client): Client,
     CheckedExtractor(Path(ids)): CheckedExtractor<Path<String>>,
+    CheckedExtractor(Query(query)): CheckedExtractor<Query<CanStopQuery>>,
 ) -> Result<JsonReply<StopReport>, HttpError> {
     let request = maintenance_request(parse_ids(&ids)?, MaintenanceAction::CanStop);
-    context.send_operation(CanStop(request), &client).await
+    context.send_operation(CanStop(MaintenanceOrder { request, is_strict: query.strict }), &client).await
 }
 
 /// `GET /v1/brokers/{id}/demote`.
@@ -62,7 +84,7 @@ pub(crate) async fn get_demotion(
     CheckedExtractor(Path(ids)): CheckedExtractor<Path<String>>,
 ) -> DemotionReply {
     let request = maintenance_request(parse_ids(&ids)?, MaintenanceAction::Show);
-    context.send_operation(Demote(request), &client).await
+    context.send_operation(Demote(request.into()), &client).await
 }
 
 /// `POST` and `DELETE /v1/brokers/{id}/demote`.
@@ -79,6 +101,9 @@ pub(crate) async fn change_demotion(
     let to_bad_request = |rejection| HttpError::bad_request(format!("{rejection}."));
     let Query(query) = Query::<DemoteQuery>::try_from_uri(&uri).map_err(to_bad_request)?;
     let is_dry_run = Query::<DryRun>::try_from_uri(&uri).map_err(to_bad_request)?.is_requested()?;
+    if query.strict && query.if_can_stop != Some(true) {
+        return Err(HttpError::bad_request("strict requires if_can_stop=true."));
+    }
     let action = match (method, query.if_can_stop) {
         (Method::DELETE, Some(_)) => {
             return Err(HttpError::bad_request("if_can_stop requires POST."));
@@ -89,7 +114,7 @@ pub(crate) async fn change_demotion(
     };
     let request =
         MaintenanceRequest { is_dry_run, ..maintenance_request(parse_ids(&ids)?, action) };
-    context.send_operation(Demote(request), &client).await
+    context.send_operation(Demote(MaintenanceOrder { request, is_strict: query.strict }), &client).await
 }
 
 fn maintenance_request(nodes: Vec<i32>, action: MaintenanceAction) -> MaintenanceRequest {

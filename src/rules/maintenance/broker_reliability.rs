@@ -33,7 +33,7 @@ pub(crate) type BrokerDoubts = BTreeMap<BrokerId, BrokerDoubt>;
 
 /// When a request was made. A broker has reported since then if a later heartbeat shows that it has applied this offset.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct RequestMark {
+pub struct RequestMark {
     offset: Offset,
     ticks: Option<Ticks>,
 }
@@ -48,7 +48,7 @@ impl RequestMark {
     }
 
     /// A request that is being decided, and has no record. It is valid only on this node.
-    pub(crate) fn now(ctx: &DecisionContext<'_>) -> Self {
+    pub fn now(ctx: &DecisionContext<'_>) -> Self {
         Self { offset: ctx.image.end_offset() - 1, ticks: Some(ctx.ticks) }
     }
 }

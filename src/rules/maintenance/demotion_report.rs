@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::demotions::{DEMOTION_FEATURE, DemotionState, Demotions};
-use super::leader_transfer::{is_displaced_preferred_leader, next_leader};
-use super::stop_check::{StopReport, nodes_text};
+use super::leader_transfer::{dropped_follower, is_displaced_preferred_leader, next_leader};
+use super::stop_check::{StopReport, elr_warning, nodes_text};
 use crate::ids::{ApiKey, BrokerId};
 use crate::image::PartitionCursor;
 use crate::rules::ReadContext;
@@ -61,13 +61,14 @@ impl DemotionReport {
                 nodes_text("controller", &ids)
             )
         });
-        let row =
-            |id: &BrokerId| BrokerDemotion::new(view, *id, demotions.state(*id), &demoted_brokers);
+        let row = |id: &BrokerId| BrokerDemotion::new(view, *id, demotions, &demoted_brokers);
+        let (rows, elr_counts): (Vec<_>, Vec<usize>) = brokers.iter().map(row).unzip();
+        let elr_count: usize = elr_counts.into_iter().sum();
         Self {
-            brokers: brokers.iter().map(row).collect(),
+            brokers: rows,
             demoted: demoted_brokers.iter().map(|id| id.0).collect(),
             stop_check: None,
-            warnings: Vec::from_iter(warning),
+            warnings: warning.into_iter().chain(elr_warning(elr_count)).collect(),
         }
     }
 
@@ -85,14 +86,15 @@ impl DemotionReport {
 }
 
 impl BrokerDemotion {
-    /// `demoted_brokers` is sorted.
+    /// The row, and how many of its leaderships move to the ELR. `demoted_brokers` is sorted.
     fn new(
         view: &ReadContext<'_>,
         id: BrokerId,
-        state: DemotionState,
+        demotions: Demotions<'_>,
         demoted_brokers: &[BrokerId],
-    ) -> Self {
-        let image = view.image;
+    ) -> (Self, usize) {
+        let (image, state) = (view.image, demotions.state(id));
+        let mut elr_count = 0;
         let authorizer = RequestAuthorizer::of(view, ApiKey::Metadata);
         let is_candidate = |other_broker| {
             demoted_brokers.binary_search(&other_broker).is_err()
@@ -110,7 +112,9 @@ impl BrokerDemotion {
             let can_move = match state {
                 DemotionState::None => break,
                 DemotionState::Demoted if partition.leader() == Some(id) => {
-                    next_leader(image, partition, is_candidate).is_some()
+                    let moves_to_elr = dropped_follower(partition, demotions, is_candidate).is_some();
+                    elr_count += usize::from(moves_to_elr);
+                    moves_to_elr || next_leader(image, partition, is_candidate).is_some()
                 }
                 DemotionState::Returning if is_displaced_preferred_leader(image, partition, id) => {
                     partition.is_in_sync(id) && is_candidate(id)
@@ -129,6 +133,6 @@ impl BrokerDemotion {
                 row.waiting.push(format!("{topic}-{}", partition.index()));
             }
         }
-        row
+        (row, elr_count)
     }
 }

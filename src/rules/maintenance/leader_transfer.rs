@@ -1,11 +1,12 @@
 //! The periodic task that moves leadership off demoted brokers, and back after a cancellation.
 //!
 //! It holds the same elections as ElectLeaders: the new leader is in the ISR, its broker is active and its directory online,
-//! and only the leader changes. In addition the broker must send heartbeats, so that a working leader is not replaced by one
-//! that has failed and is not fenced yet. All state is in the image, so a new controller continues.
+//! and only the leader changes. In addition its broker must have reported since the demotion, so that a working leader is not
+//! replaced by one that has failed and is not fenced yet. A leader that has dropped all its followers hands over to a member
+//! of the ELR ([`dropped_follower`]). All state is in the image, so a new controller continues.
 
+use super::broker_reliability::{RequestMark, check_broker};
 use super::demotions::{DemotionState, Demotions};
-use super::is_responsive;
 use crate::ids::BrokerId;
 use crate::image::{Image, PartitionCursor, PartitionView};
 use crate::rules::broker_changes::PARTITIONS_PER_SLICE_MAX;
@@ -36,7 +37,8 @@ pub fn transfer_leaders(
         return Decision::answer(None);
     }
     let eligibility = LeaderEligibility::of(ctx);
-    let is_candidate = |id| !demotions.is_demoted(id) && is_responsive(ctx, demotions, id);
+    let request = RequestMark::stored_at(demotions.last_change_offset());
+    let is_candidate = |id| !demotions.is_demoted(id) && check_broker(ctx, id, request).is_ok();
     let mut records = Vec::new();
     let mut checked_count = 0;
     for broker in demotions.brokers().into_iter().filter(|id| id.0 >= from.broker) {
@@ -60,6 +62,9 @@ pub fn transfer_leaders(
             cursor.position = partition.next();
             let elect = |leader| {
                 eligibility.change(partition.topic(), &partition.to_owned(), |change| {
+                    if !partition.is_in_sync(leader) {
+                        change.leave_isr(broker);
+                    }
                     change.election = Election::Replica(leader);
                 })
             };
@@ -69,7 +74,9 @@ pub fn transfer_leaders(
                 cursor.is_waiting |= change.is_none();
                 change
             } else if !is_returning && partition.leader() == Some(broker) {
-                next_leader(image, partition, is_candidate).and_then(elect)
+                next_leader(image, partition, is_candidate)
+.or_else(|| dropped_follower(partition, demotions, is_candidate))
+.and_then(elect)
             } else {
                 None
             };
@@ -96,6 +103,26 @@ pub(super) fn next_leader(
     })
 }
 
+/// A member of the ELR that the only replica in sync had dropped before its demotion, and that has run ever since. It has
+/// all committed records, but lacks those with `acks=1` since it was dropped. A replica that has restarted since then is
+/// expected to catch up, and is elected only from the ISR.
+pub(super) fn dropped_follower(
+    partition: PartitionView<'_>,
+    demotions: Demotions<'_>,
+    is_candidate: impl Fn(BrokerId) -> bool,
+) -> Option<BrokerId> {
+    let (image, changed_at) = (partition.image(), partition.stamp().offset);
+    if partition.isr_count() != 1 || changed_at >= demotions.last_change_offset() {
+        return None;
+    }
+    partition.replicas().iter().copied().find(|id| {
+        partition.elr().contains(id)
+            && image.broker(*id).is_some_and(|broker| broker.stamp.offset < changed_at)
+            && is_candidate(*id)
+            && has_online_directory(image, partition, *id)
+    })
+}
+
 /// Whether this broker is the preferred leader, and does not lead. A replica that a reassignment is still copying, or whose
 /// directory has failed, is not waited for.
 pub(super) fn is_displaced_preferred_leader(
@@ -109,7 +136,8 @@ pub(super) fn is_displaced_preferred_leader(
         && has_online_directory(image, partition, broker)
 }
 
-fn has_online_directory(image: &Image, partition: PartitionView<'_>, broker: BrokerId) -> bool {
+/// Whether this broker is registered, and has the directory of its replica.
+pub(super) fn has_online_directory(image: &Image, partition: PartitionView<'_>, broker: BrokerId) -> bool {
     let index = partition.replicas().iter().position(|id| *id == broker);
     let directory = index.and_then(|index| partition.directories().get(index).copied());
     image

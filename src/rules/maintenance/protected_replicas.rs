@@ -45,27 +45,29 @@ pub(crate) fn is_protected(ctx: &DecisionContext<'_>, topic: TopicView<'_>) -> b
 
 /// The partitions whose reassignments only wait for the reports of brokers.
 #[derive(Debug)]
-pub(crate) struct DeferredRemovals(Vec<PartitionKey>);
+pub struct DeferredRemovals(Vec<PartitionKey>);
 
 impl DeferredRemovals {
-    /// Those of this image that do not wait for one of the brokers that are `is_doubted`, up to the limit of one decision.
-    /// It reads all partitions that are being reassigned.
-    pub(crate) fn find(image: &Image, is_doubted: impl Fn(BrokerId) -> bool) -> Self {
-        let is_due = |partition: &PartitionView<'_>| {
+    /// Those of this image, up to the limit of one decision. Those that wait for a broker that `is_doubted` come last, so that
+    /// they do not delay the others. It reads all partitions that are being reassigned.
+    pub fn find(image: &Image, is_doubted: impl Fn(BrokerId) -> bool) -> Self {
+        let waits_for_broker = |partition: PartitionView<'_>| {
             let (adding, removing) = (partition.adding(), partition.removing());
-            reassignment::complete(&partition.replicas(), adding, removing, &partition.isr())
-                .is_some_and(|end| !end.isr.iter().any(|id| is_doubted(*id)))
+            let end = reassignment::complete(&partition.replicas(), adding, removing, &partition.isr())?;
+            Some((end.isr.into_iter().any(&is_doubted), (partition.topic_id(), partition.index())))
         };
-        let partitions = image.reassigning().filter(is_due).take(ELECTIONS_PER_RUN_MAX);
-        Self(partitions.map(|partition| (partition.topic_id(), partition.index())).collect())
+        let mut partitions: Vec<_> = image.reassigning().filter_map(waits_for_broker).collect();
+        partitions.sort_by_key(|(is_waiting, _)| *is_waiting);
+        Self(partitions.into_iter().take(ELECTIONS_PER_RUN_MAX).map(|(_, key)| key).collect())
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    /// Whether there is none.
+    pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// The records that complete those whose brokers have reported, or whose topics are no longer protected.
-    pub(crate) fn decide(&self, ctx: &DecisionContext<'_>) -> Decision<()> {
+    pub fn decide(&self, ctx: &DecisionContext<'_>) -> Decision<()> {
         // While a broker's log has diverged, the stored ISRs may be outdated.
         if !ctx.soft_state.is_followed(ctx.image) {
             return Decision::answer(());

@@ -2,18 +2,20 @@
 //!
 //! A stop is refused if it would take a partition offline or below `min.insync.replicas`, or leave the quorum without a
 //! majority. The exception is what the stop of any single node causes while all others are healthy, as for a partition with one
-//! replica. Waiting cannot help there, so it is a warning.
+//! replica. Waiting cannot help there, so it is a warning. A strict check refuses every stop that has a warning.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::ids::{ApiKey, BrokerId, ConfigResource, Millis, QuorumView, Voter, listed};
+use super::broker_reliability::{BrokerDoubt, BrokerDoubts};
+use super::min_isr_lookup::MinIsrLookup;
+use super::stop_effect::{PartitionOutcome, StoppedBrokers};
+use crate::ids::{ApiKey, BrokerId, Millis, QuorumView, Voter, listed};
 use crate::image::{Image, PartitionCursor, PartitionView};
 use crate::rules::ReadContext;
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
-use crate::rules::configs::{ConfigLayers, overrides};
 
 /// Most partitions that a report lists.
 pub const AFFECTED_LISTED_MAX: usize = 1_000;
@@ -31,7 +33,7 @@ pub struct StopReport {
     pub can_stop: bool,
     /// What prevents the stop, one sentence each.
     pub reasons: Vec<String>,
-    /// What the stop causes at any time, one sentence each. It does not prevent the stop.
+    /// What the stop causes or risks, one sentence each. It does not prevent the stop; a strict check makes it a reason.
     pub warnings: Vec<String>,
     /// Number of partitions that prevent the stop.
     pub blocking_count: usize,
@@ -76,7 +78,7 @@ pub enum StopEffect {
 pub struct StopCheck<'a> {
     /// The brokers and controllers to stop.
     pub nodes: &'a BTreeSet<BrokerId>,
-    /// Brokers that count as stopped because they send no heartbeats.
+    /// Brokers that count as stopped because they cannot be counted on.
     pub unresponsive_brokers: &'a [BrokerId],
     /// Brokers that count as stopped because they are demoted. None of them can be among the nodes to stop.
     pub demoted_brokers: &'a [BrokerId],
@@ -91,6 +93,10 @@ struct StopImpact {
     unavoidable_partitions: AffectedPartitions,
     /// The brokers that count as stopped and are in the ISR of a blocking partition.
     assumed_stopped_brokers: BTreeSet<BrokerId>,
+    /// The blocking partitions that are affected only when their reassignments complete.
+    reassigning_count: usize,
+    /// The partitions that members of their ELRs take over.
+    elr_count: usize,
 }
 
 #[derive(Default)]
@@ -100,15 +106,33 @@ struct AffectedPartitions {
     listed_partitions: Vec<AffectedPartition>,
 }
 
+impl StopReport {
+    /// Makes each warning a reason against the stop.
+    pub(crate) fn make_strict(&mut self) {
+        let reasons = self.warnings.drain(..).map(|warning| format!("{warning} (strict)"));
+        self.reasons.extend(reasons);
+        self.can_stop = self.reasons.is_empty();
+        self.blocking_count += std::mem::take(&mut self.unavoidable_count);
+        self.partitions.iter_mut().for_each(|partition| partition.is_blocking = true);
+    }
+}
+
 impl StopCheck<'_> {
     /// The result. It reads all partitions of the brokers.
     pub fn report(&self, view: &ReadContext<'_>) -> StopReport {
+        self.report_with_causes(view, &BrokerDoubts::new())
+    }
+
+    /// The same, with the causes for which the unresponsive brokers count as stopped.
+    pub(crate) fn report_with_causes(&self, view: &ReadContext<'_>, doubts: &BrokerDoubts) -> StopReport {
         let nodes = self.nodes.iter().copied();
         let brokers: Vec<_> = nodes.clone().filter(|id| is_broker(view.image, *id)).collect();
         let StopImpact {
             blocking_partitions,
             unavoidable_partitions: unavoidable,
             assumed_stopped_brokers,
+            reassigning_count,
+            elr_count,
         } = self.stop_impact(view, &brokers);
         let mut report = StopReport {
             brokers: raw_ids(&brokers),
@@ -125,16 +149,23 @@ impl StopCheck<'_> {
             ));
         }
         report.reasons.extend(blocking_partitions.impact_messages("", ""));
-        let (demoted_brokers, unresponsive_brokers): (Vec<_>, Vec<_>) =
-            assumed_stopped_brokers.into_iter().partition(|id| self.demoted_brokers.contains(id));
-        for (ids, cause) in
-            [(demoted_brokers, "demoted"), (unresponsive_brokers, "no recent heartbeat")]
-        {
-            let text = format!("Counted as stopped ({cause}): {}", nodes_text("broker", &ids));
-            report.reasons.extend((!ids.is_empty()).then_some(text));
+        report.reasons.extend((reassigning_count > 0).then(|| {
+            format!("For {} that happens when a running reassignment completes", partitions_text(reassigning_count))
+        }));
+        let mut brokers_by_cause = BTreeMap::<_, Vec<_>>::new();
+        for id in assumed_stopped_brokers {
+            let cause = match self.demoted_brokers.contains(&id) {
+                true => "demoted",
+                false => doubts.get(&id).copied().unwrap_or(BrokerDoubt::Silent).text(),
+            };
+            brokers_by_cause.entry(cause).or_default().push(id);
         }
+        report.reasons.extend(brokers_by_cause.into_iter().map(|(cause, ids)| {
+            format!("Counted as stopped ({cause}): {}", nodes_text("broker", &ids))
+        }));
         report.warnings = unavoidable
             .impact_messages(": only one replica", ": no more replicas than the minimum");
+        report.warnings.extend(elr_warning(elr_count));
         self.check_voters(view.quorum, &mut report);
         report.can_stop = report.reasons.is_empty();
         for mut partitions in [blocking_partitions.listed_partitions, unavoidable.listed_partitions]
@@ -183,64 +214,56 @@ impl StopCheck<'_> {
 
     /// `brokers` is sorted.
     fn stop_impact(&self, view: &ReadContext<'_>, brokers: &[BrokerId]) -> StopImpact {
-        let image = view.image;
-        let is_requested = |id: &BrokerId| brokers.binary_search(id).is_ok();
-        let mut stopped_brokers =
-            [brokers, self.unresponsive_brokers, self.demoted_brokers].concat();
-        stopped_brokers.sort_unstable();
-        let remains = |id: &&BrokerId| stopped_brokers.binary_search(id).is_err();
-        let layers = ConfigLayers::of(view);
+        let [demoted, unreliable] = [self.demoted_brokers, self.unresponsive_brokers].map(|ids| {
+            let mut ids = ids.to_vec();
+            ids.sort_unstable();
+            ids
+        });
+        let stopped_brokers = StoppedBrokers { requested: brokers, demoted: &demoted, unreliable: &unreliable };
+        let min_isrs = MinIsrLookup::of(view);
         let authorizer = RequestAuthorizer::of(view, ApiKey::Metadata);
         // The partitions of a topic mostly follow each other.
-        let mut last_topic: Option<(&str, usize, Option<bool>)> = None;
+        let mut last_topic: Option<(&str, bool)> = None;
         let mut impact = StopImpact::default();
-        for partition in partitions_with_isr_member(image, brokers) {
-            let topic = partition.topic_name();
-            last_topic.take_if(|(name, ..)| *name != topic);
-            let (_, min_isr, is_visible) = last_topic.get_or_insert_with(|| {
-                let topic_config = overrides(image, &ConfigResource::topic(topic));
-                (
-                    topic,
-                    usize::try_from(layers.min_insync_replicas(&topic_config)).unwrap_or(1),
-                    None,
-                )
-            });
-            let isr = partition.isr();
-            let replica_count = partition.replica_count();
-            // `Partition.effectiveMinIsr`, 4.3.1.
-            let min_isr = (*min_isr).min(replica_count).max(1);
-            let remaining_count = isr.iter().filter(remains).count();
-            if remaining_count >= min_isr || partition.leader().is_none() {
-                continue;
-            }
-            let is_blocking = remaining_count + 1 < replica_count;
-            impact
-                .assumed_stopped_brokers
-                .extend(isr.iter().filter(|id| !remains(id) && !is_requested(id)));
-            let affected_partitions = if is_blocking {
+        for partition in partitions_with_replica(view.image, brokers) {
+            let shortfall = match stopped_brokers.effect_on(partition, &min_isrs) {
+                None => continue,
+                Some(PartitionOutcome::ElrTakesOver) => {
+                    impact.elr_count += 1;
+                    continue;
+                }
+                Some(PartitionOutcome::Shortfall(shortfall)) => shortfall,
+            };
+            let is_assumed_stopped = |id: &&BrokerId| {
+                !shortfall.isr_after.contains(id) && !stopped_brokers.is_requested(**id)
+            };
+            impact.assumed_stopped_brokers.extend(shortfall.isr.iter().filter(is_assumed_stopped));
+            let affected_partitions = if shortfall.is_blocking {
+                impact.reassigning_count += usize::from(shortfall.is_after_reassignment);
                 &mut impact.blocking_partitions
             } else {
                 &mut impact.unavoidable_partitions
             };
-            let (effect, count) = match remaining_count {
-                0 => (StopEffect::Offline, &mut affected_partitions.offline_count),
-                _ => (StopEffect::UnderMinIsr, &mut affected_partitions.under_min_isr_count),
-            };
-            *count += 1;
-            let may_describe =
-                || authorizer.may_also(AclOperation::Describe, AclResource::Topic(topic));
+            match shortfall.effect {
+                StopEffect::Offline => affected_partitions.offline_count += 1,
+                StopEffect::UnderMinIsr => affected_partitions.under_min_isr_count += 1,
+            }
+            let topic = partition.topic_name();
+            last_topic.take_if(|(name, _)| *name != topic);
+            let visibility =
+                || (topic, authorizer.may_also(AclOperation::Describe, AclResource::Topic(topic)));
             if affected_partitions.listed_partitions.len() < AFFECTED_LISTED_MAX
-                && *is_visible.get_or_insert_with(may_describe)
+                && last_topic.get_or_insert_with(visibility).1
             {
                 affected_partitions.listed_partitions.push(AffectedPartition {
                     topic: topic.to_owned(),
                     partition: partition.index(),
-                    effect,
-                    is_blocking,
+                    effect: shortfall.effect,
+                    is_blocking: shortfall.is_blocking,
                     replicas: raw_ids(&partition.replicas()),
-                    isr: raw_ids(&isr),
-                    isr_after: isr.iter().filter(remains).map(|id| id.0).collect(),
-                    min_isr,
+                    isr: raw_ids(&partition.isr()),
+                    isr_after: raw_ids(&shortfall.isr_after),
+                    min_isr: shortfall.min_isr,
                 });
             }
         }
@@ -255,30 +278,44 @@ impl AffectedPartitions {
             (self.under_min_isr_count, "below min.insync.replicas", under_min_isr_cause),
         ];
         let message = |(count, effect, cause)| {
-            let plural = if count == 1 { "" } else { "s" };
-            (count > 0).then(|| format!("{count} partition{plural} would be {effect}{cause}"))
+            (count > 0).then(|| format!("{} would be {effect}{cause}", partitions_text(count)))
         };
         kinds.into_iter().filter_map(message).collect()
     }
 }
 
-/// The partitions that have one of these brokers in their ISR, each once. `brokers` is sorted.
-fn partitions_with_isr_member<'a>(
+/// The warning for partitions whose leadership goes to a member of the ELR, if there are any.
+pub(super) fn elr_warning(count: usize) -> Option<String> {
+    (count > 0).then(|| {
+        format!(
+            "An eligible leader replica that is out of sync takes over {}: records written with acks=1 since it left the \
+             ISR are lost",
+            partitions_text(count)
+        )
+    })
+}
+
+fn partitions_text(count: usize) -> String {
+    format!("{count} partition{}", if count == 1 { "" } else { "s" })
+}
+
+/// The partitions that have a replica on one of these brokers, each once. `brokers` is sorted.
+fn partitions_with_replica<'a>(
     image: &'a Image,
     brokers: &'a [BrokerId],
 ) -> Box<dyn Iterator<Item = PartitionView<'a>> + 'a> {
-    let first_isr_match = move |partition: &PartitionView<'_>| {
-        partition.isr().iter().copied().find(|id| brokers.binary_search(id).is_ok())
+    let first_match = move |partition: &PartitionView<'_>| {
+        partition.replicas().iter().copied().find(|id| brokers.binary_search(id).is_ok())
     };
     let replicas: usize = brokers.iter().map(|id| image.replica_count(*id)).sum();
     if brokers.len() > 1 && replicas > image.counts().partitions / FULL_SCAN_DIVISOR {
         return Box::new(
-            image.partitions().filter(move |partition| first_isr_match(partition).is_some()),
+            image.partitions().filter(move |partition| first_match(partition).is_some()),
         );
     }
     Box::new(brokers.iter().flat_map(move |id| {
         let partitions = image.partitions_on_broker(*id, PartitionCursor::default());
-        partitions.filter(move |partition| first_isr_match(partition) == Some(*id))
+        partitions.filter(move |partition| first_match(partition) == Some(*id))
     }))
 }
 

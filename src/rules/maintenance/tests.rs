@@ -1,7 +1,11 @@
 //! Demotions and checks of stops on a cluster in memory.
 
-use kafka_protocol::messages::ElectLeadersRequest;
+use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, ElectLeadersRequest, TopicName};
 
+use super::broker_reliability::{BrokerDoubt, RequestMark, check_broker};
+use super::doubts_for_stop;
+use super::protected_replicas::DeferredRemovals;
 use super::demotions::{DemotionState, Demotions};
 use super::leader_transfer::{TransferCursor, transfer_leaders};
 use super::stop_check::{AFFECTED_LISTED_MAX, StopReport};
@@ -11,7 +15,9 @@ use crate::api::yakt_only::{
 use crate::features::ELR_VERSION;
 use crate::ids::{BrokerId, ConfigResource, DivergedBroker, ReplicaState, Uuid, Voter};
 use crate::image::{BrokerRegistration, PartitionCursor};
-use crate::records::RegisterControllerRecord;
+use crate::records::{NoOpRecord, RegisterControllerRecord};
+use crate::rules::policy::protection_key;
+use crate::rules::stored_features::StoredState;
 use crate::refusal::Refusal;
 use crate::rules::configs::MIN_INSYNC_REPLICAS;
 use crate::rules::leader_eligibility::LeaderEligibility;
@@ -19,9 +25,9 @@ use crate::rules::moves::MoveContext;
 use crate::rules::moves::intent::MoveIntent;
 use crate::rules::moves::scheduler::MoveScheduler;
 use crate::rules::periodic_tasks::{ELECTIONS_PER_RUN_MAX, elect_preferred};
-use crate::rules::test_cluster::{NODE, TestCluster, broker_ids, topic_id};
+use crate::rules::test_cluster::{NODE, TestCluster, broker_ids, raw_ids, topic_id};
 use crate::rules::{
-    BrokerChangePlan, Decision, DisconnectedBroker, LeaderSoftState, broker_changes, new_partitions,
+    BrokerChangePlan, Decision, DisconnectedBroker, LeaderSoftState, SoftStateChange, broker_changes, new_partitions,
 };
 
 const NONE: [&str; 0] = [];
@@ -50,7 +56,13 @@ fn send_request(
 
 fn demote_brokers(mut cluster: TestCluster, brokers: &[i32]) -> TestCluster {
     send_request(&mut cluster, brokers, MaintenanceAction::Demote).unwrap();
+    receive_all_heartbeats(&mut cluster);
     cluster
+}
+
+fn receive_all_heartbeats(cluster: &mut TestCluster) {
+    let ids: Vec<_> = cluster.image.brokers().map(|broker| broker.id.0).collect();
+    ids.into_iter().for_each(|id| cluster.receive_heartbeat(id));
 }
 
 fn demotion_state(cluster: &TestCluster, broker: i32) -> DemotionState {
@@ -107,7 +119,7 @@ fn demotion_moves_leaders_only_within_isr() {
         1,
         &[1],
         1,
-        &[2],
+        &[],
     );
     let mut cluster = demote_brokers(cluster, &[1]);
     let report = maintenance_request(&[1], MaintenanceAction::Show)
@@ -116,7 +128,7 @@ fn demotion_moves_leaders_only_within_isr() {
     assert_eq!((report.brokers[0].moving_count, report.is_settled()), (2, false));
     assert_eq!(report.brokers[0].waiting, ["b-0", "b-1"]);
     assert_eq!(run_leader_transfer(&mut cluster), ["a-0 leader=2", "a-2 leader=3"]);
-    assert_eq!(run_leader_transfer(&mut cluster), NONE, "a replica in the ELR is not elected");
+    assert_eq!(run_leader_transfer(&mut cluster), NONE, "a replica outside the ISR is not elected");
     let mut cluster = cluster.with_partition_state("b", 1, &[1, 2], 1, &[]).clear_records();
     assert_eq!(run_leader_transfer(&mut cluster), ["b-1 leader=2"]);
 }
@@ -266,7 +278,7 @@ fn leadership_returns_after_heartbeat_and_isr_rejoin() {
     assert_eq!(run_leader_transfer(&mut cluster), NONE, "its process may have been killed");
     assert_eq!(
         demote_if_can_stop(&mut cluster, 2, 1)[1],
-        "Counted as stopped (no recent heartbeat): broker 1"
+        "Counted as stopped (no heartbeat with current metadata since the request): broker 1"
     );
     cluster.receive_heartbeat(1);
     assert_eq!(run_leader_transfer(&mut cluster), ["a-0 leader=1"]);
@@ -344,7 +356,7 @@ fn stop_check_only_warns_about_partitions_with_too_few_replicas() {
     ];
     assert_eq!((report.can_stop, report.unavoidable_count), (true, 2));
     assert_eq!(report.warnings, warnings);
-    let mut cluster = cluster.with_partition_state("two", 0, &[1], 1, &[2]);
+    let mut cluster = cluster.with_partition_state("two", 0, &[1], 1, &[]);
     assert_eq!(stop_report(&mut cluster, &[1]).reasons, ["1 partition would be offline"]);
 }
 
@@ -447,4 +459,233 @@ fn unknown_node_id_is_rejected() {
         assert_eq!(send_request(&mut cluster, nodes, action).unwrap_err().text, expected);
     }
     assert!(Demotions::of(&cluster.image).brokers().is_empty());
+}
+
+fn report_offset(cluster: &mut TestCluster, id: i32, metadata_offset: i64) {
+    let (broker, at) = (BrokerId(id), cluster.ticks);
+    let epoch = cluster.image.broker(broker).unwrap().epoch;
+    cluster.soft_state.apply(SoftStateChange::Heartbeat { broker, epoch, at, metadata_offset });
+}
+
+/// For eight seconds the log grows, and all brokers send heartbeats, but this one applies nothing.
+fn stall_metadata(cluster: &mut TestCluster, stalled_id: i32) {
+    let offset = cluster.image.end_offset() - 1;
+    let ids: Vec<_> = cluster.image.brokers().map(|broker| broker.id.0).collect();
+    for _ in 0..4 {
+        cluster.advance_clocks(2_000);
+        cluster.write_records([NoOpRecord {}]);
+        ids.iter().filter(|id| **id != stalled_id).for_each(|id| cluster.receive_heartbeat(*id));
+        report_offset(cluster, stalled_id, offset);
+    }
+    cluster.take_records();
+}
+
+fn doubt(cluster: &TestCluster, id: i32, request: RequestMark) -> Option<BrokerDoubt> {
+    check_broker(&cluster.decision_context(0), BrokerId(id), request).err()
+}
+
+fn strict_report(cluster: &TestCluster, nodes: &[i32]) -> StopReport {
+    let ctx = cluster.decision_context(0);
+    let doubts = doubts_for_stop(&ctx, RequestMark::NONE);
+    maintenance_request(nodes, MaintenanceAction::CanStop).stop_report(&ctx, &doubts, ctx.now, true).unwrap()
+}
+
+fn reassign(cluster: &mut TestCluster, topic: &'static str, target: Option<&[i32]>) {
+    let partition = ReassignablePartition::default().with_replicas(target.map(broker_ids));
+    let topic = ReassignableTopic::default().with_name(TopicName(topic.into())).with_partitions(vec![partition]);
+    let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
+    assert_eq!(cluster.send_request(&request, 0).responses[0].partitions[0].error_code, 0);
+}
+
+fn set_protection(cluster: &mut TestCluster, topic: &str, is_protected: bool) {
+    let value = is_protected.then(|| "true".to_owned());
+    let record = StoredState::of(&cluster.image).change(&protection_key(topic), value);
+    cluster.write_records(record);
+}
+
+/// The replicas of the first partition after a run of the task.
+fn complete_removals(cluster: &mut TestCluster, topic: &str) -> Vec<i32> {
+    let decision = DeferredRemovals::find(&cluster.image, |_| false).decide(&cluster.decision_context(0));
+    cluster.apply_decision(decision);
+    raw_ids(&cluster.image.partition(topic_id(topic), 0).unwrap().replicas())
+}
+
+#[test]
+fn broker_counts_only_after_later_heartbeat_with_current_offset() {
+    let mut cluster = three_broker_cluster();
+    report_offset(&mut cluster, 1, i64::MAX);
+    cluster.receive_heartbeat(2);
+    cluster.advance_clocks(1_000);
+    let unstored = RequestMark::now(&cluster.decision_context(0));
+    let offset = cluster.image.end_offset();
+    cluster.write_records([NoOpRecord {}]);
+    for request in [unstored, RequestMark::stored_at(offset)] {
+        assert_eq!([1, 2].map(|id| doubt(&cluster, id, request)), [Some(BrokerDoubt::NoReportYet); 2]);
+    }
+    report_offset(&mut cluster, 2, offset - 2);
+    assert_eq!(doubt(&cluster, 2, unstored), Some(BrokerDoubt::NoReportYet));
+    cluster.receive_heartbeat(2);
+    assert_eq!([unstored, RequestMark::stored_at(offset)].map(|request| doubt(&cluster, 2, request)), [None; 2]);
+}
+
+#[test]
+fn metadata_stands_still_only_while_the_log_is_longer() {
+    let mut cluster = three_broker_cluster();
+    let offset = cluster.image.end_offset() - 1;
+    let doubt_after = |cluster: &mut TestCluster, ms| {
+        cluster.advance_clocks(ms);
+        report_offset(cluster, 1, offset);
+        doubt(cluster, 1, RequestMark::NONE)
+    };
+    assert_eq!([0, 60_000].map(|ms| doubt_after(&mut cluster, ms)), [None; 2], "the log is idle");
+    cluster.write_records([NoOpRecord {}, NoOpRecord {}]);
+    assert_eq!([2_000, 4_499].map(|ms| doubt_after(&mut cluster, ms)), [None; 2]);
+    cluster.soft_state.extend_sessions(30_000);
+    assert_eq!(doubt_after(&mut cluster, 30_000), None, "the controller was paused");
+    assert_eq!(doubt_after(&mut cluster, 1), Some(BrokerDoubt::MetadataStalled));
+    report_offset(&mut cluster, 1, offset + 1);
+    assert_eq!(doubt(&cluster, 1, RequestMark::NONE), None);
+}
+
+#[test]
+fn host_that_failed_just_before_the_request_gets_no_yes_and_no_leader() {
+    let mut cluster = TestCluster::new().with_brokers(2).with_topic("a", &[&[1, 2]]);
+    receive_all_heartbeats(&mut cluster);
+    cluster.advance_clocks(1_000);
+    let arrival = RequestMark::now(&cluster.decision_context(0));
+    let request = maintenance_request(&[1], MaintenanceAction::DemoteIfCanStop(Uuid::nil()));
+    let decision = request.change_demotions(&cluster.decision_context(0), arrival, false).unwrap();
+    assert!(decision.records.is_empty());
+    assert_eq!(decision.response.unwrap().reasons[0], "1 partition would be offline");
+    send_request(&mut cluster, &[1], MaintenanceAction::Demote).unwrap();
+    assert_eq!(run_leader_transfer(&mut cluster), NONE);
+    cluster.receive_heartbeat(2);
+    assert_eq!(run_leader_transfer(&mut cluster), ["a-0 leader=2"]);
+}
+
+#[test]
+fn stalled_broker_counts_as_stopped_and_is_elected_last() {
+    let mut cluster = demote_brokers(three_broker_cluster(), &[1]);
+    stall_metadata(&mut cluster, 2);
+    let reasons = stop_report(&mut cluster, &[3]).reasons;
+    assert_eq!(reasons[1], "Counted as stopped (its metadata stands still): broker 2");
+    assert!(stop_report(&mut cluster, &[2]).can_stop);
+    assert_eq!(run_leader_transfer(&mut cluster), ["a-0 leader=3", "a-2 leader=3"]);
+    let leader = |cluster: &TestCluster| cluster.image.partition(topic_id("a"), 0).unwrap().leader();
+    run_plan(&mut cluster, 3, BrokerChangePlan::fence);
+    assert_eq!(leader(&cluster), Some(BrokerId(1)), "a demoted broker comes before it");
+    run_plan(&mut cluster, 1, BrokerChangePlan::fence);
+    assert_eq!(leader(&cluster), Some(BrokerId(2)));
+}
+
+#[test]
+fn leader_that_dropped_its_followers_can_stop_and_hands_over_to_the_elr() {
+    let mut cluster = three_broker_cluster().with_partition_state("a", 0, &[1], 1, &[2, 3]);
+    let report = stop_report(&mut cluster, &[1]);
+    assert!(report.can_stop && report.warnings[0].contains("acks=1"), "{report:?}");
+    assert!(!strict_report(&cluster, &[1]).can_stop);
+    let reasons = stop_report(&mut cluster, &[1, 2]).reasons;
+    assert_eq!(reasons, ["3 partitions would be below min.insync.replicas"]);
+    let preview = maintenance_request(&[1], MaintenanceAction::Demote).preview(&cluster.decision_context(0)).unwrap();
+    assert_eq!((preview.brokers[0].moving_count, preview.warnings), (2, report.warnings));
+    let mut cluster = demote_brokers(cluster, &[1]);
+    assert_eq!(run_leader_transfer(&mut cluster), ["a-0 isr=[2] leader=2 elr=[1, 3]", "a-2 leader=3"]);
+}
+
+/// Such a replica catches up by itself, and the leader has records with `acks=1` that it lacks.
+#[test]
+fn demotion_does_not_hand_over_to_an_elr_member_that_was_down() {
+    let cluster = TestCluster::new().with_brokers(2).with_topic("a", &[&[1, 2]]);
+    let mut cluster = cluster.with_config(ConfigResource::cluster(), MIN_INSYNC_REPLICAS, "2");
+    run_plan(&mut cluster, 2, BrokerChangePlan::fence);
+    run_plan(&mut cluster, 2, BrokerChangePlan::unfence);
+    assert_eq!(raw_ids(&cluster.image.partition(topic_id("a"), 0).unwrap().elr()), [2]);
+    let mut cluster = demote_brokers(cluster, &[1]);
+    assert_eq!(run_leader_transfer(&mut cluster), NONE);
+}
+
+#[test]
+fn replica_that_catches_up_is_needed_below_the_minimum() {
+    let mut cluster = three_broker_cluster().with_partition_state("a", 0, &[1], 1, &[]);
+    let report = stop_report(&mut cluster, &[3]);
+    assert_eq!((report.can_stop, report.blocking_count, report.partitions[0].partition), (false, 1, 0));
+    stall_metadata(&mut cluster, 3);
+    assert!(stop_report(&mut cluster, &[3]).can_stop, "it needs the restart");
+}
+
+#[test]
+fn stop_check_uses_the_minimum_of_the_partitions_brokers() {
+    let cluster = TestCluster::new().with_feature(ELR_VERSION, 0).with_brokers(4);
+    let mut cluster = cluster
+        .with_topic("a", &[&[1, 2, 4], &[1, 2, 3], &[1, 4, 2]])
+        .with_config(ConfigResource::broker(BrokerId(3)), MIN_INSYNC_REPLICAS, "2");
+    let report = stop_report(&mut cluster, &[1, 2]);
+    let [partition] = &report.partitions[..] else { panic!("{report:?}") };
+    assert_eq!((report.can_stop, partition.partition, partition.min_isr), (false, 1, 2));
+}
+
+#[test]
+fn strict_check_refuses_every_warning() {
+    let mut cluster = three_broker_cluster().with_topic("two", &[&[1, 2]]);
+    assert!(stop_report(&mut cluster, &[1]).can_stop && strict_report(&cluster, &[3]).can_stop);
+    let report = strict_report(&cluster, &[1]);
+    let reason = "1 partition would be below min.insync.replicas: no more replicas than the minimum (strict)";
+    assert_eq!(report.reasons, [reason]);
+    assert_eq!((report.can_stop, report.blocking_count, report.unavoidable_count), (false, 1, 0));
+    assert!(!strict_report(&cluster, &[NODE.0]).can_stop, "the only voter");
+    let request = maintenance_request(&[1], MaintenanceAction::DemoteIfCanStop(Uuid::nil()));
+    let decision = request.change_demotions(&cluster.decision_context(0), RequestMark::NONE, true);
+    assert!(decision.unwrap().records.is_empty());
+}
+
+#[test]
+fn stop_check_includes_the_result_of_a_running_reassignment() {
+    let mut cluster = TestCluster::new().with_brokers(3).with_topic("a", &[&[1, 3]]);
+    reassign(&mut cluster, "a", Some(&[1, 2]));
+    assert_eq!(demote_if_can_stop(&mut cluster, 1, 1), NONE);
+    let reasons = [
+        "1 partition would be offline",
+        "For 1 partition that happens when a running reassignment completes",
+        "Counted as stopped (demoted): broker 1",
+    ];
+    assert_eq!(demote_if_can_stop(&mut cluster, 2, 2), reasons);
+}
+
+#[test]
+fn protected_topic_loses_replicas_only_after_the_others_have_reported() {
+    let mut cluster = TestCluster::new().with_brokers(3).with_topic("a", &[&[1, 2, 3]]).with_topic("b", &[&[1, 2]]);
+    set_protection(&mut cluster, "a", true);
+    receive_all_heartbeats(&mut cluster);
+    reassign(&mut cluster, "a", Some(&[1, 2]));
+    reassign(&mut cluster, "b", Some(&[1]));
+    assert_eq!(raw_ids(&cluster.image.partition(topic_id("b"), 0).unwrap().replicas()), [1], "as in Kafka");
+    cluster.receive_heartbeat(1);
+    assert_eq!(complete_removals(&mut cluster, "a"), [1, 2, 3]);
+    cluster.soft_state = LeaderSoftState::begin(&cluster.image, cluster.ticks);
+    receive_all_heartbeats(&mut cluster);
+    assert_eq!(complete_removals(&mut cluster, "a"), [1, 2], "a new controller continues");
+
+    // The host of broker 1 has failed.
+    reassign(&mut cluster, "a", Some(&[1]));
+    cluster.receive_heartbeat(2);
+    run_plan(&mut cluster, 1, BrokerChangePlan::fence);
+    assert_eq!(complete_removals(&mut cluster, "a"), [1, 2]);
+    assert_eq!(cluster.image.partition(topic_id("a"), 0).unwrap().leader(), Some(BrokerId(2)));
+    reassign(&mut cluster, "a", Some(&[2]));
+    assert_eq!(complete_removals(&mut cluster, "a"), [2, 1]);
+    set_protection(&mut cluster, "a", false);
+    assert_eq!(complete_removals(&mut cluster, "a"), [2]);
+}
+
+#[test]
+fn cancelled_reassignment_of_protected_topic_keeps_complete_copy_until_report() {
+    let mut cluster = TestCluster::new().with_brokers(3).with_topic("a", &[&[1]]);
+    set_protection(&mut cluster, "a", true);
+    reassign(&mut cluster, "a", Some(&[2, 3]));
+    let mut cluster = cluster.with_partition_state("a", 0, &[1, 2], 1, &[]);
+    receive_all_heartbeats(&mut cluster);
+    reassign(&mut cluster, "a", None);
+    assert_eq!(complete_removals(&mut cluster, "a"), [1, 2, 3]);
+    cluster.receive_heartbeat(1);
+    assert_eq!(complete_removals(&mut cluster, "a"), [1]);
 }

@@ -40,14 +40,6 @@ impl Operation {
     /// Rounds in which the active brokers send heartbeats, and no replica catches up.
     fn run_heartbeat_rounds(&mut self) -> MovesReport {
         for _ in 0..15 {
-            let active_brokers: Vec<_> = self
-                .cluster
-                .image
-                .brokers()
-                .filter(|broker| broker.is_active())
-                .map(|broker| broker.id.0)
-                .collect();
-            active_brokers.into_iter().for_each(|id| self.cluster.receive_heartbeat(id));
             self.run_round();
         }
         self.run_round()
@@ -148,7 +140,7 @@ fn out_of_sync_replicas_are_removed_first() {
 fn removal_requires_healthy_remaining_replicas() {
     let mut op = Operation::with_racks(&["a"; 2], &[&[1, 2]]).request_factor(1);
     // The host of the leader has failed before the request, and its session has not ended.
-    op.cluster.receive_heartbeat(2);
+    op.silent_brokers = vec![1];
     let (stale_round, _) = op.next_round();
     op.run_until_done();
     assert_eq!(op.replicas(0), [1, 2]);
@@ -170,9 +162,10 @@ fn removal_requires_recent_heartbeat_of_remaining_replica() {
     // The leader has read the request. Then its host fails, and its session has not ended.
     op.cluster.receive_heartbeat(1);
     op.cluster.advance_clocks(op.cluster.settings.broker_session_timeout_ms / 2 + 1);
-    op.cluster.receive_heartbeat(2);
+    op.silent_brokers = vec![1];
     op.run_until_done();
     assert_eq!(op.replicas(0), [1, 2]);
+    op.silent_brokers.clear();
     assert_eq!((op.run_to_completion().state, op.replicas(0)), (MoveState::Idle, vec![1]));
 }
 
@@ -211,7 +204,6 @@ fn min_insync_replicas_restricts_raising_and_lowering_replication_factor() {
     let mut op = op.request_factor(2);
     let (stale_round, _) = op.next_round();
     let mut op = op.set_min_isr("3");
-    (1..=3).for_each(|id| op.cluster.receive_heartbeat(id));
     op.decide(&stale_round);
     assert_eq!((op.run_to_completion().state, op.replicas(0).len()), (MoveState::Blocked, 3));
 

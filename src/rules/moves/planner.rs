@@ -17,11 +17,11 @@ use super::rack_spread::RackLoss;
 use super::report::{count_text, size_text};
 use super::{
     MoveContext, PartitionKey, balance, partition_key, partition_name, replication_factor,
-    unevenness, wait_reasons,
+    unevenness,
 };
 use crate::ids::{BrokerId, TopicId};
 use crate::image::PartitionView;
-use crate::rules::configs::ConfigLayers;
+use crate::rules::maintenance::min_isr_lookup::MinIsrLookup;
 use crate::rules::leader_eligibility::offline_replicas;
 use crate::rules::maintenance::demotions::Demotions;
 use crate::rules::reassignment::target_replicas;
@@ -91,9 +91,9 @@ fn plan_rebalance(
         return MovePlan::default();
     }
     let image = ctx.view.image;
-    let layers = ConfigLayers::of(&ctx.view);
+    let min_isrs = MinIsrLookup::of(&ctx.view);
     let topics = image.topics().filter(|topic| ctx.intent.counts_in_rebalance(topic.name()));
-    let mut last_topic: Option<(TopicId, usize, bool)> = None;
+    let mut last_topic: Option<(TopicId, bool)> = None;
     let mut skipped_partitions = unevenness::SkippedPartitions::default();
     let mut replicas_to_replace = Vec::new();
     let mut positions = 0u32..;
@@ -102,9 +102,8 @@ fn plan_rebalance(
         let name = partition.topic_name();
         let position = positions.next();
         last_topic.take_if(|(topic, ..)| *topic != key.0);
-        let topic_settings =
-            || (key.0, wait_reasons::min_isr(image, &layers, name), ctx.intent.rebalances(name));
-        let (_, min_isr, is_included) = *last_topic.get_or_insert_with(topic_settings);
+        let (_, is_included) = *last_topic.get_or_insert_with(|| (key.0, ctx.intent.rebalances(name)));
+        let min_isr = min_isrs.get(partition.topic(), &partition.replicas());
         replicas_to_replace
             .extend(offline_replicas(image, partition).filter_map(|(id, _)| Some((position?, id))));
         let is_pinned = pinned_partitions.contains(&key);

@@ -12,15 +12,15 @@ use super::model::{ClusterModel, Measure};
 use super::notes::format_brokers;
 use super::planner::format_partitions;
 use super::report::count_text;
-use super::{MoveContext, wait_reasons};
-use crate::rules::configs::ConfigLayers;
+use super::MoveContext;
+use crate::rules::maintenance::min_isr_lookup::MinIsrLookup;
 use crate::rules::leader_eligibility::offline_replicas;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum FactorObstacle {
-    /// The partition has this many replicas, and would reject writes during the copy.
-    StopsWrites(usize),
-    BelowMinIsr,
+    /// The partition has `count` replicas, and would reject writes during the copy.
+    StopsWrites { count: usize, min_isr: usize },
+    BelowMinIsr(usize),
     TooFewBrokers,
     /// A rack that lacks the partition has brokers, but none can take it.
     RackUnavailable,
@@ -32,8 +32,7 @@ pub(super) fn plan_factor_changes(
     ctx: &MoveContext<'_>,
     model: &mut ClusterModel<'_>,
 ) -> Vec<(String, String)> {
-    let image = ctx.view.image;
-    let layers = ConfigLayers::of(&ctx.view);
+    let min_isrs = MinIsrLookup::of(&ctx.view);
     let mut counts = TopicSpread::new(model);
     let mut obstacles = Vec::new();
     let racks = permanent_brokers(ctx, model);
@@ -41,7 +40,6 @@ pub(super) fn plan_factor_changes(
     for topic in 0..model.topics.len() as u32 {
         let view = model.topics[topic as usize].topic_view;
         let Some(change) = ctx.intent.requested_factor(view) else { continue };
-        let min_isr = wait_reasons::min_isr(image, &layers, view.name());
         counts.recount_topic(model, topic, Measure::Replicas);
         let mut blocked_partitions = BTreeMap::<_, Vec<u32>>::new();
         for partition in model.topics[topic as usize].partition_range.clone() {
@@ -49,13 +47,14 @@ pub(super) fn plan_factor_changes(
             if count == change.factor || !model.partition(partition).is_movable {
                 continue;
             }
+            let min_isr = min_isrs.get(view, &model.partition_view(partition).replicas());
             let is_increase = count < change.factor;
             let replicas = if is_increase && count < min_isr {
-                Err(FactorObstacle::StopsWrites(count))
+                Err(FactorObstacle::StopsWrites { count, min_isr })
             } else if is_increase {
                 add_replicas(model, &mut counts, &racks, partition, change)
             } else if change.factor < min_isr {
-                Err(FactorObstacle::BelowMinIsr)
+                Err(FactorObstacle::BelowMinIsr(min_isr))
             } else {
                 Ok(remove_replicas(ctx, model, &counts, partition, change.factor))
             };
@@ -78,7 +77,7 @@ pub(super) fn plan_factor_changes(
                 count_text(partitions.len(), "partition"),
                 change.factor,
                 format_partitions(model, &partitions),
-                describe_obstacle(ctx, model, cause, min_isr)
+                describe_obstacle(ctx, model, cause)
             );
             (view.name().to_owned(), text)
         }));
@@ -189,14 +188,13 @@ fn describe_obstacle(
     ctx: &MoveContext<'_>,
     model: &ClusterModel<'_>,
     cause: FactorObstacle,
-    min_isr: usize,
 ) -> String {
     match cause {
-        FactorObstacle::StopsWrites(count) => format!(
+        FactorObstacle::StopsWrites { count, min_isr } => format!(
             "they have fewer replicas than min.insync.replicas={min_isr}, so they would reject writes with acks=all during \
              the copy. Set min.insync.replicas={count} for the topic until the change has ended"
         ),
-        FactorObstacle::BelowMinIsr => {
+        FactorObstacle::BelowMinIsr(min_isr) => {
             format!(
                 "that is below min.insync.replicas={min_isr}. Lower that setting for the topic, or cancel the change"
             )

@@ -13,14 +13,15 @@ use super::rack_spread::ReplicaLocation;
 use super::summary::MoveSummary;
 use super::throttles::{self, ThrottleLists};
 use super::{PartitionKey, partition_key, planner, wait_reasons};
-use crate::ids::{BrokerId, Offset};
-use crate::image::{BrokerRegistration, Image, PartitionView};
+use crate::ids::BrokerId;
+use crate::image::{BrokerRegistration, PartitionView};
 use crate::records::{PartitionChangeRecord, Record};
-use crate::rules::configs::ConfigLayers;
-use crate::rules::leader_eligibility::{LeaderEligibility, is_active};
+use crate::rules::leader_eligibility::LeaderEligibility;
 use crate::rules::maintenance::demotions::Demotions;
-use crate::rules::maintenance::is_responsive;
+use crate::rules::maintenance::broker_reliability::{RequestMark, check_broker};
+use crate::rules::maintenance::min_isr_lookup::MinIsrLookup;
 use crate::rules::partition_change::{Election, PartitionChange};
+use crate::rules::policy::guard::PolicyGuard;
 use crate::rules::reassignment::target_replicas;
 use crate::rules::stored_features::StoredState;
 use crate::rules::{BrokerChangePlan, Decision, DecisionContext, broker_changes};
@@ -110,6 +111,7 @@ impl MoveRound {
         // While a broker's log has diverged, the assignment that it knows may be the true one.
         let is_current = intent == self.intent && ctx.soft_state.is_followed(image);
         let eligibility = LeaderEligibility::of(ctx);
+        let min_isrs = MinIsrLookup::of(ctx);
         let mut lists = ThrottleLists::new(image);
         let mut changes: Vec<PartitionChangeRecord> = Vec::new();
         let find = |(topic, index): PartitionKey| image.partition(topic, index);
@@ -129,6 +131,7 @@ impl MoveRound {
                 && !intent.decommissions.is_empty()
                 && !starts_again
                 && planner::needs_election(partition)
+                && partition.preferred_leader().is_some_and(|id| check_broker(ctx, id, RequestMark::NONE).is_ok())
             {
                 let elect =
                     |change: &mut PartitionChange<'_>| change.election = Election::Preferred;
@@ -142,18 +145,21 @@ impl MoveRound {
             let Some(partition) = find(running_move.partition).filter(is_same) else { continue };
             lists.throttle(partition.topic_name(), &partition.to_owned());
             if is_current && !running_move.abandoned.is_empty() {
-                changes.extend(abandon_copies(image, &eligibility, partition, running_move));
+                changes.extend(abandon_copies(ctx, &eligibility, &min_isrs, partition, running_move));
             }
         }
         let mut slots = occupied_slots(ctx, &self.stalled_partitions, &mut lists);
         if is_current && intent.paused.is_none() {
-            let layers = ConfigLayers::of(ctx);
-            for planned_move in &self.start {
+            let mut guard = PolicyGuard::of(ctx);
+            let is_allowed = |PlannedMove { partition, from, to }: &&PlannedMove| {
+                find(*partition).is_some_and(|view| guard.check_new_replicas(view.topic_name(), from, to).is_ok())
+            };
+            for planned_move in self.start.iter().filter(is_allowed) {
                 changes.extend(start_move(
                     ctx,
                     &intent,
                     &eligibility,
-                    &layers,
+                    &min_isrs,
                     planned_move,
                     &mut slots,
                     &mut lists,
@@ -227,7 +233,7 @@ fn start_move<'a>(
     ctx: &DecisionContext<'a>,
     intent: &MoveIntent,
     eligibility: &LeaderEligibility<'_>,
-    layers: &ConfigLayers<'_>,
+    min_isrs: &MinIsrLookup<'_>,
     planned_move: &PlannedMove,
     slots: &mut MoveSlots,
     lists: &mut ThrottleLists<'a>,
@@ -237,14 +243,13 @@ fn start_move<'a>(
     if view.is_reassigning() || *partition.replicas != *planned_move.from {
         return None;
     }
-    wait_reasons::check_move_start(ctx.image, intent, layers, view, planned_move).ok()?;
+    wait_reasons::check_move_start(ctx.image, intent, min_isrs, view, planned_move).ok()?;
+    let required_brokers = wait_reasons::required_brokers(view, planned_move);
+    if !required_brokers.into_iter().all(|id| has_read_intent(ctx, id)) {
+        return None;
+    }
     if planned_move.to.len() < planned_move.from.len() {
-        let is_safe = planned_move.to.iter().all(|id| {
-            is_responsive(ctx, Demotions::of(ctx.image), *id) && has_read_intent(ctx, *id)
-        });
-        return eligibility
-            .reassign(view.topic(), &partition, &planned_move.to)
-            .filter(|_| is_safe);
+        return eligibility.reassign(view.topic(), &partition, &planned_move.to);
     }
     if !planned_move.copies() {
         return eligibility.change(view.topic(), &partition, |change| {
@@ -252,8 +257,7 @@ fn start_move<'a>(
             change.election = Election::Preferred;
         });
     }
-    if !planned_move.adding().all(|id| is_active(ctx, id))
-        || !slots.has_free_slot(ctx.settings, view.leader(), planned_move)
+    if !slots.has_free_slot(ctx.settings, view.leader(), planned_move)
     {
         return None;
     }
@@ -265,27 +269,26 @@ fn start_move<'a>(
     Some(record)
 }
 
-/// Whether this broker has shown since the operator's request that it runs. A broker whose host has failed stays in the ISR
-/// until its session ends, so a replica that is removed meanwhile may be the only one that is left.
+/// Whether this broker can be counted on, with the operator's last request about moves as the request.
 fn has_read_intent(ctx: &DecisionContext<'_>, broker: BrokerId) -> bool {
     let intent_offset = StoredState::of(ctx.image).offset();
-    ctx.image.is_sessionless(broker)
-        || intent_offset
-            .is_some_and(|offset| ctx.soft_state.has_received(broker, &(offset..Offset::MAX)))
+    check_broker(ctx, broker, RequestMark::stored_at(intent_offset.unwrap_or(0))).is_ok()
 }
 
 /// Keeps an old replica for each abandoned one, unless the move only adds replicas. Unlike a cancellation, this preserves the order of the replicas and
 /// new ones that are in sync already, and never needs an unclean election.
 ///
-/// A broker deletes a replica that is given up. So nothing is given up while the partition has no leader: the copy may be
-/// all that is left. Nor is a replica in the ELR, which has all committed records.
+/// A broker deletes a replica that is given up. So nothing is given up unless a replica in sync stays whose broker can be
+/// counted on: the copy may be all that is left. Nor is a replica in the ELR, which has all committed records.
 fn abandon_copies(
-    image: &Image,
+    ctx: &DecisionContext<'_>,
     eligibility: &LeaderEligibility<'_>,
+    min_isrs: &MinIsrLookup<'_>,
     view: PartitionView<'_>,
     RunningTarget { from, abandoned, .. }: &RunningTarget,
 ) -> Option<PartitionChangeRecord> {
     view.leader()?;
+    let (image, demotions) = (ctx.view.image, Demotions::of(ctx.view.image));
     let partition = view.to_owned();
     let mut old_replicas: Vec<_> =
         partition.removing.iter().filter(|id| !partition.adding.contains(id)).collect();
@@ -302,6 +305,7 @@ fn abandon_copies(
             (
                 partition.isr.contains(old_replica),
                 partition.elr.contains(old_replica),
+                !demotions.has_stop_approval(**old_replica),
                 Reverse(in_rack),
             )
         });
@@ -313,7 +317,10 @@ fn abandon_copies(
     if target.len() == from.len() && from.iter().all(|id| target.contains(id)) {
         target.clone_from(from);
     }
-    eligibility.reassign(view.topic(), &partition, &target)
+    let min_isr = min_isrs.get(view.topic(), &target);
+    let is_safe = target.iter().any(|id| view.is_in_sync(*id) && has_read_intent(ctx, *id))
+        && wait_reasons::needed_stoppable_broker(view, &target, min_isr).is_none();
+    eligibility.reassign(view.topic(), &partition, &target).filter(|_| is_safe)
 }
 
 /// A decommissioned broker without replicas whose process has ended.

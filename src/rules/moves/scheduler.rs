@@ -11,6 +11,7 @@ use super::planned_move::PlannedMove;
 use super::planner::{self, MovePlan};
 use super::progress::{MoveProgress, RoundState};
 use super::rack_spread::{self, RackLoss};
+use super::refused_copies::RefusedCopies;
 use super::report::MovesReport;
 use super::round::{MoveRound, MoveSlots, RunningTarget};
 use super::stalled_copies::StalledCopies;
@@ -19,7 +20,8 @@ use super::wait_reasons::{self, MoveDelay};
 use super::{MoveContext, PartitionKey, partition_key, throttles};
 use crate::ids::{BrokerId, Millis};
 use crate::image::{Image, PartitionView};
-use crate::rules::configs::ConfigLayers;
+use crate::rules::maintenance::broker_reliability::{BrokerDoubt, BrokerDoubts};
+use crate::rules::maintenance::min_isr_lookup::MinIsrLookup;
 use crate::rules::leader_eligibility::is_online;
 use crate::rules::new_partitions::has_uncordoned_dirs;
 use crate::rules::reassignment::target_replicas;
@@ -63,6 +65,10 @@ pub struct MoveScheduler {
     is_clean: bool,
     /// Since when this leader has seen that all decommissioned brokers are gone.
     brokers_removed_at: Option<Millis>,
+    /// The brokers that are silent or whose metadata stands still. Their moves take no slot, and show that reason.
+    broker_doubts: BrokerDoubts,
+    /// What the decision of the last round has found.
+    pub(crate) refused_copies: RefusedCopies,
     progress: MoveProgress,
     operation_log: OperationLog,
 }
@@ -94,6 +100,12 @@ impl MoveScheduler {
     /// The partitions that cannot get their replication factor: the topic, and the cause with its remedy.
     pub fn factor_obstacles(&self) -> &[(String, String)] {
         &self.plan.factor_obstacles
+    }
+
+    /// Notes which brokers cannot be counted on. A missing report is not kept: the next heartbeat brings it.
+    pub(crate) fn set_broker_doubts(&mut self, mut doubts: BrokerDoubts) {
+        doubts.retain(|_, doubt| matches!(doubt, BrokerDoubt::Silent | BrokerDoubt::MetadataStalled));
+        self.broker_doubts = doubts;
     }
 
     /// Discards the plan, so that the next round makes a new one.
@@ -145,7 +157,8 @@ impl MoveScheduler {
             operation_log: &self.operation_log,
             down_broker,
         };
-        let report = self.progress.build_report(ctx, &state);
+        let mut report = self.progress.build_report(ctx, &state);
+        report.notes.extend(self.refused_copies.first_text());
         let is_quiet = self.plan.moves.iter().enumerate().all(|(position, planned_move)| {
             !planned_move.copies() || delays.get(&position).is_some_and(|delay| delay.is_blocking())
         }) || intent.paused.is_some();
@@ -339,7 +352,7 @@ impl MoveScheduler {
         let mut start = Vec::new();
         let mut delays = BTreeMap::new();
         let mut elections = 0;
-        let layers = ConfigLayers::of(&ctx.view);
+        let min_isrs = MinIsrLookup::of(&ctx.view);
         let last_topics = self.stalled_copies.stalled_topics();
         let moves = self.plan.moves.iter().enumerate();
         let is_last = |(_, planned_move): &(usize, &PlannedMove)| {
@@ -352,8 +365,9 @@ impl MoveScheduler {
                 continue;
             };
             let check_result =
-                wait_reasons::check_move_start(image, ctx.intent, &layers, partition, planned);
+                wait_reasons::check_move_start(image, ctx.intent, &min_isrs, partition, planned);
             match check_result
+                .and_then(|()| self.check_brokers(partition, planned))
                 .and_then(|()| self.check_space(ctx, partition, planned, &reserved_bytes))
             {
                 Err(delay) => _ = delays.insert(position, delay),
@@ -372,6 +386,17 @@ impl MoveScheduler {
             }
         }
         (start, delays)
+    }
+
+    fn check_brokers(&self, partition: PartitionView<'_>, planned_move: &PlannedMove) -> Result<(), MoveDelay> {
+        if let Some(id) = self.refused_copies.destination(planned_move) {
+            return Err(MoveDelay::KeepsFewerRecords(id));
+        }
+        if self.broker_doubts.is_empty() {
+            return Ok(());
+        }
+        let delay = |id| Some(MoveDelay::Unreliable(id, *self.broker_doubts.get(&id)?));
+        wait_reasons::required_brokers(partition, planned_move).into_iter().find_map(delay).map_or(Ok(()), Err)
     }
 
     /// Checks that the copies fit beside the running ones, even if all of them go to the fullest disk.

@@ -71,11 +71,13 @@ pub(super) struct Operation {
     pub(super) scheduler: MoveScheduler,
     /// The volumes of each broker; `None`: brokers report nothing. Every partition has 100 MB.
     pub(super) broker_volumes: Option<fn(i32) -> Vec<u64>>,
+    /// The other active brokers send a heartbeat before each decision.
+    pub(super) silent_brokers: Vec<i32>,
 }
 
 impl Operation {
     pub(super) fn new(cluster: TestCluster) -> Self {
-        Self { cluster, scheduler: MoveScheduler::default(), broker_volumes: None }
+        Self { cluster, scheduler: MoveScheduler::default(), broker_volumes: None, silent_brokers: Vec::new() }
     }
 
     /// Four brokers; broker 1 has `count` partitions with brokers 2 and 3.
@@ -129,7 +131,13 @@ impl Operation {
     }
 
     pub(super) fn decide(&mut self, round: &MoveRound) {
-        let decision = round.decide(&self.cluster.decision_context(0));
+        let brokers = self.cluster.image.brokers().filter(|broker| broker.is_active());
+        let mut ids: Vec<_> = brokers.map(|broker| broker.id.0).collect();
+        ids.retain(|id| !self.silent_brokers.contains(id));
+        ids.into_iter().for_each(|id| self.cluster.receive_heartbeat(id));
+        let ctx = self.cluster.decision_context(0);
+        self.scheduler.refused_copies = self.scheduler.refused_copies.update(&ctx, &round.start);
+        let decision = round.decide(&ctx);
         self.cluster.apply_decision(decision);
     }
 

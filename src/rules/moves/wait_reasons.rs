@@ -8,13 +8,17 @@
 //!
 //! A broker requires `min.insync.replicas` in-sync replicas, or all if the partition has fewer. New replicas count from
 //! the start of their copy, so a move stops the writes to a partition whose replication factor is below that minimum.
+//!
+//! A broker that `--if-can-stop` has demoted can stop at any time. No move makes a partition depend on it.
 
 use super::intent::MoveIntent;
 use super::planned_move::PlannedMove;
 use super::{partition_name, rack_spread};
-use crate::ids::{BrokerId, ConfigResource};
+use crate::ids::BrokerId;
 use crate::image::{Image, Partition, PartitionView};
-use crate::rules::configs::{ConfigLayers, overrides};
+use crate::rules::maintenance::broker_reliability::BrokerDoubt;
+use crate::rules::maintenance::demotions::Demotions;
+use crate::rules::maintenance::min_isr_lookup::MinIsrLookup;
 use crate::rules::leader_eligibility::is_online;
 use crate::rules::new_partitions::has_uncordoned_dirs;
 
@@ -25,9 +29,14 @@ pub(super) enum MoveDelay {
     NoSpace(BrokerId),
     StopsWrites,
     BelowMinIsr,
+    /// Protection refuses this destination.
+    KeepsFewerRecords(BrokerId),
     UnderMinIsr,
     CatchingUp(BrokerId),
     DestinationUnavailable(BrokerId),
+    /// One of the move's [`required_brokers`] cannot be counted on.
+    Unreliable(BrokerId, BrokerDoubt),
+    StopApproved(BrokerId),
     LosesRacks,
     SizesUnknown(BrokerId),
     SpaceReserved(BrokerId),
@@ -38,7 +47,7 @@ pub(super) enum MoveDelay {
 impl MoveDelay {
     /// Whether only an operator can end it.
     pub(super) fn is_blocking(self) -> bool {
-        matches!(self, Self::NoLeader | Self::NoSpace(_) | Self::StopsWrites | Self::BelowMinIsr)
+        matches!(self, Self::NoLeader | Self::NoSpace(_) | Self::StopsWrites | Self::BelowMinIsr | Self::KeepsFewerRecords(_))
     }
 
     /// The reason, for this partition.
@@ -62,6 +71,11 @@ impl MoveDelay {
             Self::BelowMinIsr => format!(
                 "{name} would have fewer replicas than min.insync.replicas. Lower that setting for its topic"
             ),
+            Self::KeepsFewerRecords(id) => format!(
+                "{name} is protected, and broker {} would keep fewer of its records. Set the key that differs on the topic, or \
+                 change it on that broker",
+                id.0
+            ),
             Self::AfterRunningMove => format!("{name} waits for the end of its running move"),
             Self::SpaceReserved(id) => {
                 format!("{name} does not fit on broker {} beside the running copies", id.0)
@@ -75,6 +89,13 @@ impl MoveDelay {
             Self::DestinationUnavailable(id) => {
                 format!("{name} waits for broker {}, which is down or cordoned", id.0)
             }
+            Self::Unreliable(id, doubt) => {
+                format!("{name} waits for broker {} ({})", id.0, doubt.text())
+            }
+            Self::StopApproved(id) => format!(
+                "{name} waits until the demotion of broker {} ends: that broker may be stopped, and the partition would need it",
+                id.0
+            ),
             Self::LosesRacks => format!(
                 "{name} waits for a new plan: with the brokers as they are now, its move would make the failure of a \
                  rack worse"
@@ -90,7 +111,7 @@ impl MoveDelay {
 pub(super) fn check_move_start(
     image: &Image,
     intent: &MoveIntent,
-    layers: &ConfigLayers<'_>,
+    min_isrs: &MinIsrLookup<'_>,
     partition: PartitionView<'_>,
     planned_move: &PlannedMove,
 ) -> Result<(), MoveDelay> {
@@ -109,7 +130,50 @@ pub(super) fn check_move_start(
     if rack_spread::forbidden_rack_loss(image, intent, planned_move).is_some() {
         return Err(MoveDelay::LosesRacks);
     }
-    let min_isr = min_isr(image, layers, partition.topic_name());
+    let brokers = [&*planned_move.from, &*planned_move.to].concat();
+    let min_isr = min_isrs.get(partition.topic(), &brokers);
+    check_replica_counts(image, partition, planned_move, min_isr)?;
+    needed_stoppable_broker(partition, &planned_move.to, min_isr)
+        .map_or(Ok(()), |id| Err(MoveDelay::StopApproved(id)))
+}
+
+/// The brokers that must have reported since the request before a move starts: the replicas that stay if others are removed
+/// at once, else the destinations, else the new leader.
+pub(super) fn required_brokers(partition: PartitionView<'_>, planned_move: &PlannedMove) -> Vec<BrokerId> {
+    if planned_move.to.len() < planned_move.from.len() {
+        planned_move.to.to_vec()
+    } else if planned_move.copies() {
+        planned_move.adding().collect()
+    } else {
+        Vec::from_iter(planned_move.to.first().copied().filter(|id| partition.is_in_sync(*id)))
+    }
+}
+
+/// A broker in `target` whose stop was approved, if that stop would leave the partition below its minimum with these
+/// replicas, and with fewer than its present ones would.
+pub(super) fn needed_stoppable_broker(
+    partition: PartitionView<'_>,
+    target: &[BrokerId],
+    min_isr: usize,
+) -> Option<BrokerId> {
+    let demotions = Demotions::of(partition.image());
+    let stays = |id: &&BrokerId| !demotions.has_stop_approval(**id);
+    let stoppable_broker = *target.iter().find(|id| !stays(id))?;
+    let (replicas, isr) = (partition.replicas(), partition.isr());
+    let will_be_in_sync = |id: &&BrokerId| {
+        isr.contains(id) || !replicas.contains(id) || partition.adding().contains(id)
+    };
+    let count_after = target.iter().filter(stays).filter(will_be_in_sync).count();
+    let count_now = replicas.iter().filter(stays).filter(|id| !partition.adding().contains(id)).count();
+    (count_after < min_isr.min(target.len()).min(count_now)).then_some(stoppable_broker)
+}
+
+fn check_replica_counts(
+    image: &Image,
+    partition: PartitionView<'_>,
+    planned_move: &PlannedMove,
+    min_isr: usize,
+) -> Result<(), MoveDelay> {
     if planned_move.to.len() < planned_move.from.len() {
         return match planned_move.to.iter().find(|id| !partition.is_in_sync(**id)) {
             _ if planned_move.to.len() < min_isr => Err(MoveDelay::BelowMinIsr),
@@ -135,12 +199,6 @@ pub(super) fn check_move_start(
     }
     recovering_replica(image, &partition.to_owned())
         .map_or(Ok(()), |id| Err(MoveDelay::CatchingUp(id)))
-}
-
-/// `min.insync.replicas` of a topic.
-pub(super) fn min_isr(image: &Image, layers: &ConfigLayers<'_>, topic: &str) -> usize {
-    let overrides = overrides(image, &ConfigResource::topic(topic));
-    usize::try_from(layers.min_insync_replicas(&overrides)).unwrap_or(0)
 }
 
 /// An old replica that is out of sync although its broker and its directory work.

@@ -29,6 +29,8 @@ pub(super) struct Broker {
     /// Until then its host sends and receives nothing.
     pub(super) silent_until_ms: i64,
     pub(super) paused_until_ms: i64,
+    /// Until then it fetches no metadata.
+    pub(super) stalled_until_ms: i64,
     /// Until then its host answers all packets of the controller with resets.
     pub(super) resets_until_ms: i64,
     /// Until then its host refuses new connections of the controller.
@@ -87,6 +89,7 @@ impl Broker {
             next_request_ms: 0,
             silent_until_ms: 0,
             paused_until_ms: 0,
+            stalled_until_ms: 0,
             resets_until_ms: 0,
             refuses_until_ms: 0,
             failed_at_ms: None,
@@ -105,7 +108,7 @@ impl Broker {
     }
 
     pub(super) fn is_healthy(&self, now_ms: i64) -> bool {
-        self.reaches_controller(now_ms) && self.failed_at_ms.is_none() && !self.is_stopping
+        self.reaches_controller(now_ms) && self.failed_at_ms.is_none() && !self.is_stopping && self.stalled_until_ms <= now_ms
     }
 
     pub(super) fn next_action_ms(&self) -> i64 {

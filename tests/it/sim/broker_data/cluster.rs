@@ -195,6 +195,9 @@ impl Cluster {
                 self.time_out_heartbeat(broker);
             }
             Fault::ReplicationFactor => self.operator.factor_request.begin(broker),
+            Fault::Rebalance => self.operator.begin_rebalance(),
+            Fault::ProtectedRemoval => self.operator.begin_protected_removal(broker),
+            Fault::MetadataStall => self.brokers[broker].stalled_until_ms = until_ms,
             Fault::Restart => self.brokers[broker].begin_shutdown(self.now_ms),
             Fault::Decommission => self.operator.begin_decommission(broker),
             Fault::Demotion => {

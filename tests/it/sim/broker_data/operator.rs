@@ -1,23 +1,27 @@
-//! What an operator does: a decommission, and the deletion and restore of a topic.
+//! What an operator does: a decommission, a rebalance, the removal of a protected replica, and the deletion and restore of a topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, TopicName};
 use yakt::api::erase;
 use yakt::api::yakt_only::{
-    MovesAction, MovesRequest, RestoreTopic, RestoredPartition, YaktRequest,
+    MovesAction, MovesRequest, PolicyAction, PolicyRequest, RestoreTopic, RestoredPartition, YaktRequest,
 };
 use yakt::controller::read_context::view;
 use yakt::feed::PublishedState;
 use yakt::ids::{BrokerId, Uuid};
 use yakt::image::Image;
 use yakt::rules::Caller;
-use yakt::rules::moves::MoveContext;
+use yakt::rules::maintenance::protected_replicas::DeferredRemovals;
+use yakt::rules::moves::{MoveContext, throttles};
 use yakt::rules::moves::intent::MoveIntent;
 use yakt::rules::moves::report::{MoveState, MovesReport};
 use yakt::rules::moves::round::MoveRound;
 use yakt::rules::moves::scheduler::MoveScheduler;
 
 use super::broker::Broker;
+use super::checks::Invariant;
 use super::cluster::{BROKERS, Cluster, Defect, TOPICS};
 use super::replication::partition_key;
 use super::replication_factor::FactorRequest;
@@ -25,6 +29,8 @@ use crate::requests;
 
 /// The topic that is deleted and restored.
 const RESTORED: (&str, &str, &[&[i32]]) = TOPICS[1];
+/// The topic whose first partition loses a replica under protection.
+const PROTECTED: &str = TOPICS[1].0;
 /// Brokers start this long after a restore.
 const START_DELAY_MS: i64 = 1_000;
 
@@ -33,6 +39,10 @@ pub(super) struct Operator {
     /// The broker to decommission. Only one can go, because a topic has three replicas.
     decommissioned_broker: Option<BrokerId>,
     is_decommission_stored: bool,
+    /// Whether a controller has accepted the rebalance; `None` if none is wanted, or it has ended.
+    is_rebalance_stored: Option<bool>,
+    /// The broker that keeps its protected replica, and when a controller accepted that.
+    protected_removal: Option<(BrokerId, Option<i64>)>,
     scheduler: MoveScheduler,
     pub(super) factor_request: FactorRequest,
     /// The brokers that were reported as empty, each with its disk at that time.
@@ -48,6 +58,14 @@ impl Operator {
         self.decommissioned_broker.get_or_insert(BrokerId(broker as i32));
     }
 
+    pub(super) fn begin_rebalance(&mut self) {
+        self.is_rebalance_stored = Some(false);
+    }
+
+    pub(super) fn begin_protected_removal(&mut self, remaining_broker: usize) {
+        self.protected_removal = Some((BrokerId(remaining_broker as i32), None));
+    }
+
     pub(super) fn delete_and_restore(&mut self, restore_at_ms: i64) {
         self.restore_at_ms = Some(restore_at_ms);
     }
@@ -59,6 +77,8 @@ impl Operator {
 
     pub(super) fn is_done(&self) -> bool {
         self.restore_at_ms.is_none()
+            && self.is_rebalance_stored.is_none()
+            && self.protected_removal.is_none()
             && self.factor_request.is_done()
             && self
                 .decommissioned_broker
@@ -73,6 +93,8 @@ impl Cluster {
             return;
         }
         self.run_factor_change();
+        self.run_rebalance();
+        self.run_protected_removal();
         if let Some(broker) = self.operator.decommissioned_broker {
             self.run_decommission(broker);
         }
@@ -90,6 +112,41 @@ impl Cluster {
     /// The operator waits for silent hosts, and for a decommissioned broker to register again.
     fn can_restore_to_broker(&self, broker: &Broker) -> bool {
         broker.silent_until_ms <= self.now_ms && self.image.broker(broker.id).is_some()
+    }
+
+    fn run_rebalance(&mut self) {
+        let Some(is_stored) = self.operator.is_rebalance_stored else { return };
+        let is_stored = is_stored || self.request_moves(MovesAction::Rebalance(Vec::new()));
+        let (round, _) = self.next_move_round();
+        self.send_request(Box::new(round), 0);
+        let has_ended = is_stored
+            && MoveIntent::of(&self.image).rebalance.is_none()
+            && !throttles::has_rates(&self.image);
+        self.operator.is_rebalance_stored = (!has_ended).then_some(is_stored);
+    }
+
+    /// The replica must not be left to a broker that had failed before the request.
+    fn run_protected_removal(&mut self) {
+        let Some((broker, requested_at_ms)) = self.operator.protected_removal else { return };
+        if requested_at_ms.is_none() {
+            let action = PolicyAction::Protect(vec![PROTECTED.to_owned()]);
+            let protection = PolicyRequest { action, is_dry_run: false, listing: None };
+            assert!(self.send_request(Box::new(YaktRequest::Policy(protection)), 0).is_some());
+            let topic = ReassignableTopic::default()
+                .with_name(TopicName(requests::str_bytes(PROTECTED)))
+                .with_partitions(vec![ReassignablePartition::default().with_replicas(Some(vec![broker]))]);
+            self.send_request(erase(AlterPartitionReassignmentsRequest::default().with_topics(vec![topic])), 0);
+        }
+        let requested_at_ms = requested_at_ms.unwrap_or(self.now_ms);
+        self.decide(|ctx| Ok(DeferredRemovals::find(ctx.image, |_| false).decide(ctx)));
+        let partition = self.image.topic_by_name(PROTECTED).and_then(|topic| topic.partition(0));
+        let is_removed = partition.is_some_and(|partition| *partition.replicas() == [broker]);
+        let failed_at_ms = self.brokers[broker.0 as usize].failed_at_ms;
+        if is_removed && failed_at_ms.is_some_and(|time| time < requested_at_ms) {
+            let text = format!("at {} ms {partition:?} is left to a failed broker", self.now_ms);
+            self.checks.violations.push((Invariant::FailureOrder, text));
+        }
+        self.operator.protected_removal = (!is_removed).then_some((broker, Some(requested_at_ms)));
     }
 
     fn run_decommission(&mut self, broker: BrokerId) {

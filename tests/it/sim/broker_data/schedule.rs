@@ -35,6 +35,12 @@ pub(super) enum Fault {
     LaterFirewallRule,
     /// The replication factor of a topic changes. `replication_factor.rs` adds it to the other schedules.
     ReplicationFactor,
+    /// A rebalance. `maintenance.rs` has the schedules with this and the next two.
+    Rebalance,
+    /// A tool reduces a partition of a protected topic to its replica on the broker.
+    ProtectedRemoval,
+    /// The broker sends heartbeats, but applies no metadata.
+    MetadataStall,
     /// A controlled shutdown.
     Restart,
     /// The broker is decommissioned.

@@ -1,0 +1,150 @@
+//! What the stop of brokers does to one partition: now, and when its reassignment completes.
+
+use super::leader_transfer::has_online_directory;
+use super::min_isr_lookup::MinIsrLookup;
+use super::stop_check::StopEffect;
+use crate::ids::BrokerId;
+use crate::image::PartitionView;
+use crate::rules::reassignment::target_replicas;
+
+/// The brokers that count as stopped. Each list is sorted.
+pub(super) struct StoppedBrokers<'a> {
+    /// Those that the request wants to stop.
+    pub(super) requested: &'a [BrokerId],
+    /// Those that another operation may stop.
+    pub(super) demoted: &'a [BrokerId],
+    /// Those that cannot be counted on.
+    pub(super) unreliable: &'a [BrokerId],
+}
+
+/// What a stop does to a partition that it affects.
+pub(super) enum PartitionOutcome {
+    /// Members of the ELR take over, and are enough for the minimum.
+    ElrTakesOver,
+    Shortfall(ReplicaShortfall),
+}
+
+/// A partition that lacks replicas in sync after a stop.
+pub(super) struct ReplicaShortfall {
+    pub(super) effect: StopEffect,
+    /// Whether it is worse than the stop of one broker while all others are healthy.
+    pub(super) is_blocking: bool,
+    /// Whether it happens only when the reassignment completes.
+    pub(super) is_after_reassignment: bool,
+    /// The replicas that would be in sync without the stop.
+    pub(super) isr: Vec<BrokerId>,
+    pub(super) isr_after: Vec<BrokerId>,
+    pub(super) min_isr: usize,
+}
+
+impl StoppedBrokers<'_> {
+    /// The worse of the effects now and after the reassignment. A partition without a leader cannot get worse.
+    pub(super) fn effect_on(
+        &self,
+        partition: PartitionView<'_>,
+        min_isrs: &MinIsrLookup<'_>,
+    ) -> Option<PartitionOutcome> {
+        partition.leader()?;
+        let outcome = self.current_effect(partition, min_isrs);
+        let is_blocking = |outcome: &PartitionOutcome| matches!(outcome, PartitionOutcome::Shortfall(shortfall) if shortfall.is_blocking);
+        if !partition.is_reassigning() || outcome.as_ref().is_some_and(is_blocking) {
+            return outcome;
+        }
+        match self.effect_after_reassignment(partition, min_isrs).map(PartitionOutcome::Shortfall) {
+            Some(later_outcome) if is_blocking(&later_outcome) => Some(later_outcome),
+            later_outcome => outcome.or(later_outcome),
+        }
+    }
+
+    pub(super) fn is_requested(&self, id: BrokerId) -> bool {
+        self.requested.binary_search(&id).is_ok()
+    }
+
+    fn may_be_stopped(&self, id: BrokerId) -> bool {
+        self.is_requested(id) || self.demoted.binary_search(&id).is_ok()
+    }
+
+    fn is_reliable(&self, id: BrokerId) -> bool {
+        self.unreliable.binary_search(&id).is_err()
+    }
+
+    fn remains(&self, id: BrokerId) -> bool {
+        !self.may_be_stopped(id) && self.is_reliable(id)
+    }
+
+    fn current_effect(
+        &self,
+        partition: PartitionView<'_>,
+        min_isrs: &MinIsrLookup<'_>,
+    ) -> Option<PartitionOutcome> {
+        let (image, replicas, isr) = (partition.image(), partition.replicas(), partition.isr());
+        // `Partition.effectiveMinIsr`, 4.3.1.
+        let min_isr = min_isrs.get(partition.topic(), &replicas).min(replicas.len());
+        if isr.iter().filter(|id| self.remains(**id)).count() >= min_isr {
+            return None;
+        }
+        let can_fetch = |id: BrokerId| {
+            self.is_reliable(id)
+                && image.broker(id).is_some_and(|broker| broker.is_active())
+                && has_online_directory(image, partition, id)
+        };
+        // A partition below its minimum also needs the replicas that are catching up.
+        let is_needed = |id: BrokerId| isr.contains(&id) || isr.len() < min_isr && can_fetch(id);
+        if !replicas.iter().any(|id| self.is_requested(*id) && is_needed(*id)) {
+            return None;
+        }
+        let isr_after = isr.iter().copied().filter(|id| self.remains(*id)).collect();
+        let mut shortfall = ReplicaShortfall::new(isr.to_vec(), isr_after, replicas.len(), min_isr);
+        if shortfall.effect == StopEffect::Offline {
+            let elr = partition.elr();
+            match elr.iter().filter(|id| self.remains(**id) && can_fetch(**id)).count() {
+                0 => {}
+                count if count >= min_isr => return Some(PartitionOutcome::ElrTakesOver),
+                _ => shortfall.effect = StopEffect::UnderMinIsr,
+            }
+        }
+        Some(PartitionOutcome::Shortfall(shortfall))
+    }
+
+    /// The reassignment can complete between the answer and the stop.
+    fn effect_after_reassignment(
+        &self,
+        partition: PartitionView<'_>,
+        min_isrs: &MinIsrLookup<'_>,
+    ) -> Option<ReplicaShortfall> {
+        let target = target_replicas(partition);
+        let min_isr = min_isrs.get(partition.topic(), &target).min(target.len());
+        // These replicas are in sync then (`reassignment::complete`).
+        let is_reduced = partition.adding().len() < partition.removing().len();
+        let mut isr = target.clone();
+        isr.retain(|id| is_reduced || partition.is_in_sync(*id) || partition.adding().contains(id));
+        // A broker that is down now runs by the time that it joins the ISR.
+        let mut isr_after = isr.clone();
+        isr_after.retain(|id| {
+            !self.may_be_stopped(*id) && (self.is_reliable(*id) || !partition.is_in_sync(*id))
+        });
+        let is_affected = isr_after.len() < min_isr && isr.iter().any(|id| self.is_requested(*id));
+        is_affected.then(|| ReplicaShortfall {
+            is_after_reassignment: true,
+            ..ReplicaShortfall::new(isr, isr_after, target.len(), min_isr)
+        })
+    }
+}
+
+impl ReplicaShortfall {
+    fn new(
+        isr: Vec<BrokerId>,
+        isr_after: Vec<BrokerId>,
+        replica_count: usize,
+        min_isr: usize,
+    ) -> Self {
+        Self {
+            effect: if isr_after.is_empty() { StopEffect::Offline } else { StopEffect::UnderMinIsr },
+            is_blocking: isr_after.len() + 1 < replica_count,
+            is_after_reassignment: false,
+            isr,
+            isr_after,
+            min_isr,
+        }
+    }
+}
