@@ -16,7 +16,7 @@
 //! | `memory_estimate` | about how much memory an image takes |
 //! | `state_hash` | a hash with which controllers compare their states |
 //! | `extra_state` | replicated state that Kafka's records cannot hold |
-//! | `changes_since` `changes_in_order` `stamp_index` `offset_times` | changes since an offset or a time |
+//! | `changes_since` `changes_in_order` `stamp_index` `offset_times` `changes_timeline` | changes since an offset or a time |
 //! | `snapshot_records` `extra_state_file` `extra_state_primitives` | writing and reading snapshots |
 //!
 //! The image does not use requests, clocks, tasks or JSON.
@@ -35,6 +35,7 @@ pub mod views;
 pub mod acls;
 mod apply;
 mod changes_in_order;
+mod changes_timeline;
 mod partitions_by_broker;
 mod broker_and_dir_numbers;
 mod topic_name_index;
@@ -79,6 +80,7 @@ pub use views::{Brokers, Directories, PartitionCursor, PartitionView, TopicView}
 use acls::AclsImage;
 use changes_in_order::StampIndexes;
 use changes_since::Tombstones;
+use changes_timeline::TimelineBreaks;
 use cluster::ClusterImage;
 use configs::ConfigurationsImage;
 use extra_state::ExtraState;
@@ -130,6 +132,7 @@ pub struct Image {
     extra_state: ExtraState,
     tombstones: Tombstones,
     offset_times: OffsetTimes,
+    timeline_breaks: TimelineBreaks,
     /// Shared by all clones. Only readers use it.
     stamp_indexes: Arc<StampIndexes>,
 }

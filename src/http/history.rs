@@ -7,6 +7,7 @@ pub(super) mod committed_log;
 pub(super) mod diff;
 mod event_summary;
 pub(super) mod log_index;
+pub(super) mod node_lag;
 mod previous_values;
 pub(super) mod group_by_origin;
 pub(super) mod offset_or_time;

@@ -3,7 +3,7 @@
 use std::borrow::Borrow;
 use std::sync::Arc;
 
-use crate::ids::{BrokerId, Epoch, Millis, Offset, Stamp, TopicId};
+use crate::ids::{BrokerId, Epoch, Millis, Offset, Stamp, TopicId, Uuid};
 use crate::records::batch::Batch;
 use crate::records::control::ControlRecord;
 use crate::records::{DecodeError, ProducerIdsRecord, Record};
@@ -100,6 +100,10 @@ impl Image {
     /// Applies one record. After an error the image is inconsistent and must be dropped.
     pub fn apply(&mut self, record: &Record, stamp: Stamp) -> Result<(), ApplyError> {
         self.advance_end_offset(stamp);
+        // In a log, producer ids without a broker end the records of a recovery (`rules/epoch_jump.rs`).
+        if matches!(record, Record::ProducerIds(record) if record.broker_id.0 < 0) {
+            self.timeline_breaks.on_recovery(stamp);
+        }
         self.apply_change(record, stamp)
     }
 
@@ -233,6 +237,21 @@ impl Image {
         Ok(())
     }
 
+    /// Marks the registered brokers with these incarnation ids as sessionless, in an image that was made from Kafka's
+    /// records alone.
+    pub(crate) fn restore_sessionless_marks(&mut self, incarnation_ids: &[Uuid]) {
+        let brokers = self.cluster.brokers.values();
+        for broker in brokers.filter(|broker| incarnation_ids.contains(&broker.incarnation_id)) {
+            self.extra_state.mark_sessionless(broker);
+        }
+    }
+
+    /// The incarnation ids of the sessionless brokers.
+    pub(crate) fn sessionless_incarnations(&self) -> Vec<Uuid> {
+        let brokers = self.brokers().filter(|broker| self.is_sessionless(broker.id));
+        brokers.map(|broker| broker.incarnation_id).collect()
+    }
+
     fn check_next_offset(&self, actual: Offset) -> Result<(), ApplyError> {
         let expected = self.end_offset;
         if actual == expected {
@@ -246,6 +265,8 @@ impl Image {
     fn follow_time_correction(&mut self, batch_time: Millis) {
         if self.is_log_time_far_after(batch_time) {
             self.last_timestamp = batch_time;
+            let log_times = self.offset_times.iter().map(|(_, time)| time);
+            self.timeline_breaks.on_time_corrected(batch_time, log_times);
             self.offset_times.lower_times_to(batch_time);
         }
     }
@@ -323,6 +344,7 @@ impl Image {
         self.end_offset = aborted_image.end_offset;
         self.last_timestamp = aborted_image.last_timestamp;
         self.offset_times = aborted_image.offset_times;
+        self.timeline_breaks = aborted_image.timeline_breaks;
         Ok(())
     }
 }

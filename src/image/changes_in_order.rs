@@ -29,13 +29,13 @@ pub(super) struct StampIndexes {
 }
 
 impl Image {
-    /// [`changed_since`](Self::changed_since), with `include_deleted` followed by
+    /// [`changed_since`](Self::changed_since), with `deleted_after` followed by
     /// [`deleted_since`](Self::deleted_since), as [`in_order`] would sort them.
     pub(crate) fn changes_in_order(
         &self,
         after_offset: Offset,
         kinds: ObjectKinds,
-        include_deleted: bool,
+        deleted_after: Option<Offset>,
     ) -> SortedChanges<'_> {
         let cluster_kinds = ObjectKinds::FEATURE | ObjectKinds::BROKER | ObjectKinds::CONTROLLER;
         let sorted_changes = |few_kinds| {
@@ -62,8 +62,8 @@ impl Image {
         sources.push(Box::new(sorted_changes(ObjectKinds::PRODUCER_IDS)));
         let security_kinds = [ObjectKinds::ACL, ObjectKinds::CREDENTIAL, ObjectKinds::TOKEN];
         sources.extend(security_kinds.into_iter().filter_map(map_changes));
-        if include_deleted {
-            sources.push(Box::new(self.deleted_since(after_offset, kinds)));
+        if let Some(deleted_after) = deleted_after {
+            sources.push(Box::new(self.deleted_since(deleted_after, kinds)));
         }
         merge_by_offset(sources)
     }

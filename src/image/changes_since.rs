@@ -11,7 +11,7 @@ use crate::records::{AccessControlEntryRecord, DelegationTokenRecord, UserScramC
 use super::Image;
 use super::cluster::{BrokerRegistration, ControllerRegistration};
 use super::configs::ConfigurationImage;
-use super::extra_state::{Incarnation, ProducerBlock};
+use super::extra_state::{Incarnation, ProducerBlock, REPLACED_BLOCKS_MAX};
 use super::partition::Partition;
 use super::stamped_map::{QuotaEntity, Quotas};
 use super::views::{PartitionView, TopicView};
@@ -341,6 +341,20 @@ impl Image {
                 tokens,
             ))
             .filter(move |object| object.stamp.offset > after_offset)
+    }
+
+    /// The blocks of producer ids that a later block of their broker has replaced after this offset, each with the stamp
+    /// of that block. `None`: not all of them are kept.
+    pub(crate) fn producer_blocks_replaced_since(
+        &self,
+        after_offset: Offset,
+    ) -> Option<impl Iterator<Item = (Stamp, &ProducerBlock)>> {
+        let blocks = &self.extra_state.replaced_blocks;
+        let is_complete = blocks.len() < REPLACED_BLOCKS_MAX
+            || blocks.front().is_some_and(|(stamp, _)| stamp.offset <= after_offset);
+        let newer_blocks =
+            blocks.iter().rev().take_while(move |(stamp, _)| stamp.offset > after_offset);
+        is_complete.then(|| newer_blocks.map(|(stamp, block)| (*stamp, &**block)))
     }
 
     /// Objects of these kinds that were deleted after this offset, in the order of deletion. Complete only

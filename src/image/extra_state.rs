@@ -20,6 +20,8 @@ use super::cluster::BrokerRegistration;
 pub const CLOSED_MAX: usize = 1_000;
 /// Most brokers whose newest block of producer ids is kept.
 pub const PRODUCER_BLOCKS_MAX: usize = 10_000;
+/// Most replaced blocks of producer ids that are kept; the oldest are removed first.
+pub(super) const REPLACED_BLOCKS_MAX: usize = 2_000;
 /// How many producer ids a block has (`ProducerIdsBlock.PRODUCER_ID_BLOCK_SIZE`, 4.3.1).
 pub const PRODUCER_BLOCK_SIZE: i64 = 1_000;
 
@@ -90,6 +92,8 @@ pub(super) struct ExtraState {
     /// The newest end of an incarnation that is no longer kept.
     pub(super) last_evicted_offset: Option<Offset>,
     pub(super) producer_id_blocks: OrdMap<BrokerId, Arc<ProducerBlock>>,
+    /// Earlier blocks with the stamp of the broker's next block, in the order of these stamps.
+    pub(super) replaced_blocks: Vector<(Stamp, Arc<ProducerBlock>)>,
 }
 
 impl ExtraState {
@@ -190,11 +194,19 @@ impl ExtraState {
             next: next_id,
             stamp,
         };
-        self.producer_id_blocks.insert(record.broker_id, Arc::new(block));
+        if let Some(replaced_block) =
+            self.producer_id_blocks.insert(record.broker_id, Arc::new(block))
+        {
+            self.replaced_blocks.push_back((stamp, replaced_block));
+        }
+        if self.replaced_blocks.len() > REPLACED_BLOCKS_MAX {
+            self.replaced_blocks.pop_front();
+        }
         if self.producer_id_blocks.len() > PRODUCER_BLOCKS_MAX {
             let oldest_block = self.producer_id_blocks.values().min_by_key(|block| block.stamp);
             if let Some(oldest_broker) = oldest_block.map(|block| block.broker_id) {
                 self.producer_id_blocks.remove(&oldest_broker);
+                self.replaced_blocks.retain(|(_, block)| block.broker_id != oldest_broker);
             }
         }
     }

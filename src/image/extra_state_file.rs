@@ -8,6 +8,9 @@
 //!
 //! Objects that were records are written as records, in their newest version. Stamps are in the order of the
 //! snapshot's records, so they need no keys.
+//!
+//! Two lists have entries that releases before 0.3.0 read without effect. The times end with those of
+//! `changes_timeline.rs`. The producer blocks begin with the replaced ones, which each later block of a broker overwrites.
 
 use std::sync::Arc;
 
@@ -49,9 +52,8 @@ impl Image {
         out.write_signed(self.last_timestamp);
         out.write_signed(self.features.epoch().unwrap_or(-1));
         out.write_signed(self.complete_since());
-        out.write_list(self.offset_times.iter(), |out, (offset, time)| {
-            out.write_stamp(Stamp { offset, time })
-        });
+        let times = self.offset_times.iter().chain(self.timeline_breaks.to_time_entries());
+        out.write_list(times, |out, (offset, time)| out.write_stamp(Stamp { offset, time }));
         out.write_list(self.tombstones.iter(), |out, (stamp, deleted_object)| {
             out.write_stamp(*stamp);
             out.write_deleted_object(deleted_object);
@@ -60,9 +62,9 @@ impl Image {
             out.write_incarnation(incarnation)
         });
         out.write_list(self.extra_state.closed_incarnations.iter(), |out, id| out.write_uuid(*id));
-        out.write_list(self.extra_state.producer_id_blocks.values(), |out, block| {
-            out.write_producer_block(block)
-        });
+        let replaced_blocks = self.extra_state.replaced_blocks.iter().map(|(_, block)| block);
+        let blocks = replaced_blocks.chain(self.extra_state.producer_id_blocks.values());
+        out.write_list(blocks, |out, block| out.write_producer_block(block));
         for item in self.snapshot_items() {
             self.write_stamp(&mut out, &item);
         }
@@ -98,7 +100,11 @@ pub(super) fn read_extra_state(bytes: Bytes, image: &mut Image) -> Result<Stamps
     image.tombstones.complete_since = (complete_since >= 0).then_some(complete_since);
     for _ in 0..input.read_count()? {
         let Stamp { offset, time } = input.read_stamp()?;
-        image.offset_times.add_batch_time(offset, time);
+        if offset < 0 && image.offset_times.iter().next().is_some() {
+            image.timeline_breaks.add_time_entry(offset, time);
+        } else {
+            image.offset_times.add_batch_time(offset, time);
+        }
     }
     for _ in 0..input.read_count()? {
         let stamp = input.read_stamp()?;
@@ -111,10 +117,15 @@ pub(super) fn read_extra_state(bytes: Bytes, image: &mut Image) -> Result<Stamps
     for _ in 0..input.read_count()? {
         image.extra_state.closed_incarnations.push_back(input.read_uuid()?);
     }
+    let mut replaced_blocks = Vec::new();
     for _ in 0..input.read_count()? {
-        let block = input.read_producer_block()?;
-        image.extra_state.producer_id_blocks.insert(block.broker_id, Arc::new(block));
+        let block = Arc::new(input.read_producer_block()?);
+        let stamp = block.stamp;
+        let replaced_block = image.extra_state.producer_id_blocks.insert(block.broker_id, block);
+        replaced_blocks.extend(replaced_block.map(|replaced_block| (stamp, replaced_block)));
     }
+    replaced_blocks.sort_by_key(|(stamp, _)| stamp.offset);
+    image.extra_state.replaced_blocks = replaced_blocks.into_iter().collect();
     Ok(Stamps { input, end_offset: image.end_offset, last_timestamp: image.last_timestamp })
 }
 

@@ -73,43 +73,43 @@ impl HttpClient {
         on_event: &mut (dyn FnMut(WatchEvent) -> Result<()> + Send),
     ) -> Result<()> {
         let has_end = query.until != ChangesEnd::Never;
-        let mut last_offset = None;
+        let mut last_id = None;
         if has_end || query.since.is_some() {
-            last_offset = Some(self.read_past_changes(query, on_event).await?);
+            last_id = Some(self.read_past_changes(query, on_event).await?);
         }
         if has_end {
             return Ok(());
         }
-        let response = self.open_event_stream(query, last_offset).await?;
-        if last_offset.is_none() {
+        let response = self.open_event_stream(query, last_id.as_deref()).await?;
+        if last_id.is_none() {
             http_client::response_warnings(&response)
                 .into_iter()
                 .try_for_each(|warning| on_event(WatchEvent::Warning(warning)))?;
         }
         let mut body = response.into_body();
         loop {
-            let reason = read_events(body, &mut last_offset, on_event).await?;
+            let reason = read_events(body, &mut last_id, on_event).await?;
             on_event(WatchEvent::Warning(format!(
                 "connection to {self} lost ({reason:#}): reconnecting"
             )))?;
             body = loop {
                 sleep(RECONNECT_DELAY).await;
-                if let Ok(response) = self.open_event_stream(query, last_offset).await {
+                if let Ok(response) = self.open_event_stream(query, last_id.as_deref()).await {
                     break response.into_body();
                 }
             };
         }
     }
 
-    /// Reads the changes up to the present, and returns the offset behind them.
+    /// Reads the changes up to the present, and returns the cursor behind them.
     async fn read_past_changes(
         &self,
         query: &ChangeQuery,
         on_event: &mut (dyn FnMut(WatchEvent) -> Result<()> + Send),
-    ) -> Result<Offset> {
+    ) -> Result<String> {
         let to = if let ChangesEnd::At(to) = &query.until { Some(to.clone()) } else { None };
         let mut from = query.since.clone();
-        let mut end_offset = None;
+        let (mut end_offset, mut cursor) = (None, None);
         let mut reported_warnings = BTreeSet::new();
         loop {
             let to = to.clone().or_else(|| end_offset.map(|offset: Offset| offset.to_string()));
@@ -127,6 +127,12 @@ impl HttpClient {
                 .and_then(|value| value.to_str().ok()?.parse().ok());
             let end_offset =
                 *end_offset.get_or_insert(end.context("the response has no yakt-offset header")?);
+            // Nodes before 0.3.0 send only the offset.
+            let exact_cursor =
+                response.headers().get("yakt-cursor").and_then(|value| value.to_str().ok());
+            let cursor: &String = cursor.get_or_insert_with(|| {
+                exact_cursor.map_or_else(|| end_offset.to_string(), str::to_owned)
+            });
             for warning in http_client::response_warnings(&response) {
                 if reported_warnings.insert(warning.clone()) {
                     on_event(WatchEvent::Warning(warning))?;
@@ -138,7 +144,7 @@ impl HttpClient {
             }
             match page["next"].as_i64().filter(|next_offset| *next_offset < end_offset) {
                 Some(next_offset) => from = Some(next_offset.to_string()),
-                None => return Ok(end_offset),
+                None => return Ok(cursor.clone()),
             }
         }
     }
@@ -146,7 +152,7 @@ impl HttpClient {
     async fn open_event_stream(
         &self,
         query: &ChangeQuery,
-        after: Option<Offset>,
+        after: Option<&str>,
     ) -> Result<Response<Incoming>> {
         let after = after.map_or_else(String::new, |after| format!("after={after}&"));
         self.get(&format!("/v1/watch?{after}{}", query.parameters)).await
@@ -156,10 +162,11 @@ impl HttpClient {
 /// Passes events to `on_event`, and returns the reason why the stream ended.
 async fn read_events(
     mut body: Incoming,
-    last_offset: &mut Option<Offset>,
+    last_id: &mut Option<String>,
     on_event: &mut (dyn FnMut(WatchEvent) -> Result<()> + Send),
 ) -> Result<anyhow::Error> {
     let mut events = ServerSentEvents::default();
+    let mut last_warning = None;
     loop {
         let chunk = match timeout(IDLE_TIMEOUT, next_chunk(&mut body)).await {
             Err(_) => return Ok(anyhow::anyhow!("no events received in time")),
@@ -174,9 +181,18 @@ async fn read_events(
                     "changes made in between are no longer available: continuing with new ones"
                         .to_owned(),
                 ))?,
+                // The node repeats it while it has no leader.
+                "warning" if last_warning.as_ref() != Some(&event.data) => {
+                    let data: Value = serde_json::from_str(&event.data)?;
+                    on_event(WatchEvent::Warning(
+                        data["warning"].as_str().unwrap_or_default().to_owned(),
+                    ))?;
+                    last_warning = Some(event.data.clone());
+                }
+                "quorum" => last_warning = None,
                 _ => {}
             }
-            *last_offset = event.id.or(*last_offset);
+            *last_id = event.id.or(last_id.take());
         }
     }
 }
@@ -191,7 +207,7 @@ struct ServerSentEvents {
 struct ServerSentEvent {
     name: String,
     data: String,
-    id: Option<Offset>,
+    id: Option<String>,
 }
 
 impl ServerSentEvents {
@@ -210,7 +226,7 @@ impl ServerSentEvents {
                 match line.split_once(':').map(|(name, value)| (name, value.trim_start())) {
                     Some(("event", name)) => name.clone_into(&mut event.name),
                     Some(("data", data)) => event.data += data,
-                    Some(("id", id)) => event.id = id.parse().ok(),
+                    Some(("id", id)) => event.id = Some(id.to_owned()),
                     _ => {}
                 }
             }
@@ -227,10 +243,10 @@ mod tests {
     #[test]
     fn events_are_parsed_across_chunks() {
         let text = "retry:2000\nevent:hello\nid: 3\ndata:{}\n\nid:5\n\nevent: change\ndata: {\"a\":1}\nid:7\n\nevent";
-        let event = |name: &str, data: &str, id| ServerSentEvent {
+        let event = |name: &str, data: &str, id: Option<i64>| ServerSentEvent {
             name: name.into(),
             data: data.into(),
-            id,
+            id: id.map(|id| id.to_string()),
         };
         let expected = [
             event("hello", "{}", Some(3)),

@@ -63,6 +63,11 @@ pub(crate) struct EntryJson {
 }
 
 impl EntryJson {
+    /// The offset behind its last record.
+    pub(super) fn end_offset(&self) -> Offset {
+        self.offset + Offset::from(self.records)
+    }
+
     /// Whether a batch of this time may belong to the same event, and come before this entry.
     pub(super) fn can_merge_batch_at_time(&self, time: Millis) -> bool {
         let start_time = self.began.map_or(self.time, |start| start.time);

@@ -13,6 +13,7 @@ use super::audit_entry::EntryJson;
 use super::change_filter::ChangeFilter;
 use super::committed_log::CommittedLog;
 use super::log_index::{LogIndex, PART_BYTES, ReadBudget};
+use super::node_lag;
 use super::offset_or_time::{OffsetOrTime, PositionParser};
 use super::previous_values::PreviousValues;
 use super::state_at::PastStates;
@@ -24,6 +25,7 @@ use crate::http::extractors::{CheckedExtractor, KnownHost, parse_flag};
 use crate::http::query_parameters::query_parameters;
 use crate::http::query_warnings::QueryWarnings;
 use crate::http::response::{HttpError, JsonReply, end_stamp, set_state_headers};
+use crate::http::v1::deltas::cursor::{CursorWriter, DeltaPosition, set_cursor_header};
 use crate::ids::Offset;
 use crate::refusal;
 use crate::time_and_random::utc;
@@ -46,7 +48,7 @@ query_parameters! {
         to: Option<String> = Position,
         /// desc: newest first; asc: oldest first.
         order: Option<String> = OneOf(&["desc", "asc"]),
-        /// true: add the old values of configurations, quotas, replicas and leaders. CSV has them by default.
+        /// true: add the old values of configurations, quotas, replicas and leaders.
         before: Option<String> = Flag,
         /// true: at most 20 changes in an entry, and one entry for an event that took several batches, like the fencing
         /// of a broker with many partitions. Only with the newest first.
@@ -100,7 +102,7 @@ pub(crate) async fn get_audit(
 ) -> Result<Response, HttpError> {
     let AuditQuery { from, to, order, limit, before: before_parameter, fold, filter } = query;
     filter.validate()?;
-    let has_before = parse_flag("before", before_parameter)?.unwrap_or_else(|| csv.is_some());
+    let has_before = parse_flag("before", before_parameter)?.unwrap_or(false);
     // A file has no field for the changes that are left out.
     let folds = parse_flag("fold", fold)?.unwrap_or(false) && csv.is_none();
     let (from, to) = (positions.parse_optional("from", from)?, positions.parse_optional("to", to)?);
@@ -121,6 +123,7 @@ pub(crate) async fn get_audit(
             return Err(HttpError::bad_request(format!("limit must be from 1 to {ENTRIES_MAX}.")));
         }
     };
+    warn_of_lag(&context, [from, to], &positions.warnings).await;
     let published_state = context.current_state();
     let log = Arc::new(CommittedLog::from_state(&published_state)?);
     log.wait_until_written().await;
@@ -150,7 +153,12 @@ pub(crate) async fn get_audit(
     let first_page = pages.next_page().await?;
     let stamp = end_stamp(&published_state.image);
     if !is_streamed {
-        return Ok(JsonReply { body: first_page, stamp }.into_response());
+        let mut response = JsonReply { body: first_page, stamp }.into_response();
+        // With it, `/v1/watch` continues where this log ends.
+        let position = DeltaPosition::at_offset(stamp.offset);
+        let cursor = CursorWriter::new(&published_state).text(position, stamp.offset);
+        set_cursor_header(&mut response, &cursor);
+        return Ok(response);
     }
     let later_pages =
         stream::try_unfold(pages, async |mut pages| match pages.remaining_record_count() {
@@ -168,6 +176,25 @@ pub(crate) async fn get_audit(
     let mut response = AUDIT.stream_pages(stream::iter([Ok(first_page)]).chain(later_pages));
     set_state_headers(response.headers_mut(), stamp);
     Ok(response)
+}
+
+/// Warns if this node may lack the newest entries of the range. An offset beyond its end may come from another node.
+async fn warn_of_lag(
+    context: &HttpContext,
+    range: [Option<OffsetOrTime>; 2],
+    warnings: &QueryWarnings,
+) {
+    let end = context.current_state().image.end_offset();
+    let is_ahead =
+        |position| matches!(position, Some(OffsetOrTime::Offset(offset)) if offset > end);
+    let result = match range {
+        [from, to] if is_ahead(from) || is_ahead(to) => node_lag::catch_up(context).await,
+        [_, Some(OffsetOrTime::Offset(_))] => Ok(()),
+        _ => node_lag::check_is_current(context).await,
+    };
+    if let Err(lag) = result {
+        lag.warn(warnings);
+    }
 }
 
 fn warn_of_deleted_history(

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use axum::http::StatusCode;
 use imbl::Vector;
 
+use super::node_lag::NodeLag;
 use super::offset_or_time::OffsetOrTime;
 use crate::describe::ResourceNames;
 use crate::feed::PublishedState;
@@ -38,10 +38,7 @@ impl CommittedLog {
     /// The log up to this state.
     pub(crate) fn from_state(state: &PublishedState) -> Result<Self, HttpError> {
         let history = state.log.history().cloned();
-        let history = history.ok_or_else(|| {
-            let status = StatusCode::SERVICE_UNAVAILABLE;
-            HttpError::new(status, "This node has no log yet.")
-        })?;
+        let history = history.ok_or(NodeLag::NoLog)?;
         let end = Stamp { offset: state.log.end(), time: state.image.last_time() };
         let first_offset = history.first_offset().min(end.offset);
         let resource_names = ResourceNames::new(state.image.clone());

@@ -22,6 +22,8 @@ use crate::time_and_random::utc;
 const OFFSET_MAX: Offset = 100_000_000_000;
 /// The Unix times from 2001 to 2286, which can be offsets as well.
 pub(crate) const UNIX_SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
+/// No KRaft cluster is older than this Unix time, in 2020.
+const FIRST_CLUSTER_SECONDS: i64 = 1_600_000_000;
 /// An offset that is this close to the present as a Unix time causes a warning.
 const AMBIGUITY_WINDOW_MS: Millis = 30 * 86_400_000;
 
@@ -84,6 +86,19 @@ impl OffsetOrTime {
             .then(|| format!("{number} is read as an offset; for a Unix time, write @{number}"));
         Ok((Self::Offset(number), warning))
     }
+
+    /// [`Self::parse`] for the end of a range. A number that is a Unix time before any cluster began stays an offset:
+    /// programs send 1000000000 for the end of the log.
+    pub(crate) fn parse_end(
+        text: &str,
+        now: Millis,
+        log_end: Offset,
+    ) -> Result<(Self, Option<String>), String> {
+        match trim(text).parse::<Offset>() {
+            Ok(offset @ 0..FIRST_CLUSTER_SECONDS) => Ok((Self::Offset(offset), None)),
+            _ => Self::parse(text, now, log_end),
+        }
+    }
 }
 
 /// Parses the parameters of one request that are offsets or times.
@@ -111,7 +126,8 @@ impl FromRequestParts<HttpContext> for PositionParser {
 
 impl PositionParser {
     pub(crate) fn parse(&self, name: &str, text: &str) -> Result<OffsetOrTime, HttpError> {
-        let parse_result = OffsetOrTime::parse(text, self.now, self.log_end);
+        let parse = if name == "to" { OffsetOrTime::parse_end } else { OffsetOrTime::parse };
+        let parse_result = parse(text, self.now, self.log_end);
         let (position, warning) = parse_result
             .map_err(|reason| HttpError::bad_request(format!("{name}={text}: {reason}.")))?;
         if let Some(warning) = warning {

@@ -19,6 +19,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 use super::committed_log::CommittedLog;
+use super::node_lag::check_has_log;
 use super::offset_or_time::{OffsetOrTime, PositionParser, is_now};
 use super::state_builder::{NoMemoryForState, StateBuilder};
 pub(crate) use super::state_cache::PastState;
@@ -39,6 +40,9 @@ const MEMORY_TIMEOUT: Duration = Duration::from_secs(5);
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
 /// A caller's clock may be this far ahead of the node's.
 const CLOCK_SKEW_MAX_MS: Millis = 60_000;
+
+/// The routes that show why a node has no log, and answer without one.
+const NODE_ROUTES: [&str; 2] = ["/v1/quorum", "/v1/cluster"];
 
 /// The state for a response. Permissions are always checked against the newest state.
 pub(crate) struct RequestedState {
@@ -80,6 +84,9 @@ impl FromRequestParts<HttpContext> for RequestedState {
         let Query(StateAtQuery { at: at_parameter }) =
             query.map_err(|error| HttpError::bad_request(format!("{error}.")))?;
         let latest_state = context.current_state();
+        if !NODE_ROUTES.contains(&parts.uri.path()) {
+            check_has_log(&latest_state)?;
+        }
         let Some(at_parameter) = at_parameter else {
             return Ok(Self { latest_state, past_state: None });
         };

@@ -1,8 +1,9 @@
 //! `GET /v1/watch`: each change when it is committed, as server-sent events.
 //!
 //! A browser does not reconnect after a status other than 200. After a broken connection it sends the last id
-//! that it received. So an id is the end offset of a whole batch, a client that is too far behind gets an
-//! event that says so, and ids without an event keep its position current.
+//! that it received. So an id is the cursor behind its event, a client whose cursor does not fit this log gets an
+//! event that says so, and ids without an event keep its position current. A node that cannot judge the cursor ends
+//! the stream after a warning.
 
 mod shared_reader;
 
@@ -20,17 +21,21 @@ use bytes::Bytes;
 use futures::{StreamExt, stream};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch as watch_channel;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use super::change_filter::ChangeFilter;
+use super::node_lag::{self, LEADER_TIMEOUT, NodeLag};
 use super::previous_values::PreviousValues;
 use super::state_at::PastStates;
 use crate::http::HttpContext;
 use crate::http::connections::{ShortConnection, ShutdownSignal};
 use crate::http::extractors::{CheckedExtractor, KnownHost, parse_flag};
 use crate::http::query_parameters::query_parameters;
+use crate::http::query_warnings::QueryWarnings;
 use crate::http::response::HttpError;
-use crate::ids::Offset;
+use crate::http::v1::deltas::CURSOR_SCHEMA;
+use crate::http::v1::deltas::cursor::{ClientCursor, CursorWriter, DeltaPosition, exact_cursor};
+use crate::ids::{Epoch, Offset};
 
 pub(in crate::http) use shared_reader::SharedLogReader;
 use shared_reader::{QuorumUpdate, WatchUpdate};
@@ -41,17 +46,17 @@ const RECONNECT_DELAY: Duration = Duration::from_secs(2);
 const OVERLOAD_RECONNECT_DELAY: Duration = Duration::from_secs(10);
 /// Longest pause in a stream, because proxies close idle connections.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
-/// Longest wait until this node reaches a given offset.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
-/// After that, the longest wait until this node has all that the leader has committed.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The position of a client whose cursor does not fit this log.
+const UNKNOWN_POSITION: Offset = -1;
 
 query_parameters! {
     #[derive(Deserialize)]
     pub(crate) struct WatchQuery {
-        /// An end offset: only changes after it; default: only new changes.
-        after: Option<String> = Integer,
-        /// true: add the old values of configurations, quotas, replicas and leaders. CSV has them by default.
+        /// The last id, or an end offset: only changes after it; default: only new changes.
+        after: Option<String> = Schema(CURSOR_SCHEMA),
+        /// true: ids are cursors that also name the log, not numbers. This is the default if after is such a cursor.
+        cursors: Option<String> = Flag,
+        /// true: add the old values of configurations, quotas, replicas and leaders.
         before: Option<String> = Flag,
         /// true: at most 20 changes in an entry.
         fold: Option<String> = Flag,
@@ -65,6 +70,7 @@ pub(crate) async fn get_watch_stream(
     State(context): State<HttpContext>,
     Extension(reader): Extension<SharedLogReader>,
     Extension(past_states): Extension<PastStates>,
+    Extension(warnings): Extension<QueryWarnings>,
     short_connection: Option<Extension<ShortConnection>>,
     shutdown: Option<Extension<ShutdownSignal>>,
     _: KnownHost,
@@ -76,35 +82,39 @@ pub(crate) async fn get_watch_stream(
     let folds = parse_flag("fold", query.fold)?.unwrap_or(false);
     let last_event_id =
         headers.get("last-event-id").and_then(|id| id.to_str().ok().map(str::to_owned));
-    let after_offset = last_event_id.or(query.after);
-    let after_offset =
-        after_offset.map(|text| text.parse::<Offset>().ok().filter(|offset| *offset >= 0));
-    let after_offset = match after_offset {
-        Some(None) => return Err(HttpError::bad_request("after must be an end offset.")),
-        parsed => parsed.flatten(),
+    let last_id = last_event_id.or(query.after);
+    let cursor = last_id.as_deref().map(parse_event_id).transpose()?;
+    let has_exact_ids = parse_flag("cursors", query.cursors)?
+        .unwrap_or_else(|| cursor.is_some_and(ClientCursor::is_exact));
+    let position = find_position(&context, cursor).await;
+    let lag = match position {
+        Ok(_) => node_lag::check_is_current(&context).await.err(),
+        Err(lag) => Some(lag),
     };
-    if let Some(after_offset) = after_offset {
-        // The client may have changes from another node that this one does not have yet.
-        if context.wait_for_offset(after_offset, CATCH_UP_TIMEOUT).await.is_none() {
-            timeout(LEADER_TIMEOUT, context.catch_up_with_leader()).await.ok();
-        }
-    }
     let state = context.user_visible_state();
     let end = state.log.end();
     let quorum = QuorumUpdate::from(&*state);
-    let position = after_offset.unwrap_or(end);
+    let position = position.ok().map(|position| position.unwrap_or(end));
+    let ids = EventIds { cursors: CursorWriter::new(&state), is_exact: has_exact_ids };
+    // The client keeps its own cursor until it gets a change or `reset`.
+    let first_id = last_id.or_else(|| position.map(|position| ids.at_offset(position)));
     let retry = if short_connection.is_some() { OVERLOAD_RECONNECT_DELAY } else { RECONNECT_DELAY };
-    let hello = encode_event("hello", position, &quorum);
+    let hello = encode_event("hello", first_id.as_deref(), &quorum);
+    if let Some(lag) = lag {
+        lag.warn(&warnings);
+    }
+    let warning = lag.map(|lag| warning_event(first_id.as_deref(), lag));
     let updates = reader.subscribe(&context);
     // This update may be slightly older than `hello`. The next event may then repeat something, but never
     // contradicts it.
     let last_quorum_update = updates.borrow().quorum.clone();
     let hello = [format!("retry: {}\n", retry.as_millis()).into(), hello];
-    let watcher = short_connection.is_none().then(|| Watcher {
+    let watcher = position.filter(|_| short_connection.is_none()).map(|position| Watcher {
         updates,
         reader,
         filter: query.filter,
         should_fold_entries: folds,
+        has_exact_ids,
         previous_values: (has_before == Some(true)).then(|| PreviousValues {
             context,
             past_states,
@@ -129,7 +139,9 @@ pub(crate) async fn get_watch_stream(
             None => future::pending().await,
         }
     };
-    let events = stream::iter(hello).chain(change_events.take_until(stop)).map(Ok::<_, Infallible>);
+    let events = stream::iter(hello.into_iter().chain(warning))
+        .chain(change_events.take_until(stop))
+        .map(Ok::<_, Infallible>);
     let response_headers = [
         (header::CONTENT_TYPE, "text/event-stream"),
         (header::CACHE_CONTROL, "no-cache"),
@@ -139,16 +151,68 @@ pub(crate) async fn get_watch_stream(
     Ok((response_headers, Body::from_stream(events)).into_response())
 }
 
-/// An event in the format of the stream.
-fn encode_event(name: &str, id: Offset, data: &impl Serialize) -> Bytes {
-    // JSON without line breaks is one line of data.
-    let data = serde_json::to_string(data).expect("it has no keys but text");
-    format!("event: {name}\nid: {id}\ndata: {data}\n\n").into()
+fn parse_event_id(text: &str) -> Result<ClientCursor, HttpError> {
+    let cursor = ClientCursor::parse(text).filter(|_| !text.starts_with('-'));
+    cursor.ok_or_else(|| {
+        HttpError::bad_request("after must be an end offset, or the id of an event.")
+    })
 }
 
-/// The client's position, without an event.
-fn id_event(id: Offset) -> Bytes {
-    format!("id: {id}\n\n").into()
+/// The offset at which the stream of a client with this cursor begins; `None`: at the present. The client may have changes
+/// from another node, and a node that is behind must not take its cursor for a wrong one: it would repeat them.
+async fn find_position(
+    context: &HttpContext,
+    cursor: Option<ClientCursor>,
+) -> Result<Option<Offset>, NodeLag> {
+    let offset = cursor.map_or(0, ClientCursor::required_offset);
+    if let Err(lag) = node_lag::reach_offset(context, offset).await {
+        // It may be about to find its leader.
+        context.wait_for_offset(offset, LEADER_TIMEOUT).await.ok_or(lag)?;
+    }
+    let state = context.current_state();
+    node_lag::check_has_log(&state)?;
+    Ok(cursor.map(|cursor| {
+        if cursor.follows_records_of(&state) { cursor.position.offset } else { UNKNOWN_POSITION }
+    }))
+}
+
+/// Makes the ids of a stream.
+struct EventIds {
+    cursors: CursorWriter,
+    is_exact: bool,
+}
+
+impl EventIds {
+    /// The id for an end offset within the state of `cursors`.
+    fn at_offset(&self, offset: Offset) -> String {
+        let position = DeltaPosition::at_offset(offset);
+        if self.is_exact {
+            self.cursors.text(position, offset)
+        } else {
+            self.cursors.number(position).to_string()
+        }
+    }
+
+    /// The id for an end offset within a batch of this epoch, which may be newer than that state.
+    fn in_epoch(&self, offset: Offset, epoch: Epoch) -> String {
+        if self.is_exact {
+            exact_cursor(DeltaPosition::at_offset(offset), offset, epoch)
+        } else {
+            self.at_offset(offset)
+        }
+    }
+}
+
+/// An event in the format of the stream.
+fn encode_event(name: &str, id: Option<&str>, data: &impl Serialize) -> Bytes {
+    // JSON without line breaks is one line of data.
+    let data = serde_json::to_string(data).expect("it has no keys but text");
+    let id = id.map(|id| format!("id: {id}\n")).unwrap_or_default();
+    format!("event: {name}\n{id}data: {data}\n\n").into()
+}
+
+fn warning_event(id: Option<&str>, lag: NodeLag) -> Bytes {
+    encode_event("warning", id, &serde_json::json!({ "warning": lag.text() }))
 }
 
 /// The stream of one client. The next event is created only after the client has read the previous one, so a
@@ -158,6 +222,7 @@ struct Watcher {
     updates: watch_channel::Receiver<Arc<WatchUpdate>>,
     filter: ChangeFilter,
     should_fold_entries: bool,
+    has_exact_ids: bool,
     /// `None`: the client wants no old values.
     previous_values: Option<PreviousValues>,
     /// The last state of the quorum that was sent.
@@ -174,6 +239,7 @@ struct Watcher {
 impl Watcher {
     /// The next event, as soon as there is one. `None`: the stream ends.
     async fn next_event(&mut self) -> Option<Bytes> {
+        let mut is_heartbeat_due = false;
         let next_event = loop {
             let update = self
                 .updates
@@ -181,21 +247,28 @@ impl Watcher {
                 .await
                 .ok()?
                 .clone();
+            let ids = EventIds { cursors: update.cursors.clone(), is_exact: self.has_exact_ids };
+            let oldest = update.log.as_ref().map_or(0, |log| log.first_offset());
+            if self.next_offset < oldest {
+                // The client's position is too old, or from another log.
+                (self.next_offset, self.min_update_offset) = (update.end_offset, update.end_offset);
+                let id = ids.at_offset(self.next_offset);
+                break encode_event("reset", Some(&id), &Reset { oldest });
+            }
+            let current_offset = self.next_offset;
             if update.quorum != self.last_quorum_update {
                 self.last_quorum_update.clone_from(&update.quorum);
-                break encode_event("quorum", self.next_offset, &self.last_quorum_update);
+                break encode_event("quorum", Some(&ids.at_offset(current_offset)), &update.quorum);
+            }
+            if is_heartbeat_due {
+                let id = ids.at_offset(current_offset);
+                // Without a leader, silence does not mean that nothing changes.
+                break match update.quorum.leader {
+                    Some(_) => format!("id: {id}\n\n").into(),
+                    None => warning_event(Some(&id), NodeLag::NoLeader),
+                };
             }
             if let Some(log) = &update.log {
-                if !(log.first_offset()..=update.end_offset).contains(&self.next_offset) {
-                    // The client's position is too old, or from another cluster.
-                    (self.next_offset, self.min_update_offset) =
-                        (update.end_offset, update.end_offset);
-                    break encode_event(
-                        "reset",
-                        self.next_offset,
-                        &Reset { oldest: log.first_offset() },
-                    );
-                }
                 if self.next_offset < update.end_offset {
                     let (text, end) = match &mut self.previous_values {
                         Some(previous_values) => {
@@ -205,6 +278,7 @@ impl Watcher {
                                     log,
                                     &self.filter,
                                     previous_values,
+                                    &ids,
                                 )
                                 .await?
                         }
@@ -215,6 +289,7 @@ impl Watcher {
                                     log,
                                     &self.filter,
                                     self.should_fold_entries,
+                                    &ids,
                                 )
                                 .await?
                         }
@@ -225,20 +300,18 @@ impl Watcher {
                         break text;
                     }
                     // A filter may remove most of a long log.
-                    if Instant::now() < self.next_heartbeat {
-                        continue;
-                    }
-                    break id_event(self.next_offset);
+                    is_heartbeat_due = Instant::now() >= self.next_heartbeat;
+                    continue;
                 }
             }
             if let Some(previous_values) = &mut self.previous_values {
                 previous_values.published_image = Some(update.image.clone());
             }
-            drop(update);
+            drop((update, ids));
             // A leader writes regularly, but the client does not see what the filter removes.
             match timeout_at(self.next_heartbeat, self.updates.changed()).await {
                 Ok(change_result) => change_result.ok()?,
-                Err(_) => break id_event(self.next_offset),
+                Err(_) => is_heartbeat_due = true,
             }
         };
         self.next_heartbeat = Instant::now() + self.heartbeat_interval;
@@ -260,7 +333,7 @@ mod tests {
     use crate::feed::PublishedState;
     use crate::feed::metadata_log::tests::{Store, test_batch};
     use crate::feed::metadata_log::{LogHistory, MetadataLog};
-    use crate::ids::Epoch;
+    use crate::ids::BrokerId;
 
     const EPOCH: Epoch = 1;
 
@@ -269,14 +342,20 @@ mod tests {
         let batches = (0..records).map(|offset| test_batch(offset, EPOCH, 1)).collect();
         let history = Arc::new(Store(batches)) as Arc<dyn LogHistory>;
         let tail = MetadataLog::new(end, [], history);
-        Arc::new(WatchUpdate::from(&PublishedState { log: tail, ..PublishedState::default() }))
+        Arc::new(WatchUpdate::from(&PublishedState { log: tail, ..state_with_leader() }))
+    }
+
+    fn state_with_leader() -> PublishedState {
+        let mut state = PublishedState::default();
+        state.quorum.leader = Some(BrokerId(1));
+        state
     }
 
     fn test_watcher(
         updates: watch_channel::Receiver<Arc<WatchUpdate>>,
         heartbeat_interval: Duration,
     ) -> Watcher {
-        let last_quorum_update = QuorumUpdate::from(&PublishedState::default());
+        let last_quorum_update = QuorumUpdate::from(&state_with_leader());
         let reader = SharedLogReader::default();
         let filter = ChangeFilter::default();
         let next_heartbeat = Instant::now() + heartbeat_interval;
@@ -285,6 +364,7 @@ mod tests {
             updates,
             filter,
             should_fold_entries: false,
+            has_exact_ids: false,
             previous_values: None,
             last_quorum_update,
             min_update_offset: 0,
@@ -316,6 +396,17 @@ mod tests {
         assert!(offset.parse::<Offset>().is_ok_and(|offset| offset >= 7), "{heartbeat}");
     }
 
+    #[tokio::test]
+    async fn watcher_without_leader_repeats_a_warning() {
+        let update = Arc::new(WatchUpdate::from(&PublishedState::default()));
+        let (_update_sender, updates) = watch_channel::channel(update);
+        let mut watcher = test_watcher(updates, Duration::from_millis(10));
+        for name in ["quorum", "warning", "warning"] {
+            let event = watcher.next_event().await.expect("nobody has ended it");
+            assert!(event.starts_with(format!("event: {name}\nid: 0\n").as_bytes()), "{event:?}");
+        }
+    }
+
     /// A part that was read for another client may end after the state that this stream knows.
     #[tokio::test]
     async fn watcher_ahead_of_published_offset_waits_for_next_update() {
@@ -323,9 +414,10 @@ mod tests {
         let mut watcher = test_watcher(updates, Duration::from_millis(30));
         let newer_update = idle_update(10, 10);
         let log = newer_update.log.as_ref().expect("it has a log");
+        let ids = EventIds { cursors: newer_update.cursors.clone(), is_exact: false };
         let rendered_text = watcher
             .reader
-            .render_next_part(0, log, &ChangeFilter::default(), false)
+            .render_next_part(0, log, &ChangeFilter::default(), false, &ids)
             .await
             .expect("it can be read");
         assert_eq!(rendered_text.1, 10);

@@ -8,8 +8,10 @@ use axum::response::Response;
 use crate::http::HttpContext;
 use crate::http::extractors::{JsonObject, LenientFields, require_field};
 use crate::http::legacy::record_json::{self, KeyedRecordJson, RecordJson};
+use crate::http::query_warnings::QueryWarnings;
 use crate::http::response;
 use crate::http::response::{BodyStream, HttpError, end_stamp};
+use crate::http::v1::deltas::cursor::{ClientCursor, CursorWriter, DeltaPosition};
 use crate::http::v1::deltas::json_cache::JsonCache;
 use crate::http::v1::deltas::poll_scheduler::{PollScheduler, SHORT_SEARCH_MAX};
 use crate::http::v1::deltas::{
@@ -25,51 +27,59 @@ const LAG_MAX_MS: Millis = 10 * 60 * 1000;
 pub(in crate::http) async fn post_broker_mgmt(
     State(context): State<HttpContext>,
     Extension(scheduler): Extension<PollScheduler>,
+    Extension(warnings): Extension<QueryWarnings>,
     JsonObject(body): JsonObject,
 ) -> Result<Response, HttpError> {
-    let cursor = parse_cursor(&context, &body).await?;
+    let cursor = parse_cursor(&context, &body, &warnings).await?;
     let small_kinds = ObjectKinds::BROKER | ObjectKinds::PRODUCER_IDS;
-    scheduler.wait_until_scheduled().await;
-    changed_records_by_key(
-        &scheduler,
-        context.current_state().image.clone(),
-        context.clock.now(),
-        cursor,
-        small_kinds,
-        |_| true,
-    )
-    .await
+    answer_poll(&context, &scheduler, cursor, small_kinds, |_| true).await
 }
 
 /// `POST client_mgmt`.
 pub(in crate::http) async fn post_client_mgmt(
     State(context): State<HttpContext>,
     Extension(scheduler): Extension<PollScheduler>,
+    Extension(warnings): Extension<QueryWarnings>,
     JsonObject(body): JsonObject,
 ) -> Result<Response, HttpError> {
-    let cursor = parse_cursor(&context, &body).await?;
+    let cursor = parse_cursor(&context, &body, &warnings).await?;
     let for_clients = |key: &str| !key.starts_with("RegistrationChangeBrokerRecord:");
-    scheduler.wait_until_scheduled().await;
-    changed_records_by_key(
-        &scheduler,
-        context.current_state().image.clone(),
-        context.clock.now(),
-        cursor,
-        ObjectKinds::BROKER,
-        for_clients,
-    )
-    .await
+    answer_poll(&context, &scheduler, cursor, ObjectKinds::BROKER, for_clients).await
 }
 
 async fn parse_cursor(
     context: &HttpContext,
     body: &LenientFields,
+    warnings: &QueryWarnings,
 ) -> Result<DeltaCursor, HttpError> {
-    if let Some(offset) = body.get_number("offset")? {
-        return cursor_from_offset(context, offset).await;
+    let text = body.get_text("offset").ok().flatten();
+    let cursor = match text.as_deref().and_then(ClientCursor::parse) {
+        Some(cursor) => Some(cursor),
+        None => body.get_number("offset")?.map(ClientCursor::from_number),
+    };
+    if let Some(cursor) = cursor {
+        return cursor_from_offset(context, cursor, warnings).await;
     }
     let time = require_field("timestamp", body.get_seconds_as_ms("timestamp")?)?;
-    cursor_from_time(context, "timestamp", time)
+    cursor_from_time(context, "timestamp", time, warnings).await
+}
+
+/// [`changed_records_by_key`] of the current state, in the poll's turn and with the cursors of the response.
+async fn answer_poll(
+    context: &HttpContext,
+    scheduler: &PollScheduler,
+    cursor: DeltaCursor,
+    small_kinds: ObjectKinds,
+    is_selected: fn(&str) -> bool,
+) -> Result<Response, HttpError> {
+    scheduler.wait_until_scheduled().await;
+    let state = context.current_state();
+    let (image, now) = (state.image.clone(), context.clock.now());
+    let mut response =
+        changed_records_by_key(scheduler, image, now, cursor, small_kinds, is_selected).await?;
+    let end = state.image.end_offset();
+    CursorWriter::new(&state).set_headers(&mut response, DeltaPosition::at_offset(end), end);
+    Ok(response)
 }
 
 /// The response, with records by key: topics, partitions, and the requested ones of the `small_kinds` kinds.
@@ -84,6 +94,11 @@ pub(crate) async fn changed_records_by_key(
     let mut start_position = Since::new(&image, cursor)?;
     if let (DeltaCursor::Time(time), false) = (cursor, start_position.is_full_state)
         && is_too_far_behind(&image, start_position, small_kinds | large_object_kinds(), time, now)
+    {
+        start_position = Since::FULL;
+    }
+    if small_kinds.has(ObjectKinds::PRODUCER_IDS)
+        && image.producer_blocks_replaced_since(start_position.after_offset).is_none()
     {
         start_position = Since::FULL;
     }
@@ -119,7 +134,7 @@ fn is_too_far_behind(
         return false;
     }
     let after_offset = since.after_offset.max(image.offset_before(latest_allowed_time + 1));
-    Since { after_offset, ..since }
+    Since { after_offset, deleted_after: after_offset, ..since }
         .changes(image, kinds)
         .any(|change| change.stamp.time > latest_allowed_time)
 }
@@ -143,6 +158,11 @@ fn sorted_records(
         .filter(|change| !is_recreated(image, change));
     let changes = image.changed_since(start_position.after_offset, small_kinds).chain(deletions);
     let records = changes.flat_map(|change| record_json::change_records(image, &change));
+    // The key of a block is its first id, so the next block of a broker does not overwrite it.
+    let has_blocks = small_kinds.has(ObjectKinds::PRODUCER_IDS) && !start_position.is_full_state;
+    let replaced_blocks = image.producer_blocks_replaced_since(start_position.after_offset);
+    let replaced_blocks = replaced_blocks.filter(|_| has_blocks).into_iter().flatten();
+    let records = records.chain(replaced_blocks.map(record_json::replaced_block_record));
     records.filter(|(key, _)| is_selected(key)).collect()
 }
 

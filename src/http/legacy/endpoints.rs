@@ -23,6 +23,7 @@ use crate::feed::PublishedState;
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::{JsonObject, LenientFields, require_field};
+use crate::http::history::node_lag::check_has_log;
 use crate::http::query_parameters::{Parameter, ParameterKind};
 use crate::http::response::{HttpError, JsonReply};
 use crate::http::v1::deltas::poll_scheduler::PollScheduler;
@@ -192,11 +193,12 @@ pub(crate) struct ActiveBrokers {
 /// `GET get_active_brokers`.
 pub(crate) async fn get_active_brokers(
     State(context): State<HttpContext>,
-) -> JsonReply<ActiveBrokers> {
+) -> Result<JsonReply<ActiveBrokers>, HttpError> {
     let state = context.current_state();
+    check_has_log(&state)?;
     let unfenced_brokers = state.image.brokers().filter(|broker| !broker.fenced);
     let ids = unfenced_brokers.map(|broker| json_views::id(broker.incarnation_id)).collect();
-    JsonReply::at_image_end(&state.image, ActiveBrokers { active_brokers_ids: ids })
+    Ok(JsonReply::at_image_end(&state.image, ActiveBrokers { active_brokers_ids: ids }))
 }
 
 /// `POST get_broker_by_id`.
@@ -206,6 +208,7 @@ pub(crate) async fn get_broker_by_id(
 ) -> Result<JsonReply<RecordJson>, HttpError> {
     let id = required_id(&body, "internalUUID")?;
     let state = context.current_state();
+    check_has_log(&state)?;
     let record = broker_record(&state.image, id)?;
     Ok(JsonReply::at_image_end(&state.image, record))
 }
@@ -254,6 +257,7 @@ pub(crate) async fn get_topic_by_name(
     let state = context.current_state();
     let view = client.read_context(&state, &context.settings);
     check_permission(&view, ApiKey::Metadata, AclOperation::Describe, AclResource::Topic(&name))?;
+    check_has_log(&state)?;
     let topic = state.image.topic_by_name(&name);
     let topic = topic.ok_or_else(|| HttpError::not_found(format!("There is no topic {name}.")))?;
     Ok(JsonReply::at_image_end(&state.image, record_json::topic_json(topic)))

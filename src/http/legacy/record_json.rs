@@ -24,7 +24,7 @@ pub(crate) struct RecordJson {
     fields: FieldsJson,
     /// Log time of the change, seconds since 1970.
     timestamp: f64,
-    /// Present and true where the thing is gone; then this is its last record.
+    /// Present and true if the object is gone: remove its key. The fields are those of its last record.
     #[serde(skip_serializing_if = "Option::is_none")]
     deleted: Option<bool>,
 }
@@ -197,6 +197,12 @@ pub(crate) fn change_records(image: &Image, change: &ObjectChange<'_>) -> Vec<Ke
         | ChangedObject::Token(_)
         | ChangedObject::Deleted(_) => Vec::new(),
     }
+}
+
+/// The deletion of a block of producer ids that was replaced at this stamp.
+pub(super) fn replaced_block_record((stamp, block): (Stamp, &ProducerBlock)) -> KeyedRecordJson {
+    let record = RecordJson { timestamp: to_seconds(stamp.time), ..producer_json(block) };
+    (producer_key(block), mark_deleted(record))
 }
 
 fn broker_records(

@@ -1,14 +1,14 @@
 //! Changes since a caller's last request: `/v1/deltas`, and `broker_mgmt` and `client_mgmt` of the original
 //! YAKt endpoints.
 //!
-//! A cursor is an *end offset*: the position behind a record. A response covers everything below its end
-//! offset (`YAKt-Offset`, `next`), and each change has an end offset as well. A caller that sends one of them
-//! back gets only later changes. Times work, too. They are taken one second earlier than given, because the
-//! clocks of leaders differ: a repeated change is harmless, a missing one is not.
+//! A response covers everything below an *end offset*: the position behind a record. A caller that sends the
+//! [`cursor`] of a response back gets only later changes. Times work, too. They are taken one second earlier than
+//! given, because the clocks of leaders differ: a repeated change is harmless, a missing one is not.
 //!
-//! If the tombstones of deleted objects do not reach back far enough, a response is *full*: it has everything
-//! that exists, and replaces what the caller had.
+//! If the cursor may come from another log, or the tombstones of deleted objects do not reach back far enough, a
+//! response is *full*: it has everything that exists, and replaces what the caller had.
 
+pub(in crate::http) mod cursor;
 mod delta_json;
 pub(in crate::http) mod json_cache;
 pub(in crate::http) mod poll_scheduler;
@@ -21,21 +21,25 @@ use axum::extract::{Extension, Query, State};
 use axum::response::Response;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
+use tokio::time::Instant;
 use utoipa::ToSchema;
 
 use crate::feed::PublishedState;
 use crate::http::HttpContext;
 use crate::http::connections::ShortConnection;
 use crate::http::extractors::CheckedExtractor;
+use crate::http::history::node_lag::{self, LEADER_TIMEOUT};
 use crate::http::history::offset_or_time::UNIX_SECONDS;
 use crate::http::history::state_at::RequestedState;
 use crate::http::query_parameters::query_parameters;
+use crate::http::query_warnings::QueryWarnings;
 use crate::http::response;
 use crate::http::response::{HttpError, end_stamp};
 use crate::ids::{Millis, Offset, Stamp};
 use crate::image::{ChangedObject, Image, ObjectChange, ObjectKinds};
 use crate::input_grammar::{parse_duration_ms, parse_time};
 
+use cursor::{ClientCursor, CursorWriter, DeltaPosition};
 use delta_json::{DeltaJson, change_to_json};
 use poll_scheduler::{PollScheduler, SHORT_SEARCH_MAX};
 
@@ -43,10 +47,10 @@ use poll_scheduler::{PollScheduler, SHORT_SEARCH_MAX};
 const TIME_SLACK_MS: Millis = 1000;
 /// A caller's clock may be this far ahead.
 const CLOCK_SKEW_MAX_MS: Millis = 24 * 60 * 60 * 1000;
-/// Longest wait until this node reaches a given offset, in addition to the wait for a change.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
-/// Longest wait for a change.
+/// Largest value of `wait`.
 const WAIT_SECONDS_MAX: u64 = 60;
+/// A poll is answered within this time, because proxies end a request after 60 seconds by default.
+const RESPONSE_TIME_MAX: Duration = Duration::from_secs(55);
 /// Maximum number of changes in a response. Those of one record stay together, even beyond it.
 const CHANGES_MAX: usize = 100_000;
 /// After more deletions between two pages, a reader of the full state has to start again.
@@ -57,37 +61,68 @@ const DELETIONS_BETWEEN_PAGES: usize = 1_000;
 pub(in crate::http) enum DeltaCursor {
     /// From this end offset on.
     Offset(Offset),
+    /// The next page of a full state.
+    Page(DeltaPosition),
     /// From this time on.
     Time(Millis),
 }
 
 /// Refuses times in micro- or nanoseconds, after which nothing would ever change.
-pub(in crate::http) fn cursor_from_time(
+///
+/// A caller may send its own clock next time, and would never get what this node lacks now. So a node that may be behind
+/// answers only with the full state, and with a warning.
+pub(in crate::http) async fn cursor_from_time(
     context: &HttpContext,
     name: &str,
     time: Millis,
+    warnings: &QueryWarnings,
 ) -> Result<DeltaCursor, HttpError> {
+    let lag = node_lag::check_is_current(context).await.err();
+    let state = context.current_state();
+    node_lag::check_has_log(&state)?;
     // If a leader's clock was wrong, the log has times in the future, and callers send them back.
-    let newest_time = end_stamp(&context.current_state().image).time.max(context.clock.now());
-    if time.saturating_sub(newest_time) > CLOCK_SKEW_MAX_MS {
+    let ahead_ms = time.saturating_sub(state.image.last_time().max(context.clock.now()));
+    if ahead_ms > CLOCK_SKEW_MAX_MS && !state.image.is_ambiguous_time(time) {
         return Err(HttpError::bad_request(format!(
             "{name} is more than a day ahead of this node's clock; it must be a time since 1970 in {}milliseconds.",
             if name == "since" { "" } else { "seconds or " }
         )));
     }
-    Ok(DeltaCursor::Time(time))
+    // A time in the future does not say what the caller has seen.
+    let cursor =
+        if ahead_ms > TIME_SLACK_MS { DeltaCursor::Offset(0) } else { DeltaCursor::Time(time) };
+    match lag {
+        Some(lag) if !Since::new(&state.image, cursor)?.is_full_state => return Err(lag.into()),
+        Some(lag) => lag.warn(warnings),
+        None => {}
+    }
+    Ok(cursor)
 }
 
-/// An offset from another node may be ahead of this one. Only when this node has caught up can it tell
-/// whether the offset exists.
+/// A cursor from another node may be ahead of this one, so it is judged after this node has caught up. One that may come
+/// from another log leads to the full state.
 pub(in crate::http) async fn cursor_from_offset(
     context: &HttpContext,
-    offset: Offset,
+    cursor: ClientCursor,
+    warnings: &QueryWarnings,
 ) -> Result<DeltaCursor, HttpError> {
-    if context.wait_for_offset(offset, CATCH_UP_TIMEOUT).await.is_none() {
-        context.catch_up_with_leader().await?;
+    node_lag::reach_offset(context, cursor.required_offset()).await?;
+    let lag = node_lag::check_is_current(context).await.err();
+    let state = context.current_state();
+    node_lag::check_has_log(&state)?;
+    if let Some(lag) = lag {
+        lag.warn(warnings);
     }
-    Ok(DeltaCursor::Offset(offset))
+    let DeltaPosition { offset, read_start } = cursor.position;
+    // Without a recovery, an offset beyond the end is the caller's mistake, which `Since::new` reports.
+    let is_trusted = cursor.is_bare_offset() && state.image.recent_recovery().is_none();
+    Ok(if !is_trusted && !cursor.is_from_log(&state) {
+        DeltaCursor::Offset(0)
+    } else if offset < read_start {
+        DeltaCursor::Page(cursor.position)
+    } else {
+        DeltaCursor::Offset(offset)
+    })
 }
 
 /// The record after which changes begin, and whether differences are enough for the response.
@@ -95,26 +130,38 @@ pub(in crate::http) async fn cursor_from_offset(
 pub(in crate::http) struct Since {
     /// The last offset that the caller has seen; -1: none.
     pub(in crate::http) after_offset: Offset,
+    /// The caller needs the deletions after this offset. It is later than `after_offset` between the pages of a full state.
+    pub(in crate::http) deleted_after: Offset,
     pub(in crate::http) is_full_state: bool,
 }
 
 impl Since {
     /// The full state.
-    pub(in crate::http) const FULL: Self = Self { after_offset: -1, is_full_state: true };
+    pub(in crate::http) const FULL: Self =
+        Self { after_offset: -1, deleted_after: -1, is_full_state: true };
 
     pub(in crate::http) fn new(image: &Image, cursor: DeltaCursor) -> Result<Self, HttpError> {
-        let after_offset = match cursor {
-            DeltaCursor::Offset(offset) if offset > image.end_offset() => {
-                let end = image.end_offset();
-                return Err(HttpError::bad_request(format!(
-                    "Offset {offset} is beyond the end, {end}."
-                )));
-            }
-            DeltaCursor::Offset(offset) => offset.max(0) - 1,
-            DeltaCursor::Time(time) => image.offset_before(time.saturating_sub(TIME_SLACK_MS)),
+        let DeltaPosition { offset, read_start } = match cursor {
+            DeltaCursor::Offset(offset) => DeltaPosition::at_offset(offset.max(0)),
+            DeltaCursor::Page(position) => position,
+            DeltaCursor::Time(time) if image.is_ambiguous_time(time) => return Ok(Self::FULL),
+            DeltaCursor::Time(time) => DeltaPosition::at_offset(
+                image.offset_before(time.saturating_sub(TIME_SLACK_MS)) + 1,
+            ),
         };
-        let is_full = after_offset < 0 || after_offset < image.complete_since();
-        Ok(if is_full { Self::FULL } else { Self { after_offset, is_full_state: is_full } })
+        let (required_offset, end) = (offset.max(read_start), image.end_offset());
+        if required_offset > end {
+            return Err(HttpError::bad_request(format!(
+                "Offset {required_offset} is beyond the end, {end}. Begin again with offset 0."
+            )));
+        }
+        let (after_offset, deleted_after) = (offset - 1, required_offset - 1);
+        let is_full_state = after_offset < 0 || deleted_after < image.complete_since();
+        Ok(if is_full_state {
+            Self::FULL
+        } else {
+            Self { after_offset, deleted_after, is_full_state }
+        })
     }
 
     pub(in crate::http) fn changes(
@@ -132,20 +179,25 @@ impl Since {
         kinds: ObjectKinds,
     ) -> impl Iterator<Item = ObjectChange<'_>> {
         (!self.is_full_state)
-            .then(|| image.deleted_since(self.after_offset, kinds))
+            .then(|| image.deleted_since(self.deleted_after, kinds))
             .into_iter()
             .flatten()
     }
 }
 
+/// The JSON schema of a parameter that takes a number or an exact cursor.
+pub(in crate::http) const CURSOR_SCHEMA: &str =
+    r#"{"anyOf": [{"type": "integer"}, {"type": "string", "pattern": "^[0-9]+(-[0-9]+){3}$"}]}"#;
+
 query_parameters! {
     #[derive(Deserialize)]
     pub(crate) struct DeltasQuery {
-        /// An end offset: the next of an answer, its YAKt-Offset, or the offset of a change.
-        after: Option<String> = Integer,
+        /// The cursor of the last response, or its next; 0: the full state. An end offset works too, but several changes can
+        /// have the same one.
+        after: Option<String> = Schema(CURSOR_SCHEMA),
         /// A time in place of an offset: milliseconds since 1970, RFC 3339, or how long ago, like -2h.
         since: Option<String> = Schema(r#"{"anyOf": [{"type": "integer"}, {"type": "string"}]}"#),
-        /// Seconds to wait for a change if there is none, up to 60.
+        /// Seconds to wait for a change if there is none. It may be 60, but the wait ends after 50.
         wait: Option<String> = Range(0, WAIT_SECONDS_MAX as i64),
         /// Only these, separated by commas: feature, broker, controller, topic, partition, config, quota, producer_ids,
         /// acl, credential, token.
@@ -159,12 +211,17 @@ query_parameters! {
 // They come last: `stream_page` adds them one by one.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Deltas {
-    /// Ask with this next.
+    /// Send this as after of the next request. It also names the log, so a lost change leads to a full state.
+    cursor: String,
+    /// The same as a number, for clients of earlier releases. It is the end offset, except after a recovery and between the
+    /// pages of a full state.
     next: i64,
     /// Log time of the last record below it.
     time: i64,
-    /// Replace what you have: what is not named is gone.
+    /// true: drop your copy first. This response and its further pages have everything that exists.
     full: bool,
+    /// true: further pages follow. Until the last one, your copy is not a state that the cluster has had.
+    more: bool,
     /// What changed, each thing as it is now.
     changes: Vec<DeltaJson>,
 }
@@ -173,14 +230,19 @@ pub(crate) struct Deltas {
 pub(crate) async fn get_deltas(
     State(context): State<HttpContext>,
     Extension(scheduler): Extension<PollScheduler>,
+    Extension(warnings): Extension<QueryWarnings>,
     short_connection: Option<Extension<ShortConnection>>,
     requested_state: RequestedState,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<DeltasQuery>>,
 ) -> Result<Response, HttpError> {
+    let deadline = Instant::now() + RESPONSE_TIME_MAX - LEADER_TIMEOUT;
     let cursor = match (&query.after, &query.since) {
         (Some(_), Some(_)) => return Err(HttpError::bad_request("Give after or since, not both.")),
         (Some(after_text), None) => {
-            cursor_from_offset(&context, parse_number("after", after_text)?).await?
+            let cursor = ClientCursor::parse(after_text).ok_or_else(|| {
+                HttpError::bad_request("after must be a whole number, or the cursor of a response.")
+            })?;
+            cursor_from_offset(&context, cursor, &warnings).await?
         }
         (None, Some(since_text)) => {
             let millis = since_text.parse().ok().filter(|number| !UNIX_SECONDS.contains(number));
@@ -194,9 +256,11 @@ pub(crate) async fn get_deltas(
             let time = time.map_err(|reason| {
                 HttpError::bad_request(format!("since={since_text}: {reason}."))
             })?;
-            cursor_from_time(&context, "since", time)?
+            cursor_from_time(&context, "since", time, &warnings).await?
         }
-        (None, None) => DeltaCursor::Offset(0),
+        (None, None) => {
+            cursor_from_offset(&context, ClientCursor::from_number(0), &warnings).await?
+        }
     };
     let kinds = query.kinds.as_deref().map_or(Ok(ObjectKinds::ALL), parse_kinds)?;
     let limit =
@@ -220,12 +284,21 @@ pub(crate) async fn get_deltas(
         // A past state does not change.
         scheduler.wait_until_scheduled().await;
         let (image, page) = compute_page(past.image.clone()).await?;
-        return Ok(past.keep_until_sent(stream_page(&scheduler, image, page)));
+        return Ok(past.keep_until_sent(stream_page(&context, &scheduler, image, page)));
     }
     let wait = Duration::from_secs(if short_connection.is_some() { 0 } else { wait });
+    let wait = wait.min(deadline.saturating_duration_since(Instant::now()));
+    drop(requested_state);
     let (image, page) =
         wait_for_changes(&scheduler, &context.published, kinds, wait, compute_page).await?;
-    Ok(stream_page(&scheduler, image, page))
+    // The node may have lost its leader during the wait.
+    if page.is_empty()
+        && !wait.is_zero()
+        && let Err(lag) = node_lag::check_is_current(&context).await
+    {
+        lag.warn(&warnings);
+    }
+    Ok(stream_page(&context, &scheduler, image, page))
 }
 
 /// The result of `compute_page` as soon as it has changes, or when the wait is over. `compute_page` gets a copy
@@ -246,7 +319,7 @@ async fn wait_for_changes<F: Future<Output = Result<(Image, DeltaPage), HttpErro
         subscription.iter_mut().for_each(watch::Receiver::mark_unchanged);
         let image = published.borrow().image.clone();
         let (image, page) = compute_page(image).await?;
-        let is_empty = page.change_count == 0 && !page.start.is_full_state;
+        let is_empty = page.is_empty();
         let Some(changes) = subscription.as_mut().filter(|_| is_empty) else {
             return Ok((image, page));
         };
@@ -322,11 +395,12 @@ struct DeltaPage {
     change_count: usize,
     /// The state that the response covers.
     end_stamp: Stamp,
+    /// See [`DeltaPosition::read_start`].
+    read_start: Offset,
 }
 
 impl DeltaPage {
-    /// About `limit` changes. Those of one record stay together, and there are enough of them to continue
-    /// with differences alone.
+    /// About `limit` changes. Those of one record stay together.
     fn new(
         image: &Image,
         cursor: DeltaCursor,
@@ -334,7 +408,8 @@ impl DeltaPage {
         limit: usize,
     ) -> Result<Self, HttpError> {
         let start = Since::new(image, cursor)?;
-        let mut page = Self { start, kinds, change_count: 0, end_stamp: end_stamp(image) };
+        let end_stamp = end_stamp(image);
+        let mut page = Self { start, kinds, change_count: 0, end_stamp, read_start: 0 };
         let (mut last_offset, mut newest_stamp) = (Offset::MAX, None);
         for ObjectChange { stamp, .. } in page.remaining_changes(image) {
             if let Some(Stamp { time, .. }) = newest_stamp.filter(|_| stamp.offset > last_offset) {
@@ -344,22 +419,33 @@ impl DeltaPage {
             newest_stamp = newest_stamp.max(Some(stamp));
             page.change_count += 1;
             if page.change_count == limit {
-                let complete_since = if start.is_full_state {
-                    stable_complete_since(image)
+                (last_offset, page.read_start) = if start.is_full_state {
+                    end_of_first_page(image, stamp.offset, limit)
                 } else {
-                    start.after_offset
+                    (stamp.offset, start.deleted_after + 1)
                 };
-                // The response also has all remaining changes up to the offset where differences begin.
-                last_offset = stamp.offset.max(complete_since);
             }
         }
         Ok(page)
     }
 
+    fn is_empty(self) -> bool {
+        self.change_count == 0 && !self.start.is_full_state
+    }
+
+    /// Where the next page begins.
+    fn end_position(self) -> DeltaPosition {
+        let offset = self.end_stamp.offset;
+        DeltaPosition {
+            offset,
+            read_start: if offset < self.read_start { self.read_start } else { 0 },
+        }
+    }
+
     /// The changes of this page and of all later ones, in order.
     fn remaining_changes(self, image: &Image) -> impl Iterator<Item = ObjectChange<'_>> {
-        let changes =
-            image.changes_in_order(self.start.after_offset, self.kinds, !self.start.is_full_state);
+        let deleted_after = (!self.start.is_full_state).then_some(self.start.deleted_after);
+        let changes = image.changes_in_order(self.start.after_offset, self.kinds, deleted_after);
         // The tombstone of a broker reports its end. A replaced incarnation is no change here.
         changes.filter(|change| !matches!(change.what, ChangedObject::Closed(..)))
     }
@@ -368,6 +454,21 @@ impl DeltaPage {
     /// list of them for long.
     fn into_changes(self, image: &Image) -> impl Iterator<Item = ObjectChange<'_>> {
         self.remaining_changes(image).take(self.change_count)
+    }
+}
+
+/// The last offset of the first page of a full state that has its `limit` changes at `offset`, and the start of the read.
+///
+/// The next request must not need a tombstone that is gone. So its cursor says when the read began. If a number cannot say
+/// that, or the caller set no limit, the page has all changes up to the oldest tombstones.
+fn end_of_first_page(image: &Image, offset: Offset, limit: usize) -> (Offset, Offset) {
+    let complete_since = stable_complete_since(image);
+    let read_start = cursor::read_start_for(image.end_offset());
+    let has_number = complete_since < read_start && image.recent_recovery().is_none();
+    if offset < complete_since && has_number && limit < CHANGES_MAX {
+        (offset, read_start)
+    } else {
+        (offset.max(complete_since), 0)
     }
 }
 
@@ -383,11 +484,19 @@ fn stable_complete_since(image: &Image) -> Offset {
     oldest_deletions.last().map_or(complete_since, |change| change.stamp.offset)
 }
 
-fn stream_page(scheduler: &PollScheduler, image: Image, page: DeltaPage) -> Response {
+fn stream_page(
+    context: &HttpContext,
+    scheduler: &PollScheduler,
+    image: Image,
+    page: DeltaPage,
+) -> Response {
+    let cursors = CursorWriter::new(&context.current_state());
+    let (position, end_offset) = (page.end_position(), image.end_offset());
+    let (cursor, next) = (cursors.text(position, end_offset), cursors.number(position));
     let cache = scheduler.deltas_cache();
     let DeltaPage { start: Since { is_full_state: full, .. }, end_stamp: end, .. } = page;
-    let response = response::stream_json(full, end, async move |body| {
-        let empty_page = Deltas { next: end.offset, time: end.time, full, changes: Vec::new() };
+    let mut response = response::stream_json(full, end, async move |body| {
+        let empty_page = Deltas { cursor, next, time: end.time, full, more: end.offset < end_offset, changes: Vec::new() };
         let mut prefix = to_json_bytes(&empty_page);
         let suffix = prefix.split_off(prefix.len() - "]}".len());
         let changes = page.into_changes(&image).map(|change| {
@@ -395,6 +504,7 @@ fn stream_page(scheduler: &PollScheduler, image: Image, page: DeltaPage) -> Resp
         });
         body.write(&prefix, changes, &suffix).await;
     });
+    cursors.set_headers(&mut response, position, end_offset);
     scheduler.throttle_response_body(response)
 }
 

@@ -326,7 +326,7 @@ proptest! {
         // The older image shares its indexes with the newer one.
         for image in [&image, old_image, &reload_image(&image, true), &reload_image(&image, false)] {
             for after_offset in [-1, old_image.end_offset() / 2] {
-                let merged_changes: Vec<_> = image.changes_in_order(after_offset, ObjectKinds::ALL, true).collect();
+                let merged_changes: Vec<_> = image.changes_in_order(after_offset, ObjectKinds::ALL, Some(after_offset)).collect();
                 let sorted_changes = image.changes(after_offset, ObjectKinds::ALL);
                 prop_assert_eq!(format!("{merged_changes:?}"), format!("{sorted_changes:?}"));
             }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use tokio::sync::{Mutex, watch as watch_channel};
 
-use super::encode_event;
+use super::{EventIds, encode_event};
 use crate::feed::PublishedState;
 use crate::feed::record_origin::LoggedBatch;
 use crate::http::HttpContext;
@@ -19,6 +19,7 @@ use crate::http::history::change_filter::ChangeFilter;
 use crate::http::history::committed_log::CommittedLog;
 use crate::http::history::previous_values::PreviousValues;
 use crate::http::legacy::endpoints::quorum_role;
+use crate::http::v1::deltas::cursor::CursorWriter;
 use crate::ids::Offset;
 use crate::image::Image;
 
@@ -38,7 +39,7 @@ const TEXTS_MAX: usize = 16;
 pub(super) struct QuorumUpdate {
     node: i32,
     role: &'static str,
-    leader: Option<i32>,
+    pub(super) leader: Option<i32>,
     epoch: i32,
 }
 
@@ -59,12 +60,19 @@ pub(super) struct WatchUpdate {
     pub(super) image: Image,
     /// `None`: this node has no log yet.
     pub(super) log: Option<Arc<CommittedLog>>,
+    pub(super) cursors: CursorWriter,
 }
 
 impl From<&PublishedState> for WatchUpdate {
     fn from(state: &PublishedState) -> Self {
         let log = CommittedLog::from_state(state).ok().map(Arc::new);
-        Self { quorum: state.into(), end_offset: state.log.end(), image: state.image.clone(), log }
+        Self {
+            quorum: state.into(),
+            end_offset: state.log.end(),
+            image: state.image.clone(),
+            log,
+            cursors: CursorWriter::new(state),
+        }
     }
 }
 
@@ -80,8 +88,8 @@ pub(in crate::http) struct SharedLogReader {
 struct RenderedLogPart {
     start_offset: Offset,
     batches: Vec<LoggedBatch>,
-    /// By filter, and by whether the entries are folded.
-    texts_by_filter: Vec<(ChangeFilter, bool, Bytes)>,
+    /// By filter, by whether the entries are folded, and by whether the ids are exact.
+    texts_by_filter: Vec<(ChangeFilter, (bool, bool), Bytes)>,
 }
 
 impl SharedLogReader {
@@ -131,10 +139,11 @@ impl SharedLogReader {
         log: &Arc<CommittedLog>,
         filter: &ChangeFilter,
         folds: bool,
+        ids: &EventIds,
     ) -> Option<(Bytes, Offset)> {
         let mut latest_part = self.latest_part.lock().await;
         latest_part.read_part(from, log).await.ok()?;
-        latest_part.text_for_filter(log, filter, folds).ok()
+        latest_part.text_for_filter(log, filter, folds, ids).ok()
     }
 
     /// The same with old values. The text is not shared, so that other streams do not wait for a past state.
@@ -144,6 +153,7 @@ impl SharedLogReader {
         log: &Arc<CommittedLog>,
         filter: &ChangeFilter,
         previous_values: &mut PreviousValues,
+        ids: &EventIds,
     ) -> Option<(Bytes, Offset)> {
         let mut latest_part = self.latest_part.lock().await;
         latest_part.read_part(from, log).await.ok()?;
@@ -155,7 +165,7 @@ impl SharedLogReader {
         drop(latest_part);
         let entries = part.entries(log, filter, previous_values.should_fold_entries).ok()?;
         let (entries, _) = previous_values.add_to_entries(entries, log, filter).await.ok()?;
-        Some((part.render_entries(&entries), part.end_offset()))
+        Some((part.render_entries(&entries, ids), part.end_offset()))
     }
 }
 
@@ -187,17 +197,19 @@ impl RenderedLogPart {
         log: &CommittedLog,
         filter: &ChangeFilter,
         folds: bool,
+        ids: &EventIds,
     ) -> Result<(Bytes, Offset)> {
+        let form = (folds, ids.is_exact);
         if let Some((.., text)) = self
             .texts_by_filter
             .iter()
-            .find(|cached_text| (&cached_text.0, cached_text.1) == (filter, folds))
+            .find(|cached_text| (&cached_text.0, cached_text.1) == (filter, form))
         {
             return Ok((text.clone(), self.end_offset()));
         }
-        let text = self.render_entries(&self.entries(log, filter, folds)?);
+        let text = self.render_entries(&self.entries(log, filter, folds)?, ids);
         if self.texts_by_filter.len() < TEXTS_MAX {
-            self.texts_by_filter.push((filter.clone(), folds, text.clone()));
+            self.texts_by_filter.push((filter.clone(), form, text.clone()));
         }
         Ok((text, self.end_offset()))
     }
@@ -216,28 +228,25 @@ impl RenderedLogPart {
         for logged_batch in &self.batches {
             entries.extend(log.matching_entries(logged_batch, filter)?);
         }
+        // The first batch may begin with entries that the client has.
+        entries.retain(|entry| entry.end_offset() > self.start_offset);
         if folds {
             entries.iter_mut().for_each(EntryJson::truncate_changes);
         }
         Ok(entries)
     }
 
-    fn render_entries(&self, entries: &[EntryJson]) -> Bytes {
+    fn render_entries(&self, entries: &[EntryJson], ids: &EventIds) -> Bytes {
         let mut text = Vec::new();
-        let mut batch_start = self.start_offset;
         let mut entries = entries.iter().peekable();
         for logged_batch in &self.batches {
             let next_offset = logged_batch.batch.next_offset();
             while let Some(entry) = entries.next_if(|entry| entry.offset < next_offset) {
-                // A client that disconnects within a batch gets the whole batch again.
                 let is_last = entries.peek().is_none_or(|entry| entry.offset >= next_offset);
-                text.extend_from_slice(&encode_event(
-                    "change",
-                    if is_last { next_offset } else { batch_start },
-                    entry,
-                ));
+                let end_offset = if is_last { next_offset } else { entry.end_offset() };
+                let id = ids.in_epoch(end_offset, logged_batch.batch.epoch());
+                text.extend_from_slice(&encode_event("change", Some(&id), entry));
             }
-            batch_start = next_offset;
         }
         text.into()
     }

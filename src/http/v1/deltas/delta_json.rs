@@ -14,7 +14,7 @@ use crate::records::{DelegationTokenRecord, UserScramCredentialRecord};
 /// A change.
 #[derive(Serialize, ToSchema)]
 pub(super) struct DeltaJson {
-    /// The end offset from which it is true.
+    /// The end offset from which it is true. The changes of one record share it, so it is no cursor.
     offset: i64,
     /// Its log time, milliseconds since 1970.
     time: i64,
@@ -22,7 +22,7 @@ pub(super) struct DeltaJson {
     kind: &'static str,
     /// Which one.
     key: String,
-    /// `set` or `delete`.
+    /// `set`: store the value under the kind and the key. `delete`: remove that entry, if there is one.
     op: &'static str,
     /// What it is now, or was last; null where no more is known than its key.
     value: Option<ValueJson>,

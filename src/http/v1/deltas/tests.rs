@@ -1,3 +1,4 @@
+mod cursors;
 mod paging;
 
 use std::sync::mpsc;
@@ -30,7 +31,7 @@ fn full_page_is_followed_by_incremental_pages() {
         if page.end_stamp.offset == image.end_offset() {
             break;
         }
-        cursor = DeltaCursor::Offset(page.end_stamp.offset);
+        cursor = DeltaCursor::Page(page.end_position());
     }
     assert_eq!(pages, [(true, 1), (false, 1)]);
 }
@@ -46,16 +47,15 @@ fn deletion_between_pages_keeps_paging_incremental() {
         fixture.write_records([RemoveTopicRecord { topic_id: topic_id(&name) }]);
     }
     let mut fixture = fixture.with_topic("b", &[&[1]]).with_topic("c", &[&[1]]);
-    let page = |image: &Image, after_offset| {
-        DeltaPage::new(image, DeltaCursor::Offset(after_offset), ObjectKinds::TOPIC, 1)
-            .expect("a span")
+    let page = |image: &Image, position| {
+        DeltaPage::new(image, DeltaCursor::Page(position), ObjectKinds::TOPIC, 1).expect("a span")
     };
-    let first_page = page(&fixture.image, 0);
+    let first_page = page(&fixture.image, DeltaPosition::default());
     fixture.write_records([RemoveTopicRecord { topic_id: topic_id("late") }]);
     assert!(
         first_page.start.is_full_state && first_page.end_stamp.offset < fixture.image.end_offset()
     );
-    assert!(!page(&fixture.image, first_page.end_stamp.offset).start.is_full_state);
+    assert!(!page(&fixture.image, first_page.end_position()).start.is_full_state);
 }
 
 /// The newest change seems to be an hour ahead of the caller's clock.

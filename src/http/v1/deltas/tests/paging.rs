@@ -27,7 +27,9 @@ fn expected_page(
     if total > limit {
         let complete_since =
             if since.is_full_state { stable_complete_since(image) } else { since.after_offset };
-        let last_offset = changes[limit - 1].stamp.offset.max(complete_since);
+        let has_number = complete_since < cursor::read_start_for(image.end_offset());
+        let last_offset =
+            changes[limit - 1].stamp.offset.max(if has_number { 0 } else { complete_since });
         changes.retain(|change| change.stamp.offset <= last_offset);
         if changes.len() < total {
             let time = changes[changes.len() - 1].stamp.time;
@@ -40,7 +42,7 @@ fn expected_page(
 /// A program that follows the deltas.
 #[derive(Default)]
 struct Follower {
-    next_offset: Offset,
+    position: DeltaPosition,
     /// The key of a deleted object is absent.
     objects: BTreeMap<String, Value>,
 }
@@ -48,7 +50,7 @@ struct Follower {
 impl Follower {
     /// Reads a page, and compares it with [`expected_page`].
     fn read_page(&mut self, image: &Image, kinds: ObjectKinds, limit: usize) {
-        let cursor = DeltaCursor::Offset(self.next_offset);
+        let cursor = DeltaCursor::Page(self.position);
         let page = DeltaPage::new(image, cursor, kinds, limit).expect("the offset exists");
         let to_json = |change| serde_json::to_value(change_to_json(image, &change)).expect("JSON");
         let changes: Vec<Value> = page.into_changes(image).map(to_json).collect();
@@ -61,7 +63,7 @@ impl Follower {
             );
         }
 
-        self.next_offset = page.end_stamp.offset;
+        self.position = page.end_position();
         self.objects.retain(|_, _| !page.start.is_full_state);
         for change in changes {
             let key = format!("{} {}", change["kind"], change["key"]);
@@ -176,7 +178,7 @@ proptest! {
             }
         }
         for (kinds, mut follower) in followers {
-            while follower.next_offset < fixture.image.end_offset() {
+            while follower.position.offset < fixture.image.end_offset() {
                 follower.read_page(&fixture.image, kinds, 200 + limit);
             }
             let mut newcomer = Follower::default();
