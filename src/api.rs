@@ -25,7 +25,7 @@ mod delete_acls;
 mod delete_topics;
 mod describe_acls;
 mod describe_client_quotas;
-mod describe_cluster;
+pub(crate) mod describe_cluster;
 pub(crate) mod describe_configs;
 mod describe_delegation_token;
 mod describe_log_dirs;

@@ -13,14 +13,17 @@ use kafka_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeCluster
 use kafka_protocol::protocol::StrBytes;
 
 use crate::api::{ReadRequest, authorized_operations, message};
-use crate::ids::{ApiKey, HTTP_LISTENERS_TAG, NO_BROKER};
+use crate::ids::{ApiKey, HTTP_LISTENERS_TAG, NO_BROKER, Uuid};
 use crate::rules::ReadContext;
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 use crate::rules::client_endpoints;
 use crate::rules::client_endpoints::{AdvertisedNode, ReachableBrokers};
 
 const BROKERS: i8 = 1;
-const CONTROLLERS: i8 = 2;
+pub(crate) const CONTROLLERS: i8 = 2;
+/// The tagged field with which a backup requests the incarnation ids of the sessionless brokers, 16 bytes each. No record
+/// has that mark. It comes only with the controllers.
+pub(crate) const SESSIONLESS_BROKERS_TAG: i32 = 20_110;
 
 impl ReadRequest for DescribeClusterRequest {
     /// Controllers need Alter on the cluster, as in Kafka; all callers may see brokers.
@@ -48,8 +51,14 @@ impl ReadRequest for DescribeClusterRequest {
                 view.settings.yakt_http_listeners.iter().map(ToString::to_string).collect();
             (HTTP_LISTENERS_TAG, listeners.join(",").into())
         });
+        let include_sessionless = self.endpoint_type == CONTROLLERS
+            && self.unknown_tagged_fields.contains_key(&SESSIONLESS_BROKERS_TAG);
+        let sessionless = include_sessionless.then(|| {
+            let ids = view.image.sessionless_incarnations().into_iter();
+            (SESSIONLESS_BROKERS_TAG, ids.flat_map(Uuid::into_bytes).collect())
+        });
         DescribeClusterResponse::default()
-            .with_unknown_tagged_fields(http.into_iter().collect())
+            .with_unknown_tagged_fields(http.into_iter().chain(sessionless).collect())
             .with_endpoint_type(self.endpoint_type)
             .with_cluster_id(view.settings.cluster_id.clone().into())
             .with_controller_id(if is_listed { controller } else { NO_BROKER })

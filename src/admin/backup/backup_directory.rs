@@ -20,7 +20,7 @@ use crate::feed::snapshot_file::{FileChecksum, SnapshotHeader, SnapshotId};
 use crate::files::write_durably;
 use crate::format::directory_locks::LockedDirectory;
 use crate::format::meta_properties::compact;
-use crate::ids::{Epoch, Millis};
+use crate::ids::{Epoch, Millis, Uuid, base64, parse_base64};
 use crate::image::Image;
 use crate::settings::parse_properties;
 use crate::settings::properties::escape;
@@ -33,6 +33,8 @@ const VERSION: &str = "1";
 const CHECKSUM_KEY: &str = "manifest.crc32c=";
 /// Key of a manifest: see [`Backup::lacks_deleted`].
 const LACKS_DELETED: &str = "lacks.deleted";
+/// Key of a manifest: see [`Backup::sessionless_brokers`].
+const SESSIONLESS_BROKERS: &str = "sessionless.incarnations";
 /// Suffix of a backup that is not complete yet, or is being deleted.
 const UNFINISHED: &str = ".unfinished";
 /// How much of a file is read at once.
@@ -55,6 +57,8 @@ pub struct Backup {
     pub epoch: Epoch,
     /// Whether the backup before this one has objects that are missing here; `None` if they were not compared.
     pub lacks_deleted: Option<bool>,
+    /// The incarnation ids of the brokers that were registered over HTTP. Kafka's format has no place for that mark.
+    pub(crate) sessionless_brokers: Vec<Uuid>,
     /// Size and checksum of the snapshot.
     checksum: FileChecksum,
 }
@@ -108,8 +112,11 @@ impl Backup {
         let number = |key: &str| get(key)?.parse::<i64>().context(damage_message);
         let epoch = |key: &str| Ok::<_, anyhow::Error>(Epoch::try_from(number(key)?)?);
         let crc = u32::from_str_radix(get("snapshot.crc32c")?, 16).context(damage_message)?;
+        let ids = properties.get(SESSIONLESS_BROKERS).into_iter().flat_map(|ids| ids.split(','));
+        let sessionless_brokers = ids.map(parse_base64).collect::<Option<_>>();
         Ok(Self {
             directory: PathBuf::new(),
+            sessionless_brokers: sessionless_brokers.context(damage_message)?,
             cluster_id: get("cluster.id")?.to_owned(),
             end: SnapshotId { epoch: epoch("end.epoch")?, end_offset: number("end.offset")? },
             epoch: epoch("epoch")?,
@@ -120,7 +127,7 @@ impl Backup {
     }
 
     fn manifest_text(&self) -> String {
-        let Self { cluster_id, end, epoch, taken: taken_ms, lacks_deleted, checksum, directory: _ } =
+        let Self { cluster_id, end, epoch, taken: taken_ms, lacks_deleted, checksum, .. } =
             self;
         let mut text = format!(
             "# Metadata of a Kafka cluster, by yakt backup.\nversion={VERSION}\ncluster.id={}\nend.offset={}\n\
@@ -133,6 +140,10 @@ impl Backup {
         );
         if let Some(lacks_deleted) = lacks_deleted {
             text += &format!("{LACKS_DELETED}={lacks_deleted}\n");
+        }
+        if !self.sessionless_brokers.is_empty() {
+            let ids: Vec<_> = self.sessionless_brokers.iter().map(|id| base64(*id).to_string()).collect();
+            text += &format!("{SESSIONLESS_BROKERS}={}\n", ids.join(","));
         }
         let checksum = crc32c::crc32c(text.as_bytes());
         text + &format!("{CHECKSUM_KEY}{checksum:08x}\n")
@@ -148,7 +159,8 @@ impl Backup {
             "{} does not match its checksum: this backup is damaged, or was copied incompletely",
             path.display()
         );
-        let image = snapshot_file::load(&path, self.end, None)?;
+        let mut image = snapshot_file::load(&path, self.end, None)?;
+        image.restore_sessionless_marks(&self.sessionless_brokers);
         Ok(ClusterState { cluster_id: self.cluster_id.clone(), epoch: self.epoch, image })
     }
 }
@@ -341,7 +353,7 @@ fn write_backup(
     let epoch = *epoch;
     let directory = directory.to_owned();
     let backup =
-        Backup { directory, cluster_id, end, epoch, taken: taken_ms, lacks_deleted, checksum };
+        Backup { directory, cluster_id, end, epoch, taken: taken_ms, lacks_deleted, sessionless_brokers: image.sessionless_incarnations(), checksum };
     let manifest = backup.directory.join(MANIFEST);
     write_durably(&manifest, backup.manifest_text().as_bytes())?;
     for path in [snapshot, manifest] {

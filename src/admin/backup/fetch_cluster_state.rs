@@ -8,15 +8,18 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
+use bytes::Bytes;
+use kafka_protocol::messages::DescribeClusterRequest;
 use rustix::fs::{MemfdFlags, memfd_create};
 use tokio::time::{Instant, sleep};
 
+use crate::api::describe_cluster::{CONTROLLERS, SESSIONLESS_BROKERS_TAG};
 use crate::client::log_fetcher;
 use crate::client::log_fetcher::{FetchedNext, LeaderConnection};
 use crate::feed::fetch::HISTORY_READER;
 use crate::feed::snapshot_file;
 use crate::feed::snapshot_file::SnapshotId;
-use crate::ids::{Epoch, NO_BROKER, Offset};
+use crate::ids::{Epoch, NO_BROKER, Offset, Uuid};
 use crate::image::Image;
 use crate::records::batch::Batch;
 use crate::security::ConnectionSecurity;
@@ -164,7 +167,8 @@ impl<'a> ClusterStateReader<'a> {
                 FetchedNext::Batches(batches) => {
                     if reader.apply_committed_batches(response.high_watermark, &batches)? {
                         // An unfinished metadata transaction is left out.
-                        let image = reader.image.visible().clone();
+                        let mut image = reader.image.visible().clone();
+                        image.restore_sessionless_marks(&fetch_sessionless_brokers(&mut leader).await?);
                         return Ok(ClusterState { cluster_id, epoch, image });
                     }
                 }
@@ -209,6 +213,17 @@ impl<'a> ClusterStateReader<'a> {
         }
         Ok(false)
     }
+}
+
+/// The incarnation ids of the brokers that were registered over HTTP. Kafka's controllers and YAKt 0.2.0 name none.
+async fn fetch_sessionless_brokers(leader: &mut LeaderConnection) -> Result<Vec<Uuid>> {
+    let request = DescribeClusterRequest::default()
+        .with_endpoint_type(CONTROLLERS)
+        .with_unknown_tagged_field(SESSIONLESS_BROKERS_TAG, Bytes::new());
+    let response = leader.connection.send(&request, 1).await?;
+    ensure!(response.error_code == 0, "DescribeCluster failed with error code {}", response.error_code);
+    let field = response.unknown_tagged_fields.get(&SESSIONLESS_BROKERS_TAG);
+    field.into_iter().flat_map(|ids| ids.chunks(16)).map(|id| Ok(Uuid::from_slice(id)?)).collect()
 }
 
 /// Reads a snapshot of the leader. It is kept in memory only, because it holds secrets.

@@ -12,7 +12,7 @@ use anyhow::{Context, Result, ensure};
 use crate::feed::metadata_log::EpochStart;
 use crate::feed::snapshot_file;
 use crate::feed::snapshot_file::{SnapshotId, TruncatedBatch};
-use crate::ids::{Epoch, Offset};
+use crate::ids::{Epoch, Offset, Uuid};
 use crate::image::Image;
 use crate::records::batch::Batch;
 
@@ -37,6 +37,8 @@ pub struct KafkaLog {
     segments: Vec<(Offset, PathBuf)>,
     /// The start of each epoch after `beginning`, once the whole log was read.
     epoch_starts: Vec<EpochStart>,
+    /// Of a backup: the incarnation ids of the sessionless brokers in its snapshot.
+    pub(super) sessionless_brokers: Vec<Uuid>,
 }
 
 impl KafkaLog {
@@ -72,6 +74,7 @@ impl KafkaLog {
             newest_snapshot,
             segments,
             epoch_starts: Vec::new(),
+            sessionless_brokers: Vec::new(),
         })
     }
 
@@ -106,8 +109,11 @@ impl KafkaLog {
 
     /// The state where the log begins; `None`: it begins empty.
     pub fn first_state(&self) -> Result<Option<Image>> {
-        let load =
-            |id: SnapshotId| snapshot_file::load(&self.directory.join(id.file_name()), id, None);
+        let load = |id: SnapshotId| {
+            let mut image = snapshot_file::load(&self.directory.join(id.file_name()), id, None)?;
+            image.restore_sessionless_marks(&self.sessionless_brokers);
+            Ok(image)
+        };
         self.start_snapshot.map(load).transpose()
     }
 

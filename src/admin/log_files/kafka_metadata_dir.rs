@@ -76,9 +76,10 @@ impl KafkaMetadataDir {
     fn from_backup(backup: Backup) -> Result<Self> {
         // Some damage shows only when the whole snapshot is read.
         backup.state()?;
-        let Backup { directory, cluster_id, epoch, .. } = backup;
+        let Backup { directory, cluster_id, epoch, sessionless_brokers, .. } = backup;
         let unused_directory = UnusedDirectory::check(&directory)?;
         let mut log = KafkaLog::find(&directory)?;
+        log.sessionless_brokers = sessionless_brokers;
         let end = log.end()?;
         let owner = MetaProperties::new(cluster_id, NO_BROKER, Uuid::nil());
         let quorum_state_file = KafkaQuorumState { epoch, voters: Vec::new() };
