@@ -215,7 +215,9 @@ fn format_recovery_result(plan: &RecoveryPlan) -> String {
     let left_out = format_left_out_offsets(plan)
         .map(|offsets| format!(" The records at {offsets} were left out."))
         .unwrap_or_default();
-    format!("This node is the only controller now. Start it.{left_out}{others}\n\
+    format!(
+        "This node is the only controller now. Start it.{left_out}{others}\n\
         Programs that follow the metadata over HTTP get the full state, or the event reset. One that sends a number as its cursor \
-        and does not return within a day must begin again with 0.")
+        and does not return within a day must begin again with 0."
+    )
 }

@@ -8,6 +8,7 @@ mod https;
 mod limits;
 mod lists;
 mod metrics;
+mod mirrors;
 mod moves;
 mod node;
 mod original;

@@ -127,8 +127,7 @@ impl Backup {
     }
 
     fn manifest_text(&self) -> String {
-        let Self { cluster_id, end, epoch, taken: taken_ms, lacks_deleted, checksum, .. } =
-            self;
+        let Self { cluster_id, end, epoch, taken: taken_ms, lacks_deleted, checksum, .. } = self;
         let mut text = format!(
             "# Metadata of a Kafka cluster, by yakt backup.\nversion={VERSION}\ncluster.id={}\nend.offset={}\n\
              end.epoch={}\nepoch={epoch}\ntaken.ms={taken_ms}\nsnapshot.bytes={}\nsnapshot.crc32c={:08x}\n",
@@ -142,7 +141,8 @@ impl Backup {
             text += &format!("{LACKS_DELETED}={lacks_deleted}\n");
         }
         if !self.sessionless_brokers.is_empty() {
-            let ids: Vec<_> = self.sessionless_brokers.iter().map(|id| base64(*id).to_string()).collect();
+            let ids: Vec<_> =
+                self.sessionless_brokers.iter().map(|id| base64(*id).to_string()).collect();
             text += &format!("{SESSIONLESS_BROKERS}={}\n", ids.join(","));
         }
         let checksum = crc32c::crc32c(text.as_bytes());
@@ -352,8 +352,16 @@ fn write_backup(
     let cluster_id = cluster_id.clone();
     let epoch = *epoch;
     let directory = directory.to_owned();
-    let backup =
-        Backup { directory, cluster_id, end, epoch, taken: taken_ms, lacks_deleted, sessionless_brokers: image.sessionless_incarnations(), checksum };
+    let backup = Backup {
+        directory,
+        cluster_id,
+        end,
+        epoch,
+        taken: taken_ms,
+        lacks_deleted,
+        sessionless_brokers: image.sessionless_incarnations(),
+        checksum,
+    };
     let manifest = backup.directory.join(MANIFEST);
     write_durably(&manifest, backup.manifest_text().as_bytes())?;
     for path in [snapshot, manifest] {

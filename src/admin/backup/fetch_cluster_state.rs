@@ -168,7 +168,9 @@ impl<'a> ClusterStateReader<'a> {
                     if reader.apply_committed_batches(response.high_watermark, &batches)? {
                         // An unfinished metadata transaction is left out.
                         let mut image = reader.image.visible().clone();
-                        image.restore_sessionless_marks(&fetch_sessionless_brokers(&mut leader).await?);
+                        image.restore_sessionless_marks(
+                            &fetch_sessionless_brokers(&mut leader).await?,
+                        );
                         return Ok(ClusterState { cluster_id, epoch, image });
                     }
                 }
@@ -221,7 +223,11 @@ async fn fetch_sessionless_brokers(leader: &mut LeaderConnection) -> Result<Vec<
         .with_endpoint_type(CONTROLLERS)
         .with_unknown_tagged_field(SESSIONLESS_BROKERS_TAG, Bytes::new());
     let response = leader.connection.send(&request, 1).await?;
-    ensure!(response.error_code == 0, "DescribeCluster failed with error code {}", response.error_code);
+    ensure!(
+        response.error_code == 0,
+        "DescribeCluster failed with error code {}",
+        response.error_code
+    );
     let field = response.unknown_tagged_fields.get(&SESSIONLESS_BROKERS_TAG);
     field.into_iter().flat_map(|ids| ids.chunks(16)).map(|id| Ok(Uuid::from_slice(id)?)).collect()
 }

@@ -496,7 +496,14 @@ fn stream_page(
     let cache = scheduler.deltas_cache();
     let DeltaPage { start: Since { is_full_state: full, .. }, end_stamp: end, .. } = page;
     let mut response = response::stream_json(full, end, async move |body| {
-        let empty_page = Deltas { cursor, next, time: end.time, full, more: end.offset < end_offset, changes: Vec::new() };
+        let empty_page = Deltas {
+            cursor,
+            next,
+            time: end.time,
+            full,
+            more: end.offset < end_offset,
+            changes: Vec::new(),
+        };
         let mut prefix = to_json_bytes(&empty_page);
         let suffix = prefix.split_off(prefix.len() - "]}".len());
         let changes = page.into_changes(&image).map(|change| {

@@ -1,9 +1,15 @@
 //! Tests querying and watching the audit trail: which principal made which change.
 
+use std::sync::Arc;
+
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
+use yakt::api::erase;
+use yakt::controller::ChangeSource;
+use yakt::ids::ApiKey;
+use yakt::rules::Caller;
 
 use super::client::{Client, TIMEOUT, send_raw_request};
 use super::node::Node;
@@ -263,7 +269,7 @@ async fn unlimited_csv_includes_all_pages() {
     let mut expected: Vec<_> =
         (1..=1_100).map(|ms| format!("a: retention.ms = {ms} (was {})", old_value(ms))).collect();
     for order in ["asc", "desc"] {
-        let path = format!("/v1/audit?action=config&topic=a&format=csv&order={order}");
+        let path = format!("/v1/audit?action=config&topic=a&format=csv&before=true&order={order}");
         let file = send_raw_request(node.address(), "GET", &path, &[], "").await;
         let texts: Vec<_> =
             file.body.lines().skip(1).filter_map(|line| line.rsplit(',').next()).collect();
@@ -417,6 +423,47 @@ async fn watch_streams_changes_without_duplicates() {
     // An answer without an end does not hold the node up.
     node.http.stop().await;
     while events.next_event().await.is_some() {}
+}
+
+/// Requests that are decided together share a batch.
+#[tokio::test]
+async fn watch_resumes_within_a_batch() {
+    let (node, client) = Node::start_with_client().await;
+    let start = client.create_topic("a").await.metadata_offset();
+    let writes = (0..5).map(|number| {
+        let request =
+            requests::set_config_request(requests::TOPIC, "a", "retention.ms", &number.to_string());
+        let mut caller = Caller::internal();
+        caller.client_id = Some(format!("client-{number}").into());
+        let source = ChangeSource::Kafka(ApiKey::IncrementalAlterConfigs);
+        node.context.mailbox.submit(erase(request), Arc::new(caller), source, 1)
+    });
+    futures::future::join_all(writes.collect::<Vec<_>>()).await;
+    let batches = node.state_sender.borrow().log.slice(start, usize::MAX).unwrap();
+    assert!(batches.len() < 5, "{} batches", batches.len());
+
+    let mut id = start;
+    for number in 0..5 {
+        let mut events = Events::connect(&node, &format!("?after={id}"), "").await;
+        events.next_event().await;
+        let text;
+        (id, text) = events.next_change_text().await;
+        assert_eq!(text, format!("a: retention.ms = {number}"));
+    }
+}
+
+#[tokio::test]
+async fn audit_reads_a_large_end_as_an_offset() {
+    let (_node, client) = Node::start_with_client().await;
+    create_topic(&client, "a").await;
+    let audit = client.get("/v1/audit?action=topic&to=1000000000").await;
+    assert_eq!(
+        (change_texts(&audit.json()), audit.header("YAKt-Warning")),
+        (vec!["created a"], None)
+    );
+    assert!(
+        change_texts(&client.get("/v1/audit?action=topic&to=1700000000").await.json()).is_empty()
+    );
 }
 
 #[tokio::test]

@@ -1,8 +1,10 @@
 //! Tests the deltas that report metadata changes, old and new.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use yakt::records::NoOpRecord;
 
 use super::client::Client;
 use super::node::Node;
@@ -82,8 +84,9 @@ async fn deltas_are_polled_by_time_and_offset() {
     let old_time = json!({"timestamp": time / 1000.0 - 660.0}).to_string();
     let old_time = client.post("/client_mgmt", &old_time).await;
     assert_eq!(old_time.header("YAKt-Full"), Some("true"));
+    // A time in the future does not say what the client has seen.
     let future = json!({"timestamp": time / 1000.0 + 3600.0}).to_string();
-    assert_eq!(client.post("/client_mgmt", &future).await.json(), json!({}));
+    assert_eq!(client.post("/client_mgmt", &future).await.header("YAKt-Full"), Some("true"));
 }
 
 #[tokio::test]
@@ -114,6 +117,12 @@ async fn changes_are_ordered_by_offset() {
     let second_page =
         client.get(&format!("/v1/deltas?after={}&limit=1", first_page["next"])).await.json();
     assert_eq!(change_summaries(&second_page), ["set topic b"]);
+    let cursor = second_page["cursor"].as_str().expect("text");
+    let last_page = client.get(&format!("/v1/deltas?after={cursor}&limit=1")).await.json();
+    assert_eq!(change_summaries(&last_page), ["set broker 1"]);
+    assert_eq!((&second_page["more"], &last_page["more"]), (&json!(true), &json!(false)));
+    let other_epoch = client.get(&format!("/v1/deltas?after={cursor}0")).await.json();
+    assert_eq!(other_epoch["full"], true);
     let brokers =
         client.get(&format!("/v1/deltas?after={next_offset}&kinds=broker,config")).await.json();
     assert_eq!(change_summaries(&brokers), ["set broker 1"]);
@@ -127,7 +136,7 @@ async fn changes_are_ordered_by_offset() {
     );
     let time = deltas_since_time["time"].as_i64().expect("a time");
     let future = client.get(&format!("/v1/deltas?since={}", time + 3_600_000)).await.json();
-    assert!(change_summaries(&future).is_empty());
+    assert_eq!(future["full"], true);
 
     for bad_query in [
         "after=x",
@@ -145,6 +154,31 @@ async fn changes_are_ordered_by_offset() {
     let past_end = client.get("/v1/deltas?after=1000000").await;
     assert_eq!(past_end.status, 400);
     assert!(past_end.body.contains("beyond the end, "), "the end is named: {past_end:?}");
+}
+
+/// The leader's clock was a year ahead, and a client has a timestamp of that period.
+#[tokio::test]
+async fn corrected_timestamp_leads_to_the_full_state() {
+    let (node, client) = Node::start_with_client().await;
+    let now = node.context.clock.now();
+    let wrong_time = now + 365 * 86_400_000;
+    let write_no_op = |time| {
+        node.state_sender.send_modify(|state| {
+            let image = &mut Arc::make_mut(state).image;
+            image.apply_records(image.end_offset(), 1, time, &[NoOpRecord {}.into()], &[]).unwrap();
+        });
+    };
+    let is_full = async |time: i64| {
+        let deltas = client.get(&format!("/v1/deltas?since={time}")).await;
+        let records = client.post("/client_mgmt", &json!({"timestamp": time}).to_string()).await;
+        assert_eq!((deltas.status, records.status), (200, 200), "{deltas:?}");
+        assert_eq!(deltas.header("YAKt-Full"), records.header("YAKt-Full"));
+        deltas.json()["full"] == true
+    };
+    write_no_op(wrong_time);
+    assert!(!is_full(wrong_time).await);
+    write_no_op(now + 2_000);
+    assert!(is_full(wrong_time).await && !is_full(now + 2_000).await);
 }
 
 /// It is sent in pieces, and only an answer that is whole can be read.

@@ -6,15 +6,18 @@ use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
 use kafka_protocol::protocol::Encodable;
 use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 use yakt::controller::BoxedFuture;
 use yakt::controller::cluster_health_monitor::HEALTH_TAG;
 use yakt::controller::forwarded_request_codec::{CALL_KEY, CHANGE_KEY, take_call};
 use yakt::controller::leader_router::RemoteLeader;
+use yakt::feed::PublishedState;
 use yakt::http::HttpContext;
 use yakt::rules::health::ClusterHealth;
 
-use super::client::Client;
-use super::node::{NoLeader, follower_context, leader_context, start_server};
+use super::client::{Client, TIMEOUT, send_raw_request};
+use super::node::{NoLeader, Node, follower_context, leader_context, start_server};
 
 /// The context of a leader, asked directly.
 struct InProcessLeader(HttpContext);
@@ -155,6 +158,95 @@ async fn offset_ahead_of_follower_returns_503() {
     let client = Client::connect(node.addresses()[0]).await;
     assert_eq!(client.get("/v1/deltas?after=1000").await.status, 503);
     assert_eq!(client.post("/client_mgmt", r#"{"offset": 1000}"#).await.status, 503);
+}
+
+#[tokio::test]
+async fn node_without_a_log_does_not_show_an_empty_cluster() {
+    let (follower, _published) = follower_context(Arc::new(NoLeader));
+    let node = start_server(follower).await;
+    let client = Client::connect(node.addresses()[0]).await;
+    for path in [
+        "/v1/deltas",
+        "/v1/deltas?after=0",
+        "/v1/deltas?since=-1h",
+        "/v1/topics",
+        "/v1/topics/a",
+        "/v1/partitions",
+        "/v1/brokers",
+        "/v1/acls",
+        "/v1/users",
+        "/v1/quotas",
+        "/get_active_brokers",
+    ] {
+        let response = client.get(path).await;
+        assert!(
+            response.status == 503 && response.body.contains("no log yet"),
+            "{path}: {response:?}"
+        );
+    }
+    for (path, body) in [
+        ("/client_mgmt", r#"{"timestamp": 1700000000}"#),
+        ("/broker_mgmt", r#"{"offset": 0}"#),
+        ("/get_topic_by_name", r#"{"topic_name": "a"}"#),
+    ] {
+        assert_eq!(client.post(path, body).await.status, 503, "{path}");
+    }
+    assert_eq!(client.get("/v1/quorum").await.status, 200);
+    // The stream has no position to begin at, and ends.
+    let watch = send_raw_request(node.addresses()[0], "GET", "/v1/watch", &[], "").await;
+    assert!(watch.body.contains("event: warning") && !watch.body.contains("\nid: "), "{watch:?}");
+}
+
+/// The leader has written `later`, and the follower does not know the leader any more.
+#[tokio::test]
+async fn node_without_a_leader_warns_and_never_takes_a_watch_back() {
+    let (leader, leader_client) = Node::start_with_client().await;
+    leader_client.create_topic("earlier").await;
+    let (follower, state_sender) = follower_context(Arc::new(NoLeader));
+    let follow_leader = || {
+        let mut state = PublishedState::clone(&leader.state_sender.borrow());
+        (state.quorum.leader, state.quorum.active) = (None, false);
+        state_sender.send_replace(Arc::new(state));
+        state_sender.borrow().image.end_offset()
+    };
+    let own_end = follow_leader();
+    let leaders_end = leader_client.create_topic("later").await.metadata_offset();
+    let node = start_server(follower).await;
+    let client = Client::connect(node.addresses()[0]).await;
+
+    for response in [
+        client.get(&format!("/v1/deltas?after={own_end}")).await,
+        client.post("/client_mgmt", &json!({"offset": own_end}).to_string()).await,
+        client.post("/client_mgmt", r#"{"timestamp": 0}"#).await,
+        client.get("/v1/audit").await,
+        client.get(&format!("/v1/audit?to={leaders_end}")).await,
+    ] {
+        let warning = response.header("YAKt-Warning").unwrap_or_default();
+        assert!(response.status == 200 && warning.contains("may lack changes"), "{response:?}");
+    }
+    let own_part = client.get(&format!("/v1/audit?to={own_end}")).await;
+    assert_eq!(own_part.header("YAKt-Warning"), None);
+
+    // The watch waits for the changes that its client has, and sends only those after them.
+    let (address, path) = (node.addresses()[0], format!("/v1/watch?after={leaders_end}"));
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n");
+    stream.write_all(request.as_bytes()).await.unwrap();
+    tokio::time::sleep(std::time::Duration::from_millis(1_200)).await;
+    leader_client.create_topic("last").await;
+    follow_leader();
+    let mut text = Vec::new();
+    while !String::from_utf8_lossy(&text).contains("created last") {
+        let read = tokio::time::timeout(TIMEOUT, stream.read_buf(&mut text));
+        assert!(read.await.unwrap().unwrap() > 0, "{}", String::from_utf8_lossy(&text));
+    }
+    let text = String::from_utf8_lossy(&text);
+    assert!(!text.contains("event: reset") && !text.contains("created later"), "{text}");
+
+    // A client that sends its own clock would never get the changes that this node lacks.
+    let now = leader.context.clock.now();
+    let by_time = client.post("/client_mgmt", &json!({"timestamp": now}).to_string()).await;
+    assert_eq!(by_time.status, 503, "{by_time:?}");
 }
 
 #[tokio::test]
