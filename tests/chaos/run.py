@@ -18,6 +18,7 @@ import cluster as clusters
 import gray_faults
 import history
 import judge
+import mirror
 import nemesis
 import tls_and_login
 import upgrade
@@ -64,6 +65,7 @@ class Run:
         self.history = history.History(directory)
         self.over = threading.Event()
         self.watchers, self.readers, self.clients = [], [], []
+        self.mirrors: list[mirror.Mirror] = []
         self.slowest = 0.0
         # Gray faults have random numbers of their own, so that they do not change the other faults of a seed.
         self.gray, self.gray_rng = gray, random.Random(f"gray {seed}")
@@ -90,6 +92,10 @@ class Run:
             self.clients.append(client.Client(self.seed, number, self.cluster, epochs, self.history, self.over, pause))
         for thread in self.watchers + self.readers + self.clients:
             thread.start()
+        # A mirror stays with a node until it fails, so each of them begins at another one.
+        for number, order in enumerate((nodes, nodes[::-1])):
+            self.mirrors.append(mirror.Mirror(f"mirror-{number}", self.directory, order))
+            self.mirrors[-1].start(wait=False)
 
     def wait(self, seconds, what, condition):
         """Asks until the answer is true, and gives it back; no answer is as good as a no."""
@@ -216,10 +222,25 @@ class Run:
         self.history.close()
         self.wait(MEMBERS_SECONDS, "all nodes vote", self.cluster.add_missing_voters)
         self.wait(RECOVERY_SECONDS, "all nodes show the same", self.agree)
+        self.compare_mirrors()
         if self.brokers and not self.problems:
             self.problems += self.brokers.end(note)
         for node in self.cluster.nodes:
             node.kill()
+
+    def compare_mirrors(self) -> None:
+        """The mirrors of the manual, which have run through all faults, must end equal to `yakt dump`."""
+
+        def are_equal() -> int:
+            dumped = mirror.dumped_state(self.cluster.nodes)
+            if found := [line for it in self.mirrors for line in mirror.differences(it, dumped)]:
+                raise OSError("; ".join(found[:5]))
+            return len(dumped)
+
+        count = self.wait(RECOVERY_SECONDS, "the mirrors equal yakt dump", are_equal)
+        note(f"{len(self.mirrors)} mirrors equal yakt dump in {count} objects")
+        for it in self.mirrors:
+            it.kill()
 
     def agree(self):
         shown = [node.request_json("/v1/topics") for node in self.cluster.nodes]
