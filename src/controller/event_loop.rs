@@ -46,7 +46,7 @@ pub struct ControllerLoop {
     /// Without a sender, nothing asks brokers about their logs.
     replica_logs: watch::Receiver<Arc<ReplicaLogs>>,
     observers: Arc<Observers>,
-    broker_files: Option<tokio::sync::watch::Receiver<Arc<ReportedFiles>>>,
+    broker_files: Option<watch::Receiver<Arc<ReportedFiles>>>,
     /// Whether `QuorumController` was notified of diverged brokers.
     has_reported_divergence: bool,
     loop_metrics: ControllerMetrics,
@@ -119,7 +119,7 @@ impl ControllerLoop {
     /// Lets decisions see what brokers have reported of their files.
     pub(crate) fn with_broker_files(
         mut self,
-        files: tokio::sync::watch::Receiver<Arc<ReportedFiles>>,
+        files: watch::Receiver<Arc<ReportedFiles>>,
     ) -> Self {
         self.broker_files = Some(files);
         self

@@ -14,6 +14,11 @@ const DESCRIBE_CONFIGS_VERSION: i16 = 4;
 /// Most memory that one response of [`send_checked`] may take when it is decoded.
 const DECODED_BYTES_MAX: usize = 64 << 20;
 
+/// The address of a broker leads to another one.
+#[derive(Debug, thiserror::Error)]
+#[error("another broker answers at {0}")]
+pub(super) struct WrongBroker(String);
+
 /// Checks that this broker is at the other end of the connection, and not another one behind the same address. A broker
 /// refuses DescribeConfigs for any other id. Returns `false` if the controller's principal may not ask.
 pub(super) async fn check_identity(client: &mut KafkaClient, id: BrokerId) -> Result<bool> {
@@ -28,7 +33,7 @@ pub(super) async fn check_identity(client: &mut KafkaClient, id: BrokerId) -> Re
     match ResponseError::try_from_code(result.error_code) {
         Some(ResponseError::ClusterAuthorizationFailed) => return Ok(false),
         Some(ResponseError::InvalidRequest) => {
-            bail!("another broker answers at {}", client.address)
+            bail!(WrongBroker(client.address.clone()))
         }
         Some(error) => bail!("DescribeConfigs failed: {error}"),
         None => {}

@@ -12,6 +12,7 @@ use kafka_protocol::protocol::Decodable;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout_at};
 
+use super::broker_requests::{WrongBroker, check_identity};
 use crate::api::message_schemas::{LOG_DIRS_RESPONSE, check_response};
 use crate::client::broker_client::BrokerConnector;
 use crate::client::kafka_client::KafkaClient;
@@ -61,7 +62,14 @@ impl LogDirsClient {
             async move {
                 let request = async {
                     let security = security.map_err(anyhow::Error::msg)?;
-                    describe_log_dirs(connector.connect(&listeners, &security).await?).await
+                    let mut client = connector.connect(&listeners, &security).await?;
+                    // Sizes are also taken from a broker that does not tell who it is.
+                    match check_identity(&mut client, id).await {
+                        Err(error) if error.is::<WrongBroker>() => return Err(error),
+                        Err(_) => client = connector.connect(&listeners, &security).await?,
+                        Ok(_) => {}
+                    }
+                    describe_log_dirs(client).await
                 };
                 (id, request.await)
             }

@@ -342,3 +342,6 @@ fn last_leader(partition: &Partition) -> Option<BrokerId> {
         _ => None,
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -14,12 +14,14 @@
 //! | `operator` | a decommission, and the deletion and restore of a topic |
 //! | `maintenance` | demotions, restarts after `--if-can-stop`, and their invariants |
 //! | `replication_factor` | a higher or lower replication factor among the faults |
+//! | `log_comparison` | the answers of brokers about their logs, and a power loss of all nodes |
 //! | `checks` | the invariants, and the causes for which Kafka loses records too |
 
 mod broker;
 mod checks;
 mod cluster;
 mod connections;
+mod log_comparison;
 mod maintenance;
 mod operator;
 mod replication;

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use yakt::ids::BrokerId;
+use yakt::ids::{BrokerId, Uuid};
 use yakt::image::{Image, PartitionView};
 use yakt::records::Record;
 
@@ -16,13 +16,18 @@ use super::replication::{PartitionKey, PartitionLog, common_prefix_length, parti
 pub(super) enum Invariant {
     /// A leader has all records that were acknowledged with `acks=all`, unless a [`LossCause`] applies.
     RecordsSurvive,
+    /// While a replica has acknowledged records, no leader is elected that lacks them. Where brokers cannot be queried,
+    /// that holds for leaders with a new disk, unless an operator asks for the election.
+    IntactCopyIsKept,
+    /// A partition gets a leader once all its replicas are back.
+    PartitionsGetLeaders,
     /// A broker does not leave an ISR to brokers that all failed before it, unless it would in Kafka.
     FailureOrder,
     /// A living broker is not fenced or replaced before its session is over.
     LivingBrokerKeepsSession,
     /// A broker that was reported as empty has no replicas while it has the same disk.
     EmptyBrokerHoldsNothing,
-    /// A new leader comes from the ISR, else from the ELR, else it is the last known leader, as in Kafka.
+    /// A new leader comes from the ISR, else from the ELR, else it is the last known leader or has the best log.
     ElectionIsSafe,
     /// A demoted broker is not elected beside another healthy replica in sync, and soon ceases to lead beside one.
     DemotedBrokerComesLast,
@@ -37,6 +42,8 @@ pub(super) enum Invariant {
 pub(super) enum LossCause {
     /// No replica has the records any more.
     AllCopiesLost,
+    /// Brokers cannot be queried, and an operator has asked for an unclean election.
+    RequestedElection,
     /// It was the last replica in sync to fail.
     LastReplicaToFail,
     /// Another member failed later, but within a heartbeat interval, and its session expired first.
@@ -65,6 +72,8 @@ struct PartitionHistory {
     last_isr: Vec<BrokerId>,
     /// Why the members of `last_isr` stayed. `None` if another replica should have stayed.
     loss_cause: Option<LossCause>,
+    /// The disk on which each broker last had all acknowledged records.
+    complete_disks: BTreeMap<BrokerId, Uuid>,
     /// The number of acknowledged records that were lost, by cause.
     lost_record_counts: BTreeMap<LossCause, usize>,
 }
@@ -114,7 +123,16 @@ impl Cluster {
             let cause = if replicas.all(|broker| count_retained(broker) <= retained_count) {
                 Some(LossCause::AllCopiesLost)
             } else {
-                history.loss_cause.filter(|_| history.last_isr == [self.brokers[leader].id])
+                let Broker { id, disk, .. } = &self.brokers[leader];
+                let has_new_disk = history.complete_disks.get(id).is_some_and(|it| *it != disk.id);
+                let comparison = &self.log_comparison;
+                if comparison.can_query || (has_new_disk && !comparison.has_operator_elected) {
+                    let name = partition_name(partition);
+                    let text = format!("at {} ms broker {leader} erases a copy of {name}", self.now_ms);
+                    self.checks.violations.push((Invariant::IntactCopyIsKept, text));
+                }
+                let requested = comparison.has_operator_elected.then_some(LossCause::RequestedElection);
+                history.loss_cause.filter(|_| history.last_isr == [*id]).or(requested)
             };
             if cause.is_none() {
                 let text = format!(
@@ -128,6 +146,13 @@ impl Cluster {
                 *history.lost_record_counts.entry(cause).or_default() += lost_count
             });
             history.acknowledged_log.truncate(retained_count);
+        }
+        for broker in &self.brokers {
+            let log = broker.disk.logs.get(&key);
+            let acknowledged_log = &history.acknowledged_log;
+            if log.is_some_and(|log| common_prefix_length(acknowledged_log, log) == acknowledged_log.len()) {
+                history.complete_disks.insert(broker.id, broker.disk.id);
+            }
         }
         history.last_isr = partition.isr().to_vec();
         if self.brokers[leader].failed_at_ms.is_none() {
@@ -145,7 +170,14 @@ impl Cluster {
         let image = self.image.clone();
         let partition = image.partition(topic_id, index).expect("the record is applied");
         if let Some(old_partition) = image_before.partition(topic_id, index) {
-            self.check_election(old_partition, partition);
+            // If no replica is complete, `check_leader` judges the choice by the logs.
+            let has_complete_replica = !old_partition.elr().is_empty()
+                || (old_partition.isr_count() > 0
+                    && !old_partition.recovering()
+                    && self.log_comparison.can_query);
+            if old_partition.leader().is_some() || has_complete_replica {
+                self.check_election(old_partition, partition);
+            }
         }
         self.check_isr_change(partition, matches!(record, Record::Partition(_)));
         self.check_lower_factor(partition, image_before);

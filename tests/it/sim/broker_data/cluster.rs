@@ -23,6 +23,7 @@ use super::super::node::voter_at_index;
 use super::broker::Broker;
 use super::checks::{Checks, Invariant};
 use super::connections::Connections;
+use super::log_comparison::LogComparison;
 use super::maintenance::{Maintenance, MaintenanceStep};
 use super::operator::Operator;
 use super::schedule::{Fault, FaultEvent, Schedule};
@@ -69,6 +70,10 @@ pub(super) enum Defect {
     ForgetsDecommission,
     /// `--if-can-stop` demotes without its check.
     SkipsStopCheck,
+    /// `yakt.log.comparison.enable=false`. The defects above have it too, since the comparison hides some of their effects.
+    ElectsAsKafka,
+    /// Brokers never tell the ends of their logs.
+    NeverReportsLogs,
 }
 
 pub(super) struct Cluster {
@@ -85,6 +90,7 @@ pub(super) struct Cluster {
     pub(super) connections: Connections,
     pub(super) operator: Operator,
     pub(super) maintenance: Maintenance,
+    pub(super) log_comparison: LogComparison,
     pub(super) checks: Checks,
     /// The number of records that producers have sent.
     pub(super) produced_count: u32,
@@ -112,13 +118,16 @@ impl Cluster {
     }
 
     fn start(schedule: &Schedule, variant: Variant) -> Self {
-        let settings = Settings {
+        let mut settings = Settings {
             cluster_id: CLUSTER_ID.to_owned(),
             node_id: voter_at_index(0).id,
             broker_session_timeout_ms: SESSION_TIMEOUT_MS,
             metadata_max_idle_interval_ms: 0,
             ..Settings::default()
         };
+        if matches!(variant, Variant::Defective(defect) if defect != Defect::NeverReportsLogs) {
+            settings.given.insert("yakt.log.comparison.enable".to_owned(), "false".to_owned());
+        }
         let mut cluster = Self {
             variant,
             settings: Arc::new(settings),
@@ -131,10 +140,12 @@ impl Cluster {
             connections: Connections::default(),
             operator: Operator::default(),
             maintenance: Maintenance::default(),
+            log_comparison: LogComparison::default(),
             checks: Checks::default(),
             produced_count: 0,
             trace_lines: Vec::new(),
         };
+        cluster.log_comparison.can_query = schedule.can_query();
         let is_elr = |record: &Record| matches!(record, Record::FeatureLevel(feature) if feature.name == ELR_VERSION);
         let mut bootstrap_records = crate::bootstrap_records();
         bootstrap_records.retain(|record| schedule.has_elr || !is_elr(record));
@@ -171,6 +182,7 @@ impl Cluster {
         let random = RandomSource::seeded(self.controller_epoch as u64);
         self.controller =
             Some(QuorumController::new(Arc::clone(&self.settings), bootstrap_records, random));
+        self.begin_log_queries();
         self.step_controller(ControllerEvent::Quorum(QuorumEvent::Voters(vec![voter_at_index(0)])));
         let leading_event =
             QuorumEvent::Leading { epoch: self.controller_epoch, image: self.image.clone() };
@@ -207,12 +219,8 @@ impl Cluster {
                 self.maintenance.begin(broker, MaintenanceStep::DemoteIfCanStop, event.duration_ms)
             }
             Fault::Restore => self.operator.delete_and_restore(until_ms),
-            Fault::Failover => {
-                self.controller = None;
-                self.elected_at_ms = self.now_ms + ELECTION_MS;
-                self.connections = Connections::default();
-                self.operator.discard_plan();
-            }
+            Fault::Failover => self.stop_controller(self.now_ms + ELECTION_MS),
+            Fault::Outage | Fault::OutageWithNewDisk => self.cut_power_of_all_nodes(event),
         }
         let broker = &mut self.brokers[broker];
         match fault {
@@ -221,6 +229,14 @@ impl Cluster {
             Fault::NetworkLoss | Fault::Pause => _ = broker.failed_at_ms.get_or_insert(self.now_ms),
             _ => {}
         }
+    }
+
+    /// No controller is active until this time.
+    pub(super) fn stop_controller(&mut self, until_ms: i64) {
+        self.controller = None;
+        self.elected_at_ms = self.elected_at_ms.max(until_ms);
+        self.connections = Connections::default();
+        self.operator.discard_plan();
     }
 
     /// Handles everything that is due up to this time.
@@ -242,6 +258,7 @@ impl Cluster {
             (0..BROKERS).for_each(|broker| self.run_broker(broker));
             self.probe_listeners();
             self.fetch_metadata();
+            self.run_log_queries();
             let wake_at = self.controller.as_ref().and_then(QuorumController::wake_at);
             if wake_at.is_some_and(|deadline| deadline <= self.ticks()) {
                 self.step_controller(ControllerEvent::Tick);
@@ -250,6 +267,7 @@ impl Cluster {
                 self.run_operator();
                 self.run_maintenance();
                 self.fetch_metadata();
+                self.check_offline_partitions();
                 self.run_replication_round();
             }
         }

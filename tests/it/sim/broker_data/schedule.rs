@@ -53,6 +53,10 @@ pub(super) enum Fault {
     Failover,
     /// A topic is deleted, and restored from the disks of the brokers.
     Restore,
+    /// All brokers and the controller lose power. This broker and another one lose their unflushed data.
+    Outage,
+    /// The same, and this broker gets an empty disk.
+    OutageWithNewDisk,
 }
 
 impl Fault {
@@ -119,6 +123,29 @@ impl Schedule {
             }
         }
         schedules.into_iter()
+    }
+
+    /// A power loss of all nodes at each gap before and after each other fault, and before another power loss.
+    pub(super) fn outage_pairs(round: u64) -> impl Iterator<Item = Self> {
+        const OUTAGES: [Fault; 2] = [Fault::Outage, Fault::OutageWithNewDisk];
+        let random = RandomSource::seeded(round);
+        let mut schedules = Vec::new();
+        for (outage, other) in
+            Fault::ALL.into_iter().chain(OUTAGES).flat_map(|other| OUTAGES.map(|it| (it, other)))
+        {
+            for gap_ms in GAPS_MS {
+                for (first, second) in [(outage, other), (other, outage)] {
+                    let faults = [(0, first, random.below(3)), (gap_ms, second, random.below(3))];
+                    schedules.push(Self::new(round, &random, &faults));
+                }
+            }
+        }
+        schedules.into_iter()
+    }
+
+    /// Whether the controller can query the logs of brokers. In a quarter of the schedules it cannot.
+    pub(super) fn can_query(&self) -> bool {
+        self.heartbeat_phases_ms[0] % 4 != 0
     }
 
     /// Three to five faults of any broker.
