@@ -15,6 +15,7 @@ mod maintenance;
 mod moves;
 mod observe;
 mod policy;
+mod power_loss;
 mod propagate;
 mod restart;
 pub(crate) mod scale;
@@ -70,6 +71,8 @@ pub(crate) enum Stage {
     Locked,
     /// A broker that leads a hundred thousand partitions stops sending heartbeats
     Fencing,
+    /// The logs of a hundred thousand offline partitions are compared after a power loss
+    PowerLoss,
     /// Connections that announce more than they send, and many idle and hostile ones
     Hostile,
     /// Three controllers, whose leader is killed, or stopped
@@ -205,6 +208,7 @@ async fn measure_stage(
         Stage::Scale => scale::measure_scaling(subject, env, workload, results).await,
         Stage::History => history::measure_history(subject, env, workload, results).await,
         Stage::Fencing => fencing::measure_fencing(subject, env, results).await,
+        Stage::PowerLoss => power_loss::measure_power_loss(env, results).await,
         Stage::Heartbeats => heartbeats::measure_heartbeats(subject, env, workload, results).await,
         Stage::Locked => tls_load::measure_tls_load(subject, env, workload, results).await,
         Stage::Hostile => hostile::measure_hostile_clients(subject, env, workload, results).await,

@@ -18,12 +18,13 @@ use super::tree::Node;
 use super::{print_results, random_placement, snapshots};
 
 /// Nothing may happen by itself while requests are compared: no session ends, no idle record is
-/// written, no leadership is balanced.
+/// written, no leadership is balanced. The brokers have no logs to compare, so elections are Kafka's.
 const PROPERTIES: &str = "controller.quorum.append.linger.ms=0\n\
     broker.session.timeout.ms=86400000\n\
     broker.heartbeat.interval.ms=60000\n\
     metadata.max.idle.interval.ms=0\n\
     auto.leader.rebalance.enable=false\n\
+    yakt.log.comparison.enable=false\n\
     metadata.log.max.snapshot.interval.ms=0\n\
     num.partitions=2\n\
     default.replication.factor=2\n";

@@ -27,6 +27,7 @@ mod manual;
 mod model;
 mod observe;
 mod old_paths;
+mod outage;
 mod policy;
 mod quorum;
 mod recover;

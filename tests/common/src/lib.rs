@@ -11,4 +11,5 @@ pub mod client;
 pub mod http;
 pub mod node;
 pub mod cluster;
+pub mod outage;
 pub mod foreground;
