@@ -5,9 +5,11 @@ import os
 import shutil
 import subprocess
 import time
+from pathlib import Path
 
 import hosts
-from timeline import Event
+from confluent_kafka import ElectionType, TopicPartition
+from timeline import Event, read_events
 
 from harness import clients, frames, network, observer
 from harness.namespaces import Net
@@ -118,6 +120,34 @@ class Faults:
             self.start(broker)
             self.await_start(broker)
 
+    def cut_power(self) -> None:
+        """The controllers end first, so that they learn nothing of the brokers."""
+        for server in self.cluster.controllers.values():
+            server.kill()
+        for broker in self.cluster.running(self.cluster.brokers):
+            self.crash(broker)
+
+    def last_fenced_broker(self) -> int:
+        """Waits until all brokers have been fenced since the last exit."""
+        since = max(it.time for it in self.events if it.kind == "exit")
+
+        def fenced_brokers() -> list[int] | None:
+            events = read_events(self.cluster.dump_log(), self.topics)
+            fenced = [it.broker for it in events if it.kind == "fence" and it.time > since]
+            return fenced if len(fenced) == len(self.cluster.brokers) else None
+
+        return until("all brokers are fenced", fenced_brokers, pause=1)[-1]
+
+    def replace_last_disk(self) -> None:
+        self.new_disk(self.last_fenced_broker())
+
+    def lose_last_tail(self) -> None:
+        broker = self.last_fenced_broker()
+        segments = [it for topic in self.topics for it in Path(self.cluster.disk(broker)).glob(f"{topic}-*/*.log")]
+        assert segments, f"broker {broker} has no logs"
+        for segment in segments:
+            os.truncate(segment, segment.stat().st_size // 2)
+
     def crash_controller(self) -> None:
         self.cluster.controllers[self.cluster.wait_for_leader()].kill()
 
@@ -125,6 +155,44 @@ class Faults:
         for server in self.cluster.controllers.values():
             if server.process is None:
                 server.start()
+
+    # Elections
+
+    def set_elr(self, level: int) -> None:
+        output = self.cluster.tools(
+            f"kafka-features --bootstrap-server {self.cluster.at_brokers} {'upgrade' if level else 'downgrade'} "
+            f"--feature eligible.leader.replicas.version={level}"
+        )
+        assert f"graded to {level}" in output, output
+
+    def await_leaders(self) -> None:
+        self.cluster.settle()
+        for topic in self.topics:
+            until(f"{topic} has leaders", lambda it=topic: self.has_leaders(it), pause=0.2)
+
+    def has_leaders(self, topic: str) -> bool:
+        """YAKt needs no request. Apache's controller does not elect a last leader with a new disk when it is unfenced,
+        since its replicas are still assigned to the old directory, but with the next preferred election, by default
+        after 5 minutes. That election is requested here."""
+        missing = [TopicPartition(topic, index) for index, it in self.describe(topic).items() if it.leader < 0]
+        if missing and not ON_YAKT:
+            self.admin.elect_leaders(ElectionType.PREFERRED, missing).result()
+        return not missing
+
+    def elect_uncleanly(self) -> None:
+        self.cluster.settle()
+        partitions = [TopicPartition(*it) for it in self.replicas()]
+        self.admin.elect_leaders(ElectionType.UNCLEAN, partitions).result()
+
+    def add_replica(self, broker: int) -> None:
+        """Adds it to all partitions, and returns when it is in sync."""
+        self.write_reassignment({partition: [*old, broker] for partition, old in self.replicas().items()})
+        self.reassign(FAST_THROTTLE)
+        for topic in self.topics:
+            until(
+                f"broker {broker} is in sync in {topic}",
+                lambda it=topic: all(broker in partition.isrs for partition in self.describe(it).values()),
+            )
 
     # Firewalls and connections
 
@@ -185,12 +253,9 @@ class Faults:
         if ON_YAKT:
             self.run_yakt(f"decommission {broker}", f"--to {destination} --throttle {SLOW_THROTTLE} --yes")
         else:
-            partitions = [
-                {"topic": topic, "partition": index, "replicas": [destination if it == broker else it for it in old]}
-                for (topic, index), old in self.replicas().items()
-            ]
-            with open(self.reassignment_file, "w") as file:
-                json.dump({"version": 1, "partitions": partitions}, file)
+            self.write_reassignment(
+                {key: [destination if it == broker else it for it in old] for key, old in self.replicas().items()}
+            )
             self.reassign(SLOW_THROTTLE)
         until("a partition moves", lambda: self.has_replicas(destination))
 
@@ -211,6 +276,11 @@ class Faults:
         done = subprocess.run(line, capture_output=True, text=True, timeout=120, check=False)
         assert done.returncode == 0, f"yakt {command} failed: {done.stdout}{done.stderr}"
         return done.stdout
+
+    def write_reassignment(self, targets: dict[tuple[str, int], list[int]]) -> None:
+        partitions = [{"topic": topic, "partition": index, "replicas": it} for (topic, index), it in targets.items()]
+        with open(self.reassignment_file, "w") as file:
+            json.dump({"version": 1, "partitions": partitions}, file)
 
     def reassign(self, throttle: int) -> None:
         output = self.cluster.tools(

@@ -10,7 +10,6 @@ from pathlib import Path
 
 import hosts
 import timeline
-from confluent_kafka import ElectionType, TopicPartition
 from faults import Faults
 from results import Result, result_path
 from scenarios import SCENARIOS, Scenario, select
@@ -60,8 +59,7 @@ def run_scenario(scenario: Scenario, faults: Faults) -> Result:
     begin = time.time()
     faults.run(scenario.steps)
     cluster.await_brokers()
-    for topic in faults.topics:
-        until(f"{topic} has leaders", lambda it=topic: elect_missing_leaders(faults, it), pause=0.2)
+    faults.await_leaders()
     for topic in faults.topics:
         until(f"all replicas of {topic} are in sync", lambda it=topic: is_in_sync(faults, it), pause=0.2)
     for writer in writers.values():
@@ -79,18 +77,6 @@ def run_scenario(scenario: Scenario, faults: Faults) -> Result:
         seconds_without_leader=timeline.seconds_without_leader(events, time.time()),
         session_violations=timeline.session_violations(events, heartbeats),
     )
-
-
-def elect_missing_leaders(faults: Faults, topic: str) -> bool:
-    """Returns whether none is missing.
-
-    A last known leader with a new disk is not elected when it is unfenced, since its replicas are still assigned to
-    the old directory. Both kinds of controllers elect it with the next preferred election, by default after 5 minutes.
-    """
-    missing = [TopicPartition(topic, index) for index, it in faults.describe(topic).items() if it.leader < 0]
-    if missing:
-        faults.admin.elect_leaders(ElectionType.PREFERRED, missing).result()
-    return not missing
 
 
 def is_in_sync(faults: Faults, topic: str) -> bool:

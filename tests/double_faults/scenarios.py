@@ -1,6 +1,6 @@
 """The scenarios of scripts/suites/double-faults. As a program, it lists them.
 
-A step is a method of `Faults` in faults.py with its arguments. All partitions have their replicas on brokers 1 and 2.
+A step is a method of `Faults` in faults.py with its arguments. All partitions begin with replicas on brokers 1 and 2.
 """
 
 from dataclasses import dataclass
@@ -23,6 +23,9 @@ class Scenario:
 # Sessions end in the order of the last heartbeats, which are 2 s apart. With a shorter gap between two faults, the
 # second one follows a heartbeat of its broker, so that this order is the order of the faults in every run.
 REPLACE_2 = "start 1, await_start 1, await_fencing 2, sleep 2, new_disk 2, start 2"
+# The next controller begins all sessions together. The broker that it fences last is the last leader of all partitions.
+OUTAGE = "cut_power, start_controllers, sleep 11"
+START_BOTH = "start 1, start 2, await_start 1, await_start 2"
 
 SCENARIOS = [
     Scenario("crash", "kill -9 of broker 1, and no other fault", "crash 1, await_fencing 1, start 1"),
@@ -99,6 +102,32 @@ SCENARIOS = [
         "the same rule; a heartbeat times out, and broker 1 closes the connection",
         "reject_new 1, sleep 3, time_out_heartbeat 1, sleep 2, open_firewalls",
     ),
+    Scenario("power-loss", "all nodes lose power, and return with their disks", f"{OUTAGE}, {START_BOTH}"),
+    Scenario(
+        "power-loss-new-disk",
+        "the same, but the last leader gets a new disk",
+        f"{OUTAGE}, replace_last_disk, {START_BOTH}",
+    ),
+    Scenario(
+        "power-loss-lost-tail",
+        "the same, but the last leader loses the second half of each log",
+        f"{OUTAGE}, lose_last_tail, {START_BOTH}",
+    ),
+    Scenario(
+        "no-elr-new-disk",
+        "as power-loss-new-disk, without ELR",
+        f"set_elr 0, {OUTAGE}, replace_last_disk, {START_BOTH}, await_leaders, set_elr 1",
+    ),
+    Scenario(
+        "no-elr-lost-tail",
+        "as power-loss-lost-tail, without ELR",
+        f"set_elr 0, {OUTAGE}, lose_last_tail, {START_BOTH}, await_leaders, set_elr 1",
+    ),
+    Scenario(
+        "power-loss-no-queries",
+        "as power-loss, but the brokers refuse connections of the controller",
+        f"reject_new 1, reject_new 2, {OUTAGE}, {START_BOTH}, await_leaders, open_firewalls",
+    ),
     Scenario(
         "crash-failover",
         "broker 1 and the active controller crash together; broker 1 gets a new disk",
@@ -110,6 +139,12 @@ SCENARIOS = [
         "the active controller crashes; broker 1 crashes when another one is elected, and gets a new disk",
         "crash_controller, await_controller, crash 1, await_fencing 1, start_controllers, new_disk 1, start 1",
         controllers=3,
+    ),
+    Scenario(
+        "unclean-election",
+        "with three replicas broker 1 stops; all lose power; brokers 1 and 2 return, and get an unclean election",
+        f"add_replica 3, stop 1, sleep 3, {OUTAGE}, {START_BOTH}, elect_uncleanly, new_disk 3, start 3",
+        brokers=3,
     ),
     Scenario(
         "decommission-restart",
