@@ -178,7 +178,8 @@ pub(crate) fn describe_quorum_changes(
         ControlRecord::KRaftVoters(voters) => {
             let ids: Vec<_> = voters.iter().map(|voter| voter.id.0.to_string()).collect();
             let ids = ids.join(", ");
-            let text = moved_voters_text(old_voters, voters).unwrap_or_else(|| format!("voters: {ids}"));
+            let text =
+                moved_voters_text(old_voters, voters).unwrap_or_else(|| format!("voters: {ids}"));
             Some(change("quorum.voters", ids, text))
         }
         _ => None,
@@ -191,7 +192,8 @@ fn moved_voters_text(old_voters: &[Voter], voters: &[Voter]) -> Option<String> {
     let mut texts = Vec::new();
     for voter in voters {
         let old_voter = old_voters.iter().find(|old_voter| old_voter.id == voter.id)?;
-        let address = voter.endpoints.first().filter(|new| old_voter.endpoints.first() != Some(new));
+        let address =
+            voter.endpoints.first().filter(|new| old_voter.endpoints.first() != Some(new));
         texts.extend(address.map(|address| {
             format!("controller {} moved to {}:{}", voter.id.0, address.host, address.port)
         }));

@@ -1,5 +1,29 @@
 //! YAKt: a KRaft controller quorum for Apache Kafka.
 //!
+//! # A controller in a test
+//!
+//! [`Node`] runs a controller inside a Rust program. Brokers and admin clients connect to it as to Apache Kafka's controller.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> anyhow::Result<()> {
+//! let directory = tempfile::tempdir()?;
+//! let node = yakt::Node::builder(directory.path())
+//!     .property("num.partitions", 3)
+//!     .start()
+//!     .await?;
+//! // The node is formatted and ready, on a free port.
+//! let connection = std::net::TcpStream::connect(node.kafka_address())?;
+//! println!("controller.quorum.bootstrap.servers={}", connection.peer_addr()?);
+//! node.stop().await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! # The modules
+//!
+//! The rest of this documentation is for those who work on YAKt itself.
+//!
 //! A request is decided, which gives records. Committed records change the image. Reads are answered from the
 //! image.
 //!
@@ -73,6 +97,9 @@ pub mod http;
 pub mod node;
 pub mod admin;
 pub mod cli;
+
+mod embedded;
+pub use embedded::{Node, NodeBuilder};
 
 mod old_paths;
 #[doc(hidden)]

@@ -129,8 +129,24 @@ pub async fn run(
     node.stop().await
 }
 
+/// Locks the data directory, formats it if it is new, and checks that it has not lost its log.
+pub(crate) fn open_directory(
+    settings: &mut Settings,
+    cluster_id: Option<&str>,
+    release_version: Option<&str>,
+) -> anyhow::Result<OpenedDirectory> {
+    let (now, random) = (SystemClock::new().now(), RandomSource::from_entropy());
+    let directory = format::open(settings, cluster_id, release_version, now, &random)?;
+    for note in &settings.notes {
+        tracing::warn!("{note}");
+    }
+    let has_log = Quorum::has_log(&settings.metadata_log_dir);
+    format::lost_log_recovery::check_lost_log(settings, &directory, has_log, now, &random)?;
+    Ok(directory)
+}
+
 /// A running node.
-struct RunningNode {
+pub(crate) struct RunningNode {
     settings: Arc<Settings>,
     quorum: Quorum,
     state_receiver: watch::Receiver<Arc<PublishedState>>,
@@ -144,7 +160,10 @@ struct RunningNode {
 }
 
 impl RunningNode {
-    async fn start(settings: Settings, opened_directory: OpenedDirectory) -> anyhow::Result<Self> {
+    pub(crate) async fn start(
+        settings: Settings,
+        opened_directory: OpenedDirectory,
+    ) -> anyhow::Result<Self> {
         let settings = Arc::new(settings);
         disk_space::make_space_for_start(&settings.metadata_log_dir)?;
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
@@ -193,7 +212,21 @@ impl RunningNode {
         })
     }
 
-    async fn stop(mut self) -> anyhow::Result<()> {
+    /// The addresses of the Kafka listeners, and those of the HTTP listeners.
+    pub(crate) fn addresses(&self) -> (&[SocketAddr], &[SocketAddr]) {
+        (self.kafka_listeners.addresses(), self.http_server.addresses())
+    }
+
+    pub(crate) async fn is_ready(&self) -> bool {
+        http::is_ready(&self.http_context).await
+    }
+
+    /// Waits for a fault after which the store must not be written, and returns its message.
+    pub(crate) async fn fault(&self) -> String {
+        self.quorum.fault().raised().await.to_string()
+    }
+
+    pub(crate) async fn stop(mut self) -> anyhow::Result<()> {
         if !self.quorum.leads_others() {
             tokio::join!(self.http_server.stop(), self.kafka_listeners.close_client_connections());
         }

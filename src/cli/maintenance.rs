@@ -113,7 +113,8 @@ pub(super) fn run_demote(args: &DemoteArgs) -> anyhow::Result<ExitCode> {
     let send = async |action: MaintenanceAction| {
         let nodes = args.brokers.clone();
         let request = MaintenanceRequest { nodes, action, is_dry_run, is_command: true };
-        send_operation(&controllers, &Demote(MaintenanceOrder { request, is_strict: args.strict })).await
+        send_operation(&controllers, &Demote(MaintenanceOrder { request, is_strict: args.strict }))
+            .await
     };
     let report = block_on(async {
         let poller = Polling::new(args.wait);
@@ -125,7 +126,8 @@ pub(super) fn run_demote(args: &DemoteArgs) -> anyhow::Result<ExitCode> {
             return anyhow::Ok(change_report);
         }
         // A warning about the transfer is gone from the report once the leaders have moved.
-        let (stop_check, warnings) = (change_report.stop_check.clone(), change_report.warnings.clone());
+        let (stop_check, warnings) =
+            (change_report.stop_check.clone(), change_report.warnings.clone());
         let unsettled_reason = |report: &DemotionReport| {
             (!report.is_settled()).then(|| "The leaders have not moved yet".into())
         };

@@ -18,7 +18,6 @@ use crate::admin::recovery::stopped_node;
 use crate::format::meta_properties::MetaProperties;
 use crate::ids::Millis;
 use crate::node::{ProcessHooks, ServiceManager, StartedNode};
-use crate::quorum::Quorum;
 use crate::settings::security_keys::SECURITY_KEYS;
 use crate::settings::{Settings, describe_controller, supported_keys};
 use crate::time_and_random::{Clock, RandomSource, SystemClock};
@@ -98,18 +97,7 @@ pub(super) fn run_node(args: &RunArgs, log: &StderrLog) -> anyhow::Result<()> {
         format_storage_with_options(&settings, cluster_id, &options, now, &random)?;
     }
     let opened_directory =
-        format::open(&mut settings, cluster_id, args.release_version.as_deref(), now, &random)?;
-    for note in &settings.notes {
-        tracing::warn!("{note}");
-    }
-    let has_log = Quorum::has_log(&settings.metadata_log_dir);
-    format::lost_log_recovery::check_lost_log(
-        &mut settings,
-        &opened_directory,
-        has_log,
-        now,
-        &random,
-    )?;
+        node::open_directory(&mut settings, cluster_id, args.release_version.as_deref())?;
     opened_directory.lines.iter().for_each(|line| print_or_warn(line));
     let reload = || match load_settings(file, &args.overrides) {
         Ok(settings) => {

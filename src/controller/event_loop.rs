@@ -117,10 +117,7 @@ impl ControllerLoop {
     }
 
     /// Lets decisions see what brokers have reported of their files.
-    pub(crate) fn with_broker_files(
-        mut self,
-        files: watch::Receiver<Arc<ReportedFiles>>,
-    ) -> Self {
+    pub(crate) fn with_broker_files(mut self, files: watch::Receiver<Arc<ReportedFiles>>) -> Self {
         self.broker_files = Some(files);
         self
     }

@@ -8,13 +8,13 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::large_reads::LargeReadQueue;
 use super::operation::{Operation, OperationRun};
-use crate::api::yakt_only::required_acls::ClusterPermissions;
 use crate::api::yakt_only::MaintenanceRequest;
+use crate::api::yakt_only::required_acls::ClusterPermissions;
 use crate::feed::PublishedState;
 use crate::refusal::{self, Refusal};
-use crate::rules::maintenance::demotion_report::DemotionReport;
 use crate::rules::Decision;
 use crate::rules::maintenance::broker_reliability::{BrokerDoubt, BrokerDoubts, RequestMark};
+use crate::rules::maintenance::demotion_report::DemotionReport;
 use crate::rules::maintenance::doubts_for_stop;
 use crate::rules::maintenance::stop_check::{StopCheck, StopReport, is_broker};
 

@@ -75,7 +75,8 @@ impl LocalController {
         decide: impl Fn(&DecisionContext<'_>) -> Decision<T> + Send + 'static,
     ) -> Result<T, Refusal> {
         let source = ChangeSource::BackgroundTask(BackgroundTask::PartitionMoves);
-        let caller = Caller { principal: Arc::default(), host: String::new(), ..Caller::internal() };
+        let caller =
+            Caller { principal: Arc::default(), host: String::new(), ..Caller::internal() };
         decide_in_loop(&*self.mailbox, caller.into(), source, move |ctx| Ok(decide(ctx))).await.1
     }
 }
@@ -197,7 +198,10 @@ impl MoveService {
     }
 
     /// Completes the reassignments of protected topics that have waited for the reports of brokers, if this node leads.
-    async fn complete_deferred_removals(&self, controller: &LocalController) -> Result<(), Refusal> {
+    async fn complete_deferred_removals(
+        &self,
+        controller: &LocalController,
+    ) -> Result<(), Refusal> {
         let state = leader_state(controller)?;
         if state.image.reassigning().next().is_none() {
             return Ok(());

@@ -16,8 +16,8 @@ use super::ChangeSource;
 use super::forwarded_request_codec::{encode_report, encode_result};
 use super::large_reads::LargeReadQueue;
 use super::leader_router::LeaderRouter;
-use super::maintenance_command::{CanStop, Demote, MaintenanceOrder};
 use super::mailbox::Mailbox;
+use super::maintenance_command::{CanStop, Demote, MaintenanceOrder};
 use super::move_service::leader_state;
 use super::read_context::view;
 use crate::api::yakt_only::required_acls::{ClusterPermissions, check_cluster_permissions};
@@ -104,9 +104,7 @@ impl AnyOperation {
             Self::Maintenance(order) if order.request.action == MaintenanceAction::CanStop => {
                 run_operation(CanStop(order), router, caller, source).await
             }
-            Self::Maintenance(order) => {
-                run_operation(Demote(order), router, caller, source).await
-            }
+            Self::Maintenance(order) => run_operation(Demote(order), router, caller, source).await,
         }
     }
 }
@@ -167,7 +165,8 @@ impl<O: Operation> OperationRun<O> {
             decide(&operation, ctx)
         };
         let (offset, result) =
-            decide_in_loop(&*self.router.mailbox, Arc::clone(&self.caller), self.source, step).await;
+            decide_in_loop(&*self.router.mailbox, Arc::clone(&self.caller), self.source, step)
+                .await;
         self.decided_offset.store(offset, Ordering::Relaxed);
         result
     }
@@ -206,9 +205,10 @@ pub(super) async fn decide_in_loop<T: Send + 'static>(
     let Ok(reply) = mailbox.submit(request, caller, source, 0).await else {
         return (0, Err(refusal::outcome_unknown()));
     };
-    let value = reply.result.map_err(|(refusal, _)| refusal).and_then(|response| {
-        response.into_any().downcast::<T>().map_err(|_| refusal::internal())
-    });
+    let value = reply
+        .result
+        .map_err(|(refusal, _)| refusal)
+        .and_then(|response| response.into_any().downcast::<T>().map_err(|_| refusal::internal()));
     (reply.offset, value.map(|value| *value))
 }
 

@@ -251,8 +251,13 @@ impl BatchLogLine {
             (origin_records, remaining_records) =
                 remaining_records.split_at_checked(*count as usize)?;
             let since_offset = if origin.source == ChangeSource::Http { first_offset } else { 0 };
-            let changes =
-                describe_changes_by(super::change_author(origin), since_offset, origin_records, &names, Some(&mut previous_state));
+            let changes = describe_changes_by(
+                super::change_author(origin),
+                since_offset,
+                origin_records,
+                &names,
+                Some(&mut previous_state),
+            );
             let last_offset = first_offset + i64::from(*count) - 1;
             let mut line = Self {
                 first_offset,

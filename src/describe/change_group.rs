@@ -241,6 +241,9 @@ mod tests {
         [2, 0, 1]
             .into_iter()
             .for_each(|partition| group.add_move(partition, "replicas 1,2".to_owned()));
-        assert_eq!(group.into_description(ChangeAuthor::Other).text, "orders-{0,1,2}: replicas 1,2");
+        assert_eq!(
+            group.into_description(ChangeAuthor::Other).text,
+            "orders-{0,1,2}: replicas 1,2"
+        );
     }
 }

@@ -249,8 +249,12 @@ impl ChangeDescriber<'_, '_> {
         let is_new = is_topic && self.group_indexes.contains_key(&("topic.create", name.clone()));
         let group = match (is_new, value) {
             (true, _) => self.get_or_add_group("topic.create", name),
-            (false, Some(_)) => self.get_or_add_group("config.set", &config_group_key(resource, key)),
-            (false, None) => self.get_or_add_group("config.unset", &config_group_key(resource, key)),
+            (false, Some(_)) => {
+                self.get_or_add_group("config.set", &config_group_key(resource, key))
+            }
+            (false, None) => {
+                self.get_or_add_group("config.unset", &config_group_key(resource, key))
+            }
         };
         group.stored_feature = StoredFeature::of(resource, key);
         if group.stored_feature.is_some() {
@@ -296,5 +300,6 @@ impl ChangeDescriber<'_, '_> {
 
 /// What the configuration values of one group have in common. The state of each feature is a group of its own.
 fn config_group_key(resource: &ConfigResource, key: &str) -> String {
-    StoredFeature::of(resource, key).map_or_else(|| config_key(resource), |feature| format!("{feature:?}"))
+    StoredFeature::of(resource, key)
+        .map_or_else(|| config_key(resource), |feature| format!("{feature:?}"))
 }

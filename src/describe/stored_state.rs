@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use super::ChangeDescription;
 use super::change_group::{ChangeGroup, many};
 use crate::rules::moves::intent::{
-    DECOMMISSION, EPOCHS, FACTORS, LAST_OPERATION, LIMITED_REBALANCE, MoveIntent, PAUSED, REBALANCE,
-    SAVED_RATES, THROTTLE, parse_entry, parse_factor, parse_rebalance,
+    DECOMMISSION, EPOCHS, FACTORS, LAST_OPERATION, LIMITED_REBALANCE, MoveIntent, PAUSED,
+    REBALANCE, SAVED_RATES, THROTTLE, parse_entry, parse_factor, parse_rebalance,
 };
 use crate::rules::moves::report::size_text;
 use crate::rules::moves::summary::{MoveSummary, OperationKind};
@@ -127,7 +127,9 @@ impl ChangeGroup {
             true if has(SAVED_RATES) && self.action == "config.set" => {
                 "saved the replication throttle of all brokers until the moves end".to_owned()
             }
-            true if has(SAVED_RATES) => "restored the replication throttle of all brokers".to_owned(),
+            true if has(SAVED_RATES) => {
+                "restored the replication throttle of all brokers".to_owned()
+            }
             true => "updated the state of moves".to_owned(),
         }
     }
@@ -181,19 +183,26 @@ fn decommission_phrases(
     if ended_brokers.is_empty() && new_value.is_none() {
         phrases.push(format!("{ended} the decommission"));
     }
-    phrases.extend(ended_brokers.iter().map(|id| format!("{ended} the decommission of broker {}", id.0)));
+    phrases.extend(
+        ended_brokers.iter().map(|id| format!("{ended} the decommission of broker {}", id.0)),
+    );
     phrases
 }
 
 fn rebalance_name(value: Option<&str>) -> String {
     let (rebalance, limits) = value.and_then(parse_rebalance).unzip();
     let rebalance_limits = limits.unwrap_or_default();
-    OperationKind::Rebalance.describe(&MoveIntent { rebalance, rebalance_limits, ..Default::default() })
+    OperationKind::Rebalance.describe(&MoveIntent {
+        rebalance,
+        rebalance_limits,
+        ..Default::default()
+    })
 }
 
 fn summary_phrase(summary: &MoveSummary) -> String {
     let MoveSummary { operation, partitions_moved, leader_changes, seconds, .. } = summary;
-    let verb = if summary.is_cancelled { "noted the result of the cancelled" } else { "completed the" };
+    let verb =
+        if summary.is_cancelled { "noted the result of the cancelled" } else { "completed the" };
     let (moves, leaders) = (many(*partitions_moved, "partition"), many(*leader_changes, "leader"));
     let since = if summary.is_partial { " since the last failover" } else { "" };
     format!("{verb} {operation}: moved {moves} and {leaders} in {seconds} s{since}")
@@ -238,21 +247,66 @@ mod tests {
         let steps = [
             (Operator, FACTORS, Some(&*big), "requested replication factor 2 for big"),
             (Operator, FACTORS, Some(&*both), "requested replication factor 3 for small"),
-            (Operator, FACTORS, Some(&*big), "cancelled the change of the replication factor of small"),
+            (
+                Operator,
+                FACTORS,
+                Some(&*big),
+                "cancelled the change of the replication factor of small",
+            ),
             (MoveTask, FACTORS, None, "[ended the change of the replication factor of big]"),
-            (Operator, DECOMMISSION, Some("3;to=7"), "requested the decommission of broker 3, with broker 7 in its place"),
+            (
+                Operator,
+                DECOMMISSION,
+                Some("3;to=7"),
+                "requested the decommission of broker 3, with broker 7 in its place",
+            ),
             (Operator, DECOMMISSION, None, "cancelled the decommission of broker 3"),
             (MoveTask, EPOCHS, Some("3:120"), "[updated the list of decommissioned brokers]"),
-            (Operator, LIMITED_REBALANCE, Some("*;leaders-only;exclude=a"), "requested a rebalance of leaders except a"),
+            (
+                Operator,
+                LIMITED_REBALANCE,
+                Some("*;leaders-only;exclude=a"),
+                "requested a rebalance of leaders except a",
+            ),
             (Operator, LIMITED_REBALANCE, None, "cancelled the rebalance of leaders except a"),
-            (MoveTask, PAUSED, Some("a move was cancelled"), "paused the moves: a move was cancelled"),
+            (
+                MoveTask,
+                PAUSED,
+                Some("a move was cancelled"),
+                "paused the moves: a move was cancelled",
+            ),
             (Operator, PAUSED, None, "resumed the moves"),
             (Operator, THROTTLE, Some("80000000"), "limited the moves to 80.0 MB/s"),
-            (MoveTask, SAVED_RATES, Some("/"), "[saved the replication throttle of all brokers until the moves end]"),
-            (MoveTask, LAST_OPERATION, Some(complete), "completed the decommission of broker 3: moved 5 partitions and 1 leader in 8 s"),
-            (MoveTask, LAST_OPERATION, Some(cancelled), "[noted the result of the cancelled rebalance: moved 0 partitions and 0 leaders in 8 s]"),
-            (Operator, "yakt.policy.p.protect", Some("true"), "set in the topic policy: p.protect = true (was not set)"),
-            (Operator, "yakt.policy.p.protect", None, "removed from the topic policy: p.protect (was true)"),
+            (
+                MoveTask,
+                SAVED_RATES,
+                Some("/"),
+                "[saved the replication throttle of all brokers until the moves end]",
+            ),
+            (
+                MoveTask,
+                LAST_OPERATION,
+                Some(complete),
+                "completed the decommission of broker 3: moved 5 partitions and 1 leader in 8 s",
+            ),
+            (
+                MoveTask,
+                LAST_OPERATION,
+                Some(cancelled),
+                "[noted the result of the cancelled rebalance: moved 0 partitions and 0 leaders in 8 s]",
+            ),
+            (
+                Operator,
+                "yakt.policy.p.protect",
+                Some("true"),
+                "set in the topic policy: p.protect = true (was not set)",
+            ),
+            (
+                Operator,
+                "yakt.policy.p.protect",
+                None,
+                "removed from the topic policy: p.protect (was true)",
+            ),
             (Operator, "yakt.protected.big", Some("true"), "protected big"),
             (Operator, "yakt.demoted.1", Some("true;request=1"), "demoted broker 1"),
         ];
@@ -271,7 +325,11 @@ mod tests {
         for (author, value, text) in [
             (MoveTask, Some("0:2,0:2147483647"), "[throttled the running moves of big]"),
             (MoveTask, None, "[ended the throttle of the moves of big]"),
-            (Operator, Some("0:2"), "big: leader.replication.throttled.replicas = 0:2 (was not set)"),
+            (
+                Operator,
+                Some("0:2"),
+                "big: leader.replication.throttled.replicas = 0:2 (was not set)",
+            ),
         ] {
             assert_eq!(write(&mut cluster, author, vec![record(&topic, LEADER_LIST, value)]), text);
         }
@@ -288,7 +346,9 @@ mod tests {
         assert_eq!(diff_states(&image_before, &cluster.image), []);
 
         cluster.write_records([record(&OWN_RESOURCE, REBALANCE, Some("*"))]);
-        let [change] = &diff_states(&image_before, &cluster.image)[..] else { panic!("one change") };
+        let [change] = &diff_states(&image_before, &cluster.image)[..] else {
+            panic!("one change")
+        };
         assert_eq!((change.action, &*change.text), ("config.set", "requested a rebalance"));
         assert_eq!(change.key, crate::describe::resource_name_format::config_key(&defaults));
         assert_eq!(change.values[REBALANCE].as_deref(), Some("*"));

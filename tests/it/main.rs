@@ -11,6 +11,7 @@ mod command_permissions;
 mod controller_listeners;
 mod damaged_storage;
 mod decisions;
+mod embedded;
 mod escaped_output;
 mod fetches;
 mod golden;

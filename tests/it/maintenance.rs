@@ -123,15 +123,26 @@ fn strict_check_refuses_a_stop_with_a_warning() {
     populate_cluster(&node);
     let status = |line| run_yakt(root.path(), &node, line).0;
     assert_eq!(status("can-stop 101 --strict"), 0);
-    let request = requests::set_config_request(requests::TOPIC, "orders", "min.insync.replicas", "3");
+    let request =
+        requests::set_config_request(requests::TOPIC, "orders", "min.insync.replicas", "3");
     assert_eq!(node.send_request(&request, 1).responses[0].error_code, 0);
-    let lines = ["can-stop 101", "can-stop 101 --strict", "demote 101 --if-can-stop --strict", "demote 101 --yes --strict"];
+    let lines = [
+        "can-stop 101",
+        "can-stop 101 --strict",
+        "demote 101 --if-can-stop --strict",
+        "demote 101 --yes --strict",
+    ];
     assert_eq!(lines.map(status), [0, 2, 2, 1]);
-    let can_stop = |query| node.get_json(&format!("/v1/brokers/101/can-stop?{query}"))["can_stop"].clone();
+    let can_stop =
+        |query| node.get_json(&format!("/v1/brokers/101/can-stop?{query}"))["can_stop"].clone();
     assert_eq!(["strict=false", "strict=true"].map(can_stop), [true, false]);
     assert_eq!(http_request(&node, "GET", "/v1/brokers/101/can-stop?strict=1", "").0, 400);
-    let demote = |query| http_request(&node, "POST", &format!("/v1/brokers/101/demote?{query}"), "").0;
-    assert_eq!(["strict=true", "if_can_stop=true&strict=true", "if_can_stop=true"].map(demote), [400, 409, 200]);
+    let demote =
+        |query| http_request(&node, "POST", &format!("/v1/brokers/101/demote?{query}"), "").0;
+    assert_eq!(
+        ["strict=true", "if_can_stop=true&strict=true", "if_can_stop=true"].map(demote),
+        [400, 409, 200]
+    );
 }
 
 #[test]
@@ -140,7 +151,8 @@ fn host_that_has_just_failed_gets_no_yes_and_no_protected_partition() {
     let node = start_standalone(root.path(), "info", "broker.session.timeout.ms=600000\n");
     let cluster_id = node.get_json("/v1/cluster")["cluster_id"].as_str().unwrap().to_owned();
     let heartbeats = [101, 102].map(|id| {
-        let registration = requests::broker_registration(id, &cluster_id, yakt::ids::Uuid::from_u128(id as u128));
+        let registration =
+            requests::broker_registration(id, &cluster_id, yakt::ids::Uuid::from_u128(id as u128));
         BrokerHeartbeatRequest::default()
             .with_broker_id(id.into())
             .with_broker_epoch(node.send_request(&registration, 4).broker_epoch)
@@ -152,7 +164,9 @@ fn host_that_has_just_failed_gets_no_yes_and_no_protected_partition() {
         std::thread::scope(|scope| {
             scope.spawn(|| {
                 while !is_done.load(Ordering::Relaxed) {
-                    heartbeats[..count].iter().for_each(|heartbeat| _ = node.send_request(heartbeat, 1));
+                    heartbeats[..count]
+                        .iter()
+                        .for_each(|heartbeat| _ = node.send_request(heartbeat, 1));
                     std::thread::sleep(Duration::from_millis(50));
                 }
             });
@@ -164,7 +178,8 @@ fn host_that_has_just_failed_gets_no_yes_and_no_protected_partition() {
     heartbeats.iter().for_each(|heartbeat| assert!(!node.send_request(heartbeat, 1).is_fenced));
     let topic = &node.send_request(&requests::create_topic_request("orders", 1, 2), 7).topics[0];
     assert_eq!(topic.error_code, 0);
-    let mut protect = yakt_command(root.path(), &["policy", node.kafka_address(), "--protect", "orders"]);
+    let mut protect =
+        yakt_command(root.path(), &["policy", node.kafka_address(), "--protect", "orders"]);
     successful_stdout(protect.output().unwrap());
     assert_eq!(run_with_brokers(2, "can-stop 101 --wait 1m").0, 0);
 

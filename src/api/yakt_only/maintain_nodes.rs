@@ -14,10 +14,10 @@ use crate::ids::{BrokerId, Millis, Uuid};
 use crate::image::Image;
 use crate::records::Record;
 use crate::refusal::{self, Refusal, invalid_request};
+use crate::rules::maintenance::broker_reliability::{BrokerDoubt, BrokerDoubts, RequestMark};
 use crate::rules::maintenance::demotion_report::DemotionReport;
 use crate::rules::maintenance::demotions::{DemotionState, Demotions};
 use crate::rules::maintenance::stop_check::{StopCheck, StopReport, is_broker, is_controller};
-use crate::rules::maintenance::broker_reliability::{BrokerDoubt, BrokerDoubts, RequestMark};
 use crate::rules::maintenance::{doubts_for_stop, unresponsive_brokers};
 use crate::rules::moves::intent::MoveIntent;
 use crate::rules::{Decision, DecisionContext, ReadContext};
@@ -94,9 +94,10 @@ impl MaintenanceRequest {
         let demotions = Demotions::of(image);
         match self.action {
             MaintenanceAction::CanStop => true,
-            MaintenanceAction::DemoteIfCanStop(request_id) => {
-                !self.nodes.iter().all(|id| demotions.is_demoted_by_request(BrokerId(*id), request_id))
-            }
+            MaintenanceAction::DemoteIfCanStop(request_id) => !self
+                .nodes
+                .iter()
+                .all(|id| demotions.is_demoted_by_request(BrokerId(*id), request_id)),
             _ => false,
         }
     }
@@ -161,7 +162,9 @@ impl MaintenanceRequest {
             return Ok(Decision::answer(liveness));
         }
         let decision = self.change_demotions(ctx, RequestMark::NONE, false)?;
-        Ok(decision.map(|refusal| refusal.map_or(liveness, |report| YaktResponse::StopCheck(Box::new(report)))))
+        Ok(decision.map(|refusal| {
+            refusal.map_or(liveness, |report| YaktResponse::StopCheck(Box::new(report)))
+        }))
     }
 
     /// Makes the change of a request that arrived at `request`. The response is the check that has refused it, if one has.

@@ -74,7 +74,9 @@ pub(crate) async fn get_stop_report(
     CheckedExtractor(Query(query)): CheckedExtractor<Query<CanStopQuery>>,
 ) -> Result<JsonReply<StopReport>, HttpError> {
     let request = maintenance_request(parse_ids(&ids)?, MaintenanceAction::CanStop);
-    context.send_operation(CanStop(MaintenanceOrder { request, is_strict: query.strict }), &client).await
+    context
+        .send_operation(CanStop(MaintenanceOrder { request, is_strict: query.strict }), &client)
+        .await
 }
 
 /// `GET /v1/brokers/{id}/demote`.
@@ -114,7 +116,9 @@ pub(crate) async fn change_demotion(
     };
     let request =
         MaintenanceRequest { is_dry_run, ..maintenance_request(parse_ids(&ids)?, action) };
-    context.send_operation(Demote(MaintenanceOrder { request, is_strict: query.strict }), &client).await
+    context
+        .send_operation(Demote(MaintenanceOrder { request, is_strict: query.strict }), &client)
+        .await
 }
 
 fn maintenance_request(nodes: Vec<i32>, action: MaintenanceAction) -> MaintenanceRequest {

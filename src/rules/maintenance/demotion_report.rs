@@ -112,7 +112,8 @@ impl BrokerDemotion {
             let can_move = match state {
                 DemotionState::None => break,
                 DemotionState::Demoted if partition.leader() == Some(id) => {
-                    let moves_to_elr = dropped_follower(partition, demotions, is_candidate).is_some();
+                    let moves_to_elr =
+                        dropped_follower(partition, demotions, is_candidate).is_some();
                     elr_count += usize::from(moves_to_elr);
                     moves_to_elr || next_leader(image, partition, is_candidate).is_some()
                 }

@@ -75,8 +75,8 @@ pub fn transfer_leaders(
                 change
             } else if !is_returning && partition.leader() == Some(broker) {
                 next_leader(image, partition, is_candidate)
-.or_else(|| dropped_follower(partition, demotions, is_candidate))
-.and_then(elect)
+                    .or_else(|| dropped_follower(partition, demotions, is_candidate))
+                    .and_then(elect)
             } else {
                 None
             };
@@ -137,7 +137,11 @@ pub(super) fn is_displaced_preferred_leader(
 }
 
 /// Whether this broker is registered, and has the directory of its replica.
-pub(super) fn has_online_directory(image: &Image, partition: PartitionView<'_>, broker: BrokerId) -> bool {
+pub(super) fn has_online_directory(
+    image: &Image,
+    partition: PartitionView<'_>,
+    broker: BrokerId,
+) -> bool {
     let index = partition.replicas().iter().position(|id| *id == broker);
     let directory = index.and_then(|index| partition.directories().get(index).copied());
     image

@@ -53,7 +53,8 @@ impl DeferredRemovals {
     pub fn find(image: &Image, is_doubted: impl Fn(BrokerId) -> bool) -> Self {
         let waits_for_broker = |partition: PartitionView<'_>| {
             let (adding, removing) = (partition.adding(), partition.removing());
-            let end = reassignment::complete(&partition.replicas(), adding, removing, &partition.isr())?;
+            let end =
+                reassignment::complete(&partition.replicas(), adding, removing, &partition.isr())?;
             Some((end.isr.into_iter().any(&is_doubted), (partition.topic_id(), partition.index())))
         };
         let mut partitions: Vec<_> = image.reassigning().filter_map(waits_for_broker).collect();

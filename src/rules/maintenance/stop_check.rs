@@ -124,7 +124,11 @@ impl StopCheck<'_> {
     }
 
     /// The same, with the causes for which the unresponsive brokers count as stopped.
-    pub(crate) fn report_with_causes(&self, view: &ReadContext<'_>, doubts: &BrokerDoubts) -> StopReport {
+    pub(crate) fn report_with_causes(
+        &self,
+        view: &ReadContext<'_>,
+        doubts: &BrokerDoubts,
+    ) -> StopReport {
         let nodes = self.nodes.iter().copied();
         let brokers: Vec<_> = nodes.clone().filter(|id| is_broker(view.image, *id)).collect();
         let StopImpact {
@@ -150,7 +154,10 @@ impl StopCheck<'_> {
         }
         report.reasons.extend(blocking_partitions.impact_messages("", ""));
         report.reasons.extend((reassigning_count > 0).then(|| {
-            format!("For {} that happens when a running reassignment completes", partitions_text(reassigning_count))
+            format!(
+                "For {} that happens when a running reassignment completes",
+                partitions_text(reassigning_count)
+            )
         }));
         let mut brokers_by_cause = BTreeMap::<_, Vec<_>>::new();
         for id in assumed_stopped_brokers {
@@ -219,7 +226,8 @@ impl StopCheck<'_> {
             ids.sort_unstable();
             ids
         });
-        let stopped_brokers = StoppedBrokers { requested: brokers, demoted: &demoted, unreliable: &unreliable };
+        let stopped_brokers =
+            StoppedBrokers { requested: brokers, demoted: &demoted, unreliable: &unreliable };
         let min_isrs = MinIsrLookup::of(view);
         let authorizer = RequestAuthorizer::of(view, ApiKey::Metadata);
         // The partitions of a topic mostly follow each other.

@@ -139,7 +139,11 @@ impl ReplicaShortfall {
         min_isr: usize,
     ) -> Self {
         Self {
-            effect: if isr_after.is_empty() { StopEffect::Offline } else { StopEffect::UnderMinIsr },
+            effect: if isr_after.is_empty() {
+                StopEffect::Offline
+            } else {
+                StopEffect::UnderMinIsr
+            },
             is_blocking: isr_after.len() + 1 < replica_count,
             is_after_reassignment: false,
             isr,

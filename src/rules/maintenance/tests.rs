@@ -1,13 +1,17 @@
 //! Demotions and checks of stops on a cluster in memory.
 
-use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
-use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, ElectLeadersRequest, TopicName};
+use kafka_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use kafka_protocol::messages::{
+    AlterPartitionReassignmentsRequest, ElectLeadersRequest, TopicName,
+};
 
 use super::broker_reliability::{BrokerDoubt, RequestMark, check_broker};
-use super::doubts_for_stop;
-use super::protected_replicas::DeferredRemovals;
 use super::demotions::{DemotionState, Demotions};
+use super::doubts_for_stop;
 use super::leader_transfer::{TransferCursor, transfer_leaders};
+use super::protected_replicas::DeferredRemovals;
 use super::stop_check::{AFFECTED_LISTED_MAX, StopReport};
 use crate::api::yakt_only::{
     MaintenanceAction, MaintenanceRequest, MovesAction, MovesRequest, YaktRequest, YaktResponse,
@@ -16,8 +20,6 @@ use crate::features::ELR_VERSION;
 use crate::ids::{BrokerId, ConfigResource, DivergedBroker, ReplicaState, Uuid, Voter};
 use crate::image::{BrokerRegistration, PartitionCursor};
 use crate::records::{NoOpRecord, RegisterControllerRecord};
-use crate::rules::policy::protection_key;
-use crate::rules::stored_features::StoredState;
 use crate::refusal::Refusal;
 use crate::rules::configs::MIN_INSYNC_REPLICAS;
 use crate::rules::leader_eligibility::LeaderEligibility;
@@ -25,9 +27,12 @@ use crate::rules::moves::MoveContext;
 use crate::rules::moves::intent::MoveIntent;
 use crate::rules::moves::scheduler::MoveScheduler;
 use crate::rules::periodic_tasks::{ELECTIONS_PER_RUN_MAX, elect_preferred};
+use crate::rules::policy::protection_key;
+use crate::rules::stored_features::StoredState;
 use crate::rules::test_cluster::{NODE, TestCluster, broker_ids, raw_ids, topic_id};
 use crate::rules::{
-    BrokerChangePlan, Decision, DisconnectedBroker, LeaderSoftState, SoftStateChange, broker_changes, new_partitions,
+    BrokerChangePlan, Decision, DisconnectedBroker, LeaderSoftState, SoftStateChange,
+    broker_changes, new_partitions,
 };
 
 const NONE: [&str; 0] = [];
@@ -487,12 +492,16 @@ fn doubt(cluster: &TestCluster, id: i32, request: RequestMark) -> Option<BrokerD
 fn strict_report(cluster: &TestCluster, nodes: &[i32]) -> StopReport {
     let ctx = cluster.decision_context(0);
     let doubts = doubts_for_stop(&ctx, RequestMark::NONE);
-    maintenance_request(nodes, MaintenanceAction::CanStop).stop_report(&ctx, &doubts, ctx.now, true).unwrap()
+    maintenance_request(nodes, MaintenanceAction::CanStop)
+        .stop_report(&ctx, &doubts, ctx.now, true)
+        .unwrap()
 }
 
 fn reassign(cluster: &mut TestCluster, topic: &'static str, target: Option<&[i32]>) {
     let partition = ReassignablePartition::default().with_replicas(target.map(broker_ids));
-    let topic = ReassignableTopic::default().with_name(TopicName(topic.into())).with_partitions(vec![partition]);
+    let topic = ReassignableTopic::default()
+        .with_name(TopicName(topic.into()))
+        .with_partitions(vec![partition]);
     let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
     assert_eq!(cluster.send_request(&request, 0).responses[0].partitions[0].error_code, 0);
 }
@@ -505,7 +514,8 @@ fn set_protection(cluster: &mut TestCluster, topic: &str, is_protected: bool) {
 
 /// The replicas of the first partition after a run of the task.
 fn complete_removals(cluster: &mut TestCluster, topic: &str) -> Vec<i32> {
-    let decision = DeferredRemovals::find(&cluster.image, |_| false).decide(&cluster.decision_context(0));
+    let decision =
+        DeferredRemovals::find(&cluster.image, |_| false).decide(&cluster.decision_context(0));
     cluster.apply_decision(decision);
     raw_ids(&cluster.image.partition(topic_id(topic), 0).unwrap().replicas())
 }
@@ -520,12 +530,18 @@ fn broker_counts_only_after_later_heartbeat_with_current_offset() {
     let offset = cluster.image.end_offset();
     cluster.write_records([NoOpRecord {}]);
     for request in [unstored, RequestMark::stored_at(offset)] {
-        assert_eq!([1, 2].map(|id| doubt(&cluster, id, request)), [Some(BrokerDoubt::NoReportYet); 2]);
+        assert_eq!(
+            [1, 2].map(|id| doubt(&cluster, id, request)),
+            [Some(BrokerDoubt::NoReportYet); 2]
+        );
     }
     report_offset(&mut cluster, 2, offset - 2);
     assert_eq!(doubt(&cluster, 2, unstored), Some(BrokerDoubt::NoReportYet));
     cluster.receive_heartbeat(2);
-    assert_eq!([unstored, RequestMark::stored_at(offset)].map(|request| doubt(&cluster, 2, request)), [None; 2]);
+    assert_eq!(
+        [unstored, RequestMark::stored_at(offset)].map(|request| doubt(&cluster, 2, request)),
+        [None; 2]
+    );
 }
 
 #[test]
@@ -571,7 +587,8 @@ fn stalled_broker_counts_as_stopped_and_is_elected_last() {
     assert_eq!(reasons[1], "Counted as stopped (its metadata stands still): broker 2");
     assert!(stop_report(&mut cluster, &[2]).can_stop);
     assert_eq!(run_leader_transfer(&mut cluster), ["a-0 leader=3", "a-2 leader=3"]);
-    let leader = |cluster: &TestCluster| cluster.image.partition(topic_id("a"), 0).unwrap().leader();
+    let leader =
+        |cluster: &TestCluster| cluster.image.partition(topic_id("a"), 0).unwrap().leader();
     run_plan(&mut cluster, 3, BrokerChangePlan::fence);
     assert_eq!(leader(&cluster), Some(BrokerId(1)), "a demoted broker comes before it");
     run_plan(&mut cluster, 1, BrokerChangePlan::fence);
@@ -586,10 +603,15 @@ fn leader_that_dropped_its_followers_can_stop_and_hands_over_to_the_elr() {
     assert!(!strict_report(&cluster, &[1]).can_stop);
     let reasons = stop_report(&mut cluster, &[1, 2]).reasons;
     assert_eq!(reasons, ["3 partitions would be below min.insync.replicas"]);
-    let preview = maintenance_request(&[1], MaintenanceAction::Demote).preview(&cluster.decision_context(0)).unwrap();
+    let preview = maintenance_request(&[1], MaintenanceAction::Demote)
+        .preview(&cluster.decision_context(0))
+        .unwrap();
     assert_eq!((preview.brokers[0].moving_count, preview.warnings), (2, report.warnings));
     let mut cluster = demote_brokers(cluster, &[1]);
-    assert_eq!(run_leader_transfer(&mut cluster), ["a-0 isr=[2] leader=2 elr=[1, 3]", "a-2 leader=3"]);
+    assert_eq!(
+        run_leader_transfer(&mut cluster),
+        ["a-0 isr=[2] leader=2 elr=[1, 3]", "a-2 leader=3"]
+    );
 }
 
 /// Such a replica catches up by itself, and the leader has records with `acks=1` that it lacks.
@@ -608,7 +630,10 @@ fn demotion_does_not_hand_over_to_an_elr_member_that_was_down() {
 fn replica_that_catches_up_is_needed_below_the_minimum() {
     let mut cluster = three_broker_cluster().with_partition_state("a", 0, &[1], 1, &[]);
     let report = stop_report(&mut cluster, &[3]);
-    assert_eq!((report.can_stop, report.blocking_count, report.partitions[0].partition), (false, 1, 0));
+    assert_eq!(
+        (report.can_stop, report.blocking_count, report.partitions[0].partition),
+        (false, 1, 0)
+    );
     stall_metadata(&mut cluster, 3);
     assert!(stop_report(&mut cluster, &[3]).can_stop, "it needs the restart");
 }
@@ -616,9 +641,11 @@ fn replica_that_catches_up_is_needed_below_the_minimum() {
 #[test]
 fn stop_check_uses_the_minimum_of_the_partitions_brokers() {
     let cluster = TestCluster::new().with_feature(ELR_VERSION, 0).with_brokers(4);
-    let mut cluster = cluster
-        .with_topic("a", &[&[1, 2, 4], &[1, 2, 3], &[1, 4, 2]])
-        .with_config(ConfigResource::broker(BrokerId(3)), MIN_INSYNC_REPLICAS, "2");
+    let mut cluster = cluster.with_topic("a", &[&[1, 2, 4], &[1, 2, 3], &[1, 4, 2]]).with_config(
+        ConfigResource::broker(BrokerId(3)),
+        MIN_INSYNC_REPLICAS,
+        "2",
+    );
     let report = stop_report(&mut cluster, &[1, 2]);
     let [partition] = &report.partitions[..] else { panic!("{report:?}") };
     assert_eq!((report.can_stop, partition.partition, partition.min_isr), (false, 1, 2));
@@ -653,12 +680,19 @@ fn stop_check_includes_the_result_of_a_running_reassignment() {
 
 #[test]
 fn protected_topic_loses_replicas_only_after_the_others_have_reported() {
-    let mut cluster = TestCluster::new().with_brokers(3).with_topic("a", &[&[1, 2, 3]]).with_topic("b", &[&[1, 2]]);
+    let mut cluster = TestCluster::new()
+        .with_brokers(3)
+        .with_topic("a", &[&[1, 2, 3]])
+        .with_topic("b", &[&[1, 2]]);
     set_protection(&mut cluster, "a", true);
     receive_all_heartbeats(&mut cluster);
     reassign(&mut cluster, "a", Some(&[1, 2]));
     reassign(&mut cluster, "b", Some(&[1]));
-    assert_eq!(raw_ids(&cluster.image.partition(topic_id("b"), 0).unwrap().replicas()), [1], "as in Kafka");
+    assert_eq!(
+        raw_ids(&cluster.image.partition(topic_id("b"), 0).unwrap().replicas()),
+        [1],
+        "as in Kafka"
+    );
     cluster.receive_heartbeat(1);
     assert_eq!(complete_removals(&mut cluster, "a"), [1, 2, 3]);
     cluster.soft_state = LeaderSoftState::begin(&cluster.image, cluster.ticks);

@@ -32,7 +32,12 @@ impl Operation {
 
     fn lower_factor(mut self, factor: i16) -> Self {
         let topics = vec!["a".to_owned()];
-        let action = MovesAction::ChangeReplicationFactor { topics, factor, allows_fewer_racks: false, is_forced: true };
+        let action = MovesAction::ChangeReplicationFactor {
+            topics,
+            factor,
+            allows_fewer_racks: false,
+            is_forced: true,
+        };
         self.send_request(action, None);
         self
     }
@@ -40,7 +45,8 @@ impl Operation {
 
 #[test]
 fn decommission_does_not_leave_a_partition_to_brokers_that_may_stop() {
-    let mut op = Operation::with_partition(&[1, 3]).approve_stop(1).approve_stop(2).decommission(&[3]);
+    let mut op =
+        Operation::with_partition(&[1, 3]).approve_stop(1).approve_stop(2).decommission(&[3]);
     let report = op.run_until_done();
     assert_eq!((report.state, op.replicas(0)), (MoveState::Waiting, vec![1, 3]));
     assert!(report.reasons[0].contains("until the demotion of broker 1 ends"), "{report:?}");
@@ -59,8 +65,9 @@ fn demotion_without_a_check_delays_no_move() {
 
 #[test]
 fn lower_factor_waits_for_the_end_of_an_approved_stop() {
-    let op = Operation::with_partition(&[1, 2, 3])
-        .edit_cluster(|cluster| cluster.with_config(ConfigResource::topic("a"), MIN_INSYNC_REPLICAS, "2"));
+    let op = Operation::with_partition(&[1, 2, 3]).edit_cluster(|cluster| {
+        cluster.with_config(ConfigResource::topic("a"), MIN_INSYNC_REPLICAS, "2")
+    });
     let mut op = op.approve_stop(1).lower_factor(2);
     op.run_until_done();
     assert_eq!(op.replicas(0).len(), 3);
@@ -86,7 +93,8 @@ fn copy_waits_for_a_silent_destination_and_names_it() {
     let mut op = Operation::with_partition(&[1, 3]).decommission(&[3]);
     op.silent_brokers = vec![2];
     op.run_until_done();
-    op.scheduler.set_broker_doubts(broker_doubts(&op.cluster.decision_context(0), RequestMark::NONE));
+    op.scheduler
+        .set_broker_doubts(broker_doubts(&op.cluster.decision_context(0), RequestMark::NONE));
     assert_eq!(op.run_round().reasons, ["a-0 waits for broker 2 (no recent heartbeat)"]);
     assert_eq!(op.replicas(0), [1, 3]);
 }
@@ -110,13 +118,16 @@ fn protected_topic_is_not_copied_to_a_broker_with_shorter_retention() {
         let cluster = cluster.with_config(ConfigResource::cluster(), "log.retention.ms", "600000");
         cluster.with_config(ConfigResource::broker(BrokerId(2)), "log.retention.ms", "1000")
     });
-    let record = StoredState::of(&op.cluster.image).change(&protection_key("a"), Some("true".to_owned()));
+    let record =
+        StoredState::of(&op.cluster.image).change(&protection_key("a"), Some("true".to_owned()));
     op.cluster.write_records(record);
     let mut op = op.decommission(&[3]);
     let report = op.run_until_done();
     assert_eq!((report.state, op.replicas(0)), (MoveState::Blocked, vec![1, 3]));
     assert!(report.notes.iter().any(|note| note.contains("retention.ms")), "{report:?}");
-    let mut op = op.edit_cluster(|cluster| cluster.with_config(ConfigResource::topic("a"), "retention.ms", "600000"));
+    let mut op = op.edit_cluster(|cluster| {
+        cluster.with_config(ConfigResource::topic("a"), "retention.ms", "600000")
+    });
     op.run_until_done();
     assert_eq!(op.cluster.image.replica_count(BrokerId(3)), 0);
 }

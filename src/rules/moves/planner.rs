@@ -21,9 +21,9 @@ use super::{
 };
 use crate::ids::{BrokerId, TopicId};
 use crate::image::PartitionView;
-use crate::rules::maintenance::min_isr_lookup::MinIsrLookup;
 use crate::rules::leader_eligibility::offline_replicas;
 use crate::rules::maintenance::demotions::Demotions;
+use crate::rules::maintenance::min_isr_lookup::MinIsrLookup;
 use crate::rules::reassignment::target_replicas;
 
 /// A partition below the mean size divided by this is placed by count, because its bytes hardly change the order of the
@@ -102,7 +102,8 @@ fn plan_rebalance(
         let name = partition.topic_name();
         let position = positions.next();
         last_topic.take_if(|(topic, ..)| *topic != key.0);
-        let (_, is_included) = *last_topic.get_or_insert_with(|| (key.0, ctx.intent.rebalances(name)));
+        let (_, is_included) =
+            *last_topic.get_or_insert_with(|| (key.0, ctx.intent.rebalances(name)));
         let min_isr = min_isrs.get(partition.topic(), &partition.replicas());
         replicas_to_replace
             .extend(offline_replicas(image, partition).filter_map(|(id, _)| Some((position?, id))));

@@ -23,7 +23,9 @@ impl RefusedCopies {
         let mut guard = PolicyGuard::of(ctx);
         let earlier_copies = self.0.iter().map(|(key, (replicas, _))| (*key, replicas));
         let new_copies = moves.iter().flat_map(|planned_move| {
-            planned_move.adding().map(move |id| ((planned_move.partition.0, id), &planned_move.from))
+            planned_move
+                .adding()
+                .map(move |id| ((planned_move.partition.0, id), &planned_move.from))
         });
         let refusals = earlier_copies.chain(new_copies).filter_map(|((topic, id), replicas)| {
             let name = ctx.image.topic(topic)?.name();

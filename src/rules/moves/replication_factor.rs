@@ -6,20 +6,23 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use super::MoveContext;
 use super::balance_topics::TopicSpread;
 use super::intent::FactorChange;
 use super::model::{ClusterModel, Measure};
 use super::notes::format_brokers;
 use super::planner::format_partitions;
 use super::report::count_text;
-use super::MoveContext;
-use crate::rules::maintenance::min_isr_lookup::MinIsrLookup;
 use crate::rules::leader_eligibility::offline_replicas;
+use crate::rules::maintenance::min_isr_lookup::MinIsrLookup;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum FactorObstacle {
     /// The partition has `count` replicas, and would reject writes during the copy.
-    StopsWrites { count: usize, min_isr: usize },
+    StopsWrites {
+        count: usize,
+        min_isr: usize,
+    },
     BelowMinIsr(usize),
     TooFewBrokers,
     /// A rack that lacks the partition has brokers, but none can take it.

@@ -17,8 +17,8 @@ use crate::ids::BrokerId;
 use crate::image::{BrokerRegistration, PartitionView};
 use crate::records::{PartitionChangeRecord, Record};
 use crate::rules::leader_eligibility::LeaderEligibility;
-use crate::rules::maintenance::demotions::Demotions;
 use crate::rules::maintenance::broker_reliability::{RequestMark, check_broker};
+use crate::rules::maintenance::demotions::Demotions;
 use crate::rules::maintenance::min_isr_lookup::MinIsrLookup;
 use crate::rules::partition_change::{Election, PartitionChange};
 use crate::rules::policy::guard::PolicyGuard;
@@ -131,7 +131,9 @@ impl MoveRound {
                 && !intent.decommissions.is_empty()
                 && !starts_again
                 && planner::needs_election(partition)
-                && partition.preferred_leader().is_some_and(|id| check_broker(ctx, id, RequestMark::NONE).is_ok())
+                && partition
+                    .preferred_leader()
+                    .is_some_and(|id| check_broker(ctx, id, RequestMark::NONE).is_ok())
             {
                 let elect =
                     |change: &mut PartitionChange<'_>| change.election = Election::Preferred;
@@ -145,14 +147,22 @@ impl MoveRound {
             let Some(partition) = find(running_move.partition).filter(is_same) else { continue };
             lists.throttle(partition.topic_name(), &partition.to_owned());
             if is_current && !running_move.abandoned.is_empty() {
-                changes.extend(abandon_copies(ctx, &eligibility, &min_isrs, partition, running_move));
+                changes.extend(abandon_copies(
+                    ctx,
+                    &eligibility,
+                    &min_isrs,
+                    partition,
+                    running_move,
+                ));
             }
         }
         let mut slots = occupied_slots(ctx, &self.stalled_partitions, &mut lists);
         if is_current && intent.paused.is_none() {
             let mut guard = PolicyGuard::of(ctx);
             let is_allowed = |PlannedMove { partition, from, to }: &&PlannedMove| {
-                find(*partition).is_some_and(|view| guard.check_new_replicas(view.topic_name(), from, to).is_ok())
+                find(*partition).is_some_and(|view| {
+                    guard.check_new_replicas(view.topic_name(), from, to).is_ok()
+                })
             };
             for planned_move in self.start.iter().filter(is_allowed) {
                 changes.extend(start_move(
@@ -257,8 +267,7 @@ fn start_move<'a>(
             change.election = Election::Preferred;
         });
     }
-    if !slots.has_free_slot(ctx.settings, view.leader(), planned_move)
-    {
+    if !slots.has_free_slot(ctx.settings, view.leader(), planned_move) {
         return None;
     }
     let record = eligibility.reassign(view.topic(), &partition, &planned_move.to)?;

@@ -20,9 +20,9 @@ use super::wait_reasons::{self, MoveDelay};
 use super::{MoveContext, PartitionKey, partition_key, throttles};
 use crate::ids::{BrokerId, Millis};
 use crate::image::{Image, PartitionView};
+use crate::rules::leader_eligibility::is_online;
 use crate::rules::maintenance::broker_reliability::{BrokerDoubt, BrokerDoubts};
 use crate::rules::maintenance::min_isr_lookup::MinIsrLookup;
-use crate::rules::leader_eligibility::is_online;
 use crate::rules::new_partitions::has_uncordoned_dirs;
 use crate::rules::reassignment::target_replicas;
 
@@ -104,7 +104,8 @@ impl MoveScheduler {
 
     /// Notes which brokers cannot be counted on. A missing report is not kept: the next heartbeat brings it.
     pub(crate) fn set_broker_doubts(&mut self, mut doubts: BrokerDoubts) {
-        doubts.retain(|_, doubt| matches!(doubt, BrokerDoubt::Silent | BrokerDoubt::MetadataStalled));
+        doubts
+            .retain(|_, doubt| matches!(doubt, BrokerDoubt::Silent | BrokerDoubt::MetadataStalled));
         self.broker_doubts = doubts;
     }
 
@@ -388,7 +389,11 @@ impl MoveScheduler {
         (start, delays)
     }
 
-    fn check_brokers(&self, partition: PartitionView<'_>, planned_move: &PlannedMove) -> Result<(), MoveDelay> {
+    fn check_brokers(
+        &self,
+        partition: PartitionView<'_>,
+        planned_move: &PlannedMove,
+    ) -> Result<(), MoveDelay> {
         if let Some(id) = self.refused_copies.destination(planned_move) {
             return Err(MoveDelay::KeepsFewerRecords(id));
         }
@@ -396,7 +401,10 @@ impl MoveScheduler {
             return Ok(());
         }
         let delay = |id| Some(MoveDelay::Unreliable(id, *self.broker_doubts.get(&id)?));
-        wait_reasons::required_brokers(partition, planned_move).into_iter().find_map(delay).map_or(Ok(()), Err)
+        wait_reasons::required_brokers(partition, planned_move)
+            .into_iter()
+            .find_map(delay)
+            .map_or(Ok(()), Err)
     }
 
     /// Checks that the copies fit beside the running ones, even if all of them go to the fullest disk.

@@ -77,7 +77,12 @@ pub(super) struct Operation {
 
 impl Operation {
     pub(super) fn new(cluster: TestCluster) -> Self {
-        Self { cluster, scheduler: MoveScheduler::default(), broker_volumes: None, silent_brokers: Vec::new() }
+        Self {
+            cluster,
+            scheduler: MoveScheduler::default(),
+            broker_volumes: None,
+            silent_brokers: Vec::new(),
+        }
     }
 
     /// Four brokers; broker 1 has `count` partitions with brokers 2 and 3.

@@ -16,10 +16,10 @@ use super::planned_move::PlannedMove;
 use super::{partition_name, rack_spread};
 use crate::ids::BrokerId;
 use crate::image::{Image, Partition, PartitionView};
+use crate::rules::leader_eligibility::is_online;
 use crate::rules::maintenance::broker_reliability::BrokerDoubt;
 use crate::rules::maintenance::demotions::Demotions;
 use crate::rules::maintenance::min_isr_lookup::MinIsrLookup;
-use crate::rules::leader_eligibility::is_online;
 use crate::rules::new_partitions::has_uncordoned_dirs;
 
 /// Why a move waits.
@@ -47,7 +47,14 @@ pub(super) enum MoveDelay {
 impl MoveDelay {
     /// Whether only an operator can end it.
     pub(super) fn is_blocking(self) -> bool {
-        matches!(self, Self::NoLeader | Self::NoSpace(_) | Self::StopsWrites | Self::BelowMinIsr | Self::KeepsFewerRecords(_))
+        matches!(
+            self,
+            Self::NoLeader
+                | Self::NoSpace(_)
+                | Self::StopsWrites
+                | Self::BelowMinIsr
+                | Self::KeepsFewerRecords(_)
+        )
     }
 
     /// The reason, for this partition.
@@ -139,7 +146,10 @@ pub(super) fn check_move_start(
 
 /// The brokers that must have reported since the request before a move starts: the replicas that stay if others are removed
 /// at once, else the destinations, else the new leader.
-pub(super) fn required_brokers(partition: PartitionView<'_>, planned_move: &PlannedMove) -> Vec<BrokerId> {
+pub(super) fn required_brokers(
+    partition: PartitionView<'_>,
+    planned_move: &PlannedMove,
+) -> Vec<BrokerId> {
     if planned_move.to.len() < planned_move.from.len() {
         planned_move.to.to_vec()
     } else if planned_move.copies() {
@@ -164,7 +174,8 @@ pub(super) fn needed_stoppable_broker(
         isr.contains(id) || !replicas.contains(id) || partition.adding().contains(id)
     };
     let count_after = target.iter().filter(stays).filter(will_be_in_sync).count();
-    let count_now = replicas.iter().filter(stays).filter(|id| !partition.adding().contains(id)).count();
+    let count_now =
+        replicas.iter().filter(stays).filter(|id| !partition.adding().contains(id)).count();
     (count_after < min_isr.min(target.len()).min(count_now)).then_some(stoppable_broker)
 }
 

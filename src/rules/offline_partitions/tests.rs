@@ -106,7 +106,8 @@ impl Outage {
     }
 
     fn request_unclean_election(&mut self) -> i16 {
-        let request = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);
+        let request =
+            ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);
         self.0.send_request(&request, 2).error_code
     }
 }
@@ -261,7 +262,8 @@ fn requested_unclean_election_waits_for_the_answers() {
 fn only_a_request_elects_a_new_disk_uncleanly() {
     with_outage(|outage| {
         let resource = ConfigResource::topic("a");
-        let mut outage = Outage(outage.0.with_config(resource, UNCLEAN_LEADER_ELECTION_ENABLE, "true"));
+        let mut outage =
+            Outage(outage.0.with_config(resource, UNCLEAN_LEADER_ELECTION_ENABLE, "true"));
         outage.start_with_new_disk(3, end(-1, 0));
         assert_eq!(outage.leader(), None);
         assert_eq!(outage.request_unclean_election(), 0);
@@ -315,7 +317,8 @@ fn replica_leaves_the_isr_with_the_first_record_that_lacks_it() {
         let mut exits = IsrExits::of(&outage.0.image);
         for (time, isr) in [(10, &[3][..]), (20, &[3, 2]), (30, &[3])] {
             let isr = Some(broker_ids(isr));
-            let record = PartitionChangeRecord { topic_id: topic_id("a"), isr, ..Default::default() };
+            let record =
+                PartitionChangeRecord { topic_id: topic_id("a"), isr, ..Default::default() };
             exits.note(&PartitionChangeRecord { partition_id: 0, ..record }.into(), time);
         }
         let times = [1, 2, 3].map(|id| exits.left_at(&outage.view().to_owned(), BrokerId(id)));

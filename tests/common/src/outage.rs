@@ -230,7 +230,8 @@ async fn serve(mut stream: TcpStream, id: i32, log: Arc<Mutex<LogEnd>>) -> Resul
         ResponseHeader::default().with_correlation_id(header.correlation_id).encode(&mut out, 1)?;
         match header.request_api_key {
             DescribeConfigsRequest::KEY => {
-                describe_configs(&Decodable::decode(&mut frame, version)?, id).encode(&mut out, version)
+                describe_configs(&Decodable::decode(&mut frame, version)?, id)
+                    .encode(&mut out, version)
             }
             ListOffsetsRequest::KEY => {
                 list_offsets(Decodable::decode(&mut frame, version)?, log).encode(&mut out, version)
@@ -253,7 +254,9 @@ fn describe_configs(request: &DescribeConfigsRequest, id: i32) -> DescribeConfig
         .with_value(Some(StrBytes::from_static_str("broker")));
     let result = match is_own {
         true => DescribeConfigsResult::default().with_configs(vec![roles]),
-        false => DescribeConfigsResult::default().with_error_code(ResponseError::InvalidRequest.code()),
+        false => {
+            DescribeConfigsResult::default().with_error_code(ResponseError::InvalidRequest.code())
+        }
     };
     DescribeConfigsResponse::default().with_results(vec![result])
 }

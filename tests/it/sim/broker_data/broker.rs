@@ -108,7 +108,10 @@ impl Broker {
     }
 
     pub(super) fn is_healthy(&self, now_ms: i64) -> bool {
-        self.reaches_controller(now_ms) && self.failed_at_ms.is_none() && !self.is_stopping && self.stalled_until_ms <= now_ms
+        self.reaches_controller(now_ms)
+            && self.failed_at_ms.is_none()
+            && !self.is_stopping
+            && self.stalled_until_ms <= now_ms
     }
 
     pub(super) fn next_action_ms(&self) -> i64 {

@@ -128,10 +128,12 @@ impl Cluster {
                 let comparison = &self.log_comparison;
                 if comparison.can_query || (has_new_disk && !comparison.has_operator_elected) {
                     let name = partition_name(partition);
-                    let text = format!("at {} ms broker {leader} erases a copy of {name}", self.now_ms);
+                    let text =
+                        format!("at {} ms broker {leader} erases a copy of {name}", self.now_ms);
                     self.checks.violations.push((Invariant::IntactCopyIsKept, text));
                 }
-                let requested = comparison.has_operator_elected.then_some(LossCause::RequestedElection);
+                let requested =
+                    comparison.has_operator_elected.then_some(LossCause::RequestedElection);
                 history.loss_cause.filter(|_| history.last_isr == [*id]).or(requested)
             };
             if cause.is_none() {
@@ -150,7 +152,9 @@ impl Cluster {
         for broker in &self.brokers {
             let log = broker.disk.logs.get(&key);
             let acknowledged_log = &history.acknowledged_log;
-            if log.is_some_and(|log| common_prefix_length(acknowledged_log, log) == acknowledged_log.len()) {
+            if log.is_some_and(|log| {
+                common_prefix_length(acknowledged_log, log) == acknowledged_log.len()
+            }) {
                 history.complete_disks.insert(broker.id, broker.disk.id);
             }
         }

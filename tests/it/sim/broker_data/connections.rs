@@ -124,8 +124,9 @@ impl Cluster {
         let mut fetches = Vec::new();
         for index in 0..BROKERS {
             let id = self.brokers[index].id;
-            let has_fetched =
-                self.controller.is_some() && self.brokers[index].reaches_controller(self.now_ms) && self.brokers[index].stalled_until_ms <= self.now_ms;
+            let has_fetched = self.controller.is_some()
+                && self.brokers[index].reaches_controller(self.now_ms)
+                && self.brokers[index].stalled_until_ms <= self.now_ms;
             let mut epoch = None;
             if let Some(process) = self.brokers[index].process.as_mut().filter(|_| has_fetched) {
                 let first_fetch_at =

@@ -56,7 +56,8 @@ impl Cluster {
 
     fn report_logs(&mut self) {
         let (logs, now) = (Arc::new(self.log_comparison.logs.clone()), self.ticks());
-        if let Some(controller) = self.controller.as_mut().filter(|_| self.log_comparison.can_query) {
+        if let Some(controller) = self.controller.as_mut().filter(|_| self.log_comparison.can_query)
+        {
             controller.set_replica_logs(logs, now);
         }
     }
@@ -127,8 +128,9 @@ impl Cluster {
             if !self.log_comparison.can_query && has_lost_directory {
                 self.log_event("an operator asks for unclean elections".to_owned());
                 self.log_comparison.has_operator_elected = true;
-                let request =
-                    ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);
+                let request = ElectLeadersRequest::default()
+                    .with_election_type(1)
+                    .with_topic_partitions(None);
                 self.send_request(erase(request), 2);
             } else {
                 let text = format!("at {} ms {partition:?} has no leader", self.now_ms);
@@ -155,7 +157,8 @@ fn power_loss_of_all_nodes_keeps_every_intact_copy() {
         acknowledged_count += cluster.checks.acknowledged_count();
         operator_count += usize::from(cluster.log_comparison.has_operator_elected);
         let causes = cluster.checks.additional_loss_causes(&Default::default());
-        losses_without_queries += usize::from(causes.iter().any(|it| *it != LossCause::AllCopiesLost));
+        losses_without_queries +=
+            usize::from(causes.iter().any(|it| *it != LossCause::AllCopiesLost));
     }
     // The schedules reach both exceptions.
     assert!(acknowledged_count > 0 && operator_count > 0 && losses_without_queries > 0);
@@ -169,10 +172,11 @@ fn invariants_detect_elections_without_a_comparison() {
         (Defect::NeverReportsLogs, true, Invariant::PartitionsGetLeaders),
     ];
     for (defect, can_query, invariant) in expected {
-        let is_found = Schedule::outage_pairs(0).filter(|it| it.can_query() == can_query).any(|it| {
-            let checks = Cluster::run(&it, Variant::Defective(defect)).checks;
-            checks.violations.iter().any(|(violated, _)| *violated == invariant)
-        });
+        let is_found =
+            Schedule::outage_pairs(0).filter(|it| it.can_query() == can_query).any(|it| {
+                let checks = Cluster::run(&it, Variant::Defective(defect)).checks;
+                checks.violations.iter().any(|(violated, _)| *violated == invariant)
+            });
         assert!(is_found, "{defect:?} does not violate {invariant:?}");
     }
 }

@@ -5,18 +5,18 @@ use std::sync::mpsc;
 
 use yakt::api::yakt_only::{MaintenanceAction, MaintenanceRequest, YaktResponse};
 use yakt::api::{AnyResponse, AnyWriteRequest};
-use yakt::refusal::Refusal;
-use yakt::rules::maintenance::broker_reliability::RequestMark;
-use yakt::rules::{Decision, DecisionContext};
 use yakt::ids::{BrokerId, Uuid};
 use yakt::image::{Image, PartitionView};
+use yakt::refusal::Refusal;
+use yakt::rules::maintenance::broker_reliability::RequestMark;
 use yakt::rules::maintenance::demotions::{DemotionState, Demotions};
+use yakt::rules::{Decision, DecisionContext};
 
 use super::checks::Invariant;
 use super::cluster::{Cluster, Defect, HEARTBEAT_INTERVAL_MS, TOPICS, Variant};
+use super::replication::{PartitionKey, partition_key};
 use super::round_range;
 use super::schedule::{Fault, FaultEvent, Schedule};
-use super::replication::{PartitionKey, partition_key};
 
 /// A demoted broker leads for at most this long beside a healthy replica in sync.
 const TRANSFER_MS_MAX: i64 = 3 * HEARTBEAT_INTERVAL_MS;
@@ -40,9 +40,14 @@ pub(super) enum MaintenanceStep {
     Demote,
     DemoteIfCanStop,
     /// The request has arrived, and waits for heartbeats.
-    AwaitReports { arrival: RequestMark, arrived_at_ms: i64 },
+    AwaitReports {
+        arrival: RequestMark,
+        arrived_at_ms: i64,
+    },
     Restart,
-    Cancel { at_ms: i64 },
+    Cancel {
+        at_ms: i64,
+    },
 }
 
 type Decide = dyn Fn(&DecisionContext<'_>) -> Result<Decision<()>, Refusal> + Send;
@@ -74,7 +79,8 @@ impl Cluster {
     /// Continues the maintenance of each broker. A request that fails is repeated in the next round.
     pub(super) fn run_maintenance(&mut self) {
         self.maintenance.has_seen_failure |= self.brokers.iter().any(|broker| {
-            !broker.is_healthy(self.now_ms) && !self.maintenance.approved_brokers.contains(&broker.id)
+            !broker.is_healthy(self.now_ms)
+                && !self.maintenance.approved_brokers.contains(&broker.id)
         });
         for (broker, (step, duration_ms)) in std::mem::take(&mut self.maintenance.steps) {
             let cancel = MaintenanceStep::Cancel { at_ms: self.now_ms + duration_ms };
@@ -86,7 +92,10 @@ impl Cluster {
                 }
                 MaintenanceStep::DemoteIfCanStop => self
                     .decide(|ctx| Ok(Decision::answer(RequestMark::now(ctx))))
-                    .map_or(step, |arrival| MaintenanceStep::AwaitReports { arrival, arrived_at_ms: self.now_ms }),
+                    .map_or(step, |arrival| MaintenanceStep::AwaitReports {
+                        arrival,
+                        arrived_at_ms: self.now_ms,
+                    }),
                 MaintenanceStep::AwaitReports { arrival, arrived_at_ms } => {
                     if self.demote_if_can_stop(broker, arrival, arrived_at_ms) {
                         MaintenanceStep::Restart
@@ -129,7 +138,12 @@ impl Cluster {
         receiver.try_recv().ok()
     }
 
-    fn request_maintenance(&mut self, broker: BrokerId, action: MaintenanceAction, arrival: Option<RequestMark>) -> bool {
+    fn request_maintenance(
+        &mut self,
+        broker: BrokerId,
+        action: MaintenanceAction,
+        arrival: Option<RequestMark>,
+    ) -> bool {
         let request = MaintenanceRequest {
             nodes: vec![broker.0],
             action,
@@ -146,7 +160,12 @@ impl Cluster {
 
     /// After a yes, each partition of the broker keeps its minimum, or all its other replicas, without the demoted brokers and
     /// those that had failed before the request.
-    fn demote_if_can_stop(&mut self, broker: BrokerId, arrival: RequestMark, arrived_at_ms: i64) -> bool {
+    fn demote_if_can_stop(
+        &mut self,
+        broker: BrokerId,
+        arrival: RequestMark,
+        arrived_at_ms: i64,
+    ) -> bool {
         let action = if self.has_defect(Defect::SkipsStopCheck) {
             MaintenanceAction::Demote
         } else {
@@ -180,7 +199,8 @@ impl Cluster {
     /// Whether this broker runs, and has had the time to report that it applies metadata.
     fn is_fit_to_lead(&self, id: BrokerId) -> bool {
         let broker = &self.brokers[id.0 as usize];
-        broker.failed_at_ms.is_none() && broker.stalled_until_ms + HEARTBEAT_INTERVAL_MS < self.now_ms
+        broker.failed_at_ms.is_none()
+            && broker.stalled_until_ms + HEARTBEAT_INTERVAL_MS < self.now_ms
     }
 
     /// Checks that leadership leaves demoted brokers.
@@ -212,11 +232,16 @@ impl Cluster {
     }
 
     /// A move must not leave a partition to the brokers that have had a yes.
-    fn check_approved_stops(&mut self, old_partition: PartitionView<'_>, new_partition: PartitionView<'_>) {
+    fn check_approved_stops(
+        &mut self,
+        old_partition: PartitionView<'_>,
+        new_partition: PartitionView<'_>,
+    ) {
         let stays = |id: &&BrokerId| !self.maintenance.approved_brokers.contains(id);
         if !self.maintenance.has_seen_failure
             && new_partition.replica_count() < old_partition.replica_count()
-            && new_partition.replicas().iter().filter(stays).count() < required_replica_count(new_partition)
+            && new_partition.replicas().iter().filter(stays).count()
+                < required_replica_count(new_partition)
         {
             let text = format!("at {} ms a move ends a yes: {new_partition:?}", self.now_ms);
             self.checks.violations.push((Invariant::StopKeepsMinimum, text));
@@ -248,9 +273,13 @@ impl Cluster {
         let is_missed = |id: BrokerId| {
             new_partition.is_in_sync(id)
                 && Demotions::of(&self.image).is_demoted(id)
-                && successor.process.as_ref().is_some_and(|process| !Demotions::of(&process.image).is_demoted(id))
+                && successor
+                    .process
+                    .as_ref()
+                    .is_some_and(|process| !Demotions::of(&process.image).is_demoted(id))
         };
-        if successor.stalled_until_ms > self.now_ms && old_partition.leader().is_some_and(is_missed) {
+        if successor.stalled_until_ms > self.now_ms && old_partition.leader().is_some_and(is_missed)
+        {
             self.checks.violations.push((Invariant::ElectionIsSafe, text()));
         }
         // Brokers that are fenced in the same batch are still active in the image.
@@ -301,18 +330,25 @@ fn run_in_sequence(round: u64, steps: &[(Fault, usize)], gap_ms: i64) {
 #[test]
 fn pairs_of_operations_violate_no_invariant() {
     let each = |fault, count| (0..count).map(move |index| (fault, index));
-    let moves: Vec<_> = each(Fault::Decommission, 3).chain(each(Fault::ReplicationFactor, 4)).chain([(Fault::Rebalance, 0)]).collect();
+    let moves: Vec<_> = each(Fault::Decommission, 3)
+        .chain(each(Fault::ReplicationFactor, 4))
+        .chain([(Fault::Rebalance, 0)])
+        .collect();
     let stops: Vec<_> = each(Fault::Maintenance, 4).collect();
     let operations = [&moves[..], &stops, &[(Fault::Demotion, 0), (Fault::Restore, 0)]].concat();
     for round in round_range() {
-        for (first, gap_ms) in operations.iter().flat_map(|first| [0, 1_000, 4_000].map(|gap| (*first, gap))) {
+        for (first, gap_ms) in
+            operations.iter().flat_map(|first| [0, 1_000, 4_000].map(|gap| (*first, gap)))
+        {
             for second in &operations {
                 run_in_sequence(round, &[first, *second], gap_ms);
             }
         }
         // A move can end a yes only beside a second one, or by a lower replication factor.
         for (index, first) in stops.iter().enumerate() {
-            for (second, a_move) in stops[..index].iter().flat_map(|stop| moves.iter().map(move |it| (*stop, *it))) {
+            for (second, a_move) in
+                stops[..index].iter().flat_map(|stop| moves.iter().map(move |it| (*stop, *it)))
+            {
                 run_in_sequence(round, &[*first, second, a_move], 2_000);
                 run_in_sequence(round, &[a_move, *first, second], 0);
             }
@@ -322,11 +358,23 @@ fn pairs_of_operations_violate_no_invariant() {
 
 #[test]
 fn operations_do_not_count_on_a_failed_or_stalled_broker() {
-    let faults = [Fault::HostReplaced, Fault::PowerLoss, Fault::Crash, Fault::Pause, Fault::MetadataStall, Fault::Failover];
-    let operations = [Fault::ProtectedRemoval, Fault::Maintenance, Fault::Demotion, Fault::Rebalance];
+    let faults = [
+        Fault::HostReplaced,
+        Fault::PowerLoss,
+        Fault::Crash,
+        Fault::Pause,
+        Fault::MetadataStall,
+        Fault::Failover,
+    ];
+    let operations =
+        [Fault::ProtectedRemoval, Fault::Maintenance, Fault::Demotion, Fault::Rebalance];
     for round in round_range() {
-        for (fault, operation) in faults.into_iter().flat_map(|fault| operations.map(|it| (fault, it))) {
-            for (broker, gap_ms) in (0..2).flat_map(|broker| [0, 1_000, 4_000].map(|gap| (broker, gap))) {
+        for (fault, operation) in
+            faults.into_iter().flat_map(|fault| operations.map(|it| (fault, it)))
+        {
+            for (broker, gap_ms) in
+                (0..2).flat_map(|broker| [0, 1_000, 4_000].map(|gap| (broker, gap)))
+            {
                 run_in_sequence(round, &[(fault, 0), (operation, broker)], gap_ms);
                 run_in_sequence(round, &[(operation, broker), (fault, 0)], gap_ms);
             }

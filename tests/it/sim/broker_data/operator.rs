@@ -2,11 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+use kafka_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
 use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, TopicName};
 use yakt::api::erase;
 use yakt::api::yakt_only::{
-    MovesAction, MovesRequest, PolicyAction, PolicyRequest, RestoreTopic, RestoredPartition, YaktRequest,
+    MovesAction, MovesRequest, PolicyAction, PolicyRequest, RestoreTopic, RestoredPartition,
+    YaktRequest,
 };
 use yakt::controller::read_context::view;
 use yakt::feed::PublishedState;
@@ -14,11 +17,11 @@ use yakt::ids::{BrokerId, Uuid};
 use yakt::image::Image;
 use yakt::rules::Caller;
 use yakt::rules::maintenance::protected_replicas::DeferredRemovals;
-use yakt::rules::moves::{MoveContext, throttles};
 use yakt::rules::moves::intent::MoveIntent;
 use yakt::rules::moves::report::{MoveState, MovesReport};
 use yakt::rules::moves::round::MoveRound;
 use yakt::rules::moves::scheduler::MoveScheduler;
+use yakt::rules::moves::{MoveContext, throttles};
 
 use super::broker::Broker;
 use super::checks::Invariant;
@@ -134,8 +137,13 @@ impl Cluster {
             assert!(self.send_request(Box::new(YaktRequest::Policy(protection)), 0).is_some());
             let topic = ReassignableTopic::default()
                 .with_name(TopicName(requests::str_bytes(PROTECTED)))
-                .with_partitions(vec![ReassignablePartition::default().with_replicas(Some(vec![broker]))]);
-            self.send_request(erase(AlterPartitionReassignmentsRequest::default().with_topics(vec![topic])), 0);
+                .with_partitions(vec![
+                    ReassignablePartition::default().with_replicas(Some(vec![broker])),
+                ]);
+            self.send_request(
+                erase(AlterPartitionReassignmentsRequest::default().with_topics(vec![topic])),
+                0,
+            );
         }
         let requested_at_ms = requested_at_ms.unwrap_or(self.now_ms);
         self.decide(|ctx| Ok(DeferredRemovals::find(ctx.image, |_| false).decide(ctx)));
