@@ -8,6 +8,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use yakt::api::erase;
 use yakt::controller::ChangeSource;
+use yakt::controller::mailbox::Mailbox;
 use yakt::ids::ApiKey;
 use yakt::rules::Caller;
 

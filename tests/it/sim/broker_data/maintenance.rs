@@ -237,7 +237,7 @@ impl Cluster {
         old_partition: PartitionView<'_>,
         new_partition: PartitionView<'_>,
     ) {
-        let stays = |id: &&BrokerId| !self.maintenance.approved_brokers.contains(id);
+        let stays = |id: &&BrokerId| !self.maintenance.approved_brokers.contains(*id);
         if !self.maintenance.has_seen_failure
             && new_partition.replica_count() < old_partition.replica_count()
             && new_partition.replicas().iter().filter(stays).count()
