@@ -34,6 +34,7 @@ class Faults:
         self.silent: set[int] = set()
         # The brokers whose hosts have had a firewall.
         self.firewalled: set[int] = set()
+        self.blocked_leader: int | None = None
         self.reassignment_file = os.path.join(cluster.folder, "reassignment.json")
 
     def run(self, steps: str) -> None:
@@ -151,6 +152,10 @@ class Faults:
     def crash_controller(self) -> None:
         self.cluster.controllers[self.cluster.wait_for_leader()].kill()
 
+    def crash_follower(self) -> None:
+        leader = self.cluster.wait_for_leader()
+        next(server for id, server in self.cluster.controllers.items() if id != leader).kill()
+
     def start_controllers(self) -> None:
         for server in self.cluster.controllers.values():
             if server.process is None:
@@ -203,6 +208,26 @@ class Faults:
     def reject_new(self, broker: int) -> None:
         self.firewalled.add(broker)
         hosts.set_firewall(broker, RESET_NEW)
+
+    def block_leader(self) -> None:
+        """No packet of a broker reaches the active controller. The other controllers are still reached."""
+        self.blocked_leader = self.cluster.wait_for_leader()
+        port = self.cluster.controller_addresses[self.blocked_leader].rpartition(":")[2]
+        for broker in self.cluster.brokers:
+            self.firewalled.add(broker)
+            hosts.set_firewall(broker, f"tcp dport {port} drop", hook="output")
+
+    def await_transfer(self) -> None:
+        """Apache's controller transfers nothing, so there this waits about as long as YAKt takes."""
+        if ON_YAKT:
+            until("another controller leads", lambda: self.cluster.leader() not in (None, self.blocked_leader))
+        else:
+            time.sleep(6)
+
+    def unblock_leader(self) -> None:
+        """Apache's controller leads on, and has fenced all brokers by now."""
+        assert not ON_YAKT or self.cluster.wait_for_leader() != self.blocked_leader, "the unreached leader leads on"
+        self.open_firewalls()
 
     def open_firewalls(self) -> None:
         for broker in self.firewalled:

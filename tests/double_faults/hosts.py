@@ -28,10 +28,11 @@ def command_prefix(host: int) -> list[str]:
     return ["ip", "netns", "exec", namespace(host)]
 
 
-def set_firewall(broker: int, *rules: str) -> None:
-    """Replaces the rules for TCP packets of the controllers that arrive at the host of a broker."""
-    lines = "".join(f"ip saddr {CONTROLLER_ADDRESS} meta l4proto tcp {rule}\n" for rule in rules)
-    ruleset = f"flush ruleset\ntable ip faults {{\nchain input {{\ntype filter hook input priority 0\n{lines}}}\n}}\n"
+def set_firewall(broker: int, *rules: str, hook: str = "input") -> None:
+    """Replaces the rules of a broker's host for TCP packets from the controllers, or to them with the hook "output"."""
+    address = "saddr" if hook == "input" else "daddr"
+    lines = "".join(f"ip {address} {CONTROLLER_ADDRESS} meta l4proto tcp {rule}\n" for rule in rules)
+    ruleset = f"flush ruleset\ntable ip faults {{\nchain rules {{\ntype filter hook {hook} priority 0\n{lines}}}\n}}\n"
     subprocess.run([*command_prefix(broker_host(broker)), "nft", "-f", "-"], input=ruleset, text=True, check=True)
 
 

@@ -141,6 +141,24 @@ SCENARIOS = [
         controllers=3,
     ),
     Scenario(
+        "silent-unreached",
+        "the host of broker 2 fails; 1 s later no broker reaches the leader for 20 s; broker 2 gets a new disk",
+        "silence 2, sleep 1, block_leader, sleep 20, unblock_leader, await_fencing 2, new_disk 2, start 2",
+        controllers=3,
+    ),
+    Scenario(
+        "silent-unreached-crash",
+        "the same, but broker 1 crashes as soon as YAKt has another leader, and returns",
+        f"silence 2, sleep 1, block_leader, await_transfer, crash 1, sleep 14, unblock_leader, {REPLACE_2}",
+        controllers=3,
+    ),
+    Scenario(
+        "follower-unreached",
+        "a controller that follows crashes; then no broker reaches the leader for 20 s",
+        "crash_follower, block_leader, sleep 20, unblock_leader, start_controllers",
+        controllers=3,
+    ),
+    Scenario(
         "unclean-election",
         "with three replicas broker 1 stops; all lose power; brokers 1 and 2 return, and get an unclean election",
         f"add_replica 3, stop 1, sleep 3, {OUTAGE}, {START_BOTH}, elect_uncleanly, new_disk 3, start 3",
