@@ -238,9 +238,11 @@ fn all_routes() -> Vec<Route> {
             .with_csv_format(csv_format::QUOTAS),
         Route::get("/v1/brokers/{id}/can-stop", Cluster(ApiKey::DescribeCluster, Describe), get(v1::maintenance::get_stop_report))
             .with_description("Whether a broker can be stopped now, or several with commas between their ids, and the partitions that a stop would affect.")
+            .with_parameters(v1::maintenance::CAN_STOP)
             .with_response_type::<StopReport>(),
         Route::get("/v1/controllers/{id}/can-stop", Cluster(ApiKey::DescribeCluster, Describe), get(v1::maintenance::get_stop_report))
             .with_description("The same for controllers: whether a majority of the voters would remain.")
+            .with_parameters(v1::maintenance::CAN_STOP)
             .with_response_type::<StopReport>(),
         Route::get("/v1/brokers/{id}/demote", Cluster(ApiKey::DescribeCluster, Describe), get(v1::maintenance::get_demotion))
             .with_description("Whether a broker is demoted, and how many leaders still have to move.")
