@@ -610,8 +610,10 @@ fn cluster_after_deletion_during_decommission(controller: TestCluster) -> ModelC
 
 #[test]
 fn deletion_during_a_decommission_is_undone_in_every_interleaving() {
-    for controller in [cluster_with_elr, cluster_without_elr] {
-        explore_states(cluster_after_deletion_during_decommission(controller()), max_step_count());
+    // The fixture's partitions have directories, which a reassignment updates only from this level on.
+    let cluster_without_elr = TestCluster::at_version(features::gate::DIRECTORIES);
+    for controller in [cluster_with_elr(), cluster_without_elr] {
+        explore_states(cluster_after_deletion_during_decommission(controller), max_step_count());
     }
 }
 
