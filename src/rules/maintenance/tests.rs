@@ -199,7 +199,8 @@ fn demoted_broker_is_last_isr_candidate() {
     let mut cluster = demote_brokers(cluster, &[1]);
     let written_records = run_plan(&mut cluster, 2, BrokerChangePlan::shut_down);
     assert_eq!(written_records[1], "a-0 isr=[1] leader=1 elr=[2]");
-    assert_eq!(run_leader_transfer(&mut cluster), NONE);
+    // It keeps a-0, whose other replica has stopped, and hands a-2 to the follower that it had dropped.
+    assert_eq!(run_leader_transfer(&mut cluster), ["a-2 isr=[3] leader=3 elr=[1]"]);
 }
 
 #[test]
@@ -262,6 +263,7 @@ fn rebalance_gives_demoted_broker_no_leadership() {
     let mut scheduler = MoveScheduler::default();
     for _ in 0..20 {
         cluster.advance_clocks(100);
+        receive_all_heartbeats(&mut cluster);
         let view = cluster.decision_context(0).view;
         let intent = MoveIntent::of(&cluster.image);
         let ctx =
@@ -583,7 +585,7 @@ fn host_that_failed_just_before_the_request_gets_no_yes_and_no_leader() {
 fn stalled_broker_counts_as_stopped_and_is_elected_last() {
     let mut cluster = demote_brokers(three_broker_cluster(), &[1]);
     stall_metadata(&mut cluster, 2);
-    let reasons = stop_report(&mut cluster, &[3]).reasons;
+    let reasons = strict_report(&cluster, &[3]).reasons;
     assert_eq!(reasons[1], "Counted as stopped (its metadata stands still): broker 2");
     assert!(stop_report(&mut cluster, &[2]).can_stop);
     assert_eq!(run_leader_transfer(&mut cluster), ["a-0 leader=3", "a-2 leader=3"]);
