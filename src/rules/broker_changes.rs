@@ -15,6 +15,7 @@ use kafka_protocol::error::ResponseError;
 
 use super::leader_eligibility::LeaderEligibility;
 use super::maintenance::demotions::Demotions;
+use super::partition_change::Election;
 use super::{BrokerChangePlan, Decision, DecisionContext, PlanKind, SoftStateChange};
 use crate::ids::{BrokerEpoch, BrokerId, Uuid, directory};
 use crate::image::{self, BrokerRegistration, Partition, PartitionView, TopicView};
@@ -269,10 +270,19 @@ impl BrokerChangePlan {
             {
                 change.replace_directory(self.broker);
             }
+            if !change.isr.is_empty() || ctx.image.features().elr_enabled() {
+                return;
+            }
             // Without ELR the broker stays in the ISR, so only this state shows that its log may be incomplete.
-            change.recovering |= self.kind == PlanKind::UncleanRestart
-                && change.isr.is_empty()
-                && !ctx.image.features().elr_enabled();
+            if self.kind == PlanKind::UncleanRestart {
+                change.recovering = true;
+            } else if partition.leader == Some(self.broker)
+                && change.election != Election::Unclean
+                && can_compare_logs(ctx)
+            {
+                // A leader is complete, but it reports the end of its recovery only when a follower joins its ISR.
+                change.recovering = false;
+            }
         })
     }
 

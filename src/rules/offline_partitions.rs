@@ -112,7 +112,6 @@ impl OfflinePartition {
             best.is_some_and(|best| offline_partition.loss(best) == PossibleLoss::default());
         if let Some(logs) = &ctx.soft_state.replica_logs {
             for candidate in &mut offline_partition.candidates {
-                candidate.left_isr_at = logs.isr_exits.left_at(&partition, candidate.broker);
                 let (_, reason) = logs.status(ctx.image, candidate.broker, &partition);
                 candidate.failure = reason.filter(|_| candidate.is_running).map(str::to_owned);
             }
@@ -157,17 +156,11 @@ pub(crate) fn elect_replica(
     record.filter(|record| record.leader == broker.0)
 }
 
-/// The brokers that a partition without a leader waits for, because they are down or their directory has failed. If it has
-/// complete replicas, one of them suffices. It is empty if only an operator can end the outage, or if the logs are being
-/// compared.
+/// The brokers that are down, and that a partition without a leader waits for. If it has complete replicas, one of them
+/// suffices. It is empty if only an operator can end the outage, or if the logs are being compared.
 pub(crate) fn awaited_brokers(ctx: &ReadContext<'_>, view: PartitionView<'_>) -> Vec<BrokerId> {
     let partition = view.to_owned();
-    let is_down = |id: BrokerId| {
-        let dir = partition.directory(id).filter(|dir| *dir != directory::REPLACED);
-        !ctx.image.broker(id).is_some_and(|broker| {
-            broker.is_active() && dir.is_none_or(|dir| is_online(broker, dir))
-        })
-    };
+    let is_down = |id: BrokerId| ctx.image.broker(id).is_none_or(|broker| !broker.is_active());
     let has_complete_replica = partition.replicas.iter().any(|id| is_complete(&partition, *id));
     let compares_logs = ctx.settings.compares_logs() && ctx.settings.yakt_moves_sizes;
     let is_needed = |id: BrokerId| match has_complete_replica {
@@ -214,9 +207,9 @@ impl Candidates {
         eligibility: &LeaderEligibility<'_>,
         partition: &Partition,
     ) -> Self {
+        let all_logs = ctx.soft_state.replica_logs.as_ref();
         // A sessionless broker has no process that could answer.
-        let logs = ctx.soft_state.replica_logs.as_ref();
-        let logs = logs.filter(|_| {
+        let logs = all_logs.filter(|_| {
             partition.replicas.len() > 1
                 && !partition.replicas.iter().any(|id| ctx.image.is_sessionless(*id))
         });
@@ -234,7 +227,7 @@ impl Candidates {
                 is_last_leader: last_leader(partition) == Some(broker),
                 end: if let Some(LogStatus::Known(end)) = status { Some(end) } else { None },
                 failure: None,
-                left_isr_at: None,
+                left_isr_at: all_logs.and_then(|logs| logs.isr_exits.left_at(partition, broker)),
                 status,
             }
         };
@@ -281,8 +274,8 @@ impl Candidates {
         }
     }
 
-    /// The best of the running replicas. `accepts_new_directory`: whether one with a new directory is taken although
-    /// another replica may have records.
+    /// The best of the running replicas. Among those that have not answered, it is the last one to have left the ISR.
+    /// `accepts_new_directory`: whether one with a new directory is taken although another replica may have records.
     fn best_running(&self, accepts_new_directory: bool) -> Option<&Candidate> {
         let running = || self.0.iter().filter(|it| it.is_running);
         let silent = || running().filter(|it| it.end.is_none() && !it.has_new_directory);
@@ -292,7 +285,7 @@ impl Candidates {
             .find(|it| it.is_complete)
             .or_else(|| silent().find(|it| it.is_last_leader))
             .or_else(|| best_log(with_records))
-            .or_else(|| silent().next())
+            .or_else(|| silent().min_by_key(|it| Reverse(it.left_isr_at)))
             .or_else(|| running().find(|it| !it.has_new_directory))
             .or_else(|| running().find(|_| accepts_any))
     }

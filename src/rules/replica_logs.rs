@@ -229,8 +229,8 @@ impl StoredAnswer {
     }
 }
 
-/// When the replicas of offline partitions left their ISRs, according to the newest part of the metadata log. No election
-/// depends on it.
+/// When the replicas of offline partitions left their ISRs, according to the newest part of the metadata log. Only
+/// unclean elections use it, to choose among replicas that have not answered.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct IsrExits {
     partitions: BTreeMap<PartitionKey, PartitionExits>,

@@ -9,7 +9,7 @@ use super::*;
 use crate::features::ELR_VERSION;
 use crate::ids::ConfigResource;
 use crate::image::PartitionCursor;
-use crate::records::RegisterBrokerRecord;
+use crate::records::{Record, RegisterBrokerRecord};
 use crate::rules::configs::UNCLEAN_LEADER_ELECTION_ENABLE;
 use crate::rules::replica_logs::{IsrExits, LogAnswer};
 use crate::rules::test_cluster::{TestCluster, broker_ids, directory_id, topic_id};
@@ -28,6 +28,11 @@ fn with_outage(test: impl Fn(Outage)) {
 
 fn end(epoch: i32, offset: i64) -> LogAnswer {
     LogAnswer::End(LogEnd { epoch: (epoch >= 0).then_some(epoch), offset })
+}
+
+fn isr_record(isr: &[i32]) -> Record {
+    let (topic_id, isr) = (topic_id("a"), Some(broker_ids(isr)));
+    PartitionChangeRecord { topic_id, partition_id: 0, isr, ..Default::default() }.into()
 }
 
 impl Outage {
@@ -316,12 +321,41 @@ fn replica_leaves_the_isr_with_the_first_record_that_lacks_it() {
     with_outage(|outage| {
         let mut exits = IsrExits::of(&outage.0.image);
         for (time, isr) in [(10, &[3][..]), (20, &[3, 2]), (30, &[3])] {
-            let isr = Some(broker_ids(isr));
-            let record =
-                PartitionChangeRecord { topic_id: topic_id("a"), isr, ..Default::default() };
-            exits.note(&PartitionChangeRecord { partition_id: 0, ..record }.into(), time);
+            exits.note(&isr_record(isr), time);
         }
         let times = [1, 2, 3].map(|id| exits.left_at(&outage.view().to_owned(), BrokerId(id)));
         assert_eq!(times, [Some(10), Some(30), None]);
+    });
+}
+
+#[test]
+fn elected_replica_needs_no_second_comparison_unless_it_shuts_down_uncleanly() {
+    for (is_clean, leader) in [(true, Some(2)), (false, None)] {
+        with_outage(|mut outage| {
+            outage.start(2, end(1, 100));
+            let record = elect_replica(&outage.0.decision_context(0), outage.view(), BrokerId(2));
+            outage.0.write_records(record);
+            outage.fence(2);
+            outage.start_in(2, directory_id(2), is_clean);
+            outage.answer(2, end(1, 100));
+            assert_eq!(outage.leader(), leader);
+        });
+    }
+}
+
+#[test]
+fn unclean_election_without_answers_takes_the_last_replica_to_leave_the_isr() {
+    with_outage(|mut outage| {
+        for id in [1, 2] {
+            outage.start(id, LogAnswer::Refused("no listener".into()));
+        }
+        let mut exits = IsrExits::of(&outage.0.image);
+        for (time, isr) in [(10, &[2, 3][..]), (20, &[3])] {
+            exits.note(&isr_record(isr), time);
+        }
+        let logs = outage.0.soft_state.replica_logs.as_mut().unwrap();
+        Arc::make_mut(logs).isr_exits = Arc::new(exits);
+        assert_eq!(outage.request_unclean_election(), 0);
+        assert_eq!(outage.view().leader(), Some(BrokerId(2)));
     });
 }
