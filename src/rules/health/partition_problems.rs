@@ -3,11 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::ids::{BrokerId, ConfigResource, Uuid, base64, directory};
+use crate::ids::{BrokerId, Uuid, base64, directory};
 use crate::image::{Image, PartitionView};
 use crate::rules::ReadContext;
-use crate::rules::configs::{ConfigLayers, overrides};
 use crate::rules::leader_eligibility::offline_replicas;
+use crate::rules::maintenance::min_isr_lookup::MinIsrLookup;
+use crate::rules::offline_partitions::awaited_brokers;
 use crate::text_escaping::escape_line;
 
 use super::{HealthProblem, NAMED_MAX};
@@ -62,16 +63,7 @@ impl PartitionProblems {
         if !Self::may_exist_in_image(view.image) {
             return problems;
         }
-        let layers = ConfigLayers::of(view);
-        // The partitions of a topic mostly follow each other.
-        let mut last_min_isr: Option<(&str, i32)> = None;
-        let mut min_isr = |topic| {
-            let entry = last_min_isr.filter(|(name, _)| *name == topic).unwrap_or_else(|| {
-                let topic_config = overrides(view.image, &ConfigResource::topic(topic));
-                (topic, layers.min_insync_replicas(&topic_config))
-            });
-            last_min_isr.insert(entry).1
-        };
+        let min_isrs = MinIsrLookup::of(view);
         for partition in view.image.partitions() {
             if partition.leader().is_none() {
                 problems.offline_partitions.add(partition);
@@ -84,9 +76,7 @@ impl PartitionProblems {
             }
             if partition.is_under_replicated() {
                 problems.under_replicated.add(partition);
-                if partition.leader().is_some()
-                    && is_under_min_isr(partition, min_isr(partition.topic_name()))
-                {
+                if partition.leader().is_some() && is_under_min_isr(partition, &min_isrs) {
                     problems.under_min_isr.add(partition);
                 }
             }
@@ -118,19 +108,9 @@ pub(super) fn failed_dirs_hint(
 }
 
 /// `min.insync.replicas` counts up to the number of replicas (`Partition.effectiveMinIsr`, 4.3.1).
-fn is_under_min_isr(partition: PartitionView<'_>, min_isr: i32) -> bool {
-    let min_isr = usize::try_from(min_isr).unwrap_or(0).min(partition.replica_count());
-    partition.isr_count() < min_isr
-}
-
-/// The brokers that are down, and whose return gives this offline partition a leader.
-fn awaited_brokers(view: &ReadContext<'_>, partition: PartitionView<'_>) -> Vec<BrokerId> {
-    let mut brokers = [partition.isr().to_vec(), partition.elr().to_vec()].concat();
-    if brokers.is_empty() {
-        brokers = partition.replicas().to_vec();
-    }
-    brokers.retain(|id| view.image.broker(*id).is_none_or(|broker| !broker.is_active()));
-    brokers
+fn is_under_min_isr(partition: PartitionView<'_>, min_isrs: &MinIsrLookup<'_>) -> bool {
+    let replicas = partition.replicas();
+    partition.isr_count() < min_isrs.get(partition.topic(), &replicas).min(replicas.len())
 }
 
 impl MissingReplicas {

@@ -336,3 +336,17 @@ fn problem_names_are_unique_valid_labels() {
     let is_label_char = |c: char| c.is_ascii_lowercase() || c == '_';
     assert!(names.iter().all(|name| name.chars().all(is_label_char)), "{names:?}");
 }
+
+#[test]
+fn minimum_of_a_partition_is_that_of_its_brokers() {
+    let cluster = healthy_cluster()
+        .with_feature(crate::features::ELR_VERSION, 0)
+        .with_topic("d", &[&[1, 2], &[1, 3]])
+        .with_partition_state("d", 0, &[1], 1, &[])
+        .with_partition_state("d", 1, &[1], 1, &[])
+        .with_config(ConfigResource::broker(BrokerId(3)), "min.insync.replicas", "2");
+    assert_eq!(
+        format_problems(&problems_after_edit(&cluster, |_| {})),
+        ["under_min_isr_partitions 1: d-1", "under_replicated_partitions 2: d-0 d-1"]
+    );
+}
