@@ -7,6 +7,7 @@ use std::thread;
 use clap::Args;
 
 use super::{block_on, load_settings};
+use crate::admin::inspect::observe::inherit_keys_from;
 use crate::client::cluster_address::ClusterAddress;
 use crate::client::http_client::HttpClient;
 use crate::client::kafka_client::BootstrapControllers;
@@ -63,13 +64,16 @@ impl ClusterArgs {
             });
         }
         let file = self.file();
+        if let Some(file) = &file {
+            inherit_keys_from(file);
+        }
         let local_settings =
             if file.is_some() { Settings::default() } else { load_settings(None, &[])? };
         BootstrapControllers::find(None, file.as_deref(), command_config, &local_settings)
     }
 
     /// The properties file, if one is named.
-    pub(super) fn file(&self) -> Option<PathBuf> {
+    fn file(&self) -> Option<PathBuf> {
         let argument = self.at.as_ref().filter(|_| self.addresses().is_none());
         self.config.clone().or_else(|| argument.map(PathBuf::from))
     }

@@ -13,11 +13,12 @@ use super::run::{print_or_warn, run_and_shut_down, start_logging};
 use super::startup_banner::console_url;
 use super::status::format_observer_report;
 use super::{kafka_config_keys, worker_threads};
-use crate::admin::inspect::observe::{ObserverDirectory, QuorumFollower, UNKNOWN_CLUSTER_ID};
-use crate::client::kafka_client::{BootstrapControllers, read_properties};
+use crate::admin::inspect::observe::{
+    ObserverDirectory, QuorumFollower, UNKNOWN_CLUSTER_ID, for_apache_controllers, inherited_keys,
+};
+use crate::client::kafka_client::BootstrapControllers;
 use crate::client::read_kubernetes_secrets;
 use crate::describe::many;
-use crate::ids::NO_BROKER;
 use crate::node::StartedNode;
 use crate::node::observer::start_observer_http;
 use crate::settings::Settings;
@@ -28,8 +29,6 @@ const DEFAULTS: [&str; 2] = [
     "log.dirs=yakt-observer",
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 ];
-/// The keys of a properties file that apply to the observer, too: the log does not have their values.
-const INHERITED_KEYS: [&str; 2] = ["min.insync.replicas", "unclean.leader.election.enable"];
 
 #[derive(Debug, Args)]
 pub(super) struct ObserveArgs {
@@ -45,8 +44,8 @@ pub(super) struct ObserveArgs {
 
 /// Runs until SIGTERM or SIGINT.
 pub(super) fn run_observe(args: &ObserveArgs, log: &StderrLog) -> Result<()> {
-    let settings = observer_settings(args)?;
     let controllers = args.cluster.bootstrap_controllers()?;
+    let settings = observer_settings(args)?;
     let runtime = worker_threads::start_node_workers()?;
     drop(start_logging(&settings, log.clone()));
     // The log holds credentials.
@@ -64,10 +63,7 @@ pub(super) fn run_observe(args: &ObserveArgs, log: &StderrLog) -> Result<()> {
 
 /// The environment has no effect: on the host of a broker, its variables name the broker's directories.
 fn observer_settings(args: &ObserveArgs) -> Result<Settings> {
-    let properties = args.cluster.file().map(|file| read_properties(&file)).transpose()?;
-    let properties = properties.unwrap_or_default();
-    let inherited =
-        INHERITED_KEYS.iter().filter_map(|key| Some(format!("{key}={}", properties.get(*key)?)));
+    let inherited = inherited_keys()?.into_iter().map(|(key, value)| format!("{key}={value}"));
     let keys =
         DEFAULTS.map(str::to_owned).into_iter().chain(inherited).chain(args.overrides.clone());
     let settings = Settings::load(
@@ -77,7 +73,7 @@ fn observer_settings(args: &ObserveArgs) -> Result<Settings> {
         KafkaKeys(&kafka_config_keys()),
         &read_kubernetes_secrets::read_object,
     )?;
-    Ok(Settings { node_id: NO_BROKER, ..settings })
+    Ok(for_apache_controllers(settings))
 }
 
 async fn observe(
@@ -92,6 +88,8 @@ async fn observe(
         if cluster_id.is_none() {
             cluster_id = controllers.cluster_id_if_allowed().await?;
         }
+    } else {
+        tracing::info!("loading the history in {}", settings.metadata_log_dir.display());
     }
     let directory = ObserverDirectory::open(Arc::new(settings.clone()), cluster_id)?;
     directory.cluster_id().unwrap_or(UNKNOWN_CLUSTER_ID).clone_into(&mut settings.cluster_id);

@@ -387,7 +387,8 @@ impl HealthMonitor {
             let valid_conditions = reported_conditions
                 .filter(|(received_at, _)| ticks.ms_since(*received_at) <= AGE_MS_MAX);
             reports.extend(valid_conditions.map(|(_, report)| report.clone()));
-            leading_ms = state.leading_ms(quorum.epoch, ticks);
+            let observed_ms = lock(&self.metrics.observer).leading_ms(self.clock.now());
+            leading_ms = state.leading_ms(quorum.epoch, ticks).max(observed_ms);
         }
         let events = Arc::clone(&state.events);
         drop(state);

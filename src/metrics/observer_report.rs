@@ -18,6 +18,16 @@ pub(crate) struct ObserverReport {
     pub(crate) migration_obstacles: Vec<String>,
     /// What a migration needs attention for.
     pub(crate) migration_warnings: Vec<String>,
+    /// When the epoch of the last confirmation began. A leader is usually much older than its observer.
+    #[serde(skip)]
+    pub(crate) leader_since: Option<Millis>,
+}
+
+impl ObserverReport {
+    /// For how long the leader has led; 0 if that is unknown.
+    pub(crate) fn leading_ms(&self, now: Millis) -> Millis {
+        self.leader_since.map_or(0, |time| now - time)
+    }
 }
 
 /// Records that the controllers had deleted before the observer fetched them.

@@ -15,8 +15,9 @@ use testkit::process::Process;
 use yakt::ids::{BrokerId, Secret, Uuid};
 use yakt::records::batch::Batch;
 use yakt::records::{
-    BrokerFeature, ConfigRecord, FeatureLevelRecord, NoOpRecord, PartitionRecord, Record,
-    RegisterBrokerRecord, TopicRecord, UserScramCredentialRecord, ZkMigrationStateRecord,
+    BrokerFeature, BrokerRegistrationChangeRecord, ConfigRecord, FeatureLevelRecord, NoOpRecord,
+    PartitionChangeRecord, PartitionRecord, Record, RegisterBrokerRecord, TopicRecord,
+    UserScramCredentialRecord, ZkMigrationStateRecord,
 };
 
 use self::mock_quorum::{CLUSTER_ID, METADATA_VERSION, MockQuorum, READS};
@@ -37,12 +38,15 @@ struct Setup {
 impl Setup {
     fn new() -> Self {
         let quorum = MockQuorum::start();
+        // The leader was elected an hour ago.
+        quorum.state().record_age_ms = 3_600_000;
         let name = "metadata.version".to_owned();
         quorum.commit(&[FeatureLevelRecord {
             name: name.clone(),
             feature_level: METADATA_VERSION,
         }
         .into()]);
+        quorum.state().record_age_ms = 0;
         for id in 1..=3 {
             let (min_supported_version, max_supported_version) = (1, METADATA_VERSION);
             quorum.commit(&[RegisterBrokerRecord {
@@ -244,11 +248,18 @@ async fn observer_shows_only_committed_records_and_sends_only_reads() {
 
     // The observer was given only the address of the controller that stops.
     let mut watcher = Watcher::connect(&setup.http).await.unwrap();
+    let cursor = setup.get("/v1/deltas").await["cursor"].take();
     quorum.state().fail_over();
     let offset = quorum.commit(&topic("later"));
     watcher.wait_for_bytes(b"later").await.unwrap();
     setup.wait_for_offset(offset).await;
     assert_eq!(setup.topics("").await, ["later", "orders"]);
+    let deltas = setup.get(&format!("/v1/deltas?after={}", cursor.as_str().unwrap())).await;
+    let text = deltas.to_string();
+    assert!(
+        deltas["full"] == false && text.contains("later") && !text.contains("orders"),
+        "{text}"
+    );
     assert_eq!(setup.topics(&format!("at={}", offset - 2)).await, ["orders"]);
     let entry = &setup.get("/v1/audit?topic=later").await["entries"][0];
     assert_eq!(
@@ -266,6 +277,7 @@ async fn observer_shows_only_committed_records_and_sends_only_reads() {
         ("POST", "/create_topic", new_topic, "docs/migrate.md"),
         ("POST", "/v1/brokers/1/demote", "", "docs/migrate.md"),
         ("POST", "/v1/rebalance", "", "docs/migrate.md"),
+        ("POST", "/v1/elect", "", "docs/migrate.md"),
         ("PUT", "/v1/topics/orders/protection", "", "docs/migrate.md"),
         ("POST", "/v1/snapshots", "", "credentials"),
     ] {
@@ -328,6 +340,7 @@ async fn observer_resumes_after_a_kill_and_marks_a_gap() {
     setup.wait_for_offset(end).await;
     assert_eq!(setup.topics(&format!("at={first_offset}")).await, ["first", "orders"]);
     assert_eq!(setup.get("/v1/cluster").await["observer"]["gap"], Value::Null);
+    let cursor = setup.get("/v1/deltas").await["cursor"].take();
     drop(observer);
 
     let snapshot_offset = quorum.commit(&topic("in-gap"));
@@ -344,7 +357,9 @@ async fn observer_resumes_after_a_kill_and_marks_a_gap() {
             setup.get("/v1/audit?action=topic.create").await["entries"].as_array().unwrap().len(),
             1
         );
-        assert_eq!(setup.get(&format!("/v1/deltas?after={first_offset}")).await["full"], true);
+        for after in [&first_offset.to_string(), cursor.as_str().unwrap()] {
+            assert_eq!(setup.get(&format!("/v1/deltas?after={after}")).await["full"], true);
+        }
     }
     let before_gap =
         yakt_command(setup.root.path(), &["tail", "yakt-observer/before-gap"]).output().unwrap();
@@ -509,14 +524,11 @@ async fn commands_read_from_apache_controllers_and_refuse_to_write() {
         &["policy", "--file", "rules", "--yes"][..],
         &["rebalance", "--yes"],
         &["demote", "1", "--yes"],
-        &["hand-back"],
+        &["hand-back", "--to", "1"],
+        &["elect", "--yes"],
     ] {
         setup.expect(args, 1, "Apache Kafka's controllers lead this cluster").await;
     }
-
-    // Broker 2 has stopped fetching, and is still in the ISR.
-    quorum.state().brokers = vec![1, 3];
-    setup.expect(&["can-stop", "1"], 2, "broker 2").await;
 
     let mut tail = setup.spawn(&["tail"]);
     wait_for_output(&mut tail, "does not say who made a change").await;
@@ -526,4 +538,84 @@ async fn commands_read_from_apache_controllers_and_refuse_to_write() {
     let output = tail.read_log().unwrap();
     assert!(!output.contains("second") && !output.contains("never-committed"), "{output}");
     setup.assert_only_reads();
+}
+
+#[tokio::test]
+async fn first_health_of_an_observer_has_the_faults_from_before_its_start() {
+    let setup = Setup::new();
+    setup.quorum.state().stopped.insert(1);
+    setup.quorum.state().brokers = vec![1, 3];
+    let _observer = setup.start_observer(&[]).await;
+    let health = setup.get("/v1/health").await;
+    let problems = health["problems"].as_array().unwrap().iter();
+    let problems: BTreeSet<_> =
+        problems.map(|it| format!("{} {}", it["name"], it["objects"])).collect();
+    let expected = [r#""brokers_without_metadata" ["2"]"#, r#""offline_controllers" ["3002"]"#];
+    assert_eq!(problems, expected.map(str::to_owned).into(), "{health}");
+    setup.expect(&["status"], 2, "1 controller is down").await;
+}
+
+#[tokio::test]
+async fn observer_without_a_state_says_why() {
+    let setup = Setup::new();
+    setup.quorum.state().fetch_error = 7;
+    let mut observer = setup.spawn_observer(&[]);
+    wait_for_output(&mut observer, "cannot follow").await;
+    let mut status =
+        yakt_command(setup.root.path(), &["status", &format!("http://{}", setup.http)]);
+    let status = Process::spawn_with_log(&mut status, &setup.path("status.out")).unwrap();
+    expect_exit(status, 2, "The observer has no state yet: ").await;
+    for path in ["/v1/topics", "/v1/deltas"] {
+        let response = send_request(&setup.http, "GET", path, &[], "").await.unwrap();
+        assert_eq!(response.status, 503, "{path}");
+    }
+}
+
+#[tokio::test]
+async fn can_stop_names_what_it_assumes_and_counts_only_on_brokers_that_fetch() {
+    let setup = Setup::new();
+    let quorum = &setup.quorum;
+    quorum.state().silent_brokers = vec![2];
+    setup.expect(&["can-stop", "1", "--strict"], 0, "This is advice").await;
+    // Broker 2 has stopped fetching, and is still in the ISR.
+    quorum.state().brokers = vec![1, 3];
+    setup.expect(&["can-stop", "1"], 2, "Counted as stopped (no recent heartbeat): broker 2").await;
+
+    let mut records = topic("second").to_vec();
+    records.push(config(2, "orders", "min.insync.replicas", "1"));
+    quorum.commit(&records);
+    setup.expect(&["can-stop", "1"], 0, "so 1 is assumed").await;
+    setup.expect(&["can-stop", "1", "--strict"], 2, "so 1 is assumed").await;
+    for (line, status, expected) in [
+        ("", 0, "Yes"),
+        ("min.insync.replicas=2", 2, "1 partition would be below min.insync.replicas"),
+    ] {
+        let servers = format!("controller.quorum.bootstrap.servers={}", quorum.addresses[0]);
+        let file = format!(
+            "process.roles=broker\ncontroller.listener.names=CONTROLLER\n{servers}\n{line}\n"
+        );
+        fs::write(setup.path("broker.properties"), file).unwrap();
+        let mut command =
+            yakt_command(setup.root.path(), &["can-stop", "1", "broker.properties", "--strict"]);
+        let log = setup.path(&format!("file-{status}.out"));
+        expect_exit(Process::spawn_with_log(&mut command, &log).unwrap(), status, expected).await;
+    }
+}
+
+#[tokio::test]
+async fn plan_of_elect_says_that_the_logs_are_unknown() {
+    let setup = Setup::new();
+    let [Record::Topic(orders), _] = topic("orders") else { unreachable!() };
+    let (topic_id, isr) = (orders.topic_id, Some(vec![BrokerId(1)]));
+    setup.quorum.commit(&[
+        PartitionChangeRecord { topic_id, partition_id: 0, isr, leader: -1, ..Default::default() }
+            .into(),
+        BrokerRegistrationChangeRecord { broker_id: BrokerId(1), fenced: 1, ..Default::default() }
+            .into(),
+    ]);
+    setup.quorum.state().brokers = vec![2, 3];
+    let plan = setup.expect(&["elect"], 0, "orders-0 waits for broker 1").await;
+    assert!(plan.contains("is not known") && plan.contains("records can be lost in 1"), "{plan}");
+    let status = setup.expect(&["status"], 2, "1 partition waits for broker 1").await;
+    assert!(!status.contains("`yakt "), "{status}");
 }

@@ -15,7 +15,9 @@ mod observer_directory;
 mod observer_publisher;
 mod quorum_follower;
 
-use std::sync::{Arc, Mutex};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use anyhow::{Context, Result};
 
@@ -23,7 +25,7 @@ pub(crate) use self::observer_directory::ObserverDirectory;
 use self::quorum_follower::NoLeader;
 pub(crate) use self::quorum_follower::QuorumFollower;
 use super::status::{ClusterStatus, QuorumStatus, VoterStatus};
-use crate::client::kafka_client::BootstrapControllers;
+use crate::client::kafka_client::{BootstrapControllers, read_properties};
 use crate::client::quorum_description::{HostAndPort, voter_address};
 use crate::controller::leader_router::LeaderRouter;
 use crate::controller::read_context::view;
@@ -34,6 +36,7 @@ use crate::locks::lock;
 use crate::metrics::observer_report::ObserverReport;
 use crate::node::observer::start_read_only_router;
 use crate::rules::Caller;
+use crate::rules::configs::MIN_INSYNC_REPLICAS;
 use crate::rules::health::{self, ClusterCondition};
 use crate::settings::Settings;
 use crate::settings::listeners::join;
@@ -43,6 +46,44 @@ pub(crate) const UNKNOWN_CLUSTER_ID: &str = "unknown";
 
 /// The state that this process has read last, with the addresses. A command that waits fetches only what is new.
 static LAST_STATE: Mutex<Option<(Vec<HostAndPort>, Image)>> = Mutex::new(None);
+
+/// The keys of a properties file that apply to what is read, too: the log does not have their values.
+const INHERITED_KEYS: [&str; 2] = [MIN_INSYNC_REPLICAS, "unclean.leader.election.enable"];
+
+/// The properties file with which the command of this process has named the cluster.
+static CLUSTER_FILE: OnceLock<PathBuf> = OnceLock::new();
+
+/// Lets this file stand in for those of all brokers, if the controllers turn out to be Apache's.
+pub(crate) fn inherit_keys_from(file: &Path) {
+    CLUSTER_FILE.get_or_init(|| file.to_owned());
+}
+
+/// The values of [`INHERITED_KEYS`] in that file. A broker's file without `min.insync.replicas` shows that it is 1.
+pub(crate) fn inherited_keys() -> Result<BTreeMap<String, String>> {
+    let Some(file) = CLUSTER_FILE.get() else { return Ok(BTreeMap::new()) };
+    let mut keys = read_properties(file)?;
+    if keys.get("process.roles").is_some_and(|roles| roles.contains("broker")) {
+        keys.entry(MIN_INSYNC_REPLICAS.to_owned()).or_insert_with(|| "1".to_owned());
+    }
+    keys.retain(|key, _| INHERITED_KEYS.contains(&key.as_str()));
+    Ok(keys)
+}
+
+/// The settings of a command that reads the log once.
+fn command_settings() -> Result<Settings> {
+    let cluster_id = UNKNOWN_CLUSTER_ID.to_owned();
+    Ok(for_apache_controllers(Settings {
+        cluster_id,
+        given: inherited_keys()?,
+        ..Settings::default()
+    }))
+}
+
+/// These settings for a process that is no node, and judges elections as Apache's controllers make them.
+pub(crate) fn for_apache_controllers(mut settings: Settings) -> Settings {
+    settings.given.insert("yakt.log.comparison.enable".to_owned(), "false".to_owned());
+    Settings { node_id: NO_BROKER, ..settings }
+}
 
 /// Reads the state of these controllers, and keeps it current while `ask` uses a controller that cannot write.
 pub(crate) async fn ask_read_only_controller<T>(
@@ -55,8 +96,7 @@ pub(crate) async fn ask_read_only_controller<T>(
     let mut follower = Box::new(QuorumFollower::in_memory(controllers, image));
     follower.catch_up().await?;
     let publisher = follower.publisher().clone();
-    let cluster_id = UNKNOWN_CLUSTER_ID.to_owned();
-    let settings = Arc::new(Settings { node_id: NO_BROKER, cluster_id, ..Settings::default() });
+    let settings = Arc::new(command_settings()?);
     let (router, _) = start_read_only_router(publisher.subscribe(), settings, publisher.clock());
     let result = tokio::select! {
         result = Box::pin(ask(router)) => result,
@@ -82,7 +122,7 @@ pub(super) async fn status_from_log(
         result => result?,
     }
     let now = report.confirmed_at.context("the leader has not confirmed the state")?;
-    let settings = Settings { node_id: NO_BROKER, ..Settings::default() };
+    let settings = command_settings()?;
     let health = health::evaluate(&ClusterCondition {
         view: view(&state, &settings, &Caller::internal(), 0),
         replicas: &state.quorum.replicas,
@@ -91,7 +131,7 @@ pub(super) async fn status_from_log(
         divergence: None,
         nodes: &[],
         now,
-        leading_ms: follower.leading_ms(),
+        leading_ms: report.leading_ms(now),
     });
     let counts = state.image.counts();
     let status = ClusterStatus {

@@ -130,7 +130,11 @@ pub(crate) async fn details_over_http(client: &HttpClient) -> Result<StatusDetai
 pub async fn status_over_http(client: &HttpClient) -> Result<ClusterStatus> {
     let cluster = client.request_json(Method::GET, "/v1/cluster").await?;
     let quorum = client.request_json(Method::GET, "/v1/quorum").await?;
-    let brokers = client.request_json(Method::GET, "/v1/brokers").await?;
+    // A node or an observer without a log refuses lists, and its status says why it has none.
+    let brokers = match cluster["metadata_version"] {
+        Value::Null if cluster["brokers"] == 0 => Value::Null,
+        _ => client.request_json(Method::GET, "/v1/brokers").await?,
+    };
     let number = |object: &Value, name: &str| {
         object[name].as_i64().with_context(|| format!("the response of {client} has no {name}"))
     };

@@ -4,11 +4,14 @@ use crate::controller::{BackgroundTask, ChangeSource};
 use crate::feed::PublishedState;
 use crate::feed::metadata_log::MetadataLog;
 use crate::ids::Offset;
+use crate::records::batch::Batch;
 use crate::rules::health::RecentEvents;
 
 /// Most bytes that are read at a time: a change of each of a million partitions. A node that catches up by more than this
 /// misses the later events.
 const READ_BYTES_MAX: usize = 64 << 20;
+/// How much of that is in memory at once.
+const SLICE_BYTES: usize = 1 << 20;
 
 /// Adds the events between two states of this node. It can block on the disk.
 pub(super) fn read_events(
@@ -16,8 +19,16 @@ pub(super) fn read_events(
     before: &PublishedState,
     after: &PublishedState,
 ) {
-    // A node that has received a snapshot lacks the log before it.
-    for batch in after.log.slice(before.log.end(), READ_BYTES_MAX).unwrap_or_default() {
+    let (mut offset, mut bytes) = (before.log.end(), 0);
+    let slices = std::iter::from_fn(|| {
+        // A node that has received a snapshot lacks the log before it.
+        let batches =
+            (bytes < READ_BYTES_MAX).then(|| after.log.slice(offset, SLICE_BYTES))?.ok()?;
+        offset = batches.last()?.next_offset();
+        bytes += batches.iter().map(Batch::len).sum::<usize>();
+        Some(batches)
+    });
+    for batch in slices.flatten() {
         events.note_batch(&batch, [&before.image, &after.image], |offset| {
             source_of_record(&after.log, offset).is_some_and(|source| {
                 !matches!(

@@ -114,7 +114,11 @@ impl ReadOnlyController {
     ) -> Result<Box<dyn AnyResponse>, Refusal> {
         let (now, ticks) = (self.clock.now(), self.clock.ticks());
         let mut soft_state = LeaderSoftState::default();
-        for row in state.quorum.replicas.iter().filter(|row| row.last_fetch_ms >= 0) {
+        // After its metadata directory was replaced, a broker has two rows for some minutes. The later Fetch counts.
+        let mut rows: Vec<_> =
+            state.quorum.replicas.iter().filter(|row| row.last_fetch_ms >= 0).collect();
+        rows.sort_by_key(|row| row.last_fetch_ms);
+        for row in rows {
             let Some(broker) = state.image.broker(row.id) else { continue };
             soft_state.apply(SoftStateChange::Heartbeat {
                 broker: broker.id,

@@ -58,6 +58,10 @@ pub(super) struct MockState {
     pub(super) fetch_error: i16,
     /// The brokers that fetch.
     pub(super) brokers: Vec<i32>,
+    /// Those that have fetched last ten seconds ago. A broker that is in both lists has replaced its directory.
+    pub(super) silent_brokers: Vec<i32>,
+    /// How far the times of new records are in the past.
+    pub(super) record_age_ms: i64,
     /// The API key and the version of all requests, and the replica ids in them.
     pub(super) requests: BTreeSet<(i16, i16)>,
     pub(super) replica_ids: BTreeSet<i32>,
@@ -101,7 +105,7 @@ impl MockState {
     }
 
     pub(super) fn append(&mut self, records: &[Record]) {
-        let (offset, time) = (self.end_offset(), SystemClock::new().now());
+        let (offset, time) = (self.end_offset(), SystemClock::new().now() - self.record_age_ms);
         self.batches
             .push(Batch::build(offset, self.epoch, time, METADATA_VERSION, records).unwrap());
     }
@@ -184,13 +188,20 @@ impl MockState {
                 .with_last_fetch_timestamp(time)
                 .with_last_caught_up_timestamp(time)
         };
+        let silent_row = |id: &i32| row(id).with_last_fetch_timestamp(90_000);
         let partition = PartitionData::default()
             .with_error_code(if index == self.leader { 0 } else { 6 })
             .with_leader_id(BrokerId(VOTERS[self.leader]))
             .with_leader_epoch(self.epoch)
             .with_high_watermark(self.high_watermark)
             .with_current_voters(VOTERS.iter().map(row).collect())
-            .with_observers(self.brokers.iter().map(row).collect());
+            .with_observers(
+                self.brokers
+                    .iter()
+                    .map(row)
+                    .chain(self.silent_brokers.iter().map(silent_row))
+                    .collect(),
+            );
         let node = |(id, port): (&i32, &u16)| {
             let listener =
                 Listener::default().with_name("CONTROLLER".into()).with_host("127.0.0.1".into());

@@ -285,6 +285,7 @@ fn segment_path(folder: &Path, first_offset: Offset) -> PathBuf {
 
 impl LogHistory for ObservedLog {
     fn read(&self, offset: Offset, bytes_max: usize) -> Result<Vec<Batch>> {
+        ensure!(offset >= self.first_offset(), "offset {offset} is not in the history");
         let (mut batches, mut bytes) = (Vec::new(), 0);
         let collect = |batch: Batch| {
             if batch.next_offset() <= offset {

@@ -80,8 +80,13 @@ impl ObserverPublisher {
     }
 
     /// Publishes a description that was requested at `requested_at`, once the image has reached its high watermark. Its
-    /// times are moved to this machine's clock. Returns whether it is recent enough.
-    pub(super) fn confirm(&self, description: QuorumDescription, requested_at: Millis) -> bool {
+    /// times are moved to this machine's clock. `leading_ms` is the age of its epoch. Returns whether it is recent enough.
+    pub(super) fn confirm(
+        &self,
+        description: QuorumDescription,
+        requested_at: Millis,
+        leading_ms: Millis,
+    ) -> bool {
         if self.clock.now() - requested_at > AGE_MS_MAX {
             return false;
         }
@@ -104,6 +109,7 @@ impl ObserverPublisher {
         };
         self.edit_report(|report| {
             (report.confirmed_at, report.stale_reason) = (Some(requested_at), None);
+            report.leader_since = Some(requested_at - leading_ms);
             self.edit_state(|state| (state.quorum, state.divergence) = (quorum, None));
         });
         true

@@ -118,11 +118,6 @@ impl QuorumFollower {
         self.has_stopped
     }
 
-    /// For how long the leader has led, by the times in its log.
-    pub(super) fn leading_ms(&self) -> Millis {
-        self.state.image.last_time() - self.state.epoch_start_time.unwrap_or_default()
-    }
-
     /// Returns when the leader has confirmed the state. Fails if no leader answers for some seconds.
     pub(crate) async fn catch_up(&mut self) -> Result<()> {
         while !self.publisher.current_state().quorum.active {
@@ -313,6 +308,7 @@ impl QuorumFollower {
             () = log_progress => {}
             result = download => result.context("the leader's snapshot")?,
         }
+        tracing::info!("reading the records of the snapshot");
         let state = ObservedState::load(&path, id).map_err(|error| {
             if error.is::<ApplyError>() {
                 cannot_apply(self.state.image.end_offset(), &error)
@@ -363,7 +359,9 @@ impl QuorumFollower {
             });
         }
         let (leader, epoch) = (description.leader.0, description.epoch);
-        if self.publisher.confirm(description, requested_at) && !was_current {
+        let leading_ms = description.leader_time.max(self.state.image.last_time())
+            - self.state.epoch_start_time.unwrap_or_default();
+        if self.publisher.confirm(description, requested_at, leading_ms) && !was_current {
             self.failure_count = 0;
             tracing::info!(
                 "up to date at offset {end}: controller {leader} leads in epoch {epoch}"
