@@ -181,6 +181,8 @@ class ObservedCluster(StockCluster):
                 lines = log.readlines()
             assert any(" INFO " in line for line in lines), f"{controller.log} is not a log"
             errors = [line for line in lines if re.search(r"\] (ERROR|FATAL) ", line)]
+            # A controller logs an error for a broker's heartbeat that meets an election. YAKt sends no heartbeats here.
+            errors = [line for line in errors if "apiKey=BROKER_HEARTBEAT," not in line]
             assert not errors, f"{controller.name} logged: {errors[:3]}"
         note(f"{self.name}: no controller has logged an error")
 
