@@ -28,7 +28,7 @@ fn take_partitions_offline(node: &Node) {
         let id = post("/create_topic", "TopicRecord", json!({"name": name}))["topicUUID"].clone();
         for index in 0..count {
             let fields =
-                json!({"topicUUID": id, "partitionId": index, "replicas": replicas, "isr": [103]});
+                json!({"topicUUID": id, "partitionId": index, "replicas": replicas, "ISR": [103]});
             post("/create_partition", "PartitionRecord", fields);
         }
     }
