@@ -1,0 +1,6 @@
+# A broker does not return from a power loss. The commands of docs/recover.md elect the best log, and all records are there.
+# subjects: mixed
+# stages: offline
+# seconds: 600
+# long: yes
+exec "$PYTHON" "$COMPAT/cases/lost-broker/story.py"
