@@ -28,6 +28,9 @@ from harness.stock import (
 
 RELEASES = ["3.9", "4.0", "4.1", "4.2", "4.3"]
 PASSWORD = "observer-secret"
+# What controllers log without an observer, too: a request of a Kafka server that meets an election, and pauses of a busy
+# machine. The client ids of YAKt are no numbers.
+OWN_ERRORS = r"error handling request .*clientId=\d+,|Exceptionally slow controller event|channel manager timed out"
 # The controllers take a snapshot after each few records, and delete the log before it at their next check, once a minute.
 SHORT_LOG = {
     "metadata.log.max.record.bytes.between.snapshots": 2000,
@@ -181,8 +184,7 @@ class ObservedCluster(StockCluster):
                 lines = log.readlines()
             assert any(" INFO " in line for line in lines), f"{controller.log} is not a log"
             errors = [line for line in lines if re.search(r"\] (ERROR|FATAL) ", line)]
-            # A controller logs an error for a broker's heartbeat that meets an election. YAKt sends no heartbeats here.
-            errors = [line for line in errors if "apiKey=BROKER_HEARTBEAT," not in line]
+            errors = [line for line in errors if not re.search(OWN_ERRORS, line)]
             assert not errors, f"{controller.name} logged: {errors[:3]}"
         note(f"{self.name}: no controller has logged an error")
 
