@@ -31,7 +31,10 @@ impl WatchedCluster {
     }
 
     fn commit(&mut self, record: impl Into<Record>, is_requested: bool) {
-        let records = [record.into()];
+        self.commit_batch(vec![record.into()], is_requested);
+    }
+
+    fn commit_batch(&mut self, records: Vec<Record>, is_requested: bool) {
         let image = self.cluster.image.clone();
         let version = image.features().metadata_version().unwrap();
         let batch =
@@ -200,6 +203,23 @@ fn broker_flaps_after_three_failures_until_it_is_stopped_or_stable() {
     assert!(watched.hint("fenced_brokers").starts_with("Broker 1 has a problem of its own."));
     watched.cluster.advance_clocks(RECENT_MS);
     assert_eq!(watched.names(), ["fenced_brokers 1"]);
+}
+
+/// The log of Apache's controllers does not show which records a request has caused.
+#[test]
+fn controlled_shutdown_between_two_images_is_no_failure() {
+    let mut watched = WatchedCluster::new();
+    for _ in 0..3 {
+        let broker = watched.cluster.image.broker(BrokerId(1)).unwrap();
+        let registration = broker.to_record();
+        let changes = [
+            BrokerRegistrationChangeRecord { in_controlled_shutdown: 1, ..change_of(broker) },
+            BrokerRegistrationChangeRecord { fenced: 1, ..change_of(broker) },
+        ];
+        watched.commit_batch(changes.into_iter().map(Record::from).collect(), false);
+        watched.commit(registration, false);
+    }
+    assert_eq!(watched.problems(), []);
 }
 
 #[test]

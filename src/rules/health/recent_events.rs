@@ -3,7 +3,7 @@
 //! Every node reads its own log, so a new leader knows what happened under its predecessor. A node that restarts begins
 //! without events.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::HealthProblem;
 use super::partition_problems::NamedPartitions;
@@ -31,6 +31,9 @@ pub(crate) struct RecentEvents {
     drops: BTreeMap<(BrokerId, BrokerId), Stamp>,
     /// The times of the newest fencings of each broker since its last orderly stop.
     failure_times: BTreeMap<BrokerId, VecDeque<Millis>>,
+    /// The brokers that have begun a controlled shutdown, and have not been fenced or unfenced since. An image does not show
+    /// that if both records follow it.
+    stopping_brokers: BTreeSet<BrokerId>,
     /// The partitions of the unclean elections that followed each other within [`RECENT_MS`].
     unclean_partitions: NamedPartitions,
     last_unclean_time: Millis,
@@ -70,7 +73,8 @@ impl RecentEvents {
             Record::PartitionChange(change) => self.note_partition_change(change, stamp, images),
             Record::BrokerRegistrationChange(change) if change.fenced == 1 => {
                 let broker = image_before.broker(change.broker_id);
-                let is_stopping = broker.is_some_and(|broker| broker.in_controlled_shutdown);
+                let is_stopping = self.stopping_brokers.remove(&change.broker_id)
+                    || broker.is_some_and(|broker| broker.in_controlled_shutdown);
                 if is_stopping || is_requested(stamp.offset) {
                     self.failure_times.remove(&change.broker_id);
                     return;
@@ -80,6 +84,12 @@ impl RecentEvents {
                     times.pop_front();
                 }
                 times.push_back(stamp.time);
+            }
+            Record::BrokerRegistrationChange(change) if change.in_controlled_shutdown == 1 => {
+                self.stopping_brokers.insert(change.broker_id);
+            }
+            Record::BrokerRegistrationChange(change) if change.fenced == -1 => {
+                self.stopping_brokers.remove(&change.broker_id);
             }
             _ => {}
         }
@@ -129,6 +139,7 @@ impl RecentEvents {
             has_missing_replicas && is_in_same_registration(image, *follower, *drop)
         });
         self.failure_times.retain(|broker, _| image.broker(*broker).is_some());
+        self.stopping_brokers.retain(|broker| image.broker(*broker).is_some());
     }
 
     /// Whether this leader has removed this follower from an ISR, although the follower has been active all along.
