@@ -283,7 +283,8 @@ fn rules_survive_a_failover() {
     let follower = &nodes[(leader + 1) % 3];
     register_brokers(follower);
     assert_eq!(http_request(follower, "PUT", "/v1/policy", RULES).0, 200);
-    assert_eq!(create_topic(follower, "named", 1, 2), 0);
+    // A rule that protects no topic has a warning.
+    assert_eq!(["named", "prod.a"].map(|topic| create_topic(follower, topic, 1, 2)), [0, 0]);
     assert_eq!(http_request(follower, "PUT", "/v1/topics/named/protection", "").0, 200);
     follower.wait_for_response_text("/v1/policy", "\"warnings\":[]");
     nodes.remove(leader).kill();
@@ -376,11 +377,7 @@ fn rules_are_restored_from_backup() {
         0
     );
     let plan = run_yakt(root.path(), &node, "restore", &["--from", "kept", "--configs", "--yes"]);
-    assert!(
-        plan.contains("protected named")
-            && plan.contains("yakt.policy.prod.protect now not set, becomes true"),
-        "{plan}"
-    );
+    assert!(plan.contains("protected named") && plan.contains("prod.protect = true"), "{plan}");
     assert_eq!(
         node.get_json("/v1/policy"),
         policy_before,

@@ -185,6 +185,8 @@ fn decommission_ends_with_empty_broker_and_no_throttle() {
             }
             if step > STEPS / 3 && step % 5 == 0 {
                 request_decommission(&mut simulation);
+                // A move starts only when its destination has reported since the request.
+                (0..BROKERS).for_each(|broker| simulation.step_broker(broker));
                 tasks.run_round(&mut simulation);
             }
             if step % 60 == 0 {
