@@ -131,7 +131,7 @@ mod tests {
         assert_eq!(keys.count(), 0);
         write(1);
         wait_for_keys(1).await;
-        // A document without keys removes none, and an unknown key triggers a refresh before the regular one.
+        // An unknown key triggers a refresh before the regular one.
         write(2);
         sleep(early_interval + Duration::from_millis(50)).await;
         assert_eq!(keys.count(), 1);
@@ -144,6 +144,11 @@ mod tests {
             futures::future::join_all(refreshes).await;
         }
         assert!(start.elapsed() >= early_interval * 2, "{:?}", start.elapsed());
+        // A document without keys removes none. The first refresh may have read the previous document.
+        write(0);
+        keys.request_refresh().unwrap().await;
+        keys.request_refresh().unwrap().await;
+        assert_eq!(keys.count(), 2);
         task.abort();
     }
 }

@@ -10,6 +10,7 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::Value;
+use testkit::host::report_skipped;
 use yakt::records::{FieldSchema, Schema, schemas};
 
 const FOLDER: &str = "YAKT_KAFKA_SCHEMAS";
@@ -38,7 +39,7 @@ struct Field {
 #[test]
 fn record_schemas_match_kafka() {
     let Ok(folder) = std::env::var(FOLDER) else {
-        eprintln!("not run: {FOLDER} does not name a folder with Kafka's common/metadata/*.json");
+        report_skipped(&format!("the comparison of record schemas, because {FOLDER} is not set"));
         return;
     };
     let mut expected = BTreeMap::new();

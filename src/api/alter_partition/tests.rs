@@ -91,7 +91,7 @@ fn leader_can_change_isr() {
         .assert_outcome(0, &["a-0 isr=[1, 3]"]);
 }
 
-/// The recorded responses of rpc 8.2 and the table of rpc 3.7, in their order.
+/// The responses of Apache's controller, in the order of its checks.
 #[test]
 fn invalid_isr_change_gets_kafka_error_code() {
     let change = || IsrChange::new(&[1, 2, 3]);

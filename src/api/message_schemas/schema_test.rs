@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::Write as _;
 use std::ops::RangeInclusive;
 use std::path::Path;
 
@@ -18,7 +19,9 @@ const SCHEMAS_ENV_VAR: &str = "YAKT_KAFKA_SCHEMAS";
 #[test]
 fn schema_tables_match_kafka() {
     let Ok(folder) = std::env::var(SCHEMAS_ENV_VAR) else {
-        eprintln!("not run: {SCHEMAS_ENV_VAR} does not name a folder with Kafka's schemas");
+        // The test harness captures `eprintln!`.
+        let reason = "the comparison of message schemas";
+        writeln!(std::io::stderr(), "skipped: {reason}, because {SCHEMAS_ENV_VAR} is not set").ok();
         return;
     };
     let folder = Path::new(&folder).join("message");

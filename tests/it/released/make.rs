@@ -30,10 +30,9 @@ const SECURITY: &str = "delegation.token.secret.key=the-secret-key-of-tokens\n\
 const BROKER: i32 = 9;
 
 #[test]
+#[ignore = "it writes test data; see tests/data/released/README.md"]
 fn generate_release_archives() {
-    let Some(program) = std::env::var_os(PROGRAM).map(PathBuf::from) else {
-        return;
-    };
+    let program = std::env::var_os(PROGRAM).map(PathBuf::from).expect(PROGRAM);
     make_single_node_archive(&program);
     make_quorum_archive(&program);
 }
