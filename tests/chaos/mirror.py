@@ -7,10 +7,10 @@ from pathlib import Path
 from typing import Any
 
 from cluster import ChaosNode
-from manual import blocks
 
 from harness.node import run_yakt
 from harness.process import Process
+from manual import blocks
 
 PAGE = Path(__file__).parents[2] / "docs/history.md"
 CONFIG_TYPES = {2: "topic", 4: "broker", 16: "client-metrics", 32: "group"}
