@@ -362,7 +362,7 @@ mod tests {
         assert_eq!(fixture.take_records(), expected_records);
     }
 
-    /// The recorded responses of rpc 8.2, and YAKt's own rules.
+    /// Responses that Apache's controller gave, and YAKt's own rules.
     #[test]
     fn invalid_registration_gets_kafka_error_code() {
         #[track_caller]
