@@ -155,7 +155,9 @@ async fn unknown_parameters_produce_warnings() {
         change_texts(&client.get("/v1/audit?topic=a&since=-1m").await.json()),
         ["created a"]
     );
-    for path in client.read_routes().filter(|path| path != "/v1/watch") {
+    // The plan of an election refuses what the election would refuse.
+    assert_eq!(client.get("/v1/elect?topc=a").await.status, 400);
+    for path in client.read_routes().filter(|path| path != "/v1/watch" && path != "/v1/elect") {
         let (plain_response, warned_response) =
             (client.get(&path).await, client.get(&format!("{path}?%C3%BC%0A=1")).await);
         assert_eq!(

@@ -183,7 +183,7 @@ async fn unavailable_static_config_is_shown_as_broker_default() {
     assert_eq!(list["topics"][0]["assumed"]["retention_ms"], "broker default");
     let csv = send_raw_request(node.address(), "GET", "/v1/topics?format=csv", &[], "").await.body;
     for row in [
-        ",delete,604800000,",
+        ",delete,86400000,",
         ",cleanup_policy=broker default retention_ms=broker default\r\n",
         ",delete,3600000,",
         ",cleanup_policy=broker default\r\n",

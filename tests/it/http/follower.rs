@@ -14,6 +14,7 @@ use yakt::controller::forwarded_request_codec::{CALL_KEY, CHANGE_KEY, take_call}
 use yakt::controller::leader_router::RemoteLeader;
 use yakt::feed::PublishedState;
 use yakt::http::HttpContext;
+use yakt::records::NoOpRecord;
 use yakt::rules::health::ClusterHealth;
 
 use super::client::{Client, TIMEOUT, send_raw_request};
@@ -278,7 +279,11 @@ async fn follower_waits_for_requested_offset() {
     let node = start_server(follower).await;
     let client = Client::connect(node.addresses()[0]).await;
     let (leader, _leader_state) = leader_context(|_| {}).await;
-    let leader_image = leader.published.borrow().image.clone();
+    let mut leader_image = leader.published.borrow().image.clone();
+    state_sender.send_modify(|state| Arc::make_mut(state).image = leader_image.clone());
+    let (offset, epoch) = (leader_image.end_offset(), leader_image.last_epoch());
+    let (time, records) = (leader_image.last_time(), [NoOpRecord {}.into()]);
+    leader_image.apply_records(offset, epoch, time, &records, &[]).unwrap();
     let path = format!("/v1/deltas?after={}", leader_image.end_offset());
     let catch_up = async {
         // This node receives the write a little later.

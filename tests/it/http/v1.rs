@@ -310,6 +310,7 @@ async fn dry_run_changes_nothing_on_any_route() {
                     "/v1/brokers/",
                     "/v1/rebalance",
                     "/v1/replication-factor",
+                    "/v1/elect",
                     "/v1/policy",
                     "/v1/topics/"
                 ]
