@@ -32,6 +32,8 @@ ASSIGNMENT = [list(it) for it in itertools.permutations((1, 2, 3))]
 RACKS = {1: "north", 2: "south", 3: "south"}
 # Kafka's default of the session, and a third of its default for followers.
 SETTINGS = {"broker.session.timeout.ms": None, "replica.lag.time.max.ms": 10_000}
+# The producers of a finished case would create its topic again.
+SETTINGS |= {"auto.create.topics.enable": "false"}
 ORDERS_BYTES = 4096
 
 
@@ -92,13 +94,16 @@ class Trial:
         return [{"leader": it.leader, "replicas": it.replicas} for _, it in sorted(described.items())]
 
     def await_problem(self, name: str, objects: list[str] | None = None) -> str:
-        """Waits until the problem names exactly these objects, and returns its hint."""
+        """Waits until the problem names exactly these objects, beside internal topics, and returns its hint."""
 
         def find_hint() -> str | None:
             problem = self.problems().get(name)
-            return problem["hint"] if problem and objects in (None, sorted(problem["objects"])) else None
+            if problem is None:
+                return None
+            named = sorted(it for it in problem["objects"] if not it.startswith("__"))
+            return problem["hint"] if objects in (None, named) else None
 
-        hint = until(f"the status has {name} of {objects}", find_hint, pause=1)
+        hint = until(f"the status has {name} of {objects}", find_hint, 120, pause=1)
         note(run_yakt("status", self.cluster.at_controllers).stdout)
         return hint
 

@@ -93,7 +93,7 @@ def protection(cluster: MovesCluster) -> None:
     said = cluster.tools(
         f"kafka-reassign-partitions --bootstrap-server {cluster.servers()} --reassignment-json-file {plan} --execute"
     )
-    say(re.findall(r"Topic inherits is protected.*?broker 3\.", said) or said)
+    say("".join(re.findall(r"Topic inherits is protected.*?broker 3\.", said)) or said)
     say(alter(cluster, "TOPIC", "inherits", "retention.ms", 400 * DAY))
     say(alter(cluster, "TOPIC", "inherits", "retention.ms", None))
 
@@ -134,7 +134,7 @@ def undo_beside_other_topics(cluster: MovesCluster) -> None:
 
 def undo_during_decommission(cluster: MovesCluster) -> None:
     say("## undo during a decommission")
-    fill(cluster, "orders", [2], retention_ms=-1)
+    fill(cluster, "orders", [2], retention_ms=-1, min_insync_replicas=1)
     cluster.command("decommission", "2", "--throttle", "10kB", "--yes")
     cluster.await_copies()
     clients.delete_topic(cluster.servers(), "orders")
@@ -166,6 +166,8 @@ def main() -> None:
         for id, retention in RETENTION_IN_FILE.items():
             cluster.add_broker(id, wait=False, **FILE, log_retention_ms=retention)
         cluster.await_brokers()
+        # Broker 2 gets no offsets, so that the deletion of a topic can empty it.
+        clients.create_topic_at(cluster.servers(), "__consumer_offsets", [[1, 3]] * 5)
         protection(cluster)
         undo_beside_other_topics(cluster)
         undo_during_decommission(cluster)
