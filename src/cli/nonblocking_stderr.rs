@@ -42,6 +42,9 @@ struct StderrLogState {
     is_json: AtomicBool,
     /// Whether systemd's journal reads standard error. It takes a number before each line as its priority.
     is_systemd_journal: AtomicBool,
+    /// Whether new lines go to `deferred_text`.
+    is_deferring: AtomicBool,
+    deferred_text: Mutex<Vec<u8>>,
 }
 
 /// Text that is not written yet.
@@ -85,6 +88,14 @@ impl StderrLog {
 
     pub(super) fn set_json(&self, is_json: bool) {
         self.0.is_json.store(is_json, Ordering::Relaxed);
+    }
+
+    /// Keeps what `log` logs until the next log line, and writes it before that one. If only a fatal error follows, that error
+    /// is the whole output.
+    pub(super) fn defer(&self, log: impl FnOnce()) {
+        self.0.is_deferring.store(true, Ordering::Relaxed);
+        log();
+        self.0.is_deferring.store(false, Ordering::Relaxed);
     }
 
     /// Adds the error that ends the process, with a line break.
@@ -188,7 +199,12 @@ impl MakeWriter<'_> for StderrLog {
 /// One write is one line, as `tracing_subscriber` writes.
 impl Write for LogLine {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        self.0.write_line(&self.0.with_priority(self.1, line));
+        let Self(log, level) = self;
+        let mut text = lock(&log.0.deferred_text);
+        text.extend_from_slice(&log.with_priority(*level, line));
+        if !log.0.is_deferring.load(Ordering::Relaxed) {
+            log.write_line(&std::mem::take(&mut *text));
+        }
         Ok(line.len())
     }
     fn flush(&mut self) -> io::Result<()> {

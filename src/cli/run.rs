@@ -199,7 +199,7 @@ pub(super) fn start_logging(settings: &Settings, log: StderrLog) -> Box<dyn Fn(&
     let on_terminal = io::IsTerminal::is_terminal(&io::stderr());
     log.set_json(settings.yakt_log_is_json);
     let subscriber =
-        tracing_subscriber::fmt().with_env_filter(log_filter(settings)).with_writer(log);
+        tracing_subscriber::fmt().with_env_filter(log_filter(settings)).with_writer(log.clone());
     // A reload fails only if the subscriber is gone.
     let change_filter: Box<dyn Fn(&Settings)> = if settings.yakt_log_is_json {
         let subscriber = subscriber.json().flatten_event(true).with_filter_reloading();
@@ -212,7 +212,8 @@ pub(super) fn start_logging(settings: &Settings, log: StderrLog) -> Box<dyn Fn(&
         subscriber.init();
         Box::new(move |settings| handle.reload(log_filter(settings)).unwrap_or_default())
     };
-    tracing::info!("YAKt {} starts", crate::build_info::RELEASE_AND_COMMIT);
+    // A start that is refused prints only its reason.
+    log.defer(|| tracing::info!("YAKt {} starts", crate::build_info::RELEASE_AND_COMMIT));
     change_filter
 }
 
