@@ -345,7 +345,7 @@ pub static TABLE: &[SupportedKey] = &[
     }, "name of the cluster in the web console, such as production; unset: the cluster id"),
     SupportedKey::flag_key("yakt.crash.detection.enable", |settings, value| settings.yakt_crash_detection_enable = value,
         "whether a broker is fenced, and a leader is replaced, as soon as its process has ended, and not after a timeout"),
-    SupportedKey::flag_key(super::LOG_COMPARISON_KEY, |_, _| {},
+    SupportedKey::flag_key("yakt.log.comparison.enable", |_, _| {},
         "whether logs are compared before a replica that may lack records is elected, and one with a new directory waits; false: elect as Kafka does"),
     SupportedKey::number_key("yakt.moves.max", 1..=200, |settings, value| settings.yakt_moves_max = value as usize,
         "most partitions that a decommission or a rebalance moves at one time"),

@@ -33,9 +33,9 @@ checks.positive_data_acceptance.expected-statuses = ["2xx", "400"]
 include-path = "/v1/time"
 checks.positive_data_acceptance.expected-statuses = ["2xx", "400"]
 
-# Not every text is a list of node ids.
+# Not every text is a list of node ids or of partitions.
 [[operations]]
-include-path = ["/v1/brokers/{id}/can-stop", "/v1/brokers/{id}/demote"]
+include-path = ["/v1/brokers/{id}/can-stop", "/v1/controllers/{id}/can-stop", "/v1/brokers/{id}/demote", "/v1/elect"]
 checks.positive_data_acceptance.expected-statuses = ["2xx", "400", "404", "409"]
 
 [[operations]]

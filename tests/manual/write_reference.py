@@ -45,6 +45,7 @@ TEXTS = {
     "broker.id": "",
     "yakt.log.format": "text",
     "yakt.http.writes": "",
+    "yakt.log.comparison.enable": "true",
     "remote.log.storage.system.enable": "false",
 }
 # Numbers and flags without a default. Any other one must have a default in `Settings` or in TEXTS.
