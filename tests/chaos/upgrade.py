@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import subprocess
 import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 import client
 import cluster as clusters
+import upgrade_state
 
 if TYPE_CHECKING:
     from run import Run
@@ -31,9 +33,15 @@ class Upgrade:
         self.before, self.after = self.nodes[0].program, program
         self.writer = client.Client(run.seed, len(run.clients) + 1, run.cluster, {}, run.history, run.over)
         self.writes = 0
+        # These releases know neither the present place of the stored state nor the present log format.
+        self.is_before_0_3 = subprocess.check_output([self.before, "--version"], text=True).startswith(("yakt 0.1.", "yakt 0.2."))
+        has_state = upgrade_state.has_stored_state(self.before)
+        self.state = upgrade_state.StoredState(run, self.before, self.after) if has_state else None
 
     def go_through(self) -> None:
-        first, second, *others = self.nodes
+        first, second, third = self.nodes
+        if self.state:
+            self.state.store()
         self.replace(first, self.after)
         self.replace(second, self.after)
         self.led_by(self.after)
@@ -41,9 +49,45 @@ class Upgrade:
         self.replace(second, self.before)
         self.led_by(self.after)
         self.replace(second, self.after)
-        for node in others:
-            self.replace(node, self.after)
+        self.check_place(upgrade_state.DEFAULTS)
+        self.downgrade_stopped_node(second, third)
+        self.replace(second, self.after)
         self.led_by(self.after)
+        self.check_place(upgrade_state.OWN_RESOURCE)
+        if self.is_before_0_3:
+            self.check_no_return(first)
+        if self.state:
+            self.state.restore_old_backup()
+            self.note(f"the protection, the demotion and the move held in {self.state.checks} checks")
+
+    def downgrade_stopped_node(self, node: clusters.ChaosNode, last_node: clusters.ChaosNode) -> None:
+        """The last node is upgraded while an upgraded one is stopped, which then returns with the old release."""
+        node.terminate()
+        self.replace(last_node, self.after)
+        self.check_place(upgrade_state.OWN_RESOURCE)
+        node.program = self.before
+        self.start(node)
+        self.note(f"{node.id} has returned with the old release")
+        self.check_place(upgrade_state.DEFAULTS)
+        self.led_by(self.before)
+
+    def check_place(self, resource_name: str) -> None:
+        if self.state and self.is_before_0_3:
+            self.state.wait_for_place(resource_name)
+
+    def check_no_return(self, node: clusters.ChaosNode) -> None:
+        """After the upgrade, the old release refuses the directory and leaves it usable."""
+        node.terminate()
+        node.program = self.before
+        node.start()
+        self.run.wait(WRITE_SECONDS, "the old release refuses to start", node.exit_status)
+        node.process = None
+        if not node.find_in_log("start the release that wrote it, or a newer one"):
+            raise SystemExit(f"the old release has not said why it does not start, see {node.log}")
+        self.note(f"{node.id} cannot go back to the old release")
+        node.program = self.after
+        self.start(node)
+        self.check_writes()
 
     def release_of(self, node: clusters.ChaosNode) -> str:
         return "the new release" if node.program == self.after else "the old release"
@@ -66,6 +110,8 @@ class Upgrade:
         time.sleep(SECONDS_BETWEEN)
         self.write()
         self.run.note_exits()
+        if self.state:
+            self.state.check()
 
     def write(self) -> None:
         """A topic of its own, which is read at the end of the run like all others."""
