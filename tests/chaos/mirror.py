@@ -69,9 +69,9 @@ class Mirror(Process):
         return state
 
 
-def dumped_state(nodes: list[ChaosNode]) -> State:
+def dumped_state(node: ChaosNode) -> State:
     """The same from `yakt dump`. Raises OSError if the command fails."""
-    done = run_yakt("dump", ",".join(node.kafka for node in nodes))
+    done = run_yakt("dump", node.kafka)
     if done.returncode != 0:
         raise OSError(done.stderr)
     state: State = defaultdict(dict)
