@@ -10,6 +10,7 @@ import json
 import os
 import re
 import shutil
+import struct
 import subprocess
 import sys
 import threading
@@ -22,7 +23,7 @@ import hosts
 from confluent_kafka import KafkaError, Message, Producer
 from confluent_kafka.admin import NewTopic
 
-from harness import clients, network
+from harness import clients, frames, network
 from harness.namespaces import Net
 from harness.node import random_cluster_id, run_yakt
 from harness.progress import note, say, until
@@ -35,6 +36,7 @@ SETTINGS = {"broker.session.timeout.ms": None, "replica.lag.time.max.ms": 10_000
 # The producers of a finished case would create its topic again.
 SETTINGS |= {"auto.create.topics.enable": "false"}
 ORDERS_BYTES = 4096
+ALTER_PARTITION_REASSIGNMENTS = 45
 
 
 class PartitionWriter(threading.Thread):
@@ -271,13 +273,18 @@ def stale_broker(trial: Trial) -> None:
 
 def protected_removal(trial: Trial) -> None:
     """Just after broker 1 has fallen silent, a tool leaves it the only replica of a protected partition."""
-    cluster, file = trial.cluster, Path(RUN, "reassignment.json")
+    cluster = trial.cluster
 
     def reassign(replicas: list[int]) -> None:
-        file.write_text(json.dumps({"partitions": [{"topic": trial.topic, "partition": 0, "replicas": replicas}]}))
-        options = f"--execute --additional --reassignment-json-file {file}"
-        output = cluster.tools(f"kafka-reassign-partitions --bootstrap-controller {cluster.at_controllers} {options}")
-        assert "Successfully started" in output, output
+        """Sends the request to the controller. Kafka's tool could wait for the silent broker until it is fenced."""
+        partition = struct.pack(">i", 0) + frames.array([struct.pack(">i", id) for id in replicas]) + frames.TAGS
+        topics = frames.array([frames.text(trial.topic) + frames.array([partition]) + frames.TAGS])
+        connection = frames.Connection(cluster.at_controllers)
+        with connection.socket:
+            answer = connection.call(ALTER_PARTITION_REASSIGNMENTS, 0, struct.pack(">i", 10_000) + topics + frames.TAGS)
+        assert answer.take("ih")[1] == 0
+        assert [answer.text(), answer.varint(), answer.text(), answer.varint()][2] == trial.topic
+        assert answer.take("ih") == (0, 0), answer.text()
 
     assert run_yakt("policy", cluster.at_controllers, "--protect", trial.topic).returncode == 0
     reassign([1, 2])
@@ -291,7 +298,7 @@ def protected_removal(trial: Trial) -> None:
         shutil.rmtree(folder)
     format_node(cluster.brokers[1].command[-1], cluster.id, os.environ)
     trial.start([1])
-    assert run_yakt("policy", cluster.at_controllers, "--unprotect", trial.topic).returncode == 0
+    assert run_yakt("policy", cluster.at_controllers, "--unprotect", trial.topic, "--yes").returncode == 0
 
 
 CASES: dict[str, Callable[[Trial], None]] = {
