@@ -71,7 +71,8 @@ class Mirror(Process):
 
 def dumped_state(node: ChaosNode) -> State:
     """The same from `yakt dump`. Raises OSError if the command fails."""
-    done = run_yakt("dump", node.kafka)
+    # From a controller listener, the command goes on to the leader's first one. In a secured run, that admits only nodes.
+    done = run_yakt("dump", node.kafka if node.listener == "CONTROLLER" else f"http://{node.http}")
     if done.returncode != 0:
         raise OSError(done.stderr)
     state: State = defaultdict(dict)

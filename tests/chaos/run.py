@@ -232,11 +232,7 @@ class Run:
         """The mirrors of the manual, which have run through all faults, must end equal to `yakt dump`."""
 
         def are_equal() -> int:
-            # A follower would name the leader's first listener, which may need TLS.
-            leader = self.cluster.leader()
-            if leader is None:
-                return 0
-            dumped = mirror.dumped_state(leader)
+            dumped = mirror.dumped_state(self.cluster.nodes[0])
             if found := [line for it in self.mirrors for line in mirror.differences(it, dumped)]:
                 raise OSError("; ".join(found[:5]))
             return len(dumped)
