@@ -127,7 +127,7 @@ impl TaskSchedule {
     /// keep it from the last partitions.
     pub(super) fn request_leaderless_elections(&mut self, now: Ticks) {
         let (_, cursor) =
-            self.next_leaderless_election.get_or_insert((now, PartitionCursor::default()));
+            self.next_leaderless_election.get_or_insert_with(|| (now, PartitionCursor::default()));
         self.should_repeat_leaderless_election |= *cursor != PartitionCursor::default();
     }
 

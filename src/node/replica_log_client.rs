@@ -21,7 +21,7 @@ use crate::client::broker_client::BrokerConnector;
 use crate::client::kafka_client::KafkaClient;
 use crate::ids::{BrokerId, Epoch};
 use crate::image::{BrokerRegistration, Image};
-use crate::rules::replica_logs::{LogAnswer, LogEnd, LogQuery};
+use crate::rules::replica_logs::{LogAnswer, LogQuery, ReplicaLogEnd};
 
 const LIST_OFFSETS_VERSION: i16 = 6;
 /// The first version with topic ids. A broker of another cluster does not know them.
@@ -150,7 +150,7 @@ async fn list_end_offsets(
     let search = |query: &LogQuery| {
         let result = results.get(&(name(query), query.index));
         let answer = match result.map(|it| (ResponseError::try_from_code(it.0), it.1)) {
-            Some((None, offset @ 0..)) => LogAnswer::End(LogEnd { epoch: None, offset }),
+            Some((None, offset @ 0..)) => LogAnswer::End(ReplicaLogEnd { epoch: None, offset }),
             Some((Some(error), _)) => partition_error(error),
             Some((None, _)) | None => incomplete_response(),
         };

@@ -25,7 +25,7 @@ use std::cmp::Reverse;
 use kafka_protocol::error::ResponseError;
 
 use super::leader_eligibility::{LeaderEligibility, is_online};
-use super::replica_logs::{LogEnd, LogStatus};
+use super::replica_logs::{LogStatus, ReplicaLogEnd};
 use super::{DecisionContext, ReadContext};
 use crate::ids::{BrokerId, Millis, Uuid, directory};
 use crate::image::{Partition, PartitionView};
@@ -59,7 +59,7 @@ pub(crate) struct Candidate {
     pub(crate) is_complete: bool,
     pub(crate) is_last_leader: bool,
     /// The end of its log, if it runs and has answered.
-    pub(crate) end: Option<LogEnd>,
+    pub(crate) end: Option<ReplicaLogEnd>,
     /// Why it has not answered although it runs.
     pub(crate) failure: Option<String>,
     /// The latest time at which it can have left the ISR.
@@ -302,7 +302,7 @@ impl Candidates {
 /// The replica with the best log among those that have answered. Among equal logs it is one that has kept its directory,
 /// then the last leader, then the first.
 fn best_log<'a>(candidates: impl Iterator<Item = &'a Candidate>) -> Option<&'a Candidate> {
-    let mut answered: Vec<(&Candidate, LogEnd)> =
+    let mut answered: Vec<(&Candidate, ReplicaLogEnd)> =
         candidates.filter_map(|it| Some((it, it.end?))).collect();
     answered.sort_by_key(|(it, end)| (Reverse(*end), it.has_new_directory, !it.is_last_leader));
     // Logs without an epoch come last in this order, the longest of them first.
@@ -315,7 +315,7 @@ fn best_log<'a>(candidates: impl Iterator<Item = &'a Candidate>) -> Option<&'a C
 
 /// Whether the first log may have acknowledged records or offsets that the second one lacks. A log whose records have all
 /// been deleted can be without an epoch. Its offsets were committed, so only the end counts then.
-fn is_better(first: LogEnd, second: LogEnd) -> bool {
+fn is_better(first: ReplicaLogEnd, second: ReplicaLogEnd) -> bool {
     match first.epoch.zip(second.epoch) {
         Some(_) => first > second,
         None => first.offset > second.offset,

@@ -26,7 +26,7 @@ type PartitionKey = (TopicId, PartitionIndex);
 
 /// The end of a replica's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct LogEnd {
+pub struct ReplicaLogEnd {
     /// The last leader epoch in the log. A log without records may have none.
     pub epoch: Option<Epoch>,
     /// The offset after the last record.
@@ -50,7 +50,7 @@ pub struct LogQuery {
 #[non_exhaustive]
 pub enum LogAnswer {
     /// The end of the log.
-    End(LogEnd),
+    End(ReplicaLogEnd),
     /// The broker has responded, but cannot tell the end yet.
     NotReady(Arc<str>),
     /// The broker has not responded, or another one has.
@@ -62,7 +62,7 @@ pub enum LogAnswer {
 /// What an election knows about the log of a running replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LogStatus {
-    Known(LogEnd),
+    Known(ReplicaLogEnd),
     /// The answer is expected soon.
     Pending,
     /// The answer is overdue, but may still come.

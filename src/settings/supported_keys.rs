@@ -364,7 +364,7 @@ pub static TABLE: &[SupportedKey] = &[
     SupportedKey::text_key("yakt.moves.listener.name", |settings, value| {
         settings.yakt_moves_listener_name = (!value.is_empty()).then(|| value.to_owned());
         Ok(())
-    }, "listener of the brokers for these requests; unset: their inter.broker.listener.name, else the first one with the client's security protocol"),
+    }, "listener of the brokers for these requests; unset: the one that inter.broker.listener.name names, else the first one with the client's security protocol"),
     SupportedKey::text_key("yakt.log", |settings, value| {
         settings.yakt_log = Some(value.to_owned()).filter(|value| !value.is_empty());
         validate_log_filter::check_log_filter(value)

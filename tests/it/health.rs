@@ -84,6 +84,7 @@ fn wait_for_problem(node: &Node, name: &str) -> Value {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "the test samples the status at intervals")]
 fn all_nodes_report_offline_controller() {
     let roots = [temp_directory(), temp_directory(), temp_directory()];
     let mut nodes = start_quorum(&roots);

@@ -167,6 +167,10 @@ fn host_that_has_just_failed_gets_no_yes_and_no_protected_partition() {
                     heartbeats[..count]
                         .iter()
                         .for_each(|heartbeat| _ = node.send_request(heartbeat, 1));
+                    #[expect(
+                        clippy::disallowed_methods,
+                        reason = "the interval of the heartbeats"
+                    )]
                     std::thread::sleep(Duration::from_millis(50));
                 }
             });

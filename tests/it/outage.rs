@@ -52,7 +52,6 @@ async fn request_unclean_elections(outage: &mut Outage<'_>) {
 
 /// `YAKT_OUTAGE_TOPICS` sets the number of topics. More than 50 need several requests to each broker.
 #[tokio::test]
-#[expect(clippy::print_stdout, reason = "a run with many topics shows the time")]
 async fn best_log_is_elected_after_a_power_loss() {
     let topics = std::env::var("YAKT_OUTAGE_TOPICS").map_or(60, |text| text.parse().unwrap());
     let env = environment();

@@ -192,7 +192,7 @@ async fn read_events(
                 "quorum" => last_warning = None,
                 _ => {}
             }
-            *last_id = event.id.or(last_id.take());
+            *last_id = event.id.or_else(|| last_id.take());
         }
     }
 }

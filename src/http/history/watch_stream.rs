@@ -268,41 +268,41 @@ impl Watcher {
                     None => warning_event(Some(&id), NodeLag::NoLeader),
                 };
             }
-            if let Some(log) = &update.log {
-                if self.next_offset < update.end_offset {
-                    let (text, end) = match &mut self.previous_values {
-                        Some(previous_values) => {
-                            self.reader
-                                .render_with_old_values(
-                                    self.next_offset,
-                                    log,
-                                    &self.filter,
-                                    previous_values,
-                                    &ids,
-                                )
-                                .await?
-                        }
-                        None => {
-                            self.reader
-                                .render_next_part(
-                                    self.next_offset,
-                                    log,
-                                    &self.filter,
-                                    self.should_fold_entries,
-                                    &ids,
-                                )
-                                .await?
-                        }
-                    };
-                    // This part may have been read for a client with a newer state.
-                    (self.next_offset, self.min_update_offset) = (end, end);
-                    if !text.is_empty() {
-                        break text;
+            if let Some(log) = &update.log
+                && self.next_offset < update.end_offset
+            {
+                let (text, end) = match &mut self.previous_values {
+                    Some(previous_values) => {
+                        self.reader
+                            .render_with_old_values(
+                                self.next_offset,
+                                log,
+                                &self.filter,
+                                previous_values,
+                                &ids,
+                            )
+                            .await?
                     }
-                    // A filter may remove most of a long log.
-                    is_heartbeat_due = Instant::now() >= self.next_heartbeat;
-                    continue;
+                    None => {
+                        self.reader
+                            .render_next_part(
+                                self.next_offset,
+                                log,
+                                &self.filter,
+                                self.should_fold_entries,
+                                &ids,
+                            )
+                            .await?
+                    }
+                };
+                // This part may have been read for a client with a newer state.
+                (self.next_offset, self.min_update_offset) = (end, end);
+                if !text.is_empty() {
+                    break text;
                 }
+                // A filter may remove most of a long log.
+                is_heartbeat_due = Instant::now() >= self.next_heartbeat;
+                continue;
             }
             if let Some(previous_values) = &mut self.previous_values {
                 previous_values.published_image = Some(update.image.clone());

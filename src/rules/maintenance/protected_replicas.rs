@@ -33,7 +33,7 @@ pub(crate) fn may_complete_reassignment(
     let stored_partition = topic.partition(partition.index);
     let request_offset = stored_partition
         .filter(|stored_partition| *stored_partition.removing() == *change.removing)
-        .map_or(ctx.image.end_offset(), |stored_partition| stored_partition.stamp().offset);
+        .map_or_else(|| ctx.image.end_offset(), |stored_partition| stored_partition.stamp().offset);
     remaining_isr.all(|id| check_broker(ctx, *id, RequestMark::stored_at(request_offset)).is_ok())
 }
 

@@ -13,9 +13,12 @@ use crate::rules::policy::guard::PolicyGuard;
 /// Most pairs of a topic and a destination that are kept. The copies of further ones are refused without a reason.
 const REFUSALS_MAX: usize = 1_000;
 
-/// For each topic and destination: the replicas of one partition that was to be copied, and the text of the refusal.
+/// The replicas of one partition that was to be copied, and the text of the refusal.
+type RefusedCopy = (Box<[BrokerId]>, String);
+
+/// One refused copy for each topic and destination.
 #[derive(Clone, Default)]
-pub(crate) struct RefusedCopies(BTreeMap<(TopicId, BrokerId), (Box<[BrokerId]>, String)>);
+pub(crate) struct RefusedCopies(BTreeMap<(TopicId, BrokerId), RefusedCopy>);
 
 impl RefusedCopies {
     /// Those that are still refused, and those among these moves.

@@ -304,7 +304,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::rules::replica_logs::{LogAnswer, LogEnd, ReplicaLogs};
+    use crate::rules::replica_logs::{LogAnswer, ReplicaLogEnd, ReplicaLogs};
     use crate::rules::test_cluster::TestCluster;
 
     /// Only broker 3 is in sync, and it is down. Brokers 1 and 2 report these ends, or nothing yet.
@@ -315,7 +315,7 @@ mod tests {
         let mut logs = ReplicaLogs::default();
         for (broker, queries) in logs.due_queries(&cluster.image, cluster.ticks) {
             let Some(offset) = ends[broker.0 as usize - 1] else { continue };
-            let answer = LogAnswer::End(LogEnd { epoch: (offset > 0).then_some(0), offset });
+            let answer = LogAnswer::End(ReplicaLogEnd { epoch: (offset > 0).then_some(0), offset });
             logs.add_answers(&cluster.image, broker, [(queries[0], answer)], cluster.ticks);
         }
         cluster.soft_state.replica_logs = Some(Arc::new(logs));

@@ -27,7 +27,7 @@ fn with_outage(test: impl Fn(Outage)) {
 }
 
 fn end(epoch: i32, offset: i64) -> LogAnswer {
-    LogAnswer::End(LogEnd { epoch: (epoch >= 0).then_some(epoch), offset })
+    LogAnswer::End(ReplicaLogEnd { epoch: (epoch >= 0).then_some(epoch), offset })
 }
 
 fn isr_record(isr: &[i32]) -> Record {

@@ -131,7 +131,8 @@ impl ObserverDirectory {
             let settings = Arc::clone(&self.settings);
             self.snapshot_task = Some(spawn_blocking(move || {
                 let result = log.write_snapshot(&state.image, state.zookeeper_state);
-                if let Err(error) = result.and(log.delete_old_history(&settings, now)) {
+                let deletion = log.delete_old_history(&settings, now);
+                if let Err(error) = result.and(deletion) {
                     tracing::warn!("cannot write a snapshot or delete old history: {error:#}");
                 }
             }));

@@ -7,7 +7,7 @@ use kafka_protocol::messages::ElectLeadersRequest;
 use yakt::api::erase;
 use yakt::controller::quorum_controller::ControllerEvent;
 use yakt::ids::BrokerId;
-use yakt::rules::replica_logs::{LogAnswer, LogEnd, LogQuery, ReplicaLogs};
+use yakt::rules::replica_logs::{LogAnswer, LogQuery, ReplicaLogEnd, ReplicaLogs};
 
 use super::checks::{Invariant, LossCause};
 use super::cluster::{BROKERS, Cluster, Defect, Variant};
@@ -77,7 +77,7 @@ impl Cluster {
         match broker.disk.logs.get(&(query.topic_id, query.index)) {
             Some(log) if is_in_epoch && !self.has_defect(Defect::NeverReportsLogs) => {
                 let epoch = log.last().map(|(epoch, _)| *epoch);
-                LogAnswer::End(LogEnd { epoch, offset: log.len() as i64 })
+                LogAnswer::End(ReplicaLogEnd { epoch, offset: log.len() as i64 })
             }
             _ => LogAnswer::NotReady("another epoch".into()),
         }
