@@ -111,7 +111,8 @@ export function OneChange({ offset }) {
   const last = first + entry?.records - 1;
   const [change] = entry?.changes ?? [];
   const withOldValues = difference.data?.changes.find(
-    (/** @type {any} */ it) => it.action === change?.action &&
+    (/** @type {any} */ it) =>
+      it.action === change?.action &&
       it.key === change?.key &&
       Object.keys(change.values).every((name) => name in it.values),
   );

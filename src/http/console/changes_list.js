@@ -49,7 +49,8 @@ const isSetting = (change) => /^(config|quota)\./.test(change.action);
  * Whether it is shown as a list of values. The text for the state of moves and policies says what was done, and names no key.
  * @param {Change} change
  */
-const hasValues = (change) => isSetting(change) && Object.keys(change.values).some((name) => change.text.includes(name));
+const hasValues = (change) =>
+  isSetting(change) && Object.keys(change.values).some((name) => change.text.includes(name));
 /** @param {Change} change */
 const hasOldValues = (change) => isSetting(change) || ["partition.move", "quorum.voters"].includes(change.action);
 

@@ -56,12 +56,12 @@ pub struct StandIn {
     pub port: u16,
     /// Its broker epoch.
     pub epoch: i64,
-    log: Arc<Mutex<ReplicaLogEnd>>,
+    log: Arc<Mutex<LogEnd>>,
     server: JoinHandle<()>,
 }
 
 /// The last leader epoch and the end offset.
-type ReplicaLogEnd = (i32, i64);
+type LogEnd = (i32, i64);
 
 impl<'a> Outage<'a> {
     /// Creates the topics on all three brokers, fences the brokers in the order of their ids, and restarts the controller.
@@ -217,7 +217,7 @@ fn create_topic_request(number: i32) -> CreateTopicsRequest {
 }
 
 /// Answers the requests of one connection.
-async fn serve(mut stream: TcpStream, id: i32, log: Arc<Mutex<ReplicaLogEnd>>) -> Result<()> {
+async fn serve(mut stream: TcpStream, id: i32, log: Arc<Mutex<LogEnd>>) -> Result<()> {
     loop {
         let mut frame = vec![0; stream.read_u32().await? as usize];
         stream.read_exact(&mut frame).await?;
@@ -261,7 +261,7 @@ fn describe_configs(request: &DescribeConfigsRequest, id: i32) -> DescribeConfig
     DescribeConfigsResponse::default().with_results(vec![result])
 }
 
-fn list_offsets(request: ListOffsetsRequest, (_, offset): ReplicaLogEnd) -> ListOffsetsResponse {
+fn list_offsets(request: ListOffsetsRequest, (_, offset): LogEnd) -> ListOffsetsResponse {
     let topics = request.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|partition| {
             ListOffsetsPartitionResponse::default()
@@ -276,7 +276,7 @@ fn list_offsets(request: ListOffsetsRequest, (_, offset): ReplicaLogEnd) -> List
     ListOffsetsResponse::default().with_topics(topics.collect())
 }
 
-fn fetch(request: &FetchRequest, (epoch, offset): ReplicaLogEnd) -> FetchResponse {
+fn fetch(request: &FetchRequest, (epoch, offset): LogEnd) -> FetchResponse {
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|partition| {
             let data = PartitionData::default().with_partition_index(partition.partition);
