@@ -27,6 +27,7 @@ use openraft::storage::{RaftSnapshotBuilder, Snapshot};
 
 use super::applied_state::AppliedState;
 use super::fault_handler::FaultHandler;
+use super::log::free_space::DiskReserve;
 use super::log::group_commit::StoreOperation;
 use super::log::offset_index::OffsetIndex;
 use super::log::raft_log_storage::RaftLog;
@@ -416,6 +417,10 @@ impl SnapshotStore {
         if existing_snapshots.iter().any(|pair| pair.summary.last_id == state.last_applied_id) {
             self.delete_damaged_snapshots();
             return Ok(());
+        }
+        if self.has_damaged_snapshot() {
+            // The state in memory may be the only intact copy, and a failed write would end the process.
+            DiskReserve::of(&self.0.directory).release_if_full()?;
         }
         let new_snapshot = SnapshotFilePair::write(&self.0.directory, state, &existing_snapshots)?;
         let obsolete = if self.would_mix_downloads(&new_snapshot) {

@@ -1,7 +1,7 @@
 //! The free space on the disk of the log, and the reserve with which a node starts again on a full disk.
 //!
 //! Deleting history needs an open store, and opening the store writes to it. So a file beside the journal occupies some
-//! space, and is deleted when a node starts on a full disk.
+//! space, and is deleted when a node starts on a full disk, or must replace a damaged snapshot on it.
 
 use std::fs::{self, File};
 use std::io;
@@ -70,7 +70,7 @@ impl DiskReserve {
         Ok(fallocate(File::create(&self.path)?, FallocateFlags::empty(), 0, bytes)?)
     }
 
-    /// Deletes it if a start needs its space. Returns the number of bytes that this has freed.
+    /// Deletes it if the disk is full. Returns the number of bytes that this has freed.
     pub(crate) fn release_if_full(&self) -> io::Result<u64> {
         let space = DiskSpace::from_directory(&self.directory);
         let bytes = self.bytes();

@@ -100,7 +100,7 @@ async fn node_starts_on_a_full_disk_with_its_reserve() {
     node.wait_for_log("is full, so this node starts with its reserve of 10 MiB");
 }
 
-/// The node cannot write the replacement, so it ends, as after any failed write. Its reserve lets it start again.
+/// The node has no other intact copy than its memory, and writes the replacement into the space of its reserve.
 #[tokio::test]
 async fn damaged_snapshot_on_a_full_disk_loses_nothing() {
     let Some(mut disk) = Mount::new("mount -t tmpfs -o size=100m tmpfs $AT") else {
@@ -120,7 +120,10 @@ async fn damaged_snapshot_on_a_full_disk_loses_nothing() {
     assert!(disk.run_command("! cat /dev/zero >$AT/other"), "100 MiB have no end");
     let dump = |address: &str| yakt_command(directory.path(), &["dump", address]).output().unwrap();
     assert!(!dump(node.kafka_address()).status.success(), "the damaged snapshot is not handed out");
-    node.wait_for_log("No space left on device");
+    let deadline = std::time::Instant::now() + Duration::from_secs(60);
+    while !dump(node.kafka_address()).status.success() {
+        assert!(std::time::Instant::now() < deadline, "the snapshot is not replaced");
+    }
     node.kill();
 
     let node = start_standalone(directory.path(), "info", &config);
