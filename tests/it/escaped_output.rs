@@ -28,6 +28,7 @@ const ARGUMENTS: &[&str] = &[
     "backup @ -o other",
     "hand-back @ --to 1",
     "run missing.properties",
+    "observe -c missing.properties",
     "format node.properties -t other",
     "export node.properties --log -o out",
     "take-over -c node.properties --from backups --check",

@@ -136,6 +136,8 @@ pub struct Node {
     /// The name of its data directory.
     data_dir_name: &'static str,
     process: Option<Process>,
+    /// The size of its log before its last start.
+    old_log_bytes: usize,
 }
 
 impl<'a> Cluster<'a> {
@@ -177,6 +179,7 @@ impl<'a> Cluster<'a> {
             directory: directory(node),
             data_dir_name: "data",
             process: None,
+            old_log_bytes: 0,
         });
         let nodes = nodes.collect();
         let mut cluster = Self {
@@ -293,7 +296,9 @@ impl<'a> Cluster<'a> {
             _ => self.env.java_command(&node.directory, "kafka.Kafka", JVM),
         };
         command.arg(node.properties_path());
-        node.process = Some(Process::spawn_with_log(&mut command, &node.directory.join("log"))?);
+        let log = node.directory.join("log");
+        node.old_log_bytes = std::fs::metadata(&log).map_or(0, |file| file.len() as usize);
+        node.process = Some(Process::spawn_with_log(&mut command, &log)?);
         Ok(())
     }
 
@@ -328,6 +333,7 @@ impl Node {
         let start = Instant::now();
         while start.elapsed() < START_TIMEOUT {
             let log = std::fs::read_to_string(self.directory.join("log"))?;
+            let log = &log[self.old_log_bytes..];
             let mut lines = log.split_inclusive('\n').rev().filter(|line| line.ends_with('\n'));
             if let Some(address) = lines.find_map(|line| line.trim().strip_prefix("HTTP ")) {
                 return Ok(address.trim().to_owned());
