@@ -40,6 +40,10 @@ impl<'a> DiskShortage<'a> {
 
     /// The first end of a snapshot at which history may begin for the shortage to end. The store drops whole tables only.
     pub(super) fn history_floor(&self, index: &OffsetIndex) -> u64 {
+        // The log before the only snapshot is the only other copy of its state.
+        if self.snapshots.len() < 2 {
+            return 0;
+        }
         let needed_bytes = self.missing_bytes + TABLE_BYTES;
         let mut floors = self.snapshots.iter().map(|snapshot| snapshot.next_index);
         floors.find(|floor| index.bytes_before(*floor) >= needed_bytes).unwrap_or(u64::MAX)
@@ -48,7 +52,7 @@ impl<'a> DiskShortage<'a> {
     /// Whether a snapshot should be taken early. The log since the second newest one always stays, so that is the only way
     /// to delete more. It must fit on the disk, and free more than it takes.
     pub(super) fn needs_snapshot(&self, index: &OffsetIndex, end_offset: Offset) -> bool {
-        let second_newest = self.snapshots.get(self.snapshots.len().saturating_sub(2));
+        let second_newest = self.snapshots.iter().nth_back(1);
         let history_bytes =
             second_newest.map_or(0, |snapshot| index.bytes_before(snapshot.next_index));
         let log_bytes = index.indexed_batches().count() as u64 * INDEX_INTERVAL_BYTES;
@@ -101,6 +105,14 @@ mod tests {
             [None, Some(20), Some(40), Some(u64::MAX)]
         );
         assert_eq!([floor(disk(125, 250)), floor(disk(124, 250))], [None, Some(20)]);
+    }
+
+    #[test]
+    fn log_before_the_only_snapshot_stays_until_there_is_a_second_one() {
+        let snapshots = snapshots(&[90], 2);
+        let shortage = DiskShortage::of(disk(100, 250), &snapshots).unwrap();
+        assert_eq!(shortage.history_floor(&sample_index()), 0);
+        assert!(shortage.needs_snapshot(&sample_index(), 100));
     }
 
     #[test]

@@ -100,14 +100,20 @@ async fn node_starts_on_a_full_disk_with_its_reserve() {
     node.wait_for_log("is full, so this node starts with its reserve of 10 MiB");
 }
 
-/// The node has no other intact copy than its memory, and writes the replacement into the space of its reserve.
+/// The log before the only snapshot is not deleted to free space, so the node starts again from that log.
 #[tokio::test]
 async fn damaged_snapshot_on_a_full_disk_loses_nothing() {
     let Some(mut disk) = Mount::new("mount -t tmpfs -o size=100m tmpfs $AT") else {
         return;
     };
     let directory = tempfile::tempdir().unwrap();
-    let config = format!("log.dirs={}", disk.path().join("data").display());
+    // `yakt dump` connects to the port that the node advertises.
+    let (data, port) = (disk.path().join("data"), crate::ports::allocate_port());
+    let config = format!(
+        "log.dirs={}\nlisteners=CONTROLLER://127.0.0.1:{port}\n\
+         controller.quorum.voters=3000@127.0.0.1:{port}",
+        data.display()
+    );
     let node = start_standalone(directory.path(), "info", &config);
     let broker = r#"{"type":"metadata","name":"RegisterBrokerRecord","fields":{"brokerId":1}}"#;
     assert!(node.http_request("POST", "/register_broker", broker).starts_with("HTTP/1.1 200"));
@@ -119,11 +125,8 @@ async fn damaged_snapshot_on_a_full_disk_loses_nothing() {
     assert!(disk.run_command(&damage));
     assert!(disk.run_command("! cat /dev/zero >$AT/other"), "100 MiB have no end");
     let dump = |address: &str| yakt_command(directory.path(), &["dump", address]).output().unwrap();
-    assert!(!dump(node.kafka_address()).status.success(), "the damaged snapshot is not handed out");
-    let deadline = std::time::Instant::now() + Duration::from_secs(60);
-    while !dump(node.kafka_address()).status.success() {
-        assert!(std::time::Instant::now() < deadline, "the snapshot is not replaced");
-    }
+    // Log retention checks a nearly full disk ten times a second. A write of the log may end the node meanwhile.
+    tokio::time::sleep(Duration::from_secs(2)).await;
     node.kill();
 
     let node = start_standalone(directory.path(), "info", &config);
