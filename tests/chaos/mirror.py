@@ -71,8 +71,10 @@ class Mirror(Process):
 
 def dumped_state(node: ChaosNode) -> State:
     """The same from `yakt dump`. Raises OSError if the command fails."""
-    # From a controller listener, the command goes on to the leader's first one. In a secured run, that admits only nodes.
-    done = run_yakt("dump", node.kafka if node.listener == "CONTROLLER" else f"http://{node.http}")
+    # From a controller listener, the command goes on to the leader's first one. In a secured run that admits only nodes,
+    # and in a run with host names only nodes can resolve its address.
+    is_reachable = node.listener == "CONTROLLER" and node.kafka.startswith(f"{node.advertised_host}:")
+    done = run_yakt("dump", node.kafka if is_reachable else f"http://{node.http}")
     if done.returncode != 0:
         raise OSError(done.stderr)
     state: State = defaultdict(dict)

@@ -54,6 +54,8 @@ VARYING = [
     # Fields of JSON that count or measure.
     (re.compile(r'"(next|from|to|bytes|counted_from|slot_ms|producerId|brokerEpoch|checkpoint)": -?\d+'), r'"\1": N'),
     (re.compile(r"\d{20}-\d{10}"), "SNAPSHOT"),
+    (re.compile(r'("cursor": "\d+-\d+-\d+)-\d+'), r"\1-EPOCH"),
+    (re.compile(r"\(commit [\w-]+\)"), "(commit HASH)"),
     (re.compile(r"\d+(\.\d+)? ?(ms|s|B|kB|KB|KiB|MB|MiB|GB|GiB)\b"), "N"),
     # Any controller may be elected.
     (re.compile(r"\bnode \d+ leads"), "node N leads"),
