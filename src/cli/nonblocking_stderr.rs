@@ -42,9 +42,6 @@ struct StderrLogState {
     is_json: AtomicBool,
     /// Whether systemd's journal reads standard error. It takes a number before each line as its priority.
     is_systemd_journal: AtomicBool,
-    /// Whether new lines go to `deferred_text`.
-    is_deferring: AtomicBool,
-    deferred_text: Mutex<Vec<u8>>,
 }
 
 /// Text that is not written yet.
@@ -55,6 +52,10 @@ struct UnwrittenText {
     dropped_line_count: u64,
     /// Whether earlier text is being written at the moment.
     is_writing: bool,
+    /// Whether new lines go to `deferred_text`.
+    is_deferring: bool,
+    /// Lines that are written before the next line.
+    deferred_text: Vec<u8>,
 }
 
 impl StderrLog {
@@ -93,13 +94,14 @@ impl StderrLog {
     /// Keeps what `log` logs until the next log line, and writes it before that one. If only a fatal error follows, that error
     /// is the whole output.
     pub(super) fn defer(&self, log: impl FnOnce()) {
-        self.0.is_deferring.store(true, Ordering::Relaxed);
+        lock(&self.0.buffer).is_deferring = true;
         log();
-        self.0.is_deferring.store(false, Ordering::Relaxed);
+        lock(&self.0.buffer).is_deferring = false;
     }
 
     /// Adds the error that ends the process, with a line break.
     pub(super) fn write_fatal_error(&self, text: &str) {
+        lock(&self.0.buffer).deferred_text.clear();
         self.write_line(&self.with_priority(Level::ERROR, self.format_line(text).as_bytes()));
     }
 
@@ -130,6 +132,11 @@ impl StderrLog {
     /// Adds one or several lines, with their line breaks.
     pub(super) fn write_line(&self, line: &[u8]) {
         let mut buffer = lock(&self.0.buffer);
+        if buffer.is_deferring {
+            return buffer.deferred_text.extend_from_slice(line);
+        }
+        let deferred_text = std::mem::take(&mut buffer.deferred_text);
+        buffer.text.extend(deferred_text);
         let fits = buffer.text.len() + line.len() <= BUFFER_BYTES_MAX;
         // Dropped lines are reported with the next write. If no text is waiting there is none, so any line is
         // accepted.
@@ -199,12 +206,7 @@ impl MakeWriter<'_> for StderrLog {
 /// One write is one line, as `tracing_subscriber` writes.
 impl Write for LogLine {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let Self(log, level) = self;
-        let mut text = lock(&log.0.deferred_text);
-        text.extend_from_slice(&log.with_priority(*level, line));
-        if !log.0.is_deferring.load(Ordering::Relaxed) {
-            log.write_line(&std::mem::take(&mut *text));
-        }
+        self.0.write_line(&self.0.with_priority(self.1, line));
         Ok(line.len())
     }
     fn flush(&mut self) -> io::Result<()> {
@@ -215,6 +217,19 @@ impl Write for LogLine {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn deferred_line_precedes_the_next_line_but_no_fatal_error() {
+        let [running, refused] = [(); 2].map(|()| StderrLog::default());
+        for log in [&running, &refused] {
+            log.defer(|| log.write_line(b"starts\n"));
+        }
+        running.write_line(b"leads\n");
+        running.write_line(b"stops\n");
+        assert_eq!(running.take_text(), b"starts\nleads\nstops\n");
+        refused.write_fatal_error("refused\n");
+        assert_eq!(refused.take_text(), b"refused\n");
+    }
 
     #[test]
     fn dropped_lines_are_counted_and_reported() {
