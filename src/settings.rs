@@ -271,7 +271,7 @@ pub const ANONYMOUS: &str = "User:ANONYMOUS";
 const SEGMENT_BYTES: i32 = 100 * 1024 * 1024;
 
 /// The key that turns off YAKt's rules for partitions without a complete replica.
-const LOG_COMPARISON_KEY: &str = "yakt.log.comparison.enable";
+pub(crate) const LOG_COMPARISON_KEY: &str = "yakt.log.comparison.enable";
 
 impl Settings {
     /// `yakt.log.comparison.enable`: whether elections consider lost directories and compare logs. If not, they are Kafka's.

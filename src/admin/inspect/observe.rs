@@ -38,8 +38,8 @@ use crate::node::observer::start_read_only_router;
 use crate::rules::Caller;
 use crate::rules::configs::MIN_INSYNC_REPLICAS;
 use crate::rules::health::{self, ClusterCondition};
-use crate::settings::Settings;
 use crate::settings::listeners::join;
+use crate::settings::{LOG_COMPARISON_KEY, Settings};
 
 /// Stands for the cluster id where the controllers do not tell it.
 pub(crate) const UNKNOWN_CLUSTER_ID: &str = "unknown";
@@ -81,7 +81,7 @@ fn command_settings() -> Result<Settings> {
 
 /// These settings for a process that is no node, and judges elections as Apache's controllers make them.
 pub(crate) fn for_apache_controllers(mut settings: Settings) -> Settings {
-    settings.given.insert("yakt.log.comparison.enable".to_owned(), "false".to_owned());
+    settings.given.insert(LOG_COMPARISON_KEY.to_owned(), "false".to_owned());
     Settings { node_id: NO_BROKER, ..settings }
 }
 
