@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import struct
 import subprocess
 import threading
 from pathlib import Path
@@ -117,7 +116,7 @@ class StoredState:
         return bool(node.request_json(f"/v1/topics/{MOVING_TOPIC}?consistent=true")[0]["partitions"][0]["adding"])
 
     def send_heartbeats(self, broker: frames.Broker, node: ChaosNode) -> None:
-        body = struct.pack(">iqq??", broker.id, broker.epoch, frames.CAUGHT_UP, False, False) + frames.TAGS
+        body = broker.heartbeat_body()
         while not self.run.over.wait(HEARTBEAT_SECONDS):
             with contextlib.suppress(OSError):
                 connection = frames.Connection(node.kafka, WAIT_SECONDS)

@@ -156,10 +156,13 @@ class Broker:
             self.epoch = epoch
         return error
 
+    def heartbeat_body(self, want_fence=False, want_shut_down=False, epoch=None):
+        body = struct.pack(">iqq??", self.id, self.epoch if epoch is None else epoch, CAUGHT_UP, want_fence, want_shut_down)
+        return body + TAGS
+
     def heartbeat(self, want_fence=False, want_shut_down=False, epoch=None):
         """Error, and the flags caught up, fenced, should shut down."""
-        body = struct.pack(">iqq??", self.id, self.epoch if epoch is None else epoch, CAUGHT_UP, want_fence, want_shut_down)
-        body += TAGS
+        body = self.heartbeat_body(want_fence, want_shut_down, epoch)
 
         def once():
             answer = self.connection.call(BROKER_HEARTBEAT, 1, body)
