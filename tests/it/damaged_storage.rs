@@ -3,6 +3,7 @@
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 use bytes::Bytes;
 use serde_json::Value;
@@ -12,6 +13,7 @@ use yakt::records::batch::{Batch, CutTail};
 
 use crate::backup::create_topic;
 use crate::binary::{YAKT, successful_stdout, temp_directory, yakt_command};
+use crate::quorum::node::TIMEOUT;
 use crate::recover::standalone_config;
 use crate::requests;
 
@@ -25,6 +27,18 @@ fn start_node(root: &Path, config: &str) -> Node {
 
 fn run_yakt(root: &Path, args: &[&str]) -> String {
     successful_stdout(yakt_command(root, args).output().unwrap())
+}
+
+/// Waits until the controller has registered in its present epoch, which it does at some time after it is ready.
+pub(crate) fn wait_for_registration(node: &Node) {
+    let newest_offset = |action: &str| {
+        node.get_json(&format!("/v1/audit?action={action}"))["entries"][0]["offset"].as_i64()
+    };
+    let epoch_offset = newest_offset("quorum.leader").expect("the history has the election");
+    let deadline = Instant::now() + TIMEOUT;
+    while newest_offset("controller.register") < Some(epoch_offset) {
+        assert!(Instant::now() < deadline, "the controller does not register");
+    }
 }
 
 /// Starts a new node with a broker and the topic `orders`, and takes a snapshot. Returns the id of the topic.
@@ -120,7 +134,7 @@ fn make_log_inapplicable(root: &Path, node: Node, orders_id: Uuid) -> Vec<Value>
 }
 
 /// Carries out the plan that this command shows, by the command that it prints. Returns the output of both.
-fn recover(root: &Path, command: &str) -> (String, String) {
+pub(crate) fn recover(root: &Path, command: &str) -> (String, String) {
     let plan = run_yakt(root, &[command, PROPERTIES]);
     let confirmation: Vec<_> = plan.lines().last().unwrap().split_whitespace().skip(1).collect();
     let result = run_yakt(root, &confirmation);
@@ -175,7 +189,9 @@ fn recovery_names_the_records_that_apply_to_no_snapshot() {
     node.stop();
     // After a recovery the log begins at the snapshot.
     recover(root, "recover");
-    let records = make_log_inapplicable(root, start_node(root, &config), orders_id);
+    let node = start_node(root, &config);
+    wait_for_registration(&node);
+    let records = make_log_inapplicable(root, node, orders_id);
     let deletion = records.iter().find(|record| record["type"] == "REMOVE_TOPIC_RECORD").unwrap();
     let offsets = format!("{} to {}", deletion["offset"], records.last().unwrap()["offset"]);
     let (plan, result) = follow_advice(root);
