@@ -40,10 +40,6 @@ impl<'a> DiskShortage<'a> {
 
     /// The first end of a snapshot at which history may begin for the shortage to end. The store drops whole tables only.
     pub(super) fn history_floor(&self, index: &OffsetIndex) -> u64 {
-        // The log before the only snapshot is the only other copy of its state.
-        if self.snapshots.len() < 2 {
-            return 0;
-        }
         let needed_bytes = self.missing_bytes + TABLE_BYTES;
         let mut floors = self.snapshots.iter().map(|snapshot| snapshot.next_index);
         floors.find(|floor| index.bytes_before(*floor) >= needed_bytes).unwrap_or(u64::MAX)
@@ -108,14 +104,6 @@ mod tests {
     }
 
     #[test]
-    fn log_before_the_only_snapshot_stays_until_there_is_a_second_one() {
-        let snapshots = snapshots(&[90], 2);
-        let shortage = DiskShortage::of(disk(100, 250), &snapshots).unwrap();
-        assert_eq!(shortage.history_floor(&sample_index()), 0);
-        assert!(shortage.needs_snapshot(&sample_index(), 100));
-    }
-
-    #[test]
     fn snapshot_is_taken_early_only_if_it_frees_space() {
         let needs_snapshot = |free_mib, next_indexes: &[u64], mib| {
             let snapshots = snapshots(next_indexes, mib);
@@ -123,6 +111,7 @@ mod tests {
             shortage.needs_snapshot(&sample_index(), 100)
         };
         assert!(needs_snapshot(100, &[], 0));
+        assert!(needs_snapshot(100, &[90], 2), "the log before the only snapshot stays");
         assert!(needs_snapshot(100, &[10, 99], 1));
         assert!(!needs_snapshot(100, &[10, 100], 1), "nothing is new");
         assert!(!needs_snapshot(100, &[40, 60], 1), "history is enough");

@@ -171,6 +171,10 @@ impl LogRetention {
         let Some(oldest_snapshot_index) = self.snapshots.oldest_snapshot_index() else {
             return Ok(None);
         };
+        // The log before the only snapshot is the only other copy of its state.
+        if self.snapshots.retained_states().snapshots().len() < 2 {
+            return Ok(None);
+        }
         let wanted_floor = wanted_floor.min(oldest_snapshot_index + 1);
         let choose_floor = |floor_max| {
             let floor = match self.snapshots.floor_at_base(floor_max, index) {

@@ -8,6 +8,7 @@ use yakt::records::{ConfigRecord, Record};
 
 use super::mount::Mount;
 use crate::binary::{start_standalone, successful_stdout, yakt_command};
+use crate::damaged_storage::{recover, wait_for_registration};
 use crate::quorum::node::{Decider, Node, TIMEOUT};
 use crate::quorum::standalone_settings;
 use crate::requests::create_topic_request;
@@ -100,36 +101,84 @@ async fn node_starts_on_a_full_disk_with_its_reserve() {
     node.wait_for_log("is full, so this node starts with its reserve of 10 MiB");
 }
 
-/// The log before the only snapshot is not deleted to free space, so the node starts again from that log.
-#[tokio::test]
-async fn damaged_snapshot_on_a_full_disk_loses_nothing() {
-    let Some(mut disk) = Mount::new("mount -t tmpfs -o size=100m tmpfs $AT") else {
-        return;
-    };
-    let directory = tempfile::tempdir().unwrap();
-    // `yakt dump` connects to the port that the node advertises.
-    let (data, port) = (disk.path().join("data"), crate::ports::allocate_port());
-    let config = format!(
-        "log.dirs={}\nlisteners=CONTROLLER://127.0.0.1:{port}\n\
-         controller.quorum.voters=3000@127.0.0.1:{port}",
-        data.display()
-    );
-    let node = start_standalone(directory.path(), "info", &config);
-    let broker = r#"{"type":"metadata","name":"RegisterBrokerRecord","fields":{"brokerId":1}}"#;
-    assert!(node.http_request("POST", "/register_broker", broker).starts_with("HTTP/1.1 200"));
-    node.send_request(&create_topic_request("orders", 2, 1), 7);
-    assert!(node.http_request("POST", "/v1/snapshots", "").starts_with("HTTP/1.1 200"));
-    wait_for_reserve(&disk).await;
-    let snapshot = "$(ls $AT/data/0*.checkpoint | tail -n 1)";
-    let damage = format!("printf damaged | dd of={snapshot} bs=1 seek=200 conv=notrunc");
-    assert!(disk.run_command(&damage));
-    assert!(disk.run_command("! cat /dev/zero >$AT/other"), "100 MiB have no end");
-    let dump = |address: &str| yakt_command(directory.path(), &["dump", address]).output().unwrap();
-    // Log retention checks a nearly full disk ten times a second. A write of the log may end the node meanwhile.
-    tokio::time::sleep(Duration::from_secs(2)).await;
-    node.kill();
+/// A single controller with the topic `orders`, on a disk that is full, whose newest snapshot is damaged.
+struct DamagedOnFullDisk {
+    node: testkit::node::Node,
+    directory: tempfile::TempDir,
+    config: String,
+    _disk: Mount,
+}
 
-    let node = start_standalone(directory.path(), "info", &config);
-    assert_eq!(node.get_json("/v1/cluster")["partitions"], 2);
-    assert!(successful_stdout(dump(node.kafka_address())).contains("orders"));
+impl DamagedOnFullDisk {
+    /// `is_recovered`: the log begins at the snapshot, as after `yakt recover`.
+    async fn start(is_recovered: bool) -> Option<Self> {
+        let mut disk = Mount::new("mount -t tmpfs -o size=100m tmpfs $AT")?;
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path();
+        // `yakt dump` connects to the port that the node advertises. A write of the log would end the node, so it writes none
+        // while it is idle.
+        let (data, port) = (disk.path().join("data"), crate::ports::allocate_port());
+        let config = format!(
+            "log.dirs={}\nlisteners=CONTROLLER://127.0.0.1:{port}\n\
+             controller.quorum.voters=3000@127.0.0.1:{port}\nmetadata.max.idle.interval.ms=0",
+            data.display()
+        );
+        let mut node = start_standalone(root, "info", &config);
+        let broker = r#"{"type":"metadata","name":"RegisterBrokerRecord","fields":{"brokerId":1}}"#;
+        assert!(node.http_request("POST", "/register_broker", broker).starts_with("HTTP/1.1 200"));
+        node.send_request(&create_topic_request("orders", 2, 1), 7);
+        if is_recovered {
+            node.stop();
+            recover(root, "recover");
+            node = start_standalone(root, "info", &config);
+        }
+        wait_for_registration(&node);
+        if !is_recovered {
+            assert!(node.http_request("POST", "/v1/snapshots", "").starts_with("HTTP/1.1 200"));
+        }
+        wait_for_reserve(&disk).await;
+        let snapshot = "$(ls $AT/data/0*.checkpoint | tail -n 1)";
+        let damage = format!("printf damaged | dd of={snapshot} bs=1 seek=200 conv=notrunc");
+        assert!(disk.run_command(&damage));
+        assert!(disk.run_command("! cat /dev/zero >$AT/other"), "100 MiB have no end");
+        Some(Self { node, directory, config, _disk: disk })
+    }
+
+    fn assert_state_after_restart(self) {
+        self.node.kill();
+        let node = start_standalone(self.directory.path(), "info", &self.config);
+        assert_eq!(node.get_json("/v1/cluster")["partitions"], 2);
+        let dump = yakt_command(self.directory.path(), &["dump", node.kafka_address()]).output();
+        assert!(successful_stdout(dump.unwrap()).contains("orders"));
+    }
+}
+
+#[tokio::test]
+async fn log_before_the_only_snapshot_stays_on_a_full_disk() {
+    let Some(setup) = DamagedOnFullDisk::start(false).await else { return };
+    // Log retention checks a nearly full disk ten times a second.
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    setup.assert_state_after_restart();
+}
+
+/// The node has no other intact copy than its memory, and writes the replacement into the space of its reserve.
+#[tokio::test]
+async fn damaged_snapshot_is_replaced_on_a_full_disk() {
+    let Some(setup) = DamagedOnFullDisk::start(true).await else { return };
+    let dump = || {
+        yakt_command(setup.directory.path(), &["dump", setup.node.kafka_address()])
+            .output()
+            .unwrap()
+    };
+    // The node finds the damage when it verifies the file for this command. The command fails or gets the replacement.
+    let deadline = std::time::Instant::now() + TIMEOUT;
+    let output = loop {
+        let output = dump();
+        if output.status.success() || std::time::Instant::now() > deadline {
+            break output;
+        }
+    };
+    assert!(successful_stdout(output).contains("orders"));
+    setup.node.wait_for_log(".checkpoint is damaged");
+    setup.assert_state_after_restart();
 }
