@@ -26,7 +26,7 @@ pub struct FetchServer {
     published_state: watch::Receiver<Arc<PublishedState>>,
     observers: Arc<Observers>,
     reader: FetchReader,
-    /// The requests of unfenced brokers that have arrived while another node led.
+    /// The requests of registered brokers that have arrived while another node led.
     misdirected_fetches: Arc<Counter>,
     foreign_brokers: Arc<ForeignBrokers>,
     clock: Arc<dyn Clock>,
@@ -59,7 +59,7 @@ impl FetchServer {
         &self.cluster_id
     }
 
-    /// How often unfenced brokers have asked this node while another one led.
+    /// How often registered brokers have asked this node while another one led.
     pub(crate) fn misdirected_fetch_count(&self) -> u64 {
         self.misdirected_fetches.get()
     }
@@ -153,9 +153,8 @@ impl FetchServer {
         ctx.awaited_snapshot_end =
             published_state.awaited_snapshots.awaited_end_offset(replica.0, ctx.now);
         let (decision, error) = fetch::decide_fetch(request, published_state, &ctx);
-        let is_unfenced =
-            || published_state.image.broker(replica.0).is_some_and(|broker| !broker.fenced);
-        if error.is_none() && !published_state.quorum.leads() && is_unfenced() {
+        let is_broker = || published_state.image.broker(replica.0).is_some();
+        if error.is_none() && !published_state.quorum.leads() && is_broker() {
             self.misdirected_fetches.inc();
         }
         if error == Some(FetchError::OtherCluster) && replica.0.0 >= 0 {

@@ -2,6 +2,9 @@
 //!
 //! Silent brokers may be down, and then a new leader would only fence them later, and forget the order of their failures. So the
 //! leader needs evidence that they live: a follower that brokers ask for the leader, while no broker arrives here.
+//!
+//! A broker that has lost the leader tries a random controller, and waits some ten seconds if that is the leader again. So the evidence
+//! can come after all brokers are fenced, and the leader then still transfers its leadership.
 
 use std::time::Duration;
 
@@ -23,26 +26,41 @@ const OBSERVATION: &str = "brokers reach other controllers, but not this one";
 /// Runs until the node stops.
 pub(super) async fn resign_if_unreached(quorum: Quorum, context: HttpContext) {
     let mut term_start = None;
+    let mut follower_asked_at = None;
     loop {
         sleep(CHECK_INTERVAL).await;
         let state = context.published.borrow().clone();
         let now = context.clock.ticks();
+        let earlier_asked_at = follower_asked_at.take();
         term_start.take_if(|(epoch, _)| *epoch != state.quorum.epoch);
         if !state.quorum.active {
             continue;
         }
-        let (_, elected_at) = *term_start.get_or_insert((state.quorum.epoch, now));
-        let reached_voters = context.health.voters_with_fetches(EVIDENCE_AGE_MS_MAX);
-        let image = &state.image;
-        let has_sessions =
-            || image.brokers().any(|broker| !broker.fenced && !image.is_sessionless(broker.id));
-        if reached_voters.is_empty() || !has_sessions() {
-            continue;
-        }
+        let (epoch, elected_at) = *term_start.get_or_insert((state.quorum.epoch, now));
         // The first session ends up to a heartbeat interval before a whole timeout of silence.
         let silence_ms_max = (context.settings.broker_session_timeout_ms / 2)
             .max(2 * context.settings.broker_heartbeat_interval_ms);
-        let silence_ms = broker_silence_ms(&context, state.quorum.epoch, elected_at);
+        if context.health.voters_with_fetches(EVIDENCE_AGE_MS_MAX + silence_ms_max).is_empty() {
+            continue;
+        }
+        let image = &state.image;
+        let has_sessions =
+            image.brokers().any(|broker| !broker.fenced && !image.is_sessionless(broker.id));
+        let mut silence_ms = broker_silence_ms(&context, epoch, elected_at);
+        let evidence_age_ms_max = if has_sessions {
+            EVIDENCE_AGE_MS_MAX
+        } else {
+            (EVIDENCE_AGE_MS_MAX + silence_ms_max).min(silence_ms)
+        };
+        let reached_voters = context.health.voters_with_fetches(evidence_age_ms_max);
+        if reached_voters.is_empty() {
+            continue;
+        }
+        if !has_sessions {
+            // A broker that starts may ask a follower first, so it gets the time to arrive here.
+            let asked_at = *follower_asked_at.insert(earlier_asked_at.unwrap_or(now));
+            silence_ms = silence_ms.min(now.ms_since(asked_at));
+        }
         drop(state);
         if silence_ms > silence_ms_max
             && quorum.resign_in_favour_of(&reached_voters, OBSERVATION).await

@@ -217,16 +217,25 @@ class Faults:
             self.firewalled.add(broker)
             hosts.set_firewall(broker, f"tcp dport {port} drop", hook="output")
 
+    def block_controllers(self) -> None:
+        """No packet of a broker reaches any controller."""
+        ports = ",".join(address.rpartition(":")[2] for address in self.cluster.controller_addresses.values())
+        for broker in self.cluster.brokers:
+            self.firewalled.add(broker)
+            hosts.set_firewall(broker, f"tcp dport {{ {ports} }} drop", hook="output")
+
     def await_transfer(self) -> None:
         """Apache's controller transfers nothing, so there this waits about as long as YAKt takes."""
         if ON_YAKT:
-            until("another controller leads", lambda: self.cluster.leader() not in (None, self.blocked_leader))
+            # YAKt waits until a broker asks a follower. A broker tries random controllers, and the blocked one for up to 30 s each time.
+            until("another controller leads", lambda: self.cluster.leader() not in (None, self.blocked_leader), seconds=300)
         else:
             time.sleep(6)
 
     def unblock_leader(self) -> None:
         """Apache's controller leads on, and has fenced all brokers by now."""
-        assert not ON_YAKT or self.cluster.wait_for_leader() != self.blocked_leader, "the unreached leader leads on"
+        if ON_YAKT:
+            self.await_transfer()
         self.open_firewalls()
 
     def open_firewalls(self) -> None:

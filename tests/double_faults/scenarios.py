@@ -159,6 +159,12 @@ SCENARIOS = [
         controllers=3,
     ),
     Scenario(
+        "fenced-unreached",
+        "no broker reaches any controller until all are fenced; then they reach the followers, but not the leader",
+        "block_controllers, sleep 12, block_leader, await_transfer, unblock_leader",
+        controllers=3,
+    ),
+    Scenario(
         "unclean-election",
         "with three replicas broker 1 stops; all lose power; brokers 1 and 2 return, and get an unclean election",
         f"add_replica 3, stop 1, sleep 3, {OUTAGE}, {START_BOTH}, elect_uncleanly, new_disk 3, start 3",

@@ -16,7 +16,7 @@ pub(crate) struct NodeReport {
     /// What it has found wrong with itself.
     #[serde(default)]
     pub(crate) findings: Vec<NodeFinding>,
-    /// Whether it has answered the Fetch of an unfenced broker since its last report. Brokers send those to a follower while they look for the leader.
+    /// Whether it has answered the Fetch of a registered broker since its last report. Brokers send those to a follower while they look for the leader.
     #[serde(default)]
     pub(crate) has_answered_fetch: bool,
     /// The brokers that fetch from it with the id of another cluster, with that id. They may never find the leader.
