@@ -73,7 +73,7 @@ impl ResolvesClientCert for KeyChoice {
 impl KeyStore {
     /// Reads a key store. The error names the configuration key, the file and the remedy.
     pub(super) fn load(store: &StoreKeys, keys: &TlsKeys) -> Result<Self, String> {
-        let entries = store_reader::read_store(store)?.keys;
+        let entries = store_reader::read_key_store(store)?.keys;
         let loaded_entries =
             entries.iter().map(|entry| load_entry(entry, store, &crypto_provider(keys)));
         let mut usable = Vec::new();

@@ -17,6 +17,10 @@ use crate::text_normalization::{self, Text};
 const FILE_BYTES_MAX: u64 = 16 << 20;
 /// The first byte of a DER structure; no text begins with it.
 const DER: u8 = 0x30;
+/// The file with the private key in a folder that is a key store, as Kubernetes mounts a TLS Secret.
+pub(super) const KEY_FILE: &str = "tls.key";
+/// The file with its certificates.
+pub(super) const CERTIFICATE_FILE: &str = "tls.crt";
 
 /// The content of a store.
 #[derive(Default)]
@@ -54,6 +58,20 @@ pub(super) fn read_store(store: &StoreKeys) -> Result<StoreContents, String> {
         }
     };
     contents.map_err(|reason| store_error(store, &reason))
+}
+
+/// The same for a key store, which can also be a folder with two PEM files.
+pub(super) fn read_key_store(store: &StoreKeys) -> Result<StoreContents, String> {
+    let folder = match &store.content {
+        StoreLocation::File(path) if path.is_dir() => path,
+        _ => return read_store(store),
+    };
+    let read_part = |name: &str| {
+        read_file(&folder.join(name))
+            .map_err(|reason| store_error(store, &format!("{name} in this folder: {reason}")))
+    };
+    let bytes = [read_part(KEY_FILE)?, read_part(CERTIFICATE_FILE)?].join(&b'\n');
+    parse_contents(&bytes, store).map_err(|reason| store_error(store, &reason))
 }
 
 /// `KEY=file: why`, or `KEY: why` if the configuration contains the store itself.

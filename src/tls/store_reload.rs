@@ -2,6 +2,7 @@
 
 use std::fs::metadata;
 use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::sync::Arc;
 
 use super::{StoreEvent, store_reader};
@@ -47,7 +48,7 @@ pub(super) fn reload_event<T: ReloadableStore>(
 /// The last known state of one store.
 #[derive(Debug, Default)]
 pub(super) struct WatchedStore {
-    stamp: Option<FileStamp>,
+    stamps: Vec<FileStamp>,
     failure: Option<String>,
     events: Vec<StoreEvent>,
 }
@@ -62,10 +63,19 @@ struct FileStamp {
 }
 
 impl FileStamp {
-    fn from_store(store: &StoreKeys) -> Option<Self> {
-        let StoreLocation::File(path) = &store.content else {
-            return None;
+    /// Those of the store's files that exist.
+    fn from_store(store: &StoreKeys) -> Vec<Self> {
+        let files = match &store.content {
+            StoreLocation::Text(_) => Vec::new(),
+            StoreLocation::File(path) if path.is_dir() => {
+                vec![path.join(store_reader::KEY_FILE), path.join(store_reader::CERTIFICATE_FILE)]
+            }
+            StoreLocation::File(path) => vec![path.clone()],
         };
+        files.iter().filter_map(|file| Self::from_file(file)).collect()
+    }
+
+    fn from_file(path: &Path) -> Option<Self> {
         let stat = metadata(path).ok()?;
         let modified_at = (stat.mtime(), stat.mtime_nsec());
         Some(Self { device: stat.dev(), inode: stat.ino(), size_bytes: stat.size(), modified_at })
@@ -76,7 +86,7 @@ impl WatchedStore {
     /// The stamp of the file now. It is taken before the file is read, so that a concurrent change is noticed
     /// next time.
     pub(super) fn new(store: Option<&StoreKeys>) -> Self {
-        Self { stamp: store.and_then(FileStamp::from_store), ..Self::default() }
+        Self { stamps: store.map(FileStamp::from_store).unwrap_or_default(), ..Self::default() }
     }
 
     /// Adds an event for the next call.
@@ -93,13 +103,13 @@ impl WatchedStore {
         load: impl FnOnce(&StoreKeys) -> Result<T, String>,
     ) -> Option<Arc<T>> {
         let store = store?;
-        let stamp = FileStamp::from_store(store);
+        let stamps = FileStamp::from_store(store);
         // After a failure the file is read again each time, because a missing permission does not change the
         // stamp.
-        if self.stamp == stamp && self.failure.is_none() {
+        if self.stamps == stamps && self.failure.is_none() {
             return None;
         }
-        self.stamp = stamp;
+        self.stamps = stamps;
         match load(store) {
             Ok(new_store) => {
                 self.failure = None;

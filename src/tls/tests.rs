@@ -520,6 +520,43 @@ fn stores_reload_after_symlink_swap() {
 }
 
 #[test]
+fn folder_with_key_and_certificate_is_a_key_store() {
+    let folder = TempDir::new().unwrap();
+    let authority = Authority::new("ca");
+    let location = folder.path().to_str().unwrap();
+    let trust_store = write_file(&folder, "ca.crt", &authority.pem);
+    let first = authority.issue_certificate("a", &["a"]);
+    write_file(&folder, "tls.key", first.key.trim_end());
+    let error = load_node_tls(location, &trust_store, &[]).err().unwrap().to_string();
+    assert!(error.contains("tls.crt in this folder: it cannot be read"), "{error}");
+    write_file(&folder, "tls.crt", &first.certificate);
+    let tls = load_node_tls(location, &trust_store, &[]).unwrap();
+    let peer_store = write_file(&folder, "peer.pem", &first.combined_pem());
+    let peer = load_node_tls(&peer_store, &trust_store, &[]).unwrap();
+    assert!(run_handshake(&tls, &peer, "a").is_ok() && run_handshake(&peer, &tls, "a").is_ok());
+    assert!(load_node_tls(location, location, &[]).is_err(), "a folder is no trust store");
+
+    // The two files are not replaced at the same moment.
+    let second = authority.issue_certificate("a", &["a", "b"]);
+    write_file(&folder, "tls.key", &second.key);
+    let lines = log_lines(&tls, &folder);
+    assert!(lines.len() == 1 && lines[0].starts_with("kept "), "{lines:?}");
+    assert!(run_handshake(&tls, &peer, "a").is_ok() && run_handshake(&tls, &peer, "b").is_err());
+    write_file(&folder, "tls.crt", &second.certificate);
+    let lines = log_lines(&tls, &folder);
+    assert!(lines.len() == 1 && lines[0].starts_with("loaded "), "{lines:?}");
+    assert!(run_handshake(&tls, &peer, "b").is_ok());
+
+    // A renewal can keep the key.
+    let key = KeyPair::from_pem(&second.key).unwrap();
+    let third = certificate_params("a", &["a", "b", "c"]).signed_by(&key, &authority.issuer);
+    write_file(&folder, "tls.crt.new", &third.unwrap().pem());
+    fs::rename(folder.path().join("tls.crt.new"), folder.path().join("tls.crt")).unwrap();
+    assert_eq!(log_lines(&tls, &folder).len(), 1);
+    assert!(run_handshake(&tls, &peer, "c").is_ok());
+}
+
+#[test]
 fn keys_can_be_replaced_at_runtime() {
     let folder = TempDir::new().unwrap();
     let authority = Authority::new("authority");
