@@ -73,13 +73,20 @@ impl UnusedDirectory {
     /// not support, and deletes the file on a clean shutdown.
     pub fn check(directory: &Path) -> anyhow::Result<Option<Self>> {
         let path = directory.join(LOCK_FILE);
-        let lock = match File::options().read(true).write(true).open(&path) {
+        let (lock, operation) = match File::options().read(true).write(true).open(&path) {
+            // An exclusive lock needs a file that is open for writing. A shared one conflicts with Kafka's as well.
+            Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => {
+                (File::open(&path), FlockOperation::NonBlockingLockShared)
+            }
+            lock => (lock, FlockOperation::NonBlockingLockExclusive),
+        };
+        let lock = match lock {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Ok(Some(Self { _lock: None }));
             }
             lock => lock.with_context(|| format!("cannot open {}", path.display()))?,
         };
-        match fcntl_lock(&lock, FlockOperation::NonBlockingLockExclusive) {
+        match fcntl_lock(&lock, operation) {
             Ok(()) => Ok(Some(Self { _lock: Some(lock) })),
             Err(error)
                 if [io::ErrorKind::WouldBlock, io::ErrorKind::PermissionDenied]
