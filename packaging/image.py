@@ -30,7 +30,7 @@ def archive(members, made_at):
     with tarfile.open(fileobj=out, mode="w", format=tarfile.USTAR_FORMAT) as tar:
         for name, mode, owner, content in members:
             info = tarfile.TarInfo(name)
-            info.mode, info.uid, info.gid, info.mtime = mode, owner, owner, made_at
+            info.mode, info.uid, info.gid, info.mtime = mode, owner, 0, made_at
             info.type = tarfile.DIRTYPE if content is None else tarfile.REGTYPE
             info.size = len(content or b"")
             tar.addfile(info, io.BytesIO(content or b""))
@@ -43,7 +43,8 @@ def layer(program, notices):
     files[OWN] = (0o644, (HERE / "image/server.properties").read_bytes())
     files["usr/bin/yakt"] = (0o755, program.read_bytes())
     files["usr/share/doc/yakt/copyright"] = (0o644, notices.encode())
-    owned = {DATA: 0o750, MOUNTED: 0o755, SECRETS: 0o750}
+    # The group of all files is 0, with which OpenShift runs a user of any id.
+    owned = {DATA: 0o770, MOUNTED: 0o755, SECRETS: 0o750}
     folders = {str(above) for name in [*files, *owned, "tmp/x"] for above in Path(name).parents}
     members = [(name, 0o755, 0, None) for name in folders - {".", "tmp", *owned}]
     members += [("tmp", 0o1777, 0, None)]
