@@ -67,9 +67,38 @@ def manifests(text: str) -> dict[str, dict]:
     found = [manifest for manifest in yaml.safe_load_all(text) if manifest]
     for manifest in found:
         validate(manifest, KUBERNETES, strict=True)
-    kinds = {manifest["kind"] for manifest in found}
-    assert kinds == KINDS, kinds
+    assert {manifest["kind"] for manifest in found} == KINDS, found
     return {manifest["kind"]: manifest for manifest in found}
+
+
+def check_options(helm: Helm) -> None:
+    """The objects that values turn on. Kubernetes has no schemas for those of the Prometheus operator."""
+    text, error = helm.render({}, CHART.parent / "options.yaml")
+    assert not error, error
+    found = {(it["kind"], it["metadata"]["name"]): it for it in yaml.safe_load_all(text) if it}
+    for manifest in found.values():
+        assert manifest["metadata"]["labels"]["team"] == "data", manifest
+        if not manifest["apiVersion"].startswith("monitoring."):
+            validate(manifest, KUBERNETES, strict=True)
+    assert found["PrometheusRule", "quorum"]["spec"] == yaml.safe_load((CHART / "alerts.yml").read_text())
+    monitor = found["PodMonitor", "quorum"]
+    (endpoint,) = monitor["spec"]["podMetricsEndpoints"]
+    assert (endpoint["scheme"], endpoint["tlsConfig"]["ca"]["secret"]["name"]) == ("https", "yakt-tls"), endpoint
+    assert monitor["metadata"]["labels"]["release"] == "prometheus", monitor
+
+    controller = found["StatefulSet", "quorum"]["spec"]["template"]
+    backup = found["CronJob", "quorum-backup"]["spec"]["jobTemplate"]["spec"]["template"]
+    selector = found["Service", "quorum"]["spec"]["selector"].items()
+    assert selector <= controller["metadata"]["labels"].items()
+    # A rule without `from` would admit everybody.
+    own, brokers = found["NetworkPolicy", "quorum"]["spec"]["ingress"]
+    assert brokers == {"ports": [{"port": "controller"}], "from": [{"podSelector": {"matchLabels": {"app": "kafka"}}}]}
+    for pod in (controller, backup, found["Pod", "quorum-plan"]):
+        labels = pod["metadata"]["labels"].items()
+        assert own["from"][0]["podSelector"]["matchLabels"].items() <= labels, pod
+        assert (selector <= labels) == (pod is controller), pod
+        assert not {"runAsUser", "runAsGroup", "fsGroup"} & set(pod["spec"]["securityContext"]), pod
+        assert pod["spec"]["containers"][0]["image"] == "yakt@sha256:0123", pod
 
 
 def main() -> None:
@@ -128,9 +157,12 @@ def main() -> None:
     properties = "".join(manifests(text)["ConfigMap"]["data"].values())
     assert "ssl.truststore.certificates=BEGIN\\nabc\\nEND\n" in properties and "a.b=x y\n" in properties, properties
 
+    check_options(helm)
+
     refused = {
         "clusterId must be set": {},
         "replicas": CLUSTER | {"replicas": 2},
+        "recovery needs stopped": CLUSTER | {"recovery.pod": 0},
         "storige": CLUSTER | {"storige.size": "1Gi"},
     }
     for sentence, values in refused.items():

@@ -1,3 +1,4 @@
+{{- include "yakt.checkUpgrade" . -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -5,14 +6,14 @@ metadata:
   labels: {{- include "yakt.labels" . | nindent 4 }}
 spec:
   serviceName: {{ include "yakt.name" . }}
-  replicas: {{ .Values.replicas }}
+  replicas: {{ if .Values.stopped }}0{{ else }}{{ .Values.replicas }}{{ end }}
   # None is ready before a majority runs.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {{- include "yakt.selector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "yakt.labels" . | nindent 8 }}
+      labels: {{- merge (include "yakt.labels" . | fromYaml) (.Values.podLabels | default dict) | toYaml | nindent 8 }}
       annotations:
         checksum/config: {{ include (print $.Template.BasePath "/configmap.yaml") . | sha256sum }}
         {{- with include "yakt.http" . }}
@@ -25,27 +26,12 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
-      automountServiceAccountToken: false
-      enableServiceLinks: false
+      {{- include "yakt.pod" . | nindent 6 }}
       # Brokers that stop at the same time are served first.
       terminationGracePeriodSeconds: 30
-      {{- with .Values.imagePullSecrets }}
-      imagePullSecrets: {{- toYaml . | nindent 8 }}
+      {{- with .Values.affinity }}
+      affinity: {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- with .Values.nodeSelector }}
-      nodeSelector: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
-        fsGroup: 1000
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile:
-          type: RuntimeDefault
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
@@ -59,20 +45,8 @@ spec:
             matchLabels: {{- include "yakt.selector" . | nindent 14 }}
       containers:
         - name: yakt
-          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
-          env:
-            - name: CLUSTER_ID
-              value: {{ required "clusterId must be set: yakt random-uuid, or kafka-storage.sh random-uuid, makes one up" .Values.clusterId | quote }}
-            - name: NUMBER
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
-            - name: KAFKA_NODE_ID
-              value: "{{ .Values.nodeIdPrefix }}$(NUMBER)"
-            {{- with .Values.extraEnv }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
+          {{- $mounts := list (dict "name" "data" "mountPath" "/var/lib/kafka/data") }}
+          {{- include "yakt.container" (dict "root" $ "number" "$(NUMBER)" "mounts" $mounts) | nindent 10 }}
           ports:
             - name: controller
               containerPort: 9093
@@ -89,31 +63,11 @@ spec:
             timeoutSeconds: 5
           readinessProbe:
             {{- include "yakt.probe" (dict "root" $ "path" "/readyz") | nindent 12 }}
+            # Unlike minReadySeconds, this also delays the eviction of the next pod.
+            initialDelaySeconds: {{ hasKey .Values "readyDelaySeconds" | ternary .Values.readyDelaySeconds 35 }}
             periodSeconds: 5
             timeoutSeconds: 5
-          {{- with .Values.resources }}
-          resources: {{- toYaml . | nindent 12 }}
-          {{- end }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
-          volumeMounts:
-            - name: data
-              mountPath: /var/lib/kafka/data
-            - name: config
-              mountPath: /mnt/shared/config
-            {{- with .Values.extraVolumeMounts }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
-      volumes:
-        - name: config
-          configMap:
-            name: {{ include "yakt.name" . }}
-        {{- with .Values.extraVolumes }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+      volumes: {{- include "yakt.volumes" . | nindent 8 }}
   volumeClaimTemplates:
     - metadata:
         name: data
