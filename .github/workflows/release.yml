@@ -1,4 +1,4 @@
-# Builds the packages of a tag, and attaches them to a draft of its release.
+# Builds the packages of a tag, starts each binary, and attaches them to a draft of its release.
 name: release
 
 on:
@@ -21,11 +21,15 @@ jobs:
           - { arch: arm64, runner: ubuntu-24.04-arm, target: aarch64-unknown-linux-musl }
     runs-on: ${{ matrix.runner }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: sudo apt-get update && sudo apt-get install -y musl-tools
       - run: rustup target add ${{ matrix.target }}
       - run: scripts/package --arch ${{ matrix.arch }} --to packages
-      - uses: actions/upload-artifact@v4
+      - name: Start the binary, and compare its version with the tag
+        run: scripts/check-binary packages/yakt_*_${{ matrix.arch }} "$GITHUB_REF_NAME"
+      - name: Let controllers find each other by names, with the resolver of musl
+        run: sudo env YAKT="$(echo "$PWD"/packages/yakt_*_${{ matrix.arch }})" scripts/suites/names
+      - uses: actions/upload-artifact@v7
         with:
           name: packages-${{ matrix.arch }}
           path: packages/
@@ -36,7 +40,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           merge-multiple: true
           path: packages

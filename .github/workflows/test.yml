@@ -20,16 +20,34 @@ jobs:
       image: rust:1-bookworm
       options: --privileged
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
+        with:
+          # The tests of upgrades take earlier releases from the history.
+          fetch-depth: 0
       - name: Let git read the checkout, which belongs to another user than the container's
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Run the tests; at night and for a release all of them
         run: scripts/test ${{ (github.event_name == 'schedule' || github.ref_type == 'tag') && '--all' || '' }}
+      - uses: actions/upload-artifact@v7
+        if: failure()
+        with:
+          name: test-logs
+          path: target/test/
+
+  # No one has seen YAKt build on macOS yet, so this job holds up nothing.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 60
+    continue-on-error: true
+    steps:
+      - uses: actions/checkout@v7
+      - run: cargo build --locked
+      - run: scripts/check-binary target/debug/yakt
 
   advisories:
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: EmbarkStudios/cargo-deny-action@v2
         with:
           command: check advisories
