@@ -278,6 +278,7 @@ struct FormatArgs {
 pub fn main() -> ExitCode {
     // Where the system enables transparent huge pages for all processes, an idle node would take more than
     // twice the memory. The allocator has no option against them. An old kernel may not know this call.
+    #[cfg(target_os = "linux")]
     rustix::thread::disable_transparent_huge_pages(true).ok();
     let matches = command_groups::grouped_command().try_get_matches();
     let command_line = match matches.and_then(|matches| CommandLine::from_arg_matches(&matches)) {

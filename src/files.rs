@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
+use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
@@ -14,6 +15,27 @@ pub(crate) fn temp_path(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(TEMP_SUFFIX);
     name.into()
+}
+
+/// A file for secrets, which is only in memory, and a path that opens it while the file is open. Rewind the file first.
+#[cfg(target_os = "linux")]
+pub(crate) fn create_anonymous_file() -> io::Result<(File, PathBuf)> {
+    let file = File::from(rustix::fs::memfd_create("yakt", rustix::fs::MemfdFlags::CLOEXEC)?);
+    let path = format!("/proc/self/fd/{}", file.as_raw_fd());
+    Ok((file, path.into()))
+}
+
+/// Other systems have no such files, so this is a private file that is deleted at once. Whoever opens the path shares the
+/// file's position.
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn create_anonymous_file() -> io::Result<(File, PathBuf)> {
+    use std::os::unix::fs::OpenOptionsExt;
+
+    let name = std::env::temp_dir().join(format!("yakt-{}", uuid::Uuid::new_v4()));
+    let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&name)?;
+    fs::remove_file(name)?;
+    let path = format!("/dev/fd/{}", file.as_raw_fd());
+    Ok((file, path.into()))
 }
 
 /// Renames a file.

@@ -101,7 +101,19 @@ pub fn set_socket_options(socket: impl AsFd) -> io::Result<()> {
     sockopt::set_tcp_keepintvl(socket, KEEPALIVE_INTERVAL)?;
     sockopt::set_tcp_keepcnt(socket, PROBES_MAX)?;
     sockopt::set_socket_keepalive(socket, true)?;
-    sockopt::set_tcp_user_timeout(socket, UNREAD_WAIT_MAX.as_millis() as u32)?;
+    set_unacknowledged_time_max(socket, UNREAD_WAIT_MAX)
+}
+
+/// Makes the kernel end the connection if data that it has sent is not acknowledged for this long.
+#[cfg(target_os = "linux")]
+pub(crate) fn set_unacknowledged_time_max(socket: impl AsFd, time: Duration) -> io::Result<()> {
+    let ms = u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
+    Ok(sockopt::set_tcp_user_timeout(socket, ms)?)
+}
+
+/// Only Linux has this option. Other systems end such a connection after their own limit of retransmissions.
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn set_unacknowledged_time_max(_: impl AsFd, _: Duration) -> io::Result<()> {
     Ok(())
 }
 
@@ -177,6 +189,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(target_os = "linux")]
     fn socket_options_are_set() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();

@@ -1,6 +1,7 @@
 //! Reports the node's state to systemd (`sd_notify(3)`): ready, its role in the quorum, the watchdog,
 //! stopping.
 
+#[cfg(target_os = "linux")]
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::Arc;
@@ -39,7 +40,10 @@ impl ServiceManager {
     /// nothing.
     pub fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Self {
         let address = variable("NOTIFY_SOCKET").and_then(|name| match name.strip_prefix('@') {
+            #[cfg(target_os = "linux")]
             Some(name) => SocketAddr::from_abstract_name(name).ok(),
+            #[cfg(not(target_os = "linux"))]
+            Some(_) => None,
             None => SocketAddr::from_pathname(name).ok(),
         });
         let connect = |address: SocketAddr| {
@@ -207,6 +211,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(target_os = "linux")]
     fn notify_socket_accepts_path_or_abstract_name() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("notify");

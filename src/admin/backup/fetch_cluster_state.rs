@@ -2,15 +2,12 @@
 //!
 //! There is one request at a time. A caller that has an earlier state gets only what was written since.
 
-use std::fs::File;
-use std::os::fd::AsRawFd;
-use std::path::Path;
+use std::io::Seek;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use bytes::Bytes;
 use kafka_protocol::messages::DescribeClusterRequest;
-use rustix::fs::{MemfdFlags, memfd_create};
 use tokio::time::{Instant, sleep};
 
 use crate::api::describe_cluster::{CONTROLLERS, SESSIONLESS_BROKERS_TAG};
@@ -19,6 +16,7 @@ use crate::client::log_fetcher::{FetchedNext, LeaderConnection};
 use crate::feed::fetch::HISTORY_READER;
 use crate::feed::snapshot_file;
 use crate::feed::snapshot_file::SnapshotId;
+use crate::files::create_anonymous_file;
 use crate::ids::{Epoch, NO_BROKER, Offset, Uuid};
 use crate::image::Image;
 use crate::records::batch::Batch;
@@ -234,10 +232,10 @@ async fn fetch_sessionless_brokers(leader: &mut LeaderConnection) -> Result<Vec<
 
 /// Reads a snapshot of the leader. It is kept in memory only, because it holds secrets.
 async fn load_snapshot(leader: &mut LeaderConnection, id: SnapshotId) -> Result<Image> {
-    let mut file = File::from(memfd_create("snapshot", MemfdFlags::CLOEXEC)?);
+    let (mut file, path) = create_anonymous_file()?;
     log_fetcher::download_snapshot(&mut leader.connection, leader.epoch, id, &mut file).await?;
-    let path = format!("/proc/self/fd/{}", file.as_raw_fd());
-    snapshot_file::load(Path::new(&path), id, None)
+    file.rewind()?;
+    snapshot_file::load(&path, id, None)
 }
 
 #[cfg(test)]

@@ -10,7 +10,6 @@ use anyhow::{Context, Error, Result, anyhow, ensure};
 use bytes::{Buf, Bytes, BytesMut};
 use futures::FutureExt;
 use futures::future::{Either, select};
-use rustix::net::sockopt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, split};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -20,7 +19,7 @@ use crate::quorum::encoding::peer_messages;
 use crate::quorum::openraft_types::Member;
 use crate::security::ConnectionSecurity;
 use crate::settings::listeners::join;
-use crate::sockets::ConnectionStream;
+use crate::sockets::{self, ConnectionStream};
 
 /// Maximum size of a response.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -210,8 +209,8 @@ impl PeerConnection {
             ConnectionStream::Tls(stream) => stream.get_ref().0,
             ConnectionStream::Handshaking(_) => return Ok(()),
         };
-        let ms = u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
-        sockopt::set_tcp_user_timeout(socket, ms).context("cannot set the time limit of a socket")
+        sockets::set_unacknowledged_time_max(socket, time)
+            .context("cannot set the time limit of a socket")
     }
 
     /// Whether every request has a response.

@@ -3,14 +3,11 @@
 //! It sends Fetch, FetchSnapshot and DescribeQuorum, without a replica id. So the leader keeps nothing about it, and it
 //! acknowledges no record. The leader also sends records that are not committed; they are fetched again later.
 
-use std::fs::File;
-use std::os::fd::AsRawFd;
-use std::path::PathBuf;
+use std::io::Seek;
 use std::time::Duration;
 
 use anyhow::{Context, Error, Result, anyhow};
 use kafka_protocol::error::ResponseError;
-use rustix::fs::{MemfdFlags, memfd_create};
 use tokio::time::{Instant, sleep};
 
 use super::observed_state::ObservedState;
@@ -22,6 +19,7 @@ use crate::client::log_fetcher::{self, FetchedNext, LeaderConnection};
 use crate::client::quorum_description::{HostAndPort, QuorumDescription, describe_quorum};
 use crate::feed::metadata_log::MetadataLog;
 use crate::feed::snapshot_file::SnapshotId;
+use crate::files::create_anonymous_file;
 use crate::ids::{Millis, Offset};
 use crate::image::{ApplyError, Image};
 use crate::records::batch::Batch;
@@ -287,11 +285,7 @@ impl QuorumFollower {
     async fn load_snapshot(&mut self, leader: &mut LeaderConnection, id: SnapshotId) -> Result<()> {
         let (mut file, path) = match &self.directory {
             Some(directory) => directory.create_download()?,
-            None => {
-                let file = File::from(memfd_create("snapshot", MemfdFlags::CLOEXEC)?);
-                let path = PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()));
-                (file, path)
-            }
+            None => create_anonymous_file()?,
         };
         let same_file = file.try_clone()?;
         let log_progress = async {
@@ -308,6 +302,7 @@ impl QuorumFollower {
             () = log_progress => {}
             result = download => result.context("the leader's snapshot")?,
         }
+        file.rewind()?;
         tracing::info!("reading the records of the snapshot");
         let state = ObservedState::load(&path, id).map_err(|error| {
             if error.is::<ApplyError>() {
