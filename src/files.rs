@@ -1,7 +1,7 @@
-//! Durable file operations, whose errors name the path.
+//! Reads of whole files with a size limit, and durable file operations, whose errors name the path.
 
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
@@ -9,6 +9,32 @@ use anyhow::{Context, Result};
 
 /// Suffix of unfinished files. The quorum deletes its own at start.
 pub(crate) const TEMP_SUFFIX: &str = ".tmp";
+
+/// Most bytes of a configuration, a key store, or another file that is not a log or a snapshot.
+const SMALL_FILE_BYTES_MAX: usize = 16 << 20;
+
+/// Reads a whole file, or fails if it has more than `bytes_max`. The limit also holds for pipes and devices. Like the
+/// errors of the system, that error does not name the path.
+pub(crate) fn read_bounded(path: impl AsRef<Path>, bytes_max: usize) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(path)?.take(bytes_max as u64 + 1).read_to_end(&mut bytes)?;
+    if bytes.len() > bytes_max {
+        let text = format!("it is larger than {bytes_max} bytes");
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, text));
+    }
+    Ok(bytes)
+}
+
+/// [`read_bounded`] with [`SMALL_FILE_BYTES_MAX`].
+pub(crate) fn read_small_file(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
+    read_bounded(path, SMALL_FILE_BYTES_MAX)
+}
+
+/// The same for a file in UTF-8.
+pub(crate) fn read_small_text(path: impl AsRef<Path>) -> io::Result<String> {
+    String::from_utf8(read_small_file(path)?)
+        .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "it is not valid UTF-8"))
+}
 
 /// The temporary name for `path` until the file is complete.
 pub(crate) fn temp_path(path: &Path) -> PathBuf {
@@ -117,5 +143,15 @@ mod tests {
         let error =
             write_durably(Path::new("/proc/none/file"), b"x").expect_err("no such directory");
         assert!(error.to_string().contains("/proc/none/file"), "{error}");
+    }
+
+    #[test]
+    fn read_ends_at_the_limit() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&file, "abc").unwrap();
+        assert_eq!(read_bounded(&file, 3).unwrap(), b"abc");
+        for path in [file.path(), Path::new("/dev/zero")] {
+            assert_eq!(read_bounded(path, 2).unwrap_err().to_string(), "it is larger than 2 bytes");
+        }
     }
 }

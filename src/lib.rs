@@ -37,7 +37,7 @@
 //! | modules | contents |
 //! |---|---|
 //! | [`ids`] [`text_normalization`] [`text_escaping`] [`time_and_random`] [`features`] [`refusal`] [`settings`] [`input_grammar`] [`locks`] [`metrics`] [`sockets`] | what all modules may use |
-//! | [`files`] | durable writes, renames and syncs |
+//! | [`files`] | reads with a size limit; durable writes, renames and syncs |
 //! | [`tls`] | Kafka's `ssl.*` stores as rustls configurations; the principal of a certificate |
 //! | [`records`] | Kafka's metadata records and record batches |
 //! | [`image`] | the metadata state, changed only by records |
@@ -66,13 +66,13 @@ pub mod text_escaping;
 pub mod time_and_random;
 pub mod features;
 pub mod refusal;
+pub mod files;
 pub mod settings;
 pub mod input_grammar;
 pub mod locks;
 pub mod metrics;
 pub mod sockets;
 
-pub mod files;
 pub mod tls;
 
 pub mod records;

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 
+use crate::files::read_small_file;
 use crate::format::meta_properties::MetaProperties;
 use crate::settings::{Settings, properties};
 
@@ -70,7 +71,7 @@ fn write_if_absent(path: &Path, text: &str) -> std::io::Result<bool> {
             write_result.inspect_err(|_| fs::remove_file(path).unwrap_or_default()).map(|()| false)
         }
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {
-            Ok(fs::read(path)? != text.as_bytes())
+            Ok(read_small_file(path)? != text.as_bytes())
         }
         Err(error) => Err(error),
     }

@@ -1,6 +1,5 @@
 //! `yakt policy`: shows and changes the rules for topics, and protects topics by name.
 
-use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, ensure};
@@ -12,6 +11,7 @@ use super::{block_on, print_line, print_to_stderr};
 use crate::admin::maintenance;
 use crate::api::yakt_only::{PolicyAction, PolicyRequest};
 use crate::describe::many;
+use crate::files::read_bounded;
 use crate::rules::policy::report::{LISTED_MAX, PolicyListing, PolicyReport, ProtectedTopic};
 use crate::rules::policy::{PolicyMode, file};
 use crate::text_normalization::trim;
@@ -106,11 +106,8 @@ pub(super) fn run_policy(args: &PolicyArgs) -> anyhow::Result<()> {
 
 /// Reads and checks a file of rules, so that its errors are found without a cluster, and name the file.
 fn read_policy_file(path: &Path) -> anyhow::Result<String> {
-    let mut bytes = Vec::new();
-    let limit = file::FILE_BYTES_MAX as u64 + 1;
-    let read_result =
-        std::fs::File::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes));
-    read_result.with_context(|| format!("cannot read {}", path.display()))?;
+    let bytes = read_bounded(path, file::FILE_BYTES_MAX)
+        .with_context(|| format!("cannot read {}", path.display()))?;
     let check_result = file::decode(&bytes).and_then(|text| file::parse(&text).map(|_| text));
     check_result.map_err(|errors| {
         anyhow!(MultilineError(format!(

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use clap::Args;
 
+use crate::files::read_small_file;
 use crate::format::meta_properties::MetaProperties;
 use crate::settings::split_combined_mode;
 use crate::settings::split_combined_mode::{NewNodeId, SplitConfig};
@@ -27,7 +28,7 @@ pub(super) struct SplitArgs {
 /// Writes both files beside the original one, and returns instructions for them.
 pub(super) fn run_split(args: &SplitArgs) -> anyhow::Result<String> {
     let file = &args.file;
-    let text = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
+    let text = read_small_file(file).with_context(|| format!("cannot read {}", file.display()))?;
     let split_configs = |new_id| {
         let configs = split_combined_mode::split(&text, new_id);
         configs.with_context(|| format!("cannot split {}", file.display()))

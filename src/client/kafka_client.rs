@@ -21,6 +21,7 @@ use tokio::time::Instant;
 
 use super::log_fetcher::{CONTROLLERS, check_error_code};
 use super::read_kubernetes_secrets;
+use crate::files::read_small_file;
 use crate::ids::{ApiKey, COMMAND_CLIENT_ID, Endpoint};
 use crate::security::ConnectionSecurity;
 use crate::settings::listener_security::ListenerSecurityKeys;
@@ -265,7 +266,7 @@ impl KafkaClient {
 
 /// Reads a properties file, and resolves its config providers.
 pub(crate) fn read_properties(file: &Path) -> Result<BTreeMap<String, String>> {
-    let text = std::fs::read(file).map_err(anyhow::Error::from);
+    let text = read_small_file(file).map_err(anyhow::Error::from);
     let properties = text.and_then(|text| parse_properties(&text));
     let mut properties = properties.with_context(|| format!("cannot read {}", file.display()))?;
     let environment = std::env::vars_os()

@@ -5,7 +5,6 @@
 //! name another token file, another file of CA certificates and another namespace.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
@@ -16,6 +15,7 @@ use hyper::{Method, StatusCode};
 use serde_json::Value;
 
 use super::http_client::{HttpClient, HttpClientCredentials, HttpStatusError};
+use crate::files::read_small_text;
 use crate::security::ConnectionSecurity;
 use crate::settings::config_providers::kubernetes::{ObjectKind, ObjectReference};
 use crate::settings::listener_security;
@@ -134,7 +134,7 @@ fn data_entries(kind: ObjectKind, object: &Value) -> Result<BTreeMap<String, Str
 }
 
 fn read_text(path: &str) -> Result<String> {
-    let text = std::fs::read_to_string(Path::new(path));
+    let text = read_small_text(path);
     Ok(text_normalization::trim(&text.with_context(|| format!("cannot read {path}"))?).to_owned())
 }
 

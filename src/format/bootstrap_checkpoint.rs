@@ -12,6 +12,7 @@ use std::path::Path;
 use anyhow::{Context, bail};
 use bytes::Bytes;
 
+use crate::files::read_bounded;
 use crate::ids::{Millis, Voter};
 use crate::records::Record;
 use crate::records::batch::{Batch, CutTail};
@@ -90,12 +91,15 @@ fn read_checkpoint(path: &Path) -> anyhow::Result<Option<(Vec<Record>, Vec<Voter
     Ok(exists.then_some((records, voters)))
 }
 
+/// Most bytes of a checkpoint of `format`, which has only feature levels, voters and the first users.
+const CHECKPOINT_BYTES_MAX: usize = 256 << 20;
+
 /// Calls `on_batch` with every checked batch of the file; `false` if it does not exist.
 fn read_checkpoint_batches(
     path: &Path,
     on_batch: impl FnMut(&Batch) -> anyhow::Result<()>,
 ) -> anyhow::Result<bool> {
-    let bytes = match std::fs::read(path) {
+    let bytes = match read_bounded(path, CHECKPOINT_BYTES_MAX) {
         Ok(bytes) => Bytes::from(bytes),
         // An administrator may have put a file in the place of the folder, to keep Kafka out.
         Err(error)

@@ -8,7 +8,7 @@ use std::path::Path;
 use anyhow::{Context, bail};
 use rustix::fs::{FlockOperation, fcntl_lock};
 
-use crate::files::create_directory;
+use crate::files::{create_directory, read_small_text};
 
 /// Name of the file whose lock shows that a process uses the directory, as in Kafka.
 const LOCK_FILE: &str = ".lock";
@@ -52,7 +52,7 @@ impl LockedDirectory {
 pub fn lock_owner(directory: &Path) -> Option<u32> {
     let path = directory.join(LOCK_FILE);
     let inode = format!(":{}", std::fs::metadata(&path).ok()?.ino());
-    let process = std::fs::read_to_string(path).ok()?;
+    let process = read_small_text(path).ok()?;
     // 1: FLOCK  ADVISORY  WRITE 4711 fe:00:131 0 EOF
     let locks = std::fs::read_to_string("/proc/locks").ok()?;
     let mut locks = locks.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
@@ -101,8 +101,9 @@ impl UnusedDirectory {
 
 /// The process id in the lock file. Kafka writes none.
 fn read_holder_pid(lock: &mut File) -> String {
+    const PID_BYTES_MAX: u64 = 32;
     let mut text = String::new();
-    match lock.read_to_string(&mut text) {
+    match lock.take(PID_BYTES_MAX).read_to_string(&mut text) {
         Ok(_) if !text.trim().is_empty() => text.trim().to_owned(),
         _ => "unknown".to_owned(),
     }

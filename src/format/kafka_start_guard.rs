@@ -16,7 +16,7 @@ use std::path::Path;
 use anyhow::{Context, ensure};
 
 use super::bootstrap_checkpoint::LOG_DIRECTORY;
-use crate::files::{create_directory, write_durably};
+use crate::files::{create_directory, read_small_file, write_durably};
 
 /// Name of the file, in the folder of the metadata log.
 pub const FILE: &str = "leader-epoch-checkpoint";
@@ -57,7 +57,7 @@ pub fn remove(directory: &Path) -> anyhow::Result<()> {
 }
 
 fn is_guard_file(path: &Path) -> bool {
-    fs::read(path).is_ok_and(|text| text == TEXT.as_bytes())
+    read_small_file(path).is_ok_and(|text| text == TEXT.as_bytes())
 }
 
 /// Whether the folder of a metadata log holds segments. Only Kafka writes them.

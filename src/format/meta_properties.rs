@@ -107,7 +107,7 @@ impl MetaProperties {
     /// formatted.
     pub fn read(directory: &Path) -> anyhow::Result<Option<Self>> {
         let path = directory.join(FILE);
-        let text = match std::fs::read(&path) {
+        let text = match files::read_small_file(&path) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => {

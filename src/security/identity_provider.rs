@@ -1,6 +1,5 @@
 //! Fetches documents from an identity provider: its signing keys, or a token for this node.
 
-use std::io::Read as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +16,7 @@ use tokio_rustls::TlsConnector;
 use super::http_exchange::{next_chunk, send_request};
 use super::name_resolver::NameResolver;
 use super::tcp_connect::connect_to_host;
+use crate::files::read_bounded;
 use crate::sasl::{TokenRequest, error_in_response};
 use crate::settings::sasl::oauth::OauthEndpoint;
 use crate::settings::tls::TlsKeys;
@@ -62,12 +62,8 @@ impl IdentityProviderClient {
 pub(super) async fn read_document_file(path: &Path) -> Result<Vec<u8>> {
     let path = path.to_owned();
     let read_file = move || {
-        let mut document = Vec::new();
-        let file = std::fs::File::open(&path);
-        let file = file.with_context(|| format!("{} cannot be opened", path.display()))?;
-        file.take(DOCUMENT_BYTES_MAX as u64 + 1).read_to_end(&mut document)?;
-        check_document_length(&document)?;
-        Ok(document)
+        read_bounded(&path, DOCUMENT_BYTES_MAX)
+            .with_context(|| format!("{} cannot be read", path.display()))
     };
     tokio::task::spawn_blocking(read_file).await?
 }

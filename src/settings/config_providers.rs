@@ -5,12 +5,11 @@ pub mod kubernetes;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::Read;
 use std::path::{Component, Path, PathBuf};
 
 use super::java_regex::JavaRegex;
 use super::{Settings, listeners, properties, supported_keys};
+use crate::files::read_bounded;
 use crate::ids::SECURITY_PROTOCOLS;
 use crate::text_normalization::{self, Text};
 use kubernetes::{KubernetesProvider, ObjectReader, ObjectReference};
@@ -18,7 +17,7 @@ use kubernetes::{KubernetesProvider, ObjectReader, ObjectReference};
 const PLAINTEXT: &str = SECURITY_PROTOCOLS[0];
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 /// Largest file in which values are looked up.
-const FILE_BYTES_MAX: u64 = 1 << 20;
+const FILE_BYTES_MAX: usize = 1 << 20;
 
 type UnresolvedKeys = BTreeMap<String, String>;
 
@@ -262,14 +261,8 @@ impl AllowedPaths {
         }) {
             return Err(format!("allowed.paths excludes {}", path.display()));
         }
-        let mut bytes = Vec::new();
-        let read_limited_bytes =
-            |bytes: &mut Vec<u8>| File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(bytes);
-        read_limited_bytes(&mut bytes)
+        let bytes = read_bounded(path, FILE_BYTES_MAX)
             .map_err(|error| format!("{} cannot be read: {error}", path.display()))?;
-        if bytes.len() as u64 > FILE_BYTES_MAX {
-            return Err(format!("{} has more than {FILE_BYTES_MAX} bytes", path.display()));
-        }
         match text_normalization::read(&bytes) {
             Ok(Text::Letters(text)) => Ok(text),
             Ok(Text::Bytes(bytes)) => Ok(String::from_utf8_lossy(bytes).into_owned()),

@@ -7,6 +7,7 @@ use super::jaas::{self, JaasEntry};
 use super::listeners::{parse_names, parse_protocols, protocol_of};
 use super::per_listener_keys::PerListenerKeys;
 use super::sasl::{self, JAAS, Mechanism};
+use crate::files::read_small_text;
 use crate::text_normalization::list;
 
 const OPTION: &str = "-Djava.security.auth.login.config=";
@@ -27,7 +28,7 @@ pub fn resolve(properties: &mut Properties, environment: &Properties) -> Result<
     }
     let path = path.strip_prefix("file:").unwrap_or(path);
     let file_error = |reason: String| format!("KAFKA_OPTS has {OPTION}{path}: {reason}");
-    let text = std::fs::read_to_string(path);
+    let text = read_small_text(path);
     let text = text.map_err(|error| file_error(format!("the file cannot be read: {error}")))?;
     let sections = jaas::sections(&text).map_err(file_error)?;
     for MissingLogin { config_key: key, sections: names, mechanism } in needed_logins {

@@ -12,6 +12,7 @@ use super::suggestions::{KafkaKeys, OPEN_ENDED, closest_name};
 use super::{
     Settings, config_providers, formation_checks, jaas_file, parse_properties, supported_keys,
 };
+use crate::files::read_small_file;
 use crate::text_normalization;
 
 impl Settings {
@@ -130,7 +131,7 @@ pub fn describe_controller<'a>(variables: impl IntoIterator<Item = &'a str>) -> 
 }
 
 fn read_file(path: &Path) -> anyhow::Result<BTreeMap<String, String>> {
-    let text = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let text = read_small_file(path).with_context(|| format!("cannot read {}", path.display()))?;
     parse_properties(&text).with_context(|| format!("cannot read {}", path.display()))
 }
 

@@ -1,20 +1,17 @@
 //! Reads a key store or a trust store in any format, which its first bytes identify. Files that keytool calls
 //! JKS are mostly PKCS#12.
 
-use std::fs::File;
-use std::io::Read;
 use std::path::Path;
 
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
 use super::x509::CertificateInfo;
 use super::{jks, pem, pkcs12};
+use crate::files::read_small_file;
 use crate::ids::Secret;
 use crate::settings::tls::{StoreKeys, StoreLocation};
 use crate::text_normalization::{self, Text};
 
-/// Maximum size of a file.
-const FILE_BYTES_MAX: u64 = 16 << 20;
 /// The first byte of a DER structure; no text begins with it.
 const DER: u8 = 0x30;
 /// The file with the private key in a folder that is a key store, as Kubernetes mounts a TLS Secret.
@@ -83,15 +80,8 @@ pub(super) fn store_error(store: &StoreKeys, reason: &str) -> String {
 }
 
 fn read_file(path: &Path) -> Result<Vec<u8>, String> {
-    let mut bytes = Vec::new();
-    let read_limited_bytes =
-        |bytes: &mut Vec<u8>| File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(bytes);
-    read_limited_bytes(&mut bytes).map_err(|error| format!("it cannot be read: {error}"))?;
-    match bytes.len() as u64 {
-        0 => Err("the file is empty".to_owned()),
-        1..=FILE_BYTES_MAX => Ok(bytes),
-        _ => Err(format!("the file has more than {FILE_BYTES_MAX} bytes")),
-    }
+    let bytes = read_small_file(path).map_err(|error| format!("it cannot be read: {error}"))?;
+    if bytes.is_empty() { Err("the file is empty".to_owned()) } else { Ok(bytes) }
 }
 
 fn parse_contents(bytes: &[u8], store: &StoreKeys) -> Result<StoreContents, String> {

@@ -299,3 +299,29 @@ fn unfinished_zookeeper_migration_is_rejected() {
          migration with Apache Kafka's controllers, remove the key, and use yakt take-over",
     );
 }
+
+#[test]
+fn oversized_file_is_refused_with_its_name() {
+    let directory = temp_directory();
+    let root = directory.path();
+    std::fs::create_dir(root.join("data")).unwrap();
+    for name in ["large", "data/meta.properties"] {
+        std::fs::File::create(root.join(name)).unwrap().set_len(3 << 30).unwrap();
+    }
+    write_file(root, "controller.properties", ONE_OF_THREE);
+    let voter = crate::ports::free_address();
+    for (args, name) in [
+        (&["doctor", "large"][..], "large"),
+        (&["run", "large"], "large"),
+        (&["split", "large"], "large"),
+        (&["status", "large"], "large"),
+        (&["status", &voter, "--command-config", "large"], "large"),
+        (&["policy", &voter, "--file", "large"], "large"),
+        (&["format", "controller.properties", "-t", CLUSTER], "meta.properties"),
+    ] {
+        let output = yakt_command(root, args).output().unwrap();
+        let error = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(output.status.code(), Some(1), "{args:?}: {error}");
+        assert!(error.contains(&format!("{name}: it is larger than ")), "{args:?}: {error}");
+    }
+}

@@ -95,23 +95,23 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("time_and_random", &[]),
     ("features", &[]),
     ("refusal", &[]),
-    ("settings", &[]),
+    ("settings", &["files"]),
     ("locks", &[]),
     ("metrics", &[]),
     ("sockets", &[]),
     ("files", &[]),
-    ("tls", &[]),
+    ("tls", &["files"]),
     ("records", &[]),
     ("image", &["records"]),
     ("rules", &["image", "records"]),
     ("sasl", &["rules", "image", "records"]),
-    ("security", &["tls", "sasl"]),
+    ("security", &["tls", "sasl", "files"]),
     ("api", &["rules", "image", "records"]),
     ("describe", &["rules", "image", "records"]),
     // old_paths: only for the re-exports at released paths, here and in node.
     ("format", &["rules", "records", "files", "old_paths"]),
     ("feed", &["image", "records"]),
-    ("client", &["feed", "security", "records"]),
+    ("client", &["feed", "security", "records", "files"]),
     // The trait by which the controller asks for replication is the controller's own.
     ("controller", &["feed", "describe", "api", "rules", "image", "records"]),
     ("quorum", &["controller", "feed", "security", "image", "records", "files"]),
@@ -345,6 +345,25 @@ fn every_source_file_has_module_doc() {
             file.display()
         );
     }
+}
+
+/// A user can name any file, also an endless one. The quorum reads only what it has written, and `/proc` is the system's.
+#[test]
+fn whole_files_are_read_with_a_size_limit() {
+    let mut violations = Vec::new();
+    for file in source_files() {
+        if is_test_code(&file) || top_level_module(&file) == "quorum" {
+            continue;
+        }
+        let is_unbounded = |line: &&str| {
+            (line.contains("fs::read(") || line.contains("fs::read_to_string("))
+                && !line.contains("(\"/proc/")
+        };
+        let code = strip_test_modules(&read_file(&file));
+        let lines = code.lines().filter(is_unbounded);
+        violations.extend(lines.map(|line| format!("{}: {}", file.display(), line.trim())));
+    }
+    assert!(violations.is_empty(), "use files::read_small_file: {violations:#?}");
 }
 
 /// Type names that identify several types, with the reason.

@@ -17,7 +17,7 @@ use anyhow::{Context, Result, ensure};
 use super::fetch_cluster_state::ClusterState;
 use crate::feed::snapshot_file;
 use crate::feed::snapshot_file::{FileChecksum, SnapshotHeader, SnapshotId};
-use crate::files::write_durably;
+use crate::files::{read_small_file, write_durably};
 use crate::format::directory_locks::LockedDirectory;
 use crate::format::meta_properties::compact;
 use crate::ids::{Epoch, Millis, Uuid, base64, parse_base64};
@@ -82,7 +82,7 @@ impl Backup {
     /// Reads a manifest; `None`: there is none.
     fn read_manifest(directory: &Path) -> Result<Option<Self>> {
         let path = directory.join(MANIFEST);
-        let text = match fs::read(&path) {
+        let text = match read_small_file(&path) {
             Ok(text) => text,
             Err(error)
                 if [io::ErrorKind::NotFound, io::ErrorKind::NotADirectory]

@@ -17,6 +17,7 @@ use tokio::time::{Instant, timeout};
 use super::status;
 use crate::client::kafka_client;
 use crate::client::kafka_client::KafkaClient;
+use crate::files::read_small_text;
 use crate::format::meta_properties::MetaProperties;
 use crate::format::{check_owner, directories, directory_locks, kafka_start_guard};
 use crate::ids::{Millis, is_loopback};
@@ -283,7 +284,7 @@ fn check_ownership(findings: &mut Findings, directory: &Path, existing_ancestor:
 
 /// The name of a user, or his number where `/etc/passwd` has none.
 fn user_name(id: u32) -> String {
-    let users = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
+    let users = read_small_text("/etc/passwd").unwrap_or_default();
     let mut users = users.lines().map(|line| line.split(':').collect::<Vec<_>>());
     let entry = users.find(|user| user.get(2).is_some_and(|field| field.parse() == Ok(id)));
     entry.map_or_else(|| id.to_string(), |user| user[0].to_owned())

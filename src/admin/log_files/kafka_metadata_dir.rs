@@ -1,6 +1,5 @@
 //! The metadata directory of one controller or broker.
 
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -11,6 +10,7 @@ use super::kafka_quorum_state;
 use super::kafka_quorum_state::KafkaQuorumState;
 use crate::admin::backup::backup_directory::Backup;
 use crate::feed::snapshot_file::SnapshotId;
+use crate::files::read_small_file;
 use crate::format::bootstrap_checkpoint::LOG_DIRECTORY;
 use crate::format::directory_locks::UnusedDirectory;
 use crate::format::meta_properties;
@@ -52,7 +52,7 @@ impl KafkaMetadataDir {
         ensure!(folder.is_dir(), "{path_text} holds no {LOG_DIRECTORY}: name the metadata.log.dir");
         let unused_directory = UnusedDirectory::check(directory)?;
         let path = folder.join(kafka_quorum_state::FILE);
-        let quorum_state_file = match fs::read(&path) {
+        let quorum_state_file = match read_small_file(&path) {
             // Strimzi's start script deletes the file, and Kafka may not have written it again.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 Ok(KafkaQuorumState::default())

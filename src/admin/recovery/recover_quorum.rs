@@ -26,7 +26,7 @@ use crate::admin::log_files::log_copies::{
     LogCopy, MissingTopic, UnreadableCopy, brokers_without_copy, check_same_cluster, running_voters,
 };
 use crate::admin::migration::unfinished::{RECOVERY_MARKER, check_no_unfinished_migration};
-use crate::files::{sync_directory, write_durably};
+use crate::files::{read_small_text, sync_directory, write_durably};
 use crate::format::bootstrap_checkpoint::{BOOTSTRAP_FILE, LOG_DIRECTORY};
 use crate::format::directory_locks::LockedDirectory;
 use crate::format::meta_properties;
@@ -262,7 +262,7 @@ impl DirectorySwap {
         if !marker.exists() {
             return Ok(None);
         }
-        let text = fs::read_to_string(&marker);
+        let text = read_small_text(&marker);
         let text = text.with_context(|| format!("cannot read {}", marker.display()))?;
         let Some((step, archive)) = text.split_once(' ') else {
             bail!("{} is invalid: {text}", marker.display());

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use crate::files::write_durably;
+use crate::files::{read_small_file, write_durably};
 use crate::format::bootstrap_checkpoint::LOG_DIRECTORY;
 use crate::ids::{Offset, PartitionIndex, TopicId, Uuid, base64, parse_base64};
 use crate::settings::parse_properties;
@@ -32,7 +32,7 @@ pub(crate) fn parse_replica_dir_name(directory: &str) -> Option<(&str, Partition
 /// The id of the topic that a replica belongs to; zero if it is unknown.
 pub(crate) fn read_topic_id(replica: &Path) -> Result<TopicId> {
     let path = replica.join(PARTITION_FILE);
-    let text = match fs::read(&path) {
+    let text = match read_small_file(&path) {
         Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Uuid::nil()),
         Err(error) => return Err(error).with_context(|| format!("cannot read {}", path.display())),

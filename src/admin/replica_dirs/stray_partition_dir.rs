@@ -15,6 +15,7 @@ use anyhow::{Context, Result, ensure};
 use super::replica_dir_on_disk::{
     list_segments, log_size_bytes, parse_replica_dir_name, read_topic_id, write_topic_id,
 };
+use crate::files::read_small_text;
 use crate::ids::{Epoch, Millis, Offset, PartitionIndex, TopicId, Uuid};
 
 /// The end of a stray replica's name.
@@ -183,7 +184,7 @@ fn last_modified_ms(directory: &Path) -> io::Result<Millis> {
 /// has a line for each.
 fn read_leader_epochs(directory: &Path) -> Result<Vec<(Epoch, Offset)>> {
     let path = directory.join(EPOCHS_FILE);
-    let text = match fs::read_to_string(&path) {
+    let text = match read_small_text(&path) {
         Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         Err(error) => return Err(error).with_context(|| format!("cannot read {}", path.display())),

@@ -19,7 +19,7 @@ use super::observed_state::ObservedState;
 use crate::admin::migration::unfinished::OBSERVER_MARKER;
 use crate::feed::metadata_log::{LogHistory, MetadataLog};
 use crate::feed::snapshot_file::SnapshotId;
-use crate::files::{create_directory, rename_file, temp_path, write_durably};
+use crate::files::{create_directory, read_small_file, rename_file, temp_path, write_durably};
 use crate::format::bootstrap_checkpoint::LOG_DIRECTORY;
 use crate::format::directory_locks::LockedDirectory;
 use crate::ids::Millis;
@@ -73,7 +73,7 @@ impl ObserverDirectory {
         if !marker.exists() {
             write_marker(path, cluster_id.as_deref(), None)?;
         }
-        let properties = parse_properties(&fs::read(&marker).with_context(context)?)?;
+        let properties = parse_properties(&read_small_file(&marker).with_context(context)?)?;
         let stored_id = properties.get("cluster.id").cloned();
         if let Some((stored_id, cluster_id)) = stored_id.as_ref().zip(cluster_id.as_ref()) {
             ensure!(
