@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::values::normalize_durations;
 use super::{PolicyEntries, rule};
 use crate::rules::configs::alter::TEXT_BYTES_MAX;
 use crate::settings::properties;
@@ -56,7 +57,9 @@ pub fn parse(text: &str) -> Result<PolicyEntries, String> {
             errors.push((line_number, quote_entry(key, value), reason));
         }
         line_numbers.insert(key.to_owned(), line_number);
-        entries.insert(key.to_owned(), value.to_owned());
+        let is_config = key.contains(".config.");
+        let value = if is_config { normalize_durations(key, value) } else { value.to_owned() };
+        entries.insert(key.to_owned(), value);
     }
     check_entry_count(&entries)?;
     let compile_errors = rule::compile_rules(&entries).errors.into_iter();

@@ -102,3 +102,24 @@ fn values_are_parsed_with_units() {
         assert_eq!(AllowedValues::parse(field, text), Ok(expected), "{text}");
     }
 }
+
+#[test]
+fn durations_are_stored_in_the_units_of_all_releases() {
+    let stored = |value: &str| {
+        parse(&format!("a.config.retention.ms={value}"))
+            .map(|entries| entries["a.config.retention.ms"].clone())
+    };
+    for (value, expected) in [
+        ("..1w", "..7d"),
+        ("..3 days", "..3d"),
+        ("1h30m .. 2 weeks", "90m..14d"),
+        ("1 day 12 hours, 5s, -1", "36h, 5s, -1"),
+        ("90m .. 1.5 D", "90m .. 1.5 D"),
+    ] {
+        assert_eq!(stored(value).as_deref(), Ok(expected));
+    }
+    for value in ["..1 month", "..1M", "..1.000s", "1,000s", "..1,5 days", "1h30"] {
+        assert!(stored(value).unwrap_err().contains("the units are ms, s, m, h, d, w"), "{value}");
+    }
+    assert!(parse("a.config.retention.bytes=..1w").is_err());
+}

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::input_grammar::parse_duration_ms;
 use crate::rules::ReadContext;
 use crate::rules::config_keys::{self, BROKER, ConfigKey, ConfigType, TOPIC, UpdateMode};
 use crate::rules::configs::{ConfigLayers, Overrides, values};
@@ -299,13 +300,42 @@ fn parse_number(field: &str, text: &str, has_fraction: bool) -> Result<f64, Stri
             let units = if names.is_empty() {
                 String::new()
             } else {
-                format!("; the units are {}", names.join(", "))
+                let weeks = if field_units(field) == TIME_UNITS { ", w" } else { "" };
+                format!("; the units are {}{weeks}", names.join(", "))
             };
             Err(format!(
                 "\"{text}\" is not a number. Write a range such as 3..12, 3.. or ..12, or values separated by commas, \
                  without separators for thousands{units}"
             ))
         }
+    }
+}
+
+/// Rewrites durations such as `1w` or `1h30m` in the value of a time field with one of [`TIME_UNITS`]. Older releases know
+/// only those, and would not enforce the stored rule while they lead.
+pub(super) fn normalize_durations(field: &str, value: &str) -> String {
+    let normalize = |text: &str| {
+        // As in `parse_number`, 1.000s and 1,000s may mean a thousand.
+        let has_thousands =
+            |fraction: &str| fraction.bytes().take_while(u8::is_ascii_digit).count() >= 3;
+        let is_new_form = field_units(field) == TIME_UNITS
+            && parse_number(field, trim(text), false).is_err()
+            && !text.split('.').skip(1).any(has_thousands)
+            && !matches!(trim(text).as_bytes(), [b'0', b'0'..=b'9', ..]);
+        let ms = parse_duration_ms(text).ok().filter(|_| is_new_form)?;
+        let (unit, factor) = TIME_UNITS.iter().find(|(_, factor)| ms % *factor as i64 == 0)?;
+        Some(format!("{}{unit}", ms / *factor as i64))
+    };
+    let normalize_list = |list: &str| {
+        let entries =
+            list.split(',').map(|text| normalize(text).unwrap_or_else(|| text.to_owned()));
+        entries.collect::<Vec<_>>().join(",")
+    };
+    // A comma in the end of a range is no separator of a list, and stays an error.
+    match value.split_once("..") {
+        Some(_) if value.contains(',') => value.to_owned(),
+        Some((lower, upper)) => format!("{}..{}", normalize_list(lower), normalize_list(upper)),
+        None => normalize_list(value),
     }
 }
 
