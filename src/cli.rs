@@ -16,6 +16,7 @@ mod grafana;
 mod hand_back;
 mod maintenance;
 mod history_source;
+mod list_entries;
 mod moves;
 mod observe;
 mod elect;
@@ -109,7 +110,7 @@ enum Command {
     /// Shows which replicas would be added or removed, and what prevents it. With --yes, the active controller carries it
     /// out.
     ReplicationFactor(moves::ReplicationFactorArgs),
-    /// Show the progress of partition moves, or the last result; pause them, resume them, or change their throttle.
+    /// Show the progress of partition moves, or the last result; pause, resume or cancel them, or change their throttle.
     Moves(moves::MovesArgs),
     /// Show or change the rules for topics, and protect topics against deletion.
     ///
@@ -293,7 +294,15 @@ pub fn main() -> ExitCode {
                     quote_shell_argument(file)
                 ));
             }
-            return if error.use_stderr() { ExitCode::FAILURE } else { ExitCode::SUCCESS };
+            if let Some(hint) = list_entries::hint_for_usage_error(&error) {
+                print_to_stderr(&format!("\n{hint}"));
+            }
+            return match std::env::args_os().nth(1) {
+                _ if !error.use_stderr() => ExitCode::SUCCESS,
+                // Its status 1 means that there are differences.
+                Some(command) if command == "diff" => ExitCode::from(diff::EXIT_ERROR),
+                _ => ExitCode::FAILURE,
+            };
         }
     };
     let log = match StderrLog::start() {
@@ -325,7 +334,7 @@ fn run_command(command: Option<Command>, log: &StderrLog) -> anyhow::Result<Exit
         Some(Command::Demote(args)) => return maintenance::run_demote(&args),
         Some(Command::Decommission(args)) => return moves::run_decommission(&args),
         Some(Command::Rebalance(args)) => return moves::run_rebalance(&args),
-        Some(Command::ReplicationFactor(args)) => return moves::run_replication_factor(&args),
+        Some(Command::ReplicationFactor(args)) => return moves::run_replication_factor(args),
         Some(Command::Moves(args)) => return moves::run_moves(&args),
         Some(Command::Policy(args)) => policy::run_policy(&args)?,
         Some(Command::Observe(args)) => observe::run_observe(&args, log)?,

@@ -11,6 +11,7 @@ mod times;
 pub use addresses::{AddressScheme, TypedAddress, parse_addresses};
 pub use durations::parse_duration_ms;
 pub use rates::parse_rate;
+pub(crate) use rates::rate_warning;
 pub use times::{TypedTime, parse_time, parse_zone};
 
 /// Splits off the number at the beginning: `1.5`, or `50,000,000` with commas between thousands.

@@ -1,11 +1,13 @@
 //! Arguments that select a cluster, and the login for it.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::thread;
 
+use anyhow::{bail, ensure};
 use clap::Args;
 
+use super::list_entries::{LIST_HINT, is_like_entry};
 use super::{block_on, load_settings};
 use crate::admin::inspect::observe::inherit_keys_from;
 use crate::client::cluster_address::ClusterAddress;
@@ -63,6 +65,12 @@ impl ClusterArgs {
                     .await
             });
         }
+        if let Some(argument) = &self.at
+            && is_like_entry(argument)
+            && !Path::new(argument).exists()
+        {
+            bail!("cannot read {argument}: it is neither a file nor HOST:PORT. {LIST_HINT}");
+        }
         let file = self.file();
         if let Some(file) = &file {
             inherit_keys_from(file);
@@ -70,6 +78,13 @@ impl ClusterArgs {
         let local_settings =
             if file.is_some() { Settings::default() } else { load_settings(None, &[])? };
         BootstrapControllers::find(None, file.as_deref(), command_config, &local_settings)
+    }
+
+    /// Takes the addresses or the file from an argument that clap has given to an optional one before it.
+    pub(super) fn set_location(&mut self, location: String) -> anyhow::Result<()> {
+        ensure!(self.at.is_none() && self.config.is_none(), "unexpected argument {location}");
+        self.at = Some(location);
+        Ok(())
     }
 
     /// The properties file, if one is named.

@@ -21,7 +21,7 @@ use crate::text_escaping::quote_shell_argument;
 use crate::time_and_random::utc;
 
 /// The status with which `diff` ends if it cannot compare.
-const EXIT_ERROR: u8 = 2;
+pub(super) const EXIT_ERROR: u8 = 2;
 
 #[derive(Debug, Args)]
 pub(super) struct DiffArgs {

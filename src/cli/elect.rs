@@ -1,12 +1,12 @@
 //! `yakt elect`.
 
-use std::num::ParseIntError;
 use std::process::ExitCode;
 
 use clap::Args;
 
 use super::block_on;
 use super::cluster_args::ClusterArgs;
+use super::list_entries::{parse_name_entry, parse_number_entry};
 use super::maintenance::print_outcome;
 use super::moves::report_text::format_table;
 use super::stdout_lines::escape_strings;
@@ -27,10 +27,10 @@ pub(super) struct ElectArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
     /// Only these topics.
-    #[arg(long = "topic", value_name = "NAME,...", value_delimiter = ',')]
+    #[arg(long = "topic", value_name = "NAME,...", value_delimiter = ',', value_parser = parse_name_entry)]
     topics: Vec<String>,
     /// Only these partitions of the one topic.
-    #[arg(long = "partition", value_name = "N,...", value_delimiter = ',', value_parser = parse_index, requires = "topics")]
+    #[arg(long = "partition", value_name = "N,...", value_delimiter = ',', value_parser = parse_number_entry, requires = "topics")]
     partitions: Vec<i32>,
     /// Elect the replica on this broker instead of the best running one.
     #[arg(long, value_name = "ID")]
@@ -46,15 +46,11 @@ pub(super) struct ElectArgs {
     json: bool,
 }
 
-fn parse_index(text: &str) -> Result<i32, ParseIntError> {
-    text.trim().parse()
-}
-
 /// The exit status is 2 if a selected partition stays offline after `--yes`.
 pub(super) fn run_elect(args: &ElectArgs) -> anyhow::Result<ExitCode> {
     let controllers = args.cluster.bootstrap_controllers()?;
     let request = ElectRequest {
-        topics: args.topics.iter().map(|name| name.trim().to_owned()).collect(),
+        topics: args.topics.iter().cloned().collect(),
         partitions: args.partitions.iter().copied().collect(),
         broker: args.broker,
         elects: args.yes,

@@ -6,6 +6,7 @@ use anyhow::ensure;
 use clap::Args;
 
 use super::cluster_args::ClusterArgs;
+use super::list_entries::parse_number_entry;
 use super::{block_on, print_line, print_to_stderr};
 use crate::admin::migration;
 use crate::api::yakt_only::NewController;
@@ -22,7 +23,7 @@ pub(super) struct HandBackArgs {
     #[command(flatten)]
     cluster_options: ClusterArgs,
     /// The node ids of the controllers.
-    #[arg(long, value_name = "ID,...", value_delimiter = ',', required = true)]
+    #[arg(long, value_name = "ID,...", value_delimiter = ',', value_parser = parse_number_entry, required = true)]
     to: Vec<i32>,
     /// Migrate. Without this option, only the state of the controllers is shown.
     #[arg(long)]

@@ -172,6 +172,7 @@ impl TimeOption {
     pub(super) fn log_position(&self, log_end: Offset) -> Result<OffsetOrTime> {
         let (position, warning) =
             OffsetOrTime::parse(&self.text, self.now, log_end).map_err(anyhow::Error::msg)?;
+        let warning = warning.or_else(|| position.beyond_end_warning(log_end));
         warning.iter().for_each(|message| print_warning(message));
         Ok(position)
     }

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::backup::parse_bounded_duration;
 use super::cluster_args::ClusterArgs;
+use super::list_entries::parse_number_entry;
 use super::stdout_lines::{StdoutClosed, escape_strings};
 use super::{block_on, print_line, print_to_stderr};
 use crate::admin::send_to_leader::send_operation;
@@ -32,7 +33,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Debug, Args)]
 pub(super) struct CanStopArgs {
     /// The ids of brokers or controllers that are stopped together, separated by commas.
-    #[arg(value_name = "ID,...", value_delimiter = ',', num_args = 1, required = true, action = clap::ArgAction::Set)]
+    #[arg(value_name = "ID,...", value_delimiter = ',', value_parser = parse_number_entry, num_args = 1, required = true, action = clap::ArgAction::Set)]
     nodes: Vec<i32>,
     #[command(flatten)]
     cluster: ClusterArgs,
@@ -54,7 +55,7 @@ pub(super) struct CanStopArgs {
 #[command(group(ArgGroup::new("change").multiple(true).args(["yes", "if_can_stop", "cancel"])))]
 pub(super) struct DemoteArgs {
     /// The ids of the brokers, separated by commas.
-    #[arg(value_name = "ID,...", value_delimiter = ',', num_args = 1, required = true, action = clap::ArgAction::Set)]
+    #[arg(value_name = "ID,...", value_delimiter = ',', value_parser = parse_number_entry, num_args = 1, required = true, action = clap::ArgAction::Set)]
     brokers: Vec<i32>,
     #[command(flatten)]
     cluster: ClusterArgs,

@@ -5,14 +5,19 @@ mod wait;
 
 use std::process::ExitCode;
 
-use anyhow::bail;
+use anyhow::{Context, bail};
 use clap::Args;
 
 use super::cluster_args::ClusterArgs;
-use super::{block_on, print_line};
+use super::history_source::print_warning;
+use super::list_entries::{parse_name_entry, parse_number_entry};
+use super::{block_on, print_line, print_to_stderr};
 use crate::admin::maintenance;
 use crate::api::yakt_only::{MovesAction, MovesRequest};
-use crate::rules::moves::report::{MovesReport, parse_throttle};
+use crate::input_grammar::rate_warning;
+use crate::rules::moves::report::{MoveState, MovesReport, parse_throttle};
+use crate::rules::moves::summary::OperationKind;
+use crate::text_normalization::trim;
 
 /// Most partitions that are listed without `--all`.
 const LISTED_MAX: usize = 20;
@@ -20,7 +25,7 @@ const LISTED_MAX: usize = 20;
 #[derive(Debug, Args)]
 pub(super) struct DecommissionArgs {
     /// The ids of the brokers, separated by commas.
-    #[arg(value_name = "ID,...", value_delimiter = ',', num_args = 1, required = true, action = clap::ArgAction::Set)]
+    #[arg(value_name = "ID,...", value_delimiter = ',', value_parser = parse_number_entry, num_args = 1, required = true, action = clap::ArgAction::Set)]
     brokers: Vec<i32>,
     #[command(flatten)]
     shared: SharedMoveArgs,
@@ -46,10 +51,10 @@ pub(super) struct RebalanceArgs {
     #[command(flatten)]
     shared: SharedMoveArgs,
     /// Rebalance only these topics.
-    #[arg(long = "topic", value_name = "NAME,...", value_delimiter = ',')]
+    #[arg(long = "topic", value_name = "NAME,...", value_delimiter = ',', value_parser = parse_name_entry)]
     topics: Vec<String>,
     /// Leave these topics as they are.
-    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',', value_parser = parse_name_entry)]
     exclude: Vec<String>,
     /// Change only leaders, and copy nothing.
     #[arg(long)]
@@ -64,9 +69,9 @@ pub(super) struct RebalanceArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct ReplicationFactorArgs {
-    /// The number of replicas that each partition is to have.
-    #[arg(value_name = "FACTOR", value_parser = clap::value_parser!(i16).range(1..))]
-    factor: i16,
+    /// The number of replicas that each partition is to have. --cancel needs none.
+    #[arg(value_name = "FACTOR", required_unless_present = "cancel")]
+    factor: Option<String>,
     #[command(flatten)]
     shared: SharedMoveArgs,
     /// The topics.
@@ -74,6 +79,7 @@ pub(super) struct ReplicationFactorArgs {
         long = "topic",
         value_name = "NAME,...",
         value_delimiter = ',',
+        value_parser = parse_name_entry,
         required_unless_present = "cancel"
     )]
     topics: Vec<String>,
@@ -101,6 +107,10 @@ pub(super) struct MovesArgs {
     /// End a pause.
     #[arg(long)]
     resume: bool,
+    /// End all decommissions, rebalances and changes of replication factors: running moves are taken back. A broker that
+    /// is empty already stays decommissioned.
+    #[arg(long, conflicts_with_all = ["pause", "resume", "throttle", "wait"])]
+    cancel: bool,
 }
 
 #[derive(Debug, Args)]
@@ -108,8 +118,8 @@ struct SharedMoveArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
     /// Bytes per second that each broker may send and receive for moves, such as 80MB. An operation begins with 50MB.
-    #[arg(long, value_name = "RATE", value_parser = parse_throttle)]
-    throttle: Option<u64>,
+    #[arg(long, value_name = "RATE", value_parser = ThrottleOption::parse)]
+    throttle: Option<ThrottleOption>,
     /// Show the progress until the moves end, then the result. The exit status is 2 if they are cancelled, or rest
     /// because they are blocked or paused.
     #[arg(long)]
@@ -120,6 +130,19 @@ struct SharedMoveArgs {
     /// Print JSON, as GET /v1/moves returns it.
     #[arg(long)]
     json: bool,
+}
+
+/// The value of `--throttle`.
+#[derive(Clone, Debug)]
+struct ThrottleOption {
+    bytes_per_second: u64,
+    warning: Option<String>,
+}
+
+impl ThrottleOption {
+    fn parse(text: &str) -> Result<Self, String> {
+        Ok(Self { bytes_per_second: parse_throttle(text)?, warning: rate_warning(text) })
+    }
 }
 
 pub(super) fn run_decommission(args: &DecommissionArgs) -> anyhow::Result<ExitCode> {
@@ -147,14 +170,26 @@ pub(super) fn run_rebalance(args: &RebalanceArgs) -> anyhow::Result<ExitCode> {
     send_moves_request(&args.shared, action, !args.yes && !args.cancel)
 }
 
-pub(super) fn run_replication_factor(args: &ReplicationFactorArgs) -> anyhow::Result<ExitCode> {
+pub(super) fn run_replication_factor(mut args: ReplicationFactorArgs) -> anyhow::Result<ExitCode> {
     let topics = args.topics.clone();
+    let text = args.factor.take();
+    let factor = text.as_deref().and_then(|text| trim(text).parse::<i16>().ok());
     let action = if args.cancel {
+        if let Some(location) = text.filter(|_| factor.is_none()) {
+            args.shared.cluster.set_location(location)?;
+        }
         MovesAction::CancelReplicationFactor(topics)
     } else {
+        let Some(factor) = factor.filter(|factor| *factor >= 1) else {
+            bail!(
+                "FACTOR is {}: it must be a number from 1 to {}",
+                text.unwrap_or_default(),
+                i16::MAX
+            );
+        };
         MovesAction::ChangeReplicationFactor {
             topics,
-            factor: args.factor,
+            factor,
             allows_fewer_racks: args.allow_fewer_racks,
             is_forced: args.force,
         }
@@ -163,12 +198,72 @@ pub(super) fn run_replication_factor(args: &ReplicationFactorArgs) -> anyhow::Re
 }
 
 pub(super) fn run_moves(args: &MovesArgs) -> anyhow::Result<ExitCode> {
+    if args.cancel {
+        return cancel_all_operations(&args.shared);
+    }
     let action = match (args.pause, args.resume) {
         (true, _) => MovesAction::Pause,
         (_, true) => MovesAction::Resume,
         _ => MovesAction::Show,
     };
     send_moves_request(&args.shared, action, false)
+}
+
+/// Sends the cancellation of each operation, since those are the requests that all releases know.
+fn cancel_all_operations(args: &SharedMoveArgs) -> anyhow::Result<ExitCode> {
+    let controllers = args.cluster.bootstrap_controllers()?;
+    let send = |action| {
+        let request = MovesRequest { action, throttle: None, is_dry_run: false, is_command: true };
+        anyhow::Ok(block_on(maintenance::change_moves(&controllers, request))??.0)
+    };
+    let mut report = send(MovesAction::Show)?;
+    let empty_note = |id: &i32| {
+        format!(
+            "Broker {id} is empty and stays decommissioned. To use it again: yakt decommission {id} --cancel"
+        )
+    };
+    let empty_notes: Vec<_> =
+        decommissioned_brokers(&report, true).iter().map(empty_note).collect();
+    let cancellations = cancellations_for(&report);
+    if cancellations.is_empty() {
+        empty_notes.iter().for_each(|note| print_to_stderr(note));
+        bail!("no decommission, rebalance or change of a replication factor has work left");
+    }
+    for (kind, action) in cancellations {
+        report = send(action.clone())
+            .with_context(|| format!("the {} was not cancelled", kind.generic_name()))?;
+        if !args.json {
+            let text = report_text::format_response(&action, &report, false, 0);
+            print_line(&format!("The {}: {text}", kind.generic_name()))?;
+        }
+    }
+    empty_notes.iter().for_each(|note| print_to_stderr(note));
+    if args.json {
+        print_report(args, &MovesAction::Show, &report, false)?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// The requests that end the operations of this report. Those that wait for others come first, so that none begins to copy.
+fn cancellations_for(report: &MovesReport) -> Vec<(OperationKind, MovesAction)> {
+    use OperationKind::{Decommission, Rebalance, ReplicationFactor};
+    let brokers = decommissioned_brokers(report, false);
+    let changes_factors =
+        report.operations.iter().any(|name| name.starts_with(ReplicationFactor.generic_name()));
+    let cancellations = [
+        report.is_rebalancing.then_some((Rebalance, MovesAction::CancelRebalance)),
+        (!brokers.is_empty()).then_some((Decommission, MovesAction::CancelDecommission(brokers))),
+        changes_factors
+            .then_some((ReplicationFactor, MovesAction::CancelReplicationFactor(Vec::new()))),
+    ];
+    cancellations.into_iter().flatten().collect()
+}
+
+/// Those that are empty, or those that are not.
+fn decommissioned_brokers(report: &MovesReport, is_empty: bool) -> Vec<i32> {
+    let is_selected = |state| (state == MoveState::Empty) == is_empty;
+    let brokers = report.brokers.iter().filter(|it| it.decommission.is_some_and(is_selected));
+    brokers.map(|broker| broker.id).collect()
 }
 
 fn send_moves_request(
@@ -179,10 +274,13 @@ fn send_moves_request(
     if args.wait && is_dry_run {
         bail!("--wait needs --yes, because a plan alone moves nothing");
     }
+    if let Some(ThrottleOption { warning: Some(warning), .. }) = &args.throttle {
+        print_warning(&format!("--throttle {warning}"));
+    }
     let controllers = args.cluster.bootstrap_controllers()?;
     let request = MovesRequest {
         action: action.clone(),
-        throttle: args.throttle,
+        throttle: args.throttle.as_ref().map(|throttle| throttle.bytes_per_second),
         is_dry_run,
         is_command: true,
     };

@@ -10,6 +10,7 @@ use clap::Args;
 
 use super::backup::check_local_directory;
 use super::cluster_args::ClusterArgs;
+use super::list_entries::parse_name_entry;
 use super::{block_on, print_line};
 use crate::admin::backup::backup_directory::Backup;
 use crate::admin::backup::fetch_cluster_state::ClusterState;
@@ -35,7 +36,7 @@ pub(super) struct RestoreArgs {
     from: Option<PathBuf>,
     /// Restore this topic with its configuration and topic id, and limit --acls and --configs to it. Can be repeated.
     /// Without --from, it can be the id of a topic.
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',', value_parser = parse_name_entry)]
     topic: Vec<String>,
     /// Restore all deleted topics.
     #[arg(long, conflicts_with = "topic")]

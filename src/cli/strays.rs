@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
+use super::list_entries::parse_name_entry;
 use super::{block_on, print_line};
 use crate::admin::recovery::{FoundStray, StrayOptions, StrayReplicas, StrayState};
 use crate::admin::replica_dirs::replica_dir_on_disk::end_offset;
@@ -27,7 +28,7 @@ pub(super) struct StraysArgs {
     separate: bool,
     /// List and restore only the replicas of this topic. Can be repeated. Give the topic id if several deleted topics
     /// had the name.
-    #[arg(long, value_name = "NAME|ID")]
+    #[arg(long, value_name = "NAME|ID,...", value_delimiter = ',', value_parser = parse_name_entry)]
     topic: Vec<String>,
     /// Restore replicas that may lack records, although other brokers may have more.
     #[arg(long)]

@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use super::history::change_filter::ChangeFilter;
 use super::query_warnings::QueryWarnings;
 use super::response::HttpError;
+use crate::input_grammar::rate_warning;
 use crate::rules::config_keys::{self, TOPIC};
 
 const DRY_RUN: &str = "dry_run";
@@ -65,6 +66,7 @@ impl QueryCheck {
             {
                 Some(format!("Unknown topic configuration {value:?} matches nothing."))
             }
+            "throttle" => rate_warning(value).map(|warning| format!("The throttle {warning}.")),
             _ => ChangeFilter::unknown_value_warning(name, value),
         }
     }

@@ -5,6 +5,9 @@ use crate::text_normalization::trim;
 
 const PREFIXES: [&str; 6] = ["", "k", "m", "g", "t", "p"];
 
+/// A smaller number without a unit is probably meant as kilobytes or megabytes: a gigabyte would take hours.
+const PLAUSIBLE_RATE_MIN: u64 = 100_000;
+
 /// Parses a positive size, with or without `/s`, and returns bytes per second. `kB` is 1,000 bytes, `KiB` 1,024.
 pub fn parse_rate(text: &str) -> Result<u64, String> {
     let expected = || {
@@ -42,6 +45,15 @@ pub fn parse_rate(text: &str) -> Result<u64, String> {
     (1.0..i64::MAX as f64).contains(&bytes).then_some(bytes as u64).ok_or_else(expected)
 }
 
+/// A warning for a small rate without a unit. It is valid, as in Kafka's tools, which take only bytes per second.
+pub(crate) fn rate_warning(text: &str) -> Option<String> {
+    let rate = parse_rate(text).ok().filter(|rate| *rate < PLAUSIBLE_RATE_MIN)?;
+    let number = trim(text).trim_end_matches("/s");
+    (!number.contains(char::is_alphabetic)).then(|| {
+        format!("{number} has no unit, and is read as {rate} bytes per second. For megabytes, write {number}MB")
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -67,6 +79,18 @@ mod tests {
         for text in ["", "0", "-1", "MB", "0.5", "1e30", "99999PB", "NaN", "5 µB", "5iB", "5MB/h"]
         {
             assert!(parse_rate(text).unwrap_err().contains("must be a positive"), "{text}");
+        }
+    }
+
+    #[test]
+    fn only_a_small_rate_without_a_unit_causes_a_warning() {
+        let warning =
+            "50 has no unit, and is read as 50 bytes per second. For megabytes, write 50MB";
+        for text in ["50", " 50/s"] {
+            assert_eq!(rate_warning(text).as_deref(), Some(warning));
+        }
+        for text in ["50B", "50 B/s", "50kB", "100000", "50,000,000", "0", "many"] {
+            assert_eq!(rate_warning(text), None, "{text}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Times: `-10m`, `10 min ago`, `yesterday`, `06:14`, `2026-12-26 06:14`, `26 Dec 06:14 UTC+1`, `@1798265640`.
+//! Times: `-10m`, `10 min ago`, `last week`, `yesterday 6pm`, `06:14`, `2026-12-26 06:14`, `26 Dec 06:14 UTC+1`, `@1798265640`.
 
 use std::sync::LazyLock;
 
@@ -43,6 +43,9 @@ static CLOCK: LazyLock<Regex> = LazyLock::new(|| {
     let pattern = r"^(?<before>|.*? |.*?[0-9]t)(?<hour>[0-9]{1,2}):(?<minute>[0-9]{2})(?::(?<second>[0-9]{2})(?:[.,](?<fraction>[0-9]+))?)? ?(?<half>am|pm)? ?(?<zone>(?:utc|gmt)?[+-][0-9:]+|z|utc|gmt)?(?<after>| .*)$";
     Regex::new(pattern).expect("the pattern is valid")
 });
+/// A full hour without its minutes: `6pm`.
+static FULL_HOUR: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"(^| )([0-9]{1,2}) ?(am|pm)( |$)").expect("the pattern is valid"));
 /// The form in the names of backups.
 static COMPACT: LazyLock<Regex> = LazyLock::new(|| {
     let pattern = r"^([0-9]{4})([0-9]{2})([0-9]{2})t([0-9]{2})([0-9]{2})([0-9]{2})";
@@ -85,11 +88,29 @@ pub fn parse_time(text: &str, now: Millis, zone_minutes: i32) -> Result<TypedTim
     if let Some(ms) = read_duration(text[begin..end].trim())? {
         return Ok(relative(ms));
     }
+    if let Some(ms) = read_duration_in_words(&text, &lowercase)? {
+        return Ok(relative(ms));
+    }
     if let Ok(datetime) = OffsetDateTime::parse(&text, &Rfc3339) {
         return Ok(absolute(datetime.unix_timestamp_nanos().div_euclid(1_000_000) as Millis));
     }
     let extended_text = COMPACT.replace(&lowercase, "$1-$2-$3 $4:$5:$6");
+    let extended_text = FULL_HOUR.replace(&extended_text, "${1}${2}:00 ${3}${4}");
     parse_calendar_time(&LOST_PLUS.replace(&extended_text, "${1}${3}+${2}${4}"), now, zone_minutes)
+}
+
+/// The distance from now in `last week`, `past 2 hours` or `an hour ago`; `None`: the text has another form.
+fn read_duration_in_words(text: &str, lowercase: &str) -> Result<Option<Millis>, String> {
+    let forms = [("last ", ""), ("past ", ""), ("a ", " ago"), ("an ", " ago")];
+    let duration = forms.into_iter().find_map(|(prefix, suffix)| {
+        let length = lowercase.strip_prefix(prefix)?.strip_suffix(suffix)?.len();
+        text.get(prefix.len()..prefix.len() + length)
+    });
+    match duration {
+        Some(unit) if unit.starts_with(char::is_alphabetic) => read_duration(&format!("1 {unit}")),
+        Some(duration) => read_duration(duration),
+        None => Ok(None),
+    }
 }
 
 /// Parses a zone such as `Z`, `UTC`, `+01:00` or `UTC-5`, and returns its minutes east of UTC.
@@ -148,9 +169,9 @@ fn parse_calendar_time(text: &str, now: Millis, default_zone: i32) -> Result<Typ
     let today = today.map_err(|_| invalid_time_error())?.date();
     let timestamp_on =
         |date: Date| date.midnight().assume_utc().unix_timestamp() * 1_000 + clock_ms - zone_ms;
-    let words = day
-        .split([' ', ','])
-        .filter(|word| !word.is_empty() && find_name_by_prefix(&WEEKDAYS, word).is_none());
+    let words = day.split([' ', ',']).filter(|word| {
+        !["", "at"].contains(word) && find_name_by_prefix(&WEEKDAYS, word).is_none()
+    });
     let time = match words.collect::<Vec<_>>()[..] {
         // A weekday alone is not a date.
         [] if !day.trim().is_empty() => return Err(invalid_time_error()),
@@ -205,6 +226,7 @@ fn parse_named_date(words: &[&str], today: Date) -> Result<Date, String> {
         is_name
             && (3..=4).contains(&word.len())
             && word.ends_with('t')
+            && !["last", "past", "next"].contains(*word)
             && find_name_by_prefix(&MONTHS, word).is_none()
     };
     if let Some(zone) = words.iter().find(is_zone) {
@@ -281,7 +303,12 @@ mod tests {
         ];
         assert_parses_to(0, "2026-12-26T06:14:00Z", &texts);
         assert_parses_to(0, "2026-12-26T04:54:00Z", &["-1h30m", "-1.5h"]);
-        assert_parses_to(0, "2026-12-19T06:24:00Z", &["-1w"]);
+        assert_parses_to(
+            0,
+            "2026-12-19T06:24:00Z",
+            &["-1w", "last week", "a week ago", "Last 7 days"],
+        );
+        assert_parses_to(0, "2026-12-26T05:24:00Z", &["past hour", "an hour ago", "last 60m"]);
         assert_parses_to(0, "2026-12-26T06:24:00Z", &["now", "-0s"]);
         assert_parses_to(0, "1970-01-01T00:00:00Z", &["-4000000000d"]);
     }
@@ -339,6 +366,9 @@ mod tests {
     #[test]
     fn incomplete_time_resolves_to_latest_past_match() {
         assert_parses_to(0, "2026-12-25T18:00:00Z", &["18:00", "6:00 pm", "yesterday 18:00"]);
+        let texts =
+            ["6pm", "yesterday 6pm", "yesterday at 6 PM", "6pm yesterday", "25 Dec 7pm UTC+1"];
+        assert_parses_to(0, "2026-12-25T18:00:00Z", &texts);
         assert_parses_to(0, "2025-12-31T10:00:00Z", &["31 Dec 10:00"]);
         assert_parses_to(0, "2024-02-29T00:00:00Z", &["29 Feb"]);
     }
@@ -359,6 +389,11 @@ mod tests {
             ),
             (&["2026-02-31", "2023-02-29T00:00:00Z", "2026-13-01", "31 Apr"], "not a day"),
             (&["10"], "no unit"),
+            (&["last month", "a year ago"], "no fixed length"),
+            (
+                &["last night", "last friday", "next week", "13pm", "last", "a ago"],
+                "must be a time",
+            ),
             (&["1798265640000000", "99999999999999999999"], "seconds or milliseconds"),
             (
                 &["", "-", "-5", "- ago", "-m", "soon", "sat", "sat 10:00", "25:00", "13:00 pm"],
@@ -389,7 +424,7 @@ mod tests {
         }
 
         #[test]
-        fn arbitrary_text_does_not_panic(text in "(now|ago|dec|utc|[0-9]{1,4}|[-+:.,/@ tzmäİ]){0,9}") {
+        fn arbitrary_text_does_not_panic(text in "(now|ago|last |pm|dec|utc|[0-9]{1,4}|[-+:.,/@ tzmäİ]){0,9}") {
             parse_time(&text, NOW, 0).ok();
         }
     }

@@ -180,6 +180,7 @@ fn store_parsed_value<T>(field: &mut T, parse_result: Result<T, String>) -> Resu
 pub static TABLE: &[SupportedKey] = &[
     SupportedKey::text_key("process.roles", |_, value| match value {
         "controller" => Ok(()),
+        _ if value.eq_ignore_ascii_case("controller") => Err("it must be controller, in lower case".to_owned()),
         _ => Err("YAKt is a controller; it must be controller, and brokers run beside it".to_owned()),
     }, "always controller"),
     SupportedKey::text_key("config.providers", |_, _| Ok(()),

@@ -178,7 +178,8 @@ pub(crate) async fn get_audit(
     Ok(response)
 }
 
-/// Warns if this node may lack the newest entries of the range. An offset beyond its end may come from another node.
+/// Warns if this node may lack the newest entries of the range. An offset beyond its end may come from another node;
+/// if it is also beyond the leader's, that is a warning of its own.
 async fn warn_of_lag(
     context: &HttpContext,
     range: [Option<OffsetOrTime>; 2],
@@ -193,7 +194,14 @@ async fn warn_of_lag(
         _ => node_lag::check_is_current(context).await,
     };
     if let Err(lag) = result {
-        lag.warn(warnings);
+        return lag.warn(warnings);
+    }
+    // Programs send a large offset for "to the end".
+    let [from, to] = range;
+    let positions = from.into_iter().chain(to.filter(|to| to.as_date().is_some()));
+    let end = context.current_state().image.end_offset();
+    for warning in positions.filter_map(|position| position.beyond_end_warning(end)) {
+        warnings.add(format!("{warning}."));
     }
 }
 

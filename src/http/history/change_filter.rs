@@ -45,8 +45,9 @@ query_parameters! {
         host: Option<String> = Text,
         /// Only changes by this API, like DeleteTopics; HTTP; or yakt, for commands like yakt restore.
         api: Option<String> = Text,
-        /// people: only changes by users and their programs; cluster: only those by brokers and controllers.
-        by: Option<String> = OneOf(&["people", "cluster"]),
+        /// people: only changes by users and their programs; cluster: only those by brokers and controllers. Another value is
+        /// ignored, with a warning.
+        by: Option<String> = Text,
     }
 }
 

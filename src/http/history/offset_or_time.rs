@@ -87,6 +87,26 @@ impl OffsetOrTime {
         Ok((Self::Offset(number), warning))
     }
 
+    /// A warning if this is an offset beyond `log_end`. It can be a date without hyphens.
+    pub(crate) fn beyond_end_warning(self, log_end: Offset) -> Option<String> {
+        let Self::Offset(offset) = self else { return None };
+        let hint = self.as_date().map(|date| format!("; for the date, write {date}"));
+        (offset > log_end).then(|| {
+            format!(
+                "{offset} is read as an offset, and the log ends at {log_end}{}",
+                hint.unwrap_or_default()
+            )
+        })
+    }
+
+    /// `2026-12-26` for the offset 20261226.
+    pub(crate) fn as_date(self) -> Option<String> {
+        let Self::Offset(offset) = self else { return None };
+        let (year, month, day) = (offset / 10_000, offset / 100 % 100, offset % 100);
+        ((2_000..2_100).contains(&year) && (1..=12).contains(&month) && (1..=31).contains(&day))
+            .then(|| format!("{year}-{month:02}-{day:02}"))
+    }
+
     /// [`Self::parse`] for the end of a range. A number that is a Unix time before any cluster began stays an offset:
     /// programs send 1000000000 for the end of the log.
     pub(crate) fn parse_end(
