@@ -156,11 +156,11 @@ fn format_storage_with_options(
         return Ok(());
     }
     let cluster_id = cluster_id.with_context(|| {
-        format!("{FORMAT_OPTIONS}={options}: CLUSTER_ID must be set, too, the same for all nodes")
+        format!("{FORMAT_OPTIONS} is set: CLUSTER_ID must be set, too, the same for all nodes")
     })?;
     let parsed_options = parse_format_options(cluster_id, options);
-    let mut parsed_options =
-        parsed_options.with_context(|| format!("{FORMAT_OPTIONS}={options}"))?;
+    // The errors omit the value, which can have the passwords of --add-scram.
+    let mut parsed_options = parsed_options.context(FORMAT_OPTIONS)?;
     // A container does this at each start, also on a volume that was lost.
     parsed_options.is_unattended = true;
     format::format(settings, &parsed_options, now, random)?
@@ -303,8 +303,8 @@ mod tests {
         };
         assert_eq!(format(None, " "), Ok(()));
         assert!(format(None, "--standalone").unwrap_err().contains("CLUSTER_ID must be set"));
-        let error = format(Some("x"), "--alone").unwrap_err();
-        assert!(error.contains("STORAGE_FORMAT_ARGS=--alone: unexpected argument"), "{error}");
+        let error = format(Some("x"), "--alone -S password=hunter2").unwrap_err();
+        assert_eq!(error, "STORAGE_FORMAT_ARGS: unexpected argument '--alone' found");
         assert!(MetaProperties::read(&log_dir).unwrap().is_none());
         assert_eq!(format(Some("x"), "--no-initial-controllers"), Ok(()));
         assert_eq!(MetaProperties::read(&log_dir).unwrap().unwrap().cluster_id, "x");
