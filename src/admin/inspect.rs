@@ -1,6 +1,7 @@
 //! Commands that read a cluster, a configuration or a log, and change none of them.
 
 mod status;
+mod probe_voters;
 mod doctor;
 mod metadata_source;
 mod watch_changes;
@@ -10,6 +11,7 @@ pub(crate) mod observe;
 pub use doctor::{Finding, Severity, examine};
 pub use export::{Export, export, export_with_warnings};
 pub use metadata_source::MetadataSource;
+pub(crate) use probe_voters::{ProbedVoter, probe_voters};
 pub use status::{ClusterStatus, QuorumStatus, VoterStatus, status, status_over_http};
 pub(crate) use status::{StatusDetails, details_over_http, status_with_details};
 pub use watch_changes::{ChangeQuery, ChangesEnd, WatchEvent};

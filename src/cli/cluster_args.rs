@@ -80,6 +80,11 @@ impl ClusterArgs {
         BootstrapControllers::find(None, file.as_deref(), command_config, &local_settings)
     }
 
+    /// The file of `--command-config`.
+    pub(super) fn command_config(&self) -> Option<&Path> {
+        self.command_config.as_deref()
+    }
+
     /// Takes the addresses or the file from an argument that clap has given to an optional one before it.
     pub(super) fn set_location(&mut self, location: String) -> anyhow::Result<()> {
         ensure!(self.at.is_none() && self.config.is_none(), "unexpected argument {location}");

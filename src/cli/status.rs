@@ -8,11 +8,15 @@ use serde_json::json;
 
 use super::cluster_args::ClusterArgs;
 use super::{block_on, print_line};
-use crate::admin::inspect::{self, ClusterStatus, QuorumStatus, StatusDetails, VoterStatus};
+use crate::admin::inspect::{
+    self, ClusterStatus, ProbedVoter, QuorumStatus, StatusDetails, VoterStatus,
+};
+use crate::client::kafka_client::BootstrapControllers;
 use crate::describe::many;
 use crate::ids::{BrokerId, listed};
 use crate::metrics::observer_report::ObserverReport;
 use crate::rules::health::HealthProblem;
+use crate::settings::Settings;
 use crate::text_escaping::escape_line;
 
 /// Exit status if there are problems; 1 means that no controller answered.
@@ -32,28 +36,51 @@ pub(super) struct StatusArgs {
 /// Prints the state of the cluster. The exit status is 0 if it is healthy, 2 if not, and 1 if no controller
 /// answers.
 pub(super) fn run_status(args: &StatusArgs) -> anyhow::Result<ExitCode> {
-    let (status, details) = match args.cluster_options.http_client()? {
-        Some(client) => (
-            block_on(inspect::status_over_http(&client))??,
-            block_on(inspect::details_over_http(&client))??,
-        ),
-        None => {
-            block_on(inspect::status_with_details(&args.cluster_options.bootstrap_controllers()?))??
-        }
-    };
+    let (status, details, probed_voters) = fetch_status(&args.cluster_options)?;
     print_line(&if args.json {
-        format_json(&status, &details)?
+        format_json(&status, &details, &probed_voters)?
     } else {
-        format_status(&status, &details)
+        format_status(&status, &details, &probed_voters)
     })?;
     let is_healthy = status.health.problems.is_empty();
     Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::from(EXIT_UNHEALTHY) })
 }
 
+/// The state of the cluster. The voters are probed if YAKt's controllers have no leader.
+fn fetch_status(
+    cluster: &ClusterArgs,
+) -> anyhow::Result<(ClusterStatus, StatusDetails, Vec<ProbedVoter>)> {
+    let (status, details, controllers) = match cluster.http_client()? {
+        Some(client) => (
+            block_on(inspect::status_over_http(&client))??,
+            block_on(inspect::details_over_http(&client))??,
+            None,
+        ),
+        None => {
+            let controllers = cluster.bootstrap_controllers()?;
+            let (status, details) = block_on(inspect::status_with_details(&controllers))??;
+            (status, details, Some(controllers))
+        }
+    };
+    if status.quorum.is_some() || details.observer.is_some() {
+        return Ok((status, details, Vec::new()));
+    }
+    let BootstrapControllers { security, .. } = match controllers {
+        Some(controllers) => controllers,
+        None => {
+            let settings = Settings::default();
+            BootstrapControllers::find(Some(Vec::new()), None, cluster.command_config(), &settings)?
+        }
+    };
+    let voters = block_on(inspect::probe_voters(&details.voters, &security, &status.cluster_id))?;
+    Ok((status, details, voters))
+}
+
 /// The fields of `/v1/health`, and what the screen shows.
 fn format_json(
     status: &ClusterStatus,
-    StatusDetails { observer, versions }: &StatusDetails,
+    StatusDetails { observer, versions, .. }: &StatusDetails,
+    probed_voters: &[ProbedVoter],
 ) -> anyhow::Result<String> {
     let quorum = status.quorum.as_ref().map(|quorum| {
         let voters = quorum.voters.iter().map(|voter| {
@@ -89,16 +116,23 @@ fn format_json(
     if let Some(observer) = observer {
         document["observer"] = serde_json::to_value(observer)?;
     }
+    if !probed_voters.is_empty() {
+        document["probed_voters"] = serde_json::to_value(probed_voters)?;
+    }
     Ok(serde_json::to_string_pretty(&document)?)
 }
 
 /// The status as text, on one screen.
-fn format_status(status: &ClusterStatus, details: &StatusDetails) -> String {
+fn format_status(
+    status: &ClusterStatus,
+    details: &StatusDetails,
+    probed_voters: &[ProbedVoter],
+) -> String {
     let observer = details.observer.as_ref();
     let mut text = format!("Cluster     {}\n", status.cluster_id);
     text += &match &status.quorum {
         Some(quorum) => format_quorum(quorum) + &format_versions(quorum, details),
-        None => "Quorum      no leader\n".to_owned(),
+        None => format_leaderless_quorum(probed_voters),
     };
     let ClusterStatus {
         topics,
@@ -175,6 +209,30 @@ fn format_versions(quorum: &QuorumStatus, details: &StatusDetails) -> String {
         .iter()
         .map(|(version, ids)| format!("{} on {}", escape_line(version), format_ids(ids)));
     format!("Version     {}\n", groups.collect::<Vec<_>>().join("; "))
+}
+
+fn format_leaderless_quorum(voters: &[ProbedVoter]) -> String {
+    if voters.is_empty() {
+        return "Quorum      no leader\n".to_owned();
+    }
+    let answer_count = voters.iter().filter(|voter| voter.error.is_none()).count();
+    let majority = voters.len() / 2 + 1;
+    let mut text = format!(
+        "Quorum      no leader; {answer_count} of {} voters answer this command, and a majority is {majority}\n",
+        voters.len()
+    );
+    for ProbedVoter { id, address, error } in voters {
+        let address = address.as_deref().unwrap_or("address not known");
+        let state = error
+            .as_ref()
+            .map_or_else(|| "answers".to_owned(), |error| format!("no answer: {error}"));
+        text += &format!("            {id}  {}\n", escape_line(&format!("{address}  {state}")));
+    }
+    if answer_count < majority {
+        text += "            Start the voters that are down. Only if a majority is lost permanently, use `yakt recover`: \
+                 see docs/recover.md.\n";
+    }
+    text
 }
 
 fn format_quorum(quorum: &QuorumStatus) -> String {
@@ -263,11 +321,11 @@ mod tests {
             Brokers     2 of 2 are alive
             Partitions  12 in 2 topics; 0 without a leader, 0 with replicas out of sync
             Cluster is healthy."#]]
-        .assert_eq(&format_status(&status, &StatusDetails::default()));
+        .assert_eq(&format_status(&status, &StatusDetails::default(), &[]));
 
         let versions = [(1, "0.3.0 (commit 1)".to_owned()), (3, "0.3.0 (commit 1)".to_owned())];
-        let details = StatusDetails { observer: None, versions: versions.into() };
-        let text = format_status(&status, &details);
+        let details = StatusDetails { versions: versions.into(), ..StatusDetails::default() };
+        let text = format_status(&status, &details, &[]);
         assert!(text.contains("\nVersion     0.3.0 (commit 1) on 1, 3; unknown on 2\n"), "{text}");
 
         let quorum = status.quorum.as_mut().unwrap();
@@ -294,18 +352,38 @@ mod tests {
                         Start the broker. If it is lost permanently, replace its replicas with `yakt decommission`.
               warning   2 controllers are behind the leader: 2, 3
                         Wait until the controller has caught up. If it does not, check its disk and its log."#]]
-        .assert_eq(&format_status(&status, &StatusDetails::default()));
+        .assert_eq(&format_status(&status, &StatusDetails::default(), &[]));
         let json: serde_json::Value =
-            serde_json::from_str(&format_json(&status, &StatusDetails::default()).unwrap())
+            serde_json::from_str(&format_json(&status, &StatusDetails::default(), &[]).unwrap())
                 .unwrap();
         assert_eq!((&json["status"], &json["quorum"]["leader"]), (&json!("critical"), &json!(1)));
         assert_eq!(json["problems"][2]["name"], "fenced_brokers");
 
         let leaderless_status = ClusterStatus::default().with_health(None);
-        let text = format_status(&leaderless_status, &StatusDetails::default());
+        let text = format_status(&leaderless_status, &StatusDetails::default(), &[]);
         assert!(
             text.contains("Quorum      no leader\n") && text.contains("metadata writes"),
             "{text}"
         );
+    }
+
+    #[test]
+    fn recovery_is_named_only_if_no_majority_answers() {
+        let voter = |id, error: Option<&str>| ProbedVoter {
+            id,
+            address: Some(format!("c{id}:9093")),
+            error: error.map(str::to_owned),
+        };
+        let mut voters = [voter(1, None), voter(2, Some("refused")), voter(3, Some("a\nb"))];
+        expect_test::expect![[r#"
+            Quorum      no leader; 1 of 3 voters answer this command, and a majority is 2
+                        1  c1:9093  answers
+                        2  c2:9093  no answer: refused
+                        3  c3:9093  no answer: a\nb
+                        Start the voters that are down. Only if a majority is lost permanently, use `yakt recover`: see docs/recover.md.
+        "#]]
+        .assert_eq(&format_leaderless_quorum(&voters));
+        voters[1].error = None;
+        assert!(!format_leaderless_quorum(&voters).contains("recover"));
     }
 }

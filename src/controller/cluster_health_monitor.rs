@@ -31,6 +31,7 @@ use crate::ids::{ApiKey, BrokerId, Epoch, METADATA_TOPIC};
 use crate::locks::lock;
 use crate::metrics::Metrics;
 use crate::rules::Caller;
+use crate::rules::client_endpoints::voter_address;
 use crate::rules::health::{
     self, BrokerEvidence, ClusterCondition, ClusterHealth, NodeCondition, NodeReport, RecentEvents,
 };
@@ -69,7 +70,13 @@ pub(crate) struct HealthAnswer {
     pub(crate) health: ClusterHealth,
     #[serde(default)]
     pub(crate) versions: ControllerVersions,
+    /// Without a leader, no response of Kafka's names the voters.
+    #[serde(default)]
+    pub(crate) voters: VoterAddresses,
 }
+
+/// The host and port of each voter, by node id; `None`: the address is not known.
+pub(crate) type VoterAddresses = BTreeMap<i32, Option<(String, u16)>>;
 
 impl HealthAnswer {
     /// `None`: the node runs an older release.
@@ -267,7 +274,7 @@ impl HealthMonitor {
             return health;
         };
         match decode_health(body) {
-            Some(HealthAnswer { health, versions }) => {
+            Some(HealthAnswer { health, versions, .. }) => {
                 lock(&self.state).leader_versions = Some((self.clock.ticks(), versions));
                 self.with_policy_problems(health)
             }
@@ -352,8 +359,12 @@ impl HealthMonitor {
             }
         }
         let mut health = self.evaluate();
-        health.hide_topics(&view(&self.current_state(), &self.settings, caller, 0));
-        let answer = HealthAnswer { health, versions: self.controller_versions() };
+        let state = self.current_state();
+        let view = view(&state, &self.settings, caller, 0);
+        health.hide_topics(&view);
+        let ids = state.quorum.voters.iter().map(|voter| voter.id);
+        let voters = ids.map(|id| (id.0, voter_address(&view, id))).collect();
+        let answer = HealthAnswer { health, versions: self.controller_versions(), voters };
         serde_json::to_vec(&answer).ok().map(Bytes::from)
     }
 

@@ -106,6 +106,35 @@ fn all_nodes_report_offline_controller() {
 }
 
 #[test]
+fn status_without_a_leader_says_which_voters_answer() {
+    let roots = [temp_directory(), temp_directory(), temp_directory()];
+    let mut nodes = start_quorum(&roots);
+    let node = nodes.pop().unwrap();
+    nodes.into_iter().for_each(Node::kill);
+    node.wait_for_response_text("/v1/quorum", r#""leader":null"#);
+    let http = format!("http://{}", node.banner_value("HTTP").trim_start_matches("http://"));
+    for address in [node.kafka_address(), &http] {
+        let status = |extra_args: &[&str]| {
+            let mut command = yakt_command(Path::new("/"), &["status", address]);
+            let output = command.args(extra_args).output().unwrap();
+            assert_eq!(output.status.code(), Some(2), "{output:?}");
+            String::from_utf8(output.stdout).unwrap()
+        };
+        let text = status(&[]);
+        assert!(text.contains("no leader; 1 of 3 voters answer"), "{text}");
+        assert!(text.contains(&format!("  {}  answers\n", node.kafka_address())), "{text}");
+        assert!(
+            text.matches("  no answer: ").count() == 2 && text.contains("`yakt recover`"),
+            "{text}"
+        );
+        let json: Value = serde_json::from_str(&status(&["--json"])).unwrap();
+        let voters = json["probed_voters"].as_array().unwrap();
+        let failed_count = voters.iter().filter(|voter| voter["error"].is_string()).count();
+        assert_eq!((&json["quorum"], voters.len(), failed_count), (&Value::Null, 3, 2));
+    }
+}
+
+#[test]
 fn refused_broker_is_reported_as_problem() {
     let root = temp_directory();
     let node = start_standalone(root.path(), "info", "");

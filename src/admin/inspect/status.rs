@@ -15,7 +15,7 @@ use crate::api::{COUNTS_TAG, decode_counts};
 use crate::client::http_client::HttpClient;
 use crate::client::kafka_client::{BootstrapControllers, KafkaClient};
 use crate::controller::cluster_health_monitor::{
-    self, ControllerVersions, DESCRIBE_QUORUM_VERSION, HealthAnswer,
+    self, ControllerVersions, DESCRIBE_QUORUM_VERSION, HealthAnswer, VoterAddresses,
 };
 use crate::ids::{BrokerId, Epoch, Millis, NO_BROKER, Offset};
 use crate::metrics::observer_report::ObserverReport;
@@ -90,6 +90,8 @@ pub(crate) struct StatusDetails {
     /// Present if the controllers are Apache's.
     pub(crate) observer: Option<ObserverReport>,
     pub(crate) versions: ControllerVersions,
+    /// Releases before 0.3.0 tell them only over HTTP.
+    pub(crate) voters: VoterAddresses,
 }
 
 /// Asks these controllers for the state of the cluster.
@@ -107,8 +109,8 @@ pub(crate) async fn status_with_details(
         }
         fetch_status(client, controllers).await.map(Some)
     });
-    if let Some((status, versions)) = status.await? {
-        return Ok((status, StatusDetails { observer: None, versions }));
+    if let Some(status_and_details) = status.await? {
+        return Ok(status_and_details);
     }
     let (status, report) = Box::pin(status_from_log(controllers)).await?;
     Ok((status, StatusDetails { observer: Some(report), ..StatusDetails::default() }))
@@ -122,8 +124,20 @@ pub(crate) async fn details_over_http(client: &HttpClient) -> Result<StatusDetai
     let version = |voter: &Value| {
         Some((i32::try_from(voter["id"].as_i64()?).ok()?, voter["version"].as_str()?.to_owned()))
     };
-    let versions = quorum["voters"].as_array().into_iter().flatten().filter_map(version).collect();
-    Ok(StatusDetails { observer: observer.transpose()?, versions })
+    let address =
+        |voter: &Value| Some((i32::try_from(voter["id"].as_i64()?).ok()?, voter_endpoint(voter)));
+    let voters = quorum["voters"].as_array().into_iter().flatten();
+    Ok(StatusDetails {
+        observer: observer.transpose()?,
+        versions: voters.clone().filter_map(version).collect(),
+        voters: voters.filter_map(address).collect(),
+    })
+}
+
+/// The host and port of a voter in `/v1/quorum`.
+fn voter_endpoint(voter: &Value) -> Option<(String, u16)> {
+    let endpoint = &voter["endpoint"];
+    Some((endpoint["host"].as_str()?.to_owned(), endpoint["port"].as_u64()?.try_into().ok()?))
 }
 
 /// The same from the HTTP listener of one node.
@@ -143,12 +157,10 @@ pub async fn status_over_http(client: &HttpClient) -> Result<ClusterStatus> {
         |object: &Value| Ok::<_, anyhow::Error>(BrokerId(i32::try_from(number(object, "id")?)?));
     let list = |object: &Value, name: &str| object[name].as_array().cloned().unwrap_or_default();
     let voter = |voter: &Value| {
-        let endpoint = &voter["endpoint"];
-        let address =
-            || Some(join(endpoint["host"].as_str()?, endpoint["port"].as_u64()?.try_into().ok()?));
+        let address = voter_endpoint(voter).map(|(host, port)| join(&host, port));
         let lag = voter["lag"].as_i64().unwrap_or_default();
         let behind_ms = voter["behind_ms"].as_i64();
-        Ok(VoterStatus { id: id(voter)?, address: address(), lag, behind_ms })
+        Ok(VoterStatus { id: id(voter)?, address, lag, behind_ms })
     };
     let quorum = match quorum["leader"].as_i64() {
         None => None,
@@ -213,7 +225,7 @@ impl ClusterStatus {
 async fn fetch_status(
     mut client: KafkaClient,
     BootstrapControllers { servers, security }: &BootstrapControllers,
-) -> Result<(ClusterStatus, ControllerVersions)> {
+) -> Result<(ClusterStatus, StatusDetails)> {
     let (cluster_id, leader) = client.describe_cluster().await?;
     let mut status = ClusterStatus { cluster_id, ..ClusterStatus::default() };
     let health = match leader {
@@ -234,8 +246,10 @@ async fn fetch_status(
     let brokers = brokers.brokers.iter().filter(|broker| !voters.contains(&broker.broker_id));
     status.brokers = brokers.map(|broker| (broker.broker_id, broker.is_fenced)).collect();
     count_partitions(&mut client, &mut status).await?;
-    let (health, versions) = health.map(|answer| (answer.health, answer.versions)).unzip();
-    Ok((status.with_health(health), versions.unwrap_or_default()))
+    let Some(HealthAnswer { health, versions, voters }) = health else {
+        return Ok((status.with_health(None), StatusDetails::default()));
+    };
+    Ok((status.with_health(Some(health)), StatusDetails { observer: None, versions, voters }))
 }
 
 /// Asks the leader, because only it knows the positions of the voters. Also tries the other addresses,
