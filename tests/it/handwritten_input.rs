@@ -2,6 +2,7 @@
 //! cause. There is one test for each mistake found in third-party files; `over_http.rs` covers input to a running node.
 //! More such tests are next to the code: `settings/sources/tests.rs`, `http/extractors.rs`.
 
+mod arguments;
 mod over_http;
 
 use std::path::Path;
