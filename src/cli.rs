@@ -26,6 +26,7 @@ mod admit_diverged_broker;
 mod nonblocking_stderr;
 mod stdout_lines;
 mod recover;
+mod report;
 mod restore;
 mod run;
 mod completions_and_man_pages;
@@ -81,6 +82,11 @@ enum Command {
         #[command(flatten)]
         node: NodeFile,
     },
+    /// Write versions, the configuration without secrets, the status and the metrics to one file, to report a fault.
+    ///
+    /// Run it on the host of a controller, with its properties file. A part that is not available is left out with a
+    /// warning, so the command also works while the node is down. The file has no logs.
+    Report(report::ReportArgs),
     /// Show whether brokers or controllers can be stopped now. Exit status: 0 yes, 2 no, 1 no answer.
     ///
     /// They cannot if a partition would be offline or below min.insync.replicas, or if the quorum would lose its majority.
@@ -329,6 +335,7 @@ fn run_command(command: Option<Command>, log: &StderrLog) -> anyhow::Result<Exit
         Some(Command::Run(args)) => run::run_node(&args, log)?,
         Some(Command::Status(args)) => return status::run_status(&args),
         Some(Command::Doctor { node }) => return doctor::run_doctor(&node),
+        Some(Command::Report(args)) => report::run_report(&args)?,
         Some(Command::CanStop(args)) => return maintenance::run_can_stop(&args),
         Some(Command::Elect(args)) => return elect::run_elect(&args),
         Some(Command::Demote(args)) => return maintenance::run_demote(&args),

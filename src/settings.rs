@@ -39,6 +39,7 @@ use listener_security::ListenerSecurityKeys;
 use listeners::{HttpListener, ProtocolMap, join};
 pub use properties::parse_properties;
 pub use sources::describe_controller;
+pub(crate) use sources::read_unresolved;
 use tls::TlsKeys;
 
 /// A struct with a default value beside the type of each field.

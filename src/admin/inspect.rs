@@ -2,12 +2,14 @@
 
 mod status;
 mod probe_voters;
+mod config_without_secrets;
 mod doctor;
 mod metadata_source;
 mod watch_changes;
 mod export;
 pub(crate) mod observe;
 
+pub(crate) use config_without_secrets::format_without_secrets;
 pub use doctor::{Finding, Severity, examine};
 pub use export::{Export, export, export_with_warnings};
 pub use metadata_source::MetadataSource;

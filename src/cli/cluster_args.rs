@@ -93,12 +93,13 @@ impl ClusterArgs {
     }
 
     /// The properties file, if one is named.
-    fn file(&self) -> Option<PathBuf> {
+    pub(super) fn file(&self) -> Option<PathBuf> {
         let argument = self.at.as_ref().filter(|_| self.addresses().is_none());
         self.config.clone().or_else(|| argument.map(PathBuf::from))
     }
 
-    fn addresses(&self) -> Option<&str> {
+    /// The addresses, if any are named.
+    pub(super) fn addresses(&self) -> Option<&str> {
         self.at.as_deref().filter(|location| !ClusterAddress::is_path(location))
     }
 }

@@ -9,7 +9,7 @@ use super::CommandLine;
 /// The headings, with their commands in the order of the list.
 const GROUPS: &[(&str, &[&str])] = &[
     ("Set up and start", &["run", "doctor", "format", "random-uuid", "info"]),
-    ("Health and history", &["status", "observe", "tail", "diff", "dump", "grafana"]),
+    ("Health and history", &["status", "observe", "tail", "diff", "dump", "grafana", "report"]),
     ("Topic policies", &["policy"]),
     ("Broker maintenance", &["can-stop", "demote"]),
     ("Partition moves", &["decommission", "rebalance", "replication-factor", "moves"]),

@@ -46,6 +46,12 @@ pub(super) fn run_status(args: &StatusArgs) -> anyhow::Result<ExitCode> {
     Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::from(EXIT_UNHEALTHY) })
 }
 
+/// What the command prints without `--json`.
+pub(super) fn status_text(cluster: &ClusterArgs) -> anyhow::Result<String> {
+    let (status, details, probed_voters) = fetch_status(cluster)?;
+    Ok(format_status(&status, &details, &probed_voters))
+}
+
 /// The state of the cluster. The voters are probed if YAKt's controllers have no leader.
 fn fetch_status(
     cluster: &ClusterArgs,

@@ -87,6 +87,11 @@ impl HttpClient {
         read_json(self.send(method, path).await?).await
     }
 
+    /// Sends a GET request, and returns the response as text.
+    pub(crate) async fn request_text(&self, path: &str) -> Result<String> {
+        Ok(String::from_utf8(read_body(self.get(path).await?).await?)?)
+    }
+
     /// Writes a response to a file.
     pub(crate) async fn save_response(&self, path: &str, writer: &mut impl Write) -> Result<()> {
         let mut body = self.get(path).await?.into_body();

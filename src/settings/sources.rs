@@ -130,6 +130,17 @@ pub fn describe_controller<'a>(variables: impl IntoIterator<Item = &'a str>) -> 
     variables.into_iter().filter_map(key).any(is_controller_key)
 }
 
+/// The keys of a file and of the environment as they are written: unchecked, and with the variables of config providers.
+pub(crate) fn read_unresolved(
+    file: Option<&Path>,
+    environment: impl IntoIterator<Item = (String, String)>,
+    kafka_keys: KafkaKeys<'_>,
+) -> anyhow::Result<BTreeMap<String, String>> {
+    let mut properties = file.map(read_file).transpose()?.unwrap_or_default();
+    properties.extend(properties_from_environment(environment, kafka_keys));
+    Ok(properties)
+}
+
 fn read_file(path: &Path) -> anyhow::Result<BTreeMap<String, String>> {
     let text = read_small_file(path).with_context(|| format!("cannot read {}", path.display()))?;
     parse_properties(&text).with_context(|| format!("cannot read {}", path.display()))

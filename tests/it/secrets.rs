@@ -1,5 +1,7 @@
-//! Credentials go only where they are needed. They do not appear in a node's log, even at the most verbose level, and
-//! are not served over HTTP.
+//! Credentials go only where they are needed. They do not appear in a node's log, even at the most verbose level, are
+//! not served over HTTP, and are not in the report of a fault.
+
+use std::os::unix::fs::PermissionsExt;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -9,7 +11,7 @@ use testkit::node::Node;
 use yakt::rules::derive_scram_keys::ScramHash;
 
 use super::requests;
-use crate::binary::start_standalone;
+use crate::binary::{start_standalone, yakt_command};
 
 const SECRET_KEY: &str = "the-secret-key-of-tokens";
 const SALT: &str = "the-salt-of-alice";
@@ -67,6 +69,95 @@ fn no_secret_is_logged_or_reported() {
             assert!(!responses.contains(&encoded_secret), "{label} is told: {encoded_secret}");
         }
     }
+}
+
+#[test]
+fn report_has_all_parts_and_no_secret() {
+    let directory = tempfile::tempdir().unwrap();
+    let root = directory.path();
+    let [voter, admin, http] = [(); 3].map(|()| crate::ports::free_address());
+    let login = |password: &str| {
+        format!(
+            "org.apache.kafka.common.security.plain.PlainLoginModule required username=a password={password} user_a=PLANTED1;"
+        )
+    };
+    std::fs::write(root.join("vault"), "key=PLANTED2\n").unwrap();
+    let client = format!(
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config={}\n",
+        login("PLANTED1")
+    );
+    std::fs::write(root.join("client"), client).unwrap();
+    let keys = format!(
+        "listeners=CONTROLLER://{voter},ADMIN://{admin}\ncontroller.quorum.voters=3000@{voter}\n\
+         yakt.http.listeners=http://{http}\ncontroller.listener.names=CONTROLLER,ADMIN\n\
+         listener.security.protocol.map=CONTROLLER:PLAINTEXT,ADMIN:SASL_PLAINTEXT\nsasl.enabled.mechanisms=PLAIN\n\
+         listener.name.admin.plain.sasl.jaas.config={}\ndelegation.token.secret.key={SECRET_KEY}\n\
+         config.providers=file\nconfig.providers.file.class=org.apache.kafka.common.config.provider.FileConfigProvider\n\
+         ssl.key.password=${{file:vault:key}}\nsasl.oauthbearer.token.endpoint.url=https://a:PLANTED3@idp.invalid/\n\
+         plugin.token=PLANTED4\nPLANTED5\nnum.partitions=7",
+        login("PLANTED6")
+    );
+    let node = start_standalone(root, "info", &keys);
+    let hmac = write_secrets(&node);
+    for (key, value) in [("plugin.dynamic", "PLANTED7"), ("log.retention.ms", "4711")] {
+        let request = requests::set_config_request(requests::BROKER, "", key, value);
+        assert_eq!(node.send_request(&request, 1).responses[0].error_code, 0);
+    }
+    // Returns the report, and the warnings.
+    let report = |args: &[&str]| {
+        let mut command = yakt_command(root, &["report", "-o", "report"]);
+        command
+            .args(args)
+            .env("KAFKA_SSL_TRUSTSTORE_PASSWORD", "PLANTED8")
+            .env("OTHER", "PLANTED9");
+        let output = command.output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        let path = root.join("report");
+        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+        let text = std::fs::read_to_string(&path).unwrap();
+        std::fs::remove_file(path).unwrap();
+        let secrets =
+            ["PLANTED", SECRET_KEY, SALT, SALTED_PASSWORD, KEYSTORE_PASSWORD].map(str::as_bytes);
+        for secret in secrets.into_iter().chain([&*hmac]).flat_map(text_encodings) {
+            assert!(!text.contains(&secret), "{secret} is in {text}");
+        }
+        (text, String::from_utf8(output.stderr).unwrap())
+    };
+    let version = concat!("\nyakt ", env!("CARGO_PKG_VERSION"), " (commit ");
+    let from_file = [version, "\nnum.partitions=7\n", "\nssl.truststore.password=[hidden]\n"];
+    let from_node = [
+        "node 3000 leads",
+        r#""high_watermark""#,
+        "\nlog.retention.ms=4711\n",
+        "\nyakt_build_info{",
+    ];
+
+    let (text, warnings) = report(&["node.properties"]);
+    assert!(from_file.iter().chain(&from_node).all(|part| text.contains(part)), "{text}");
+    assert_eq!(warnings, "");
+    for args in [&[&*admin, "--command-config", "client"][..], &[&http]] {
+        let (text, warnings) = report(args);
+        assert!(from_node.iter().all(|part| text.contains(part)), "{text}{warnings}");
+        assert!(warnings.contains("lacks Configuration: name the properties file"), "{warnings}");
+    }
+    let output =
+        yakt_command(root, &["report", "node.properties", "-o", "vault"]).output().unwrap();
+    assert_eq!(output.status.code(), Some(1), "no file is replaced");
+
+    node.stop();
+    let (text, warnings) = report(&["node.properties"]);
+    assert!(from_file.iter().all(|part| text.contains(part)), "{text}");
+    assert!(
+        text.contains("== Status ==\nNot available.") && warnings.contains("Metrics"),
+        "{text}{warnings}"
+    );
+    // The error for this file quotes the password.
+    std::fs::write(
+        root.join("invalid"),
+        "controller.quorum.bootstrap.servers=127.0.0.1:0\\\nssl.key.password=PLANTED\n",
+    )
+    .unwrap();
+    assert!(report(&["invalid"]).0.contains("\ncontroller.quorum.bootstrap.servers=[hidden]\n"));
 }
 
 /// The ways in which bytes come into a text.
