@@ -1,6 +1,8 @@
-//! Clients of running controllers: Kafka's protocol and HTTP.
+//! Clients of running controllers: Kafka's protocol and HTTP. Also the requests of a controller to brokers.
 
 pub(crate) mod broker_client;
+pub(crate) mod broker_requests;
+pub(crate) mod log_dirs;
 pub mod single_controller_connection;
 pub mod cluster_address;
 pub mod http_client;

@@ -8,7 +8,6 @@
 //! data.
 
 mod broker_files;
-mod broker_requests;
 mod broker_sizes;
 mod replica_log_client;
 mod replica_log_queries;

@@ -15,9 +15,9 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest, TopicName};
 
-use super::broker_requests::{check_identity, send_checked};
 use crate::api::message_schemas::{FETCH_RESPONSE, LIST_OFFSETS_RESPONSE};
 use crate::client::broker_client::BrokerConnector;
+use crate::client::broker_requests::{check_identity, send_checked};
 use crate::client::kafka_client::KafkaClient;
 use crate::ids::{BrokerId, Epoch};
 use crate::image::{BrokerRegistration, Image};

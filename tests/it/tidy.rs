@@ -111,7 +111,8 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     // old_paths: only for the re-exports at released paths, here and in node.
     ("format", &["rules", "records", "files", "old_paths"]),
     ("feed", &["image", "records"]),
-    ("client", &["feed", "security", "records", "files"]),
+    // api: the schemas against which the responses of brokers are checked.
+    ("client", &["feed", "api", "security", "image", "records", "files"]),
     // The trait by which the controller asks for replication is the controller's own.
     ("controller", &["feed", "describe", "api", "rules", "image", "records"]),
     ("quorum", &["controller", "feed", "security", "image", "records", "files"]),

@@ -6,8 +6,8 @@ use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::protocol::{Decodable, Request};
 
+use super::kafka_client::KafkaClient;
 use crate::api::message_schemas::{CONFIGS_RESPONSE, MessageSchema, check_response};
-use crate::client::kafka_client::KafkaClient;
 use crate::ids::{BrokerId, ConfigKind};
 
 const DESCRIBE_CONFIGS_VERSION: i16 = 4;
@@ -21,7 +21,7 @@ pub(super) struct WrongBroker(String);
 
 /// Checks that this broker is at the other end of the connection, and not another one behind the same address. A broker
 /// refuses DescribeConfigs for any other id. Returns `false` if the controller's principal may not ask.
-pub(super) async fn check_identity(client: &mut KafkaClient, id: BrokerId) -> Result<bool> {
+pub(crate) async fn check_identity(client: &mut KafkaClient, id: BrokerId) -> Result<bool> {
     let resource = DescribeConfigsResource::default()
         .with_resource_type(ConfigKind::Broker as i8)
         .with_resource_name(id.0.to_string().into())
@@ -46,7 +46,7 @@ pub(super) async fn check_identity(client: &mut KafkaClient, id: BrokerId) -> Re
 
 /// Sends a request, and checks the response against its schema before it is decoded: the decoder reserves memory for any
 /// length that a response claims.
-pub(super) async fn send_checked<R: Request>(
+pub(crate) async fn send_checked<R: Request>(
     client: &mut KafkaClient,
     schema: &MessageSchema,
     version: i16,

@@ -1,0 +1,105 @@
+//! Asks brokers for the sizes of their replicas and for their free space, with DescribeLogDirs.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use futures::{StreamExt, stream};
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use kafka_protocol::protocol::Decodable;
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, timeout_at};
+
+use super::broker_client::BrokerConnector;
+use super::broker_requests::{WrongBroker, check_identity};
+use super::kafka_client::KafkaClient;
+use crate::api::message_schemas::{LOG_DIRS_RESPONSE, check_response};
+use crate::ids::BrokerId;
+use crate::image::{BrokerRegistration, Image};
+use crate::sockets::open_files::OpenFileBudget;
+
+/// The first version with the size of volumes. All brokers since 3.3 have it.
+const VERSION: i16 = 4;
+/// The time for all brokers together. A command waits for it, and a follower for 20 seconds in all.
+const MEASURE_TIMEOUT: Duration = Duration::from_secs(15);
+/// The measurement ends earlier if no request to any broker has ended for this long.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Most memory that one decoded response may take.
+const DECODED_BYTES_MAX: usize = 256 << 20;
+
+/// The response of a broker without an error code, or the reason why there is none.
+pub(crate) type LogDirsResult = Result<DescribeLogDirsResponse, String>;
+
+/// Asks the active brokers, and adds the result of each to `summary`. `add` may take long for a response.
+pub(crate) async fn query_log_dirs<S: Default + Send + 'static>(
+    connector: BrokerConnector,
+    image: Image,
+    mut summary: S,
+    add: fn(&mut S, &Image, BrokerId, LogDirsResult),
+) -> S {
+    let deadline = Instant::now() + MEASURE_TIMEOUT;
+    let security = connector.security().await.map_err(|error| format!("{error:#}"));
+    let brokers =
+        image.brokers().filter(|broker| broker.is_active() && !image.is_sessionless(broker.id));
+    let brokers: Vec<_> = brokers.collect();
+    let query = |broker: &BrokerRegistration| {
+        let id = broker.id;
+        let listeners = broker.end_points.clone();
+        let connector = connector.clone();
+        let security = security.clone();
+        async move {
+            let request = async {
+                let security = security.map_err(anyhow::Error::msg)?;
+                let mut client = connector.connect(&listeners, &security).await?;
+                // Sizes are also taken from a broker that does not tell who it is.
+                match check_identity(&mut client, id).await {
+                    Err(error) if error.is::<WrongBroker>() => return Err(error),
+                    Err(_) => client = connector.connect(&listeners, &security).await?,
+                    Ok(_) => {}
+                }
+                describe_log_dirs(client).await
+            };
+            (id, request.await.map_err(|error| format!("{error:#}")))
+        }
+    };
+    let mut pending_brokers: BTreeSet<_> = brokers.iter().map(|broker| broker.id).collect();
+    let requests: Vec<_> = brokers.into_iter().map(query).collect();
+    let connections_max = OpenFileBudget::of_process().broker_requests;
+    let mut responses = stream::iter(requests).buffer_unordered(connections_max);
+    while let Ok(Some((broker, result))) =
+        timeout_at(deadline.min(Instant::now() + IDLE_TIMEOUT), responses.next()).await
+    {
+        pending_brokers.remove(&broker);
+        let image = image.clone();
+        let task = spawn_blocking(move || {
+            add(&mut summary, &image, broker, result);
+            summary
+        });
+        summary = task.await.unwrap_or_default();
+    }
+    for broker in pending_brokers {
+        add(&mut summary, &image, broker, Err("it did not respond in time".to_owned()));
+    }
+    summary
+}
+
+async fn describe_log_dirs(mut client: KafkaClient) -> Result<DescribeLogDirsResponse> {
+    let request = DescribeLogDirsRequest::default().with_topics(None);
+    let mut body = client.send_without_decoding(VERSION, &request).await?;
+    let task = spawn_blocking(move || {
+        // The decoder reserves memory for any length that a response claims.
+        let decoded_bytes = check_response(&LOG_DIRS_RESPONSE, VERSION, &body)
+            .context("its response is invalid")?;
+        ensure!(decoded_bytes <= DECODED_BYTES_MAX, "its response is too large");
+        DescribeLogDirsResponse::decode(&mut body, VERSION)
+    });
+    let response = task.await??;
+    match ResponseError::try_from_code(response.error_code) {
+        None => Ok(response),
+        Some(ResponseError::ClusterAuthorizationFailed) => {
+            bail!("the controller's principal needs Describe on the cluster")
+        }
+        Some(error) => bail!("DescribeLogDirs failed: {error}"),
+    }
+}
