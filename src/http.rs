@@ -28,6 +28,7 @@ mod connection_activity;
 mod connections;
 mod csv_format;
 mod site_check;
+mod size_measurement;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -196,14 +197,17 @@ fn all_routes() -> Vec<Route> {
             .with_description("The configuration that applies to a broker; default: the dynamic defaults of all brokers.")
             .with_query::<history::state_at::StateAtQuery>()
             .with_response_type::<v1::describe_configs::EffectiveConfigsJson>(),
+        Route::get("/v1/disks", Cluster(ApiKey::DescribeLogDirs, Describe), get(v1::disks::get_disks))
+            .with_description("The log directories of the brokers, with their sizes and their free space, as the brokers report them.")
+            .with_response_type::<v1::disks::DisksJson>(),
         Route::get("/v1/partitions", Each("Describe on each topic; partitions of other topics are left out"), get(v1::list_partitions::list_partitions))
             .with_description("The partitions of all topics, by condition, broker and topic.")
             .with_query::<v1::list_partitions::PartitionListQuery>()
             .with_query::<history::state_at::StateAtQuery>()
             .with_response_type::<v1::list_partitions::PartitionsJson>()
             .with_csv_format(csv_format::ALL_PARTITIONS),
-        Route::get("/v1/topics", Each("Describe on each topic; other topics are left out"), get(v1::list_topics::list_topics))
-            .with_description("The topics with their state and settings.")
+        Route::get("/v1/topics", Each("Describe on each topic; other topics are left out. Sizes need Describe on the cluster"), get(v1::list_topics::list_topics))
+            .with_description("The topics with their state and settings, and on request their sizes.")
             .with_query::<v1::list_topics::TopicsQuery>()
             .with_query::<history::state_at::StateAtQuery>()
             .with_response_type::<v1::list_topics::TopicsJson>()
@@ -425,6 +429,7 @@ fn build_router(
         .layer(middleware::from_fn_with_state(context.clone(), request_middleware))
         .layer(Extension(document))
         .layer(Extension(broker_configs::BrokerFileCache::new(&context.settings)))
+        .layer(Extension(size_measurement::SizeCache::new(&context.settings)))
         .layer(Extension(history::watch_stream::SharedLogReader::default()))
         .layer(Extension(history::state_at::PastStates::new(&context)))
         .layer(Extension(history::work_queue::ListQueue::default()))

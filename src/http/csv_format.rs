@@ -35,6 +35,9 @@ const CONTENT_TYPE: HeaderValue =
 #[derive(Clone, Copy)]
 pub(crate) struct CsvRequested;
 
+/// Columns that follow the others if the response has the field `sizes`.
+const SIZE_COLUMNS: &[&str] = &["bytes", "disk_bytes"];
+
 /// How to convert a JSON response to CSV.
 #[derive(Debug)]
 pub(super) struct CsvFormat {
@@ -202,8 +205,10 @@ impl CsvFormat {
     fn write_csv(&self, json: &Value, has_header: bool) -> anyhow::Result<Vec<u8>> {
         let mut writer =
             csv::WriterBuilder::new().terminator(csv::Terminator::CRLF).from_writer(Vec::new());
+        let size_columns = if json.get("sizes").is_some() { SIZE_COLUMNS } else { &[] };
+        let columns = [self.columns, size_columns].concat();
         if has_header {
-            writer.write_record(self.columns)?;
+            writer.write_record(&columns)?;
         }
         for row in json[self.rows_key].as_array().into_iter().flatten() {
             let single_row = std::slice::from_ref(row);
@@ -212,7 +217,7 @@ impl CsvFormat {
             for element in nested_rows.map_or(single_row, Vec::as_slice) {
                 let column_value = |name: &&str| element.get(name).or_else(|| row.get(name));
                 writer.write_record(
-                    self.columns.iter().map(|name| format_cell(name, column_value(name))),
+                    columns.iter().map(|name| format_cell(name, column_value(name))),
                 )?;
             }
         }

@@ -4,6 +4,7 @@ pub(super) mod describe_brokers_acls_users;
 pub(super) mod cluster_health;
 pub(super) mod cluster_quorum_snapshots;
 pub(super) mod deltas;
+pub(super) mod disks;
 pub(super) mod dry_run;
 pub(super) mod elect;
 pub(super) mod json_views;

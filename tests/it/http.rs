@@ -18,4 +18,5 @@ mod users_fixture;
 mod dry_run;
 mod authorization;
 mod schema;
+mod sizes;
 mod v1;

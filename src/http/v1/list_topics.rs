@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use axum::Extension;
 use axum::extract::{Query, State};
 use axum::response::Response;
+use futures::future::OptionFuture;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -15,17 +16,19 @@ use super::json_views::id;
 use super::partition_conditions::{
     self, BrokerRacks, ConditionCounts, PartitionCondition, PartitionConditions,
 };
+use crate::api::yakt_only::check_permission;
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::broker_configs::{
     Assumption, BrokerFileCache, BrokerFiles, InheritedConfigs, InheritedValue, UnknownFileJson,
     brokers_with_unknown_file,
 };
-use crate::http::extractors::CheckedExtractor;
+use crate::http::extractors::{CheckedExtractor, parse_flag};
 use crate::http::history::state_at::RequestedState;
 use crate::http::history::work_queue::{ITEMS_PER_ELEMENT, ItemBudget, ListQueue};
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::{HttpError, JsonReply};
+use crate::http::size_measurement::{SizeCache, SizeMeasurement};
 use crate::ids::{ApiKey, ConfigResource};
 use crate::image::{Image, TopicView};
 use crate::locks::lock;
@@ -38,6 +41,8 @@ use crate::rules::policy::{PolicyCache, TopicPolicy};
 const TOPICS_MAX: usize = 10_000;
 /// A listed topic needs several lookups of its configuration.
 const ITEMS_PER_TOPIC: usize = 2 * ITEMS_PER_ELEMENT;
+/// Kafka and its tools begin the names of their own topics with this.
+const INTERNAL_PREFIX: &str = "__";
 const RETENTION_MS: &str = "retention.ms";
 const CLEANUP_POLICY: &str = "cleanup.policy";
 
@@ -50,8 +55,12 @@ query_parameters! {
         state: Option<String> = Schema(partition_conditions::SCHEMA),
         /// Only topics that set this key themselves, like retention.ms; *: any key.
         config: Option<String> = Text,
+        /// false: leave out internal topics, whose names begin with two underscores.
+        internal: Option<String> = Flag,
+        /// true: ask the brokers for the sizes, which takes up to 15 seconds. Not with at; sort=size implies it.
+        sizes: Option<String> = Flag,
         /// Order of the topics.
-        sort: Option<String> = OneOf(&["name", "partitions", "replication_factor", "state", "min_insync_replicas", "retention", "cleanup_policy", "settings"]),
+        sort: Option<String> = OneOf(&["name", "partitions", "replication_factor", "state", "min_insync_replicas", "retention", "cleanup_policy", "settings", "size"]),
         /// asc or desc.
         order: Option<String> = OneOf(&["asc", "desc"]),
         /// Start at this name; only in the order of names.
@@ -78,6 +87,38 @@ pub(crate) struct TopicsJson {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     unknown_files: Vec<UnknownFileJson>,
+    /// Where the sizes come from; absent unless they are requested.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sizes: Option<SizeSourcesJson>,
+}
+
+/// The age of the sizes, and why some are unknown.
+#[derive(Serialize, ToSchema)]
+struct SizeSourcesJson {
+    /// When the brokers were asked, in milliseconds since 1970; null: `yakt.moves.sizes` is false.
+    #[schema(required = true)]
+    measured_at: Option<i64>,
+    /// The brokers that have not reported.
+    unknown_brokers: Vec<UnknownSizesJson>,
+}
+
+/// A broker that has not reported its sizes.
+#[derive(Serialize, ToSchema)]
+struct UnknownSizesJson {
+    /// Its id.
+    broker: i32,
+    /// The cause.
+    reason: String,
+}
+
+impl SizeSourcesJson {
+    fn new(image: &Image, sizes: &SizeMeasurement) -> Self {
+        let unknown_brokers = image.brokers().filter_map(|broker| {
+            let reason = sizes.log_dirs(image, broker).err()?.to_owned();
+            Some(UnknownSizesJson { broker: broker.id.0, reason })
+        });
+        Self { measured_at: sizes.measured_at, unknown_brokers: unknown_brokers.collect() }
+    }
 }
 
 /// A topic in the list.
@@ -113,6 +154,15 @@ struct TopicJson {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[schema(required = false)]
     protected: bool,
+    /// The size of one in-sync replica of each partition, without remote storage. Absent unless sizes are requested; null:
+    /// for some partition, no such replica has reported.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<u64>)]
+    bytes: Option<Option<u64>>,
+    /// The same for all replicas; null: some replica has not reported.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<u64>)]
+    disk_bytes: Option<Option<u64>>,
 }
 
 /// `GET /v1/topics`.
@@ -121,18 +171,40 @@ pub(crate) async fn list_topics(
     Extension(http_caller): Extension<Arc<HttpCaller>>,
     Extension(ListQueue(queue)): Extension<ListQueue>,
     Extension(files): Extension<BrokerFileCache>,
+    Extension(size_cache): Extension<SizeCache>,
     Extension(policies): Extension<SharedPolicyCache>,
     requested_state: RequestedState,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<TopicsQuery>>,
 ) -> Result<Response, HttpError> {
     let filter = TopicFilter::from_query(query)?;
     let settings = Arc::clone(&context.settings);
-    let files = files.unfenced_files(&requested_state).await;
+    let sizes = if filter.needs_sizes {
+        let view = http_caller.read_context(&requested_state.latest_state, &settings);
+        check_permission(
+            &view,
+            ApiKey::DescribeLogDirs,
+            AclOperation::Describe,
+            AclResource::Cluster,
+        )?;
+        if requested_state.past_state().is_some() {
+            return Err(HttpError::bad_request("Sizes are known only for the present."));
+        }
+        Some(&size_cache)
+    } else {
+        None
+    };
+    let sizes = OptionFuture::from(
+        sizes.map(|cache| cache.measure(requested_state.image(), context.clock.now())),
+    );
+    let (files, sizes) = tokio::join!(files.unfenced_files(&requested_state), sizes);
     let list = move |budget: &ItemBudget| {
         let view = http_caller.read_context(&requested_state.latest_state, &settings);
         let image = requested_state.image();
         let policy = TopicPolicy::from_cache(&ReadContext { image, ..view }, &lock(&policies));
-        JsonReply::at_image_end(image, filter.find_topics(&view, image, &files, policy, budget))
+        JsonReply::at_image_end(
+            image,
+            filter.find_topics(&view, image, &files, sizes.as_deref(), policy, budget),
+        )
     };
     Ok(queue.respond_with_budget(list).await)
 }
@@ -151,10 +223,11 @@ enum TopicOrder {
     Retention,
     CleanupPolicy,
     Settings,
+    Size,
 }
 
 impl TopicOrder {
-    const NAMES: [&str; 8] = [
+    const NAMES: [&str; 9] = [
         "name",
         "partitions",
         "replication_factor",
@@ -163,6 +236,7 @@ impl TopicOrder {
         "retention",
         "cleanup_policy",
         "settings",
+        "size",
     ];
 
     fn from_name(name: &str) -> Option<Self> {
@@ -175,6 +249,7 @@ impl TopicOrder {
             Self::Retention,
             Self::CleanupPolicy,
             Self::Settings,
+            Self::Size,
         ];
         Self::NAMES
             .iter()
@@ -189,6 +264,8 @@ struct TopicFilter {
     search_text: String,
     condition: Option<PartitionCondition>,
     config_key: Option<String>,
+    includes_internal: bool,
+    needs_sizes: bool,
     order: TopicOrder,
     is_descending: bool,
     start_name: String,
@@ -221,6 +298,9 @@ impl TopicFilter {
             search_text: query.q.unwrap_or_default().to_lowercase(),
             condition: condition.transpose()?,
             config_key: query.config.filter(|key| !key.is_empty()),
+            includes_internal: parse_flag("internal", query.internal)?.unwrap_or(true),
+            needs_sizes: parse_flag("sizes", query.sizes)? == Some(true)
+                || order == TopicOrder::Size,
             order,
             is_descending,
             start_name: from,
@@ -236,6 +316,7 @@ impl TopicFilter {
         view: &ReadContext<'_>,
         image: &Image,
         files: &BrokerFiles,
+        sizes: Option<&SizeMeasurement>,
         policy: Option<Arc<TopicPolicy>>,
         budget: &ItemBudget,
     ) -> TopicsJson {
@@ -249,12 +330,14 @@ impl TopicFilter {
             cleanup_policy: inherited_configs.value_by_name(CLEANUP_POLICY),
             racks: BrokerRacks::from_image(image),
             policy,
+            sizes,
         };
         let has_configs =
             |name: &str| configs.may_also(AclOperation::DescribeConfigs, AclResource::Topic(name));
         let is_match = |topic: &TopicView<'_>| {
             let name = topic.name();
             (self.search_text.is_empty() || name.to_lowercase().contains(&self.search_text))
+                && (self.includes_internal || !name.starts_with(INTERNAL_PREFIX))
                 && topics.may_also(AclOperation::Describe, AclResource::Topic(name))
                 && self.config_key.as_ref().is_none_or(|key| {
                     let topic_config = image.config(&ConfigResource::topic(name));
@@ -267,6 +350,7 @@ impl TopicFilter {
         let is_unfiltered = self.search_text.is_empty()
             && self.condition.is_none()
             && self.config_key.is_none()
+            && self.includes_internal
             && topics.allows_everything();
         let (total, matching_topics): (_, Box<dyn Iterator<Item = TopicView<'_>>>) =
             if self.condition.is_some_and(|condition| condition.is_ruled_out_by_counters(image)) {
@@ -298,10 +382,11 @@ impl TopicFilter {
             configs.may_also(AclOperation::DescribeConfigs, AclResource::Cluster);
         let unknown_files =
             if may_describe_brokers { brokers_with_unknown_file(files) } else { Vec::new() };
-        TopicsJson { topics, total, next: next_topic, unknown_files }
+        let sizes = sizes.map(|sizes| SizeSourcesJson::new(image, sizes));
+        TopicsJson { topics, total, next: next_topic, unknown_files, sizes }
     }
 
-    /// Topics with equal values stay in the order of names. Those with an assumed value come last in both directions.
+    /// Topics with equal values stay in the order of names. Those with an assumed or unknown value come last in both directions.
     fn sort_topics(&self, topics: &mut [TopicView<'_>], lister: &TopicLister<'_>) {
         let number = |topic: &TopicView<'_>| match self.order {
             TopicOrder::Partitions => Some(topic.partition_count() as i64),
@@ -315,6 +400,11 @@ impl TopicFilter {
                     .map(|ms| if ms == -1 { i64::MAX } else { ms })
             }
             TopicOrder::Settings => Some(lister.topic_overrides(topic.name()).len() as i64),
+            TopicOrder::Size => lister
+                .sizes?
+                .topic_size(*topic)
+                .bytes
+                .map(|bytes| bytes.try_into().unwrap_or(i64::MAX)),
             TopicOrder::Name | TopicOrder::State | TopicOrder::CleanupPolicy => None,
         };
         let apply_direction =
@@ -371,6 +461,7 @@ struct TopicLister<'a> {
     cleanup_policy: InheritedValue,
     racks: BrokerRacks,
     policy: Option<Arc<TopicPolicy>>,
+    sizes: Option<&'a SizeMeasurement>,
 }
 
 impl<'a> TopicLister<'a> {
@@ -427,7 +518,10 @@ impl<'a> TopicLister<'a> {
         ];
         let assumed_fields =
             assumed_fields.into_iter().filter_map(|(field, reason)| Some((field, reason?)));
+        let size = self.sizes.map(|sizes| sizes.topic_size(topic));
         TopicJson {
+            bytes: size.map(|size| size.bytes),
+            disk_bytes: size.map(|size| size.disk_bytes),
             name: name.to_owned(),
             id: id(topic.id()),
             partition_count: topic.partition_count(),

@@ -73,16 +73,21 @@ async fn start_broker(node: &Node, id: i32, bodies: Vec<Vec<u8>>) -> Arc<AtomicU
             streams.push(stream);
         }
     });
-    let mut registration =
-        requests::broker_registration(id, "a cluster", Uuid::from_u128(port.into()));
+    register_broker(node, id, port).await;
+    count
+}
+
+/// Registers and unfences a broker with a listener at this port.
+pub(super) async fn register_broker(node: &Node, id: i32, port: u16) {
+    let incarnation = Uuid::from_u128((u128::from(port) << 32) + id as u128);
+    let mut registration = requests::broker_registration(id, "a cluster", incarnation);
     (registration.listeners[0].host, registration.listeners[0].port) =
         (str_bytes("127.0.0.1"), port);
     node.submit_write(registration, 4).await;
     node.submit_write(heartbeat_request(node, id), 1).await;
-    count
 }
 
-fn heartbeat_request(node: &Node, id: i32) -> BrokerHeartbeatRequest {
+pub(super) fn heartbeat_request(node: &Node, id: i32) -> BrokerHeartbeatRequest {
     let image = &node.state_sender.borrow().image;
     BrokerHeartbeatRequest::default()
         .with_broker_id(id.into())

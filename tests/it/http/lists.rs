@@ -163,7 +163,7 @@ async fn topics_are_sorted_and_found_by_their_settings() {
         (&orders["replication_factor"], &orders["cleanup_policy"]),
         (&json!(2), &json!("delete"))
     );
-    for bad_query in ["sort=size", "order=up", "state=bad", "skip=-1", "sort=state&from=a"] {
+    for bad_query in ["sort=colour", "order=up", "state=bad", "skip=-1", "sort=state&from=a"] {
         assert_eq!(client.get(&format!("/v1/topics?{bad_query}")).await.status, 400, "{bad_query}");
     }
 }
