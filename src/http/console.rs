@@ -75,6 +75,7 @@ const ASSETS: &[Asset] = assets! {
     "reading_position.js" SCRIPT,
     "request.js" SCRIPT,
     "settings.js" SCRIPT,
+    "sizes.js" SCRIPT,
     "time_bar.js" SCRIPT,
     "time_field.js" SCRIPT,
     "topic.js" SCRIPT,

@@ -1,4 +1,4 @@
-"""The client listener of a stand-in broker: it reports a configuration file, and passes other requests to a controller."""
+"""The client listener of a stand-in broker: it reports a configuration file and sizes, and passes other requests to a controller."""
 
 import socket
 import struct
@@ -10,6 +10,7 @@ from typing import BinaryIO
 from harness import frames
 
 DESCRIBE_CONFIGS = 32
+DESCRIBE_LOG_DIRS = 35
 BROKER_RESOURCE = 4
 STATIC_BROKER_CONFIG = 4
 
@@ -33,9 +34,20 @@ def configs_response(file: dict[str, str]) -> bytes:
     return bytes(4) + frames.array([result + frames.TAGS]) + frames.TAGS
 
 
-def listen(controller: str, file: dict[str, str]) -> str:
+def log_dirs_response(sizes: dict[str, int]) -> bytes:
+    """The body of a DescribeLogDirs response of version 4: partition 0 of each topic, on 10 GB of which 6 GB are free."""
+    topics = [
+        frames.text(name) + frames.array([struct.pack(">iqq?", 0, size, 0, False) + frames.TAGS]) + frames.TAGS
+        for name, size in sizes.items()
+    ]
+    directory = bytes(2) + frames.text("/data") + frames.array(topics) + struct.pack(">qq", 10**10, 6 * 10**9) + frames.TAGS
+    return bytes(6) + frames.array([directory]) + frames.TAGS
+
+
+def listen(controller: str, file: dict[str, str], sizes: dict[str, int]) -> str:
     """Serves on a free port until this process ends, and returns the address."""
     host, port = controller.split(":")
+    bodies = {DESCRIBE_CONFIGS: configs_response({"process.roles": "broker", **file}), DESCRIBE_LOG_DIRS: log_dirs_response(sizes)}
 
     class Handler(StreamRequestHandler):
         def handle(self) -> None:
@@ -43,8 +55,8 @@ def listen(controller: str, file: dict[str, str]) -> str:
                 responses = upstream.makefile("rb")
                 while True:
                     request = read_frame(self.rfile)
-                    if struct.unpack(">h", request[4:6])[0] == DESCRIBE_CONFIGS:
-                        response = request[8:12] + frames.TAGS + configs_response({"process.roles": "broker", **file})
+                    if body := bodies.get(struct.unpack(">h", request[4:6])[0]):
+                        response = request[8:12] + frames.TAGS + body
                         self.wfile.write(struct.pack(">i", len(response)) + response)
                     else:
                         upstream.sendall(request)

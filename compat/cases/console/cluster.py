@@ -133,11 +133,11 @@ class ConsoleCluster(Cluster):
         fields = {"brokerId": self.incarnations[broker], "brokerStatus": status}
         self.post("/register_broker_change", "RegistrationChangeBrokerRecord", **fields)
 
-    def start_live_broker(self, broker: int, file: dict[str, str] | None = None) -> None:
-        """A process that sends heartbeats. With `file`, the broker reports these settings."""
+    def start_live_broker(self, broker: int, file: dict[str, str] | None = None, sizes: dict[str, int] | None = None) -> None:
+        """A process that sends heartbeats. With `file`, the broker reports these settings, and the `sizes` of topics."""
         address = self.controller_addresses[CONTROLLERS[0]]
         if file is not None:
-            address = listen(address, file)
+            address = listen(address, file, sizes or {})
         leader = self.controller_addresses[self.get("/v1/cluster")["controller"]]
         command = [sys.executable, "-m", "harness.frames", "broker", "--controller", leader]
         command += ["--id", str(broker), "--advertise", address, "--directory", f"1{broker:031x}"]

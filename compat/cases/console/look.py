@@ -180,7 +180,7 @@ def all_settings_can_be_searched(look: Look) -> None:
 
 def values_of_brokers_are_reported_or_called_their_default(look: Look) -> None:
     look.go("topics?q=single")
-    look.sees(r"single\s+healthy\s+1\s+1\s+\S+( default)?\s+broker default\s+broker default")
+    look.sees(r"single\s+healthy\s+1\s+1\s+\S+\s+\S+( default)?\s+broker default\s+broker default")
     look.page.get_by_text("The configuration file of 3 brokers is unknown").click()
     look.sees("Broker 101, 102, 103: it was registered over HTTP")
     assert "cleanup_policy=broker default retention_ms=broker default" in look.cluster.request("/v1/topics?q=single&format=csv")
@@ -209,12 +209,38 @@ def values_of_brokers_are_reported_or_called_their_default(look: Look) -> None:
         other.page.context.close()
 
 
+def sizes_are_reported_or_called_unknown(look: Look) -> None:
+    look.go("topics")
+    look.sees(r"single\s+healthy\s+1\s+1\s+unknown.*Sizes on broker 101, 102, 103 are unknown: it was registered over HTTP")
+    with TemporaryDirectory() as folder, ConsoleCluster(Path(folder), CONTROLLERS[:1]) as cluster:
+        cluster.start_live_broker(1, {}, {"a": 2_000, "b": 3_000_000, "__own": 0})
+        cluster.create(["a", "b", "__own", "unreported"], [[1]])
+        other = Look(look.browser, cluster)
+        other.go("topics")
+        other.sees(r"__own.*0 B.*2\.0 kB.*3\.0 MB.*unreported.*unknown.*Brokers were asked for sizes at")
+        other.go("topics?sort=size&order=desc")
+        other.page.get_by_role("button", name="Without internal topics").click()
+        other.sees(r"3\.0 MB.*2\.0 kB.*unknown.*3 topics")
+        other.go("topics/b")
+        other.sees(r"Size\s+3\.0 MB\s+Size of all replicas\s+3\.0 MB")
+        other.go("brokers")
+        other.sees(r"3\.0 MB\s+40%")
+        other.go("brokers/1")
+        other.sees(r"/data\s+3\.0 MB\s+10\.0 GB\s+6\.0 GB\s+40%.*A stop would affect 4 partitions")
+        other.page.get_by_role("button", name="Previous change").click()
+        other.sees(r"Sizes are unknown\. Brokers report only their present sizes")
+        look.wrong.extend(other.wrong)
+        other.page.context.close()
+
+
 def the_time_bar_is_one_line_that_begins_with_the_first_change(look: Look) -> None:
     look.go("")
     first = look.cluster.get("/v1/audit?order=asc&limit=1&chatter=true")["entries"][0]["time"]
     expect(look.page.get_by_role("slider")).to_have_attribute("min", str(first))
     height = look.page.get_by_role("region", name="Time").evaluate("it => it.offsetHeight")
     assert height < 60, height
+    expect(look.page.get_by_role("list", name="Colours of the changes").get_by_role("listitem")).to_have_count(3)
+    expect(look.page.get_by_role("combobox", name="Time range").locator("option:checked")).to_have_text("all")
 
 
 def strangers_words_are_text(look: Look) -> None:
@@ -355,6 +381,7 @@ LOOKS: list[Callable[[Look], None]] = [
     one_change_has_before_and_after,
     all_settings_can_be_searched,
     values_of_brokers_are_reported_or_called_their_default,
+    sizes_are_reported_or_called_unknown,
     the_time_bar_is_one_line_that_begins_with_the_first_change,
     strangers_words_are_text,
     usability.the_policy_allows_only_files_of_the_node,

@@ -22,6 +22,7 @@ import {
 } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
 import { Settings } from "./settings.js";
+import { Disks, diskUsed, SizeSources, sizeOrUnknown, usedPercent, useSizes } from "./sizes.js";
 
 /** The problems that say more about a broker than its registration does, and how its state names them. */
 const FAULTS = /** @type {Record<string, string>} */ ({
@@ -100,6 +101,10 @@ export function Brokers() {
   const { query } = useAddress();
   const read = useRead("/v1/brokers");
   const faultsOf = useFaults();
+  const disks = useSizes("/v1/disks");
+  const disksById = new Map(disks.data?.brokers.map((/** @type {any} */ it) => [it.id, it]));
+  const disksOf = (/** @type {any} */ row) =>
+    /** @type {any} */ (disksById.get(row.id)) ?? { bytes: null, log_dirs: [] };
   const [words, wanted] = [(query.get("q") ?? "").toLowerCase(), query.get("state")];
   return html`
     <h1>Brokers</h1>
@@ -134,6 +139,20 @@ export function Brokers() {
           isNumber: true,
           cell: (row) => outOfSync(row),
         },
+        {
+          label: "Size",
+          sort: "size",
+          value: (row) => disksOf(row).bytes ?? -1,
+          isNumber: true,
+          cell: (row) => sizeOrUnknown(disks, disksOf(row).bytes),
+        },
+        {
+          label: "Fullest disk",
+          sort: "disk",
+          value: (row) => usedPercent(disksOf(row).log_dirs) ?? -1,
+          isNumber: true,
+          cell: (row) => diskUsed(disks, disksOf(row).log_dirs),
+        },
         { label: "Address", cell: addresses },
         { label: "Log directories", isNumber: true, isWide: true, cell: (row) => row.log_dirs.length },
       ];
@@ -148,7 +167,8 @@ export function Brokers() {
       return html`
         <${Table} label="Brokers" columns=${columns} rows=${sorted(rows, columns, query)} keyOf=${(/** @type {any} */ row) => row.id} />
         <p class="pages">${many(rows.length, "broker")}${up.length > 1 && html` <span class="note">Skew is the difference from the average of the brokers that are up. <a href=${link("moves", "plan")}>A rebalance</a> reduces it.</span>`}
-          <${Csv} path="/v1/brokers" at=${address.now.at} /></p>`;
+          <${Csv} path="/v1/brokers" at=${address.now.at} /></p>
+        <${SizeSources} read=${disks} />`;
     }}<//>
     <h2>Broker events</h2>
     <${RecentChanges} query=${{ action: "broker" }} limit=${20} none="This node's log has no events of brokers." />`;
@@ -185,6 +205,7 @@ export function Broker({ id }) {
           <div><dt>Log directories</dt><dd>${it.log_dirs.length}</dd></div>
           <div><dt>Broker epoch</dt><dd>${it.epoch}</dd></div>
         </dl>
+        <${Disks} id=${it.id} />
         <${Maintenance} broker=${it} brokers=${read.data.brokers} />
         <${Tabs} tabs=${[["", "Partitions", html`<${BrokerPartitions} id=${id} />`], ["settings", "Settings", settings], ["history", "History", history]]} />`;
     }}<//>`;

@@ -47,6 +47,16 @@ export function Maintenance({ broker, brokers }) {
     }`;
 }
 
+/**
+ * The total of the affected partitions. The reasons and the warnings each count only a part of it.
+ * @param {{ blocking_count: number, unavoidable_count: number }} report
+ */
+function summary({ blocking_count: blocking, unavoidable_count: unavoidable }) {
+  const total = `A stop would affect ${many(blocking + unavoidable, "partition")}`;
+  if (blocking === 0 || unavoidable === 0) return `${total}.`;
+  return `${total} in all. The stop of any of their brokers affects ${number(unavoidable)} of them, so only the other ${number(blocking)} can prevent it.`;
+}
+
 /** @param {{ report: any }} props */
 function StopResult({ report }) {
   const rows = report.partitions.slice(0, AFFECTED_MAX);
@@ -54,6 +64,7 @@ function StopResult({ report }) {
   const [is, text] = report.can_stop ? ["good", "Can be stopped"] : ["bad", "Cannot be stopped now"];
   return html`
     <p><${State} is=${is}>${text}<//>${report.can_stop && count === 0 && html` <span class="note">No partition would be offline or below min.insync.replicas.</span>`}</p>
+    ${count > 0 && html`<p>${summary(report)}</p>`}
     ${report.reasons.map((/** @type {string} */ reason) => html`<p key=${reason}>${reason}.</p>`)}
     ${report.warnings.map((/** @type {string} */ warning) => html`<p class="note" key=${warning}>${warning}.</p>`)}
     ${
@@ -61,5 +72,5 @@ function StopResult({ report }) {
       html`<${Table} label="Partitions that a stop would affect" columns=${AFFECTED} rows=${rows}
         keyOf=${(/** @type {any} */ it) => `${it.topic} ${it.partition}`} />`
     }
-    ${rows.length > 0 && count > rows.length && html`<p class="note">${number(rows.length)} of ${many(count, "partition")}.</p>`}`;
+    ${rows.length > 0 && count > rows.length && html`<p class="note">The table shows ${number(rows.length)} of these ${many(count, "partition")}.</p>`}`;
 }

@@ -9,7 +9,8 @@ import { h } from "./vendor/preact.js";
 export const html = htm.bind(h);
 
 /** What changes without a commit, and so is asked again and again. */
-const WITHOUT_COMMITS = /^\/v1\/(health|quorum|moves(?!\/plan)|brokers\/\d+\/can-stop)/;
+const WITHOUT_COMMITS =
+  /^\/v1\/(health|quorum|moves(?!\/plan)|brokers\/\d+\/can-stop|disks|topics\?.*(sizes=true|sort=size))/;
 const ASK_EVERY_MS = 5000;
 
 /** So many answers are kept, for the Back button. */

@@ -24,6 +24,12 @@ const MARKS_MAX = 6;
 /** Marks stand in this part of the axis: before it is the label of the start, and behind it theirs would be cut off. */
 const [FIRST_MARK_PART, LAST_MARK_PART] = [0.22, 0.9];
 const [DAY, ALL] = [1, 3];
+/** The colours of the bar. A slot has the first of them that it has a change of. */
+const KINDS = [
+  ["broker", "brokers"],
+  ["quorum", "controllers"],
+  ["other", "other changes"],
+];
 
 /**
  * @typedef {object} Timeline
@@ -104,6 +110,8 @@ export function TimeBar({ first }) {
     document.documentElement.classList.toggle("past", at !== null);
   }, [at]);
   const shown = drawn ?? at;
+  // The bar begins with the first change, so a longer span shows the same as "all".
+  const exceedsLog = (/** @type {number} */ length) => length > Date.now() - (first ?? 0);
   return html`
     <section class="time" aria-label="Time">
       <span class="turns">
@@ -112,8 +120,11 @@ export function TimeBar({ first }) {
       <span class="moment" aria-live="polite">${shown === null ? html`<b>Now</b>` : html`<b title=${exactly(shown)}>State at ${when(shown)}</b>`}</span>
       ${at !== null && html`<button type="button" title="n" onClick=${() => go({ at: null })}>Now</button>`}
       <div class="timeline wide">${line !== null && html`<${Strip} line=${line} shown=${shown} mark=${mark} pointed=${pointed} point=${point} draw=${draw} />`}</div>
-      <select class="wide" aria-label="Time range" value=${chosen} onChange=${(/** @type {any} */ event) => choose(Number(event.target.value))}>${SPANS.map(
-        ([name], nth) => html`<option key=${name} value=${nth}>${name}</option>`,
+      <ul class="legend wide" aria-label="Colours of the changes">${KINDS.map(
+        ([kind, text]) => html`<li key=${kind}><i class=${kind}></i>${text}</li>`,
+      )}</ul>
+      <select class="wide" aria-label="Time range" value=${exceedsLog(span) ? ALL : chosen} onChange=${(/** @type {any} */ event) => choose(Number(event.target.value))}>${SPANS.map(
+        ([name, length], nth) => html`<option key=${name} value=${nth} disabled=${exceedsLog(length)}>${name}</option>`,
       )}</select>
       <label class="jump">
         <${TimeField} label="Go to date and time" value=${shown} set=${(/** @type {number | null} */ ms) => go({ at: ms })} />

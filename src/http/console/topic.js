@@ -10,17 +10,24 @@ import { Answer, Command, Heading, quoted, Tabs } from "./parts.js";
 import { PolicyOfTopic } from "./policy.js";
 import { html, useAddress, useRead } from "./request.js";
 import { cleanupPolicy, minIsr, retention, Settings } from "./settings.js";
+import { SizeSources, sizeOrUnknown, useSizes } from "./sizes.js";
 import { useEffect, useState } from "./vendor/hooks.js";
 
 /** How long running brokers keep the files of a deleted topic, and Kafka's default for it. */
 const DELETE_DELAY = "log.segment.delete.delay.ms";
 const DELETE_DELAY_DEFAULT_MS = 60_000;
 
+/**
+ * The list of topics with only this one.
+ * @param {string} name
+ */
+const listRoute = (name) => `/v1/topics?limit=1&from=${encodeURIComponent(name)}&q=${encodeURIComponent(name)}`;
+
 /** @param {{ name: string }} props */
 export function Topic({ name }) {
   const route = `/v1/topics/${encodeURIComponent(name)}`;
   const topic = useRead(`${route}?limit=1`);
-  const list = useRead(`/v1/topics?limit=1&from=${encodeURIComponent(name)}&q=${encodeURIComponent(name)}`);
+  const list = useRead(listRoute(name));
   const it = list.data?.topics.find((/** @type {any} */ topic) => topic.name === name);
   const history = html`<${RecentChanges} query=${{ topic: name }} limit=${50} none="This node's log has no changes of this topic." />`;
   return html`
@@ -34,6 +41,8 @@ export function Topic({ name }) {
 
 /** @param {{ name: string, route: string, topic: any, history: any }} props  topic: its row of `/v1/topics`, once it is there */
 function Details({ name, route, topic: it, history }) {
+  const sizes = useSizes(`${listRoute(name)}&sizes=true`);
+  const measured = sizes.data?.topics.find((/** @type {any} */ topic) => topic.name === name);
   const partitions = html`
     <${CountedChips} query=${{ topic: name }} isShort=${true} />
     <${PartitionTable} query=${{ topic: name }} none="No partitions match." />`;
@@ -49,12 +58,15 @@ function Details({ name, route, topic: it, history }) {
     <dl class="facts">
       <div><dt>Partitions</dt><dd>${number(it.partition_count)}</dd></div>
       <div><dt>Replication factor</dt><dd>${it.replication_factor}</dd></div>
+      <div><dt>Size</dt><dd>${sizeOrUnknown(sizes, measured?.bytes)}</dd></div>
+      <div><dt>Size of all replicas</dt><dd>${sizeOrUnknown(sizes, measured?.disk_bytes)}</dd></div>
       <div><dt>min.insync.replicas</dt><dd>${minIsr(it)}</dd></div>
       <div><dt>Retention</dt><dd>${retention(it)}</dd></div>
       <div><dt>Cleanup policy</dt><dd>${cleanupPolicy(it)}</dd></div>
       <div><dt>Topic id</dt><dd>${it.id}</dd></div>
     </dl>`
     }
+    <${SizeSources} read=${sizes} />
     <${PolicyOfTopic} name=${name} />
     <${Tabs} tabs=${[["", "Partitions", partitions], ["settings", "Settings", settings], ["acls", "ACLs", acls], ["history", "History", history]]} />`;
 }

@@ -4,12 +4,16 @@ import { link } from "./address.js";
 import { Changes } from "./changes_list.js";
 import { ConditionChips, TopicState } from "./conditions.js";
 import { number, setting } from "./format.js";
-import { Answer, Command, Field, PAGE_ROWS, Pages, Table, TopicLink, usePage } from "./parts.js";
+import { Answer, Chips, Command, Field, PAGE_ROWS, Pages, Table, TopicLink, usePage } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
 import { cleanupPolicy, minIsr, retention, UnknownFiles } from "./settings.js";
+import { SizeSources, sizeOrUnknown, useSizes } from "./sizes.js";
 
-/** @type {import("./parts.js").Column[]} */
-const COLUMNS = [
+/**
+ * @param {import("./request.js").Read} sizes  the same topics with their sizes
+ * @returns {import("./parts.js").Column[]}
+ */
+const columns = (sizes) => [
   {
     label: "Name",
     sort: "name",
@@ -23,6 +27,13 @@ const COLUMNS = [
   },
   { label: "Partitions", sort: "partitions", isNumber: true, cell: (it) => number(it.partition_count) },
   { label: "Replication factor", sort: "replication_factor", isNumber: true, cell: (it) => it.replication_factor },
+  {
+    label: "Size",
+    sort: sizes.problem === null ? "size" : undefined,
+    isNumber: true,
+    cell: (it) =>
+      sizeOrUnknown(sizes, sizes.data?.topics.find((/** @type {any} */ topic) => topic.id === it.id)?.bytes),
+  },
   {
     label: "Min ISR",
     isWide: true,
@@ -43,15 +54,20 @@ function overrides(config) {
 }
 
 export function Topics() {
-  const { query } = useAddress();
+  const { query, at } = useAddress();
   const page = usePage();
   const asked = new URLSearchParams();
-  for (const name of ["q", "state", "config", "sort", "order"]) {
+  for (const name of ["q", "state", "config", "internal", "sort", "order"]) {
     const value = query.get(name);
     if (value) asked.set(name, value);
   }
-  const list = `/v1/topics?${asked}`;
-  const read = useRead(`/v1/topics?limit=${PAGE_ROWS}&skip=${page * PAGE_ROWS}&${asked}`);
+  if (at !== null && asked.get("sort") === "size") asked.delete("sort");
+  const route = `/v1/topics?limit=${PAGE_ROWS}&skip=${page * PAGE_ROWS}&${asked}`;
+  const read = useRead(route);
+  const isBySize = asked.get("sort") === "size";
+  const separateSizes = useSizes(isBySize ? null : `${route}&sizes=true`);
+  const sizes = isBySize ? read : separateSizes;
+  const list = `/v1/topics?${asked}${sizes.data === null ? "" : "&sizes=true"}`;
   const assumption = useRead(query.has("state") ? "/v1/partitions?topic=&limit=1" : null);
   const words = query.get("q") ?? "";
   return html`
@@ -61,13 +77,15 @@ export function Topics() {
       <${Field} name="config" label="With override" hint="e.g. retention.ms" />
     </form>
     <${ConditionChips} counted=${assumption.data} />
+    <${Chips} name="internal" label="Internal topics" choices=${[["", "With internal topics"], ["false", "Without internal topics"]]} />
     <${Answer} read=${read}>${(/** @type {any} */ it) => html`
       ${
         it.total === 0
           ? html`<${None} isFiltered=${asked.size > 0} />`
-          : html`<${Table} label="Topics" columns=${COLUMNS} rows=${it.topics} keyOf=${(/** @type {any} */ topic) => topic.id} />`
+          : html`<${Table} label="Topics" columns=${columns(sizes)} rows=${it.topics} keyOf=${(/** @type {any} */ topic) => topic.id} />`
       }
       ${it.total > 0 && html`<${Pages} total=${it.total} what="topic" csv=${list} />`}
+      ${it.total > 0 && html`<${SizeSources} read=${sizes} />`}
       ${it.total > 0 && html`<${UnknownFiles} files=${it.unknown_files} />`}
     `}<//>
     ${words !== "" && html`<${Deleted} words=${words} />`}`;
