@@ -98,3 +98,33 @@ impl BrokerConnector {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn inter_broker_listener_is_preferred_unless_one_is_configured() {
+        let listeners = ["EXTERNAL", "INTERNAL", "ADMIN"].map(|name| BrokerEndpoint {
+            name: name.into(),
+            host: "broker".into(),
+            port: 9092,
+            security_protocol: 0,
+        });
+        for (inter_broker_name, configured_name, expected) in [
+            (None, None, "EXTERNAL"),
+            (Some("internal"), None, "INTERNAL"),
+            (Some("INTERNAL"), Some("admin"), "ADMIN"),
+        ] {
+            let key = "inter.broker.listener.name".to_owned();
+            let settings = Settings {
+                given: inter_broker_name.map(|name| (key, name.to_owned())).into_iter().collect(),
+                yakt_moves_listener_name: configured_name.map(str::to_owned),
+                ..Settings::default()
+            };
+            let connector = BrokerConnector::from_settings(&Arc::new(settings)).unwrap();
+            let listener = connector.find_listener(&listeners, &ConnectionSecurity::none());
+            assert_eq!(listener.unwrap().name, expected);
+        }
+    }
+}
