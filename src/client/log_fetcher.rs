@@ -253,7 +253,7 @@ pub(super) fn check_error_code(code: i16) -> Result<()> {
         None => Ok(()),
         Some(error @ ResponseError::ClusterAuthorizationFailed) => bail!(
             "{error:?} ({code}): this user lacks a permission on the cluster; reading the metadata log needs \
-             ClusterAction and Describe"
+             ClusterAction and Describe, and the cluster id needs Alter"
         ),
         Some(error @ ResponseError::MismatchedEndpointType) => {
             bail!("{error:?} ({code}): this is the listener of a broker; name that of a controller")

@@ -100,7 +100,7 @@ def configuration(yakt: Path) -> str:
             "Later sources take precedence: file, environment, `--override`. A wrong value or an unknown `yakt.` key stops the start. A Kafka key "
             "that YAKt does not use is named once in the log."
         ),
-        "Files are read as Java reads them: write a letter beyond ASCII like `\\u00fc`, and a backslash twice. UTF-16 and byte-order marks are read, too.",
+        "Files are read as Java reads them: write a letter beyond ASCII like `\\u00fc`, and a backslash twice. Values of `yakt.*` keys can also be UTF-8. UTF-16 and byte-order marks are read, too.",
     ]
     table: list[str] = []
     for name, kind, field_default, about in keys:
