@@ -3,11 +3,11 @@
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::time::Instant;
 
 use bytes::Bytes;
 use serde_json::Value;
 use testkit::node::Node;
+use tokio::time::Instant;
 use yakt::ids::Uuid;
 use yakt::records::batch::{Batch, CutTail};
 

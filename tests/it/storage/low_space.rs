@@ -171,10 +171,10 @@ async fn damaged_snapshot_is_replaced_on_a_full_disk() {
             .unwrap()
     };
     // The node finds the damage when it verifies the file for this command. The command fails or gets the replacement.
-    let deadline = std::time::Instant::now() + TIMEOUT;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     let output = loop {
         let output = dump();
-        if output.status.success() || std::time::Instant::now() > deadline {
+        if output.status.success() || tokio::time::Instant::now() > deadline {
             break output;
         }
     };
