@@ -50,7 +50,8 @@ def low_throttle(cluster: ToolsCluster) -> None:
 
 def kafkas_tool(cluster: ToolsCluster) -> None:
     cluster.command("decommission", "3", "--throttle", "1kB", "--yes")
-    move = next(it for it in cluster.await_copies() if it["topic"] == "large")
+    # Each move begins when its brokers have reported, so that of another topic can be the first.
+    move = until("large moves", lambda: [it for it in cluster.await_copies() if it["topic"] == "large"])[0]
     listed = cluster.tools(f"kafka-reassign-partitions --bootstrap-server {cluster.servers()} --list")
     name = f"large-{move['partition']}:"
     say(f"--list shows the move: {name in listed}")
