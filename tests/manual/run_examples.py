@@ -52,7 +52,7 @@ VARYING = [
     (re.compile(r"\b\d{8}T\d{6}Z"), "TIME"),
     (re.compile(r"\b[A-Z][a-z]{2} [A-Z][a-z]{2} +\d+ \d\d:\d\d:\d\d UTC \d{4}"), "TIME"),
     # Fields of JSON that count or measure.
-    (re.compile(r'"(next|from|to|bytes|counted_from|slot_ms|producerId|brokerEpoch|checkpoint)": -?\d+'), r'"\1": N'),
+    (re.compile(r'"(next|from|to|bytes|counted_from|measured_at|slot_ms|producerId|brokerEpoch|checkpoint)": -?\d+'), r'"\1": N'),
     (re.compile(r"\d{20}-\d{10}"), "SNAPSHOT"),
     (re.compile(r'("cursor": "\d+-\d+-\d+)-\d+'), r"\1-EPOCH"),
     (re.compile(r"\(commit [\w-]+\)"), "(commit HASH)"),
