@@ -96,6 +96,10 @@ impl fmt::Debug for NameResolver {
     }
 }
 
+// A panic leaves only cached addresses behind. The public `IdentityProviderClient` has these traits, and holds a resolver.
+impl std::panic::UnwindSafe for NameResolver {}
+impl std::panic::RefUnwindSafe for NameResolver {}
+
 impl NameResolver {
     /// Uses the resolver of the system, and reports its faults to these findings.
     pub(super) fn new(findings: NodeFindings) -> Self {
