@@ -51,8 +51,8 @@ pub(crate) fn create_anonymous_file() -> io::Result<(File, PathBuf)> {
     Ok((file, path.into()))
 }
 
-/// Other systems have no such files, so this is a private file that is deleted at once. Whoever opens the path shares the
-/// file's position.
+/// Other systems have no such files, so this is a private file that is deleted at once. A file that is opened by the path has the
+/// same position.
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn create_anonymous_file() -> io::Result<(File, PathBuf)> {
     use std::os::unix::fs::OpenOptionsExt;
