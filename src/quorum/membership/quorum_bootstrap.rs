@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use openraft::Raft;
+use openraft::errors::{InitializeError, RaftError};
 use tokio::time::Instant;
 
 use super::bootstrap_check;
@@ -138,8 +139,7 @@ pub(crate) async fn bootstrap_quorum(
                         member.directory_id = response.peer_reply.identity.directory_id;
                     }
                 }
-                // A node that was initialized meanwhile refuses a second time. Both calls are made at once,
-                // so that there is no leader in between.
+                // Both calls are made at once, so that there is no leader in between.
                 let term_skip = skip_used_terms::skip_past_term(
                     &raft,
                     skip_used_terms::term_from_clock(now()),
@@ -147,8 +147,11 @@ pub(crate) async fn bootstrap_quorum(
                 );
                 let (init_result, term_skip) =
                     tokio::join!(raft.initialize(members.clone()), term_skip);
-                init_result.context("cannot create the quorum")?;
-                return term_skip;
+                return match init_result {
+                    // Another voter has begun the log while this one waited for the responses.
+                    Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => term_skip,
+                    Err(error) => Err(error).context("cannot create the quorum"),
+                };
             }
             // Another voter is about to begin the log.
             Ok(false) => {}

@@ -2,6 +2,7 @@
 //! returns. A second log is never created by accident, and if an administrator has created one, the two are never
 //! mixed.
 
+use std::net::TcpListener;
 use std::time::Duration;
 
 use tokio::time::timeout;
@@ -140,6 +141,30 @@ fn formatted_majority_bootstraps_without_missing_voter() {
         cluster.start_node(missing_node);
         cluster.assert_converged(5);
     }
+}
+
+#[test]
+fn voter_joins_quorum_that_began_while_it_waited_for_a_response() {
+    let mut cluster =
+        Cluster::with_settings(3, |settings| settings.is_formatted_by_administrator = true);
+    // The second voter finds the third one empty, and still waits for the first one when that begins the log.
+    let port = cluster.nodes[0].settings.listeners[0].port;
+    let silent_listener = TcpListener::bind(("127.0.0.1", port)).unwrap();
+    cluster.start_node(2);
+    cluster.start_node(1);
+    (0..30).for_each(|_| sleep_briefly());
+    silent_listener.set_nonblocking(true).unwrap();
+    let unanswered: Vec<_> = silent_listener.incoming().map_while(Result::ok).collect();
+    drop(silent_listener);
+    cluster.start_node(0);
+    let (leader, epoch, image) = cluster.wait_for_newer_leader(0);
+    cluster.commit_topics(leader, &mut Decider::new(epoch, image), &topic_names("a", 5));
+    cluster.assert_converged(5);
+
+    drop(unanswered);
+    let (runtime, node) = cluster.node(1);
+    let fault = async { timeout(BOOTSTRAP_TIMEOUT, node.quorum.fault().raised()).await };
+    assert_eq!(runtime.block_on(fault).ok(), None);
 }
 
 #[test]
