@@ -10,6 +10,9 @@ from pathlib import Path
 
 from harness.progress import TIMEOUT_SECONDS, note, until
 
+# A failure shows this much of the log, because CI keeps no files.
+LOG_TAIL_LINES = 15
+
 
 class Process:
     """Its log grows over its restarts. It has started when the log matches `start_pattern`."""
@@ -67,7 +70,8 @@ class Process:
     def check_alive(self) -> None:
         status = self.popen().poll()
         if status is not None:
-            raise SystemExit(f"{self.name} ended by itself with status {status}, see {self.log}")
+            last_lines = "\n".join(self.output().splitlines()[-LOG_TAIL_LINES:])
+            raise SystemExit(f"{self.name} ended by itself with status {status}, see {self.log}:\n{last_lines}")
 
     def popen(self) -> subprocess.Popen[bytes]:
         assert self.process is not None, f"{self.name} is not started"
