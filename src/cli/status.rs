@@ -227,16 +227,21 @@ fn format_leaderless_quorum(voters: &[ProbedVoter]) -> String {
         "Quorum      no leader; {answer_count} of {} voters answer this command, and a majority is {majority}\n",
         voters.len()
     );
-    for ProbedVoter { id, address, error } in voters {
+    for ProbedVoter { id, address, error, is_unknown } in voters {
         let address = address.as_deref().unwrap_or("address not known");
-        let state = error
-            .as_ref()
-            .map_or_else(|| "answers".to_owned(), |error| format!("no answer: {error}"));
+        let state = match error {
+            None => "answers".to_owned(),
+            Some(reason) if *is_unknown => format!("unknown: {reason}"),
+            Some(error) => format!("no answer: {error}"),
+        };
         text += &format!("            {id}  {}\n", escape_line(&format!("{address}  {state}")));
     }
-    if answer_count < majority {
+    let unknown_count = voters.iter().filter(|voter| voter.is_unknown).count();
+    if answer_count + unknown_count < majority {
         text += "            Start the voters that are down. Only if a majority is lost permanently, use `yakt recover`: \
                  see docs/recover.md.\n";
+    } else if answer_count < majority {
+        text += "            An unknown voter may be slow or down. Check its host and its link: see docs/troubleshoot.md.\n";
     }
     text
 }
@@ -379,6 +384,7 @@ mod tests {
             id,
             address: Some(format!("c{id}:9093")),
             error: error.map(str::to_owned),
+            is_unknown: false,
         };
         let mut voters = [voter(1, None), voter(2, Some("refused")), voter(3, Some("a\nb"))];
         expect_test::expect![[r#"
@@ -389,7 +395,17 @@ mod tests {
                         Start the voters that are down. Only if a majority is lost permanently, use `yakt recover`: see docs/recover.md.
         "#]]
         .assert_eq(&format_leaderless_quorum(&voters));
-        voters[1].error = None;
+        voters[1].error = Some("it did not answer within 5s".to_owned());
+        voters[1].is_unknown = true;
+        expect_test::expect![[r#"
+            Quorum      no leader; 1 of 3 voters answer this command, and a majority is 2
+                        1  c1:9093  answers
+                        2  c2:9093  unknown: it did not answer within 5s
+                        3  c3:9093  no answer: a\nb
+                        An unknown voter may be slow or down. Check its host and its link: see docs/troubleshoot.md.
+        "#]]
+        .assert_eq(&format_leaderless_quorum(&voters));
+        voters[1] = voter(2, None);
         assert!(!format_leaderless_quorum(&voters).contains("recover"));
     }
 }

@@ -27,6 +27,11 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum length of a response during the login.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
+/// A step of TLS or of the login got no response in time.
+#[derive(Debug, thiserror::Error)]
+#[error("it accepts connections but does not answer")]
+pub(crate) struct HandshakeTimeout;
+
 pub(super) async fn connect_and_authenticate(
     security: &ListenerSecurity,
     resolver: &NameResolver,
@@ -60,7 +65,7 @@ async fn authenticate_stream(
     login: Option<SaslClient>,
     step_timeout: Duration,
 ) -> Result<ConnectionStream> {
-    let silence_error = |_| anyhow!("it accepts connections but does not answer");
+    let silence_error = |_| HandshakeTimeout;
     let mut stream = match &security.tls {
         None => ConnectionStream::Plain(socket),
         Some(tls) => {

@@ -1,15 +1,16 @@
 //! Finds out which voters answer, for the status of a quorum without a leader. Only a leader would know that.
 
+use std::io;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use futures::future::join_all;
 use serde::Serialize;
 use tokio::time::timeout;
 
 use crate::client::kafka_client::KafkaClient;
 use crate::controller::cluster_health_monitor::VoterAddresses;
-use crate::security::ConnectionSecurity;
+use crate::security::{ConnectionSecurity, HandshakeTimeout};
 use crate::settings::listeners::join;
 
 /// The time for the connection to a voter, the login and two responses: up to ten round trips.
@@ -22,6 +23,8 @@ pub(crate) struct ProbedVoter {
     pub(crate) address: Option<String>,
     /// Why it gave no answer; `None`: it answered.
     pub(crate) error: Option<String>,
+    /// The error does not show that it is down: it may be slow, or it was not asked.
+    pub(crate) is_unknown: bool,
 }
 
 /// Asks all voters at the same time.
@@ -31,25 +34,38 @@ pub(crate) async fn probe_voters(
     cluster_id: &str,
 ) -> Vec<ProbedVoter> {
     let probes = voters.iter().map(|(id, server)| async move {
-        let result = probe_voter(server.as_ref(), security, cluster_id).await;
+        let outcome = match server {
+            Some(server) => timeout(PROBE_TIMEOUT, probe_voter(server, security, cluster_id))
+                .await
+                .map_err(|_| format!("it did not answer within {PROBE_TIMEOUT:?}")),
+            None => Err("it was not asked".to_owned()),
+        };
+        let (error, is_unknown) = match outcome {
+            Ok(Ok(())) => (None, false),
+            Ok(Err(error)) => (Some(format!("{error:#}")), is_connect_timeout(&error)),
+            Err(reason) => (Some(reason), true),
+        };
         ProbedVoter {
             id: *id,
             address: server.as_ref().map(|(host, port)| join(host, *port)),
-            error: result.err().map(|error| format!("{error:#}")),
+            error,
+            is_unknown,
         }
     });
     join_all(probes).await
 }
 
+fn is_connect_timeout(error: &anyhow::Error) -> bool {
+    let kind = error.downcast_ref::<io::Error>().map(io::Error::kind);
+    kind == Some(io::ErrorKind::TimedOut) || error.is::<HandshakeTimeout>()
+}
+
 async fn probe_voter(
-    server: Option<&(String, u16)>,
+    server: &(String, u16),
     security: &ConnectionSecurity,
     expected_id: &str,
 ) -> Result<()> {
-    let server = server.context("it was not asked")?;
-    let request = async { KafkaClient::connect(security, server).await?.describe_cluster().await };
-    let response = timeout(PROBE_TIMEOUT, request).await.ok();
-    let (cluster_id, _) = response.context("the time is over")??;
+    let (cluster_id, _) = KafkaClient::connect(security, server).await?.describe_cluster().await?;
     ensure!(cluster_id == expected_id, "this address leads to cluster {cluster_id}");
     Ok(())
 }
