@@ -16,8 +16,13 @@ const SMALL_FILE_BYTES_MAX: usize = 16 << 20;
 /// Reads a whole file, or fails if it has more than `bytes_max`. The limit also holds for pipes and devices. Like the
 /// errors of the system, that error does not name the path.
 pub(crate) fn read_bounded(path: impl AsRef<Path>, bytes_max: usize) -> io::Result<Vec<u8>> {
+    read_to_limit(&File::open(path)?, bytes_max)
+}
+
+/// [`read_bounded`] for the rest of an open file.
+pub(crate) fn read_to_limit(file: &File, bytes_max: usize) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    File::open(path)?.take(bytes_max as u64 + 1).read_to_end(&mut bytes)?;
+    file.take(bytes_max as u64 + 1).read_to_end(&mut bytes)?;
     if bytes.len() > bytes_max {
         let text = format!("it is larger than {bytes_max} bytes");
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, text));

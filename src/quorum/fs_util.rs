@@ -7,12 +7,12 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use bytes::Bytes;
 
-/// Reads a whole file from its beginning.
-pub(super) fn read_whole_file(mut file: &File) -> Result<Bytes> {
-    let mut bytes = Vec::new();
+use crate::files::read_to_limit;
+
+/// Reads a whole file from its beginning, or fails if it has more than `bytes_max`.
+pub(super) fn read_whole_file(mut file: &File, bytes_max: usize) -> Result<Bytes> {
     file.seek(SeekFrom::Start(0))?;
-    file.read_to_end(&mut bytes)?;
-    Ok(bytes.into())
+    Ok(read_to_limit(file, bytes_max)?.into())
 }
 
 /// Copies an open file to `path` and syncs it.

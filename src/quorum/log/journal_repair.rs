@@ -20,12 +20,16 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+
+use crate::files::read_bounded;
 use bytes::Buf;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// More than this is never written between two syncs: a group of entries with the largest proposal at its
 /// end, and a truncation.
 const TORN_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// Most bytes of one journal. The store begins a new one long before.
+const JOURNAL_FILE_BYTES_MAX: usize = 1 << 30;
 
 const START: u8 = 1;
 const ITEM: u8 = 2;
@@ -39,7 +43,8 @@ pub(crate) fn truncate_torn_tail(store: &Path) -> Result<bool> {
     let Some(path) = newest_journal(store)? else {
         return Ok(false);
     };
-    let bytes = fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
+    let bytes = read_bounded(&path, JOURNAL_FILE_BYTES_MAX)
+        .with_context(|| format!("cannot read {}", path.display()))?;
     let Some(end) = torn_tail_start(&bytes) else {
         return Ok(false);
     };

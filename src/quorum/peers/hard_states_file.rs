@@ -17,7 +17,7 @@ use bytes::{BufMut, Bytes};
 use tokio::time::sleep;
 
 use super::identity_check::PeerIdentities;
-use crate::files::write_durably;
+use crate::files::{read_small_file, write_durably};
 use crate::locks::lock;
 use crate::quorum::encoding::byte_reader::ByteReader;
 use crate::quorum::encoding::peer_messages::ReplicaKey;
@@ -42,7 +42,7 @@ impl PeerHardStatesFile {
     /// Loads the file in this directory.
     pub(crate) fn load(directory: &Path, identities: PeerIdentities) -> Self {
         let path = directory.join(FILE);
-        match std::fs::read(&path).ok().map(|bytes| decode_hard_states(&bytes)) {
+        match read_small_file(&path).ok().map(|bytes| decode_hard_states(&bytes)) {
             None => {}
             Some(Ok(states)) => {
                 states.into_iter().for_each(|(replica, hard_state)| {

@@ -7,13 +7,13 @@
 //!       checkpoint length u64 and crc32c u32, extra state u32 length and bytes
 //! ```
 
-use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use bytes::{Buf, BufMut, Bytes};
 
 use crate::feed::snapshot_file::{FileChecksum, SnapshotId};
+use crate::files::read_bounded;
 use crate::ids::Millis;
 use crate::quorum::encoding::byte_reader::ByteReader;
 use crate::quorum::encoding::log_format_version::NewerFormatError;
@@ -24,6 +24,8 @@ use crate::quorum::skip_stale_batches::StaleBatchFence;
 
 /// Suffix of these files.
 pub(super) const RAFT_STATE_SUFFIX: &str = ".yakt";
+/// Most bytes of the file that are read. It holds no metadata, so it is far smaller.
+pub(super) const RAFT_STATE_BYTES_MAX: usize = 1 << 30;
 
 const MAGIC: &[u8; 4] = b"YAKT";
 const FORMAT: u8 = 1;
@@ -118,7 +120,8 @@ impl RaftStateFile {
 
 /// Reads the summary from the file at `path`.
 pub(super) fn read_summary(path: &Path) -> Result<SnapshotSummary> {
-    let bytes = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let bytes = read_bounded(path, RAFT_STATE_BYTES_MAX)
+        .with_context(|| format!("cannot read {}", path.display()))?;
     let summary = RaftStateFile::decode(bytes.into())?.summary;
     let name = path.file_name().and_then(|name| name.to_str());
     ensure!(

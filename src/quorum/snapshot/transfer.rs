@@ -11,7 +11,7 @@ use futures::stream::{self, Stream, StreamExt, TryStreamExt};
 use openraft::storage::Snapshot;
 use tokio::task::spawn_blocking;
 
-use super::raft_state_file::{RaftStateFile, SnapshotSummary};
+use super::raft_state_file::{RAFT_STATE_BYTES_MAX, RaftStateFile, SnapshotSummary};
 use crate::feed::deletable_file::DeletableFile;
 use crate::feed::metadata_log::MetadataLog;
 use crate::feed::snapshot_file::{self, CHUNK_BYTES_MAX, SnapshotId};
@@ -101,7 +101,8 @@ impl SnapshotFiles {
     /// Reads the Raft state file. Blocks.
     pub(super) fn read_raft_state(&self) -> Result<RaftStateFile> {
         RaftStateFile::decode(
-            read_whole_file(&self.0.files[0]).context("cannot read the Raft state file")?,
+            read_whole_file(&self.0.files[0], RAFT_STATE_BYTES_MAX)
+                .context("cannot read the Raft state file")?,
         )
     }
 
@@ -157,7 +158,7 @@ impl SnapshotFiles {
     /// Verifies both files, and returns the bytes of the Raft state file. Blocks.
     fn verify_for_transfer(&self, checkpoint: &snapshot_file::Snapshot) -> Result<Bytes> {
         checkpoint.read_at(0, 0)?;
-        let raft_state = read_whole_file(&self.0.files[0])
+        let raft_state = read_whole_file(&self.0.files[0], RAFT_STATE_BYTES_MAX)
             .and_then(|bytes| RaftStateFile::decode(bytes.clone()).map(|_| bytes));
         let raft_state = raft_state.with_context(|| self.0.paths[0].display().to_string());
         raft_state.map_err(|error| checkpoint.withdraw(&error))
