@@ -1,6 +1,7 @@
 //! Requests to brokers whose responses are checked: for their form, and for who has sent them.
 
 use anyhow::{Context, Result, bail, ensure};
+use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -44,17 +45,27 @@ pub(crate) async fn check_identity(client: &mut KafkaClient, id: BrokerId) -> Re
     Ok(true)
 }
 
-/// Sends a request, and checks the response against its schema before it is decoded: the decoder reserves memory for any
-/// length that a response claims.
+/// Sends a request, and decodes its response with [`decode_checked`].
 pub(crate) async fn send_checked<R: Request>(
     client: &mut KafkaClient,
     schema: &MessageSchema,
     version: i16,
     request: &R,
 ) -> Result<R::Response> {
-    let mut body = client.send_without_decoding(version, request).await?;
+    let body = client.send_without_decoding(version, request).await?;
+    decode_checked(body, schema, version, DECODED_BYTES_MAX)
+}
+
+/// Checks a response against its schema before it is decoded: the decoder reserves memory for any length that a
+/// response claims.
+pub(super) fn decode_checked<R: Decodable>(
+    mut body: Bytes,
+    schema: &MessageSchema,
+    version: i16,
+    decoded_bytes_max: usize,
+) -> Result<R> {
     let decoded_bytes =
         check_response(schema, version, &body).context("its response is invalid")?;
-    ensure!(decoded_bytes <= DECODED_BYTES_MAX, "its response is too large");
-    R::Response::decode(&mut body, version)
+    ensure!(decoded_bytes <= decoded_bytes_max, "its response is too large");
+    R::decode(&mut body, version)
 }

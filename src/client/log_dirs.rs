@@ -3,18 +3,17 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail};
 use futures::{StreamExt, stream};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
-use kafka_protocol::protocol::Decodable;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout_at};
 
 use super::broker_client::BrokerConnector;
-use super::broker_requests::{WrongBroker, check_identity};
+use super::broker_requests::{WrongBroker, check_identity, decode_checked};
 use super::kafka_client::KafkaClient;
-use crate::api::message_schemas::{LOG_DIRS_RESPONSE, check_response};
+use crate::api::message_schemas::LOG_DIRS_RESPONSE;
 use crate::ids::BrokerId;
 use crate::image::{BrokerRegistration, Image};
 use crate::sockets::open_files::OpenFileBudget;
@@ -86,15 +85,11 @@ pub(crate) async fn query_log_dirs<S: Default + Send + 'static>(
 
 async fn describe_log_dirs(mut client: KafkaClient) -> Result<DescribeLogDirsResponse> {
     let request = DescribeLogDirsRequest::default().with_topics(None);
-    let mut body = client.send_without_decoding(VERSION, &request).await?;
+    let body = client.send_without_decoding(VERSION, &request).await?;
     let task = spawn_blocking(move || {
-        // The decoder reserves memory for any length that a response claims.
-        let decoded_bytes = check_response(&LOG_DIRS_RESPONSE, VERSION, &body)
-            .context("its response is invalid")?;
-        ensure!(decoded_bytes <= DECODED_BYTES_MAX, "its response is too large");
-        DescribeLogDirsResponse::decode(&mut body, VERSION)
+        decode_checked(body, &LOG_DIRS_RESPONSE, VERSION, DECODED_BYTES_MAX)
     });
-    let response = task.await??;
+    let response: DescribeLogDirsResponse = task.await??;
     match ResponseError::try_from_code(response.error_code) {
         None => Ok(response),
         Some(ResponseError::ClusterAuthorizationFailed) => {
