@@ -32,6 +32,8 @@ def is_refused(pod: Pod, expected: str) -> None:
 
 def define(pod: Pod, target: str) -> None:
     pod.image, pod.variables["MIGRATE_CONTROLLERS_TO"] = pod.cluster.yakt, target
+    # See restart_without_metadata.
+    pod.changes = {"metadata.log.max.snapshot.interval.ms": "1000"} if target == "kafka" else {}
 
 
 def begin(pod: Pod, target: str) -> None:
@@ -132,9 +134,24 @@ def to_kafka(cluster: PodCluster, records: Records) -> None:
         cluster.wait_until_rollable(pod)
 
 
+def wait_for_next_snapshot(pod: Pod) -> None:
+    def newest() -> str:
+        return max(path.name for path in pathlib.Path(pod.directory, "__cluster_metadata-0").glob("*.checkpoint"))
+
+    before = newest()
+    until(f"controller {pod.id} takes a snapshot", lambda: newest() > before, TIMEOUT_SECONDS)
+
+
 def restart_without_metadata(broker: Pod, records: Records) -> None:
-    """The broker reads all metadata again. It would rename the replicas that the controllers do not know."""
+    """The broker reads all metadata again. It would rename the replicas that the controllers do not know.
+
+    Kafka's controllers send their newest snapshot, and the broker may act on it before it has read the log behind it. It then
+    renames the replicas of newer topics, too. So the test waits for snapshots that include the broker's shutdown."""
     broker.stop()
+    for pod in broker.cluster.controllers():
+        # The first of them may have been begun before the shutdown.
+        for _ in range(2):
+            wait_for_next_snapshot(pod)
     shutil.rmtree(os.path.join(broker.directory, "__cluster_metadata-0"))
     broker.start()
     wait_until_ready([broker])
