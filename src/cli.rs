@@ -390,7 +390,18 @@ fn format_directories(args: FormatArgs) -> anyhow::Result<Vec<String>> {
         && let Some(confirmation_line) =
             stopped_node::confirm_format(&settings, &options.cluster_id)?
     {
-        return Ok(vec![confirmation_line]);
+        let mut lines = vec![confirmation_line];
+        if options.release_version.is_some()
+            || !options.features.is_empty()
+            || !options.scram.is_empty()
+        {
+            lines.push(
+                "Warning: --release-version, --feature and --add-scram have no effect on a formatted directory. To apply them, \
+                 empty the directory, and repeat the command."
+                    .to_owned(),
+            );
+        }
+        return Ok(lines);
     }
     format::format(&settings, &options, SystemClock::new().now(), &RandomSource::from_entropy())
 }

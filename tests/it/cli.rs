@@ -253,6 +253,28 @@ fn directory_with_log_is_not_formatted() {
 }
 
 #[test]
+fn format_of_formatted_directory_warns_of_ignored_options() {
+    for (options, has_warning) in [
+        ("", false),
+        ("--release-version 4.0", true),
+        ("--feature group.version=1", true),
+        ("--add-scram SCRAM-SHA-512=[name=a,password=b]", true),
+    ] {
+        let directory = temp_directory();
+        write_properties(directory.path(), "");
+        let format = |options: &str| {
+            let command = format!("format -t cluster -c node.properties --standalone {options}");
+            let args: Vec<&str> = command.split_whitespace().collect();
+            successful_stdout(yakt_command(directory.path(), &args).output().expect("yakt runs"))
+        };
+        format("--ignore-formatted");
+        let output = format(options);
+        assert!(output.contains("was formatted by a start and holds no log yet"), "{output}");
+        assert_eq!(output.contains("have no effect"), has_warning, "{options}: {output}");
+    }
+}
+
+#[test]
 fn accept_loss_restarts_controller_without_quorum_state() {
     let directory = temp_directory();
     write_properties(directory.path(), "");
