@@ -142,8 +142,8 @@ fn report_agreement(
             let difference = describe_difference(*end_offset, majority);
             if is_new {
                 tracing::error!(
-                    "this node has a wrong state, and does not lead: {difference}. While another controller leads, stop this \
-                     node, rename its metadata directory, format a new one with the same cluster id and \
+                    "this node has a wrong state, and does not lead: {difference}. While all other voters run and one of \
+                     them leads, stop this node, rename its metadata directory, format a new one with the same cluster id and \
                      --no-initial-controllers, and start it. Keep the old directory for a bug report"
                 );
             }
