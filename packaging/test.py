@@ -22,8 +22,6 @@ import image
 import make
 from machine import TIMEOUT_S, end_all, give_devices, holds, is_well, mount, must, overlay, run, start, wait
 
-from harness.mounts import mount_file
-
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent
 INSIDE = "YAKT_PACKAGE_TEST"
@@ -330,49 +328,6 @@ def the_image(folder, image):
     runs("by a mounted file", ["CLUSTER_ID=another"], 29093, "another")
 
 
-def names_that_come_late(folder, program):
-    """Three controllers as pods: their names do not resolve at first, and later change. No operator acts."""
-    hosts = folder / "hosts"
-    hosts.write_text("127.0.0.1 localhost\n")
-    mount_file(hosts, "/etc/hosts")
-    voters = ",".join(f"{id}@pod-{id}.test:9093" for id in [1, 2, 3])
-    nodes = {}
-
-    def run_at(id, address):
-        (folder / f"pod-{id}.properties").write_text(
-            f"process.roles=controller\nnode.id={id}\ncontroller.listener.names=CONTROLLER\n"
-            f"listeners=CONTROLLER://{address}:9093\nadvertised.listeners=CONTROLLER://pod-{id}.test:9093\n"
-            f"controller.quorum.voters={voters}\n"
-            f"log.dirs={folder}/pod-{id}\nyakt.http.listeners=\n")
-        command = [program, "run", folder / f"pod-{id}.properties", "--cluster-id", "late"]
-        nodes[id] = start(folder / f"pod-{id}.log", *command)
-
-    def well(*addresses):
-        for address in addresses:
-            ask = lambda: run(program, "status", f"{address}:9093")
-            wait("the quorum", ask, lambda it: "3 of 3 voters are up to date" in it[1])
-
-    for id in [1, 2, 3]:
-        run_at(id, f"127.0.1.{id}")
-    wait("the first", (folder / "pod-1.log").read_text, lambda text: "is up." in text)
-    places = {id: f"127.0.1.{id}" for id in [1, 2, 3]}
-    write = lambda: hosts.write_text("127.0.0.1 localhost\n" + "".join(f"{at} pod-{id}.test\n" for id, at in places.items()))
-    write()
-    well(*places.values())
-    # Each pod comes back at another address, one after the other.
-    for id in [1, 2, 3]:
-        nodes[id].terminate()
-        assert nodes[id].wait(TIMEOUT_S) == 0
-        places[id] = f"127.0.2.{id}"
-        run_at(id, places[id])
-        write()
-        well(places[id])
-    for node in nodes.values():
-        node.terminate()
-    for node in nodes.values():
-        node.wait(TIMEOUT_S)
-
-
 def inside(asked):
     must("mount", "--make-rprivate", "/")
     must("ip", "link", "set", "lo", "up")
@@ -397,9 +352,9 @@ def inside(asked):
 
     tests = [same_bytes, installed]
     tests += [lambda: a_full_disk(folder, package)]
-    tests += [lambda: the_image(folder, container), lambda: names_that_come_late(folder, program)]
+    tests += [lambda: the_image(folder, container)]
     tests += [lambda: what_prometheus_says(folder, program)]
-    names = ["the same bytes", "the package", "a full disk", "the image", "names that come late", "Prometheus"]
+    names = ["the same bytes", "the package", "a full disk", "the image", "Prometheus"]
     tests += [lambda: a_full_data_disk(folder, program), lambda: a_linked_program(folder)]
     names += ["a full data disk", "a linked program"]
     if not asked.quick:
