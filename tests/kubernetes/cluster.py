@@ -9,8 +9,11 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import TypeVar
 
 from manual import blocks
+
+Found = TypeVar("Found")
 
 HERE = Path(__file__).resolve().parent
 REPOSITORY = HERE.parents[1]
@@ -20,6 +23,7 @@ LOGS = REPOSITORY / "target/kubernetes"
 # The host's user that is root in the cluster, as in cluster.sh.
 CLUSTER_ROOT = 100000
 COMMAND_SECONDS_MAX = 400
+ARCHITECTURE = subprocess.check_output(["dpkg", "--print-architecture"], text=True).strip()
 TOOLS = {
     "server-start": "kafka.Kafka",
     "storage": "kafka.tools.StorageTool",
@@ -48,19 +52,25 @@ def running() -> Iterator[None]:
         call(HERE / "cluster.sh", "down")
 
 
-def load_image(name: str, *options: object) -> None:
+def load_image(name: str, *options: object) -> Path:
+    """Returns the archive, which the next image replaces."""
     archive = STATE / "image.tar"
     call(sys.executable, HERE / "image.py", archive, name, *options)
     call(HERE / "cluster.sh", "load", archive)
+    return archive
+
+
+def build_packages() -> Path:
+    """Returns the folder with the packages of the static binary, or of the one in $YAKT."""
+    options = ["--binary", os.environ["YAKT"], "--trial"] if os.environ.get("YAKT") else []
+    call(REPOSITORY / "scripts/package", "--arch", ARCHITECTURE, "--to", STATE / "package", *options)
+    return STATE / "package"
 
 
 def load_yakt() -> str:
     """Loads the packaged image, and returns its name. A binary in $YAKT that is not static gets its libraries."""
     binary = os.environ.get("YAKT")
-    architecture = subprocess.check_output(["dpkg", "--print-architecture"], text=True).strip()
-    options = ["--binary", binary, "--trial"] if binary else []
-    call(REPOSITORY / "scripts/package", "--arch", architecture, "--to", STATE / "package", *options)
-    (image,) = (STATE / "package").glob("*.oci.tar")
+    (image,) = build_packages().glob("*.oci.tar")
     name = f"yakt:{image.name.split('_')[1]}"
     if binary and "INTERP" in subprocess.check_output(["readelf", "--program-headers", binary], text=True):
         load_image(name, "--base", image, "--libraries-of", binary)
@@ -100,6 +110,17 @@ def load_kafka() -> None:
         f"--add={REPOSITORY}/target/compat/libs=opt/kafka/libs",
         f"--add={scripts}=opt/kafka/bin",
     )
+
+
+def section(page_name: str, heading: str) -> list[blocks.Block]:
+    """The blocks below a heading of the manual."""
+    page = REPOSITORY / "docs" / page_name
+    lines = [*page.read_text().splitlines(), "#"]
+    begin = [line.lstrip("#") for line in lines].index(f" {heading}")
+    end = next(number for number in range(begin + 1, len(lines)) if lines[number].startswith("#"))
+    found = [block for block in blocks.read(page) if begin < block.line <= end]
+    assert found, heading
+    return found
 
 
 class Namespace:
@@ -143,13 +164,7 @@ class Namespace:
 
     def follow(self, heading: str, page_name: str = "kubernetes.md") -> None:
         """Carries out a section of the manual. A command must print the lines that the page shows."""
-        page = REPOSITORY / "docs" / page_name
-        lines = [*page.read_text().splitlines(), "#"]
-        begin = [line.lstrip("#") for line in lines].index(f" {heading}")
-        end = next(number for number in range(begin + 1, len(lines)) if lines[number].startswith("#"))
-        section = [block for block in blocks.read(page) if begin < block.line <= end]
-        assert section, heading
-        for block in section:
+        for block in section(page_name, heading):
             if file := block.argument.partition(" adds it to ")[2]:
                 self.add(file, *block.text)
             for command in block.commands():
@@ -158,9 +173,11 @@ class Namespace:
                     assert line.rstrip("…") in output, f"{block.place}: {line} is missing in:\n{output}"
         self.note(heading)
 
-    def wait_until(self, what: str, is_reached: Callable[[], object]) -> None:
-        deadline = time.monotonic() + COMMAND_SECONDS_MAX
-        while not is_reached():
+    def wait_until(self, what: str, find: Callable[[], Found | None], seconds: int = COMMAND_SECONDS_MAX, pause: int = 2) -> Found:
+        """Returns the first result of `find` that is true."""
+        deadline = time.monotonic() + seconds
+        while not (found := find()):
             assert time.monotonic() < deadline, f"timed out: {what}"
             assert STATE.exists(), "the cluster is down"
-            time.sleep(2)
+            time.sleep(pause)
+        return found

@@ -53,6 +53,9 @@ def main() -> None:
     parser.add_argument("archive")
     parser.add_argument("name")
     parser.add_argument("--entrypoint", type=str.split)
+    parser.add_argument("--user")
+    parser.add_argument("--workdir")
+    parser.add_argument("--env", metavar="NAME=VALUE", action="append", default=[])
     parser.add_argument("--base", metavar="ARCHIVE")
     parser.add_argument("--busybox", metavar="PROGRAM")
     parser.add_argument("--add", metavar="SOURCE=TARGET", action="append", default=[])
@@ -63,8 +66,8 @@ def main() -> None:
     layers.append(layer(options))
     config["rootfs"]["diff_ids"].append("sha256:" + hashlib.sha256(layers[-1]).hexdigest())
     config.pop("history", None)
-    if options.entrypoint:
-        config["config"]["Entrypoint"] = options.entrypoint
+    given = {"Entrypoint": options.entrypoint, "User": options.user, "WorkingDir": options.workdir, "Env": options.env}
+    config["config"] |= {key: value for key, value in given.items() if value}
     files = {f"{number}.tar": content for number, content in enumerate(layers)}
     manifest = [{"Config": "config.json", "RepoTags": [options.name], "Layers": list(files)}]
     files |= {"config.json": json.dumps(config).encode(), "manifest.json": json.dumps(manifest).encode()}

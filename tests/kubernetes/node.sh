@@ -46,7 +46,8 @@ current-context: local
 END
   chmod 600 kubeconfig tokens.csv
   start etcd --data-dir etcd --unsafe-no-fsync
-  start kube-apiserver --etcd-servers http://127.0.0.1:2379 --advertise-address $address --secure-port 443 \
+  # The watch cache and WatchList need an etcd that reports the progress of watches. With this one, Strimzi's operator would wait for ever.
+  start kube-apiserver --watch-cache=false --feature-gates WatchList=false --etcd-servers http://127.0.0.1:2379 --advertise-address $address --secure-port 443 \
     --tls-cert-file api.crt --tls-private-key-file api.key --token-auth-file tokens.csv --authorization-mode RBAC \
     --service-account-issuer https://$address --service-account-key-file api.key --service-account-signing-key-file api.key \
     --service-cluster-ip-range $services --kubelet-preferred-address-types InternalIP

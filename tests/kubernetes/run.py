@@ -2,12 +2,10 @@
 
 import argparse
 import json
-import signal
 import sys
-import traceback
-from concurrent.futures import ThreadPoolExecutor
 
 import cluster
+import scenarios
 from cluster import Namespace
 from records import Records
 
@@ -182,27 +180,9 @@ def rollouts(release: Release) -> None:
 SCENARIOS = {it.__name__: it for it in (recovery, resize, upgrade, secured, rollouts)} | {"rollouts-dns-cache": rollouts}
 
 
-def passes(name: str) -> bool:
-    release = Release(name)
-    try:
-        SCENARIOS[name](release)
-    except (AssertionError, LookupError, ValueError):
-        release.note(f"FAILED\n{traceback.format_exc()}{release.run('kubectl get pods', status=None)}")
-        return False
-    release.note("passed")
-    return True
-
-
-def main() -> int:
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-    names = ARGUMENTS.only or list(SCENARIOS)
-    # The end of the cluster ends the commands for which the threads wait.
-    with ThreadPoolExecutor(len(names)) as pool, cluster.running():
-        ARGUMENTS.image = cluster.load_yakt()
-        cluster.load_kafka()
-        results = list(pool.map(passes, names))
-    print(f"{results.count(True)} passed, {results.count(False)} failed")
-    return 0 if all(results) else 1
+def load_images() -> None:
+    ARGUMENTS.image = cluster.load_yakt()
+    cluster.load_kafka()
 
 
 PARSER = argparse.ArgumentParser(prog="scripts/suites/kubernetes")
@@ -210,4 +190,5 @@ PARSER.add_argument("--only", action="append", choices=SCENARIOS)
 PARSER.add_argument("--rollouts", type=int, default=2)
 PARSER.add_argument("--ready-delay", type=int)
 ARGUMENTS = PARSER.parse_args()
-sys.exit(main())
+CHOSEN = {name: SCENARIOS[name] for name in ARGUMENTS.only or SCENARIOS}
+sys.exit(scenarios.run(CHOSEN, Release, load_images, at_once=len(CHOSEN)))
