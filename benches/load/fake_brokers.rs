@@ -198,22 +198,20 @@ async fn send_heartbeats(
     stopped_brokers: StoppedBrokers,
 ) {
     let mut client = None;
-    loop {
-        tokio::time::sleep(HEARTBEAT_INTERVAL / brokers.len() as u32).await;
-        for broker in &brokers {
-            if lock_stopped_brokers(&stopped_brokers).contains(&broker.id) {
-                continue;
-            }
-            if client.is_none() {
-                client = connect_to_leader(&addresses).await;
-            }
-            let Some(connection) = &mut client else { break };
-            let response = connection.call_api(&broker.heartbeat_request()).await;
-            if !response.is_ok_and(|response| response.error_code == 0) {
-                client = None;
-                break;
-            }
-            tokio::time::sleep(HEARTBEAT_INTERVAL / brokers.len() as u32).await;
+    // A pause after each heartbeat would add the timer's delay once for each broker.
+    let mut ticks = tokio::time::interval(HEARTBEAT_INTERVAL / brokers.len() as u32);
+    for broker in brokers.iter().cycle() {
+        ticks.tick().await;
+        if lock_stopped_brokers(&stopped_brokers).contains(&broker.id) {
+            continue;
+        }
+        if client.is_none() {
+            client = connect_to_leader(&addresses).await;
+        }
+        let Some(connection) = &mut client else { continue };
+        let response = connection.call_api(&broker.heartbeat_request()).await;
+        if !response.is_ok_and(|response| response.error_code == 0) {
+            client = None;
         }
     }
 }

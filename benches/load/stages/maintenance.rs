@@ -17,7 +17,7 @@ use crate::stats::median;
 const BROKERS: i32 = 1_000;
 const PARTITIONS: usize = 1_000_000;
 const REQUESTS: usize = 9;
-/// Pause between two checks beside the writes: as many checks as five commands with `--wait` send.
+/// Pause between two checks beside the writes.
 const PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) async fn measure_maintenance_checks(

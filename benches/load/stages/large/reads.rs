@@ -64,7 +64,7 @@ pub(super) async fn measure_reads(
     let work_dir = tempfile::tempdir_in(env.work_dir())?;
     let mut reads = routes::list_route_reads(node, results).await?;
     reads.extend(apis::list_api_reads(node, results).await?);
-    reads.extend(commands::list_command_reads(node, work_dir.path()).await?);
+    reads.extend(commands::list_command_reads(node, work_dir.path()));
     let baseline = measure_read("no read", &Read::Nothing, node, env, work_dir.path()).await?;
     results.record_read(baseline);
     let mut slow_count = 0;
@@ -96,13 +96,17 @@ async fn measure_read(
 ) -> Result<ReadResult> {
     let mut http_reader = HttpReader::connect(&node.http_address).await?;
     let mut kafka_reader = KafkaReader::connect(&node.address).await?;
+    // The writes beside earlier reads have moved the end of the log.
+    let end_offset = node.end_offset().await?.to_string();
+    let with_end = |text: &String| text.replace("{end}", &end_offset);
     let mut read_once = async || match read {
         Read::Nothing => {
             tokio::time::sleep(REPEAT_TIMEOUT).await;
             Ok(None)
         }
         Read::Http { method, path, body } => {
-            Ok(Some(http_reader.send(method, path, body).await?.require_ok()?.body_bytes))
+            let response = http_reader.send(method, &with_end(path), &with_end(body)).await?;
+            Ok(Some(response.require_ok()?.body_bytes))
         }
         Read::Watch => Watcher::connect(&node.http_address).await.map(|_| None),
         Read::Kafka(frame) => kafka_reader.send(frame).await.map(Some),
@@ -110,7 +114,10 @@ async fn measure_read(
             let stats = fetch_whole_log(&node.address, &node.cluster.id, MAX_BYTES).await?;
             Ok(Some(stats.snapshot_transfer.size_bytes + stats.log_transfer.size_bytes))
         }
-        Read::Command(arguments) => run_command(env, arguments, work_dir).await.map(|()| None),
+        Read::Command(arguments) => {
+            let arguments: Vec<_> = arguments.iter().map(with_end).collect();
+            run_command(env, &arguments, work_dir).await.map(|()| None)
+        }
     };
     let allocate = Allocate(node.fake_brokers.broker(0));
     let writes = Canary::start(&node.address, allocate, WRITE_INTERVAL, 0).await;

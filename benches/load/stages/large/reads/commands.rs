@@ -2,8 +2,6 @@
 
 use std::path::Path;
 
-use anyhow::Result;
-
 use super::{NamedRead, Read};
 use crate::stages::large::LargeCluster;
 use crate::stages::topics;
@@ -24,21 +22,16 @@ const COMMANDS: &[&str] = &[
     "backup {kafka} --output {directory}",
 ];
 
-pub(super) async fn list_command_reads(
-    node: &LargeCluster<'_>,
-    work_dir: &Path,
-) -> Result<Vec<NamedRead>> {
-    let end_offset = node.end_offset().await?;
+pub(super) fn list_command_reads(node: &LargeCluster<'_>, work_dir: &Path) -> Vec<NamedRead> {
     let reads = COMMANDS.iter().map(|template| {
         let arguments = template.split(' ').map(|argument| match argument {
             "{kafka}" => node.address.clone(),
             "{http}" => node.http_address.clone(),
             "{name}" => topics::topic_name(0, 0),
-            "{end}" => end_offset.to_string(),
             "{directory}" => work_dir.join("backups").display().to_string(),
             _ => argument.to_owned(),
         });
         (format!("yakt {template}"), Read::Command(arguments.collect()))
     });
-    Ok(reads.collect())
+    reads.collect()
 }

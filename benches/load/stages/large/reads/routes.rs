@@ -74,7 +74,7 @@ pub(super) async fn list_route_reads(
     Ok(reads)
 }
 
-/// The texts that replace placeholders, in the order in which they are replaced.
+/// The texts that replace placeholders, in the order in which they are replaced. `{end}` stays until the read begins.
 async fn placeholder_values(node: &LargeCluster<'_>) -> Result<Vec<(&'static str, String)>> {
     let address = &node.http_address;
     let end_offset = node.end_offset().await?;
@@ -91,6 +91,5 @@ async fn placeholder_values(node: &LargeCluster<'_>) -> Result<Vec<(&'static str
         ("{name}", topics::topic_name(0, 0)),
         ("{incarnation}", incarnation.to_owned()),
         ("{middle}", (end_offset / 2).to_string()),
-        ("{end}", end_offset.to_string()),
     ])
 }
