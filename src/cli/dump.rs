@@ -6,10 +6,11 @@ use clap::Args;
 use serde_json::{Map, Value, json};
 
 use super::stdout_lines::Lines;
+use super::tail::warn_if_log_starts_later;
 use super::{block_on_multi_thread, load_settings};
 use crate::admin::inspect::MetadataSource;
 use crate::features::METADATA_VERSION_MIN;
-use crate::ids::{ConfigKind, Offset, base64};
+use crate::ids::{ConfigKind, Offset, Stamp, base64};
 use crate::records::batch::Batch;
 use crate::records::control::ControlRecord;
 use crate::records::{FieldValue, Record};
@@ -26,7 +27,7 @@ pub(super) struct DumpArgs {
     /// A node's properties file.
     #[arg(short, long, value_name = "FILE", conflicts_with = "at")]
     config: Option<String>,
-    /// Print all retained records of the log instead of the current state.
+    /// Print the records of the log instead of the current state. Running controllers send those since their last snapshot.
     #[arg(long)]
     log: bool,
     /// Client properties file with security settings, as for Kafka's tools; by default those of the node's
@@ -42,8 +43,16 @@ pub(super) fn run_dump(args: &DumpArgs) -> anyhow::Result<()> {
         if location.is_some() { Default::default() } else { load_settings(None, &[])? };
     let command_config = args.command_config.as_deref();
     let mut lines = Lines::new();
-    let mut print_batch =
-        |batch: Batch| batch_json(&batch)?.into_iter().try_for_each(|line| lines.write_line(line));
+    let mut is_first = true;
+    let mut print_batch = |batch: Batch| {
+        if std::mem::take(&mut is_first) && args.log {
+            warn_if_log_starts_later(
+                None,
+                Stamp { offset: batch.base_offset(), time: batch.time() },
+            );
+        }
+        batch_json(&batch)?.into_iter().try_for_each(|line| lines.write_line(line))
+    };
     if args.log
         && let Some(result) =
             MetadataSource::read_stopped_log(location, &local_settings, &mut print_batch)
@@ -67,6 +76,16 @@ pub(super) fn run_dump(args: &DumpArgs) -> anyhow::Result<()> {
             })
         })
     };
+    // The log can be empty, because a snapshot has all its records.
+    if args.log
+        && is_first
+        && let Ok(state) = source.first_state()
+    {
+        warn_if_log_starts_later(
+            None,
+            Stamp { offset: state.end_offset(), time: state.last_time() },
+        );
+    }
     source.close();
     // All readable records are printed before the error.
     lines.flush()?;

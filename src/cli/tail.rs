@@ -291,7 +291,7 @@ fn is_batch_before(batch: &Batch, position: OffsetOrTime) -> bool {
 }
 
 /// Warns if the log begins after the requested start.
-fn warn_if_log_starts_later(start_position: Option<OffsetOrTime>, first_stamp: Stamp) {
+pub(super) fn warn_if_log_starts_later(start_position: Option<OffsetOrTime>, first_stamp: Stamp) {
     let is_earlier = match start_position {
         Some(OffsetOrTime::Time(time)) => time <= first_stamp.time,
         Some(OffsetOrTime::Offset(offset)) => offset < first_stamp.offset,

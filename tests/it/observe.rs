@@ -490,6 +490,23 @@ async fn wrong_directories_clusters_and_permissions_are_refused() {
 }
 
 #[tokio::test]
+async fn dump_of_the_log_warns_of_records_that_only_a_snapshot_has() {
+    let setup = Setup::new();
+    let whole_log = setup.expect(&["dump", "--log"], 0, r#"{"offset":0,"#).await;
+    assert!(!whole_log.contains("no changes before"), "{whole_log}");
+
+    setup.quorum.state().delete_log();
+    let offset = setup.quorum.state().end_offset();
+    let warning = format!("this log has no changes before offset {offset} (");
+    let empty_log = setup.expect(&["dump", "--log"], 0, &warning).await;
+    assert_eq!(empty_log.lines().count(), 1, "{empty_log}");
+
+    setup.quorum.commit(&topic("second"));
+    let later_log = setup.expect(&["dump", "--log"], 0, &format!(r#"{{"offset":{offset},"#)).await;
+    assert_eq!(later_log.matches(&warning).count(), 1, "{later_log}");
+}
+
+#[tokio::test]
 async fn commands_read_from_apache_controllers_and_refuse_to_write() {
     let setup = Setup::new();
     let quorum = &setup.quorum;

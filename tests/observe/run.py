@@ -155,6 +155,16 @@ class ObservedCluster(StockCluster):
             output = self.tool("kafka-configs", f"--alter --entity-type {kind} --entity-name {entity} --add-config {config}")
             assert "Completed updating" in output, output
 
+    def check_log_dump(self) -> None:
+        """The dump has all committed records since the last snapshot, which can be none, and says where it begins."""
+        committed_end = self.get("/v1/quorum")["high_watermark"]
+        output = self.yakt("dump", "--log")
+        warning = re.search(r"no changes before offset (\d+)", output)
+        start = int(warning[1]) if warning else 0
+        offsets = [json.loads(line)["offset"] for line in output.splitlines() if line.startswith("{")]
+        end = start + len(offsets)
+        assert offsets == list(range(start, end)) and end >= committed_end > 0, (committed_end, output)
+
     def check_commands(self) -> None:
         """The commands that read answer, and those that write refuse."""
         size = len(self.brokers)
@@ -163,7 +173,7 @@ class ObservedCluster(StockCluster):
         assert (len(status["brokers"]), len(status["quorum"]["voters"]), status["partitions"]) == (size, size, 4), status
         assert status["observer"]["migration_obstacles"] == [], status
         self.expect_output('"name":"orders"', "dump")
-        self.expect_output('"offset":', "dump", "--log")
+        self.check_log_dump()
         assert self.yakt("diff", self.at_controllers) == ""
         self.expect_output("This is advice", "can-stop", "1", "--wait", "60s")
         rules = self.write("rules", {"large.partitions": "5.."})
