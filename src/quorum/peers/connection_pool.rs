@@ -37,6 +37,12 @@ impl ConnectionPool {
         }
     }
 
+    /// Closes the connections to this node, after another connection to it has failed. A NAT or a firewall that has forgotten one
+    /// connection has probably forgotten these too, and each of them would take a time limit to fail.
+    pub(super) fn close_connections(&self, node: u64) {
+        lock(&self.0).remove(&node);
+    }
+
     /// A connection that can still be used.
     pub(crate) fn take(&self, node: u64) -> Option<PeerConnection> {
         loop {

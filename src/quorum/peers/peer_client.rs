@@ -47,8 +47,16 @@ impl PeerClient {
         self.network.reachability.note_failure(self.target_id, error);
     }
 
-    pub(super) fn unreachable_error(&self, error: &anyhow::Error) -> Unreachable<TypeConfig> {
+    /// Logs the failure of a request, and abandons the connections to the peer.
+    pub(super) fn unreachable_error(&mut self, error: &anyhow::Error) -> Unreachable<TypeConfig> {
         self.note_failure(error);
+        self.abandon_connections(error)
+    }
+
+    /// Makes the next request to the peer use a new connection. Returns the error for openraft.
+    pub(super) fn abandon_connections(&mut self, error: &anyhow::Error) -> Unreachable<TypeConfig> {
+        self.connection = None;
+        self.network.pool.close_connections(self.target_id);
         Unreachable::new(&AnyError::error(format!("{error:#}")))
     }
 

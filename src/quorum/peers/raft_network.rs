@@ -15,13 +15,13 @@ use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use futures::future::{BoxFuture, Either, select};
 use futures::stream::{BoxStream, Stream, StreamExt};
+use openraft::OptionalSend;
 use openraft::error::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use openraft::{AnyError, OptionalSend};
 use rustix::io::Errno;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
@@ -379,7 +379,6 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStrea
 
     /// Closes the connection after an error, because responses may be outstanding.
     fn close(self, error: &anyhow::Error) -> Unreachable<TypeConfig> {
-        self.client.connection = None;
         let cause = error.downcast_ref::<io::Error>();
         let is_dead = cause.and_then(Errno::from_io_error) == Some(Errno::TIMEDOUT);
         if is_dead {
@@ -390,7 +389,7 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStrea
         // The heartbeats tell whether the peer answers.
         let node = self.client.target_id;
         tracing::info!("entries are sent to node {node} again on a new connection: {error:#}");
-        Unreachable::new(&AnyError::error(format!("{error:#}")))
+        self.client.abandon_connections(error)
     }
 
     /// The next response; `None` when all requests have one and no more follow.
@@ -488,14 +487,18 @@ mod tests {
         network.new_heartbeat_client(PEER.node_id, &member).await
     }
 
-    /// One heartbeat as openraft sends it.
-    async fn send_heartbeat(client: &mut PeerClient) -> StreamAppendResult<TypeConfig> {
-        let request = AppendEntriesRequest {
+    fn empty_request() -> AppendEntriesRequest<TypeConfig> {
+        AppendEntriesRequest {
             vote: Vote::new_committed(1, LOCAL.node_id),
             prev_log_id: None,
             entries: Vec::new(),
             leader_commit: None,
-        };
+        }
+    }
+
+    /// One heartbeat as openraft sends it.
+    async fn send_heartbeat(client: &mut PeerClient) -> StreamAppendResult<TypeConfig> {
+        let request = empty_request();
         let time_limit = Duration::from_secs(60);
         let responses =
             client.stream_append(futures::stream::iter([request]), RPCOption::new(time_limit));
@@ -565,5 +568,33 @@ mod tests {
         };
         let (response, _streams) = tokio::join!(send_heartbeat(&mut client), peer);
         assert!(matches!(response, Ok(None)), "{response:?}");
+    }
+
+    /// The pool has two connections, and the peer reads only from a third one.
+    #[tokio::test]
+    async fn overdue_entries_are_not_sent_on_another_connection_of_the_pool() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = client_for_port(listener.local_addr().unwrap().port()).await;
+        let mut silent_streams = Vec::new();
+        for _ in 0..2 {
+            client.network.pool.put_back(PEER.node_id, client.open_connection().await.unwrap());
+            silent_streams.push(listener.accept().await.unwrap());
+        }
+        let mut stream = AppendStream::new(&mut client, futures::stream::empty());
+        stream.send_request(&empty_request()).await.unwrap();
+        stream.close(&EntriesOverdue.into());
+
+        let mut stream = AppendStream::new(&mut client, futures::stream::iter([empty_request()]));
+        let peer = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let correlation = read_correlation_id(&mut stream).await.unwrap();
+            send_response(&mut stream, correlation, AppendEntriesResponse::Success).await;
+            std::future::pending().await
+        };
+        let response = tokio::select! {
+            response = stream.next_response() => response,
+            () = peer => unreachable!(),
+        };
+        assert!(matches!(response, Ok(Some(Ok(None)))), "{response:?}");
     }
 }
