@@ -17,6 +17,7 @@ mod hand_back;
 mod maintenance;
 mod history_source;
 mod list_entries;
+mod log_start;
 mod moves;
 mod observe;
 mod elect;

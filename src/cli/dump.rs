@@ -1,20 +1,21 @@
 //! `yakt dump`: records as lines of JSON, as `kafka-dump-log --cluster-metadata-decoder` names them.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::{Map, Value, json};
 
+use super::log_start::LogStartCheck;
 use super::stdout_lines::Lines;
-use super::tail::warn_if_log_starts_later;
 use super::{block_on_multi_thread, load_settings};
 use crate::admin::inspect::MetadataSource;
 use crate::features::METADATA_VERSION_MIN;
-use crate::ids::{ConfigKind, Offset, Stamp, base64};
+use crate::ids::{ConfigKind, Offset, base64};
 use crate::records::batch::Batch;
 use crate::records::control::ControlRecord;
 use crate::records::{FieldValue, Record};
 use crate::rules::config_keys::is_secret;
+use crate::settings::Settings;
 use crate::text_normalization::{camel_case, capitals};
 
 #[derive(Debug, Args)]
@@ -41,32 +42,50 @@ pub(super) fn run_dump(args: &DumpArgs) -> anyhow::Result<()> {
     let location = args.at.as_deref().or(args.config.as_deref());
     let local_settings =
         if location.is_some() { Default::default() } else { load_settings(None, &[])? };
-    let command_config = args.command_config.as_deref();
     let mut lines = Lines::new();
-    let mut is_first = true;
-    let mut print_batch = |batch: Batch| {
-        if std::mem::take(&mut is_first) && args.log {
-            warn_if_log_starts_later(
-                None,
-                Stamp { offset: batch.base_offset(), time: batch.time() },
-            );
-        }
-        batch_json(&batch)?.into_iter().try_for_each(|line| lines.write_line(line))
-    };
-    if args.log
-        && let Some(result) =
-            MetadataSource::read_stopped_log(location, &local_settings, &mut print_batch)
-    {
-        lines.flush()?;
-        return result;
+    let print = if args.log { print_log } else { print_state };
+    let result = print(location, args.command_config.as_deref(), &local_settings, &mut lines);
+    // All readable records are printed before the error.
+    lines.flush()?;
+    result
+}
+
+fn print_log(
+    location: Option<&str>,
+    command_config: Option<&Path>,
+    local_settings: &Settings,
+    lines: &mut Lines,
+) -> anyhow::Result<()> {
+    let mut log_start = LogStartCheck::new(None);
+    let stopped_result = MetadataSource::read_stopped_log(location, local_settings, &mut |batch| {
+        log_start.note_batch(&batch);
+        print_batch(&batch, lines)
+    });
+    if let Some(snapshot_end) = stopped_result.transpose()? {
+        log_start.check_once(snapshot_end);
+        return Ok(());
     }
-    let source = if args.log {
-        block_on_multi_thread(MetadataSource::open_log(location, command_config, &local_settings))??
-    } else {
-        block_on_multi_thread(MetadataSource::open(location, command_config, &local_settings))??
-    };
-    let result = if args.log || source.is_file() {
-        source.batches(0, &mut |logged| print_batch(logged.batch))
+    let source =
+        block_on_multi_thread(MetadataSource::open_log(location, command_config, local_settings))??;
+    let result = source.batches(0, &mut |logged| {
+        log_start.note_batch(&logged.batch);
+        print_batch(&logged.batch, lines)
+    });
+    let result = result.and_then(|()| log_start.finish(&source));
+    source.close();
+    result
+}
+
+fn print_state(
+    location: Option<&str>,
+    command_config: Option<&Path>,
+    local_settings: &Settings,
+    lines: &mut Lines,
+) -> anyhow::Result<()> {
+    let source =
+        block_on_multi_thread(MetadataSource::open(location, command_config, local_settings))??;
+    let result = if source.is_file() {
+        source.batches(0, &mut |logged| print_batch(&logged.batch, lines))
     } else {
         source.image().and_then(|image| {
             let level = image.features().metadata_version().unwrap_or(METADATA_VERSION_MIN);
@@ -76,20 +95,12 @@ pub(super) fn run_dump(args: &DumpArgs) -> anyhow::Result<()> {
             })
         })
     };
-    // The log can be empty, because a snapshot has all its records.
-    if args.log
-        && is_first
-        && let Ok(state) = source.first_state()
-    {
-        warn_if_log_starts_later(
-            None,
-            Stamp { offset: state.end_offset(), time: state.last_time() },
-        );
-    }
     source.close();
-    // All readable records are printed before the error.
-    lines.flush()?;
     result
+}
+
+fn print_batch(batch: &Batch, lines: &mut Lines) -> anyhow::Result<()> {
+    batch_json(batch)?.into_iter().try_for_each(|line| lines.write_line(line))
 }
 
 fn batch_json(batch: &Batch) -> anyhow::Result<Vec<Value>> {

@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::block_on_multi_thread;
 use super::history_source::{HistorySource, TimeOption, print_warning};
+use super::log_start::LogStartCheck;
 use super::stdout_lines::{Lines, wait_until_closed};
 use crate::admin::inspect::observe::QuorumFollower;
 use crate::admin::inspect::{ChangeQuery, ChangesEnd, MetadataSource, WatchEvent};
@@ -16,7 +17,6 @@ use crate::client::http_client::HttpClient;
 use crate::client::kafka_client::BootstrapControllers;
 use crate::describe::ResourceNames;
 use crate::http::{ChangeFilter, OffsetOrTime, matching_audit_entries};
-use crate::ids::Stamp;
 use crate::image::Image;
 use crate::records::batch::Batch;
 use crate::time_and_random::utc;
@@ -247,23 +247,18 @@ fn tail_log(args: &TailArgs, source: &MetadataSource, printer: &mut Printer) -> 
     let filter = ChangeFilter::from_query(&args.filter.query())?;
     // Records identify topics by id. A file without the beginning of the log does not name all of them.
     let last_image = source.image().unwrap_or_default();
-    let end = Stamp { offset: last_image.end_offset(), time: last_image.last_time() };
+    let end_offset = last_image.end_offset();
     let names = ResourceNames::new(last_image);
     let position = |option: Option<&TimeOption>| {
-        option.map(|option| option.log_position(end.offset)).transpose()
+        option.map(|option| option.log_position(end_offset)).transpose()
     };
     let start_position = position(args.since.as_ref())?;
     let end_position = position(args.until.as_ref().filter(|option| !option.is_now()))?;
     let mut state = source.first_state().ok();
-    let mut is_first = true;
+    let mut log_start = LogStartCheck::new(start_position);
     source.batches(0, &mut |logged| {
         let batch = &logged.batch;
-        if std::mem::take(&mut is_first) {
-            warn_if_log_starts_later(
-                start_position,
-                Stamp { offset: batch.base_offset(), time: batch.time() },
-            );
-        }
+        log_start.note_batch(batch);
         let is_known =
             state.as_ref().is_some_and(|image| image.end_offset() == batch.base_offset());
         if start_position.is_none_or(|bound| !is_batch_before(batch, bound))
@@ -277,32 +272,13 @@ fn tail_log(args: &TailArgs, source: &MetadataSource, printer: &mut Printer) -> 
         state.take_if(|image| is_known && image.apply_batch(batch, &logged.sessionless).is_err());
         Ok(())
     })?;
-    if is_first {
-        warn_if_log_starts_later(start_position, end);
-    }
-    Ok(())
+    log_start.finish(source)
 }
 
 fn is_batch_before(batch: &Batch, position: OffsetOrTime) -> bool {
     match position {
         OffsetOrTime::Offset(offset) => batch.next_offset() <= offset,
         OffsetOrTime::Time(time) => batch.time() < time,
-    }
-}
-
-/// Warns if the log begins after the requested start.
-pub(super) fn warn_if_log_starts_later(start_position: Option<OffsetOrTime>, first_stamp: Stamp) {
-    let is_earlier = match start_position {
-        Some(OffsetOrTime::Time(time)) => time <= first_stamp.time,
-        Some(OffsetOrTime::Offset(offset)) => offset < first_stamp.offset,
-        None => true,
-    };
-    if is_earlier && first_stamp.offset > 0 {
-        print_warning(&format!(
-            "this log has no changes before offset {} ({})",
-            first_stamp.offset,
-            utc(first_stamp.time)
-        ));
     }
 }
 

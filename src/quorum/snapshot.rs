@@ -34,7 +34,7 @@ use super::log::raft_log_storage::RaftLog;
 use super::openraft_types::{LogId, SnapshotMeta, TypeConfig};
 use super::publisher::Publisher;
 use super::skip_stale_batches::StaleBatchFence;
-use crate::ids::Offset;
+use crate::ids::Stamp;
 use crate::image::Image;
 use crate::locks::lock;
 use crate::settings::Settings;
@@ -158,12 +158,13 @@ impl SnapshotStore {
         newest_snapshots.pop().map(|pair| pair.checkpoint.path().to_owned())
     }
 
-    /// The fence, the index of the history, and the end offset of the newest snapshot. Loads no image. Blocks.
-    pub(crate) fn newest_log_position(&self) -> Result<(StaleBatchFence, OffsetIndex, Offset)> {
+    /// The fence, the index of the history, and the end of the newest snapshot. Loads no image. Blocks.
+    pub(crate) fn newest_log_position(&self) -> Result<(StaleBatchFence, OffsetIndex, Stamp)> {
         let Some(newest_snapshot) = self.open_newest()? else { return Ok(Default::default()) };
         let mut raft_state = newest_snapshot.snapshot.read_raft_state()?;
         raft_state.offset_index.remove_below_index(self.history_floor());
-        Ok((raft_state.fence, raft_state.offset_index, raft_state.summary.id.end_offset))
+        let end = Stamp { offset: raft_state.summary.id.end_offset, time: raft_state.summary.time };
+        Ok((raft_state.fence, raft_state.offset_index, end))
     }
 
     /// Removes snapshots that the log does not reach back to, except the newest one: this node stopped when

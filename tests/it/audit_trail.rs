@@ -189,11 +189,9 @@ fn every_command_takes_every_form_of_address() {
             let is_printed = String::from_utf8_lossy(&output.stdout).contains(expected);
             assert!(is_printed && output.stderr.is_empty(), "{args:?} {address}: {output:?}");
         }
-        // A dump over HTTP makes the node write a snapshot, and the log is sent from there on.
         let log = run_yakt(root, &["dump", "--log", address]);
-        let is_whole = log.stdout.starts_with(br#"{"offset":0,"#) && log.stderr.is_empty();
         let has_warning = log.stderr.starts_with(b"yakt: this log has no changes before offset ");
-        assert!(log.status.success() && (is_whole || has_warning), "{address}: {log:?}");
+        assert!(log.status.success() && has_warning, "{address}: {log:?}");
     }
 
     // No other file stands for a node with default settings.

@@ -92,6 +92,20 @@ fn takeover_copies_every_batch() {
 }
 
 #[test]
+fn dump_of_a_stopped_controller_warns_if_only_a_snapshot_has_its_records() {
+    let root = temp_directory();
+    write_properties(root.path());
+    for id in [3000, 3001] {
+        create_kafka_log_dir(root.path(), id, 9, &[NEWEST_SNAPSHOT]);
+    }
+    successful_stdout(yakt_command(root.path(), &TAKE_OVER).output().unwrap());
+    let log = yakt_command(root.path(), &["dump", "--log", "data"]).output().unwrap();
+    let warning = b"yakt: this log has no changes before offset 4962 (";
+    assert!(log.stderr.starts_with(warning), "{log:?}");
+    assert_eq!(successful_stdout(log), "");
+}
+
+#[test]
 fn damaged_source_is_rejected_without_changes() {
     let check = |change: &dyn Fn(&Path, &Path), expected: &str| {
         let root = temp_directory();

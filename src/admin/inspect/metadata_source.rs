@@ -28,7 +28,7 @@ use crate::feed::snapshot_file::SnapshotId;
 use crate::format::bootstrap_checkpoint::LOG_DIRECTORY;
 use crate::format::directory_locks::{LockedDirectory, lock_owner};
 use crate::format::meta_properties::MetaProperties;
-use crate::ids::Offset;
+use crate::ids::{Offset, Stamp};
 use crate::image::Image;
 use crate::quorum::{self, OfflineStore, Quorum};
 use crate::records::batch::Batch;
@@ -166,13 +166,13 @@ impl MetadataSource {
         Quorum::has_log(directory) && lock_owner(directory).is_none()
     }
 
-    /// Passes the batches of a stopped node to `on_batch` without applying them. `None` if this location, as for
-    /// [`Self::open`], is no stopped node. Blocks.
+    /// Passes the batches of a stopped node to `on_batch` without applying them, and returns the end of its newest
+    /// snapshot. `None` if this location, as for [`Self::open`], is no stopped node. Blocks.
     pub(crate) fn read_stopped_log(
         location: Option<&str>,
         local_settings: &Settings,
         on_batch: &mut dyn FnMut(Batch) -> Result<()>,
-    ) -> Option<Result<()>> {
+    ) -> Option<Result<Stamp>> {
         let settings = match location.map(|text| (text, Path::new(text))) {
             None => local_settings.clone(),
             Some((_, path)) if path.is_dir() => directory_settings(path).ok()?,

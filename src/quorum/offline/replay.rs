@@ -50,7 +50,7 @@ impl ReplayedLog {
         skipped_snapshots: Vec<PathBuf>,
         left_out: Option<LeftOutRecords>,
     ) -> Result<Self> {
-        let (_, _, end_offset) = self.snapshots.newest_log_position()?;
+        let end_offset = self.snapshots.newest_log_position()?.2.offset;
         let used_snapshot_end = self.snapshots.last_log_id().map(|_| end_offset);
         let fallback = ReplayFallback { cause, skipped_snapshots, used_snapshot_end, left_out };
         Ok(Self { fallback: Some(fallback), ..self })

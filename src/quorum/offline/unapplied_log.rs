@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 
+use crate::ids::Stamp;
 use crate::quorum::fault_handler::FaultHandler;
 use crate::quorum::log::open_store::LogStoreContents;
 use crate::quorum::log::{store_layout, unreadable_entries};
@@ -16,16 +17,17 @@ use crate::settings::Settings;
 use crate::time_and_random::Clock;
 
 /// Passes the retained batches that are known to be committed to `on_batch`, in order. If the log is damaged, the
-/// error comes after the batches before the damage. Blocks.
+/// error comes after the batches before the damage. Returns the end of the newest snapshot. Blocks.
 pub(crate) fn read_committed_batches(
     settings: &Settings,
     clock: Arc<dyn Clock>,
     on_batch: &mut dyn FnMut(Batch) -> Result<()>,
-) -> Result<()> {
+) -> Result<Stamp> {
     let (contents, snapshots) =
         open_contents(&settings.metadata_log_dir, settings.log_format, clock)?;
     let last_id = contents.log_state.committed_id.max(snapshots.last_log_id());
-    scan_batches(&contents, &snapshots, last_id, on_batch)
+    scan_batches(&contents, &snapshots, last_id, on_batch)?;
+    Ok(snapshots.newest_log_position()?.2)
 }
 
 /// Opens the store and the snapshots for reading. Blocks.
@@ -48,7 +50,8 @@ pub(super) fn scan_batches(
     last_id: Option<LogId>,
     on_batch: &mut dyn FnMut(Batch) -> Result<()>,
 ) -> Result<()> {
-    let (mut fence, offset_index, mut next_offset) = snapshots.newest_log_position()?;
+    let (mut fence, offset_index, Stamp { offset: mut next_offset, .. }) =
+        snapshots.newest_log_position()?;
     let next_index = |id: Option<LogId>| id.map_or(0, |id| id.index + 1);
     let snapshot_end = next_index(snapshots.last_log_id());
     let start = offset_index.first_indexed_batch().map_or(snapshot_end, |batch| batch.entry_index);
