@@ -3,6 +3,7 @@
 //! page reads them there.
 
 pub(crate) mod broker_listeners;
+mod ended_processes;
 pub(crate) mod node_findings;
 pub(crate) mod observer_report;
 pub(crate) mod quorum_metrics;
@@ -16,6 +17,7 @@ pub use crate::ids::close_reason::CloseReason;
 use crate::locks::lock;
 use crate::time_and_random::Ticks;
 use broker_listeners::BrokerListeners;
+use ended_processes::EndedProcesses;
 use node_findings::NodeFindings;
 use quorum_metrics::QuorumMetrics;
 
@@ -57,6 +59,8 @@ pub struct Metrics {
     pub(crate) observer: Mutex<observer_report::ObserverReport>,
     /// Which listeners of brokers accept connections.
     pub(crate) broker_listeners: BrokerListeners,
+    /// The processes of brokers that have ended on a running host.
+    pub(crate) ended_processes: EndedProcesses,
     /// Sync times and round trips.
     pub(crate) quorum: Arc<QuorumMetrics>,
 

@@ -273,9 +273,12 @@ fn start_controller(
         .with_clock_check(move || quorum_clock.is_reliable())
         .with_metrics(Arc::clone(&metrics))
         .with_observers(Arc::clone(fetch_server.observers()));
-    if let Some((queries, logs)) =
-        replica_log_queries::ReplicaLogQueries::new(settings, state_receiver.clone(), &clock)
-    {
+    if let Some((queries, logs)) = replica_log_queries::ReplicaLogQueries::new(
+        settings,
+        state_receiver.clone(),
+        &clock,
+        &metrics,
+    ) {
         controller = controller.with_replica_logs(logs);
         quorum.fault().spawn_vital("the queries of replica logs", queries.run());
     }

@@ -273,8 +273,18 @@ const SEGMENT_BYTES: i32 = 100 * 1024 * 1024;
 
 /// The key that turns off YAKt's rules for partitions without a complete replica.
 pub(crate) const LOG_COMPARISON_KEY: &str = "yakt.log.comparison.enable";
+/// The key that limits how long such a partition waits for a replica that is down.
+const LOG_COMPARISON_WAIT_KEY: &str = "yakt.log.comparison.wait.ms";
+/// Its default is the time limit of an unclean recovery in KIP-966.
+const LOG_COMPARISON_WAIT_MS: i64 = 300_000;
 
 impl Settings {
+    /// `yakt.log.comparison.wait.ms`; `None` if the wait has no limit.
+    pub(crate) fn log_comparison_wait_ms(&self) -> Option<i64> {
+        let given = self.given.get(LOG_COMPARISON_WAIT_KEY).and_then(|it| it.trim().parse().ok());
+        Some(given.unwrap_or(LOG_COMPARISON_WAIT_MS)).filter(|ms| *ms >= 0)
+    }
+
     /// `yakt.log.comparison.enable`: whether elections consider lost directories and compare logs. If not, they are Kafka's.
     pub(crate) fn compares_logs(&self) -> bool {
         self.given

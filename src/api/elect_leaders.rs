@@ -34,7 +34,6 @@ impl WriteRequest for ElectLeadersRequest {
             eligibility: LeaderEligibility::of(ctx).on_request(),
             election_type: parse_election_type(self.election_type)?,
             records: Vec::new(),
-            awaits_logs: false,
         };
         let results = match &self.topic_partitions {
             Some(requested_topics) => requested_topics
@@ -43,7 +42,8 @@ impl WriteRequest for ElectLeadersRequest {
                 .collect::<Result<_, _>>()?,
             None => elections.elect_all_partitions()?,
         };
-        if elections.awaits_logs {
+        if elections.election_type == Election::Unclean && elections.eligibility.has_limited_wait()
+        {
             return Err(logs_are_awaited());
         }
         let response = ElectLeadersResponse::default().with_replica_election_results(results);
@@ -101,8 +101,6 @@ struct RequestedElections<'a> {
     eligibility: LeaderEligibility<'a>,
     election_type: Election,
     records: Vec<Record>,
-    /// Whether an unclean election needs answers of brokers that are expected soon.
-    awaits_logs: bool,
 }
 
 impl RequestedElections<'_> {
@@ -162,8 +160,6 @@ impl RequestedElections<'_> {
             return Err(Refusal::new(ResponseError::ElectionNotNeeded, text));
         }
         let partition = view.to_owned();
-        self.awaits_logs |=
-            self.election_type == Election::Unclean && self.eligibility.awaits_logs(&partition);
         let record = self.eligibility.change(view.topic(), &partition, |change| {
             change.election = self.election_type;
         });

@@ -17,6 +17,9 @@ const INTERNAL_TOPICS_INTERVAL_MS: i64 = 5_000;
 /// How often the partitions of demoted and returning brokers are checked, while there are such brokers.
 const DEMOTIONS_INTERVAL_MS: i64 = 500;
 
+/// How often partitions without a leader are checked while one of them waits for a replica until a time limit.
+const LIMITED_WAIT_INTERVAL_MS: i64 = 500;
+
 /// A task that is due. Tasks that go through all partitions continue where the last run ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DueTask {
@@ -68,6 +71,8 @@ pub(super) struct TaskSchedule {
     next_leaderless_election: Option<(Ticks, PartitionCursor)>,
     /// Whether that task begins again when it has reached the last partition.
     should_repeat_leaderless_election: bool,
+    /// When that task is requested again, because the wait of an election may have ended.
+    next_wait_check: Option<Ticks>,
     /// Whether a broker was unfenced in this step.
     has_unfenced_broker: bool,
     /// Due only while a broker is demoted or returning.
@@ -106,6 +111,7 @@ impl TaskSchedule {
             internal_topics_task: PeriodicTask::new(INTERNAL_TOPICS_INTERVAL_MS, now),
             no_op_task: PeriodicTask::new(settings.metadata_max_idle_interval_ms, now),
             should_repeat_leaderless_election: false,
+            next_wait_check: None,
             has_unfenced_broker: false,
         }
     }
@@ -129,6 +135,11 @@ impl TaskSchedule {
         let (_, cursor) =
             self.next_leaderless_election.get_or_insert_with(|| (now, PartitionCursor::default()));
         self.should_repeat_leaderless_election |= *cursor != PartitionCursor::default();
+    }
+
+    /// Notes that an election waits for a replica until a time limit.
+    pub(super) fn note_limited_wait(&mut self, now: Ticks) {
+        self.next_wait_check = Some(now.plus_ms(LIMITED_WAIT_INTERVAL_MS));
     }
 
     /// The task that a step runs at its end if it unfenced a broker, so that all elections are in one batch,
@@ -202,6 +213,7 @@ impl TaskSchedule {
             self.leader_balance_task.next_due_time(),
             self.unclean_election_task.next_due_time(),
             self.next_leaderless_election.map(|(due_at, _)| due_at),
+            self.next_wait_check,
             self.next_demotion_check.map(|(due_at, _)| due_at),
         ];
         let scans = scans.into_iter().filter(|_| may_scan);
@@ -231,6 +243,9 @@ impl TaskSchedule {
     }
 
     fn take_due_scan(&mut self, now: Ticks) -> Option<DueTask> {
+        if self.next_wait_check.take_if(|due_at| *due_at <= now).is_some() {
+            self.request_leaderless_elections(now);
+        }
         if let Some(due_task) = self.take_due_leaderless_election(now) {
             return Some(due_task);
         }

@@ -1,13 +1,9 @@
-//! Asks a stock broker for the end and the last leader epoch of logs whose partitions have no leader.
+//! Asks a stock broker for the offsets and epochs of logs whose partitions have no leader.
 //!
-//! ListOffsets with the debugging replica id gives the end, but with the epoch of the partition. OffsetForLeaderEpoch is
-//! answered only by leaders. A consumer's Fetch is answered by any replica, and compares its `last_fetched_epoch` with the
-//! log: the response has a diverging epoch if the log has this epoch or a later one, and otherwise OFFSET_OUT_OF_RANGE
-//! (`Partition.readRecords`, 3.9.2 and 4.4.0). A binary search gives the last epoch. No response contains records, since
-//! the fetch offset is beyond every log.
+//! ListOffsets with the debugging replica id gives the end of a log, but with the epoch of the partition. The epochs come
+//! from Fetch requests, which `rules/replica_logs/log_search.rs` chooses. No response contains records.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 use anyhow::{Result, ensure};
 use kafka_protocol::error::ResponseError;
@@ -19,52 +15,58 @@ use crate::api::message_schemas::{FETCH_RESPONSE, LIST_OFFSETS_RESPONSE};
 use crate::client::broker_client::BrokerConnector;
 use crate::client::broker_requests::{check_identity, send_checked};
 use crate::client::kafka_client::KafkaClient;
-use crate::ids::{BrokerId, Epoch};
+use crate::ids::BrokerId;
 use crate::image::{BrokerRegistration, Image};
-use crate::rules::replica_logs::{LogAnswer, LogQuery, ReplicaLogEnd};
+use crate::rules::replica_logs::log_search::{DivergingEpoch, LogSearch};
+use crate::rules::replica_logs::{LogQuery, QueryFailure, QueryResult};
 
 const LIST_OFFSETS_VERSION: i16 = 6;
 /// The first version with topic ids. A broker of another cluster does not know them.
 const FETCH_VERSION: i16 = 13;
 const DEBUGGING_REPLICA_ID: BrokerId = BrokerId(-2);
 const LATEST_TIMESTAMP: i64 = -1;
+const EARLIEST_TIMESTAMP: i64 = -2;
 /// Most partitions in one request.
 const PARTITIONS_PER_REQUEST_MAX: usize = 5_000;
 
-/// One answer for each query, in their order. The queries of a topic must be consecutive.
+/// The search in one log, or the reason why it has ended without a result.
+type Search = (LogQuery, Result<LogSearch, QueryFailure>);
+
+/// One result for each query, in their order. The queries of a topic must be consecutive.
 pub(super) async fn query_logs(
     connector: &BrokerConnector,
     image: &Image,
     broker: &BrokerRegistration,
     queries: &[LogQuery],
-) -> Vec<LogAnswer> {
-    let mut answers = Vec::with_capacity(queries.len());
+) -> Vec<QueryResult> {
+    let mut results = Vec::with_capacity(queries.len());
     let failure = match connect(connector, broker).await {
         Err(failure) => failure,
-        Ok(mut client) => match query_in_parts(&mut client, image, queries, &mut answers).await {
-            Ok(()) => return answers,
-            Err(error) => LogAnswer::Failed(format!("{error:#}").into()),
+        Ok(mut client) => match query_in_parts(&mut client, image, queries, &mut results).await {
+            Ok(()) => return results,
+            Err(error) => QueryFailure::failed(format!("{error:#}")),
         },
     };
-    answers.resize(queries.len(), failure);
-    answers
+    results.resize(queries.len(), Err(failure));
+    results
 }
 
 async fn connect(
     connector: &BrokerConnector,
     broker: &BrokerRegistration,
-) -> Result<KafkaClient, LogAnswer> {
-    let failed = |error: anyhow::Error| LogAnswer::Failed(format!("{error:#}").into());
+) -> Result<KafkaClient, QueryFailure> {
+    let failed = |error: anyhow::Error| QueryFailure::failed(format!("{error:#}"));
     let security = connector.security().await.map_err(failed)?;
     if let Err(error) = connector.find_listener(&broker.end_points, &security) {
-        return Err(LogAnswer::Refused(format!("{error:#}").into()));
+        return Err(QueryFailure::refused(format!("{error:#}")));
     }
     let mut client = connector.connect(&broker.end_points, &security).await.map_err(failed)?;
     if check_identity(&mut client, broker.id).await.map_err(failed)? {
         Ok(client)
     } else {
-        let reason = "the controller's principal needs DescribeConfigs on the cluster";
-        Err(LogAnswer::Refused(reason.into()))
+        Err(QueryFailure::refused(
+            "the controller's principal needs DescribeConfigs on the cluster",
+        ))
     }
 }
 
@@ -72,65 +74,38 @@ async fn query_in_parts(
     client: &mut KafkaClient,
     image: &Image,
     queries: &[LogQuery],
-    answers: &mut Vec<LogAnswer>,
+    results: &mut Vec<QueryResult>,
 ) -> Result<()> {
     for part in queries.chunks(PARTITIONS_PER_REQUEST_MAX) {
-        let mut searches = list_end_offsets(client, image, part).await?;
-        // Each round halves the ranges, so there are at most 32.
-        while searches.iter().any(EpochSearch::is_open) {
-            fetch_epochs(client, &mut searches).await?;
-        }
-        answers.extend(searches.into_iter().map(|search| search.answer));
+        let ends = list_offsets(client, image, part, LATEST_TIMESTAMP).await?;
+        let begin = |(query, end): (&LogQuery, Result<i64, _>)| {
+            (*query, end.map(|end| LogSearch::new(query, end)))
+        };
+        let mut searches: Vec<Search> = part.iter().zip(ends).map(begin).collect();
+        while fetch_epochs(client, &mut searches).await? {}
+        list_start_offsets(client, image, &mut searches).await?;
+        results.extend(searches.into_iter().map(|(_, search)| search.map(LogSearch::into_log)));
     }
     Ok(())
 }
 
-/// The search for the last epoch of one log.
-struct EpochSearch {
-    query: LogQuery,
-    /// With the highest epoch that the log is known to reach.
-    answer: LogAnswer,
-    /// The epochs that are not decided yet.
-    epochs: Range<Epoch>,
-}
-
-impl EpochSearch {
-    fn is_open(&self) -> bool {
-        matches!(self.answer, LogAnswer::End(_)) && !self.epochs.is_empty()
-    }
-
-    fn probed_epoch(&self) -> Epoch {
-        self.epochs.start + (self.epochs.end - self.epochs.start) / 2
-    }
-
-    /// Applies the response for the probed epoch: an error code and the end offset of the diverging epoch.
-    fn narrow(&mut self, response: Option<(i16, i64)>) {
-        let epoch = self.probed_epoch();
-        let LogAnswer::End(end) = &mut self.answer else { return };
-        match response.map(|(code, offset)| (ResponseError::try_from_code(code), offset)) {
-            Some((None, 0..)) => {
-                end.epoch = Some(epoch);
-                self.epochs.start = epoch + 1;
-            }
-            Some((Some(ResponseError::OffsetOutOfRange), _)) => self.epochs.end = epoch,
-            Some((Some(error), _)) => self.answer = partition_error(error),
-            Some((None, _)) | None => self.answer = incomplete_response(),
-        }
-    }
-}
-
-async fn list_end_offsets(
+/// The offset of each query at this special timestamp.
+async fn list_offsets(
     client: &mut KafkaClient,
     image: &Image,
     queries: &[LogQuery],
-) -> Result<Vec<EpochSearch>> {
+    timestamp: i64,
+) -> Result<Vec<Result<i64, QueryFailure>>> {
+    if queries.is_empty() {
+        return Ok(Vec::new());
+    }
     let name = |query: &LogQuery| image.topic(query.topic_id).map_or("", |topic| topic.name());
     let topics = queries.chunk_by(|a, b| a.topic_id == b.topic_id).map(|queries| {
         let partitions = queries.iter().map(|query| {
             ListOffsetsPartition::default()
                 .with_partition_index(query.index)
                 .with_current_leader_epoch(query.leader_epoch)
-                .with_timestamp(LATEST_TIMESTAMP)
+                .with_timestamp(timestamp)
         });
         ListOffsetsTopic::default()
             .with_name(TopicName(name(&queries[0]).to_owned().into()))
@@ -144,63 +119,105 @@ async fn list_end_offsets(
     let mut results = BTreeMap::new();
     for topic in &response.topics {
         for it in &topic.partitions {
-            results.insert((topic.name.as_str(), it.partition_index), (it.error_code, it.offset));
+            let result = (ResponseError::try_from_code(it.error_code), it.offset);
+            results.insert((topic.name.as_str(), it.partition_index), result);
         }
     }
-    let search = |query: &LogQuery| {
-        let result = results.get(&(name(query), query.index));
-        let answer = match result.map(|it| (ResponseError::try_from_code(it.0), it.1)) {
-            Some((None, offset @ 0..)) => LogAnswer::End(ReplicaLogEnd { epoch: None, offset }),
-            Some((Some(error), _)) => partition_error(error),
-            Some((None, _)) | None => incomplete_response(),
-        };
-        // The current epoch has no leader and so no records. At least one Fetch is sent, which checks the topic id.
-        EpochSearch { query: *query, answer, epochs: 0..query.leader_epoch.max(1) }
+    let offset = |query: &LogQuery| match results.get(&(name(query), query.index)).copied() {
+        Some((None, offset @ 0..)) => Ok(offset),
+        Some((Some(error), _)) => Err(partition_error(error)),
+        Some((None, _)) | None => Err(incomplete_response()),
     };
-    Ok(queries.iter().map(search).collect())
+    Ok(queries.iter().map(offset).collect())
 }
 
-/// One round of all open searches.
-async fn fetch_epochs(client: &mut KafkaClient, searches: &mut [EpochSearch]) -> Result<()> {
-    let open_searches: Vec<&mut EpochSearch> =
-        searches.iter_mut().filter(|search| search.is_open()).collect();
-    let mut topics = Vec::new();
-    for searches in open_searches.chunk_by(|a, b| a.query.topic_id == b.query.topic_id) {
-        let partitions = searches.iter().map(|search| {
-            FetchPartition::default()
-                .with_partition(search.query.index)
-                .with_current_leader_epoch(search.query.leader_epoch)
-                .with_fetch_offset(i64::MAX)
-                .with_last_fetched_epoch(search.probed_epoch())
-        });
-        let topic = FetchTopic::default().with_topic_id(searches[0].query.topic_id);
-        topics.push(topic.with_partitions(partitions.collect()));
+/// One round of all open searches. Returns `false` if there are none.
+async fn fetch_epochs(client: &mut KafkaClient, searches: &mut [Search]) -> Result<bool> {
+    let open_searches: Vec<_> = searches
+        .iter_mut()
+        .filter_map(|(query, search)| Some((*query, search.as_ref().ok()?.next_epoch()?, search)))
+        .collect();
+    if open_searches.is_empty() {
+        return Ok(false);
     }
-    let request = FetchRequest::default().with_max_bytes(1).with_topics(topics);
+    let topics = open_searches.chunk_by(|a, b| a.0.topic_id == b.0.topic_id).map(|searches| {
+        let partitions = searches.iter().map(|(query, epoch, _)| {
+            FetchPartition::default()
+                .with_partition(query.index)
+                .with_current_leader_epoch(query.leader_epoch)
+                .with_fetch_offset(i64::MAX)
+                .with_last_fetched_epoch(*epoch)
+        });
+        FetchTopic::default()
+            .with_topic_id(searches[0].0.topic_id)
+            .with_partitions(partitions.collect())
+    });
+    let request = FetchRequest::default().with_max_bytes(1).with_topics(topics.collect());
     let response = send_checked(client, &FETCH_RESPONSE, FETCH_VERSION, &request).await?;
     ensure!(response.error_code == 0, "Fetch failed with error code {}", response.error_code);
     let mut results = BTreeMap::new();
     for topic in &response.responses {
         for it in &topic.partitions {
-            let result = (it.error_code, it.diverging_epoch.end_offset);
+            let diverging_epoch = DivergingEpoch {
+                epoch: it.diverging_epoch.epoch,
+                end_offset: it.diverging_epoch.end_offset,
+                log_start_offset: it.log_start_offset,
+            };
+            let result = (ResponseError::try_from_code(it.error_code), diverging_epoch);
             results.insert((topic.topic_id, it.partition_index), result);
         }
     }
-    for search in open_searches {
-        search.narrow(results.get(&(search.query.topic_id, search.query.index)).copied());
+    for (query, _, search) in open_searches {
+        let result = match results.get(&(query.topic_id, query.index)).copied() {
+            Some((None, it)) if it.end_offset >= 0 => Ok(Some(it)),
+            Some((Some(ResponseError::OffsetOutOfRange), _)) => Ok(None),
+            Some((Some(error), _)) => Err(partition_error(error)),
+            Some((None, _)) | None => Err(incomplete_response()),
+        };
+        continue_search(search, result, LogSearch::note_response);
+    }
+    Ok(true)
+}
+
+async fn list_start_offsets(
+    client: &mut KafkaClient,
+    image: &Image,
+    searches: &mut [Search],
+) -> Result<()> {
+    let (queries, searches): (Vec<LogQuery>, Vec<_>) = searches
+        .iter_mut()
+        .filter(|(_, search)| search.as_ref().is_ok_and(LogSearch::needs_start_offset))
+        .map(|(query, search)| (*query, search))
+        .unzip();
+    let starts = list_offsets(client, image, &queries, EARLIEST_TIMESTAMP).await?;
+    for (search, start) in searches.into_iter().zip(starts) {
+        continue_search(search, start, LogSearch::note_start_offset);
     }
     Ok(())
 }
 
-fn partition_error(error: ResponseError) -> LogAnswer {
-    match error {
-        ResponseError::TopicAuthorizationFailed => {
-            LogAnswer::Refused("the controller's principal needs Read on the topic".into())
-        }
-        error => LogAnswer::NotReady(format!("it responds with {error}").into()),
+/// Passes a response to the search, or ends it with the failure.
+fn continue_search<T>(
+    search: &mut Result<LogSearch, QueryFailure>,
+    response: Result<T, QueryFailure>,
+    note: fn(&mut LogSearch, T),
+) {
+    match (search.as_mut(), response) {
+        (Ok(search), Ok(value)) => note(search, value),
+        (Ok(_), Err(failure)) => *search = Err(failure),
+        (Err(_), _) => {}
     }
 }
 
-fn incomplete_response() -> LogAnswer {
-    LogAnswer::Failed("its response lacks the partition or its offset".into())
+fn partition_error(error: ResponseError) -> QueryFailure {
+    match error {
+        ResponseError::TopicAuthorizationFailed => {
+            QueryFailure::refused("the controller's principal needs Read on the topic")
+        }
+        error => QueryFailure::failed(format!("it responds with {error}")),
+    }
+}
+
+fn incomplete_response() -> QueryFailure {
+    QueryFailure::failed("its response lacks the partition or its offset")
 }

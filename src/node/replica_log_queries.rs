@@ -17,7 +17,9 @@ use crate::controller::large_reads::LargeReadQueue;
 use crate::feed::PublishedState;
 use crate::ids::{BrokerId, Offset};
 use crate::image::Image;
-use crate::rules::replica_logs::{IsrExits, LogAnswer, LogQuery, ReplicaLogs};
+use crate::metrics::Metrics;
+use crate::rules::replica_logs::isr_history::IsrHistory;
+use crate::rules::replica_logs::{LogQuery, QueryResult, ReplicaLogs};
 use crate::settings::Settings;
 use crate::sockets::open_files::OpenFileBudget;
 use crate::time_and_random::Clock;
@@ -25,11 +27,13 @@ use crate::time_and_random::Clock;
 /// The shortest pause between two searches for due queries.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
 /// The same for searches of the metadata log.
-const HISTORY_INTERVAL: Duration = Duration::from_secs(1);
+const HISTORY_INTERVAL: Duration = Duration::from_millis(250);
 /// A pause is at least this many times as long as the search before it.
 const PAUSE_FACTOR: u32 = 4;
 /// Most records of the metadata log that are searched for changes of ISRs. An idle cluster writes them in three days.
 const HISTORY_RECORDS_MAX: Offset = 500_000;
+/// So many more are searched for each offline partition, since an outage of many partitions writes many records.
+const HISTORY_RECORDS_PER_PARTITION: Offset = 8;
 const HISTORY_BYTES_PER_READ: usize = 1 << 20;
 
 /// The task, with the channel to the controller.
@@ -37,11 +41,12 @@ pub(super) struct ReplicaLogQueries {
     connector: BrokerConnector,
     published: watch::Receiver<Arc<PublishedState>>,
     clock: Arc<dyn Clock>,
+    metrics: Arc<Metrics>,
     logs: watch::Sender<Arc<ReplicaLogs>>,
 }
 
 /// The answers of a broker, with the image from which its queries were made.
-type BrokerResult = (Image, BrokerId, Vec<(LogQuery, LogAnswer)>);
+type BrokerResult = (Image, BrokerId, Vec<(LogQuery, QueryResult)>);
 
 impl ReplicaLogQueries {
     /// The task and its results. `None` if the settings allow no queries.
@@ -49,11 +54,13 @@ impl ReplicaLogQueries {
         settings: &Arc<Settings>,
         published: watch::Receiver<Arc<PublishedState>>,
         clock: &Arc<dyn Clock>,
+        metrics: &Arc<Metrics>,
     ) -> Option<(Self, watch::Receiver<Arc<ReplicaLogs>>)> {
         let connector =
             BrokerConnector::from_settings(settings).filter(|_| settings.compares_logs())?;
         let (logs, receiver) = watch::channel(Arc::default());
-        Some((Self { connector, published, clock: Arc::clone(clock), logs }, receiver))
+        let (clock, metrics) = (Arc::clone(clock), Arc::clone(metrics));
+        Some((Self { connector, published, clock, metrics, logs }, receiver))
     }
 
     /// Runs as long as the node does.
@@ -101,16 +108,14 @@ impl ReplicaLogQueries {
         (image, id, queries.into_iter().zip(answers).collect())
     }
 
-    async fn store(&self, (image, broker, answers): BrokerResult) {
-        let failure = answers.iter().find_map(|(_, answer)| match answer {
-            LogAnswer::Failed(reason) | LogAnswer::Refused(reason) => Some(Arc::clone(reason)),
-            LogAnswer::End(_) | LogAnswer::NotReady(_) => None,
-        });
+    async fn store(&self, (image, broker, results): BrokerResult) {
         let (mut logs, now) = (ReplicaLogs::clone(&self.logs.borrow()), self.clock.ticks());
-        let was_unavailable = failure.is_some() && logs.is_unavailable(broker);
-        let task = spawn_blocking(move || (logs.add_answers(&image, broker, answers, now), logs));
-        let Ok((has_changed, mut logs)) = task.await else { return };
-        if let Some(reason) = failure.filter(|_| !was_unavailable && logs.is_unavailable(broker)) {
+        let task = spawn_blocking(move || {
+            let was_unavailable = logs.unavailability(broker).is_some();
+            (logs.add_results(&image, broker, results, now), was_unavailable, logs)
+        });
+        let Ok((has_changed, was_unavailable, mut logs)) = task.await else { return };
+        if let Some(reason) = logs.unavailability(broker).filter(|_| !was_unavailable) {
             tracing::warn!(
                 broker = broker.0,
                 %reason,
@@ -118,22 +123,27 @@ impl ReplicaLogQueries {
             );
         }
         self.logs.send_if_modified(|current| {
-            logs.isr_exits = Arc::clone(&current.isr_exits);
+            logs.history = Arc::clone(&current.history);
             *current = Arc::new(logs);
             has_changed
         });
     }
 
-    /// Finds out when the replicas of offline partitions left their ISRs.
+    /// Keeps the history of the offline partitions up to date. A change makes the controller decide their elections again.
     async fn search_history(&self) {
         let queue = LargeReadQueue::new("isr-history");
         loop {
             let began = Instant::now();
             if let Some(state) = self.state_with_offline_partitions() {
-                let known_exits = Arc::clone(&self.logs.borrow().isr_exits);
-                let search = queue.run(move || find_isr_exits(&state, &known_exits));
-                if let Ok(Some(exits)) = search.await {
-                    self.logs.send_modify(|logs| Arc::make_mut(logs).isr_exits = Arc::new(exits));
+                let known_history = Arc::clone(&self.logs.borrow().history);
+                let search = queue.run(move || update_history(&state, &known_history));
+                if let Ok(Some((mut history, has_changed))) = search.await {
+                    let has_new_ends =
+                        history.set_ended_processes(self.metrics.ended_processes.all());
+                    self.logs.send_if_modified(|logs| {
+                        Arc::make_mut(logs).history = Arc::new(history);
+                        has_changed || has_new_ends
+                    });
                 }
             }
             sleep(HISTORY_INTERVAL.max(began.elapsed() * PAUSE_FACTOR)).await;
@@ -149,19 +159,26 @@ impl ReplicaLogQueries {
     }
 }
 
-/// `None` if the known exits cover all offline partitions, or if the log cannot be read now.
-fn find_isr_exits(state: &PublishedState, known_exits: &IsrExits) -> Option<IsrExits> {
-    let mut exits = IsrExits::of(&state.image);
-    if known_exits.covers(&exits) {
-        return None;
-    }
-    let mut offset = state.log_start().max(state.log.end() - HISTORY_RECORDS_MAX);
-    while offset < state.log.end() {
-        let batches = state.log.slice(offset, HISTORY_BYTES_PER_READ).ok()?;
-        offset = batches.last()?.next_offset();
-        for batch in batches.iter().filter(|batch| !batch.is_control()) {
-            batch.decode().ok()?.iter().for_each(|record| exits.note(record, batch.time()));
+/// The history up to this state, and whether it has changed for an election. `None` if the log cannot be read now.
+fn update_history(
+    state: &PublishedState,
+    known_history: &IsrHistory,
+) -> Option<(IsrHistory, bool)> {
+    let offline_count = state.image.counts().leaderless as Offset;
+    let records_max = HISTORY_RECORDS_MAX + HISTORY_RECORDS_PER_PARTITION * offline_count;
+    let start_offset = state.log_start().max(state.log.end() - records_max);
+    let can_continue =
+        known_history.end_offset() >= start_offset && known_history.covers(&state.image);
+    let (mut history, mut has_changed) = match can_continue {
+        true => (known_history.clone(), false),
+        false => (IsrHistory::new(&state.image, start_offset), true),
+    };
+    while history.end_offset() < state.log.end() {
+        let batches = state.log.slice(history.end_offset(), HISTORY_BYTES_PER_READ).ok()?;
+        batches.first()?;
+        for batch in &batches {
+            has_changed |= history.add_batch(batch);
         }
     }
-    Some(exits)
+    Some((history, has_changed))
 }

@@ -171,7 +171,7 @@ impl BrokerChangePlan {
         is_clean: bool,
     ) -> Self {
         let (broker, epoch) = (record.broker_id, record.broker_epoch);
-        let tracks_shutdowns = ctx.image.features().elr_enabled() || can_compare_logs(ctx);
+        let tracks_shutdowns = ctx.image.features().elr_enabled() || ctx.settings.compares_logs();
         let has_only_new_dirs = ctx.settings.compares_logs()
             && ctx.image.broker(broker).is_some_and(|previous| {
                 !previous.log_dirs.is_empty()
@@ -278,7 +278,7 @@ impl BrokerChangePlan {
                 change.recovering = true;
             } else if partition.leader == Some(self.broker)
                 && change.election != Election::Unclean
-                && can_compare_logs(ctx)
+                && ctx.settings.compares_logs()
             {
                 // A leader is complete, but it reports the end of its recovery only when a follower joins its ISR.
                 change.recovering = false;
@@ -309,10 +309,6 @@ impl BrokerChangePlan {
         }
         PlanSlice { records, live: soft_state_changes, next: None }
     }
-}
-
-fn can_compare_logs(ctx: &DecisionContext<'_>) -> bool {
-    ctx.settings.compares_logs() && ctx.soft_state.replica_logs.is_some()
 }
 
 impl PlanKind {

@@ -6,7 +6,7 @@ use std::cell::{Cell, OnceCell};
 use super::configs::{ConfigLayers, overrides};
 use super::maintenance::demotions::Demotions;
 use super::maintenance::{broker_reliability, protected_replicas};
-use super::offline_partitions::{Candidates, UncleanElection};
+use super::offline_partitions::{Candidates, ElectionOutcome, UncleanElection};
 use super::partition_change::{AddedRules, Election, ElectionContext, PartitionChange};
 use super::placement::directory_of;
 use super::{DecisionContext, reassignment};
@@ -28,6 +28,8 @@ pub struct LeaderEligibility<'a> {
     /// Whether an ElectLeaders request asks for the elections.
     is_requested: bool,
     compares_logs: bool,
+    /// Whether one of the elections so far waits until a time limit.
+    has_limited_wait: Cell<bool>,
     /// Whether brokers and directories that wait for their removal from ISRs can still lead.
     should_ignore_plans: bool,
     /// The configuration layers below the topics, read when a first partition needs them.
@@ -59,6 +61,7 @@ impl<'a> LeaderEligibility<'a> {
             chosen_broker: None,
             is_requested: false,
             compares_logs: ctx.settings.compares_logs(),
+            has_limited_wait: Cell::new(false),
             should_ignore_plans: false,
             config_layers: OnceCell::new(),
             last_topic: Cell::new(None),
@@ -96,9 +99,15 @@ impl<'a> LeaderEligibility<'a> {
         self
     }
 
-    /// Whether an unclean election of this partition without a leader has to wait for the answers of brokers.
-    pub(crate) fn awaits_logs(&self, partition: &Partition) -> bool {
-        self.compares_logs && Candidates::of(self.ctx, self, partition).awaits_answers()
+    /// Elects Kafka's choice without a comparison of logs.
+    pub(super) fn without_comparison(mut self) -> Self {
+        self.compares_logs = false;
+        self
+    }
+
+    /// Whether one of the elections so far waits for replicas until a time limit, so that it must be decided again.
+    pub(crate) fn has_limited_wait(&self) -> bool {
+        self.has_limited_wait.get()
     }
 
     /// The record for a change of a partition of this topic, or `None` if nothing changes. `edit` sets the
@@ -118,9 +127,16 @@ impl<'a> LeaderEligibility<'a> {
             Election::Unclean => UncleanElection::Configured,
             _ => UncleanElection::Forbidden,
         };
-        let choose_leader = |target: &Partition| match self.chosen_broker {
-            Some(broker) => self.is_running(broker, target).then_some(broker),
-            None => Candidates::of(self.ctx, self, target).choose_leader(unclean),
+        let choose_leader = |target: &Partition, kafkas_choice| {
+            if let Some(broker) = self.chosen_broker {
+                return self.is_running(broker, target).then_some(broker);
+            }
+            match Candidates::of(self.ctx, self, target).elect(kafkas_choice, unclean) {
+                ElectionOutcome::Leader(broker) => return Some(broker),
+                ElectionOutcome::LimitedWait(_) => self.has_limited_wait.set(true),
+                ElectionOutcome::UnlimitedWait(_) => {}
+            }
+            None
         };
         let has_choice =
             self.chosen_broker.is_some() || (self.compares_logs && change.replicas.len() > 1);
@@ -131,11 +147,9 @@ impl<'a> LeaderEligibility<'a> {
             is_stalled: &|broker| broker_reliability::is_metadata_stalled(self.ctx, broker),
             choose_leader: if has_choice { Some(&choose_leader) } else { None },
         };
-        let is_marked = |broker| partition.directory(broker) == Some(directory::REPLACED);
         let acceptable = |broker| {
             self.chosen_broker.is_none_or(|chosen| chosen == broker)
                 && self.is_running(broker, partition)
-                && !(has_choice && is_marked(broker))
         };
         let ctx = ElectionContext {
             metadata_version: self.metadata_version,

@@ -33,6 +33,8 @@ const SENTINEL_OFFSET_MIN: Offset = 1 << 50;
 /// The state of the brokers that the records do not contain.
 #[derive(Clone, Debug, Default)]
 pub struct LeaderSoftState {
+    /// When this node became the leader.
+    began_at: Option<Ticks>,
     brokers: BTreeMap<BrokerId, BrokerSession>,
     /// Every broker with a session, the longest silent first. Times are as in [`BrokerSession::session_contact_at`].
     contact_times: BTreeSet<(Ticks, BrokerId)>,
@@ -102,7 +104,7 @@ impl LeaderSoftState {
     /// brokers that lead partitions: the previous leader failed while it was unfencing them, and if they
     /// failed too, their new session must expire.
     pub fn begin(image: &Image, now: Ticks) -> Self {
-        let mut state = Self::default();
+        let mut state = Self { began_at: Some(now), ..Self::default() };
         for broker in image.brokers().filter(|broker| !image.is_sessionless(broker.id)) {
             state.register_broker(broker.id, broker.epoch);
             if !broker.fenced || image.leader_count(broker.id) > 0 {
@@ -115,8 +117,11 @@ impl LeaderSoftState {
     /// The soft state after a resync. As [`begin`](Self::begin), but the times of the heartbeats remain. The
     /// session of a broker whose fencing had begun expires again, in the same order.
     pub fn resync(&self, image: &Image, now: Ticks) -> Self {
-        let mut state =
-            Self { paused_us: self.paused_us, ..Self::begin(image, Ticks(now.0 - self.paused_us)) };
+        let mut state = Self {
+            began_at: self.began_at,
+            paused_us: self.paused_us,
+            ..Self::begin(image, Ticks(now.0 - self.paused_us))
+        };
         for (broker, session) in &self.brokers {
             let new_session =
                 state.brokers.get(broker).filter(|new_session| new_session.epoch == session.epoch);
@@ -131,6 +136,11 @@ impl LeaderSoftState {
             }
         }
         state
+    }
+
+    /// For how long this node has been the leader.
+    pub(crate) fn leadership_ms(&self, now: Ticks) -> i64 {
+        self.began_at.map_or(i64::MAX, |began_at| now.ms_since(began_at))
     }
 
     /// Applies one change.

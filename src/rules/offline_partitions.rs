@@ -1,83 +1,40 @@
 //! Elections for partitions in which no replica of the ISR or ELR can lead.
 //!
 //! Kafka elects the last leader when it returns, even with an empty disk, and in an unclean election the first running
-//! replica. All other replicas then truncate their logs to the leader's. Here the logs are compared first:
+//! replica. All other replicas then truncate their logs to the leader's. Kafka's choice is the default here too. Another
+//! replica leads only if its log [provably is better](Candidate::can_replace), and the election waits only for such logs:
 //!
-//! | case | leader |
+//! | the election waits for | until |
 //! |---|---|
-//! | a replica of the ISR or ELR is complete, but down | none until it returns |
-//! | no replica is known to be complete, and all have answered | the best log |
-//! | the same, but a replica is down or has not answered yet | none |
-//! | the same, but brokers cannot be queried | the last leader, unless it has a new directory |
-//! | an unclean election | the best log among the running replicas |
-//!
-//! The best log has the highest leader epoch, and then the highest end offset (KIP-966). It has every acknowledged record
-//! that any replica has: a leader begins its epoch with all of them, and a log loses records only at its end.
+//! | the answers of running replicas | [`ANSWER_WAIT_MS`] after Kafka would elect |
+//! | a replica that may have records which the last leader had not flushed | `yakt.log.comparison.wait.ms` |
+//! | a replica that may have records, if Kafka's choice has lost its directory | it answers, or an operator elects |
 //!
 //! Two marks in Kafka's records carry over a failover what a registration has shown. A replica that was created again in
 //! another directory has the directory [`directory::REPLACED`] until its partition has a leader. Without ELR, a partition
 //! whose last replica in sync has shut down uncleanly is *recovering* before it has a leader.
 
+mod candidates;
 pub(crate) mod election_plan;
+mod possible_loss;
 
 use std::cmp::Reverse;
 
 use kafka_protocol::error::ResponseError;
 
-use super::leader_eligibility::{LeaderEligibility, is_online};
-use super::replica_logs::{LogStatus, ReplicaLogEnd};
+use self::candidates::Candidate;
+pub(super) use self::candidates::Candidates;
+use super::leader_eligibility::is_online;
+use super::replica_logs::{ANSWER_WAIT_MS, ReplicaLog};
 use super::{DecisionContext, ReadContext};
-use crate::ids::{BrokerId, Millis, Uuid, directory};
+use crate::ids::{BrokerId, Uuid, directory};
 use crate::image::{Partition, PartitionView};
-use crate::records::PartitionChangeRecord;
 use crate::refusal::Refusal;
 
-/// A partition without a leader, with all that an election depends on.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct OfflinePartition {
-    /// All replicas, in the order of the assignment.
-    pub(crate) candidates: Vec<Candidate>,
-    /// The running replica that an unclean election takes.
-    pub(crate) best: Option<BrokerId>,
-    /// Whether no other replica can have acknowledged records that `best` lacks.
-    pub(crate) is_certain: bool,
-    /// Whether the answer of a running replica is expected soon.
-    pub(crate) is_pending: bool,
-    /// The brokers that an automatic election waits for: any of them if they are complete, otherwise all.
-    pub(crate) waits_for: Vec<BrokerId>,
-}
-
-/// A replica of a partition without a leader.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Candidate {
-    pub(crate) broker: BrokerId,
-    /// Whether its broker is active and its directory online.
-    pub(crate) is_running: bool,
-    /// Whether it was created again in another directory since the partition lost its leader.
-    pub(crate) has_new_directory: bool,
-    /// Whether it is known to have all acknowledged records.
-    pub(crate) is_complete: bool,
-    pub(crate) is_last_leader: bool,
-    /// The end of its log, if it runs and has answered.
-    pub(crate) end: Option<ReplicaLogEnd>,
-    /// Why it has not answered although it runs.
-    pub(crate) failure: Option<String>,
-    /// The latest time at which it can have left the ISR.
-    pub(crate) left_isr_at: Option<Millis>,
-    /// `None` if it does not run.
-    status: Option<LogStatus>,
-}
-
-/// What the election of a replica can delete from the others.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct PossibleLoss {
-    /// The most offsets by which a better log is longer.
-    pub(crate) records: i64,
-    /// The replicas that have answered with a better log.
-    pub(crate) better_replicas: Vec<BrokerId>,
-    /// The replicas that may have a better log.
-    pub(crate) unknown_replicas: Vec<BrokerId>,
-}
+/// An unclean election, and a new controller, wait this long for answers. A query takes up to 20 round trips.
+const SHORT_ANSWER_WAIT_MS: i64 = 10_000;
+/// A broker that loses power keeps the records that are older than this. Linux flushes them after 35 seconds.
+const UNFLUSHED_MS_MAX: i64 = 60_000;
 
 /// Who allows an election that can lose records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,87 +42,184 @@ pub(super) enum UncleanElection {
     Forbidden,
     /// `unclean.leader.election.enable`.
     Configured,
-    /// An ElectLeaders request.
+    /// An ElectLeaders request, or `yakt elect`.
     Requested,
 }
 
-impl OfflinePartition {
-    /// The current state of a partition without a leader.
-    pub(crate) fn of(ctx: &DecisionContext<'_>, view: PartitionView<'_>) -> Self {
-        let partition = view.to_owned();
-        let candidates = Candidates::of(ctx, &LeaderEligibility::of(ctx), &partition);
-        let best = candidates.best_running(true).map(|candidate| candidate.broker);
-        let has_complete_replica = candidates.any(|it| it.is_complete);
-        let is_awaited = |it: &&Candidate| match it.status {
-            _ if has_complete_replica => it.is_complete && !it.is_running,
-            Some(LogStatus::Known(_) | LogStatus::Unavailable) => false,
-            None | Some(LogStatus::Pending | LogStatus::Late) => true,
+/// The result of an election.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum ElectionOutcome {
+    Leader(BrokerId),
+    /// It waits for these replicas until a time limit, so it must be decided again.
+    LimitedWait(Vec<BrokerId>),
+    /// It waits for these replicas, or for an operator.
+    UnlimitedWait(Vec<BrokerId>),
+}
+
+impl Candidates<'_> {
+    /// The election in a partition in which Kafka would now elect `kafkas_choice`.
+    pub(super) fn elect(
+        &self,
+        kafkas_choice: Option<BrokerId>,
+        unclean: UncleanElection,
+    ) -> ElectionOutcome {
+        let Some(choice) = kafkas_choice.and_then(|broker| self.find(broker)) else {
+            return self.elect_without_kafkas_choice();
         };
-        let mut offline_partition = Self {
-            best,
-            is_certain: false,
-            is_pending: candidates.has_status(LogStatus::Pending),
-            waits_for: candidates.0.iter().filter(is_awaited).map(|it| it.broker).collect(),
-            candidates: candidates.0,
+        let best = self.best_replica(choice, unclean);
+        let may_erase_records = match unclean {
+            UncleanElection::Forbidden => choice.has_lost_directory(),
+            UncleanElection::Configured => best.has_lost_directory(),
+            UncleanElection::Requested => false,
         };
-        offline_partition.is_certain =
-            best.is_some_and(|best| offline_partition.loss(best) == PossibleLoss::default());
-        if let Some(logs) = &ctx.soft_state.replica_logs {
-            for candidate in &mut offline_partition.candidates {
-                let (_, reason) = logs.status(ctx.image, candidate.broker, &partition);
-                candidate.failure = reason.filter(|_| candidate.is_running).map(str::to_owned);
-            }
+        let awaited = self.awaited_replicas(choice, unclean);
+        let missing = self.brokers(|it| may_erase_records && self.may_have_more(it, best));
+        match (awaited.is_empty(), missing.is_empty()) {
+            (true, true) => ElectionOutcome::Leader(best.broker),
+            (true, false) => ElectionOutcome::UnlimitedWait(missing),
+            (false, _) => ElectionOutcome::LimitedWait(
+                self.brokers(|it| awaited.contains(&it.broker) || missing.contains(&it.broker)),
+            ),
         }
-        offline_partition
     }
 
-    /// What the other replicas can lose if this one is elected.
-    pub(crate) fn loss(&self, chosen: BrokerId) -> PossibleLoss {
-        let mut loss = PossibleLoss::default();
-        let chosen_replica = self.candidates.iter().find(|it| it.broker == chosen);
-        if chosen_replica.is_some_and(|it| it.is_complete) {
-            return loss;
+    /// Kafka waits for a complete replica or the last leader, and so does YAKt. If there is neither, Kafka waits for an
+    /// operator and all logs stay as they are. Then only a log that contains all others can lead.
+    fn elect_without_kafkas_choice(&self) -> ElectionOutcome {
+        let awaited = [
+            self.brokers(|it| it.is_complete),
+            self.brokers(|it| it.is_last_leader),
+            self.brokers(|it| it.log.is_none()),
+        ];
+        if let Some(brokers) = awaited.into_iter().find(|brokers| !brokers.is_empty()) {
+            return ElectionOutcome::UnlimitedWait(brokers);
         }
-        let chosen_end = chosen_replica.and_then(|it| it.end);
-        for other in self.candidates.iter().filter(|it| it.broker != chosen) {
-            match other.end.zip(chosen_end) {
-                Some((end, chosen_end)) if is_better(end, chosen_end) => {
-                    loss.records = loss.records.max(end.offset - chosen_end.offset);
-                    loss.better_replicas.push(other.broker);
-                }
-                Some(_) => {}
-                None if other.end.is_some_and(|end| end.offset == 0) => {}
-                None => loss.unknown_replicas.push(other.broker),
+        let logs = || self.iter().filter_map(|it| it.log);
+        let contains_all =
+            |it: &&Candidate<'_>| it.log.is_some_and(|log| logs().all(|other| log.contains(other)));
+        best_log(self.iter().filter(contains_all))
+            .map_or(ElectionOutcome::UnlimitedWait(Vec::new()), |it| {
+                ElectionOutcome::Leader(it.broker)
+            })
+    }
+
+    /// Kafka's choice, or the best of the running replicas that can replace it.
+    fn best_replica<'c>(
+        &'c self,
+        choice: &'c Candidate<'c>,
+        unclean: UncleanElection,
+    ) -> &'c Candidate<'c> {
+        let proven = best_log(self.iter().filter(|it| it.can_replace(choice)));
+        if unclean == UncleanElection::Forbidden || proven.is_some() || !choice.is_blank() {
+            return proven.unwrap_or(choice);
+        }
+        // Any log contains a blank one, also if its broker does not answer. An empty log is preferred to a new directory
+        // only because it shows that the partition had no records.
+        let has_lost_records =
+            choice.has_new_directory && self.iter().any(|it| self.may_have_more(it, choice));
+        let others = self.iter().filter(|it| {
+            it.is_running && !it.has_new_directory && (it.log.is_none() || has_lost_records)
+        });
+        others.min_by_key(|it| (it.log.is_some(), it.last_sync.ms_before_outage)).unwrap_or(choice)
+    }
+
+    /// The replicas that the election waits for within a time limit.
+    fn awaited_replicas(&self, choice: &Candidate<'_>, unclean: UncleanElection) -> Vec<BrokerId> {
+        let times = self.wait_times(choice);
+        let is_automatic = unclean == UncleanElection::Forbidden;
+        let answer_wait_ms = if is_automatic { ANSWER_WAIT_MS } else { SHORT_ANSWER_WAIT_MS };
+        let is_comparing = unclean == UncleanElection::Requested
+            || times.electable_ms < ANSWER_WAIT_MS
+            || times.controller_ms < SHORT_ANSWER_WAIT_MS;
+        let may_answer = |it: &Candidate<'_>| {
+            it.is_answer_expected && times.since_last_start_ms < answer_wait_ms
+        };
+        let awaits_choice = choice.log.is_none() && may_answer(choice) && is_comparing;
+        if choice.log.is_none() && !awaits_choice && !choice.has_new_directory {
+            // Nothing can be proven without the log of Kafka's choice.
+            return Vec::new();
+        }
+        let wait_limit_ms = self.ctx.settings.log_comparison_wait_ms();
+        let may_wait = is_automatic
+            && wait_limit_ms.is_none_or(|limit_ms| times.waited_ms < limit_ms)
+            && !self.has_host_survived(choice);
+        let may_save_records = |it: &Candidate<'_>| {
+            may_wait
+                && !it.has_new_directory
+                && it.last_sync.ms_before_outage <= self.last_minute_ms()
+        };
+        let has_other_log = self.iter().any(|it| it.log.is_some() && it.broker != choice.broker);
+        self.brokers(|it| match it.is_running {
+            true if it.broker == choice.broker => awaits_choice && has_other_log,
+            true => {
+                may_answer(it)
+                    && (is_comparing || choice.has_lost_directory() || may_save_records(it))
             }
-        }
-        loss
+            false => it.can_return && may_save_records(it) && !choice.has_lost_directory(),
+        })
+    }
+
+    /// Whether a replica that has not answered may have acknowledged records that `best` lacks.
+    fn may_have_more(&self, candidate: &Candidate<'_>, best: &Candidate<'_>) -> bool {
+        let flushed_ms = best.last_sync.ms_before_outage.saturating_add(self.last_minute_ms());
+        candidate.log.is_none()
+            && !candidate.has_new_directory
+            && (best.is_blank() || candidate.last_sync.ms_before_outage <= flushed_ms)
+    }
+
+    /// A broker leaves the ISR up to a session timeout after it has lost power.
+    fn last_minute_ms(&self) -> i64 {
+        UNFLUSHED_MS_MAX.saturating_add(self.ctx.settings.broker_session_timeout_ms)
     }
 }
 
-/// The record that elects this replica. `None` if the partition has a leader, or if the replica does not run.
-pub(crate) fn elect_replica(
-    ctx: &DecisionContext<'_>,
-    view: PartitionView<'_>,
-    broker: BrokerId,
-) -> Option<PartitionChangeRecord> {
-    if view.leader().is_some() || !view.replicas().contains(&broker) {
-        return None;
+impl Candidate<'_> {
+    /// Whether this replica has more than Kafka's choice, has all of its records that can still be acknowledged ones, and
+    /// has none that it has deleted.
+    fn can_replace(&self, choice: &Self) -> bool {
+        let blank_log = ReplicaLog::default();
+        let choice_log = choice.log.or_else(|| choice.has_new_directory.then_some(&blank_log));
+        self.log.zip(choice_log).is_some_and(|(log, choice_log)| {
+            let is_better = match log.contains(choice_log) {
+                true => log.end_offset > choice_log.end_offset,
+                false => self.supersedes(choice),
+            };
+            is_better && log.start_offset >= choice_log.start_offset
+        })
     }
-    let eligibility = LeaderEligibility::of(ctx).only(broker);
-    let record = eligibility.change(view.topic(), &view.to_owned(), |_| {});
-    record.filter(|record| record.leader == broker.0)
 }
 
-/// The brokers that are down, and that a partition without a leader waits for. If it has complete replicas, one of them
+/// The best of the logs that have been reported: the most recent one, unless another one extends it. Among equal logs it
+/// is the one with the fewest deleted records.
+fn best_log<'c>(candidates: impl Iterator<Item = &'c Candidate<'c>>) -> Option<&'c Candidate<'c>> {
+    let mut answered: Vec<_> = candidates.filter_map(|it| Some((it, it.log?))).collect();
+    answered.sort_by_key(|(it, log)| {
+        // A replica can have been in sync in an epoch without records.
+        let epoch = log.last_epoch.max(it.last_sync.epoch);
+        let sync_age_ms = it.last_sync.ms_before_outage;
+        (Reverse((epoch, log.last_epoch == epoch)), sync_age_ms, Reverse(log.end_offset))
+    });
+    let bounds = |log: &ReplicaLog| (log.end_offset, log.start_offset);
+    let best = answered.into_iter().reduce(|best, next| {
+        if next.1.contains(best.1) && bounds(next.1) > bounds(best.1) { next } else { best }
+    });
+    best.map(|(candidate, _)| candidate)
+}
+
+/// The brokers that are down, and that a partition without a leader may wait for. If it has complete replicas, one of them
 /// suffices. It is empty if only an operator can end the outage, or if the logs are being compared.
 pub(crate) fn awaited_brokers(ctx: &ReadContext<'_>, view: PartitionView<'_>) -> Vec<BrokerId> {
     let partition = view.to_owned();
     let is_down = |id: BrokerId| ctx.image.broker(id).is_none_or(|broker| !broker.is_active());
     let has_complete_replica = partition.replicas.iter().any(|id| is_complete(&partition, *id));
     let compares_logs = ctx.settings.compares_logs() && ctx.settings.yakt_moves_sizes;
-    let is_needed = |id: BrokerId| match has_complete_replica {
-        true => is_complete(&partition, id),
-        false => compares_logs || last_leader(&partition) == Some(id),
+    let is_needed = |id: BrokerId| match last_leader(&partition) {
+        _ if has_complete_replica => is_complete(&partition, id),
+        Some(leader) if partition.directory(leader) == Some(directory::REPLACED) => {
+            compares_logs || id == leader
+        }
+        Some(leader) if is_down(leader) => id == leader,
+        _ => compares_logs && ctx.image.broker(id).is_some(),
     };
     partition.replicas.iter().copied().filter(|id| is_needed(*id) && is_down(*id)).collect()
 }
@@ -198,130 +252,6 @@ pub(crate) fn is_directory_replaced(
             .is_some_and(|(it, old_dir)| is_online(it, new_dir) && !is_online(it, old_dir))
 }
 
-/// The replicas of a partition without a leader.
-pub(super) struct Candidates(Vec<Candidate>);
-
-impl Candidates {
-    pub(super) fn of(
-        ctx: &DecisionContext<'_>,
-        eligibility: &LeaderEligibility<'_>,
-        partition: &Partition,
-    ) -> Self {
-        let all_logs = ctx.soft_state.replica_logs.as_ref();
-        // A sessionless broker has no process that could answer.
-        let logs = all_logs.filter(|_| {
-            partition.replicas.len() > 1
-                && !partition.replicas.iter().any(|id| ctx.image.is_sessionless(*id))
-        });
-        let candidate = |&broker: &BrokerId| {
-            let status = eligibility.is_running(broker, partition).then(|| {
-                logs.map_or(LogStatus::Unavailable, |logs| {
-                    logs.status(ctx.image, broker, partition).0
-                })
-            });
-            Candidate {
-                broker,
-                is_running: status.is_some(),
-                has_new_directory: partition.directory(broker) == Some(directory::REPLACED),
-                is_complete: is_complete(partition, broker),
-                is_last_leader: last_leader(partition) == Some(broker),
-                end: if let Some(LogStatus::Known(end)) = status { Some(end) } else { None },
-                failure: None,
-                left_isr_at: all_logs.and_then(|logs| logs.isr_exits.left_at(partition, broker)),
-                status,
-            }
-        };
-        Self(partition.replicas.iter().map(candidate).collect())
-    }
-
-    /// The new leader, if there can be one now.
-    pub(super) fn choose_leader(&self, unclean: UncleanElection) -> Option<BrokerId> {
-        let leader = match unclean {
-            UncleanElection::Forbidden => self.safe_leader(),
-            _ if self.awaits_answers() => None,
-            UncleanElection::Configured => self.safe_leader().or_else(|| self.best_running(false)),
-            UncleanElection::Requested => self.best_running(true),
-        };
-        leader.map(|candidate| candidate.broker)
-    }
-
-    /// Whether an unclean election has a choice, and answers are expected soon.
-    pub(super) fn awaits_answers(&self) -> bool {
-        self.has_status(LogStatus::Pending) && self.0.iter().filter(|it| it.is_running).count() > 1
-    }
-
-    /// The leader of an automatic election.
-    fn safe_leader(&self) -> Option<&Candidate> {
-        if self.any(|it| it.is_complete) {
-            return None;
-        }
-        if !self.any(|it| it.end.is_none()) {
-            return best_log(self.0.iter());
-        }
-        let is_expected = self.has_status(LogStatus::Pending) || self.has_status(LogStatus::Late);
-        let can_ask_on_return = self.any(|it| !it.is_running) && self.any(|it| it.end.is_some());
-        if is_expected || can_ask_on_return {
-            return None;
-        }
-        // The logs cannot be compared, so Kafka's rule applies, improved by the answers that there are.
-        let are_all_new = !self.any(|it| !it.has_new_directory);
-        let has_lost_records = |it: &Candidate| it.has_new_directory && !are_all_new;
-        match self.0.iter().find(|it| it.is_last_leader) {
-            Some(leader) if !leader.is_running || has_lost_records(leader) => None,
-            Some(leader) if leader.end.is_some() => best_log(self.0.iter()),
-            Some(leader) => Some(leader),
-            None => self.0.iter().find(|it| are_all_new && it.is_running),
-        }
-    }
-
-    /// The best of the running replicas. Among those that have not answered, it is the last one to have left the ISR.
-    /// `accepts_new_directory`: whether one with a new directory is taken although another replica may have records.
-    fn best_running(&self, accepts_new_directory: bool) -> Option<&Candidate> {
-        let running = || self.0.iter().filter(|it| it.is_running);
-        let silent = || running().filter(|it| it.end.is_none() && !it.has_new_directory);
-        let with_records = running().filter(|it| it.end.is_some_and(|end| end.offset > 0));
-        let accepts_any = accepts_new_directory || !self.any(|it| !it.has_new_directory);
-        running()
-            .find(|it| it.is_complete)
-            .or_else(|| silent().find(|it| it.is_last_leader))
-            .or_else(|| best_log(with_records))
-            .or_else(|| silent().min_by_key(|it| Reverse(it.left_isr_at)))
-            .or_else(|| running().find(|it| !it.has_new_directory))
-            .or_else(|| running().find(|_| accepts_any))
-    }
-
-    fn any(&self, condition: impl Fn(&Candidate) -> bool) -> bool {
-        self.0.iter().any(condition)
-    }
-
-    fn has_status(&self, status: LogStatus) -> bool {
-        self.any(|it| it.status == Some(status))
-    }
-}
-
-/// The replica with the best log among those that have answered. Among equal logs it is one that has kept its directory,
-/// then the last leader, then the first.
-fn best_log<'a>(candidates: impl Iterator<Item = &'a Candidate>) -> Option<&'a Candidate> {
-    let mut answered: Vec<(&Candidate, ReplicaLogEnd)> =
-        candidates.filter_map(|it| Some((it, it.end?))).collect();
-    answered.sort_by_key(|(it, end)| (Reverse(*end), it.has_new_directory, !it.is_last_leader));
-    // Logs without an epoch come last in this order, the longest of them first.
-    let best = answered.into_iter().reduce(|best, next| match is_better(next.1, best.1) {
-        true => next,
-        false => best,
-    });
-    best.map(|(candidate, _)| candidate)
-}
-
-/// Whether the first log may have acknowledged records or offsets that the second one lacks. A log whose records have all
-/// been deleted can be without an epoch. Its offsets were committed, so only the end counts then.
-fn is_better(first: ReplicaLogEnd, second: ReplicaLogEnd) -> bool {
-    match first.epoch.zip(second.epoch) {
-        Some(_) => first > second,
-        None => first.offset > second.offset,
-    }
-}
-
 fn is_complete(partition: &Partition, broker: BrokerId) -> bool {
     let is_in_sync = partition.isr.contains(&broker) && !partition.recovering;
     (is_in_sync || partition.elr.contains(&broker))
@@ -336,5 +266,7 @@ fn last_leader(partition: &Partition) -> Option<BrokerId> {
     }
 }
 
+#[cfg(test)]
+mod outage_fixture;
 #[cfg(test)]
 mod tests;

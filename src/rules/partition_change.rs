@@ -86,12 +86,13 @@ pub(super) struct AddedRules<'a> {
     pub(super) may_complete_reassignment: bool,
     /// Whether the metadata of this broker stands still. It then leads only if no other replica is in sync.
     pub(super) is_stalled: &'a dyn Fn(BrokerId) -> bool,
-    /// Chooses the leader of this target state if no complete replica can lead. `None`: Kafka's choice applies.
+    /// Chooses the leader of this target state, given Kafka's choice, if no complete replica can lead. `None`: Kafka's
+    /// choice applies.
     pub(super) choose_leader: Option<&'a LeaderChooser<'a>>,
 }
 
 /// See [`AddedRules::choose_leader`].
-pub(super) type LeaderChooser<'a> = dyn Fn(&Partition) -> Option<BrokerId> + 'a;
+pub(super) type LeaderChooser<'a> = dyn Fn(&Partition, Option<BrokerId>) -> Option<BrokerId> + 'a;
 
 impl<'a> PartitionChange<'a> {
     /// A target without changes.
@@ -154,10 +155,9 @@ impl<'a> PartitionChange<'a> {
         if let Some(choose_leader) = rules.choose_leader
             && self.needs_comparison(&election_result)
         {
-            let leader = choose_leader(&self.target_without_leader(&elr, ctx));
-            if leader != election_result.leader {
-                election_result = ElectionResult { leader, is_unclean: leader.is_some() };
-            }
+            let target = self.target_without_leader(&elr, ctx);
+            let leader = choose_leader(&target, election_result.leader);
+            election_result = ElectionResult { leader, is_unclean: leader.is_some() };
         }
         if election_result.leader != current_partition.leader {
             let isr_of_one = election_result.leader.as_slice();
@@ -168,7 +168,9 @@ impl<'a> PartitionChange<'a> {
             record.leader = raw_leader_id(election_result.leader);
             if election_result.is_unclean {
                 record.isr = Some(isr_of_one.to_vec());
-                if !current_partition.recovering {
+                // Kafka omits the field if it does not change. It is what marks and counts an unclean election, and a
+                // partition can be recovering before it has a leader.
+                if !current_partition.recovering || rules.choose_leader.is_some() {
                     record.leader_recovery_state = i8::from(true);
                 }
             }
@@ -252,6 +254,7 @@ impl<'a> PartitionChange<'a> {
         let is_offline = self.partition.leader.is_none();
         match result.leader {
             Some(_) if result.is_unclean => true,
+            Some(leader) if self.partition.directory(leader) == Some(directory::REPLACED) => true,
             Some(_) => is_offline && self.recovering && !self.isr.is_empty(),
             None => is_offline,
         }

@@ -63,6 +63,15 @@ pub fn elect_leaderless(
     ctx: &DecisionContext<'_>,
     from: PartitionCursor,
 ) -> Decision<Option<PartitionCursor>> {
+    elect_leaderless_with(ctx, &LeaderEligibility::of(ctx), from)
+}
+
+/// The same with this eligibility, which then tells whether an election waits until a time limit.
+pub(crate) fn elect_leaderless_with(
+    ctx: &DecisionContext<'_>,
+    eligibility: &LeaderEligibility<'_>,
+    from: PartitionCursor,
+) -> Decision<Option<PartitionCursor>> {
     if ctx.image.counts().leaderless == 0 {
         return Decision::answer(None);
     }
@@ -73,7 +82,7 @@ pub fn elect_leaderless(
                 || (may_need_comparison(partition)
                     && has_active_broker(ctx, &partition.replicas())))
     };
-    elect_leaders(ctx, from, None, needs_election)
+    elect_leaders(ctx, eligibility, from, None, needs_election)
 }
 
 /// Elects the preferred leaders that are in sync. The response is where to continue, or `None` at the end.
@@ -84,9 +93,13 @@ pub fn elect_preferred(
     if ctx.image.counts().not_preferred == 0 {
         return Decision::answer(None);
     }
-    elect_leaders(ctx, from, Some(Election::Preferred), |_, partition| {
-        can_change_leader(ctx, partition)
-    })
+    elect_leaders(
+        ctx,
+        &LeaderEligibility::of(ctx),
+        from,
+        Some(Election::Preferred),
+        |_, partition| can_change_leader(ctx, partition),
+    )
 }
 
 /// Holds unclean elections for partitions without a leader where the topic allows it. The response is where
@@ -98,7 +111,7 @@ pub fn elect_unclean(
     if ctx.image.counts().leaderless == 0 {
         return Decision::answer(None);
     }
-    elect_leaders(ctx, from, None, |eligibility, partition| {
+    elect_leaders(ctx, &LeaderEligibility::of(ctx), from, None, |eligibility, partition| {
         partition.leader().is_none() && can_elect_unclean_leader(ctx, eligibility, partition)
     })
 }
@@ -108,11 +121,11 @@ pub fn elect_unclean(
 /// determines whether it can be unclean. Stops at the limits of one run, and returns where to continue.
 fn elect_leaders(
     ctx: &DecisionContext<'_>,
+    eligibility: &LeaderEligibility<'_>,
     from: PartitionCursor,
     election: Option<Election>,
     needs_election: impl Fn(&LeaderEligibility<'_>, PartitionView<'_>) -> bool,
 ) -> Decision<Option<PartitionCursor>> {
-    let eligibility = LeaderEligibility::of(ctx);
     let mut records: Vec<Record> = Vec::new();
     let mut cursor = from;
     for (scanned_count, view) in ctx.image.partitions_from(from).enumerate() {
@@ -120,7 +133,7 @@ fn elect_leaders(
             return Decision::write(records, Some(cursor));
         }
         cursor = view.next();
-        if needs_election(&eligibility, view) {
+        if needs_election(eligibility, view) {
             let partition = view.to_owned();
             let change = eligibility.change(view.topic(), &partition, |change| {
                 change.election = election.unwrap_or(change.election);

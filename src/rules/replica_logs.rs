@@ -1,23 +1,26 @@
 //! What brokers have answered about their logs of partitions without a leader.
 //!
-//! A log does not change while its partition has no leader. So an answer is valid as long as the leader epoch of the
+//! A log gets no records while its partition has no leader. So an answer is valid as long as the leader epoch of the
 //! partition and the epoch of the broker are the same. `node/replica_log_queries.rs` asks the brokers, and
 //! [`offline_partitions`](super::offline_partitions) compares the answers.
+
+pub(crate) mod isr_history;
+pub(crate) mod log_search;
+mod replica_log;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use self::isr_history::IsrHistory;
+pub(crate) use self::replica_log::ReplicaLog;
 use super::leader_eligibility::is_online;
-use crate::ids::{BrokerEpoch, BrokerId, Epoch, Millis, PartitionIndex, TopicId, directory};
-use crate::image::{Image, Partition};
-use crate::records::Record;
+use crate::ids::{BrokerEpoch, BrokerId, Epoch, PartitionIndex, TopicId, directory};
+use crate::image::{Image, PartitionView};
 use crate::time_and_random::Ticks;
 
-/// An unclean election waits this long for the answer of a running replica.
-const LATE_AFTER_MS: i64 = 5_000;
-/// A running broker counts as one that cannot be queried when all attempts have failed for this long. A broker opens its
-/// listeners only after it is unfenced.
-const UNAVAILABLE_AFTER_MS: i64 = 30_000;
+/// An election waits this long for the answers of running replicas. A broker opens its listeners only after it is
+/// unfenced. The rest of 30 seconds is left for the commit.
+pub(crate) const ANSWER_WAIT_MS: i64 = 25_000;
 /// The pause before a broker is asked again is a quarter of the time without an answer, within these limits.
 const RETRY_MS_MIN: i64 = 200;
 const RETRY_MS_MAX: i64 = 10_000;
@@ -43,6 +46,8 @@ pub struct LogQuery {
     pub index: PartitionIndex,
     /// The epoch in which it has no leader. The broker answers only in this epoch.
     pub leader_epoch: Epoch,
+    /// The last epoch of another replica, whose end in this log is needed to compare the two.
+    pub(crate) compared_epoch: Option<Epoch>,
 }
 
 /// The result of a [`LogQuery`]. Each text is the reason.
@@ -59,41 +64,42 @@ pub enum LogAnswer {
     Refused(Arc<str>),
 }
 
-/// What an election knows about the log of a running replica.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LogStatus {
-    Known(ReplicaLogEnd),
-    /// The answer is expected soon.
-    Pending,
-    /// The answer is overdue, but may still come.
-    Late,
-    /// The replica cannot be queried.
-    Unavailable,
+/// Why a broker has not reported a log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct QueryFailure {
+    pub(crate) reason: Arc<str>,
+    /// Whether the configuration or the permissions do not allow the query, so that no election waits for it.
+    pub(crate) is_refused: bool,
 }
+
+/// The result of a [`LogQuery`], with all that a comparison needs.
+pub(crate) type QueryResult = Result<ReplicaLog, QueryFailure>;
 
 /// The answers of all brokers. A clone shares them.
 #[derive(Clone, Debug, Default)]
 pub struct ReplicaLogs {
     brokers: BTreeMap<BrokerId, Arc<BrokerAnswers>>,
-    pub(crate) isr_exits: Arc<IsrExits>,
+    pub(crate) history: Arc<IsrHistory>,
 }
 
 #[derive(Clone, Debug)]
 struct BrokerAnswers {
     broker_epoch: BrokerEpoch,
-    /// When the queries without an answer are repeated.
+    /// When the queries that have failed are repeated.
     retry_at: Ticks,
+    /// Why the broker cannot be queried for some partition.
+    unavailability: Option<Arc<str>>,
     partitions: BTreeMap<PartitionKey, StoredAnswer>,
 }
 
+/// What one process of a broker has answered for one partition.
 #[derive(Clone, Debug)]
-struct StoredAnswer {
+pub(crate) struct StoredAnswer {
     leader_epoch: Epoch,
-    status: LogStatus,
-    reason: Option<Arc<str>>,
-    first_attempt_at: Ticks,
-    /// The last response of the broker, or the first attempt.
-    last_contact_at: Ticks,
+    pub(crate) log: Option<ReplicaLog>,
+    /// Why the last query has failed, and since when queries have failed.
+    pub(crate) failure: Option<(QueryFailure, Ticks)>,
+    pub(crate) first_result_at: Ticks,
 }
 
 impl ReplicaLogs {
@@ -105,23 +111,21 @@ impl ReplicaLogs {
             if view.replica_count() == 1 {
                 continue;
             }
-            let (topic_id, index, leader_epoch) =
-                (view.topic_id(), view.index(), view.leader_epoch());
-            for (id, dir) in view.replicas().iter().zip(view.directories().iter()) {
-                let is_running = image.broker(*id).is_some_and(|broker| {
-                    broker.is_active() && (*dir == directory::REPLACED || is_online(broker, *dir))
-                });
-                let is_due = match self.find(image, *id, (topic_id, index), leader_epoch) {
-                    None => true,
-                    Some((_, StoredAnswer { status: LogStatus::Known(_), .. })) => false,
-                    Some((answers, _)) => answers.retry_at <= now,
-                };
-                if is_running && is_due && !image.is_sessionless(*id) {
-                    queries.entry(*id).or_default().push(LogQuery {
-                        topic_id,
-                        index,
-                        leader_epoch,
-                    });
+            let (key, leader_epoch) = ((view.topic_id(), view.index()), view.leader_epoch());
+            let answers: Vec<_> = running_replicas(view)
+                .map(|id| (id, self.find(image, id, key, leader_epoch)))
+                .collect();
+            let logs = || answers.iter().filter_map(|(_, answer)| answer.as_ref()?.log.as_ref());
+            for (id, answer) in &answers {
+                let log = answer.and_then(|it| it.log.as_ref());
+                let compared_epoch =
+                    log.and_then(|log| logs().find_map(|it| log.epoch_to_query(it)));
+                let must_pause = answer.is_some_and(|it| it.failure.is_some())
+                    && self.brokers.get(id).is_some_and(|it| now < it.retry_at);
+                if (log.is_none() || compared_epoch.is_some()) && !must_pause {
+                    let (topic_id, index) = key;
+                    let query = LogQuery { topic_id, index, leader_epoch, compared_epoch };
+                    queries.entry(*id).or_default().push(query);
                 }
             }
         }
@@ -129,12 +133,40 @@ impl ReplicaLogs {
     }
 
     /// Stores the answers of a broker to queries that were made from this image, and drops its outdated ones. Returns
-    /// whether an election would see a difference.
+    /// whether an election would see a difference. An answer shows only the end of a log, so it proves less than the
+    /// queries of a node do.
     pub fn add_answers(
         &mut self,
         image: &Image,
         broker: BrokerId,
         answers: impl IntoIterator<Item = (LogQuery, LogAnswer)>,
+        now: Ticks,
+    ) -> bool {
+        let results = answers.into_iter().map(|(query, answer)| {
+            let result = match answer {
+                LogAnswer::End(ReplicaLogEnd { epoch, offset }) => Ok(ReplicaLog {
+                    start_offset: if epoch.is_some() { 0 } else { offset },
+                    end_offset: offset,
+                    last_epoch: epoch,
+                    earlier_epochs: query.compared_epoch.map(|it| (it, None)).into_iter().collect(),
+                }),
+                LogAnswer::NotReady(reason) | LogAnswer::Failed(reason) => {
+                    Err(QueryFailure::failed(reason))
+                }
+                LogAnswer::Refused(reason) => Err(QueryFailure::refused(reason)),
+            };
+            (query, result)
+        });
+        self.add_results(image, broker, results, now)
+    }
+
+    /// Stores the results of queries that were made from this image, and drops the outdated ones of this broker. Returns
+    /// whether an election would see a difference.
+    pub(crate) fn add_results(
+        &mut self,
+        image: &Image,
+        broker: BrokerId,
+        results: impl IntoIterator<Item = (LogQuery, QueryResult)>,
         now: Ticks,
     ) -> bool {
         let Some(broker_epoch) = image.broker(broker).map(|broker| broker.epoch) else {
@@ -148,138 +180,96 @@ impl ReplicaLogs {
             partition.is_some_and(|view| view.leader_epoch() == stored.leader_epoch)
         });
         let mut has_changed = false;
-        let mut retry_ms = RETRY_MS_MAX;
-        for (query, answer) in answers {
+        for (query, result) in results {
             let stored = partitions.entry((query.topic_id, query.index)).or_insert(StoredAnswer {
                 leader_epoch: query.leader_epoch,
-                status: LogStatus::Pending,
-                reason: None,
-                first_attempt_at: now,
-                last_contact_at: now,
+                log: None,
+                failure: None,
+                first_result_at: now,
             });
-            has_changed |= stored.update(answer, now);
+            has_changed |= stored.update(result, now);
         }
-        for stored in partitions.values().filter(|stored| stored.reason.is_some()) {
-            retry_ms = retry_ms.min(now.ms_since(stored.first_attempt_at) / 4);
-        }
-        let retry_at = now.plus_ms(retry_ms.max(RETRY_MS_MIN));
-        self.brokers.insert(broker, Arc::new(BrokerAnswers { broker_epoch, retry_at, partitions }));
+        let failures = partitions.values().filter_map(|stored| stored.failure.as_ref());
+        let retry_ms = failures.map(|(_, since)| now.ms_since(*since) / 4).min().unwrap_or(0);
+        let retry_at = now.plus_ms(retry_ms.clamp(RETRY_MS_MIN, RETRY_MS_MAX));
+        let unavailable = partitions.values().find(|stored| stored.is_unavailable(now));
+        let unavailability =
+            unavailable.and_then(|it| Some(Arc::clone(&it.failure.as_ref()?.0.reason)));
+        let answers = BrokerAnswers { broker_epoch, retry_at, unavailability, partitions };
+        self.brokers.insert(broker, Arc::new(answers));
         has_changed
     }
 
     /// Whether nothing is stored.
     pub(crate) fn is_empty(&self) -> bool {
-        self.brokers.is_empty() && self.isr_exits.partitions.is_empty()
+        self.brokers.is_empty() && self.history.is_empty()
     }
 
-    /// Whether this broker cannot be queried for some partition.
-    pub(crate) fn is_unavailable(&self, broker: BrokerId) -> bool {
-        self.brokers.get(&broker).is_some_and(|answers| {
-            answers.partitions.values().any(|stored| stored.status == LogStatus::Unavailable)
-        })
+    /// Why this broker could not be queried for some partition at its last result.
+    pub(crate) fn unavailability(&self, broker: BrokerId) -> Option<&str> {
+        self.brokers.get(&broker)?.unavailability.as_deref()
     }
 
-    /// What is known of the log of this replica, and why it has not answered.
-    pub(crate) fn status(
-        &self,
-        image: &Image,
-        broker: BrokerId,
-        partition: &Partition,
-    ) -> (LogStatus, Option<&str>) {
-        let key = (partition.topic_id, partition.index);
-        self.find(image, broker, key, partition.leader_epoch)
-            .map_or((LogStatus::Pending, None), |(_, it)| (it.status, it.reason.as_deref()))
-    }
-
-    fn find(
+    /// What the registered process of this broker has answered for a partition in this leader epoch.
+    pub(crate) fn find(
         &self,
         image: &Image,
         broker: BrokerId,
         key: PartitionKey,
         leader_epoch: Epoch,
-    ) -> Option<(&BrokerAnswers, &StoredAnswer)> {
+    ) -> Option<&StoredAnswer> {
         let answers = self.brokers.get(&broker)?;
         let stored = answers.partitions.get(&key)?;
         let is_current = stored.leader_epoch == leader_epoch
             && image.broker(broker)?.epoch == answers.broker_epoch;
-        is_current.then_some((&**answers, stored))
+        is_current.then_some(stored)
+    }
+}
+
+/// The replicas that can be asked.
+fn running_replicas(view: PartitionView<'_>) -> impl Iterator<Item = BrokerId> {
+    let (image, replicas, directories) = (view.image(), view.replicas(), view.directories());
+    (0..replicas.len()).filter_map(move |index| {
+        let (id, dir) = (replicas[index], *directories.get(index)?);
+        let broker = image.broker(id).filter(|it| it.is_active() && !image.is_sessionless(id))?;
+        (dir == directory::REPLACED || is_online(broker, dir)).then_some(id)
+    })
+}
+
+impl QueryFailure {
+    /// The broker has given no usable response, but may give one later.
+    pub(crate) fn failed(reason: impl Into<Arc<str>>) -> Self {
+        Self { reason: reason.into(), is_refused: false }
+    }
+
+    pub(crate) fn refused(reason: impl Into<Arc<str>>) -> Self {
+        Self { reason: reason.into(), is_refused: true }
     }
 }
 
 impl StoredAnswer {
-    /// Returns whether the status or the reason has changed.
-    fn update(&mut self, answer: LogAnswer, now: Ticks) -> bool {
-        let is_late = now.ms_since(self.first_attempt_at) >= LATE_AFTER_MS;
-        let waiting = if is_late { LogStatus::Late } else { LogStatus::Pending };
-        let is_silent = now.ms_since(self.last_contact_at) >= UNAVAILABLE_AFTER_MS;
-        let (status, reason) = match answer {
-            LogAnswer::End(end) => (LogStatus::Known(end), None),
-            LogAnswer::NotReady(reason) => {
-                self.last_contact_at = now;
-                (waiting, Some(reason))
-            }
-            LogAnswer::Failed(reason) if !is_silent => (waiting, Some(reason)),
-            LogAnswer::Failed(reason) | LogAnswer::Refused(reason) => {
-                (LogStatus::Unavailable, Some(reason))
-            }
-        };
-        let has_changed = self.status != status || self.reason != reason;
-        (self.status, self.reason) = (status, reason);
-        has_changed
-    }
-}
-
-/// When the replicas of offline partitions left their ISRs, according to the newest part of the metadata log. Only
-/// unclean elections use it, to choose among replicas that have not answered.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct IsrExits {
-    partitions: BTreeMap<PartitionKey, PartitionExits>,
-}
-
-#[derive(Clone, Debug)]
-struct PartitionExits {
-    leader_epoch: Epoch,
-    /// For each replica the first of the consecutive records up to now whose ISR lacks it.
-    replicas: Vec<(BrokerId, Option<Millis>)>,
-}
-
-impl IsrExits {
-    /// The offline partitions of this image, without times.
-    pub(crate) fn of(image: &Image) -> Self {
-        let offline_partitions = image.partitions().filter(|view| view.leader().is_none());
-        let partitions = offline_partitions.take(image.counts().leaderless).map(|view| {
-            let replicas = view.replicas().iter().map(|replica| (*replica, None)).collect();
-            let exits = PartitionExits { leader_epoch: view.leader_epoch(), replicas };
-            ((view.topic_id(), view.index()), exits)
-        });
-        Self { partitions: partitions.collect() }
-    }
-
-    /// Whether this has all partitions of the other one, in the same leader epochs.
-    pub(crate) fn covers(&self, other: &Self) -> bool {
-        other.partitions.iter().all(|(key, exits)| {
-            self.partitions.get(key).is_some_and(|own| own.leader_epoch == exits.leader_epoch)
+    /// Whether no election waits for further answers: the query is refused, or has failed for [`ANSWER_WAIT_MS`].
+    pub(crate) fn is_unavailable(&self, now: Ticks) -> bool {
+        self.failure.as_ref().is_some_and(|(failure, since)| {
+            failure.is_refused || now.ms_since(*since) >= ANSWER_WAIT_MS
         })
     }
 
-    /// Notes a record that was written at this time. Records come in the order of the log.
-    pub(crate) fn note(&mut self, record: &Record, time: Millis) {
-        let (key, isr) = match record {
-            Record::Partition(it) => ((it.topic_id, it.partition_id), Some(&it.isr)),
-            Record::PartitionChange(it) => ((it.topic_id, it.partition_id), it.isr.as_ref()),
-            _ => return,
-        };
-        let Some((exits, isr)) = self.partitions.get_mut(&key).zip(isr) else { return };
-        for (replica, left_at) in &mut exits.replicas {
-            *left_at = if isr.contains(replica) { None } else { left_at.or(Some(time)) };
+    /// Returns whether the log or the failure has changed.
+    fn update(&mut self, result: QueryResult, now: Ticks) -> bool {
+        let earlier_failure = self.failure.take();
+        match result {
+            Ok(mut log) => {
+                log.earlier_epochs
+                    .extend(self.log.take().into_iter().flat_map(|it| it.earlier_epochs));
+                self.log = Some(log);
+                true
+            }
+            Err(failure) => {
+                let has_changed = earlier_failure.as_ref().is_none_or(|it| it.0 != failure);
+                self.failure = Some((failure, earlier_failure.map_or(now, |it| it.1)));
+                has_changed
+            }
         }
-    }
-
-    /// The latest time at which this replica can have left the ISR. It is the exact time unless that is before the records
-    /// that were noted.
-    pub(crate) fn left_at(&self, partition: &Partition, broker: BrokerId) -> Option<Millis> {
-        let exits = self.partitions.get(&(partition.topic_id, partition.index))?;
-        let (_, left_at) = exits.replicas.iter().find(|(replica, _)| *replica == broker)?;
-        left_at.filter(|_| exits.leader_epoch == partition.leader_epoch)
     }
 }

@@ -269,6 +269,11 @@ impl TestCluster {
         records.iter().map(|record| self.record_text(record)).collect()
     }
 
+    /// The records since the last call.
+    pub(crate) fn take_raw_records(&mut self) -> Vec<Record> {
+        std::mem::take(&mut self.records)
+    }
+
     /// Discards the records so far.
     pub(crate) fn clear_records(mut self) -> Self {
         self.records.clear();

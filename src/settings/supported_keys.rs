@@ -348,6 +348,8 @@ pub static TABLE: &[SupportedKey] = &[
         "whether a broker is fenced, and a leader is replaced, as soon as its process has ended, and not after a timeout"),
     SupportedKey::flag_key("yakt.log.comparison.enable", |_, _| {},
         "whether logs are compared before a replica that may lack records is elected, and one with a new directory waits; false: elect as Kafka does"),
+    SupportedKey::number_key("yakt.log.comparison.wait.ms", -1..=LONG_MAX, |_, _| {},
+        "longest wait of an offline partition for a replica that is down and may have records which the last leader has lost; -1: no limit"),
     SupportedKey::number_key("yakt.moves.max", 1..=200, |settings, value| settings.yakt_moves_max = value as usize,
         "most partitions that a decommission or a rebalance moves at one time"),
     SupportedKey::number_key("yakt.moves.max.per.broker", 1..=200, |settings, value| settings.yakt_moves_max_per_broker = value as usize,

@@ -84,7 +84,7 @@ fn invalid_value_error_names_key_and_constraint() {
         "yakt.histroy=1",
         "yakt.histroy=1: there is no such key; known are yakt.http.listeners, yakt.http.metrics.listeners, \
          yakt.http.writes, yakt.http.console, yakt.cluster.name, yakt.crash.detection.enable, \
-         yakt.log.comparison.enable, yakt.moves.max, yakt.moves.max.per.broker, yakt.moves.disk.max.percent, yakt.moves.broker.timeout.ms, \
+         yakt.log.comparison.enable, yakt.log.comparison.wait.ms, yakt.moves.max, yakt.moves.max.per.broker, yakt.moves.disk.max.percent, yakt.moves.broker.timeout.ms, \
          yakt.moves.sizes, yakt.moves.client.config, yakt.moves.listener.name, yakt.log, \
          yakt.log.format, yakt.history.retention.ms, yakt.history.retention.bytes, yakt.history.memory.bytes",
     );

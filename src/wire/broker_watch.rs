@@ -216,6 +216,9 @@ impl BrokerWatch {
                 _ => return,
             }
         }
+        if lock(&self.connections).has_closed_all_connections(broker, epoch, closed_at) {
+            self.context.metrics.ended_processes.note(broker, epoch);
+        }
         let now = self.context.clock.ticks();
         if lock(&self.connections).has_ended(broker, epoch, closed_at, now) {
             self.report_fetches_until.fetch_max(now.plus_ms(FETCH_REPORT_MS).0, Ordering::Relaxed);

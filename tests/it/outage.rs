@@ -105,7 +105,7 @@ async fn answer_of_another_broker_decides_nothing() {
 async fn requested_unclean_election_takes_the_best_running_replica() {
     let env = environment();
     let mut outage = Outage::begin(&env, 1, "").await.unwrap();
-    for (id, epoch, offset) in [(1, 0, 150), (2, 1, 130)] {
+    for (id, epoch, offset) in [(1, 0, 100), (2, 1, 130)] {
         outage.brokers[id as usize - 1].set_log(epoch, offset);
         outage.start_broker(id).await.unwrap();
     }

@@ -46,6 +46,7 @@ TEXTS = {
     "yakt.log.format": "text",
     "yakt.http.writes": "",
     "yakt.log.comparison.enable": "true",
+    "yakt.log.comparison.wait.ms": "300000",
     "remote.log.storage.system.enable": "false",
 }
 # Numbers and flags without a default. Any other one must have a default in `Settings` or in TEXTS.

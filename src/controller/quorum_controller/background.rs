@@ -6,6 +6,7 @@ use crate::api::internal_topics;
 use crate::controller::task_schedule::DueTask;
 use crate::controller::{BackgroundTask, ChangeSource, RecordOrigin};
 use crate::refusal;
+use crate::rules::leader_eligibility::LeaderEligibility;
 use crate::rules::maintenance::leader_transfer::transfer_leaders;
 use crate::rules::stored_features::StoredState;
 use crate::rules::{
@@ -168,7 +169,11 @@ impl ActiveController<'_> {
                 crashed_brokers::fence(&ctx).or_else(|| periodic_tasks::fence_silent(&ctx))?
             }
             DueTask::Leaderless(from) => {
-                let decision = periodic_tasks::elect_leaderless(&ctx, from);
+                let eligibility = LeaderEligibility::of(&ctx);
+                let decision = periodic_tasks::elect_leaderless_with(&ctx, &eligibility, from);
+                if eligibility.has_limited_wait() {
+                    self.leader.schedule.note_limited_wait(self.now.ticks);
+                }
                 self.leader.schedule.note_leaderless_elections(decision.response, self.now.ticks);
                 decision.map(drop)
             }

@@ -173,12 +173,10 @@ impl ElectionCounts {
         let Some(partition_before) = image.partition(change.topic_id, change.partition_id) else {
             return;
         };
-        if partition_before.isr().contains(&leader) {
-            return;
-        }
         if partition_before.elr().contains(&leader) {
-            self.eligible += 1;
+            self.eligible += u64::from(!partition_before.isr().contains(&leader));
         } else if change.leader_recovery_state == 1 {
+            // Without ELR, a last leader that may have lost records is still in the ISR.
             self.unclean += 1;
         }
     }

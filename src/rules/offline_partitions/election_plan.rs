@@ -1,6 +1,6 @@
 //! `yakt elect` and `/v1/elect`: elections that an operator requests for partitions without a leader, and their report.
 //!
-//! The candidates and the best of them come from [`OfflinePartition`]. Only the active controller knows the ends of the logs,
+//! The candidates and the best of them are those of an unclean election. Only the active controller knows the ends of the logs,
 //! so the plan is made in decisions too, a slice of the partitions in each.
 
 use std::collections::BTreeSet;
@@ -9,13 +9,15 @@ use kafka_protocol::error::ResponseError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{Candidate, OfflinePartition, PossibleLoss, elect_replica};
+use super::possible_loss::PossibleLoss;
+use super::{Candidate, Candidates, ElectionOutcome, UncleanElection};
 use crate::ids::{ApiKey, BrokerId, Millis, PartitionIndex};
 use crate::image::{Image, PartitionView};
-use crate::records::Record;
+use crate::records::{PartitionChangeRecord, Record};
 use crate::refusal::{self, Refusal, invalid_request};
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
-use crate::rules::maintenance::stop_check::nodes_text;
+use crate::rules::leader_eligibility::LeaderEligibility;
+use crate::rules::partition_change::Election;
 use crate::rules::{Decision, DecisionContext, RECORDS_PER_DECISION_MAX};
 
 /// Most partitions that a report lists. Its numbers count all.
@@ -148,19 +150,39 @@ impl ElectRequest {
             if view.leader().is_some() || !is_selected {
                 continue;
             }
-            let partition = OfflinePartition::of(ctx, view);
-            let choice = self.choose_leader(&partition).and_then(|leader| {
+            let partition = view.to_owned();
+            let candidates = Candidates::of(ctx, &LeaderEligibility::of(ctx), &partition);
+            let kafkas_choice = |election| {
+                let eligibility = LeaderEligibility::of(ctx).without_comparison();
+                let record =
+                    eligibility.change(view.topic(), &partition, |it| it.election = election);
+                record.map(|it| BrokerId(it.leader)).filter(|leader| leader.0 >= 0)
+            };
+            let outcome = match kafkas_choice(Election::Unclean) {
+                Some(broker) if candidates.find(broker).is_some_and(|it| it.is_complete) => {
+                    ElectionOutcome::Leader(broker)
+                }
+                broker => candidates.elect(broker, UncleanElection::Requested),
+            };
+            slice.is_pending |= matches!(outcome, ElectionOutcome::LimitedWait(_));
+            let choice = self.choose_leader(&candidates, &outcome).and_then(|leader| {
                 let record =
                     elect_replica(ctx, view, leader).ok_or(Obstacle::NotRunning(leader))?;
                 records.extend(elects.then(|| Record::from(record)));
-                Ok((leader, partition.loss(leader)))
+                Ok((leader, PossibleLoss::of(&candidates, leader)))
             });
-            slice.is_pending |= partition.is_pending;
             report.offline_count += 1;
             report.leader_count += usize::from(choice.is_ok());
             report.at_risk_count += usize::from(is_at_risk(&choice));
             if report.partitions.len() < LISTED_MAX && may_describe(view.topic_name()) {
-                report.partitions.push(describe_election(view, &partition, &choice));
+                let automatic_outcome =
+                    candidates.elect(kafkas_choice(Election::Online), UncleanElection::Forbidden);
+                report.partitions.push(describe_election(
+                    view,
+                    &candidates,
+                    automatic_outcome,
+                    &choice,
+                ));
             }
         }
         Ok(Decision::write(records, slice))
@@ -210,20 +232,37 @@ impl ElectRequest {
         })
     }
 
-    /// An empty replica makes all others delete everything, so it is elected only by name while they may have records.
-    fn choose_leader(&self, partition: &OfflinePartition) -> Result<BrokerId, Obstacle> {
-        let candidate = |id| partition.candidates.iter().find(|it| it.broker == id);
+    /// A replica with a new directory makes all others delete everything, so it is elected only by name while they may
+    /// have records.
+    fn choose_leader(
+        &self,
+        candidates: &Candidates<'_>,
+        outcome: &ElectionOutcome,
+    ) -> Result<BrokerId, Obstacle> {
         if let Some(id) = self.broker.map(BrokerId) {
-            return candidate(id).map(|_| id).ok_or(Obstacle::NoReplica(id));
+            return candidates.find(id).map(|_| id).ok_or(Obstacle::NoReplica(id));
         }
-        let best = partition.best.and_then(candidate).ok_or(Obstacle::NoneRunning)?;
-        let is_empty = best.end.map_or(best.has_new_directory, |end| end.offset == 0);
-        match partition.is_certain {
-            false if partition.is_pending => Err(Obstacle::Pending),
-            false if is_empty => Err(Obstacle::Empty(best.broker)),
-            _ => Ok(best.broker),
+        match *outcome {
+            ElectionOutcome::UnlimitedWait(_) => Err(Obstacle::NoneRunning),
+            ElectionOutcome::LimitedWait(_) => Err(Obstacle::Pending),
+            ElectionOutcome::Leader(id) => {
+                let is_new = candidates.find(id).is_some_and(Candidate::has_lost_directory);
+                let is_at_risk = PossibleLoss::of(candidates, id) != PossibleLoss::default();
+                if is_new && is_at_risk { Err(Obstacle::Empty(id)) } else { Ok(id) }
+            }
         }
     }
+}
+
+/// The record that elects this replica. `None` if it does not run.
+fn elect_replica(
+    ctx: &DecisionContext<'_>,
+    view: PartitionView<'_>,
+    broker: BrokerId,
+) -> Option<PartitionChangeRecord> {
+    let eligibility = LeaderEligibility::of(ctx).only(broker);
+    let record = eligibility.change(view.topic(), &view.to_owned(), |_| {});
+    record.filter(|record| record.leader == broker.0)
 }
 
 /// Why a partition stays offline.
@@ -243,60 +282,46 @@ fn is_at_risk(choice: &LeaderChoice) -> bool {
 
 fn describe_election(
     view: PartitionView<'_>,
-    partition: &OfflinePartition,
+    candidates: &Candidates<'_>,
+    automatic_outcome: ElectionOutcome,
     choice: &LeaderChoice,
 ) -> PartitionElection {
+    let waits_for = match automatic_outcome {
+        ElectionOutcome::Leader(_) => Vec::new(),
+        ElectionOutcome::LimitedWait(brokers) | ElectionOutcome::UnlimitedWait(brokers) => brokers,
+    };
     let text = match choice {
-        Ok((leader, loss)) => loss_text(*leader, loss),
+        Ok((leader, loss)) => loss.text(*leader),
         Err(Obstacle::NoneRunning) => "No replica is running".to_owned(),
         Err(Obstacle::Pending) => "A running replica has not reported its log yet".to_owned(),
         Err(Obstacle::Empty(BrokerId(id))) => format!(
-            "The best running replica, on broker {id}, is empty. Its election deletes the records of all others, so you must \
-             name that broker"
+            "The best running replica, on broker {id}, is empty and has a new log directory. Its election deletes the \
+             records of all others, so you must name that broker"
         ),
         Err(Obstacle::NoReplica(BrokerId(id))) => format!("Broker {id} has no replica"),
         Err(Obstacle::NotRunning(BrokerId(id))) => format!("The replica on broker {id} is down"),
     };
-    let candidate = |it: &Candidate| ElectionCandidate {
+    let candidate = |it: &Candidate<'_>| ElectionCandidate {
         broker: it.broker.0,
         is_running: it.is_running,
         has_new_directory: it.has_new_directory,
         is_complete: it.is_complete,
         is_last_leader: it.is_last_leader,
-        end_offset: it.end.map(|end| end.offset),
-        last_epoch: it.end.and_then(|end| end.epoch),
-        left_isr_ms: it.left_isr_at,
-        error: it.failure.clone(),
+        end_offset: it.log.map(|log| log.end_offset),
+        last_epoch: it.log.and_then(|log| log.last_epoch),
+        left_isr_ms: it.last_sync.left_at,
+        error: it.failure.map(str::to_owned),
     };
     PartitionElection {
         topic: view.topic_name().to_owned(),
         partition: view.index(),
-        candidates: partition.candidates.iter().map(candidate).collect(),
-        waits_for: partition.waits_for.iter().map(|id| id.0).collect(),
+        candidates: candidates.iter().map(candidate).collect(),
+        waits_for: waits_for.iter().map(|id| id.0).collect(),
         leader: choice.as_ref().ok().map(|(leader, _)| leader.0),
         is_at_risk: is_at_risk(choice),
         offsets_lost: choice.as_ref().map_or(0, |(_, loss)| loss.records),
         text,
     }
-}
-
-fn loss_text(BrokerId(leader): BrokerId, loss: &PossibleLoss) -> String {
-    let mut sentences = Vec::new();
-    if !loss.better_replicas.is_empty() {
-        let brokers = nodes_text("broker", &loss.better_replicas);
-        sentences.push(match loss.records {
-            ..=0 => format!("The log of {brokers} has records of a later epoch, which are deleted"),
-            count => format!("The log of {brokers} is {count} offsets longer. What broker {leader} lacks is deleted"),
-        });
-    }
-    if !loss.unknown_replicas.is_empty() {
-        let brokers = nodes_text("broker", &loss.unknown_replicas);
-        sentences.push(format!("The log of {brokers} is not known. If it has records that broker {leader} lacks, they are lost"));
-    }
-    if sentences.is_empty() {
-        return format!("No other replica has acknowledged records that broker {leader} lacks");
-    }
-    sentences.join(". ")
 }
 
 #[cfg(test)]
@@ -323,13 +348,13 @@ mod tests {
     }
 
     #[test]
-    fn best_replica_is_elected_but_an_empty_one_only_by_name() {
+    fn best_replica_is_elected_unless_a_broker_is_named() {
         for (ends, broker, leader, offsets_lost, text) in [
             ([Some(100), Some(168)], None, Some(2), 0, "The log of broker 3 is not known"),
             ([Some(100), Some(168)], Some(1), Some(1), 68, "broker 2 is 68 offsets longer"),
             ([Some(100), Some(168)], Some(3), None, 0, "The replica on broker 3 is down"),
             ([Some(100), None], None, None, 0, "has not reported its log yet"),
-            ([Some(0), Some(0)], None, None, 0, "on broker 1, is empty"),
+            ([Some(0), Some(0)], None, Some(1), 0, "The log of broker 3 is not known"),
             ([Some(0), Some(0)], Some(2), Some(2), 0, "The log of broker 3 is not known"),
         ] {
             let mut cluster = cluster_with_logs(ends);

@@ -1,0 +1,57 @@
+//! What the election of one replica can delete from the others, for the plan of `yakt elect`.
+
+use super::Candidates;
+use crate::ids::BrokerId;
+use crate::rules::maintenance::stop_check::nodes_text;
+
+/// The default stands for an election that provably loses nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct PossibleLoss {
+    /// The most offsets by which one of the `other_logs` is longer.
+    pub(super) records: i64,
+    /// The replicas that have reported records which the leader lacks, and which may have been acknowledged.
+    pub(super) other_logs: Vec<BrokerId>,
+    /// The replicas that may have such records.
+    pub(super) unknown_logs: Vec<BrokerId>,
+}
+
+impl PossibleLoss {
+    pub(super) fn of(candidates: &Candidates<'_>, leader: BrokerId) -> Self {
+        let mut loss = Self::default();
+        let Some(leader) = candidates.find(leader).filter(|it| !it.is_complete) else {
+            return loss;
+        };
+        for other in candidates.iter().filter(|it| it.broker != leader.broker) {
+            match (leader.log, other.log) {
+                (_, Some(other_log)) if !other_log.has_records() => {}
+                (Some(log), Some(other_log)) if log.contains(other_log) => {}
+                (Some(_), Some(_)) if leader.supersedes(other) => {}
+                (Some(log), Some(other_log)) => {
+                    loss.records = loss.records.max(other_log.end_offset - log.end_offset);
+                    loss.other_logs.push(other.broker);
+                }
+                _ => loss.unknown_logs.push(other.broker),
+            }
+        }
+        loss
+    }
+
+    pub(super) fn text(&self, BrokerId(leader): BrokerId) -> String {
+        let mut sentences = Vec::new();
+        if !self.other_logs.is_empty() {
+            let brokers = nodes_text("broker", &self.other_logs);
+            sentences.push(match self.records {
+                0 => format!("The log of {brokers} has other records than that of broker {leader}, which are deleted"),
+                count => format!("The log of {brokers} is {count} offsets longer. What broker {leader} lacks is deleted"),
+            });
+        }
+        if !self.unknown_logs.is_empty() {
+            let brokers = nodes_text("broker", &self.unknown_logs);
+            sentences.push(format!("The log of {brokers} is not known. If it has records that broker {leader} lacks, they are lost"));
+        }
+        if sentences.is_empty() {
+            return format!("No other replica has acknowledged records that broker {leader} lacks");
+        }
+        sentences.join(". ")
+    }
+}

@@ -1,0 +1,254 @@
+//! What the newest part of the metadata log shows of the partitions without a leader: when each replica was last in sync,
+//! and since when an election has been possible. Every controller finds the same, so a failover does not extend a wait.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::PartitionKey;
+use crate::ids::{BrokerEpoch, BrokerId, Epoch, Millis, NO_BROKER, Offset, Stamp};
+use crate::image::partition::NO_LEADER_CHANGE;
+use crate::image::{Image, Partition};
+use crate::records::batch::Batch;
+use crate::records::{PartitionChangeRecord, Record};
+
+/// The history of the partitions that have no leader in one image. Its size is bounded by the records that it is given.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct IsrHistory {
+    partitions: BTreeMap<PartitionKey, PartitionHistory>,
+    /// The records that fence (`false`) and unfence (`true`) each broker.
+    fence_changes: BTreeMap<BrokerId, Vec<(Stamp, bool)>>,
+    /// The processes of brokers that the records name.
+    processes: BTreeSet<(BrokerId, BrokerEpoch)>,
+    /// The processes that crash detection has seen end on a running host.
+    ended_processes: BTreeSet<(BrokerId, BrokerEpoch)>,
+    end_offset: Offset,
+    /// The controller epoch and the time of the last batch.
+    last_batch: Option<(Epoch, Millis)>,
+    /// The time since the first batch, without the gaps between controllers. After a power loss of all nodes, brokers
+    /// leave the ISRs only when the controllers are back.
+    active_ms: i64,
+}
+
+#[derive(Clone, Debug)]
+struct PartitionHistory {
+    leader_epoch: Epoch,
+    /// The number of records so far that have raised the leader epoch.
+    epoch_count: Epoch,
+    replicas: Vec<(BrokerId, SyncState)>,
+    leader_loss: Option<Moment>,
+    /// The last change of the replicas that can lead without an unclean election.
+    last_isr_change: Option<Stamp>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum SyncState {
+    /// No record so far has an ISR.
+    Unknown,
+    InSync,
+    Left(Moment),
+    /// The first record with an ISR lacks the replica.
+    LeftAtOrBefore(Moment),
+    /// It has not been in sync since it was added.
+    Never,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Moment {
+    stamp: Stamp,
+    active_ms: i64,
+    epoch_count: Epoch,
+}
+
+/// When a replica was last in sync. The default stands for a replica of which nothing is known.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct LastSync {
+    /// It left the ISR at least this long before the partition lost its leader.
+    pub(crate) ms_before_outage: i64,
+    /// The last leader epoch in which it was in sync.
+    pub(crate) epoch: Option<Epoch>,
+    /// The latest time at which it can have left the ISR.
+    pub(crate) left_at: Option<Millis>,
+}
+
+impl IsrHistory {
+    /// An empty history of the offline partitions of this image, which takes the batches from this offset on.
+    pub(crate) fn new(image: &Image, start_offset: Offset) -> Self {
+        let offline_partitions = image.partitions().filter(|view| view.leader().is_none());
+        let initial_state = |id: BrokerId| match image.broker(id) {
+            Some(broker) if broker.fenced && broker.stamp.offset < start_offset => {
+                let moment = Moment { stamp: broker.stamp, active_ms: 0, epoch_count: 0 };
+                SyncState::LeftAtOrBefore(moment)
+            }
+            _ => SyncState::Unknown,
+        };
+        let partitions = offline_partitions.take(image.counts().leaderless).map(|view| {
+            let history = PartitionHistory {
+                leader_epoch: view.leader_epoch(),
+                epoch_count: 0,
+                replicas: view.replicas().iter().map(|id| (*id, initial_state(*id))).collect(),
+                leader_loss: None,
+                last_isr_change: None,
+            };
+            ((view.topic_id(), view.index()), history)
+        });
+        Self { partitions: partitions.collect(), end_offset: start_offset, ..Self::default() }
+    }
+
+    /// Whether this has all offline partitions of the image in their leader epochs, so that it only needs newer batches.
+    pub(crate) fn covers(&self, image: &Image) -> bool {
+        let offline_partitions = image.partitions().filter(|view| view.leader().is_none());
+        offline_partitions.take(image.counts().leaderless).all(|view| {
+            self.partitions.get(&(view.topic_id(), view.index())).is_some_and(|history| {
+                history.leader_epoch == view.leader_epoch()
+                    && view.replicas().iter().all(|id| history.state(*id).is_some())
+            })
+        })
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.partitions.is_empty()
+    }
+
+    /// The offset of the next batch.
+    pub(crate) fn end_offset(&self) -> Offset {
+        self.end_offset
+    }
+
+    /// Adds the next batch of the log. Returns whether it concerns an election. A batch that cannot be decoded adds nothing.
+    pub(crate) fn add_batch(&mut self, batch: &Batch) -> bool {
+        if let Some((_, time)) = self.last_batch.filter(|(epoch, _)| *epoch == batch.epoch()) {
+            self.active_ms += (batch.time() - time).max(0);
+        }
+        self.last_batch = Some((batch.epoch(), batch.time()));
+        self.end_offset = batch.next_offset();
+        let records = if batch.is_control() { None } else { batch.decode().ok() };
+        let mut is_relevant = false;
+        for (offset, record) in (batch.base_offset()..).zip(records.iter().flatten()) {
+            is_relevant |= self.add_record(record, Stamp { offset, time: batch.time() });
+        }
+        is_relevant
+    }
+
+    /// Sets the processes that crash detection has seen end on a running host. Returns whether they have changed.
+    pub(crate) fn set_ended_processes(&mut self, ended: BTreeSet<(BrokerId, BrokerEpoch)>) -> bool {
+        std::mem::replace(&mut self.ended_processes, ended) != self.ended_processes
+    }
+
+    /// When this replica was last in sync.
+    pub(crate) fn last_sync(&self, partition: &Partition, broker: BrokerId) -> LastSync {
+        let Some(history) = self.find(partition) else { return LastSync::default() };
+        let outage_ms = history.leader_loss.map_or(0, |loss| loss.active_ms);
+        let left = |moment: Moment| LastSync {
+            ms_before_outage: (outage_ms - moment.active_ms).max(0),
+            epoch: None,
+            left_at: Some(moment.stamp.time),
+        };
+        match history.state(broker) {
+            // Without ELR the last leader stays in the ISR.
+            _ if partition.isr.contains(&broker) => LastSync::default(),
+            None | Some(SyncState::InSync) => LastSync::default(),
+            Some(SyncState::Left(moment)) => {
+                let epoch = history.leader_epoch - (history.epoch_count - moment.epoch_count);
+                LastSync { epoch: Some(epoch), ..left(moment) }
+            }
+            Some(SyncState::LeftAtOrBefore(moment)) => left(moment),
+            Some(SyncState::Unknown) => {
+                LastSync { ms_before_outage: outage_ms, ..LastSync::default() }
+            }
+            Some(SyncState::Never) => {
+                LastSync { ms_before_outage: i64::MAX, ..LastSync::default() }
+            }
+        }
+    }
+
+    /// Whether the process that this broker had when the partition lost its leader was seen to end on a running host.
+    pub(crate) fn has_host_survived(&self, partition: &Partition, broker: BrokerId) -> bool {
+        let Some(loss) = self.find(partition).and_then(|it| it.leader_loss) else { return false };
+        // The epoch of a broker is the offset of its registration.
+        let earlier = (broker, BrokerEpoch::MIN)..(broker, loss.stamp.offset);
+        let ended_process = self.ended_processes.range(earlier.clone()).next_back();
+        ended_process.is_some() && ended_process >= self.processes.range(earlier).next_back()
+    }
+
+    /// When this broker first ran after the last change of the partition's ISR or ELR. `None` unless the history includes
+    /// the record at `known_offset`.
+    pub(crate) fn first_electable_at(
+        &self,
+        partition: &Partition,
+        broker: BrokerId,
+        known_offset: Offset,
+    ) -> Option<Millis> {
+        let change = self.find(partition)?.last_isr_change?;
+        let changes = self.fence_changes.get(&broker).map_or(&[][..], Vec::as_slice);
+        let next_index = changes.partition_point(|(stamp, _)| stamp.offset < change.offset);
+        let unfencing = changes.get(next_index).filter(|(_, is_unfenced)| *is_unfenced);
+        (known_offset < self.end_offset).then(|| unfencing.map_or(change, |it| it.0).time)
+    }
+
+    fn find(&self, partition: &Partition) -> Option<&PartitionHistory> {
+        let history = self.partitions.get(&(partition.topic_id, partition.index));
+        history.filter(|it| it.leader_epoch == partition.leader_epoch)
+    }
+
+    fn add_record(&mut self, record: &Record, stamp: Stamp) -> bool {
+        match record {
+            Record::Partition(created) => {
+                let key = (created.topic_id, created.partition_id);
+                let Some(history) = self.partitions.get_mut(&key) else { return false };
+                for (replica, state) in &mut history.replicas {
+                    let is_in_sync = created.isr.contains(replica);
+                    *state = if is_in_sync { SyncState::InSync } else { SyncState::Never };
+                }
+            }
+            Record::PartitionChange(change) => {
+                let key = (change.topic_id, change.partition_id);
+                let Some(history) = self.partitions.get_mut(&key) else { return false };
+                history.add_change(change, stamp, self.active_ms);
+            }
+            Record::RegisterBroker(it) => {
+                self.processes.insert((it.broker_id, it.broker_epoch));
+            }
+            Record::BrokerRegistrationChange(it) => {
+                self.processes.insert((it.broker_id, it.broker_epoch));
+                let change = (it.fenced != 0).then_some((stamp, it.fenced < 0));
+                self.fence_changes.entry(it.broker_id).or_default().extend(change);
+            }
+            Record::UnregisterBroker(_) => {}
+            _ => return false,
+        }
+        true
+    }
+}
+
+impl PartitionHistory {
+    fn state(&self, broker: BrokerId) -> Option<SyncState> {
+        self.replicas.iter().find(|(replica, _)| *replica == broker).map(|(_, state)| *state)
+    }
+
+    fn add_change(&mut self, change: &PartitionChangeRecord, stamp: Stamp, active_ms: i64) {
+        let moment = Moment { stamp, active_ms, epoch_count: self.epoch_count };
+        for (replica, state) in &mut self.replicas {
+            let is_listed = |list: &Option<Vec<BrokerId>>| Some(list.as_ref()?.contains(replica));
+            *state = match (*state, is_listed(&change.isr)) {
+                (_, Some(true)) => SyncState::InSync,
+                (SyncState::InSync, Some(false)) => SyncState::Left(moment),
+                (SyncState::Unknown, _) if is_listed(&change.adding_replicas) == Some(true) => {
+                    SyncState::Never
+                }
+                (SyncState::Unknown, Some(false)) => SyncState::LeftAtOrBefore(moment),
+                (state, _) => state,
+            };
+        }
+        if change.leader != NO_LEADER_CHANGE {
+            self.epoch_count += 1;
+            let is_offline = change.leader == NO_BROKER.0;
+            self.leader_loss = is_offline.then(|| self.leader_loss.unwrap_or(moment));
+        }
+        if change.leader != NO_LEADER_CHANGE
+            || change.isr.is_some()
+            || change.eligible_leader_replicas.is_some()
+            || change.leader_recovery_state >= 0
+        {
+            self.last_isr_change = Some(stamp);
+        }
+    }
+}

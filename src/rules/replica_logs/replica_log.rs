@@ -1,0 +1,51 @@
+//! What a broker has reported of one log, and what that proves about another log of the same partition.
+//!
+//! Only one leader writes the records of a leader epoch, and a follower truncates its log before it copies from a new
+//! leader. So two logs that have a record with the same epoch and offset are equal up to that record.
+
+use std::collections::BTreeMap;
+
+use crate::ids::Epoch;
+
+/// The offsets and epochs of a replica's log.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ReplicaLog {
+    /// All records before this offset are deleted.
+    pub(crate) start_offset: i64,
+    /// The offset after the last record.
+    pub(crate) end_offset: i64,
+    /// The last leader epoch in the log. An epoch without records is forgotten at a restart, so a higher epoch does not
+    /// show that a log has all acknowledged records.
+    pub(crate) last_epoch: Option<Epoch>,
+    /// The end offsets of the earlier epochs that the broker was asked for; `None` if the log has no such records.
+    pub(crate) earlier_epochs: BTreeMap<Epoch, Option<i64>>,
+}
+
+impl ReplicaLog {
+    pub(crate) fn has_records(&self) -> bool {
+        self.start_offset < self.end_offset
+    }
+
+    /// Whether every record of the other log is in this one, or was deleted from it.
+    pub(crate) fn contains(&self, other: &Self) -> bool {
+        let epoch_end = other.last_epoch.and_then(|epoch| self.end_of_epoch(epoch));
+        !other.has_records() || epoch_end.is_some_and(|end| end >= other.end_offset)
+    }
+
+    /// The epoch that the broker must be asked for before [`contains`](Self::contains) can be true.
+    pub(crate) fn epoch_to_query(&self, other: &Self) -> Option<Epoch> {
+        other.last_epoch.filter(|epoch| {
+            other.has_records()
+                && self.has_records()
+                && Some(*epoch) < self.last_epoch
+                && !self.earlier_epochs.contains_key(epoch)
+        })
+    }
+
+    fn end_of_epoch(&self, epoch: Epoch) -> Option<i64> {
+        if self.last_epoch == Some(epoch) {
+            return Some(self.end_offset);
+        }
+        *self.earlier_epochs.get(&epoch)?
+    }
+}
