@@ -257,7 +257,7 @@ fn all_routes() -> Vec<Route> {
             .with_query::<v1::dry_run::DryRun>()
             .with_response_type::<DemotionReport>(),
         Route::delete("/v1/brokers/{id}/demote", Each(v1::moves::PERMISSIONS), delete(v1::maintenance::change_demotion))
-            .with_description("Cancels the demotion: the broker is elected where it is the preferred leader, as soon as it is in sync.")
+            .with_description("Cancels the demotion: the broker is elected where it is the preferred leader, when it has caught up on all its replicas.")
             .with_query::<v1::dry_run::DryRun>()
             .with_response_type::<DemotionReport>(),
         Route::get("/v1/elect", Cluster(ApiKey::DescribeCluster, Describe), get(v1::elect::elect_leaders))

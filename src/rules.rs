@@ -15,6 +15,7 @@
 //! | [`crashed_brokers`] | when such a broker is fenced before its session is over |
 //! | [`block_registration_on_divergence`] [`find_stray_replicas`] [`epoch_jump`] | diverged brokers, stray replicas, and epochs after a recovery |
 //! | [`periodic_tasks`] [`activation_records`] | the controller's own work, and the first records of a leader |
+//! | `catch_up_wait` | when the controller's own preferred elections wait for a broker |
 //! | [`moves`] | decommissions and rebalances |
 //! | [`maintenance`] | demotion of brokers, and whether nodes can be stopped |
 //! | [`configs`] [`config_keys`] [`topic_names`] | configurations and valid names |
@@ -34,6 +35,7 @@ pub mod broker_changes;
 pub mod broker_crash_detection;
 pub mod crashed_brokers;
 pub mod periodic_tasks;
+pub(crate) mod catch_up_wait;
 pub mod config_keys;
 pub mod configs;
 pub mod partition_change;

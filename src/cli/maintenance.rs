@@ -68,7 +68,7 @@ pub(super) struct DemoteArgs {
     /// With --if-can-stop: change nothing if the stop has a warning.
     #[arg(long, requires = "if_can_stop", conflicts_with = "cancel")]
     strict: bool,
-    /// End the demotion. The brokers are elected where they are the preferred leaders, as soon as they are in sync.
+    /// End the demotion. The brokers are elected where they are the preferred leaders, when they have caught up on all their replicas.
     #[arg(long)]
     cancel: bool,
     /// Wait until the leaders have moved, and with --if-can-stop first until the brokers can be stopped; at most for this
@@ -126,18 +126,18 @@ pub(super) fn run_demote(args: &DemoteArgs) -> anyhow::Result<ExitCode> {
         if change_report.refusal().is_some() {
             return anyhow::Ok(change_report);
         }
-        // A warning about the transfer is gone from the report once the leaders have moved.
-        let (stop_check, warnings) =
+        let (stop_check, first_warnings) =
             (change_report.stop_check.clone(), change_report.warnings.clone());
         let unsettled_reason = |report: &DemotionReport| {
-            (!report.is_settled()).then(|| "The leaders have not moved yet".into())
+            let mut sentences = vec!["The leaders have not moved yet"];
+            sentences.extend(report.warnings.iter().filter(|_| args.cancel).map(String::as_str));
+            (!report.is_settled()).then(|| sentences.join(". "))
         };
         let show = async || send(MaintenanceAction::Show).await;
-        Ok(DemotionReport {
-            stop_check,
-            warnings,
-            ..poller.repeat_request(change_report, show, unsettled_reason).await?
-        })
+        let last_report = poller.repeat_request(change_report, show, unsettled_reason).await?;
+        // A warning of a demotion still matters once the leaders have moved. One of a cancellation only explains the wait.
+        let warnings = if args.cancel { last_report.warnings } else { first_warnings };
+        Ok(DemotionReport { stop_check, warnings, ..last_report })
     })??;
     report.warnings.iter().for_each(|warning| print_to_stderr(&format!("Warning: {warning}.")));
     let text = if args.json {

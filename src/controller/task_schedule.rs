@@ -20,6 +20,9 @@ const DEMOTIONS_INTERVAL_MS: i64 = 500;
 /// How often partitions without a leader are checked while one of them waits for a replica until a time limit.
 const LIMITED_WAIT_INTERVAL_MS: i64 = 500;
 
+/// How soon the election of preferred leaders runs again if it has postponed one (`rules/catch_up_wait.rs`).
+const POSTPONED_ELECTIONS_INTERVAL_MS: i64 = 2_000;
+
 /// A task that is due. Tasks that go through all partitions continue where the last run ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DueTask {
@@ -174,6 +177,12 @@ impl TaskSchedule {
         now: Ticks,
     ) {
         self.leader_balance_task.record_progress(next_cursor, now);
+    }
+
+    /// Notes that a finished run of preferred elections has postponed some.
+    pub(super) fn note_postponed_elections(&mut self, now: Ticks) {
+        let due_at = &mut self.leader_balance_task.due_at;
+        *due_at = now.plus_ms(POSTPONED_ELECTIONS_INTERVAL_MS).min(*due_at);
     }
 
     /// Notes that unclean elections were held. `next_cursor`: where to continue.
@@ -376,6 +385,22 @@ mod tests {
             Some(DueTask::Balance(begin)),
             "that one failed"
         );
+    }
+
+    #[test]
+    fn postponed_elections_are_repeated_soon() {
+        for (interval_seconds, pause_ms) in [(300, 2_000), (1, 1_000)] {
+            let settings = Settings {
+                leader_imbalance_check_interval_seconds: interval_seconds,
+                ..Settings::default()
+            };
+            let mut schedule = started_schedule(&settings);
+            let now = ticks_at_ms(interval_seconds * 1_000);
+            let balance = Some(DueTask::Balance(PartitionCursor::default()));
+            assert_eq!(schedule.take_due_task(None, true, now), balance);
+            schedule.note_postponed_elections(now);
+            assert_eq!(schedule.leader_balance_task.next_due_time(), Some(now.plus_ms(pause_ms)));
+        }
     }
 
     #[test]

@@ -56,6 +56,8 @@ pub struct LeaderSoftState {
     pub(crate) topic_defaults: CachedValue<LayerMarks, TopicDefaults>,
     /// The brokers that can get new replicas.
     pub(crate) racks: CachedValue<RacksMark, Racks>,
+    /// The brokers whose preferred elections wait.
+    pub(crate) catch_up_waits: super::catch_up_wait::CatchUpWaits,
     /// The compiled rules for topics.
     pub(crate) policy_cache: PolicyCache,
     /// What brokers have answered about offline partitions; `None` if this node does not ask them.

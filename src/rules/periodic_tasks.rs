@@ -5,6 +5,7 @@
 //! 4.3.1). Elections check all partitions in parts, because a cluster can have millions.
 
 use super::broker_changes::PARTITIONS_PER_SLICE_MAX;
+use super::catch_up_wait::CatchUpCheck;
 use super::leader_eligibility::{LeaderEligibility, is_active};
 use super::offline_partitions::may_need_comparison;
 use super::partition_change::Election;
@@ -85,7 +86,8 @@ pub(crate) fn elect_leaderless_with(
     elect_leaders(ctx, eligibility, from, None, needs_election)
 }
 
-/// Elects the preferred leaders that are in sync. The response is where to continue, or `None` at the end.
+/// Elects the preferred leaders that are in sync, unless their brokers are catching up (`catch_up_wait.rs`). The response is
+/// where to continue, or `None` at the end.
 pub fn elect_preferred(
     ctx: &DecisionContext<'_>,
     from: PartitionCursor,
@@ -93,13 +95,10 @@ pub fn elect_preferred(
     if ctx.image.counts().not_preferred == 0 {
         return Decision::answer(None);
     }
-    elect_leaders(
-        ctx,
-        &LeaderEligibility::of(ctx),
-        from,
-        Some(Election::Preferred),
-        |_, partition| can_change_leader(ctx, partition),
-    )
+    let (eligibility, catch_up) = (LeaderEligibility::of(ctx), CatchUpCheck::of(ctx));
+    elect_leaders(ctx, &eligibility, from, Some(Election::Preferred), |_, partition| {
+        can_change_leader(ctx, partition) && !catch_up.postpones(partition)
+    })
 }
 
 /// Holds unclean elections for partitions without a leader where the topic allows it. The response is where

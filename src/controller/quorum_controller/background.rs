@@ -180,6 +180,11 @@ impl ActiveController<'_> {
             DueTask::Balance(from) => {
                 let decision = periodic_tasks::elect_preferred(&ctx, from);
                 self.leader.schedule.note_preferred_elections(decision.response, self.now.ticks);
+                if decision.response.is_none()
+                    && self.leader.soft_state.catch_up_waits.take_has_postponed()
+                {
+                    self.leader.schedule.note_postponed_elections(self.now.ticks);
+                }
                 decision.map(drop)
             }
             DueTask::Unclean(from) => {

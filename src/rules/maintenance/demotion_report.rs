@@ -12,6 +12,7 @@ use crate::ids::{ApiKey, BrokerId};
 use crate::image::PartitionCursor;
 use crate::rules::ReadContext;
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
+use crate::rules::catch_up_wait::{CATCH_UP_WAIT_MS_MAX, is_replica_awaited};
 use crate::rules::policy::voters_without_feature;
 
 /// Most partitions that are named for one broker.
@@ -64,11 +65,16 @@ impl DemotionReport {
         let row = |id: &BrokerId| BrokerDemotion::new(view, *id, demotions, &demoted_brokers);
         let (rows, elr_counts): (Vec<_>, Vec<usize>) = brokers.iter().map(row).unzip();
         let elr_count: usize = elr_counts.into_iter().sum();
+        let catch_up_warning = catch_up_warning(view, &rows);
         Self {
             brokers: rows,
             demoted: demoted_brokers.iter().map(|id| id.0).collect(),
             stop_check: None,
-            warnings: warning.into_iter().chain(elr_warning(elr_count)).collect(),
+            warnings: warning
+                .into_iter()
+                .chain(elr_warning(elr_count))
+                .chain(catch_up_warning)
+                .collect(),
         }
     }
 
@@ -136,4 +142,22 @@ impl BrokerDemotion {
         }
         (row, elr_count)
     }
+}
+
+/// The warning for returning brokers that could lead some of their partitions, but are behind in others.
+fn catch_up_warning(view: &ReadContext<'_>, rows: &[BrokerDemotion]) -> Option<String> {
+    let is_catching_up = |id: &BrokerId| {
+        let mut partitions = view.image.partitions_on_broker(*id, PartitionCursor::default());
+        partitions.any(|partition| is_replica_awaited(partition, *id))
+    };
+    let rows =
+        rows.iter().filter(|row| row.state == DemotionState::Returning && row.moving_count > 0);
+    let ids: Vec<_> = rows.map(|row| BrokerId(row.id)).filter(is_catching_up).collect();
+    (!ids.is_empty()).then(|| {
+        format!(
+            "Leadership returns when all replicas of {} are in sync, or after at most {} minutes",
+            nodes_text("broker", &ids),
+            CATCH_UP_WAIT_MS_MAX / 60_000
+        )
+    })
 }

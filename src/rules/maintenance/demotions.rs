@@ -32,7 +32,7 @@ pub enum DemotionState {
     None,
     /// It leads only where no other replica is in sync.
     Demoted,
-    /// It is an ordinary broker again, and is elected where it is the preferred leader as soon as it is in sync.
+    /// It is an ordinary broker again, and is elected where it is the preferred leader when it has caught up.
     Returning,
 }
 

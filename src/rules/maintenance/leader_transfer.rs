@@ -3,13 +3,15 @@
 //! It holds the same elections as ElectLeaders: the new leader is in the ISR, its broker is active and its directory online,
 //! and only the leader changes. In addition its broker must have reported since the demotion, so that a working leader is not
 //! replaced by one that has failed and is not fenced yet. A leader that has dropped all its followers hands over to a member
-//! of the ELR ([`dropped_follower`]). All state is in the image, so a new controller continues.
+//! of the ELR ([`dropped_follower`]). Leadership returns when the broker has caught up (`catch_up_wait.rs`). The demotions are
+//! in the image, so a new controller continues.
 
 use super::broker_reliability::{RequestMark, check_broker};
 use super::demotions::{DemotionState, Demotions};
 use crate::ids::BrokerId;
 use crate::image::{Image, PartitionCursor, PartitionView};
 use crate::rules::broker_changes::PARTITIONS_PER_SLICE_MAX;
+use crate::rules::catch_up_wait::CatchUpCheck;
 use crate::rules::leader_eligibility::{LeaderEligibility, is_online};
 use crate::rules::partition_change::Election;
 use crate::rules::periodic_tasks::ELECTIONS_PER_RUN_MAX;
@@ -37,6 +39,7 @@ pub fn transfer_leaders(
         return Decision::answer(None);
     }
     let eligibility = LeaderEligibility::of(ctx);
+    let catch_up = CatchUpCheck::of(ctx);
     let request = RequestMark::stored_at(demotions.last_change_offset());
     let is_candidate = |id| !demotions.is_demoted(id) && check_broker(ctx, id, request).is_ok();
     let mut records = Vec::new();
@@ -70,7 +73,8 @@ pub fn transfer_leaders(
             };
             let change = if is_returning && is_displaced_preferred_leader(image, partition, broker)
             {
-                let change = partition.is_in_sync(broker).then(|| elect(broker)).flatten();
+                let is_ready = partition.is_in_sync(broker) && !catch_up.postpones(partition);
+                let change = is_ready.then(|| elect(broker)).flatten();
                 cursor.is_waiting |= change.is_none();
                 change
             } else if !is_returning && partition.leader() == Some(broker) {
@@ -137,7 +141,7 @@ pub(super) fn is_displaced_preferred_leader(
 }
 
 /// Whether this broker is registered, and has the directory of its replica.
-pub(super) fn has_online_directory(
+pub(crate) fn has_online_directory(
     image: &Image,
     partition: PartitionView<'_>,
     broker: BrokerId,

@@ -21,6 +21,7 @@ use crate::ids::{BrokerId, ConfigResource, DivergedBroker, ReplicaState, Uuid, V
 use crate::image::{BrokerRegistration, PartitionCursor};
 use crate::records::{NoOpRecord, RegisterControllerRecord};
 use crate::refusal::Refusal;
+use crate::rules::catch_up_wait::CATCH_UP_WAIT_MS_MAX;
 use crate::rules::configs::MIN_INSYNC_REPLICAS;
 use crate::rules::leader_eligibility::LeaderEligibility;
 use crate::rules::moves::MoveContext;
@@ -277,7 +278,7 @@ fn rebalance_gives_demoted_broker_no_leadership() {
 }
 
 #[test]
-fn leadership_returns_after_heartbeat_and_isr_rejoin() {
+fn leadership_returns_after_heartbeat_and_catch_up() {
     let mut cluster = demote_brokers(three_broker_cluster(), &[1]);
     run_leader_transfer(&mut cluster);
     let mut cluster = cluster.with_partition_state("a", 2, &[3, 2], 3, &[]);
@@ -288,11 +289,29 @@ fn leadership_returns_after_heartbeat_and_isr_rejoin() {
         "Counted as stopped (no heartbeat with current metadata since the request): broker 1"
     );
     cluster.receive_heartbeat(1);
-    assert_eq!(run_leader_transfer(&mut cluster), ["a-0 leader=1"]);
+    assert_eq!(run_leader_transfer(&mut cluster), NONE, "it is behind in a-2");
     assert_eq!(demotion_state(&cluster, 1), DemotionState::Returning);
+    let warnings = |cluster: &TestCluster| {
+        let request = maintenance_request(&[1], MaintenanceAction::Show);
+        request.preview(&cluster.decision_context(0)).unwrap().warnings
+    };
+    assert_eq!(
+        warnings(&cluster),
+        [
+            "Leadership returns when all replicas of broker 1 are in sync, or after at most 5 minutes"
+        ]
+    );
     let mut cluster = cluster.with_partition_state("a", 2, &[3, 2, 1], 3, &[]).clear_records();
-    assert_eq!(run_leader_transfer(&mut cluster), ["a-2 leader=1"]);
+    assert_eq!(warnings(&cluster), NONE);
+    assert_eq!(run_leader_transfer(&mut cluster), ["a-0 leader=1", "a-2 leader=1"]);
     assert_eq!(demotion_state(&cluster, 1), DemotionState::None);
+}
+
+#[test]
+fn leadership_moves_off_demoted_broker_to_one_that_catches_up() {
+    let cluster = three_broker_cluster().with_partition_state("a", 2, &[1, 3], 1, &[]);
+    let mut cluster = demote_brokers(cluster, &[1]);
+    assert_eq!(run_leader_transfer(&mut cluster), ["a-0 leader=2", "a-2 leader=3"]);
 }
 
 #[test]
@@ -304,6 +323,9 @@ fn demotion_and_cancellation_move_leaders_beyond_election_batch_limit() {
     let mut cluster = cluster.with_partition_state("a", 0, &[2], 2, &[]);
     send_request(&mut cluster, &[1], MaintenanceAction::Cancel).unwrap();
     cluster.receive_heartbeat(1);
+    assert_eq!(run_leader_transfer(&mut cluster), NONE);
+    cluster.advance_clocks(CATCH_UP_WAIT_MS_MAX);
+    receive_all_heartbeats(&mut cluster);
     assert_eq!(run_leader_transfer(&mut cluster).len(), count - 1);
     assert_eq!(
         demotion_state(&cluster, 1),
