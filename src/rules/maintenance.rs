@@ -28,7 +28,9 @@ mod tests;
 
 use super::DecisionContext;
 use crate::ids::BrokerId;
-use broker_reliability::{BrokerDoubts, RequestMark, broker_doubts, check_broker};
+use broker_reliability::{
+    BrokerDoubt, BrokerDoubts, RequestMark, broker_doubts, check_broker, is_starting,
+};
 use demotions::{DemotionState, Demotions};
 
 /// The brokers that count as stopped in a check that began at `request`. A broker whose demotion was cancelled must also have
@@ -43,6 +45,9 @@ pub(crate) fn doubts_for_stop(ctx: &DecisionContext<'_>, request: RequestMark) -
         {
             doubts.insert(id, doubt);
         }
+    }
+    for (_, doubt) in doubts.iter_mut().filter(|(id, _)| is_starting(ctx, **id)) {
+        *doubt = BrokerDoubt::Starting;
     }
     doubts
 }

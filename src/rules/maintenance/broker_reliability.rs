@@ -20,6 +20,8 @@ const REPORT_TIMEOUT_MS_MIN: i64 = 3_000;
 pub(crate) enum BrokerDoubt {
     /// It is unregistered, fenced or shutting down.
     Inactive,
+    /// It is fenced, and sends heartbeats. Only checks of stops tell this from [`Inactive`](Self::Inactive).
+    Starting,
     /// Its process has ended, or it has sent no heartbeat for [`report_timeout_ms`].
     Silent,
     /// Its heartbeats have reported the same offset for that time, although the log is longer.
@@ -58,6 +60,7 @@ impl BrokerDoubt {
     pub(crate) fn text(self) -> &'static str {
         match self {
             Self::Inactive | Self::Silent => "no recent heartbeat",
+            Self::Starting => "still starting",
             Self::MetadataStalled => "its metadata stands still",
             Self::NoReportYet => "no heartbeat with current metadata since the request",
         }
@@ -92,6 +95,17 @@ pub(crate) fn check_broker(
 pub(crate) fn broker_doubts(ctx: &DecisionContext<'_>, request: RequestMark) -> BrokerDoubts {
     let doubt = |id| Some((id, check_broker(ctx, id, request).err()?));
     ctx.image.brokers().filter_map(|broker| doubt(broker.id)).collect()
+}
+
+/// Whether this broker is fenced although its process runs, and is not shutting down.
+pub(super) fn is_starting(ctx: &DecisionContext<'_>, id: BrokerId) -> bool {
+    let sessions = ctx.soft_state;
+    ctx.image.broker(id).is_some_and(|broker| {
+        broker.fenced
+            && !broker.in_controlled_shutdown
+            && sessions.has_session(id, broker.epoch, ctx.ticks, report_timeout_ms(ctx.settings))
+            && !sessions.is_crashed_or_stopping(id)
+    })
 }
 
 /// Whether this broker sends heartbeats, but no longer applies the metadata log. It comes last in elections.

@@ -1,8 +1,9 @@
 //! Whether brokers and controllers can be stopped now.
 //!
-//! A stop is refused if it would take a partition offline or below `min.insync.replicas`, or leave the quorum without a
-//! majority. The exception is what the stop of any single node causes while all others are healthy, as for a partition with one
-//! replica. Waiting cannot help there, so it is a warning. A strict check refuses every stop that has a warning.
+//! A stop is refused if it would take a partition offline or below `min.insync.replicas`, take a running replica from a
+//! partition without a leader, or leave the quorum without a majority. The exception is what the stop of any single node causes
+//! while all others are healthy, as for a partition with one replica. Waiting cannot help there, so it is a warning. A strict
+//! check refuses every stop that has a warning.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -103,6 +104,8 @@ struct StopImpact {
 struct AffectedPartitions {
     offline_count: usize,
     under_min_isr_count: usize,
+    /// Those without a running leader. They are always blocking.
+    leaderless_count: usize,
     listed_partitions: Vec<AffectedPartition>,
 }
 
@@ -137,12 +140,13 @@ impl StopCheck<'_> {
             assumed_stopped_brokers,
             reassigning_count,
             elr_count,
-        } = self.stop_impact(view, &brokers);
+        } = self.stop_impact(view, &brokers, doubts);
         let mut report = StopReport {
             brokers: raw_ids(&brokers),
             controllers: nodes.filter(|id| is_controller(view, *id)).map(|id| id.0).collect(),
             blocking_count: blocking_partitions.offline_count
-                + blocking_partitions.under_min_isr_count,
+                + blocking_partitions.under_min_isr_count
+                + blocking_partitions.leaderless_count,
             unavoidable_count: unavoidable.offline_count + unavoidable.under_min_isr_count,
             ..StopReport::default()
         };
@@ -157,6 +161,13 @@ impl StopCheck<'_> {
             format!(
                 "For {} that happens when a running reassignment completes",
                 partitions_text(reassigning_count)
+            )
+        }));
+        let leaderless_count = blocking_partitions.leaderless_count;
+        report.reasons.extend((leaderless_count > 0).then(|| {
+            format!(
+                "The election of {} without a running leader can need the replicas that would stop",
+                partitions_text(leaderless_count)
             )
         }));
         let mut brokers_by_cause = BTreeMap::<_, Vec<_>>::new();
@@ -220,14 +231,23 @@ impl StopCheck<'_> {
     }
 
     /// `brokers` is sorted.
-    fn stop_impact(&self, view: &ReadContext<'_>, brokers: &[BrokerId]) -> StopImpact {
+    fn stop_impact(
+        &self,
+        view: &ReadContext<'_>,
+        brokers: &[BrokerId],
+        doubts: &BrokerDoubts,
+    ) -> StopImpact {
         let [demoted, unreliable] = [self.demoted_brokers, self.unresponsive_brokers].map(|ids| {
             let mut ids = ids.to_vec();
             ids.sort_unstable();
             ids
         });
-        let stopped_brokers =
-            StoppedBrokers { requested: brokers, demoted: &demoted, unreliable: &unreliable };
+        let stopped_brokers = StoppedBrokers {
+            requested: brokers,
+            demoted: &demoted,
+            unreliable: &unreliable,
+            doubts,
+        };
         let min_isrs = MinIsrLookup::of(view);
         let authorizer = RequestAuthorizer::of(view, ApiKey::Metadata);
         // The partitions of a topic mostly follow each other.
@@ -253,6 +273,7 @@ impl StopCheck<'_> {
                 &mut impact.unavoidable_partitions
             };
             match shortfall.effect {
+                _ if shortfall.is_before_election => affected_partitions.leaderless_count += 1,
                 StopEffect::Offline => affected_partitions.offline_count += 1,
                 StopEffect::UnderMinIsr => affected_partitions.under_min_isr_count += 1,
             }

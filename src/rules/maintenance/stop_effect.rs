@@ -1,9 +1,10 @@
 //! What the stop of brokers does to one partition: now, and when its reassignment completes.
 
+use super::broker_reliability::{BrokerDoubt, BrokerDoubts};
 use super::leader_transfer::has_online_directory;
 use super::min_isr_lookup::MinIsrLookup;
 use super::stop_check::StopEffect;
-use crate::ids::BrokerId;
+use crate::ids::{BrokerId, directory};
 use crate::image::PartitionView;
 use crate::rules::reassignment::target_replicas;
 
@@ -15,6 +16,8 @@ pub(super) struct StoppedBrokers<'a> {
     pub(super) demoted: &'a [BrokerId],
     /// Those that cannot be counted on.
     pub(super) unreliable: &'a [BrokerId],
+    /// The causes for that, as far as they are known.
+    pub(super) doubts: &'a BrokerDoubts,
 }
 
 /// What a stop does to a partition that it affects.
@@ -31,6 +34,8 @@ pub(super) struct ReplicaShortfall {
     pub(super) is_blocking: bool,
     /// Whether it happens only when the reassignment completes.
     pub(super) is_after_reassignment: bool,
+    /// Whether the partition has no running leader even without the stop, and its election can need a stopped replica.
+    pub(super) is_before_election: bool,
     /// The replicas that would be in sync without the stop.
     pub(super) isr: Vec<BrokerId>,
     pub(super) isr_after: Vec<BrokerId>,
@@ -38,8 +43,59 @@ pub(super) struct ReplicaShortfall {
 }
 
 impl StoppedBrokers<'_> {
-    /// The worse of the effects now and after the reassignment. A partition without a leader cannot get worse.
+    /// The effect on a partition that has a replica on a requested broker.
     pub(super) fn effect_on(
+        &self,
+        partition: PartitionView<'_>,
+        min_isrs: &MinIsrLookup<'_>,
+    ) -> Option<PartitionOutcome> {
+        self.effect_under_leader(partition, min_isrs).or_else(|| {
+            self.effect_on_election(partition, min_isrs).map(PartitionOutcome::Shortfall)
+        })
+    }
+
+    /// The election of a partition without a leader can need any replica that runs: as the leader, or for the comparison of
+    /// the logs. A partition whose whole ISR cannot be counted on is about to have no leader.
+    fn effect_on_election(
+        &self,
+        partition: PartitionView<'_>,
+        min_isrs: &MinIsrLookup<'_>,
+    ) -> Option<ReplicaShortfall> {
+        let (replicas, isr) = (partition.replicas(), partition.isr());
+        let has_leader = partition.leader().is_some() && isr.iter().any(|id| self.is_reliable(*id));
+        let is_needed =
+            |id: &BrokerId| self.is_requested(*id) && self.has_running_replica(partition, *id);
+        if has_leader || !replicas.iter().any(is_needed) {
+            return None;
+        }
+        let min_isr = min_isrs.get(partition.topic(), &replicas).min(replicas.len());
+        Some(ReplicaShortfall {
+            is_blocking: true,
+            is_before_election: true,
+            ..ReplicaShortfall::new(isr.to_vec(), Vec::new(), replicas.len(), min_isr)
+        })
+    }
+
+    /// Whether this replica can take part in an election, now or when its broker has started. A broker that is silent or whose
+    /// metadata stands still needs the restart, and so does a failed directory.
+    fn has_running_replica(&self, partition: PartitionView<'_>, id: BrokerId) -> bool {
+        let image = partition.image();
+        match self.doubts.get(&id) {
+            // It has not reported the directories of its replicas yet.
+            Some(BrokerDoubt::Starting) => true,
+            Some(BrokerDoubt::Inactive | BrokerDoubt::Silent | BrokerDoubt::MetadataStalled) => {
+                false
+            }
+            Some(BrokerDoubt::NoReportYet) | None => {
+                image.broker(id).is_some_and(|broker| broker.is_active())
+                    && (has_online_directory(image, partition, id)
+                        || partition.to_owned().directory(id) == Some(directory::REPLACED))
+            }
+        }
+    }
+
+    /// The worse of the effects now and after the reassignment.
+    fn effect_under_leader(
         &self,
         partition: PartitionView<'_>,
         min_isrs: &MinIsrLookup<'_>,
@@ -146,6 +202,7 @@ impl ReplicaShortfall {
             },
             is_blocking: isr_after.len() + 1 < replica_count,
             is_after_reassignment: false,
+            is_before_election: false,
             isr,
             isr_after,
             min_isr,

@@ -12,12 +12,12 @@ use super::demotions::{DemotionState, Demotions};
 use super::doubts_for_stop;
 use super::leader_transfer::{TransferCursor, transfer_leaders};
 use super::protected_replicas::DeferredRemovals;
-use super::stop_check::{AFFECTED_LISTED_MAX, StopReport};
+use super::stop_check::{AFFECTED_LISTED_MAX, StopEffect, StopReport};
 use crate::api::yakt_only::{
     MaintenanceAction, MaintenanceRequest, MovesAction, MovesRequest, YaktRequest, YaktResponse,
 };
 use crate::features::ELR_VERSION;
-use crate::ids::{BrokerId, ConfigResource, DivergedBroker, ReplicaState, Uuid, Voter};
+use crate::ids::{BrokerId, ConfigResource, DivergedBroker, ReplicaState, Uuid, Voter, directory};
 use crate::image::{BrokerRegistration, PartitionCursor};
 use crate::records::{NoOpRecord, RegisterControllerRecord};
 use crate::refusal::Refusal;
@@ -660,6 +660,61 @@ fn replica_that_catches_up_is_needed_below_the_minimum() {
     );
     stall_metadata(&mut cluster, 3);
     assert!(stop_report(&mut cluster, &[3]).can_stop, "it needs the restart");
+}
+
+const ELECTION_REASON: &str =
+    "The election of 1 partition without a running leader can need the replicas that would stop";
+
+/// Partition a-0 waits for broker 3, which is down. Broker 4 has no replica.
+fn cluster_with_offline_partition() -> TestCluster {
+    let cluster = TestCluster::new().with_brokers(4).with_topic("a", &[&[3, 2, 1]]);
+    let mut cluster = cluster.with_partition_state("a", 0, &[], -1, &[3]).with_fenced_brokers(&[3]);
+    cluster.soft_state.apply(SoftStateChange::SessionOver { broker: BrokerId(3) });
+    cluster
+}
+
+#[test]
+fn running_replica_of_offline_partition_prevents_the_stop() {
+    let mut cluster = cluster_with_offline_partition();
+    for nodes in [&[2][..], &[1, 2], &[2, 3, 4]] {
+        for report in [stop_report(&mut cluster, nodes), strict_report(&cluster, nodes)] {
+            assert_eq!(report.reasons, [ELECTION_REASON]);
+            let [partition] = &report.partitions[..] else { panic!("{report:?}") };
+            assert_eq!((report.can_stop, report.blocking_count), (false, 1));
+            assert_eq!((partition.effect, partition.is_blocking), (StopEffect::Offline, true));
+        }
+    }
+    assert_eq!(demote_if_can_stop(&mut cluster, 2, 1), [ELECTION_REASON]);
+    assert!(strict_report(&cluster, &[3, 4]).can_stop, "one is down, and one has no replica");
+    cluster.receive_heartbeat(3);
+    assert_eq!(strict_report(&cluster, &[3]).reasons, [ELECTION_REASON], "it is starting");
+}
+
+#[test]
+fn replica_that_cannot_take_part_in_the_election_can_stop() {
+    for (directory, can_stop) in [(directory::LOST, true), (directory::REPLACED, false)] {
+        let mut cluster = cluster_with_offline_partition();
+        let mut record = cluster.image.partition(topic_id("a"), 0).unwrap().to_owned().to_record();
+        record.directories[1] = directory;
+        cluster.write_records([record]);
+        assert_eq!(strict_report(&cluster, &[2]).can_stop, can_stop);
+    }
+    let mut cluster = cluster_with_offline_partition();
+    stall_metadata(&mut cluster, 2);
+    assert_eq!([1, 2].map(|id| strict_report(&cluster, &[id]).can_stop), [false, true]);
+}
+
+#[test]
+fn replica_out_of_sync_is_needed_once_the_only_one_in_sync_is_silent() {
+    let cluster = TestCluster::new().with_brokers(2).with_topic("a", &[&[1, 2]]);
+    let mut cluster = cluster.with_partition_state("a", 0, &[1], 1, &[]);
+    assert!(strict_report(&cluster, &[2]).can_stop);
+    cluster.advance_clocks(4_501);
+    cluster.receive_heartbeat(2);
+    assert_eq!(
+        strict_report(&cluster, &[2]).reasons,
+        [ELECTION_REASON, "Counted as stopped (no recent heartbeat): broker 1"]
+    );
 }
 
 #[test]
