@@ -78,7 +78,7 @@ enum Command {
     Run(run::RunArgs),
     /// Show whether quorum, brokers and partitions are healthy. Exit status: 0 healthy, 2 problems, 1 no response.
     Status(status::StatusArgs),
-    /// Check a configuration: directories, ports, host names, certificates and the other controllers.
+    /// Check a configuration: directories, ports, host names, certificates, the other controllers and the access to the brokers.
     Doctor {
         #[command(flatten)]
         node: NodeFile,

@@ -23,8 +23,8 @@ pub(super) mod tests;
 
 use request_bodies::REQUEST_SCHEMAS;
 
+pub(crate) use broker_responses::{CLUSTER_RESPONSE, FETCH_RESPONSE, LIST_OFFSETS_RESPONSE};
 pub use broker_responses::{CONFIGS_RESPONSE, LOG_DIRS_RESPONSE};
-pub(crate) use broker_responses::{FETCH_RESPONSE, LIST_OFFSETS_RESPONSE};
 pub use response_bodies::ANSWERS;
 
 use crate::ids::varint::{self, VarintError};

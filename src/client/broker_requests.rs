@@ -18,7 +18,7 @@ const DECODED_BYTES_MAX: usize = 64 << 20;
 /// The address of a broker leads to another one.
 #[derive(Debug, thiserror::Error)]
 #[error("another broker answers at {0}")]
-pub(super) struct WrongBroker(String);
+pub(crate) struct WrongBroker(String);
 
 /// Checks that this broker is at the other end of the connection, and not another one behind the same address. A broker
 /// refuses DescribeConfigs for any other id. Returns `false` if the controller's principal may not ask.

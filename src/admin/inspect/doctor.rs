@@ -1,6 +1,9 @@
-//! What will not work under a configuration, found before it does not: by looks alone, at this machine and at the
-//! other controllers. A node that runs is not disturbed. The log of a stopped node is opened and applied, as
+//! What will not work under a configuration, found before it does not: by looks alone, at this machine, at the
+//! other controllers and at the brokers. A node that runs is not disturbed. The log of a stopped node is opened and applied, as
 //! by `yakt dump`; nothing else is written.
+
+mod broker_access;
+mod broker_probe;
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -119,7 +122,20 @@ pub async fn examine(settings: &Settings, file: Option<&Path>) -> Vec<Finding> {
     check_host_names(&mut findings, settings).await;
     check_open_files(&mut findings);
     if let Some(security) = check_certificates(&mut findings, settings) {
-        check_peers(&mut findings, settings, &security, meta_properties.as_ref()).await;
+        let mut controllers =
+            check_peers(&mut findings, settings, &security, meta_properties.as_ref()).await;
+        if pid.is_some() {
+            controllers.extend(own_addresses(settings));
+        }
+        let is_formatted = meta_properties.is_some();
+        let check = broker_access::check_brokers(
+            &mut findings,
+            settings,
+            &security,
+            &controllers,
+            is_formatted,
+        );
+        Box::pin(check).await;
     }
     findings.0
 }
@@ -422,13 +438,14 @@ fn check_certificates(findings: &mut Findings, settings: &Settings) -> Option<Co
     Some(security)
 }
 
-/// Whether the other controllers answer this one, as members of its cluster, soon enough and with the same time.
+/// Whether the other controllers answer this one, as members of its cluster, soon enough and with the same time. Returns
+/// those that answer as members.
 async fn check_peers(
     findings: &mut Findings,
     settings: &Settings,
     security: &ConnectionSecurity,
     meta: Option<&MetaProperties>,
-) {
+) -> Vec<(String, u16)> {
     const CATEGORY: &str = "controller";
     let (local_host, local_port) = kafka_client::local_address(settings);
     let voters = settings.controller_quorum_voters.iter();
@@ -438,6 +455,7 @@ async fn check_peers(
     let servers = settings.controller_quorum_bootstrap_servers.iter().cloned();
     let other_controllers =
         voters.chain(servers.filter(|server| *server != (local_host.clone(), local_port)));
+    let mut members = Vec::new();
     for server in other_controllers {
         let address = join(&server.0, server.1);
         let mut client = match KafkaClient::connect(security, &server).await {
@@ -475,7 +493,9 @@ async fn check_peers(
             }
         };
         let round_trip = round_trip.as_millis() as u64;
-        match meta.filter(|meta| meta.cluster_id != cluster) {
+        let foreign_meta = meta.filter(|meta| meta.cluster_id != cluster);
+        members.extend(foreign_meta.is_none().then_some(server));
+        match foreign_meta {
             Some(meta) => findings.add_error(
                 CATEGORY,
                 format!("{address} belongs to cluster {cluster}, and this node to {}", meta.cluster_id),
@@ -494,6 +514,18 @@ async fn check_peers(
             check_clock_skew(findings, &address, SystemClock::new().now() - quorum.now);
         }
     }
+    members
+}
+
+/// The addresses of this node. Its certificate may be valid only for the one that it advertises.
+fn own_addresses(settings: &Settings) -> Vec<(String, u16)> {
+    let voters =
+        settings.controller_quorum_voters.iter().filter(|voter| voter.0 == settings.node_id);
+    let advertised = settings.advertised_listeners.iter().map(|it| (it.host.clone(), it.port));
+    let mut addresses = vec![kafka_client::local_address(settings)];
+    addresses.extend(voters.map(|(_, host, port)| (host.clone(), *port)).chain(advertised));
+    addresses.dedup();
+    addresses
 }
 
 /// The leader tells the time with its answer.

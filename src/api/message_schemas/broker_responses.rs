@@ -34,6 +34,15 @@ pub static CONFIGS_RESPONSE: MessageSchema = MessageSchema::of(ApiKey::DescribeC
     ]),
 ]);
 
+/// The response of DescribeCluster, version 0.
+#[rustfmt::skip]
+pub(crate) static CLUSTER_RESPONSE: MessageSchema = MessageSchema::of(ApiKey::DescribeCluster, 0, &[
+    int32("throttle_time_ms"), int16("error_code"), string("error_message").nullable(), string("cluster_id"),
+    int32("controller_id"),
+    structs("brokers", &[int32("broker_id"), string("host"), int32("port"), string("rack").nullable()]),
+    int32("cluster_authorized_operations"),
+]);
+
 /// The response of ListOffsets, version 6.
 #[rustfmt::skip]
 pub(crate) static LIST_OFFSETS_RESPONSE: MessageSchema = MessageSchema::of(ApiKey::ListOffsets, 6, &[
